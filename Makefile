@@ -4,7 +4,7 @@
 SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test lint lint-fix fmt doc deny check-unused security sim model fuzz crash hammer linearize lone planted bench \
-  bench-scan test-cluster test-upgrade test-hosts test-package dist deb demo stop check pre-commit verify-all ci clean setup
+  bench-scan bench-catch-up test-cluster test-upgrade test-hosts test-package dist deb demo stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
 N ?= 3
@@ -40,11 +40,13 @@ PREFIX ?= /usr/local
 DESTDIR ?=
 
 BIN = $(or $(CARGO_TARGET_DIR),target)/release
+OPTIMISED = --config tests/optimised.toml
 
 help: ## this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sort | sed -E 's/:.*## /\t/' | expand -t 16
 
 build: ## pickboxd and pickbox, optimised, in target/release
+OPTIMISED = --config tests/optimised.toml
 	cargo build --release -p pickbox-cli
 
 install: ## the programs, manual pages and completions: PREFIX=/usr/local DESTDIR=; build first
@@ -64,18 +66,18 @@ demo: build ## three nodes in ./data: files made on each appear on all
 stop: ## end the nodes of `make demo`
 	$(BIN)/pickbox cluster stop
 
-test: sim ## unit and property tests, and the simulator
+test: ## unit and property tests, and short runs of the simulators, the model checker and the fuzzers
 	cargo test --workspace
 
-sim: ## the simulator alone: SEEDS=1000 STEPS=20000; SEED=1234 or FOLDER=219 tells one seed
+sim: ## long runs of both simulators: SEEDS=1000 STEPS=20000; SEED=1234 or FOLDER=219 tells one seed
 	$(if $(SEED),SIM_SEED=$(SEED)) SIM_SEEDS=$(SEEDS) SIM_STEPS=$(STEPS) \
-	  cargo test --profile sim -p pickbox-tests --test sim -- --nocapture $(if $(SEED),no_seed)
+	  cargo test $(OPTIMISED) -p pickbox-tests --test sim -- --nocapture $(if $(SEED),no_seed)
 	$(if $(SEED),true,$(if $(FOLDER),FOLDER_SEED=$(FOLDER)) FOLDER_SEEDS=$(FOLDERS) \
-	  cargo test --profile sim -p pickbox-tests --test folders -- --nocapture)
+	  cargo test $(OPTIMISED) -p pickbox-tests --test folders -- --nocapture)
 
 model: ## the model checker on the real core: STATES=5000000 of each world
 	MODEL_STATES=$(STATES) \
-	  cargo test --profile sim -p pickbox-tests --test model -- --nocapture --test-threads=1
+	  cargo test $(OPTIMISED) -p pickbox-tests --test model -- --nocapture --test-threads=1
 
 fuzz: ## any bytes for each gate to the outside: FUZZ_SECONDS=30; with cargo-fuzz if it is there
 	tests/fuzz/run $(FUZZ_SECONDS)
@@ -93,11 +95,13 @@ hammer: build ## programs on every node while daemons die: MINUTES=5 NODES=3 SEE
 
 lone: build ## one writer's sequences, judged by a plain directory: CASES=2000 SEED=1 KILLS=1 NODES=3
 	PICKBOXD=$(abspath $(BIN)/pickboxd) PICKBOX=$(abspath $(BIN)/pickbox) CASES=$(CASES) KILLS=$(KILLS) \
-	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) cargo run -q --profile sim -p pickbox-tests --bin lone
+	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) cargo run -q $(OPTIMISED) -p pickbox-tests --bin lone
 
-test-upgrade: build ## a cluster of FROM=COMMIT becomes one of this version, node by node, and goes back: RUNS=1 SEED=1
-	cargo build -q -p pickbox-cli --bin pickboxd --features next-level
-	install -D $(dir $(BIN))debug/pickboxd $(dir $(BIN))next/pickboxd
+# The next version is optimised too: else it cannot keep up with the writers of the test.
+test-upgrade: ## a cluster of FROM=COMMIT becomes one of this version, node by node, and goes back: RUNS=1 SEED=1
+	cargo build -q --release -p pickbox-cli --bin pickboxd --features next-level
+	install -D $(BIN)/pickboxd $(dir $(BIN))next/pickboxd && rm $(BIN)/pickboxd
+	$(MAKE) build
 	FORMER=$$(scripts/build-release $(FROM)) PICKBOXD=$(abspath $(BIN)/pickboxd) \
 	  NEXT=$(abspath $(dir $(BIN))next/pickboxd) \
 	  PICKBOX=$(abspath $(BIN)/pickbox) RUNS=$(RUNS) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) \
@@ -114,7 +118,7 @@ linearize: build ## one order must explain all answers of the file API: OPS=1000
 	PICKBOXD=$(abspath $(BIN)/pickboxd) PICKBOX=$(abspath $(BIN)/pickbox) OPS=$(OPS) \
 	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) \
 	  HOSTS=$(or $(HOSTS),$(if $(filter 0,$(shell id -u)),netns)) \
-	  cargo run -q --profile sim -p pickbox-tests --bin linearize
+	  cargo run -q $(OPTIMISED) -p pickbox-tests --bin linearize
 
 crash: ## the log under power cuts and kills: CUTS=30, FS="ext4 xfs"; needs root
 	cargo test -p pickbox-tests --test powercut -- --ignored --nocapture --test-threads=1
@@ -127,6 +131,9 @@ bench: build ## figures beside the floor of this disk; takes some minutes
 
 bench-scan: build ## the start over a million files: FILES=1000000 DIRS=100000; needs 5 GB and a quarter of an hour
 	PICKBOXD=$(abspath $(BIN)/pickboxd) cargo run --release -p pickbox-tests --bin bench -- scan
+
+bench-catch-up: build ## a node joins and comes back, with 1,000, 10,000 and 100,000 files; needs 5 GB and ten minutes
+	PICKBOXD=$(abspath $(BIN)/pickboxd) cargo run $(OPTIMISED) -p pickbox-tests --bin bench -- catch-up
 
 lint: ## clippy, warnings are errors
 	cargo clippy --workspace --all-targets -- -D warnings
@@ -150,7 +157,7 @@ check-unused: ## crates that a manifest names and no source uses
 security: deny ## known holes in the crates that come in, and what deny says; needs the network
 	scripts/advisories
 
-check: lint doc test ## what must pass before a commit
+check: lint doc test sim ## what must pass before a commit
 	cargo fmt --all --check
 	scripts/checklist --check
 

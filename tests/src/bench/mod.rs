@@ -16,6 +16,7 @@
 //!
 //! After each the folders are compared byte for byte, outside the timing.
 
+mod catch_up;
 mod etcd;
 mod figures;
 mod files;
@@ -29,6 +30,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::cluster::{Cluster, Place, env_number};
+pub use catch_up::catch_up;
 pub use figures::{Row, table};
 pub use scan::{ScanPlan, scan};
 

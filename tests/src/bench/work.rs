@@ -17,7 +17,7 @@ pub(super) const FILE_BYTES: usize = 4096;
 const FILES_PER_DIRECTORY: usize = 100;
 const EDIT_BYTES: usize = 1024;
 /// `USER_HZ` of every Linux that matters.
-const TICKS_PER_SECOND: f64 = 100.0;
+pub(super) const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Bytes that differ for each number and do not compress.
 pub(super) fn file_content(number: usize, length: usize) -> Vec<u8> {
@@ -38,7 +38,7 @@ pub(super) fn write_burst(folder: &Path, count: usize, size: usize) {
     for number in 0..count {
         let directory = folder.join(format!("d{:03}", number / FILES_PER_DIRECTORY));
         if number % FILES_PER_DIRECTORY == 0 {
-            fs::create_dir(&directory).expect("a directory");
+            fs::create_dir_all(&directory).expect("a directory");
         }
         let path = directory.join(format!("f{number:05}"));
         fs::write(path, file_content(number, size)).expect("a file");

@@ -1,5 +1,5 @@
 //! `make bench`: measures a three-node cluster on this machine and prints a table; `make bench-scan`
-//! (`bench scan`) measures the start over a folder of a million files.
+//! (`bench scan`) measures the start over a folder of a million files, `make bench-catch-up` joining and coming back.
 //!
 //! The files are made below the directory `BENCH_DIR`, else `target/bench`: measure the disk that
 //! matters. docs/performance.md tells how to read the figures.
@@ -7,7 +7,7 @@
 
 use std::path::PathBuf;
 
-use pickbox_tests::bench::{Plan, ScanPlan, run, scan, table};
+use pickbox_tests::bench::{Plan, ScanPlan, catch_up, run, scan, table};
 
 fn main() {
     let base = std::env::var_os("BENCH_DIR").map_or_else(|| "target/bench".into(), PathBuf::from);
@@ -25,8 +25,9 @@ fn main() {
             eprintln!("{plan:?} in {}", directory.display());
             scan(&directory, plan, say)
         }
+        Some("catch-up") => catch_up(&directory, &[1_000, 10_000, 100_000], say),
         Some(other) => {
-            eprintln!("bench: '{other}' is not known: say nothing, or scan");
+            eprintln!("bench: '{other}' is not known: say nothing, scan or catch-up");
             std::process::exit(2);
         }
     };

@@ -383,7 +383,7 @@ impl Cluster {
         self.await_that("all nodes agree and nothing is pending", Self::agrees);
     }
 
-    fn agrees(&self) -> bool {
+    pub(crate) fn agrees(&self) -> bool {
         let reports: Option<Vec<StatusReport>> =
             self.running().into_iter().map(|number| self.status(number)).collect();
         let Some(reports) = reports else { return false };

@@ -1,0 +1,88 @@
+//! A node joins, and comes back after every file changed. The log does not have the files any more.
+//!
+//! | figure | begins | ends |
+//! |---|---|---|
+//! | floor | before `cp -a` of the same tree | after `sync -f` |
+//! | joining, coming back | before the process is born | all nodes agree, and nothing is pending |
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use pickbox_raft::clock;
+
+use super::figures::{Row, number};
+use super::work::{FILE_BYTES, TICKS_PER_SECOND, write_burst};
+use crate::cluster::{Cluster, Place};
+
+/// How long a node may take before the measuring is given up.
+const CATCH_UP_MAX: Duration = Duration::from_hours(1);
+/// Pause between two questions, so that asking is no load.
+const ASK_EVERY: Duration = Duration::from_millis(50);
+
+/// Measures with each number of files in `directory`, which must not exist and is deleted at the end.
+#[must_use]
+pub fn catch_up(directory: &Path, file_counts: &[usize], mut say: impl FnMut(&str)) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for &count in file_counts {
+        say(&format!("{count} files"));
+        let root = directory.join(count.to_string());
+        fs::create_dir_all(&root).expect("the bench directory");
+        let mut cluster =
+            Cluster::start_in(Place { logs: root.clone(), root, launcher: Vec::new() }, 2);
+        write_beyond_the_log(&cluster, count, FILE_BYTES);
+        let node = cluster.prepare_node();
+        rows.extend(measure(&mut cluster, node, count, "joining"));
+        cluster.terminate(node);
+        write_beyond_the_log(&cluster, count, FILE_BYTES - 1);
+        rows.extend(measure(&mut cluster, node, count, "coming back"));
+    }
+    fs::remove_dir_all(directory).expect("the bench directory");
+    rows
+}
+
+/// Writes all files, and waits until checkpoints have dropped the first of their entries.
+fn write_beyond_the_log(cluster: &Cluster, count: usize, size: usize) {
+    let counter =
+        |node, key: &str| cluster.status(node).and_then(|it| it.counters.get(key).copied());
+    let first = counter(0, "log_last").expect("a status") + 1;
+    write_burst(cluster.folder(0), count, size);
+    await_rest(cluster);
+    cluster.await_that("the log is cut", |cluster| {
+        std::thread::sleep(ASK_EVERY);
+        cluster.running().into_iter().all(|node| counter(node, "log_first") > Some(first))
+    });
+}
+
+fn measure(cluster: &mut Cluster, node: usize, count: usize, what: &str) -> [Row; 2] {
+    let floor = copy(cluster.folder(0), &cluster.root().join(what));
+    let begun = clock::now();
+    cluster.daemon_mut(node).start();
+    await_rest(cluster);
+    let (taken, daemon) = (begun.elapsed(), cluster.daemon(node));
+    let cpu_us = number(daemon.cpu_ticks()) / TICKS_PER_SECOND * 1e6 / number(count);
+    let cost = format!("{cpu_us:.0} us, {} MiB", daemon.memory_kb("VmHWM") / 1024);
+    cluster.await_converged();
+    [
+        Row::times(&format!("{what}, {count} files"), taken, floor, "the same a file"),
+        Row::plain("its CPU time a file, and peak memory", cost, "-"),
+    ]
+}
+
+fn copy(from: &Path, to: &Path) -> Duration {
+    let run = |command: &mut Command| assert!(command.status().expect("coreutils").success());
+    run(Command::new("sync").arg("-f").arg(from));
+    let begun = clock::now();
+    run(Command::new("cp").arg("-a").args([from, to]));
+    run(Command::new("sync").arg("-f").arg(to));
+    begun.elapsed()
+}
+
+fn await_rest(cluster: &Cluster) {
+    let end = clock::now() + CATCH_UP_MAX;
+    while !cluster.agrees() {
+        assert!(clock::now() < end, "no rest within {CATCH_UP_MAX:?}\n{}", cluster.describe());
+        std::thread::sleep(ASK_EVERY);
+    }
+}
