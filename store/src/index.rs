@@ -8,8 +8,9 @@
 //! The tables of the placed picture share this transaction: [`Index::tables`].
 
 mod apply;
+pub(crate) mod cache;
 mod check;
-mod error;
+pub(crate) mod error;
 mod import;
 mod pages;
 #[doc(hidden)]
@@ -21,6 +22,7 @@ pub(crate) mod state;
 pub(crate) mod tables;
 mod validate;
 
+use std::cell::RefCell;
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
@@ -33,6 +35,8 @@ use crate::agreed::level::Level;
 use crate::agreed::tree::AncestryCache;
 use crate::digest::Digest;
 use crate::locks::Locks;
+use crate::placed::schema::PlacedCache;
+use crate::record::{FileId, Record};
 use crate::sessions::Sessions;
 
 pub use apply::{Applied, EntryResult};
@@ -43,6 +47,7 @@ pub use pages::{Cursor, PAGE_BYTES_MAX, Page, Snapshot};
 pub use read::Reader;
 pub use state::Counts;
 
+use cache::Recent;
 use state::State;
 use tables::{INCOMING, LIVE, STATE, Tables};
 
@@ -60,6 +65,9 @@ pub struct Index {
     database: Arc<Database>,
     state: State,
     ancestry_cache: AncestryCache,
+    /// Records that were read or changed lately; `None` for a file that does not exist.
+    record_cache: RefCell<Recent<FileId, Option<Record>>>,
+    placed_cache: PlacedCache,
     /// Records changed since the last commit.
     changes: usize,
 }
@@ -116,6 +124,8 @@ impl Index {
             database: Arc::new(database),
             state,
             ancestry_cache: AncestryCache::default(),
+            record_cache: RefCell::default(),
+            placed_cache: PlacedCache::default(),
             changes: 0,
         })
     }
@@ -195,6 +205,11 @@ impl Index {
         self.txn.as_ref().ok_or(IndexError::Corrupt("used after a commit failed"))
     }
 
+    /// The rows of placed that are in memory. Changed ones are written with each commit.
+    pub(crate) fn placed_cache(&self) -> &PlacedCache {
+        &self.placed_cache
+    }
+
     /// Makes everything visible to snapshots, but not durable.
     ///
     /// # Errors
@@ -217,8 +232,9 @@ impl Index {
         self.reopen(txn)
     }
 
-    /// Writes the state row, and gives the open transaction for its commit.
+    /// Writes the state row and the cached rows, and gives the open transaction for its commit.
     fn closing(&mut self) -> Result<WriteTransaction, IndexError> {
+        self.placed_cache.write_back(self.tables()?)?;
         let row = self.state.to_row()?;
         self.tables()?.open_table(STATE)?.insert(STATE_ROW, row.as_slice())?;
         self.txn.take().ok_or(IndexError::Corrupt("used after a commit failed"))

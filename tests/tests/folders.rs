@@ -5,7 +5,9 @@
 
 #[cfg(test)]
 mod tests {
-    use pickbox_tests::folders::{Options, Report, kinds, run};
+    use pickbox_tests::folders::{
+        LocalFile, Options, Report, UserChange, kill_at_each_call, kinds, run,
+    };
 
     /// In so many seeds everything that can be drawn happens.
     const SEEDS: u64 = 100;
@@ -51,5 +53,36 @@ mod tests {
         assert!(sum.in_between > 0, "no user ever acted in the middle of a step");
         let never: Vec<_> = kinds().filter(|kind| sum.tally.of(kind) == 0).collect();
         assert!(never.is_empty() || seeds < SEEDS, "never drawn: {never:?}");
+    }
+
+    /// Promise P2: the file that came out of the folder is looked at, also by the next run.
+    #[test]
+    fn a_crash_between_exchange_and_journal_loses_nothing() {
+        for local in [LocalFile::Untouched, LocalFile::Edited] {
+            let last_calls = kill_at_each_call(|fs| fs.write("folder/a", b"new"), local).unwrap();
+            assert!(last_calls.contains(&"exchange folder/a".to_owned()), "{last_calls:?}");
+        }
+    }
+
+    /// Promise P2: an edit wins over a deletion.
+    #[test]
+    fn a_crash_while_an_edited_file_is_deleted_loses_nothing() {
+        let last_calls = kill_at_each_call(|fs| fs.unlink("folder/a"), LocalFile::Edited).unwrap();
+        assert!(last_calls.iter().any(|call| call.starts_with("rename")), "{last_calls:?}");
+    }
+
+    /// Promise P9: a change that was placed in part is no edit of that node.
+    #[test]
+    fn a_crash_at_any_call_of_placing_proposes_nothing() {
+        let changes: [(&str, UserChange); 4] = [
+            ("create", |fs| fs.write("folder/d/new", b"new")),
+            ("delete", |fs| fs.unlink("folder/a")),
+            ("move", |fs| fs.rename("folder/a", "folder/d/a")),
+            ("swap", |fs| fs.exchange("folder/a", "folder/d")),
+        ];
+        for (name, change) in changes {
+            let last_calls = kill_at_each_call(change, LocalFile::Untouched).expect(name);
+            assert!(last_calls.iter().any(|call| call.starts_with("rename")), "{name}");
+        }
     }
 }

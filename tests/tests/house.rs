@@ -39,6 +39,7 @@ mod tests {
                 "pickbox-raft",
                 "pickbox-raft-core",
                 "pickbox-store",
+                "pickbox-types",
                 "pickbox-watch",
             ],
         ),
@@ -153,7 +154,7 @@ mod tests {
                     "reads the kernel's limits, and counts directories as the watcher would",
                 ),
                 (
-                    "cli/src/daemon.rs",
+                    "cli/src/daemon/opening.rs",
                     "makes the folder and the state directory at the first start: there is nothing \
                      yet that a door could be opened on",
                 ),
@@ -217,7 +218,7 @@ mod tests {
             of: "the opening of directory trees",
             words: &["Folder::open("],
             within: &ROOMS,
-            at: &["cli/src/daemon.rs"],
+            at: &["cli/src/daemon/"],
             except: &[(
                 "store/src/engine/disk/state_dir.rs",
                 "StateDir: the store's door to our own files",
@@ -227,7 +228,7 @@ mod tests {
             of: "the opening of the state directory for the log",
             words: &["RealDisk::open("],
             within: &ROOMS,
-            at: &["cli/src/daemon.rs"],
+            at: &["cli/src/daemon/opening.rs"],
             except: &[],
         },
         Door {
@@ -244,7 +245,12 @@ mod tests {
             of: "tables of the index",
             words: &["redb::", "TableDefinition"],
             within: &ROOMS,
-            at: &["store/src/index.rs", "store/src/index/", "store/src/placed/tables.rs"],
+            at: &[
+                "store/src/index.rs",
+                "store/src/index/",
+                "store/src/placed/tables.rs",
+                "store/src/placed/schema.rs",
+            ],
             except: &[
                 (
                     "store/src/engine/lifecycle/engine_tables.rs",
@@ -606,5 +612,19 @@ mod tests {
                 && tests.contains("store/src/index/index_tests.rs")
         );
         assert!(production("store").len() > 50, "the sources are not found");
+    }
+
+    /// A test that does not run must not pass unnoticed in continuous integration.
+    #[test]
+    fn only_expected_skips_pass() {
+        let passes = |command: &str| {
+            let mut script =
+                std::process::Command::new(pickbox_tests::sources::root().join("scripts/no-skips"));
+            script.args(["sh", "-c", command]).output().unwrap().status.success()
+        };
+        assert!(passes("echo ok"));
+        assert!(passes("echo 'skipped: this kernel does not know XFS'"));
+        assert!(!passes("echo 'test a ... skipped: mounting needs root' >&2"));
+        assert!(!passes("false"));
     }
 }

@@ -240,8 +240,8 @@ impl Marks {
     }
 
     /// Makes all delayed marks due now: deletions, temporary names, checks of open files. Marks
-    /// that wait for an explaining event, or for their writer to open the file, keep their time,
-    /// which is only milliseconds. A flush waits for one more check of each file that seemed open.
+    /// that wait for an explaining event, or for their writer to open the file, still wait for that,
+    /// which takes milliseconds. A flush waits for one more check of each file that seemed open.
     pub(crate) fn hurry_all(&mut self, now: Instant) {
         self.release_deletes(now);
         let late: Vec<u64> =
@@ -249,12 +249,13 @@ impl Marks {
         for id in late {
             let Some(mark) = self.by_id.get_mut(&id) else { continue };
             let Wait::Until(due, order) = mark.wait else { continue };
-            if mark.puzzle_count > 0 || mark.is_newborn(now) {
+            if mark.puzzle_count > 0 {
                 continue;
             }
-            mark.wait = Wait::Until(now, order);
+            let soon = mark.created.map_or(now, |created| (created + PROBE_WAIT).clamp(now, due));
+            mark.wait = Wait::Until(soon, order);
             self.due.remove(&(due, order, id));
-            self.due.insert((now, order, id));
+            self.due.insert((soon, order, id));
             self.owed.insert(id);
         }
     }
@@ -958,5 +959,14 @@ mod tests {
         let mut script = Script::new();
         script.notes(0, "f", &[Went, Found(Hint::SCANNED)]);
         assert_eq!(script.take(0), [("f".into(), Hint::WENT.with(Hint::SCANNED))]);
+    }
+
+    /// A flush waits for the writer of a new file to open it, but not for the delay of its temporary name.
+    #[test]
+    fn a_flush_does_not_wait_for_a_new_temporary_name() {
+        let mut script = Script::new();
+        script.note(0, ".f.swp", NameEvent::Created);
+        script.dirty.hurry_all(script.at(1));
+        assert_eq!(script.dirty.next_due(), Some(script.at(0) + PROBE_WAIT));
     }
 }

@@ -749,7 +749,7 @@ fn in_a_namespace(limit: &str, test: &str) -> bool {
         command.args(["-Ur", "sh", "-c", script]).arg(&program).output()
     };
     if !unshare("true").is_ok_and(|output| output.status.success()) {
-        println!("no user namespaces here: {test} was not run");
+        println!("skipped: no user namespaces here: {test} was not run");
         return false;
     }
     let output = unshare(&script).unwrap();

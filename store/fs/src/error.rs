@@ -107,7 +107,11 @@ impl fmt::Display for FolderError {
             Self::NotDirectory(_) => write!(f, "a parent of '{path}' is no directory"),
             Self::Exists(_) => write!(f, "something is at '{path}' already"),
             Self::NotEmpty(_) => write!(f, "the directory '{path}' is not empty"),
-            Self::WrongKind(_) => write!(f, "'{path}' is of another kind than expected"),
+            Self::WrongKind(_) => write!(
+                f,
+                "'{path}' is of another kind than expected: if it is a pipe, socket, device, mount or subvolume, move \
+                 it away"
+            ),
             Self::Unstable(_) => write!(f, "'{path}' changes while it is read"),
             Self::NoSpace(_) => write!(f, "no space left for '{path}'"),
             Self::Blocked { errno: Errno::PERM, .. } => write!(

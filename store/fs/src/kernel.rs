@@ -306,7 +306,8 @@ impl FileHandle {
 /// Changing the attributes of an inode.
 ///
 /// fchmod(2) and similar calls refuse `O_PATH` handles, and fchmodat2(2) is newer than the kernels
-/// that we support. The magic link leads to exactly the inode behind the handle.
+/// that we support. The magic link leads to exactly the inode behind the handle. It is slow, so
+/// the calls that every new file needs try the handle first: `O_PATH` gives `EBADF` (open(2)).
 impl FileHandle {
     pub(super) fn set_mode(&self, mode: u16) -> Result<()> {
         rustix::fs::fchmod(&self.0, bits(mode))
@@ -319,7 +320,12 @@ impl FileHandle {
     }
 
     pub(super) fn set_mode_pinned(&self, mode: u16) -> Result<()> {
-        rustix::fs::chmodat(CWD, self.proc_path(), bits(mode), AtFlags::empty())
+        match self.set_mode(mode) {
+            Err(Errno::BADF) => {
+                rustix::fs::chmodat(CWD, self.proc_path(), bits(mode), AtFlags::empty())
+            }
+            other => other,
+        }
     }
 
     pub(super) fn set_mtime_pinned(&self, mtime: Time) -> Result<()> {
@@ -350,8 +356,10 @@ impl FileHandle {
     }
 
     pub(super) fn attribute(&self, name: &[u8]) -> Result<Vec<u8>> {
-        let path = self.proc_path();
-        read_growing(|buffer| rustix::fs::getxattr(&path, name, buffer))
+        read_growing(|buffer| match rustix::fs::fgetxattr(&self.0, name, &mut *buffer) {
+            Err(Errno::BADF) => rustix::fs::getxattr(self.proc_path(), name, buffer),
+            other => other,
+        })
     }
 
     pub(super) fn remove_attribute(&self, name: &[u8]) -> Result<()> {

@@ -67,7 +67,8 @@ fn a_staged_file_has_its_content_mode_and_time() {
     let stat = place.staging.root().write_new(&name(b"s"), file(b"hello")).unwrap();
     assert_eq!((stat.kind, stat.size, stat.mode, stat.nlink), (Kind::File, 5, 0o644, 1));
     assert_eq!(stat.mtime, Time { secs: 1_000_000_000, nanos: 7 });
-    assert_eq!(place.staging.root().stat(&name(b"s")).unwrap(), stat);
+    let named = place.staging.root().stat(&name(b"s")).unwrap();
+    assert_eq!(named, Stat { ctime: named.ctime, ..stat });
     let again = place.staging.root().write_new(&name(b"s"), file(b"other"));
     assert!(matches!(again, Err(FolderError::Exists(_))), "{again:?}");
     let (_, bytes) = place.staging.root().read_small(&name(b"s"), 100).unwrap();
@@ -432,7 +433,7 @@ fn a_staged_thing_fits_into_its_directory() {
     std::fs::set_permissions(&top, std::fs::Permissions::from_mode(0o2775)).unwrap();
     assert_eq!(Folder::open(&top).unwrap().is_labelled(), is_labelled);
     if !is_labelled || !is_shared {
-        println!("skipped in part: only root may label, and give to any group");
+        println!("skipped: in part, only root may label, and give to any group");
     }
     staging.write_new(&name(b"f"), file(b"new")).unwrap();
     staging.mkdir(&name(b"d"), 0o755).unwrap();
@@ -602,7 +603,7 @@ fn a_staged_file_has_its_owner() {
     let made = staging.create_new(&name(b"s")).unwrap();
     assert_eq!(made.stat().unwrap().mode, 0o600, "whatever the umask is");
     if !rustix::process::geteuid().is_root() {
-        println!("giving files away needs root");
+        println!("skipped: giving files away needs root");
         return;
     }
     let owner = Some(Ids { uid: 1234, gid: 4321 });

@@ -59,27 +59,35 @@ impl Dir {
     /// order, so that nobody can ever read what the finished file would not let them. Not synced.
     /// The file appears under its name when it is complete; until then it is called [`UNFINISHED_FILE`],
     /// which is deleted on an error and stays after a crash. Only one thread may do this in a
-    /// directory.
+    /// directory. Returns its metadata from before it got its name, which changes the ctime.
     ///
     /// # Errors
     /// `Exists`, `NoSpace`, `Blocked`.
     pub fn write_new(&self, name: &Name, new: NewFile<'_>) -> Result<Stat> {
+        let (half, stat) =
+            self.write_unnamed(new).map_err(|error| self.error(name, error.errno()))?;
+        self.rename_no_replace(&half, self, name).inspect_err(|_| drop(self.unlink(&half)))?;
+        Ok(stat)
+    }
+
+    /// As [`Self::write_new`], but the file keeps the name [`UNFINISHED_FILE`], which is returned. The
+    /// caller moves it away before the next file is written.
+    ///
+    /// # Errors
+    /// `NoSpace`, `Blocked`.
+    pub fn write_unnamed(&self, new: NewFile<'_>) -> Result<(Name, Stat)> {
         let half = Name::made(UNFINISHED_FILE.to_owned());
-        let begun = match self.create_new(&half) {
+        let file = match self.create_new(&half) {
             Err(FolderError::Exists(_)) => self.unlink(&half).and_then(|()| self.create_new(&half)),
             other => other,
-        };
-        let file = begun.map_err(|error| self.error(name, error.errno()))?;
-        let written = file.write_all_at(new.bytes, 0);
-        written
+        }?;
+        let stat = file
+            .write_all_at(new.bytes, 0)
             .map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))
             .and_then(|()| finish(&file, new.properties, new.xattrs))
-            .map_err(|errno| self.error(name, errno))
-            .and_then(|_| self.rename_no_replace(&half, self, name))
-            .and_then(|()| file.stat().map_err(|errno| self.error(name, errno)))
-            .inspect_err(|_| {
-                let _ = self.handle.unlink_at(half.as_bytes());
-            })
+            .map_err(|errno| self.error(&half, errno))
+            .inspect_err(|_| drop(self.unlink(&half)))?;
+        Ok((half, stat))
     }
 
     /// Sets owner, extended attributes, mode and time of a staged file, and returns its metadata.

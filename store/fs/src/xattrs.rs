@@ -14,8 +14,8 @@ use pickbox_types::xattr::{XATTR_PREFIX, Xattr, Xattrs, is_kept};
 pub struct ReplicatedAttributes {
     /// Attributes that fit in the log, with access lists where the log has them.
     pub xattrs: Xattrs,
-    /// The rights of the owning group, in three bits, if an access list has them instead of the
-    /// mode.
+    /// The rights of the owning group, in three bits, if they are not those of the mode: an access
+    /// list has them, or the log is to get fewer.
     pub group: Option<u16>,
 }
 

@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use super::PIECE_BYTES;
 use super::hasher::Hasher;
 use super::machine::{PullFailure, PullKey};
-use crate::content_id::ContentId;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::folder::{Dir, File, FolderError, free_bytes};
 use crate::name::Name;
 
@@ -109,7 +109,9 @@ fn parse_staged(name: &Name) -> Option<ContentId> {
 /// When it cannot be read.
 pub fn hash_file(file: &File) -> std::io::Result<(ContentId, u64)> {
     let mut hasher = Hasher::default();
-    let mut buffer = vec![0; PIECE_BYTES];
+    // A start may hash a hundred thousand small files.
+    let size = usize::try_from(file.stat()?.size).unwrap_or(PIECE_BYTES);
+    let mut buffer = vec![0; size.clamp(4096, PIECE_BYTES)];
     let mut offset = 0;
     loop {
         let read = match file.read_at(&mut buffer, offset)? {
@@ -149,7 +151,8 @@ impl Partial {
         };
         let file = file.map_err(failure)?;
         let partial = Self { name, file, size, written: 0, flushed: 0, hasher: Hasher::default() };
-        if size == 0 {
+        if size <= INLINE_BYTES_MAX {
+            // It is written by one call, which tells as soon whether there is room.
             return Ok(partial);
         }
         match partial.file.reserve(size) {
@@ -197,7 +200,13 @@ impl Partial {
 
     /// Appends bytes. Blocks of zeros give their reserved space back, so a sparse file stays sparse.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), PullFailure> {
-        self.file.write_sparse_at(bytes, self.written).map_err(|error| io_failure(&error))?;
+        let written = if self.size <= INLINE_BYTES_MAX {
+            // Its size is not set ahead, so a hole at its end would be missing.
+            self.file.write_all_at(bytes, self.written)
+        } else {
+            self.file.write_sparse_at(bytes, self.written)
+        };
+        written.map_err(|error| io_failure(&error))?;
         self.count(bytes);
         if self.written - self.flushed >= WRITE_BEHIND_BYTES {
             self.write_behind();
@@ -298,11 +307,9 @@ pub(crate) fn open_staged(dir: &Dir, content: ContentId) -> Option<File> {
 /// Stores a small content whole.
 pub(crate) fn store_small(dir: &Dir, content: ContentId, bytes: &[u8]) -> Result<(), PullFailure> {
     let size = u64::try_from(bytes.len()).unwrap_or_default();
-    if ContentId::of(bytes) != content {
-        return Err(PullFailure::Mismatch);
-    }
     let mut partial = Partial::create(dir, PullKey::Content(content), size)?;
-    match partial.write(bytes) {
+    let is_right = |partial: &Partial| (partial.content() == content).then_some(());
+    match partial.write(bytes).and_then(|()| is_right(&partial).ok_or(PullFailure::Mismatch)) {
         Ok(()) => partial.publish(dir).map(|_| ()),
         Err(error) => {
             partial.remove(dir);

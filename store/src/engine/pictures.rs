@@ -22,7 +22,7 @@ impl Engine {
             let page = self.index.records(after, PAGE_ROWS)?;
             let Some((last, _)) = page.last() else { break };
             after = Some(*last);
-            let tables = Tables::of(self.index.tables()?);
+            let tables = Tables::of(&self.index)?;
             for (id, record) in page {
                 if matches!(record.body, Body::Symlink { .. }) {
                     links.push(id);

@@ -24,7 +24,7 @@ const LOOKED_MAX: usize = 10_000;
 
 impl Engine {
     pub(super) fn tables(&mut self) -> Result<Tables<'_>, Fatal> {
-        Ok(Tables::of(self.index.tables()?))
+        Ok(Tables::of(&self.index)?)
     }
 
     /// The next rows in a directory, in pages by name. `after` is the last name of the previous page and moves on.

@@ -124,7 +124,7 @@ impl Engine {
         let mut taken = false;
         // While the disk is full, only clients are served. The log keeps its entries until there is space.
         for _ in 0..EVENTS_PER_TURN {
-            if self.is_short_of_space() {
+            if self.is_short_of_space() || self.has_backlog() {
                 break;
             }
             let Ok(delivery) = channels.deliveries.try_recv() else { break };
@@ -150,7 +150,11 @@ impl Engine {
         take!(channels.synced, Event::Synced);
         take!(channels.peers, |(from, bytes)| Event::Peer(from, bytes));
         if self.takes_sightings() {
-            take!(channels.sightings, Event::Sighting);
+            // All that the channel holds: each placed file has an echo, and edits of users wait behind the echoes.
+            for sighting in channels.sightings.try_iter().take(channels.sightings.len()) {
+                taken = true;
+                self.event(Event::Sighting(sighting))?;
+            }
         }
         Ok(taken)
     }

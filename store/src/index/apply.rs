@@ -135,6 +135,9 @@ impl Index {
         let tables = Tables::open(txn, &LIVE)?;
         let effects = Namespace::new(tables, &mut self.state, &mut self.ancestry_cache, context)
             .change(change)?;
+        for touched in &effects.touched {
+            self.record_cache.get_mut().insert(touched.id, touched.after.clone());
+        }
         self.changes += effects.touched.len() + effects.displaced.len() + effects.pruned.len();
         Ok(effects)
     }

@@ -172,6 +172,7 @@ impl Index {
         tables::rename_tables(txn, &INCOMING, &LIVE)?;
         self.state = head;
         self.ancestry_cache.forget();
+        self.record_cache.take();
         Ok(self.checkpoint()?)
     }
 }

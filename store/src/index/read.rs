@@ -25,7 +25,12 @@ impl Index {
     /// # Errors
     /// When the database fails.
     pub fn record(&self, id: FileId) -> Result<Option<Record>, IndexError> {
-        tables::record(&self.tables()?.open_table(LIVE.records)?, id)
+        if let Some(record) = self.record_cache.borrow().get(&id) {
+            return Ok(record.clone());
+        }
+        let record = tables::record(&self.tables()?.open_table(LIVE.records)?, id)?;
+        self.record_cache.borrow_mut().insert(id, record.clone());
+        Ok(record)
     }
 
     /// The file with this name in this directory.

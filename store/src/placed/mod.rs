@@ -8,6 +8,7 @@
 //! Device numbers are not stored, since they change over reboots.
 
 pub mod journal;
+pub(crate) mod schema;
 mod tables;
 
 use serde::{Deserialize, Serialize};

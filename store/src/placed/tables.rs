@@ -1,82 +1,40 @@
 //! The placed tables in the index. They share a transaction with the agreed tables, so both change together.
 
-use std::cell::OnceCell;
+use std::collections::BTreeMap;
 
-use redb::{ReadableTable, TableDefinition, WriteTransaction};
+use redb::ReadableTable;
 
+use super::schema::{IdsByFile, IdsByInode, IdsByName, NamelessIds, RowsById, decode};
 use super::{LocalId, Placed};
-use crate::index::{IndexError, Reader};
+use crate::index::cache::{CachedTable, Schema};
+use crate::index::{Index, IndexError, Reader};
 use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::record::FileId;
-
-const ROWS: TableDefinition<u64, &[u8]> = TableDefinition::new("placed");
-const NAMES: TableDefinition<(u64, &[u8]), u64> = TableDefinition::new("placed_names");
-const FILES: TableDefinition<&[u8], u64> = TableDefinition::new("placed_files");
-const INODES: TableDefinition<u64, u64> = TableDefinition::new("placed_inodes");
-const NAMELESS: TableDefinition<u64, ()> = TableDefinition::new("placed_nameless");
-
-/// A table that is opened when it is first used. Most lookups need only one table, and opening costs as much as a
-/// lookup.
-struct Lazy<'t, K: redb::Key + 'static, V: redb::Value + 'static> {
-    definition: TableDefinition<'static, K, V>,
-    txn: &'t WriteTransaction,
-    table: OnceCell<redb::Table<'t, K, V>>,
-}
-
-impl<K: redb::Key, V: redb::Value> std::fmt::Debug for Lazy<'_, K, V> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Lazy").field(&self.definition.to_string()).finish()
-    }
-}
-
-impl<'t, K: redb::Key + 'static, V: redb::Value + 'static> Lazy<'t, K, V> {
-    fn new(txn: &'t WriteTransaction, definition: TableDefinition<'static, K, V>) -> Self {
-        Self { definition, txn, table: OnceCell::new() }
-    }
-
-    fn open(&self) -> Result<&redb::Table<'t, K, V>, IndexError> {
-        if let Some(table) = self.table.get() {
-            return Ok(table);
-        }
-        let table = self.txn.open_table(self.definition)?;
-        Ok(self.table.get_or_init(|| table))
-    }
-
-    fn open_mut(&mut self) -> Result<&mut redb::Table<'t, K, V>, IndexError> {
-        self.open()?;
-        self.table.get_mut().ok_or(IndexError::Corrupt("a table that was just opened"))
-    }
-}
 
 /// The placed tables in the open transaction.
 #[derive(Debug)]
 pub struct Tables<'t> {
-    rows: Lazy<'t, u64, &'static [u8]>,
-    names: Lazy<'t, (u64, &'static [u8]), u64>,
-    files: Lazy<'t, &'static [u8], u64>,
-    inodes: Lazy<'t, u64, u64>,
-    nameless: Lazy<'t, u64, ()>,
-}
-
-fn file_key(id: FileId) -> [u8; 16] {
-    id.to_bytes()
-}
-
-fn decode(bytes: &[u8]) -> Result<Placed, IndexError> {
-    postcard::from_bytes(bytes).map_err(|_| IndexError::Corrupt("a row of placed"))
+    rows: CachedTable<'t, RowsById>,
+    names: CachedTable<'t, IdsByName>,
+    files: CachedTable<'t, IdsByFile>,
+    inodes: CachedTable<'t, IdsByInode>,
+    nameless: CachedTable<'t, NamelessIds>,
 }
 
 impl<'t> Tables<'t> {
-    /// The tables of a transaction, each opened (or made) when it is needed.
-    #[must_use]
-    pub fn of(txn: &'t WriteTransaction) -> Self {
-        Self {
-            rows: Lazy::new(txn, ROWS),
-            names: Lazy::new(txn, NAMES),
-            files: Lazy::new(txn, FILES),
-            inodes: Lazy::new(txn, INODES),
-            nameless: Lazy::new(txn, NAMELESS),
-        }
+    /// The tables of an index, each opened (or made) when it is needed.
+    ///
+    /// # Errors
+    /// After a commit failed.
+    pub fn of(index: &'t Index) -> Result<Self, IndexError> {
+        let (txn, cache) = (index.tables()?, index.placed_cache());
+        Ok(Self {
+            rows: cache.rows.over(txn),
+            names: cache.names.over(txn),
+            files: cache.files.over(txn),
+            inodes: cache.inodes.over(txn),
+            nameless: cache.nameless.over(txn),
+        })
     }
 
     /// A number above those of all rows.
@@ -84,7 +42,7 @@ impl<'t> Tables<'t> {
     /// # Errors
     /// When the database fails.
     pub fn next_id(&self) -> Result<LocalId, IndexError> {
-        let last = self.rows.open()?.last()?.map_or(0, |(key, _)| key.value());
+        let last = self.rows.stored()?.last()?.map_or(0, |(key, _)| key.value());
         Ok(LocalId(last.max(LocalId::FIRST.0 - 1) + 1))
     }
 
@@ -93,7 +51,7 @@ impl<'t> Tables<'t> {
     /// # Errors
     /// When the database fails.
     pub fn get(&self, id: LocalId) -> Result<Option<Placed>, IndexError> {
-        self.rows.open()?.get(id.0)?.map(|bytes| decode(bytes.value())).transpose()
+        self.rows.get(&id)
     }
 
     /// The row with this name in `parent`.
@@ -101,7 +59,22 @@ impl<'t> Tables<'t> {
     /// # Errors
     /// When the database fails.
     pub fn at(&self, parent: LocalId, name: &Name) -> Result<Option<LocalId>, IndexError> {
-        Ok(self.names.open()?.get((parent.0, name.as_bytes()))?.map(|id| LocalId(id.value())))
+        self.names.get(&(parent, name.clone()))
+    }
+
+    /// The row with this name in `parent`, read past the cache. A walk reads each row once, and would only push
+    /// the rows of current edits out of it.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn uncached_at(
+        &self,
+        parent: LocalId,
+        name: &Name,
+    ) -> Result<Option<(LocalId, Placed)>, IndexError> {
+        let key = (parent, name.clone());
+        let Some(id) = IdsByName::read(&*self.names.stored()?, &key)? else { return Ok(None) };
+        Ok(RowsById::read(&*self.rows.stored()?, &id)?.map(|row| (id, row)))
     }
 
     /// The row of the agreed file `file`.
@@ -112,7 +85,7 @@ impl<'t> Tables<'t> {
         if file == FileId::ROOT {
             return Ok(Some(LocalId::ROOT));
         }
-        Ok(self.files.open()?.get(file_key(file).as_slice())?.map(|id| LocalId(id.value())))
+        self.files.get(&file)
     }
 
     /// The row that was last seen with this inode number.
@@ -120,7 +93,7 @@ impl<'t> Tables<'t> {
     /// # Errors
     /// When the database fails.
     pub fn of_inode(&self, ino: u64) -> Result<Option<LocalId>, IndexError> {
-        Ok(self.inodes.open()?.get(ino)?.map(|id| LocalId(id.value())))
+        self.inodes.get(&ino)
     }
 
     /// Entries of a directory by name, at most `limit`, after `after`.
@@ -135,7 +108,7 @@ impl<'t> Tables<'t> {
     ) -> Result<Vec<(Name, LocalId)>, IndexError> {
         let from = after.map_or(&[][..], Name::as_bytes);
         let mut found = Vec::new();
-        for row in self.names.open()?.range((parent.0, from)..)? {
+        for row in self.names.stored()?.range((parent.0, from)..)? {
             let (key, id) = row?;
             let (holder, name) = key.value();
             if holder != parent.0 || found.len() >= limit {
@@ -160,7 +133,8 @@ impl<'t> Tables<'t> {
         limit: usize,
     ) -> Result<Vec<(LocalId, Placed)>, IndexError> {
         let from = after.map_or(0, |id| id.0 + 1);
-        let rows = self.rows.open()?.range(from..)?.take(limit);
+        let table = self.rows.stored()?;
+        let rows = table.range(from..)?.take(limit);
         rows.map(|row| {
             let (key, bytes) = row?;
             Ok((LocalId(key.value()), decode(bytes.value())?))
@@ -177,6 +151,29 @@ impl<'t> Tables<'t> {
         self.put_displacing(id, row, displaced)
     }
 
+    /// Writes the rows of a journal, whose order is not known.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn put_all(&mut self, rows: &BTreeMap<LocalId, Option<Placed>>) -> Result<(), IndexError> {
+        for (id, row) in rows {
+            self.put(*id, row.as_ref())?;
+        }
+        // A row may have come before the one that gave up its file or its name, and found them taken.
+        for (id, row) in rows {
+            let Some(row) = row else { continue };
+            if let Some(base) = &row.base
+                && self.of_file(base.id)?.is_none()
+            {
+                self.files.set(base.id, Some(*id))?;
+            }
+            if row.seen.is_none() && self.at(row.parent, &row.name)?.is_none() {
+                self.names.set((row.parent, row.name.clone()), Some(*id))?;
+            }
+        }
+        Ok(())
+    }
+
     /// As [`Self::put`], if the result of [`Self::displaced_by`] is known already.
     ///
     /// # Errors
@@ -188,33 +185,31 @@ impl<'t> Tables<'t> {
         displaced: Option<LocalId>,
     ) -> Result<Option<Placed>, IndexError> {
         let former = self.get(id)?;
-        let was_nameless = self.nameless.open_mut()?.remove(id.0)?.is_some();
+        let was_nameless = former.is_some() && self.is_nameless(id)?;
+        if was_nameless {
+            self.claim(id)?;
+        }
         if let Some(old) = &former {
             self.unlink(id, old, row)?;
         }
-        let Some(row) = row else {
-            self.rows.open_mut()?.remove(id.0)?;
-            return Ok(former);
-        };
-        let bytes = postcard::to_allocvec(row)
-            .map_err(|_| IndexError::Corrupt("a row that cannot be encoded"))?;
-        self.rows.open_mut()?.insert(id.0, bytes.as_slice())?;
+        self.rows.set(id, row.cloned())?;
+        let Some(row) = row else { return Ok(former) };
         if displaced.is_some() || self.other_with_name(id, row)?.is_none() {
-            self.names.open_mut()?.insert((row.parent.0, row.name.as_bytes()), id.0)?;
+            self.names.set((row.parent, row.name.clone()), Some(id))?;
         } else if was_nameless && row.seen.is_some() {
-            self.nameless.open_mut()?.insert(id.0, ())?;
+            self.nameless.set(id, Some(()))?;
         }
         if let Some(other) = displaced {
-            self.nameless.open_mut()?.insert(other.0, ())?;
+            self.nameless.set(other, Some(()))?;
         }
         if let Some(base) = &row.base
             && self.of_file(base.id)?.is_none()
         {
             // A displaced row does not take the file from the row that replaced it.
-            self.files.open_mut()?.insert(file_key(base.id).as_slice(), id.0)?;
+            self.files.set(base.id, Some(id))?;
         }
         if let Some(seen) = &row.seen {
-            self.inodes.open_mut()?.insert(seen.stat.ino, id.0)?;
+            self.inodes.set(seen.stat.ino, Some(id))?;
         }
         Ok(former)
     }
@@ -255,7 +250,7 @@ impl<'t> Tables<'t> {
     /// # Errors
     /// When the database fails.
     pub fn nameless(&self, limit: usize) -> Result<Vec<LocalId>, IndexError> {
-        self.nameless.open()?.iter()?.take(limit).map(|row| Ok(LocalId(row?.0.value()))).collect()
+        self.nameless.stored()?.iter()?.take(limit).map(|row| Ok(LocalId(row?.0.value()))).collect()
     }
 
     /// Notes that the file was seen at its name: its row has a claim to the name again.
@@ -263,8 +258,7 @@ impl<'t> Tables<'t> {
     /// # Errors
     /// When the database fails.
     pub fn claim(&mut self, id: LocalId) -> Result<(), IndexError> {
-        self.nameless.open_mut()?.remove(id.0)?;
-        Ok(())
+        self.nameless.set(id, None)
     }
 
     /// Whether another row took the name of this one.
@@ -272,7 +266,7 @@ impl<'t> Tables<'t> {
     /// # Errors
     /// When the database fails.
     pub fn is_nameless(&self, id: LocalId) -> Result<bool, IndexError> {
-        Ok(self.nameless.open()?.get(id.0)?.is_some())
+        Ok(self.nameless.get(&id)?.is_some())
     }
 
     /// Removes the lookup entries of the old row that the new one does not have. Entries that another row took over
@@ -285,19 +279,19 @@ impl<'t> Tables<'t> {
     ) -> Result<(), IndexError> {
         let moved = new.is_none_or(|new| (new.parent, &new.name) != (old.parent, &old.name));
         if moved && self.at(old.parent, &old.name)? == Some(id) {
-            self.names.open_mut()?.remove((old.parent.0, old.name.as_bytes()))?;
+            self.names.set((old.parent, old.name.clone()), None)?;
         }
         if let Some(base) = &old.base {
             let relinked = new.and_then(|new| new.base.as_ref()).is_none_or(|b| b.id != base.id);
             if relinked && self.of_file(base.id)? == Some(id) {
-                self.files.open_mut()?.remove(file_key(base.id).as_slice())?;
+                self.files.set(base.id, None)?;
             }
         }
         if let Some(seen) = &old.seen {
             let ino = seen.stat.ino;
             let other = new.and_then(|new| new.seen.as_ref()).is_none_or(|s| s.stat.ino != ino);
             if other && self.of_inode(ino)? == Some(id) {
-                self.inodes.open_mut()?.remove(ino)?;
+                self.inodes.set(ino, None)?;
             }
         }
         Ok(())
@@ -318,7 +312,7 @@ impl ReadTables {
     /// When the database fails.
     pub fn open(reader: &Reader) -> Result<Option<Self>, IndexError> {
         let txn = reader.begin()?;
-        match (txn.open_table(ROWS), txn.open_table(FILES)) {
+        match (txn.open_table(RowsById::TABLE), txn.open_table(IdsByFile::TABLE)) {
             (Ok(rows), Ok(files)) => Ok(Some(Self { rows, files })),
             (Err(redb::TableError::TableDoesNotExist(_)), _)
             | (_, Err(redb::TableError::TableDoesNotExist(_))) => Ok(None),
@@ -331,7 +325,7 @@ impl ReadTables {
     /// # Errors
     /// When the database fails.
     pub fn of_file(&self, file: FileId) -> Result<Option<Placed>, IndexError> {
-        match self.files.get(file_key(file).as_slice())? {
+        match self.files.get(file.to_bytes().as_slice())? {
             Some(id) => self.get(LocalId(id.value())),
             None => Ok(None),
         }

@@ -37,7 +37,9 @@ impl ContentId {
 
 impl fmt::Display for ContentId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        // Each placed file needs several names with a hash: two numbers are quicker to format than 32.
+        let (halves, _) = self.0.as_chunks();
+        halves.iter().try_for_each(|half| write!(f, "{:032x}", u128::from_be_bytes(*half)))
     }
 }
 
@@ -56,6 +58,7 @@ mod tests {
         let id = ContentId::of(b"abc");
         let text = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         assert_eq!(id.to_string(), text);
+        assert_eq!(ContentId([0; 32]).to_string(), "0".repeat(64));
         assert_eq!(ContentId::parse_hex(text), Some(id));
         assert_eq!(ContentId::parse_hex(&text[1..]), None);
         assert_eq!(ContentId::parse_hex(&format!("{}g", &text[1..])), None);

@@ -1,6 +1,7 @@
 //! Names and paths: raw bytes as Linux has them, checked when they are made or decoded.
 
 use std::fmt::{self, Display as _};
+use std::sync::Arc;
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -58,19 +59,19 @@ fn write_shown(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     Ok(())
 }
 
-/// The name of one directory entry: 1-255 bytes, no slash, no zero byte, not `.` or `..`.
+/// The name of one directory entry: 1-255 bytes, no slash, no zero byte, not `.` or `..`. Clones share the bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Name(Vec<u8>);
+pub struct Name(Arc<[u8]>);
 
 impl Name {
     /// Checks bytes.
     ///
     /// # Errors
     /// When they are not a valid name.
-    pub fn new(bytes: impl Into<Vec<u8>>) -> Result<Self, NameError> {
-        let bytes = bytes.into();
-        check_name(&bytes)?;
-        Ok(Self(bytes))
+    pub fn new(bytes: impl AsRef<[u8]>) -> Result<Self, NameError> {
+        let bytes = bytes.as_ref();
+        check_name(bytes)?;
+        Ok(Self(bytes.into()))
     }
 
     /// The bytes, checked once more before a system call, which trusts no caller.
@@ -86,7 +87,7 @@ impl Name {
     #[cfg(any(test, feature = "testing"))]
     #[must_use]
     pub fn forged(bytes: &[u8]) -> Self {
-        Self(bytes.to_vec())
+        Self(bytes.into())
     }
 
     /// A name that the program makes for its own directories.
@@ -96,8 +97,8 @@ impl Name {
     #[must_use]
     pub fn made(text: String) -> Self {
         let bytes = text.into_bytes();
-        assert!(Self::new(bytes.as_slice()).is_ok(), "a name of our own making is a name");
-        Self(bytes)
+        assert!(check_name(&bytes).is_ok(), "a name of our own making is a name");
+        Self(bytes.into())
     }
 
     /// The raw bytes.
@@ -139,7 +140,7 @@ impl TryFrom<Vec<u8>> for Name {
 
 impl From<Name> for Vec<u8> {
     fn from(name: Name) -> Self {
-        name.0
+        name.0.to_vec()
     }
 }
 
@@ -227,7 +228,7 @@ impl RelPath {
             Some(at) => (self.0.get(..at)?.to_vec(), self.0.get(at + 1..)?.to_vec()),
             None => (Vec::new(), self.0.clone()),
         };
-        Some((Self(parent), Name(name)))
+        Some((Self(parent), Name(name.into())))
     }
 
     /// The names from the top down.
@@ -236,7 +237,7 @@ impl RelPath {
         self.0
             .split(|&byte| byte == b'/')
             .filter(|part| !part.is_empty())
-            .map(|part| Name(part.to_vec()))
+            .map(|part| Name(part.into()))
     }
 
     /// This path after `from`, which is this path or a directory above it, was renamed to `to`.
@@ -244,7 +245,7 @@ impl RelPath {
     pub fn rebased(&self, from: &Self, to: &Self) -> Option<Self> {
         let rest = self.0.strip_prefix(from.0.as_slice()).filter(|_| self.is_within(from))?;
         let parts = rest.split(|&byte| byte == b'/').filter(|part| !part.is_empty());
-        Some(parts.fold(to.clone(), |path, part| path.join(&Name(part.to_vec()))))
+        Some(parts.fold(to.clone(), |path, part| path.join(&Name(part.into()))))
     }
 
     /// Whether this is `other` or lies below it.

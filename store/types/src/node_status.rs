@@ -14,6 +14,9 @@ const TEXT_BYTES_MAX: usize = 1024;
 const HOLDS_MAX: usize = 8;
 const HELD_NAMED_MAX: usize = 4;
 
+/// The first word of the alarm about a pause.
+pub const PAUSED: &str = "paused";
+
 /// The state of one node, as it reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
@@ -178,6 +181,12 @@ impl Hold {
 }
 
 impl NodeStatus {
+    /// Whether a person paused the node.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.alarms.iter().any(|alarm| alarm.starts_with(PAUSED))
+    }
+
     /// The part that the store knows. The log and the watcher fill in the rest.
     #[must_use]
     pub fn of(store: &StoreStatus) -> Self {

@@ -5,6 +5,7 @@
 //! (`pickbox_fs::Accounts`), never when it compares or applies.
 
 use std::fmt;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -19,8 +20,8 @@ const NO_ID: u32 = u32::MAX;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "RawAccount")]
 pub struct Account {
-    /// Empty if the host of the change had no name for the number.
-    name: String,
+    /// Empty if the host of the change had no name for the number. Shared, since every row has it.
+    name: Arc<str>,
     id: u32,
 }
 
@@ -44,7 +45,7 @@ impl Account {
     pub fn new(name: String, id: u32) -> Option<Self> {
         let bad = |byte: u8| matches!(byte, 0 | b'\n' | b':');
         let sound = id != NO_ID && name.len() <= ACCOUNT_NAME_BYTES_MAX && !name.bytes().any(bad);
-        sound.then_some(Self { name, id })
+        sound.then_some(Self { name: name.into(), id })
     }
 
     /// The name; empty if the host of the change had none.

@@ -46,6 +46,8 @@ pub(super) struct Between {
     fs: FileSystem,
     /// The daemon dies after so many calls.
     pub(super) dies_in: Option<u64>,
+    /// The last call that was made before it died.
+    pub(super) killed_after: String,
     /// Of a thousand calls, before so many a user acts.
     pub(super) users: u64,
     /// Of a thousand calls, so many are refused.
@@ -67,6 +69,7 @@ impl Between {
         if let Some(left) = &mut self.dies_in {
             if *left == 0 {
                 self.dies_in = None;
+                self.killed_after = self.last.iter().nth_back(1).cloned().unwrap_or_default();
                 self.tally.note("an end at some call");
                 self.fs.kill();
                 return Ok(());
@@ -162,6 +165,7 @@ impl Host {
             people: people.clone(),
             fs: fs.clone(),
             dies_in: None,
+            killed_after: String::new(),
             users: 0,
             refusals: 0,
             calls: 0,

@@ -13,6 +13,7 @@
 //! works in a directory where nobody else does: it is everywhere as a plain one to which the same was done.
 
 mod host;
+mod kills;
 mod lone;
 mod people;
 mod rest;
@@ -22,6 +23,7 @@ mod world;
 
 use std::fmt;
 
+pub use kills::{LocalFile, UserChange, kill_at_each_call};
 pub use tally::{Tally, kinds};
 
 /// What a run is told.

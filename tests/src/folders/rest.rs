@@ -7,7 +7,7 @@ use pickbox_store::folder::Kind;
 use pickbox_store::folder::simulated::FileSystem;
 
 use super::people::{contents, lock};
-use super::world::World;
+use super::world::{COMMIT, DELIVER, FETCH, HEAR, LOOK, OFFER, SYNC, TURN, World};
 
 /// Rounds until all is quiet; a second of simulated time each.
 const ROUNDS_MAX: usize = 600;
@@ -15,8 +15,6 @@ const ROUNDS_MAX: usize = 600;
 const QUIET_ROUNDS: usize = 8;
 /// The same where directories without a watch are listed every 30 s.
 const QUIET_UNWATCHED: usize = 40;
-/// The part of the machinery that tells the engine what the watcher saw.
-const HEAR: usize = 1;
 /// Steps of one part in one round.
 const STEPS_MAX: usize = 400;
 
@@ -131,17 +129,17 @@ impl World {
 
     fn round(&mut self, at: usize) -> Result<bool, String> {
         let mut any = false;
-        for part in [0, 1, 2, 3, 6, 7, 5, 4] {
+        for part in [LOOK, HEAR, COMMIT, DELIVER, OFFER, FETCH, SYNC, TURN] {
             for _ in 0..STEPS_MAX {
                 let did = self.machinery(at, part)?;
                 // What has no watch is told of with every walk, changed or not.
                 any |= did && !(self.unwatched && part == HEAR);
                 // Looks are not told from idle turns.
-                if !did && (part != 0 || self.hosts[at].is_idle()) {
+                if !did && (part != LOOK || self.hosts[at].is_idle()) {
                     break;
                 }
-                if part == 0 {
-                    self.machinery(at, 1)?;
+                if part == LOOK {
+                    self.machinery(at, HEAR)?;
                     self.pass(1_000);
                 }
             }

@@ -22,6 +22,16 @@ use crate::sim::{Random, fold};
 /// Lines of a story.
 const STORY_LINES: usize = 2_000;
 
+// The parts of a daemon, for `World::machinery`.
+pub(super) const LOOK: usize = 0;
+pub(super) const HEAR: usize = 1;
+pub(super) const COMMIT: usize = 2;
+pub(super) const DELIVER: usize = 3;
+pub(super) const TURN: usize = 4;
+pub(super) const SYNC: usize = 5;
+pub(super) const OFFER: usize = 6;
+pub(super) const FETCH: usize = 7;
+
 pub(super) struct World {
     random: Random,
     pub(super) hosts: Vec<Host>,
@@ -98,11 +108,35 @@ impl World {
             host.fs.set_stamps(Duration::from_nanos(stamp));
         }
         let kills = random.pick(&[0, 5, 20]).unwrap_or(0);
+        let cuts = random.per_mille(300);
         let mut world = Self {
             kills,
-            cuts: random.per_mille(300),
+            cuts,
             unwatched: watches < usize::MAX,
             random,
+            ..Self::of(hosts, written)
+        };
+        world.report.hash = seed;
+        world.tell(format!(
+            "{count} hosts, users {users}, refusals {refusals}, kills {kills}, queue {queue}, \
+             watches {watches}, stamps {stamp} ns"
+        ));
+        world
+    }
+
+    /// Hosts on which nothing happens by chance.
+    pub(super) fn without_faults(count: usize) -> Self {
+        let written = Arc::new(Mutex::new(Written::default()));
+        Self::of((0..count).map(|at| Host::new(at, 0, written.clone())).collect(), written)
+    }
+
+    fn of(hosts: Vec<Host>, written: Shared<Written>) -> Self {
+        let count = hosts.len();
+        let mut world = Self {
+            kills: 0,
+            cuts: false,
+            unwatched: false,
+            random: Random::new(0),
             hosts,
             log: Vec::new(),
             held: HashMap::new(),
@@ -111,13 +145,9 @@ impl World {
             epoch: pickbox_raft::clock::now(),
             now_us: 0,
             cut_off: vec![false; count],
-            report: Report { hash: seed, ..Report::default() },
+            report: Report::default(),
         };
         world.append(Content::Members(members(count)));
-        world.tell(format!(
-            "{count} hosts, users {users}, refusals {refusals}, kills {kills}, queue {queue}, \
-             watches {watches}, stamps {stamp} ns"
-        ));
         world
     }
 
@@ -295,28 +325,28 @@ impl World {
         let name = ["look", "hear", "commit", "deliver", "turn", "sync", "offer", "fetch"];
         let host = &mut self.hosts[at];
         let did = match part {
-            0 => host.look(epoch, now).map(|()| false)?,
-            1 => host.hear(now)?,
-            2 if heard => self.commit(at)?,
-            3 if heard => {
+            LOOK => host.look(epoch, now).map(|()| false)?,
+            HEAR => host.hear(now)?,
+            COMMIT if heard => self.commit(at)?,
+            DELIVER if heard => {
                 let log = std::mem::take(&mut self.log);
                 let did = self.hosts[at].deliver(now, &log);
                 self.log = log;
                 did?
             }
-            4 => host.turn(now).map(|()| false)?,
-            5 => host.sync(now)?,
-            6 if heard => match host.offer(now)? {
+            TURN => host.turn(now).map(|()| false)?,
+            SYNC => host.sync(now)?,
+            OFFER if heard => match host.offer(now)? {
                 Some(offered) => {
                     self.held.insert(offered.content, offered.bytes);
                     true
                 }
                 None => false,
             },
-            7 if heard => self.fetch(at)?,
+            FETCH if heard => self.fetch(at)?,
             _ => false,
         };
-        if did && part != 1 {
+        if did && part != HEAR {
             self.tell(format!("host {at}: {}", name.get(part).copied().unwrap_or("?")));
         }
         Ok(did)

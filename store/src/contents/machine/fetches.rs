@@ -23,10 +23,10 @@ const LARGE_ACTIVE_MAX: usize = PULLS_ACTIVE_MAX / 2;
 #[derive(Debug, Default)]
 pub(super) struct Fetches {
     wanted: BTreeMap<ContentId, Fetch>,
-    /// Wanted contents that are still to be started.
+    /// Large contents that are still to be started.
     queue: VecDeque<ContentId>,
-    /// Small contents to be requested from peers.
-    small: VecDeque<ContentId>,
+    /// Small contents to be requested, by the peer that is to be asked.
+    small: BTreeMap<NodeId, VecDeque<ContentId>>,
     /// The open request to each peer.
     requests: BTreeMap<NodeId, SmallRequest>,
     /// The number of the last request.
@@ -38,6 +38,24 @@ pub(super) struct Fetches {
 impl Fetches {
     pub(super) fn is_empty(&self) -> bool {
         self.wanted.is_empty()
+    }
+
+    /// The next contents to request from this peer.
+    fn next_small_batch(&mut self, peer: NodeId) -> Vec<ContentId> {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let Some(queue) = self.small.get_mut(&peer) else { return batch };
+        while batch.len() < SMALL_BATCH_COUNT
+            && bytes < SMALL_BATCH_BYTES
+            && let Some(content) = queue.pop_front()
+        {
+            if let Some(Fetch { state: FetchState::Requested, size, .. }) =
+                self.wanted.get(&content)
+            {
+                bytes += usize::try_from(*size).unwrap_or(usize::MAX);
+                batch.push(content);
+            }
+        }
+        batch
     }
 }
 
@@ -132,32 +150,41 @@ impl Machine {
             requester,
         };
         self.fetches.wanted.insert(content, fetch);
+        self.queue_fetch(content);
+    }
+
+    /// Starts a fetch. A large content waits for its turn; small ones do not wait behind it.
+    fn queue_fetch(&mut self, content: ContentId) {
+        let Some(fetch) = self.fetches.wanted.get_mut(&content) else { return };
+        if fetch.is_small() {
+            let size = fetch.size;
+            return self.start_fetch(content, size);
+        }
+        fetch.state = FetchState::Queued;
         self.fetches.queue.push_back(content);
         self.start_queued_fetches();
     }
 
     /// Starts waiting fetches, as far as there is room.
     fn start_queued_fetches(&mut self) {
-        let mut held_back = VecDeque::new();
-        while let Some(content) = self.fetches.queue.pop_front() {
-            let Some(fetch) = self.fetches.wanted.get_mut(&content) else { continue };
-            let size = fetch.size;
-            if !fetch.is_small() {
-                if self.fetches.large_active.len() >= LARGE_ACTIVE_MAX {
-                    held_back.push_back(content);
-                    break;
-                }
-                self.fetches.large_active.insert(content);
-            }
-            if self.is_pulled_by_offer(content) {
-                self.set_state(content, FetchState::FromOffer);
-            } else {
-                self.set_state(content, FetchState::Local);
-                self.act(Action::Local { content, size });
-            }
+        while self.fetches.large_active.len() < LARGE_ACTIVE_MAX
+            && let Some(content) = self.fetches.queue.pop_front()
+        {
+            let Some(size) = self.fetches.wanted.get(&content).map(|fetch| fetch.size) else {
+                continue;
+            };
+            self.fetches.large_active.insert(content);
+            self.start_fetch(content, size);
         }
-        held_back.append(&mut self.fetches.queue);
-        self.fetches.queue = held_back;
+    }
+
+    fn start_fetch(&mut self, content: ContentId, size: u64) {
+        if self.is_pulled_by_offer(content) {
+            self.set_state(content, FetchState::FromOffer);
+        } else {
+            self.set_state(content, FetchState::Local);
+            self.act(Action::Local { content, size });
+        }
     }
 
     fn set_state(&mut self, content: ContentId, state: FetchState) {
@@ -189,8 +216,8 @@ impl Machine {
         let size = fetch.size;
         self.set_state(content, FetchState::Requested);
         if small {
-            self.fetches.small.push_back(content);
-            self.request_small();
+            self.fetches.small.entry(peer).or_default().push_back(content);
+            self.request_small(peer);
         } else {
             self.pull_content(content, size, peer);
         }
@@ -298,47 +325,19 @@ impl Machine {
         }
     }
 
-    /// Requests as many small contents from each idle peer as fit in one answer.
-    fn request_small(&mut self) {
-        let idle = |(id, peer): (&NodeId, &super::PeerState)| {
-            (peer.up && !self.fetches.requests.contains_key(id)).then_some(*id)
-        };
-        let idle: Vec<NodeId> = self.peers.iter().filter_map(idle).collect();
-        for peer in idle {
-            let contents = self.next_small_batch(peer);
-            if !contents.is_empty() {
-                self.fetches.batch += 1;
-                let batch = self.fetches.batch;
-                let asked = SmallRequest { batch, contents: contents.clone(), at: self.now };
-                self.fetches.requests.insert(peer, asked);
-                self.send(peer, Message::GetSmall { batch, contents });
-            }
+    /// Requests as many small contents from a peer as fit in one answer, unless it owes an answer.
+    fn request_small(&mut self, peer: NodeId) {
+        if self.fetches.requests.contains_key(&peer) {
+            return;
         }
-    }
-
-    /// The contents to request from this peer: those for which it is the best source.
-    fn next_small_batch(&mut self, peer: NodeId) -> Vec<ContentId> {
-        let mut batch = Vec::new();
-        let mut bytes = 0;
-        let mut others: Vec<ContentId> = Vec::new();
-        while batch.len() < SMALL_BATCH_COUNT
-            && others.len() < SMALL_BATCH_COUNT
-            && bytes < SMALL_BATCH_BYTES
-            && let Some(content) = self.fetches.small.pop_front()
-        {
-            let Some(fetch) = self.fetches.wanted.get(&content) else { continue };
-            if fetch.state != FetchState::Requested {
-                continue;
-            }
-            if self.source_for(fetch) == Some(peer) {
-                bytes += usize::try_from(fetch.size).unwrap_or(usize::MAX);
-                batch.push(content);
-            } else {
-                others.push(content);
-            }
+        let contents = self.fetches.next_small_batch(peer);
+        if !contents.is_empty() {
+            self.fetches.batch += 1;
+            let batch = self.fetches.batch;
+            let asked = SmallRequest { batch, contents: contents.clone(), at: self.now };
+            self.fetches.requests.insert(peer, asked);
+            self.send(peer, Message::GetSmall { batch, contents });
         }
-        self.fetches.small.extend(others);
-        batch
     }
 
     /// Small contents came.
@@ -369,22 +368,22 @@ impl Machine {
             if gone.contains(&content) {
                 self.source_gone(content, from);
             } else if !answered.contains(&content) {
-                self.fetches.small.push_back(content);
+                self.fetches.small.entry(from).or_default().push_back(content);
             } else if let Some(fetch) = self.fetches.wanted.get_mut(&content) {
                 // If the bytes turn out to be wrong, this peer is not asked again.
                 fetch.excluded.insert(from);
             }
         }
-        self.request_small();
+        self.request_small(from);
     }
 
-    /// The request to the peer may be lost.
+    /// The request to the peer may be lost, or the peer is away.
     pub(super) fn repeat_small_requests(&mut self, peer: NodeId) {
         let asked = self.fetches.requests.remove(&peer);
-        for content in asked.into_iter().flat_map(|asked| asked.contents) {
+        let queued = self.fetches.small.remove(&peer).unwrap_or_default();
+        for content in asked.into_iter().flat_map(|asked| asked.contents).chain(queued) {
             self.try_next_source(content);
         }
-        self.request_small();
     }
 
     /// A peer is connected (again). It may have what no other peer had.
@@ -405,11 +404,9 @@ impl Machine {
             if self.is_pulling(content) {
                 self.try_next_source(content);
             } else {
-                self.set_state(content, FetchState::Queued);
-                self.fetches.queue.push_back(content);
+                self.queue_fetch(content);
             }
         }
-        self.start_queued_fetches();
     }
 
     pub(super) fn tick_fetches(&mut self) {
@@ -427,7 +424,9 @@ impl Machine {
         let silent: Vec<NodeId> = silent.map(|(peer, _)| *peer).collect();
         for peer in silent {
             let asked = self.fetches.requests.remove(&peer);
-            for content in asked.into_iter().flat_map(|asked| asked.contents) {
+            // Each further request to it would take as long.
+            let queued = self.fetches.small.remove(&peer).unwrap_or_default();
+            for content in asked.into_iter().flat_map(|asked| asked.contents).chain(queued) {
                 self.source_gone(content, peer);
             }
         }

@@ -17,6 +17,7 @@ use crate::engine::ports::{Answer, Scope};
 use crate::engine::state::Engine;
 use crate::folder::{NewFile, Properties};
 use crate::name::Name;
+use crate::node_status::PAUSED;
 use crate::why::cut;
 use crate::xattr::Xattrs;
 
@@ -140,8 +141,9 @@ impl Engine {
         let (here, there) =
             (self.outbound.outbox.len(), self.inbound.todo.len() + self.inbound.stuck.len());
         Some(format!(
-            "paused {since} on {node}: {why}. Nothing is proposed or placed; {here} edits of this folder and {there} changes of \
-             others wait. `pickbox resume` ends it on this node, `pickbox resume --all` on all"
+            "{PAUSED} {since} on {node}: {why}. Nothing is proposed or placed; {here} edits of this folder and {there} changes of \
+             others wait. `pickbox resume` on {} ends it there, `pickbox resume --all` everywhere",
+            self.name
         ))
     }
 }

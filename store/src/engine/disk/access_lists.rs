@@ -141,11 +141,13 @@ impl Engine {
 
     fn look_for_lists(&mut self, id: LocalId) -> Result<(), Fatal> {
         let Some(mut row) = self.row(id)? else { return Ok(()) };
-        let Some(attached) = self.look_at_attached(row.parent, &row.name) else { return Ok(()) };
         let Some(seen) = row.seen.take() else { return Ok(()) };
+        let at = (row.parent, &row.name);
+        let Some(attached) = self.look_at_attached(at, &seen.stat, Some(&seen)) else {
+            return Ok(());
+        };
         // Another file may have the name by now: its list is not for this content. The watcher will report it.
-        let attached =
-            self.as_looked_at((row.parent, &row.name), &seen.stat, Some(&seen), attached);
+        let attached = self.as_looked_at(at, &seen.stat, Some(&seen), attached);
         let Some(attached) = attached.filter(|attached| !seen.has(attached)) else { return Ok(()) };
         row.seen = Some(seen.with(Some(attached)));
         self.set_row(id, Some(&row))?;

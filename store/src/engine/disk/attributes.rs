@@ -22,7 +22,12 @@ impl Engine {
         let Attributes { mode, mtime, owner, xattrs } = attributes;
         let lists = self.lists_here(xattrs);
         let mode = if lists.is_some() { self.mode_here(*mode, xattrs) } else { *mode };
-        let owner = owner.as_ref().filter(|_| self.disk.owners.rule == OwnerRule::Keep);
+        let (mode, owner) = match owner {
+            Some(owner) if self.disk.owners.rule == OwnerRule::Own => {
+                (self.mode_without_owner(mode, owner), None)
+            }
+            owner => (mode, owner.as_ref()),
+        };
         Properties {
             mode,
             mtime: *mtime,

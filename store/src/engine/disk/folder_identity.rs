@@ -189,7 +189,7 @@ fn is_marked_now(folder: &Folder, mark: &str) -> bool {
 
 /// Drops every row of the folder. Rows in quarantine stay, because the quarantine lies beside the folder.
 fn forget_placed(index: &Index) -> Result<(), Fatal> {
-    let mut tables = Tables::of(index.tables()?);
+    let mut tables = Tables::of(index)?;
     let mut found = tables.nameless(usize::MAX)?;
     let mut stack = found.clone();
     stack.push(LocalId::ROOT);

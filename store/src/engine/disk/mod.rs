@@ -8,6 +8,7 @@ mod access_lists;
 mod attributes;
 mod directories;
 pub(super) mod folder_identity;
+mod foreign_group;
 mod owners;
 mod returning;
 mod root;

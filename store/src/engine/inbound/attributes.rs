@@ -19,7 +19,7 @@ impl Engine {
             // Files in the directory go first: they must not wait behind it.
             return Err(WaitReason::Undecided.into());
         }
-        let properties = self.properties(&wanted);
+        let properties = self.properties(&record.attributes);
         let xattrs = match change_xattrs(&dir, &row.name, &seen, &wanted.xattrs) {
             Ok(xattrs) => xattrs,
             Err(error) => return self.examine_and_wait(error, row.parent, &row.name),

@@ -30,7 +30,7 @@ impl Engine {
         id: FileId,
         record: &Record,
     ) -> Placing<()> {
-        let mut staged = self.stage_any(id, record)?;
+        let mut staged = self.stage_new(id, record)?;
         let (of, is_labelled) =
             (self.properties(&record.attributes), self.disk.folder.is_labelled());
         match self.disk.staging.inherit_from_directory(&staged.name, &of, dir, is_labelled) {
@@ -39,7 +39,7 @@ impl Engine {
             Err(error) => return self.not_exposed(&staged, error, parent, &record.name),
         }
         let row = self.new_row(parent, id, record, &staged);
-        self.note_intent(local, &row)?;
+        self.note_intent(local, &row).inspect_err(|_| self.unstage(&staged))?;
         match self.disk.staging.rename_no_replace(&staged.name, dir, &record.name) {
             Ok(()) => {
                 let made = self.exposed_now(&staged, record);
@@ -122,7 +122,7 @@ impl Engine {
             name: row.name.clone(),
             ..self.new_row(row.parent, id, record, &staged)
         };
-        self.note_intent(local, &new)?;
+        self.note_intent(local, &new).inspect_err(|_| self.unstage(&staged))?;
         if old_seen.stat.kind == Kind::Directory {
             return self.put_for_directory(local, new, (&dir, &staged), record);
         }

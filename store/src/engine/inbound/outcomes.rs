@@ -216,10 +216,7 @@ impl Engine {
 
     /// Moves such a row out of the folder; what it holds goes into the other one.
     fn dissolve(&mut self, id: LocalId, row: Placed) -> Result<(), Fatal> {
-        if or_waits(self.evict(id, row))?.is_ok() {
-            self.inbound.quarantined.insert(id, self.clock.now_ms);
-        }
-        Ok(())
+        or_waits(self.evict(id, row)).map(drop)
     }
 
     /// Another row stands for the directory `file` from now on. What no user moved out of it follows, and this is not

@@ -23,6 +23,8 @@ use crate::record::{Body, FileId, Record};
 
 /// Files placed before the engine looks at its other inputs again.
 const PLACED_PER_TURN_MAX: usize = 256;
+/// Bytes of small contents in memory from which on files are placed first.
+const BACKLOG_BYTES: usize = 512 * 1024;
 /// Files tried again in one go.
 const RETRIED_MAX: usize = 256;
 /// Contents checked in one go for whether they are still being fetched.
@@ -47,6 +49,14 @@ impl Engine {
             self.try_place(id)?;
         }
         self.flush_journal()
+    }
+
+    /// Whether files of applied entries must be placed before more entries are applied. Otherwise their contents
+    /// outgrow the memory and take a detour over staging.
+    pub(in crate::engine) fn has_backlog(&self) -> bool {
+        self.inbound.todo.len() >= PLACED_PER_TURN_MAX
+            && self.inbound.incoming.total >= BACKLOG_BYTES
+            && self.may_place()
     }
 
     /// Places the files that waited for a content that is here now.

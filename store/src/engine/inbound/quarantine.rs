@@ -76,15 +76,18 @@ impl Engine {
         let local = self.new_local();
         let stood = base.as_ref().map(|base| &base.view.place.name);
         let kept = self.quarantine_name(local, stood);
-        if let Err(error) = self.disk.staging.rename_no_replace(name, &self.disk.quarantine, &kept)
-        {
-            log::warn!("event=quarantine_failed error=\"{error}\"");
-            return Ok(());
-        }
         // Its content is read once no program writes to it any more.
         let seen = Some(Seen { body: None, ..seen });
         let row = Placed { parent: LocalId::QUARANTINE, name: kept, seen, base, hold: None };
+        // The row goes first: after a kill, only it tells of which version the file is an edit.
         self.set_row(local, Some(&row))?;
+        self.flush_journal()?;
+        if let Err(error) =
+            self.disk.staging.rename_no_replace(name, &self.disk.quarantine, &row.name)
+        {
+            log::warn!("event=quarantine_failed error=\"{error}\"");
+            return self.set_row(local, None);
+        }
         self.inbound.quarantined.insert(local, self.clock.now_ms);
         self.sweep_one(local, row)
     }

@@ -107,6 +107,8 @@ impl Engine {
             return Err(WaitReason::Undecided.into());
         }
         self.set_row(local, Some(&row))?;
+        // If another row comes to stand for its file, only the sweep takes it out of quarantine again.
+        self.inbound.quarantined.insert(local, self.clock.now_ms);
         Ok(())
     }
 
@@ -153,6 +155,7 @@ impl Engine {
                 }
                 return Err(WaitReason::Undecided.into());
             }
+            self.inbound.quarantined.remove(&local);
             row = moved;
         }
         row.base = row.base.map(|base| with_place(base, record));
@@ -162,7 +165,7 @@ impl Engine {
             let same = seen.stat.same_content_hint(&stat);
             let body = seen.body.clone().filter(|_| same);
             // A user may have changed attributes meanwhile. Until now only the change time showed it.
-            let attached = self.look_at_attached(parent, &row.name);
+            let attached = self.look_at_attached((parent, &row.name), &stat, Some(seen));
             *seen = self.seen(stat, body, Some(&seen.clone())).with(attached);
         }
         self.lifecycle.unsynced.insert(local);

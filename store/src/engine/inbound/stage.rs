@@ -119,6 +119,18 @@ impl Engine {
         }
     }
 
+    /// As [`Self::stage_any`], for a free name in the folder. No file of a user comes out in exchange, so a content
+    /// from memory needs no name by which a start could tell the two apart. This saves a rename.
+    pub(super) fn stage_new(&mut self, id: FileId, record: &Record) -> Result<Staged, WaitReason> {
+        let Body::File { content, .. } = record.body else { return self.stage_any(id, record) };
+        let (properties, xattrs) = (self.properties(&record.attributes), &record.attributes.xattrs);
+        let Some(bytes) = self.inbound.incoming.get(id, content) else {
+            return self.stage_any(id, record);
+        };
+        let written = self.disk.staging.write_unnamed(NewFile { bytes, properties, xattrs });
+        written.map(|(name, stat)| Staged::new(name, stat)).map_err(WaitReason::Blocked)
+    }
+
     /// Makes the file, symlink or directory of a record in staging.
     pub(in crate::engine) fn stage_any(
         &mut self,

@@ -37,11 +37,22 @@ impl Engine {
                 continue;
             }
             let Ok(stat) = self.disk.staging.stat(&name) else { continue };
+            if self.finish_quarantining(&name, &stat)? {
+                continue;
+            }
             let file = parse_file_id(&text);
             let hash = text.rsplit('.').next().unwrap_or_default();
             self.recover_staged(&name, stat, file, hash, before)?;
         }
         Ok(())
+    }
+
+    /// Moves a file to quarantine if its row is there already: the run ended between the two.
+    fn finish_quarantining(&mut self, name: &Name, stat: &Stat) -> Result<bool, Fatal> {
+        let Some(id) = self.tables()?.of_inode(stat.ino)? else { return Ok(false) };
+        let Some(row) = self.row(id)?.filter(Self::is_displaced) else { return Ok(false) };
+        Ok(row.seen.is_some_and(|seen| seen.stat.same_inode(stat))
+            && self.disk.staging.rename_no_replace(name, &self.disk.quarantine, &row.name).is_ok())
     }
 
     fn recover_staged(

@@ -133,9 +133,7 @@ impl Engine {
         replayed: Replay,
         before: &mut BTreeMap<FileId, Placed>,
     ) -> Result<(), Fatal> {
-        for (id, row) in replayed.rows {
-            self.tables()?.put(id, row.as_ref())?;
-        }
+        self.tables()?.put_all(&replayed.rows)?;
         let Some((id, row)) = replayed.intent else { return Ok(()) };
         let Some(row) = self.exposed(row) else { return Ok(()) };
         if let (Some(old), Some(base)) = (self.row(id)?, &row.base) {

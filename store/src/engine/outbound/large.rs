@@ -3,7 +3,7 @@
 use pickbox_raft::core::ids::NodeId;
 
 use crate::agreed::Touched;
-use crate::content_id::ContentId;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::{ContentCommand, ContentEvent, FailReason, FetchFailure, Ticket};
 use crate::engine::clients::pending_transactions::Part;
 use crate::engine::disk::state_dir::names_in;
@@ -110,11 +110,15 @@ impl Engine {
         };
         for name in names_in(&self.disk.staging)? {
             let Some(content) = content_of_whole(&name) else { continue };
-            if let Some(size) = self.unplaced_size(content)? {
-                // The content is here, so the worker answers at once.
-                let from = Vec::new();
-                let fetch = ContentCommand::Fetch { content, size, from };
-                self.out.push_back(Outgoing::Content(fetch));
+            match self.unplaced_size(content)? {
+                None => {}
+                // It came in the log, not by an offer. The worker does not know it, and would fetch it again.
+                Some(..=INLINE_BYTES_MAX) => self.contents.leftovers.stashed(content),
+                Some(size) => {
+                    // The content is here, so the worker answers at once.
+                    let fetch = ContentCommand::Fetch { content, size, from: Vec::new() };
+                    self.out.push_back(Outgoing::Content(fetch));
+                }
             }
         }
         self.out.push_back(Outgoing::Content(ContentCommand::Close { origin, incarnation }));

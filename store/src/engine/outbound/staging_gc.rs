@@ -29,12 +29,21 @@ pub(in crate::engine) struct StagingGc {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leftover {
     pub(super) content: ContentId,
-    /// The offer of a peer that brought it and has ended.
-    pub(super) offer: Option<(NodeId, OfferId)>,
+    pub(super) source: LeftoverSource,
     /// The last entry that may name it.
     pub(super) after: LogIndex,
-    /// Whether no file waits for it any more, although it may still be on its way.
-    pub(super) is_unwanted: bool,
+}
+
+/// How a content came into staging.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LeftoverSource {
+    /// By this offer of a peer, which has ended.
+    Offer(NodeId, OfferId),
+    Fetched,
+    /// It may still be on its way, but no file waits for it any more.
+    Unwanted,
+    /// The engine wrote it from a log entry.
+    Stashed,
 }
 
 impl StagingGc {
@@ -45,17 +54,22 @@ impl StagingGc {
     /// An offer of a peer has ended.
     pub(in crate::engine) fn offered(&mut self, over: &EndedOffer) {
         let EndedOffer { origin, id, content, after } = *over;
-        self.add(Leftover { content, offer: Some((origin, id)), after, is_unwanted: false });
+        self.add(Leftover { content, source: LeftoverSource::Offer(origin, id), after });
     }
 
     /// A content was fetched for a file.
     pub(in crate::engine) fn fetched(&mut self, content: ContentId) {
-        self.add(Leftover { content, offer: None, after: LogIndex::ZERO, is_unwanted: false });
+        self.add(Leftover { content, source: LeftoverSource::Fetched, after: LogIndex::ZERO });
     }
 
     /// A content may be on its way, but no file waits for it any more.
     pub(super) fn unwanted(&mut self, content: ContentId) {
-        self.add(Leftover { content, offer: None, after: LogIndex::ZERO, is_unwanted: true });
+        self.add(Leftover { content, source: LeftoverSource::Unwanted, after: LogIndex::ZERO });
+    }
+
+    /// The engine wrote a content from a log entry.
+    pub(super) fn stashed(&mut self, content: ContentId) {
+        self.add(Leftover { content, source: LeftoverSource::Stashed, after: LogIndex::ZERO });
     }
 
     /// The start found a content in staging.

@@ -3,7 +3,7 @@
 use crate::content_id::ContentId;
 use crate::contents::ContentCommand;
 use crate::engine::fatal::Fatal;
-use crate::engine::outbound::staging_gc::Leftover;
+use crate::engine::outbound::staging_gc::{Leftover, LeftoverSource};
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 
@@ -42,7 +42,8 @@ impl Engine {
     pub(super) fn leftovers_tick(&mut self) -> Result<(), Fatal> {
         for _ in 0..LOOKS_PER_TICK.min(self.contents.leftovers.len()) {
             let Some(leftover) = self.contents.leftovers.pop() else { break };
-            let Leftover { content, offer, after, is_unwanted } = leftover;
+            let Leftover { content, source, after } = leftover;
+            let is_unwanted = source == LeftoverSource::Unwanted;
             let is_coming = self.contents.transfers.fetching.contains(&content);
             if is_unwanted && !is_coming {
                 // It has arrived, and the queue has another item for that.
@@ -55,7 +56,11 @@ impl Engine {
                 self.contents.leftovers.add(leftover);
                 continue;
             }
-            if let Some((origin, id)) = offer {
+            if source == LeftoverSource::Stashed {
+                self.retire_staged(content, self.me);
+                continue;
+            }
+            if let LeftoverSource::Offer(origin, id) = source {
                 self.out.push_back(Outgoing::Content(ContentCommand::Forget { origin, id }));
             }
             self.contents.transfers.fetching.remove(&content);

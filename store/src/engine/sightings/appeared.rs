@@ -11,7 +11,7 @@ use crate::engine::state::Engine;
 use crate::folder::{FolderError, Kind, ReplicatedAttributes, Stat};
 use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::observation::Hint;
-use crate::placed::{LocalId, Placed, Tables};
+use crate::placed::{LocalId, Placed, Seen, Tables};
 
 impl Engine {
     /// Takes in a file, symlink or directory that was seen at a name.
@@ -32,7 +32,7 @@ impl Engine {
         }
         let is_as_known = known.is_some_and(|known| is_unchanged(known, &found.stat));
         if (!is_as_known || hint.has(Hint::ATTRIBUTES))
-            && let Some(attached) = self.look_at_attached(parent, name)
+            && let Some(attached) = self.look_at_attached((parent, name), &found.stat, known)
         {
             let at = (parent, name);
             let Some(attached) = self.as_looked_at(at, &found.stat, known, attached) else {
@@ -102,7 +102,7 @@ impl Engine {
     /// Whether the directory at a name, or one below it, must be listed again. A walk that was asked for by the former
     /// path does not find it.
     fn owes_list_below(&mut self, parent: LocalId, name: &Name) -> Result<bool, Fatal> {
-        let tables = Tables::of(self.index.tables()?);
+        let tables = Tables::of(&self.index)?;
         let Some(top) = tables.at(parent, name)? else { return Ok(false) };
         for (ino, btime) in &self.sightings.given_up {
             let mut at = tables.of_inode(*ino)?;
@@ -257,8 +257,9 @@ impl Engine {
     /// it.
     pub(in crate::engine) fn look_at_attached(
         &mut self,
-        parent: LocalId,
-        name: &Name,
+        (parent, name): (LocalId, &Name),
+        stat: &Stat,
+        known: Option<&Seen>,
     ) -> Option<ReplicatedAttributes> {
         let dir = self.dir(parent).ok()?;
         let found = dir.user_attributes(name).ok()?;
@@ -270,7 +271,8 @@ impl Engine {
             let name = first.escape_ascii();
             log::warn!("event=attributes_left_out path=\"{path}\" count={count} first={name}");
         }
-        Some(found.kept)
+        let group = self.group_rights((&dir, stat), known, found.kept.group);
+        Some(ReplicatedAttributes { group, ..found.kept })
     }
 
     fn new_thing(

@@ -161,12 +161,9 @@ impl Engine {
         let Some(parent) = self.directory_seen(known)? else { return self.look_above(directory) };
         let mut changed = Vec::new();
         {
-            let tables = Tables::of(self.index.tables()?);
+            let tables = Tables::of(&self.index)?;
             for (name, stat) in looks {
-                let known = match tables.at(parent, &name)? {
-                    Some(id) => tables.get(id)?.map(|row| (id, row)),
-                    None => None,
-                };
+                let known = tables.uncached_at(parent, &name)?;
                 let is_even = known.is_some_and(|(id, row)| {
                     self.stands_as_agreed(id, &row, &stat)
                         && !self.is_known_trouble(directory, &name)

@@ -58,7 +58,7 @@ fn fleet() -> Option<Fleet> {
     );
     fs::remove_file(fleet.hosts[0].path("probe")).unwrap();
     if let Err(errno) = probe {
-        println!("this file system has no access lists: {errno}");
+        println!("skipped: this file system has no access lists: {errno}");
         return None;
     }
     Some(fleet)
@@ -180,7 +180,8 @@ fn a_list_that_came_after_the_look_gives_no_right_to_what_was_looked_at() {
     let list = list(0o600, 4, (1000, 4));
     setxattr(fleet.hosts[0].path("f"), ACCESS, &list, XattrFlags::empty()).unwrap();
     let engine = fleet.hosts[0].engine();
-    let found = engine.look_at_attached(LocalId::ROOT, &name).unwrap();
+    let now = engine.disk.folder.root().stat(&name).unwrap();
+    let found = engine.look_at_attached((LocalId::ROOT, &name), &now, None).unwrap();
     assert!(found.xattrs.has_lists());
     let of = |engine: &mut Engine, stat| {
         engine.as_looked_at((LocalId::ROOT, &name), stat, None, found.clone())

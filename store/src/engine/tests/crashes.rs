@@ -16,7 +16,7 @@ use crate::folder::{NewFile, Properties};
 use crate::name::{Name, RelPath};
 use crate::observation::{Observation, Seen, Sighting};
 use crate::op::Refusal;
-use crate::placed::LocalId;
+use crate::placed::{LocalId, Placed};
 use crate::syncer::SyncDone;
 
 /// Trap T19, fault 1: a change commits, its host dies before it hears of that, and a user goes on.
@@ -611,4 +611,49 @@ fn the_offer_of_a_file_that_went_ends_there() {
         fleet.assert_same();
         assert!(fleet.hosts[0].tree().is_empty(), "{:?}", fleet.hosts[0].tree());
     }
+}
+
+/// A directory that took the place of a younger one stands for its file. The journal has the older row first.
+#[test]
+fn a_row_that_took_over_a_file_has_it_after_a_kill() {
+    let (mut fleet, local, row) = with_a_directory();
+    let engine = fleet.hosts[1].engine();
+    let (younger, file) = (engine.new_local(), row.base.as_ref().unwrap().id);
+    engine.set_row(local, Some(&Placed { base: None, ..row.clone() })).unwrap();
+    engine.set_row(younger, Some(&Placed { seen: None, ..row })).unwrap();
+    engine.index.checkpoint().unwrap();
+    engine.inherit(local, younger).unwrap();
+    engine.flush_journal().unwrap();
+    fleet.kill(1);
+    fleet.start(1);
+    assert_eq!(fleet.hosts[1].engine().row_of(file).unwrap(), Some(local));
+    fleet.converge();
+    fleet.assert_same();
+}
+
+/// P3: no file stays behind in quarantine while nothing counts as pending.
+#[test]
+fn a_directory_that_is_made_anew_gets_what_the_former_one_held() {
+    let (mut fleet, local, row) = with_a_directory();
+    let engine = fleet.hosts[1].engine();
+    // Another row takes the file and goes: no row stands for it then.
+    let other = engine.new_local();
+    engine.set_row(local, Some(&Placed { base: None, ..row.clone() })).unwrap();
+    engine.set_row(other, Some(&Placed { seen: None, ..row.clone() })).unwrap();
+    engine.set_row(local, Some(&row)).unwrap();
+    engine.set_row(other, None).unwrap();
+    fleet.converge();
+    fleet.assert_same();
+    assert_eq!(fleet.hosts[1].read("d/f"), "inside");
+}
+
+/// Two hosts with the file `d/f`, and the row of `d` on the second one.
+fn with_a_directory() -> (Fleet, LocalId, Placed) {
+    let mut fleet = Fleet::new(2);
+    std::fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+    share(&mut fleet, 0, "d/f", "inside");
+    let engine = fleet.hosts[1].engine();
+    let local = engine.resolve_local(&rel("d")).unwrap().unwrap();
+    let row = engine.row(local).unwrap().unwrap();
+    (fleet, local, row)
 }

@@ -274,7 +274,7 @@ fn what_may_not_be_changed_is_named_and_the_rest_goes_on() {
     let paths = ["f", "mode", "gone", "d"].map(|path| fleet.hosts[1].path(path));
     let flags: Option<Vec<Immutable>> = paths.into_iter().map(Immutable::make).collect();
     let Some(flags) = flags else {
-        println!("immutable files need root, chattr and a file system that has them");
+        println!("skipped: immutable files need root, chattr and a file system that has them");
         return;
     };
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o600);

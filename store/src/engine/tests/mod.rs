@@ -6,6 +6,7 @@ mod barriers;
 mod changes;
 mod compare;
 mod conflicts;
+mod costs;
 mod crashes;
 mod deletion_limits;
 mod directory_identity;

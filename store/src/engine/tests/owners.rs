@@ -13,7 +13,7 @@ use crate::owner::OwnerRule::{Keep, Own};
 /// Hosts by these rules; the first two call alice 1000 and 2000. `None` without root.
 fn fleet(rules: &[OwnerRule]) -> Option<Fleet> {
     if !rustix::process::geteuid().is_root() {
-        println!("giving files away needs root");
+        println!("skipped: giving files away needs root");
         return None;
     }
     let mut fleet = Fleet::new(u64::try_from(rules.len()).unwrap());
@@ -217,4 +217,53 @@ fn a_set_group_id_directory_changes_hands_whole() {
     assert_eq!((fleet.owner(1, "d"), mode(&fleet, "d")), ((0, 4444), 0o3777));
     fs::set_permissions(&file, PermissionsExt::from_mode(0o755)).unwrap();
     fleet.assert_quiet();
+}
+
+impl Fleet {
+    fn modes(&self, path: &str) -> Vec<u32> {
+        self.hosts.iter().map(|host| host.path(path).metadata().unwrap().mode() & 0o7777).collect()
+    }
+
+    /// Sets group and mode on the first host, and lets everybody see it.
+    fn grant(&mut self, path: &str, gid: u32, mode: u32) {
+        fs::set_permissions(self.hosts[0].path(path), PermissionsExt::from_mode(mode)).unwrap();
+        self.give_away(0, path, (0, gid));
+    }
+}
+
+/// P11: where the group is not replicated, its rights do not go to the group of the daemon.
+#[test]
+fn rights_of_a_group_go_to_no_other_group() {
+    for rules in [[Own, Own], [Own, Keep], [Keep, Own]] {
+        let Some(mut fleet) = fleet(&rules) else { return };
+        fleet.hosts[0].write("new", "for staff");
+        fleet.grant("new", 50, 0o640);
+        assert_eq!(fleet.modes("new"), [0o640, 0o600], "{rules:?}");
+        share(&mut fleet, 0, "new", "edited");
+        assert_eq!(fleet.modes("new"), [0o640, 0o600], "{rules:?}");
+        share(&mut fleet, 0, "old", "for all");
+        fleet.grant("old", 50, 0o664);
+        assert_eq!(fleet.modes("old"), [0o664, 0o644], "{rules:?}");
+        fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+        fleet.grant("d", 50, 0o750);
+        assert_eq!(fleet.modes("d"), [0o750, 0o700], "{rules:?}");
+        fleet.grant("new", 0, 0o660);
+        assert_eq!(fleet.modes("new"), [0o660; 2], "{rules:?}: the group of the daemons");
+        let entries = fleet.log_len();
+        fleet.converge();
+        assert_eq!(fleet.log_len(), entries, "{rules:?}: the difference is no edit");
+    }
+}
+
+/// A team shares a folder that has its group and the set-group-ID bit on every host.
+#[test]
+fn the_group_of_a_shared_folder_keeps_its_rights() {
+    let Some(mut fleet) = fleet(&[Own, Own]) else { return };
+    for (host, staff) in fleet.hosts.iter().zip([50, 51]) {
+        chown(host.path(""), None, Some(staff)).unwrap();
+        fs::set_permissions(host.path(""), PermissionsExt::from_mode(0o2770)).unwrap();
+    }
+    fleet.hosts[0].write("f", "ours");
+    fleet.grant("f", 50, 0o660);
+    assert_eq!((fleet.modes("f"), fleet.owners("f")), (vec![0o660; 2], vec![(0, 50), (0, 51)]));
 }

@@ -350,7 +350,7 @@ fn the_folder_of_another_cluster_is_refused_at_a_readmission() {
     share(&mut fleet, 0, "f", "one");
     let folder = fleet.hosts[1].engine().disk.folder.reopen().unwrap();
     if folder.root().mark().is_none() {
-        println!("this file system keeps no attributes");
+        println!("skipped: this file system keeps no attributes");
         return;
     }
     folder.root().set_mark("pickbox 1 00000000000000000000000000000001 2").unwrap();

@@ -144,7 +144,7 @@ fn attributes_that_are_too_long_stay_on_their_host() {
     let path = fleet.hosts[0].path("f");
     let set = |name: &str, value: &[u8]| setxattr(&path, name, value, XattrFlags::empty());
     if set("user.long", &vec![b'x'; 5000]).is_err() {
-        println!("this file system holds less than the log does");
+        println!("skipped: this file system holds less than the log does");
         return;
     }
     set("user.pickbox", b"not the folder's").unwrap();
@@ -180,7 +180,7 @@ fn a_node_that_cannot_hold_attributes_takes_them_from_nobody() {
     fleet.kill(1);
     let home = fleet.hosts[1].state().parent().unwrap().to_owned();
     let Some(_bare) = Bare::over(home.clone()) else {
-        println!("mounting a file system without attributes needs root");
+        println!("skipped: mounting a file system without attributes needs root");
         return;
     };
     for dir in ["folder", "state"] {

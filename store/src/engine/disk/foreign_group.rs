@@ -1,0 +1,61 @@
+//! Rights of a group that a node without replicated owners cannot hand on (P11).
+//!
+//! Such a node gives a new file the group that the kernel would: that of the daemon, or that of a set-group-ID
+//! directory. Any other group is *foreign*: its rights would go to different people. So a foreign group counts as
+//! having no more rights than everybody.
+
+use crate::access_list::RIGHTS;
+use crate::engine::state::Engine;
+use crate::folder::{Dir, Stat, with_group};
+use crate::owner::{Owner, OwnerRule};
+use crate::placed::Seen;
+
+/// A directory with this bit passes its group on to new entries (inode(7)).
+const SET_GROUP_ID: u16 = 0o2000;
+
+impl Engine {
+    /// The rights of the owning group that go into the log, if they are not those of the mode. `listed` are its rights
+    /// by an access list.
+    pub(in crate::engine) fn group_rights(
+        &mut self,
+        (dir, stat): (&Dir, &Stat),
+        known: Option<&Seen>,
+        listed: Option<u16>,
+    ) -> Option<u16> {
+        let (rights, others) = (listed.unwrap_or(stat.mode >> 3 & RIGHTS), stat.mode & RIGHTS);
+        // Rights that the log has already are not taken back, or an upgrade would lock out a team.
+        let is_agreed = |known: &Seen| {
+            (known.stat.gid, known.stat.mode) == (stat.gid, stat.mode)
+                && known.attributes().mode >> 3 & RIGHTS == rights
+        };
+        let travels = self.disk.owners.rule == OwnerRule::Keep
+            || rights & !others == 0
+            || self.gives_group(dir, stat.gid)
+            || known.is_some_and(is_agreed)
+            || self.seen_elsewhere(stat).as_ref().is_some_and(is_agreed);
+        if travels { listed } else { Some(rights & others) }
+    }
+
+    /// What was last seen of a file that may have been renamed.
+    fn seen_elsewhere(&mut self, stat: &Stat) -> Option<Seen> {
+        let id = self.tables().ok()?.of_inode(stat.ino).ok()??;
+        self.row(id).ok()??.seen.filter(|seen| seen.stat.same_inode(stat))
+    }
+
+    /// The mode to set for a file to which another node gave this owner.
+    pub(super) fn mode_without_owner(&mut self, mode: u16, owner: &Owner) -> u16 {
+        let closed = with_group(mode, mode >> 3 & mode);
+        // The group of root is that of the other daemon, and this daemon's group stands for it.
+        if closed == mode || owner.group.id() == 0 {
+            return mode;
+        }
+        let gid = self.disk.owners.accounts.resolve(owner).gid;
+        if gid != 0 && self.gives_group(self.disk.folder.root(), gid) { mode } else { closed }
+    }
+
+    /// Whether files that this daemon places in a directory may get this group.
+    fn gives_group(&self, dir: &Dir, gid: u32) -> bool {
+        self.disk.staging.stat_self().is_ok_and(|own| own.gid == gid)
+            || dir.stat_self().is_ok_and(|dir| dir.mode & SET_GROUP_ID != 0 && dir.gid == gid)
+    }
+}

@@ -1,0 +1,47 @@
+//! What a file costs, in counts that do not depend on the machine.
+
+use super::fleet::Fleet;
+use crate::contents::ContentCommand;
+
+/// The writer's node and a receiver open tables of placed only for keys that they meet for the first time.
+#[test]
+fn a_new_file_opens_few_tables() {
+    const FILES: u64 = 30;
+    let mut fleet = Fleet::new(2);
+    let openings = |fleet: &mut Fleet| {
+        [0, 1].map(|at| fleet.hosts[at].engine().index.placed_cache().openings())
+    };
+    let before = openings(&mut fleet);
+    for number in 0..FILES {
+        fleet.hosts[0].write(&format!("f{number}"), &number.to_string());
+    }
+    fleet.look(0);
+    fleet.settle();
+    fleet.look(1);
+    fleet.assert_same();
+    for (before, after) in before.into_iter().zip(openings(&mut fleet)) {
+        assert!(after - before <= 6 * FILES, "{} openings", after - before);
+    }
+}
+
+/// A node that comes back reads more contents from the log than its memory takes. The rest waits in staging.
+#[test]
+fn contents_from_the_log_are_not_fetched_again() {
+    let mut fleet = Fleet::new(2);
+    fleet.stop(1);
+    let text = |number: usize| format!("{number:8}").repeat(4096);
+    for number in 0..280 {
+        fleet.hosts[0].write(&format!("f{number:03}"), &text(number));
+    }
+    // This one it has already, so its content is never taken from staging.
+    fleet.hosts[1].write("f279", &text(279));
+    fleet.look(0);
+    fleet.settle();
+    fleet.start(1);
+    fleet.converge();
+    fleet.assert_same();
+    let fetches =
+        fleet.told.iter().filter(|(_, told)| matches!(told, ContentCommand::Fetch { .. }));
+    assert_eq!(fetches.count(), 0);
+    assert_eq!(std::fs::read_dir(fleet.hosts[1].state().join("staging")).unwrap().count(), 0);
+}

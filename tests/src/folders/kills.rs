@@ -1,0 +1,97 @@
+//! A node is killed at each of its system calls in turn while it places a change of another node.
+//!
+//! Random seeds seldom meet one particular call, such as the one between an exchange and its note in the journal.
+
+use pickbox_store::content_id::ContentId;
+use pickbox_store::folder::simulated::FileSystem;
+use rustix::io::Errno;
+
+use super::people::lock;
+use super::world::{COMMIT, DELIVER, HEAR, LOOK, TURN, World};
+
+/// Rounds of a tenth of a second in which the writer's node commits a change.
+const COMMIT_ROUNDS: usize = 30;
+/// What a user of the killed node wrote just before.
+const UNSEEN_EDIT: &[u8] = b"an edit that the daemon has not seen";
+
+/// What a user does in a folder that has the files `a`, `b` and `d/c`.
+pub type UserChange = fn(&FileSystem) -> Result<(), Errno>;
+
+/// What is at `folder/a` on the killed node when the change arrives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LocalFile {
+    /// The agreed version. The node must propose nothing.
+    Untouched,
+    /// An edit. It must end in every folder.
+    Edited,
+}
+
+/// Kills the receiver of a change at each call. Returns the last call that was made before each kill.
+///
+/// # Errors
+/// When the folders differ after a restart, an edit is lost, or the node takes its own work for an edit.
+pub fn kill_at_each_call(change: UserChange, local: LocalFile) -> Result<Vec<String>, String> {
+    let mut last_calls = Vec::new();
+    for calls in 0.. {
+        let mut world = with_committed(change)?;
+        if local == LocalFile::Edited {
+            world.hosts[1].fs.write("folder/a", UNSEEN_EDIT).map_err(|errno| errno.to_string())?;
+            lock(&world.written).finished.insert(ContentId::of(UNSEEN_EDIT));
+        }
+        lock(&world.hosts[1].between).dies_in = Some(calls);
+        while world.machinery(1, DELIVER)? {}
+        if !world.hosts[1].is_down() {
+            break;
+        }
+        let last = lock(&world.hosts[1].between).killed_after.clone();
+        check(&mut world, local)
+            .map_err(|reason| format!("killed after {calls} calls, the last {last}: {reason}"))?;
+        last_calls.push(last);
+    }
+    Ok(last_calls)
+}
+
+/// Two nodes with equal folders; then a change of the first is in the log, and the second has not got it.
+fn with_committed(change: UserChange) -> Result<World, String> {
+    let mut world = World::without_faults(2);
+    act(&world, |fs| {
+        fs.make_dir("folder/d")?;
+        ["folder/a", "folder/b", "folder/d/c"]
+            .iter()
+            .try_for_each(|path| fs.write(path, path.as_bytes()))
+    })?;
+    world.come_to_rest()?;
+    act(&world, change)?;
+    for _ in 0..COMMIT_ROUNDS {
+        for part in [LOOK, HEAR, TURN, COMMIT, DELIVER] {
+            while world.machinery(0, part)? {}
+        }
+        world.pass(100_000);
+    }
+    Ok(world)
+}
+
+/// A user of the first node acts, and what he leaves may be committed.
+fn act(world: &World, change: UserChange) -> Result<(), String> {
+    let (fs, mut contents) = (&world.hosts[0].fs, Vec::new());
+    change(fs).map_err(|errno| errno.to_string())?;
+    super::people::contents(fs, "folder", &mut contents);
+    lock(&world.written).finished.extend(contents);
+    Ok(())
+}
+
+fn check(world: &mut World, local: LocalFile) -> Result<(), String> {
+    let entries = world.log.len();
+    world.come_to_rest()?;
+    world.check_rest()?;
+    let mut contents = Vec::new();
+    super::people::contents(&world.hosts[0].fs, "folder", &mut contents);
+    match local {
+        // One entry opens the new run.
+        LocalFile::Untouched if world.log.len() > entries + 1 => Err("it proposed a change".into()),
+        LocalFile::Edited if !contents.contains(&ContentId::of(UNSEEN_EDIT)) => {
+            Err("the edit is in no folder".into())
+        }
+        _ => Ok(()),
+    }
+}
