@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn a_user_is_in_its_primary_group() {
         let Some(daemon) = User::from_name("daemon").unwrap() else {
-            println!("no user daemon here: nothing is shown");
+            println!("skipped: no user daemon here");
             return;
         };
         let group = Group::from_gid(daemon.gid).unwrap().unwrap().name;
@@ -128,7 +128,7 @@ mod tests {
             Some((group, user))
         });
         let Some((group, user)) = listed else {
-            println!("no group here has a further user: nothing is shown");
+            println!("skipped: no group here has a further user");
             return;
         };
         assert!(is_member(user.uid.as_raw(), &group));

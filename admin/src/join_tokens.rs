@@ -136,7 +136,7 @@ fn parse_name(text: &str) -> Result<NodeName, Refusal> {
 }
 
 fn parse_lifetime(text: &str) -> Result<Duration, Refusal> {
-    let shape = || bad("ttl: a number and s, m or h, such as 90s, 30m or 2h");
+    let shape = || bad("ttl: a number and s, m or h, such as 90s, 30m or 2h; at most 24h");
     let (digits, unit) = text.split_at_checked(text.len().saturating_sub(1)).ok_or_else(shape)?;
     let unit = match unit {
         "s" => 1,

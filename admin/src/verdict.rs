@@ -65,8 +65,12 @@ pub(crate) fn judge(report: &StatusReport) -> (ClusterVerdict, Vec<StatusReason>
         if reasons.is_empty() { ClusterVerdict::Degraded } else { ClusterVerdict::NoQuorum };
     for node in &report.nodes {
         let found = reasons_of(node, report).into_iter();
-        // Several nodes may report the same about a third one, or about all.
-        let is_new = |reason: &StatusReason| reasons.iter().all(|known| known.text != reason.text);
+        // Several nodes may raise the same alarm about a third one, or about all. Other reasons are about the node.
+        let is_alarm =
+            |text| node.vitals.as_ref().is_some_and(|vitals| vitals.alarms.contains(text));
+        let repeated: Vec<_> =
+            reasons.iter().map(|known| &known.text).filter(|text| is_alarm(text)).collect();
+        let is_new = |reason: &StatusReason| !repeated.contains(&&reason.text);
         let new: Vec<StatusReason> = found.filter(is_new).collect();
         reasons.extend(new);
     }
@@ -77,7 +81,9 @@ fn no_quorum(report: &StatusReport) -> Option<StatusReason> {
     let voters = || report.members.iter().filter(|member| member.role == MemberRole::Voter);
     let (all, reached) = (voters().count(), voters().filter(|voter| voter.connected).count());
     let needed = all / 2 + 1;
-    let text = if reached < needed {
+    let text = if all == 0 {
+        "it has not heard from the leader since it joined: can the other nodes reach its --host and --port?".to_owned()
+    } else if reached < needed {
         let lost = voters().filter(|voter| !voter.connected);
         let lost: Vec<&str> = lost.map(|voter| voter.node_id.as_str()).collect();
         format!(
@@ -107,7 +113,8 @@ fn reasons_of(node: &NodeReport, report: &StatusReport) -> Vec<StatusReason> {
             let address = found.map_or("its address", |MemberReport { address, .. }| address);
             reasons.push(reason(
                 format!(
-                    "cannot be reached from {} at {address}: is the host up, and does pickboxd run there?",
+                    "cannot be reached from {} at {address}: is the host up, and does pickboxd run there, with \
+                     its former --data-dir?",
                     report.node_id
                 ),
                 None,
@@ -267,5 +274,15 @@ mod tests {
         assert_eq!(judge(&report).0, ClusterVerdict::Degraded);
         report.leader_id = None;
         assert_eq!(judge(&report).0, ClusterVerdict::NoQuorum);
+    }
+
+    #[test]
+    fn two_nodes_with_the_same_trouble_are_both_named() {
+        let mut report = healthy();
+        for node in &mut report.nodes[1..] {
+            node.reached = Reached::Silent;
+        }
+        let named: Vec<_> = judge(&report).1.into_iter().map(|reason| reason.node_id).collect();
+        assert_eq!(named, ["node2", "node3"]);
     }
 }

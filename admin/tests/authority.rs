@@ -109,7 +109,7 @@ fn the_admin_group_may_everything() {
         .lines()
         .any(|line| line.starts_with("daemon:x:1:1:"));
     if !is_there {
-        println!("no such user here: nothing is shown");
+        println!("skipped: no such user here");
         return;
     }
     with_options(ServerOptions { group: Some("daemon".to_owned()), ..local() }, |address, _| {
@@ -168,7 +168,7 @@ fn outside() -> Option<SocketAddr> {
 /// Runs `test` against a server that others can reach.
 fn with_remote(limits: Limits, test: impl FnOnce(SocketAddr)) {
     let Some(address) = outside() else {
-        println!("this host has no address but loopback: nothing is shown");
+        println!("skipped: this host has no address but loopback");
         return;
     };
     let options =

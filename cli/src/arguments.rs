@@ -102,6 +102,9 @@ fn hint(all: &[Command], at: &str, unknown: &str) -> Option<String> {
     if let Some(meant) = suggest::similar(unknown, known) {
         return Some(format!(". Did you mean {meant}?"));
     }
+    if unknown.contains(':') && command.flags.iter().any(|flag| flag.long == "--at") {
+        return Some(". A date with a time needs quotes: --at 'DATE TIME'.".to_owned());
+    }
     // A flag may belong to a subcommand, and must stand after it.
     let below = all.iter().filter(|other| other.path.starts_with(at) && other.path != at);
     let mut owners = below.filter(|other| other.flags.iter().any(|flag| flag.long == unknown));

@@ -242,6 +242,13 @@ fn prepare(options: &DaemonOptions) -> Result<(RealDisk, Start), AnyError> {
     if is_new && options.start_mode == StartMode::None {
         return Err(no_state(state));
     }
+    if folder.exists() && !folder.is_dir() && is_new {
+        return Err(format!(
+            "{} is no directory: --data-dir takes the folder that is replicated",
+            folder.display()
+        )
+        .into());
+    }
     if is_new {
         std::fs::create_dir_all(folder)
             .map_err(|error| cannot("make the folder", folder, &error))?;
@@ -276,6 +283,14 @@ fn prepare(options: &DaemonOptions) -> Result<(RealDisk, Start), AnyError> {
     if had_no_folder && matches!(start, Start::Join { .. }) {
         log::info!(
             "event=folder_made path=\"{}\" note=\"nothing was there, so this is a new node; if {} had a folder before, \
+             stop it and look at --data-dir\"",
+            folder.display(),
+            options.node_id
+        );
+    }
+    if matches!(start, Start::Bootstrap) {
+        log::info!(
+            "event=founding path=\"{}\" note=\"there is no state, so a NEW cluster is founded; if {} was in one before, \
              stop it and look at --data-dir\"",
             folder.display(),
             options.node_id

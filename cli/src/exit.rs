@@ -125,9 +125,13 @@ impl fmt::Display for CliError {
                      there, the admin port is 1000 above unless somebody chose it"
                 )?;
                 match above(address) {
+                    _ if is_remote(address) => write!(f, ". {ON_LOOPBACK}"),
                     Some(admin) => write!(f, ": --addr {admin}."),
                     None => f.write_str("."),
                 }
+            }
+            Self::Unreachable { address, source } if is_remote(address) => {
+                write!(f, "no daemon answers at {address} ({source}). {ON_LOOPBACK}")
             }
             Self::Unreachable { address, source } => write!(
                 f,
@@ -154,6 +158,13 @@ impl fmt::Display for CliError {
             Self::Local { doing, source } => write!(f, "{doing}: {source}."),
         }
     }
+}
+
+const ON_LOOPBACK: &str = "The admin port listens on loopback, unless pickboxd has --admin-host: run this on that \
+                           host, without --addr.";
+
+fn is_remote(address: &str) -> bool {
+    address.parse::<SocketAddr>().is_ok_and(|address| !address.ip().is_loopback())
 }
 
 /// Whether the other end speaks another protocol: it hangs up on a line, or does not answer with text.

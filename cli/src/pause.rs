@@ -1,18 +1,22 @@
 //! `pickbox pause` and `pickbox resume`: nothing goes from the folder to the others or back meanwhile.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::client::Target;
+use pickbox_admin::node_report::{NodeReport, Reached};
+use pickbox_raft::clock;
 use serde::Serialize;
 
-use crate::ask::{ADDRESS_DEFAULT, Output, ask_ok, target};
+use crate::ask::{Output, ask_ok, default_address, fetch_status, target};
 use crate::exit::{CliError, Exit};
 use crate::member::show_json;
 use crate::output::show;
 
-fn default_address() -> String {
-    ADDRESS_DEFAULT.to_owned()
-}
+/// How long the nodes may take to show that they follow an order.
+const CONFIRM_WITHIN: Duration = Duration::from_secs(5);
+const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Stop sending and taking changes, during an incident, a restore or an upgrade of the host. The folder stays usable, and
 /// `pickbox status` says who paused it, and what waits.
@@ -62,10 +66,14 @@ pub(crate) struct ResumeArguments {
 }
 
 /// What is so now, for programs.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct PauseState {
     paused: bool,
     all: bool,
+    /// The node that was asked.
+    node_id: String,
+    /// Nodes that are not known to follow the order.
+    unconfirmed: Vec<String>,
 }
 
 pub(crate) fn pause(arguments: &PauseArguments) -> Result<Exit, CliError> {
@@ -77,29 +85,59 @@ pub(crate) fn pause(arguments: &PauseArguments) -> Result<Exit, CliError> {
     let who = who();
     let why = if why.is_empty() { who } else { format!("{who}: {why}") };
     let line = format!("PAUSE {}{why}", if *all { "all " } else { "" });
-    let answer = ask_ok(target(addr, token_file.as_deref())?, &line)?;
-    let all = *all;
-    let (node, option) = if all { ("All nodes are", " --all") } else { ("The node is", "") };
-    tell(
-        &PauseState { paused: true, all },
-        Output::from(*json),
-        &format!(
-            "{node} paused: nothing is sent, and nothing is changed in the folder, until `pickbox resume{option}`.\n{}",
-            besides(&answer)
+    let target = target(addr, token_file.as_deref())?;
+    let answer = ask_ok(target.clone(), &line)?;
+    let state =
+        PauseState { paused: true, all: *all, ..PauseState::default() }.confirmed(&target)?;
+    let (node, silent) = (&state.node_id, state.unconfirmed.join(", "));
+    let effect = "nothing is sent, and nothing is changed in the folder";
+    let text = match (all, silent.is_empty()) {
+        (false, _) => format!("{node} is paused: {effect}, until `pickbox resume`."),
+        (true, true) => format!("All nodes are paused: {effect}, until `pickbox resume --all`."),
+        (true, false) => format!(
+            "Not all nodes are paused: {silent} did not confirm, and may go on replicating. {node} is paused, and \
+             tells them once it reaches them. To stop them now, run `pickbox pause` or stop pickboxd on their hosts."
         ),
-    )
+    };
+    tell(&state, Output::from(*json), &format!("{text}\n{}", besides(&answer)))
 }
 
 pub(crate) fn resume(arguments: &ResumeArguments) -> Result<Exit, CliError> {
     let ResumeArguments { all, addr, token_file, json } = arguments;
-    let line = if *all { "RESUME all" } else { "RESUME" };
-    let answer = ask_ok(target(addr, token_file.as_deref())?, line)?;
-    let node = if *all { "All nodes go" } else { "The node goes" };
-    let text = format!(
-        "{node} on. `pickbox wait --all` returns when all that waited is everywhere.\n{}",
-        besides(&answer)
-    );
-    tell(&PauseState { paused: false, all: *all }, Output::from(*json), &text)
+    let target = target(addr, token_file.as_deref())?;
+    let answer = ask_ok(target.clone(), if *all { "RESUME all" } else { "RESUME" })?;
+    let state =
+        PauseState { paused: false, all: *all, ..PauseState::default() }.confirmed(&target)?;
+    let (node, silent) = (&state.node_id, state.unconfirmed.join(", "));
+    let next = "`pickbox wait --all` returns when all that waited is everywhere";
+    let text = match (all, silent.is_empty()) {
+        (false, _) => format!("{node} goes on. {next}.\n{}", besides(&answer)),
+        (true, true) => format!("All nodes go on. {next}.\n"),
+        (true, false) => format!(
+            "{silent} did not confirm, and may still be paused. {node} goes on, and tells them once it reaches them.\n"
+        ),
+    };
+    tell(&state, Output::from(*json), &text)
+}
+
+impl PauseState {
+    /// Adds what the nodes report. After an order for all, it waits a moment for those that are connected.
+    fn confirmed(self, target: &Target) -> Result<Self, CliError> {
+        let end = clock::now() + CONFIRM_WITHIN;
+        let follows = |node: &NodeReport| {
+            let status = node.vitals.as_ref().filter(|_| node.reached == Reached::Yes);
+            status.is_some_and(|status| status.is_paused() == self.paused)
+        };
+        loop {
+            let mut report = fetch_status(target.clone())?;
+            report.nodes.retain(|node| self.all && !follows(node));
+            if report.nodes.iter().all(|node| node.reached == Reached::No) || clock::now() >= end {
+                let unconfirmed = report.nodes.into_iter().map(|node| node.node_id).collect();
+                return Ok(Self { node_id: report.node_id, unconfirmed, ..self });
+            }
+            std::thread::sleep(ASK_AGAIN);
+        }
+    }
 }
 
 /// What the node had to say of the state before, as a line.
@@ -120,5 +158,5 @@ fn tell(state: &PauseState, output: Output, text: &str) -> Result<Exit, CliError
         Output::Json => show_json(state)?,
         Output::People => show(text.as_bytes())?,
     }
-    Ok(Exit::Ok)
+    Ok(if state.unconfirmed.is_empty() { Exit::Ok } else { Exit::Failed })
 }

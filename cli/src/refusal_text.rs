@@ -2,8 +2,12 @@
 //! person at a shell needs the command.
 
 /// Phrases of a node, and the same for this tool. Longer phrases stand before those that they contain.
-const PHRASES: [(&str, &str); 30] = [
-    ("LOCAL before the request (pickbox: --local)", "--local"),
+const PHRASES: [(&str, &str); 31] = [
+    ("LOCAL before the request (pickbox: --local)", "`pickbox log`, `cat` or `ls` with --local"),
+    (
+        "LOG lists all, CAT +as-of (pickbox: --as-of)",
+        "`pickbox log PATH` lists all, `pickbox cat --as-of`",
+    ),
     ("ROTATE_KEY anyway (pickbox: --anyway)", "`pickbox member rotate-key --anyway`"),
     (
         "say CAT path@index, where LOG path tells the indices",

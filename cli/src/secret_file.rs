@@ -8,6 +8,8 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 
+use pickbox_raft::token::Token;
+
 use crate::exit::CliError;
 use crate::text_input;
 
@@ -20,6 +22,9 @@ const BYTES_MAX: u64 = 4096;
 /// When the file cannot be read, is no plain file or too large, belongs to a user other than root and the own
 /// one, or is open to others.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, CliError> {
+    if path.to_str().and_then(Token::parse).is_some() {
+        return Err(CliError::Usage("--token-file takes the name of a file, not the token itself: other users can read command lines.".to_owned()));
+    }
     let path = &text_input::path(path).map_err(CliError::Usage)?;
     let shown = path.display();
     let failed = || CliError::local(format!("Cannot read the secret in {shown}"));
@@ -73,7 +78,9 @@ impl<'a> NewFile<'a> {
     /// When the name is taken, or the file cannot be made.
     pub(crate) fn create(path: &'a Path) -> Result<Self, CliError> {
         let file = File::options().write(true).create_new(true).mode(0o600).open(path);
-        let file = file.map_err(CliError::local(cannot_write(path)))?;
+        let advice =
+            if path.exists() && file.is_err() { " (remove it, or take another name)" } else { "" };
+        let file = file.map_err(CliError::local(cannot_write(path) + advice))?;
         Ok(Self { path, file })
     }
 

@@ -14,6 +14,7 @@ use crate::ask::{Output, ask_ok, default_address, one_line, parse, target};
 use crate::exit::{CliError, Exit};
 use crate::files::{self, freshness};
 use crate::folder_path::in_folder;
+use crate::member::show_json;
 use crate::output::{say, show, table};
 use crate::time_text;
 
@@ -112,25 +113,27 @@ pub(crate) fn log(arguments: &LogArguments) -> Result<Exit, CliError> {
         Some(newest) => newest.kind != "directory",
         None => false,
     };
-    let versions = match versions {
-        Ok(versions) if is_file(&versions) => versions,
-        // It is a directory, or it is gone.
-        other => {
-            match files::directory_log(path, addr, token_file.as_deref(), freshness(*local))? {
+    let versions =
+        match versions {
+            Ok(versions) if is_file(&versions) => versions,
+            // It is a directory, or it is gone.
+            other => {
+                match files::directory_log(path, addr, token_file.as_deref(), freshness(*local))? {
                 Some(versions) => versions,
                 None => other.map_err(|error| match error {
                     CliError::Refused { code, .. } if code == "not-found" => CliError::Refused {
                         code,
                         text: format!(
-                            "{} is not there, and the history has nothing that was",
+                            "{} is not there, and the history has nothing that was. Paths begin at the top of the folder, \
+                             or at /",
                             path.escape_debug()
                         ),
                     },
                     other => other,
                 })?,
             }
-        }
-    };
+            }
+        };
     show_versions(&versions, Output::from(arguments.json))
 }
 
@@ -167,11 +170,7 @@ impl ReadMode {
 
 fn show_versions(versions: &[VersionReport], output: Output) -> Result<Exit, CliError> {
     match output {
-        Output::Json => {
-            let text = serde_json::to_string(versions);
-            let text = text.map_err(|error| CliError::Answer(error.to_string()))?;
-            show(format!("{text}\n").as_bytes())?;
-        }
+        Output::Json => show_json(&versions)?,
         Output::People => show(version_table(versions).as_bytes())?,
     }
     if versions.last().is_some_and(|oldest| oldest.has_older) {

@@ -4,7 +4,7 @@
 //! because the leader connects to it as soon as the change is committed.
 
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -111,6 +111,9 @@ pub enum JoinError {
     },
     /// The address answers, but is not a port for peers.
     OtherPort(SocketAddr),
+    /// This node would be listed with a loopback address, though the cluster is on other hosts. Has the address from
+    /// which it reaches them.
+    Loopback(IpAddr),
     /// No member's address is known.
     NobodyToAsk,
     /// The caller cancelled it.
@@ -150,6 +153,11 @@ impl std::fmt::Display for JoinError {
                 }
                 Ok(())
             }
+            Self::Loopback(own) => write!(
+                f,
+                "this node listens on loopback only, where other hosts cannot reach it: add --host {own}. The join \
+                 token is still valid"
+            ),
             Self::NobodyToAsk => f.write_str("no member is known that could be asked"),
             Self::Cancelled => f.write_str("told to stop before the cluster took this node in"),
         }
@@ -189,7 +197,15 @@ pub fn join(options: &JoinOptions, cancelled: &AtomicBool) -> Result<Joined, Joi
     let (mut redirects, mut refusals) = (0, 0);
     let (mut told, mut again) = (String::new(), clock::now());
     loop {
-        let reason = match ask(&target, options, cancelled) {
+        let answer = ask(&target, options, cancelled);
+        let check = match answer {
+            Err(Failure::Passing(_)) => {
+                "is pickboxd running there, is this its --port, and does the firewall let it through?"
+            }
+            Err(_) => "if this node was a member before, is --data-dir the same as then?",
+            Ok(_) => "if this lasts, see `pickbox status` there",
+        };
+        let reason = match answer {
             Ok(JoinReply::Joined { cluster, epoch, node, peers }) => {
                 return Ok(Joined { cluster, epoch, node, peers });
             }
@@ -223,8 +239,7 @@ pub fn join(options: &JoinOptions, cancelled: &AtomicBool) -> Result<Joined, Joi
         };
         if told != reason || clock::now() >= again {
             log::warn!(
-                "waiting to join: address={} reason=\"{reason}\" check=\"is pickboxd running there, and does the firewall let \
-                 this port through?\"",
+                "waiting to join: address={} reason=\"{reason}\" check=\"{check}\"",
                 target.address
             );
             (told, again) = (reason, clock::now() + TELL_EVERY);
@@ -361,6 +376,13 @@ fn ask(seed: &Seed, options: &JoinOptions, cancelled: &AtomicBool) -> Result<Joi
     )?;
     if key.is_none() && !connection.is_of_this_user() {
         return Err(Failure::Final(JoinError::Unverified(seed.address.clone())));
+    }
+    let socket = &connection.secured.socket;
+    let (own, member) = (socket.local_addr()?.ip(), socket.peer_addr()?.ip());
+    let is_loopback = |ip: IpAddr| ip.to_canonical().is_loopback();
+    let is_elsewhere = own != member && !is_loopback(member);
+    if is_elsewhere && resolve(&options.address).is_some_and(|at| is_loopback(at.ip())) {
+        return Err(Failure::Final(JoinError::Loopback(own)));
     }
     let mine = options.keys.current().fingerprint();
     let exporter = connection.secured.exporter().ok_or_else(malformed)?;

@@ -154,10 +154,21 @@ pub enum Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Listen { address, source }
+                if source.kind() == io::ErrorKind::AddrNotAvailable =>
+            {
+                write!(
+                    f,
+                    "cannot listen at {address} (--host takes an address of this host, --advertise one that leads here)"
+                )
+            }
             Self::Listen { address, .. } => write!(f, "cannot listen at {address}"),
             Self::NoState => write!(f, "there is no state: bootstrap a cluster or join one"),
             Self::OtherName { found, wanted } => {
-                write!(f, "the state is of the node {found:?}, not {wanted:?}")
+                write!(
+                    f,
+                    "the state is of the node {found:?}, not {wanted:?}: say --node-id {found}, or another --data-dir"
+                )
             }
             Self::Identity(error) => error.fmt(f),
             Self::Key(error) => error.fmt(f),

@@ -183,7 +183,7 @@ pub(crate) fn with_bound(admin: Admin, test: impl FnOnce(&FakeNode)) {
 /// others nothing is shown, and the answer is none.
 pub(crate) fn as_user<T: Send>(uid: u32, test: impl FnOnce() -> T + Send) -> Option<T> {
     if !rustix::process::geteuid().is_root() {
-        println!("not root: no other user can be played, nothing is shown");
+        println!("skipped: not root: no other user can be played");
         return None;
     }
     std::thread::scope(|scope| {

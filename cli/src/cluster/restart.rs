@@ -79,6 +79,10 @@ fn await_caught_up(
         let goal = *goal.get_or_insert(report.commit_index);
         let member = report.members.iter().find(|member| member.node_id == node.name);
         let is_there = member.is_some_and(|member| member.connected && member.placed >= Some(goal));
+        // The leader may still have the figures of its former run.
+        let is_there = is_there
+            && ask::fetch_status(node.admin)
+                .is_ok_and(|own| own.leader_id.is_some() && own.placed_index >= goal);
         // A removed node receives no changes any more.
         is_out =
             member.is_none() && ask::fetch_status(node.admin).is_ok_and(|report| report.is_removed);

@@ -270,9 +270,10 @@ impl Consensus {
                  another name",
                 member.name, member.address
             )),
-            Err(ChangeRefusal::TokenForOther(name)) => {
-                JoinReply::Taken(format!("this join token is for a node called {name}"))
-            }
+            Err(ChangeRefusal::TokenForOther(name)) => JoinReply::Taken(format!(
+                "this join token is for a node called {name}: say --node-id {name}, or make another one with \
+                 `pickbox token create`"
+            )),
             Err(ChangeRefusal::NoSuchToken | ChangeRefusal::NotListed) => {
                 JoinReply::Taken(HandshakeRefusal::NotAdmitted.to_string())
             }

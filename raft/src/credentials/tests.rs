@@ -155,7 +155,7 @@ fn nobody_is_known_from_elsewhere() {
 fn another_user_is_known_by_its_number() {
     const NOBODY: u32 = 65534;
     if !me().is_root() {
-        println!("not root: no client of another user can be started, nothing is shown");
+        println!("skipped: not root: no client of another user can be started");
         return;
     }
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

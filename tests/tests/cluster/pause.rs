@@ -1,8 +1,9 @@
 //! Pauses: nothing is proposed or placed, and nothing is lost.
 
 use std::fs;
+use std::process::Command;
 
-use pickbox_tests::cluster::Cluster;
+use pickbox_tests::cluster::{Cluster, tool_program};
 
 fn paused(cluster: &Cluster, node: usize) -> Option<String> {
     cluster.status(node)?.alarms.into_iter().find(|alarm| alarm.starts_with("paused"))
@@ -70,4 +71,29 @@ fn a_pause_of_all_reaches_those_who_were_away() {
     cluster.await_converged();
     assert_eq!(cluster.read(1, "f").unwrap(), b"two");
     assert!((0..3).all(|node| paused(&cluster, node).is_none()));
+}
+
+/// An admin who stops an accident must know where it goes on.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn the_command_names_nodes_that_did_not_confirm() {
+    let mut cluster = Cluster::start(3);
+    let address = cluster.daemon(0).admin_address().to_string();
+    let for_all = |order: &str| {
+        let output = Command::new(tool_program())
+            .args([order, "--all", "--addr", &address])
+            .output()
+            .unwrap();
+        (output.status.code(), String::from_utf8(output.stdout).unwrap())
+    };
+    cluster.await_that("all nodes answer", |cluster| {
+        cluster.status(0).is_some_and(|it| it.reasons.is_empty())
+    });
+    assert_eq!(for_all("pause").0, Some(0));
+    assert!((0..3).all(|node| paused(&cluster, node).is_some()));
+    assert_eq!(for_all("resume").0, Some(0));
+    assert!((0..3).all(|node| paused(&cluster, node).is_none()));
+    cluster.kill(2);
+    let (code, said) = for_all("pause");
+    assert!(code == Some(1) && said.contains(": node3 did not confirm"), "{said}");
 }

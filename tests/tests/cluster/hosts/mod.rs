@@ -167,3 +167,26 @@ fn another_user_of_the_same_host_does_not_get_in() {
     assert!(!output.status.success() && said.contains("token"), "{said}");
     assert_eq!(cluster.status(0).unwrap().members.len(), 1);
 }
+
+/// Nobody could reach such a member.
+#[test]
+#[ignore = "needs root: make test-cluster HOSTS=netns"]
+fn a_node_without_its_host_address_is_not_admitted_from_afar() {
+    if !are_wanted() {
+        return;
+    }
+    let mut cluster = Cluster::start_on_hosts(1);
+    let node = cluster.prepare_node();
+    let whole = cluster.daemon(node).command();
+    let flags = whole.get_args().filter(|flag| !flag.to_string_lossy().starts_with("--host="));
+    let output = std::process::Command::new("timeout")
+        .arg("60")
+        .arg(whole.get_program())
+        .args(flags)
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains(&format!("add --host {}", cluster.host(node).address)), "{said}");
+    cluster.restart(node);
+    cluster.await_members();
+}
