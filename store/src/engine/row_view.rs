@@ -7,7 +7,6 @@ use crate::record::Record;
 
 /// The actual state of a row's file or directory: the third picture.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "it lives for one comparison")]
 pub(super) enum Actual {
     /// It is not on the disk.
     Gone,

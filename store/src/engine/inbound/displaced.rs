@@ -36,7 +36,7 @@ pub(super) fn verifies(dir: &Dir, name: &Name, content: ContentId, size: u64) ->
 /// The name that a file had before it went to quarantine; its name there if that does not contain it.
 pub(super) fn former_name(kept: &Name) -> Name {
     let stood = kept.as_bytes().splitn(4, |byte| *byte == b'.').nth(3);
-    stood.and_then(|bytes| Name::new(bytes.to_vec()).ok()).unwrap_or_else(|| kept.clone())
+    stood.and_then(|bytes| Name::new(bytes).ok()).unwrap_or_else(|| kept.clone())
 }
 
 /// The row of a file of the log that goes to quarantine until its own name is free.

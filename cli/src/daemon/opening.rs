@@ -1,0 +1,307 @@
+//! Opens what the daemon needs by path or port, before the sandbox closes: state, folder, keys and listeners.
+
+use std::fs::File;
+use std::io;
+use std::net::SocketAddr;
+use std::net::TcpListener;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use crossbeam_channel::after;
+use pickbox_admin::http::Site;
+use pickbox_admin::token::AdminToken;
+use pickbox_admin::{Admin, Limits};
+use pickbox_raft::Start;
+use pickbox_raft::disk::RealDisk;
+use pickbox_raft::keys::KeyRing;
+use pickbox_store::engine::{FolderRule, StateDir};
+use pickbox_store::folder::{Accounts, Folder, FolderError};
+
+use crate::accounts;
+use crate::exit::{AnyError, CliError};
+use crate::http_endpoints;
+use crate::joining::{self, KnownClusters};
+use crate::notify::Notifier;
+use crate::options::{AdminOptions, AdminSocket, DaemonOptions, StartMode};
+use crate::readmission::{self, Found, Readmission};
+use crate::sandbox::Policy;
+use crate::secret_file;
+
+/// How often a missing folder is looked for at the start, and after how many looks it is told again.
+const FOLDER_LOOK_EVERY: Duration = Duration::from_millis(500);
+const FOLDER_LOOKS_A_LINE: u32 = 20;
+
+/// Opens the state directory of a node that must not run.
+pub(crate) fn open_stopped(state_dir: &Path) -> Result<RealDisk, CliError> {
+    if !state_dir.join("identity").exists() {
+        return Err(CliError::Cluster(format!(
+            "There is no node's state at {}: name the state directory, such as data/.node1.pickbox.",
+            state_dir.display()
+        )));
+    }
+    RealDisk::open(state_dir).map_err(|error| {
+        CliError::Cluster(if error.is_locked() {
+            format!("pickboxd is running on {}: stop it first.", state_dir.display())
+        } else {
+            error.to_string()
+        })
+    })
+}
+
+/// Makes the folder and the state directory if this is a first start, never later: a folder that
+/// is not there may just not be mounted yet (trap T20).
+fn prepare(options: &DaemonOptions) -> Result<(RealDisk, Start), AnyError> {
+    let (folder, state) = (&options.data_dir, &options.state_dir);
+    let (is_new, had_no_folder) = (!state.exists(), !folder.exists());
+    if is_new && options.start_mode == StartMode::None {
+        return Err(no_state(state));
+    }
+    if folder.exists() && !folder.is_dir() && is_new {
+        return Err(format!(
+            "{} is no directory: --data-dir takes the folder that is replicated",
+            folder.display()
+        )
+        .into());
+    }
+    if is_new {
+        std::fs::create_dir_all(folder)
+            .map_err(|error| cannot("make the folder", folder, &error))?;
+        if let Some(parent) = state.parent() {
+            std::fs::create_dir_all(parent).map_err(|error| cannot("make", parent, &error))?;
+        }
+    }
+    let disk = RealDisk::open(state).map_err(|error| {
+        if error.is_locked() {
+            format!("another pickboxd is running on {}: stop that one first", state.display())
+        } else {
+            error.to_string()
+        }
+    })?;
+    let found = readmission::identity(options, &disk)?;
+    let has_nothing = matches!(found, Found::Nothing) && Readmission::load(&disk)?.is_none();
+    if has_nothing && options.start_mode == StartMode::None {
+        return Err(no_state(state));
+    }
+    let start = match (&options.start_mode, !matches!(found, Found::Nothing)) {
+        (_, true) | (StartMode::None, false) => Start::Existing,
+        (StartMode::Bootstrap, false) => {
+            is_no_members(options)?;
+            Start::Bootstrap
+        }
+        (StartMode::Join(_), false) => join_without_state(options)?,
+    };
+    if !matches!(start, Start::Existing) {
+        std::fs::create_dir_all(folder)
+            .map_err(|error| cannot("make the folder", folder, &error))?;
+    }
+    if had_no_folder && matches!(start, Start::Join { .. }) {
+        log::info!(
+            "event=folder_made path=\"{}\" note=\"nothing was there, so this is a new node; if {} had a folder before, \
+             stop it and look at --data-dir\"",
+            folder.display(),
+            options.node_id
+        );
+    }
+    if matches!(start, Start::Bootstrap) {
+        log::info!(
+            "event=founding path=\"{}\" note=\"there is no state, so a NEW cluster is founded; if {} was in one before, \
+             stop it and look at --data-dir\"",
+            folder.display(),
+            options.node_id
+        );
+    }
+    Ok((disk, start))
+}
+
+/// How a node without state joins. Refuses the folder of another cluster before any member is asked.
+fn join_without_state(options: &DaemonOptions) -> Result<Start, AnyError> {
+    let (seeds, token) = joining::seeds(options)?;
+    let of_folder = match Folder::open(&options.data_dir) {
+        Ok(folder) => joining::cluster_of_folder(options, &folder)?,
+        // It is made or waited for later.
+        Err(_) => None,
+    };
+    let of_token = token.as_ref().map(|token| token.cluster);
+    let known = KnownClusters { token: of_token, state: None, folder: of_folder };
+    let cluster = joining::cluster_to_join(options, known)?;
+    Ok(Start::Join { seeds, token, cluster })
+}
+
+/// Refuses to found a cluster over the folder of a node that has lost its state: the node would be
+/// alone, and its edits would reach no other node.
+fn is_no_members(options: &DaemonOptions) -> Result<(), AnyError> {
+    let (folder, is_accepted) = (&options.data_dir, options.folder_rule == FolderRule::Accept);
+    let mark = Folder::open(folder).ok().and_then(|folder| folder.root().mark());
+    let Some(mark) = mark.filter(|_| !is_accepted) else { return Ok(()) };
+    let cluster = mark.split(' ').nth(2).unwrap_or_default();
+    Err(format!(
+        "the folder {} is that of a node of cluster {cluster}, and there is no state at {}. To take its place again, start with \
+         --join HOST:PORT of a member instead of --bootstrap. To found another cluster with these files, add \
+         --accept-folder once",
+        folder.display(),
+        options.state_dir.display()
+    )
+    .into())
+}
+
+fn no_state(path: &Path) -> AnyError {
+    format!(
+        "there is no state at {}: start with --bootstrap to found a cluster, or with --join HOST:PORT",
+        path.display()
+    )
+    .into()
+}
+
+fn cannot(what: &str, path: &Path, error: &io::Error) -> String {
+    format!("cannot {what} {}: {error}", path.display())
+}
+
+/// What is opened by its path or port while everything can be.
+pub(super) struct Opened {
+    pub(super) disk: RealDisk,
+    pub(super) keys: KeyRing,
+    pub(super) start: Start,
+    pub(super) under_way: Option<Readmission>,
+    pub(super) listener: TcpListener,
+    pub(super) folder: Folder,
+    pub(super) trace: Option<File>,
+    pub(super) accounts: Accounts,
+}
+
+impl Opened {
+    /// What the node does until it takes part.
+    pub(super) fn doing(&self, options: &DaemonOptions) -> String {
+        let name = &options.node_id;
+        match (&self.start, &options.start_mode) {
+            _ if self.under_way.is_some() => format!("{name} asks to be let in anew"),
+            (Start::Join { .. }, StartMode::Join(Some(address))) => {
+                format!("{name} asks {address} to let it in")
+            }
+            (Start::Join { .. }, _) => format!("{name} asks to be let in"),
+            _ => format!("{name} opens its state"),
+        }
+    }
+}
+
+pub(super) fn open(
+    options: &DaemonOptions,
+    notifier: &Notifier,
+) -> Result<(Opened, Admin), AnyError> {
+    let (disk, start) = prepare(options)?;
+    let under_way = readmission::under_way(options, &disk)?;
+    let has_state = matches!(start, Start::Existing);
+    let keys = joining::keys(&disk, has_state, options.rejoin)?;
+    let listener = pickbox_raft::listen(options.listen_address)?;
+    let admin = admin_options(&options.admin, http_endpoints::of(options))?;
+    let admin = Admin::bind(admin).map_err(http_endpoints::not_bound)?;
+    let folder = await_folder(&options.data_dir, notifier)?;
+    let trace = options.trace.as_deref().map(open_trace).transpose()?;
+    let accounts = Accounts::with_service(accounts::service(options));
+    Ok((Opened { disk, keys, start, under_way, listener, folder, trace, accounts }, admin))
+}
+
+/// Opens the folder, and waits for it, aloud, while it is not there: it may be on a file system that
+/// is mounted later, and an empty one must not be made in its place (trap T20).
+fn await_folder(path: &Path, notifier: &Notifier) -> Result<Folder, AnyError> {
+    let mut looks: u32 = 0;
+    loop {
+        match Folder::open(path) {
+            Err(FolderError::Absent(_)) => {}
+            other => {
+                return other.map_err(|error| {
+                    format!(
+                        "cannot open the folder {}: {error}; if it is on a file system of its own, mount it first",
+                        path.display()
+                    )
+                    .into()
+                });
+            }
+        }
+        if looks.is_multiple_of(FOLDER_LOOKS_A_LINE) {
+            notifier.status(&format!("waiting for the folder {}", path.display()));
+            log::warn!(
+                "event=folder_missing path=\"{}\" action=\"waiting: mount it, or move it back\"",
+                path.display()
+            );
+        }
+        looks = looks.wrapping_add(1);
+        // Nobody sends anything: it is the pause.
+        let _ = after(FOLDER_LOOK_EVERY).recv();
+    }
+}
+
+fn open_trace(path: &Path) -> Result<File, AnyError> {
+    let file = File::options().append(true).create(true).mode(0o600).open(path);
+    file.map_err(|error| cannot("open the trace", path, &error).into())
+}
+
+/// Where it is asked, and by whom.
+fn admin_options(
+    options: &AdminOptions,
+    sites: Vec<Site>,
+) -> Result<pickbox_admin::ServerOptions, AnyError> {
+    let token = match &options.token_file {
+        None => None,
+        Some(path) => {
+            let secret = secret_file::read(path)?;
+            let token = AdminToken::new(&secret).map_err(|error| secret_file::bad(path, error))?;
+            Some(token)
+        }
+    };
+    let socket = match &options.socket {
+        Some(AdminSocket::Default(path)) if !pickbox_admin::fits_socket(path) => {
+            log::warn!(
+                "admin=no_socket path=\"{}\": no unix socket can have so long a path; --admin-socket names a \
+                 shorter one",
+                path.display()
+            );
+            None
+        }
+        other => other.as_ref().map(|socket| socket.path().to_owned()),
+    };
+    Ok(pickbox_admin::ServerOptions {
+        addresses: options.addresses.clone(),
+        socket,
+        group: Some(options.group.clone()),
+        token,
+        sites,
+        limits: Limits::default(),
+    })
+}
+
+/// What the daemon will need of the machine.
+pub(super) fn policy(options: &DaemonOptions) -> Policy {
+    let optional = [options.monitor, options.dashboard].into_iter().flatten();
+    let admin = &options.admin;
+    let own = admin.addresses.iter().chain([&options.listen_address]).map(SocketAddr::port);
+    let socket_dir = admin.socket.as_ref().and_then(|socket| socket.path().parent());
+    // The join token is read late by a node that takes part anew.
+    let join_token = options.token_file.iter().filter(|path| *path != Path::new("-"));
+    Policy {
+        folder: options.data_dir.clone(),
+        state_dir: options.state_dir.clone(),
+        written: options.trace.iter().cloned().collect(),
+        read: admin.token_file.iter().chain(join_token).cloned().collect(),
+        sockets: socket_dir.into_iter().map(Path::to_owned).collect(),
+        ports: own.chain(optional.map(|port| port.number)).collect(),
+    }
+}
+
+/// Opens the state directory, which must be apart from the folder.
+pub(super) fn open_state_dir(
+    options: &DaemonOptions,
+    folder: &Folder,
+) -> Result<StateDir, AnyError> {
+    let state = StateDir::open(options.state_dir.clone())?;
+    if !state.is_apart(folder)? {
+        return Err(format!(
+            "the folder {} and the state directory {} lie inside each other, by way of a link or a mount: \
+             the folder holds users' files and nothing else. Say another --state-dir.",
+            options.data_dir.display(),
+            options.state_dir.display()
+        )
+        .into());
+    }
+    Ok(state.beside(folder, &options.data_dir)?)
+}
