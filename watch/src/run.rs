@@ -123,7 +123,15 @@ impl Handle {
 #[derive(Debug)]
 struct Barrier {
     noted_up_to: Option<u64>,
+    /// The last walk whose marks were made due for it.
+    hurried_walk: Option<u64>,
     reply: Waiter,
+}
+
+impl Barrier {
+    fn new(reply: Waiter) -> Self {
+        Self { noted_up_to: None, hurried_walk: None, reply }
+    }
 }
 
 /// The receiver of the answer.
@@ -249,11 +257,11 @@ impl Watch {
                 let _ = reply.try_send(Counts { asked, ..self.watcher.counts() });
             }
             Ask::Sync(reply) => {
-                self.barriers.push(Barrier { noted_up_to: None, reply: Waiter::Caller(reply) });
+                self.barriers.push(Barrier::new(Waiter::Caller(reply)));
             }
             Ask::Flush(id) => {
                 self.watcher.walk_soon(clock::now());
-                self.barriers.push(Barrier { noted_up_to: None, reply: Waiter::Flush(id) });
+                self.barriers.push(Barrier::new(Waiter::Flush(id)));
             }
             Ask::Examine(path) => self.watcher.answer(path, clock::now()),
             Ask::Walk(top) => self.watcher.walks.request(top),
@@ -315,6 +323,13 @@ impl Watch {
         }
         let mut waiting = Vec::new();
         for mut barrier in std::mem::take(&mut self.barriers) {
+            // A walk ends only when its marks are reported, also those of temporary names.
+            if let (Waiter::Flush(_), None, Some(walk)) =
+                (&barrier.reply, barrier.noted_up_to, self.watcher.walks.listed_at())
+                && barrier.hurried_walk.replace(walk) != Some(walk)
+            {
+                self.watcher.dirty.hurry_all(clock::now());
+            }
             if walked && barrier.noted_up_to.is_none() {
                 if matches!(barrier.reply, Waiter::Flush(_)) {
                     self.watcher.dirty.hurry_all(clock::now());

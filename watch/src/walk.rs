@@ -116,6 +116,11 @@ impl Walks {
         self.running.is_some()
     }
 
+    /// If the running walk has listed everything: a number above the marks for which it still waits.
+    pub(crate) fn listed_at(&self) -> Option<u64> {
+        self.running.as_ref()?.listed_at
+    }
+
     /// Number of running and waiting walks, without scans.
     pub(crate) fn count(&self) -> usize {
         let needed = self.running.is_some() && !self.is_scanning();

@@ -29,7 +29,7 @@ impl Engine {
                 return self.asked(from, version, number, &question);
             }
             Ok(PeerMessage::Tell { version, number, told }) => {
-                self.told(from, version, number, told);
+                self.told(from, version, number, told)?;
             }
             Err(_) => log::warn!("event=peer_garbage from={from}"),
         }

@@ -1,6 +1,7 @@
 //! Nodes that join with a token that they do not need, or with the state or the folder of another cluster.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -111,4 +112,26 @@ fn the_folder_of_another_cluster_leaves_no_member_behind() {
     cluster.await_members();
     cluster.await_content("old", "of the lost cluster");
     cluster.await_converged();
+}
+
+/// P11: files that only a closed folder protects are not open on a new node.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_new_node_closes_its_folder_like_the_others() {
+    let mut cluster = Cluster::start(1);
+    let mode = |cluster: &Cluster, node| {
+        cluster.folder(node).metadata().unwrap().permissions().mode() & 0o777
+    };
+    fs::set_permissions(cluster.folder(0), PermissionsExt::from_mode(0o700)).unwrap();
+    cluster.write(0, "secret", "text");
+    let new = [cluster.add_node(), cluster.add_node()];
+    cluster.await_content("secret", "text");
+    assert_eq!(new.map(|node| mode(&cluster, node)), [0o700; 2]);
+    cluster.await_members();
+    cluster.terminate(2);
+    fs::set_permissions(cluster.folder(2), PermissionsExt::from_mode(0o750)).unwrap();
+    cluster.restart(2);
+    cluster.write(0, "later", "text");
+    cluster.await_content("later", "text");
+    assert_eq!(mode(&cluster, 2), 0o750, "from then on its admin decides");
 }

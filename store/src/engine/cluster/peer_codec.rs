@@ -61,6 +61,7 @@ pub fn examples() -> Vec<Vec<u8>> {
             node: "node1".to_owned(),
             why: Some("look".to_owned()),
         }),
+        PeerRequest::FolderMode,
     ];
     let tells = [
         PeerResponse::Placed { index },
@@ -71,6 +72,7 @@ pub fn examples() -> Vec<Vec<u8>> {
         PeerResponse::NodeStatus(Box::new(vitals)),
         PeerResponse::Lacks { contents },
         PeerResponse::Ordered { at_ms: 5 },
+        PeerResponse::FolderMode { mode: 0o750 },
     ];
     let asks = asks.map(|question| PeerMessage::Ask { version, number, question });
     let tells = tells.map(|told| PeerMessage::Tell { version, number, told });

@@ -55,6 +55,10 @@ impl Engine {
                 self.ordered(order)?;
                 PeerResponse::Ordered { at_ms: order.at_ms }
             }
+            PeerRequest::FolderMode => match self.own_folder_mode() {
+                Some(told) => told,
+                None => return Ok(()),
+            },
             PeerRequest::NodeStatus => {
                 self.looked_at();
                 let store = Box::new(self.store_status()?);
@@ -72,10 +76,10 @@ impl Engine {
         version: u8,
         number: u64,
         told: PeerResponse,
-    ) {
+    ) -> Result<(), Fatal> {
         if version != QUESTIONS_VERSION {
             log::debug!("event=answer_of_other_version from={from} version={version}");
-            return;
+            return Ok(());
         }
         match told.bounded() {
             PeerResponse::Why(facts) => {
@@ -86,11 +90,13 @@ impl Engine {
             }
             PeerResponse::Lacks { contents } => self.lacks_answered(from, number, contents),
             PeerResponse::Ordered { at_ms } => self.clients.pause.known_by(from, at_ms),
+            PeerResponse::FolderMode { mode } => self.close_folder_like(mode)?,
             told if number == FOLLOWS => self.follow_told(from, &told),
             told => {
                 let now_ms = self.clock.now_ms;
                 self.clients.barriers.waits.take_response(from, number, told, now_ms);
             }
         }
+        Ok(())
     }
 }

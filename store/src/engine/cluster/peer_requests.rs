@@ -40,6 +40,8 @@ pub enum PeerRequest {
     },
     /// A person paused or resumed all nodes.
     Order(Order),
+    /// The mode of the folder itself.
+    FolderMode,
 }
 
 /// A response of another node.
@@ -76,6 +78,11 @@ pub enum PeerResponse {
         /// The time of the order.
         at_ms: u64,
     },
+    /// The mode of the folder itself.
+    FolderMode {
+        /// The permission bits.
+        mode: u16,
+    },
 }
 
 impl PeerResponse {
@@ -85,7 +92,11 @@ impl PeerResponse {
             Self::Waits { why } | Self::Blocked { why } => cut(why),
             Self::Why(facts) => facts.bound(),
             Self::NodeStatus(vitals) => vitals.bound(),
-            Self::Placed { .. } | Self::Unknown | Self::Lacks { .. } | Self::Ordered { .. } => {}
+            Self::Placed { .. }
+            | Self::Unknown
+            | Self::Lacks { .. }
+            | Self::Ordered { .. }
+            | Self::FolderMode { .. } => {}
         }
         self
     }

@@ -8,6 +8,7 @@ mod access_lists;
 mod attributes;
 mod directories;
 pub(super) mod folder_identity;
+mod folder_mode;
 mod foreign_group;
 mod owners;
 mod returning;
@@ -49,6 +50,17 @@ pub(super) struct DiskState {
     pub(super) mark: Option<String>,
     pub(super) owners: Owners,
     pub(super) lists_read: AccessListScan,
+    mode: FolderMode,
+}
+
+/// Whether the mode of the folder itself is settled: see [`folder_mode`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FolderMode {
+    /// Nothing is placed until a member answers, or until this time, which is set once files could be placed.
+    Awaited {
+        until_ms: Option<u64>,
+    },
+    Settled,
 }
 
 /// The directories that a [`DiskState`] works on.
@@ -79,6 +91,7 @@ impl DiskState {
             mark,
             owners: Owners::new(rule, accounts),
             lists_read: AccessListScan::load(index)?,
+            mode: FolderMode::Settled,
         })
     }
 }

@@ -1,5 +1,6 @@
 //! Whether files may be placed into the folder, and what happens when the folder is gone.
 
+use crate::engine::disk::FolderMode;
 use crate::engine::disk::folder_identity::Standing;
 use crate::engine::state::Engine;
 
@@ -16,6 +17,7 @@ impl Engine {
             Standing::Gone => false,
             _ if self.clients.pause.is_on() => false,
             _ if self.is_behind_for_good() => false,
+            _ if self.disk.mode != FolderMode::Settled => false,
             _ if self.lifecycle.adoption.is_some() => self.has_scanned() && !self.is_asking(),
             _ => self.is_live(),
         }

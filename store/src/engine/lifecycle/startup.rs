@@ -21,6 +21,7 @@ use crate::engine::disk::folder_identity::{self, FolderOptions, FolderOwner, Sta
 use crate::engine::disk::{Directories, DiskState};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::Inbound;
+use crate::engine::lifecycle::adoption::ExistingFilesPolicy;
 use crate::engine::lifecycle::journal_file::JournalFile;
 use crate::engine::lifecycle::lost::was_set_aside;
 use crate::engine::lifecycle::options::EngineOptions;
@@ -50,7 +51,15 @@ impl Engine {
         let (journal, former) = JournalFile::open(&state.dir()?)?;
         // The former journals describe the former folder.
         let former = if standing == Standing::Anew { Vec::new() } else { former };
-        Self::new(options, index, (standing, mark), journal)?.recover_rows(&former)
+        // A folder that founds the cluster, or is merged with it, has the mode that its admin gave it.
+        let is_new = standing == Standing::First
+            && !owner.former
+            && options.brought != ExistingFilesPolicy::Merge;
+        let mut engine = Self::new(options, index, (standing, mark), journal)?;
+        if is_new {
+            engine.await_folder_mode()?;
+        }
+        engine.recover_rows(&former)
     }
 
     fn new(
@@ -113,6 +122,7 @@ impl Engine {
         }
         let next = self.tables()?.next_id()?;
         self.journal.next_local = next;
+        self.load_folder_mode()?;
         self.load_pause()?;
         self.load_hold_number()?;
         self.load_rules()?;

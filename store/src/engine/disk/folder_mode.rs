@@ -1,0 +1,75 @@
+//! A new node closes its folder as far as an older member's is closed, before it places the first file (P11).
+//!
+//! The folder itself has no record in the log, and its mode is the affair of each host from then on.
+
+use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
+use crate::engine::disk::FolderMode;
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+
+/// The row of the engine's table that exists until the mode is settled.
+const AWAITED_ROW: &str = "folder_mode";
+/// How long files wait for an answer. Members of version 0.1.0 give none.
+const ANSWER_MS: u64 = 10_000;
+/// The rights of group and others to list and to search.
+const SEES: u16 = 0o055;
+
+impl Engine {
+    /// Notes that this node is new, also for later runs.
+    pub(in crate::engine) fn await_folder_mode(&mut self) -> Result<(), Fatal> {
+        self.set_meta(AWAITED_ROW, &[])
+    }
+
+    pub(in crate::engine) fn load_folder_mode(&mut self) -> Result<(), Fatal> {
+        if self.meta(AWAITED_ROW)?.is_some() {
+            self.disk.mode = FolderMode::Awaited { until_ms: None };
+        }
+        Ok(())
+    }
+
+    /// Asks the older members until one answers.
+    pub(super) fn folder_mode_tick(&mut self) -> Result<(), Fatal> {
+        let FolderMode::Awaited { until_ms } = self.disk.mode else { return Ok(()) };
+        let older: Vec<_> = self.peers().into_iter().filter(|peer| *peer < self.me).collect();
+        if self.is_live() {
+            let until_ms = until_ms.unwrap_or(self.clock.now_ms + ANSWER_MS);
+            if older.is_empty() {
+                return self.settle_folder_mode();
+            }
+            if self.clock.now_ms >= until_ms {
+                log::warn!("event=folder_mode_unknown action=\"check who may read this folder\"");
+                return self.settle_folder_mode();
+            }
+            self.disk.mode = FolderMode::Awaited { until_ms: Some(until_ms) };
+        }
+        older.into_iter().try_for_each(|peer| self.ask_peer(peer, 0, PeerRequest::FolderMode))
+    }
+
+    /// The answer to a new node; none while this one is new itself.
+    pub(in crate::engine) fn own_folder_mode(&self) -> Option<PeerResponse> {
+        let mode = self.disk.folder.root().stat_self().ok()?.mode;
+        (self.disk.mode == FolderMode::Settled).then_some(PeerResponse::FolderMode { mode })
+    }
+
+    /// An older member's folder has this mode.
+    pub(in crate::engine) fn close_folder_like(&mut self, theirs: u16) -> Result<(), Fatal> {
+        if self.disk.mode == FolderMode::Settled {
+            return Ok(());
+        }
+        let root = self.disk.folder.root();
+        let own = root.stat_self()?.mode;
+        let closed = own & (theirs | !SEES);
+        if closed != own {
+            match root.set_own_mode(closed) {
+                Ok(_) => log::info!("event=folder_closed from={own:o} to={closed:o}"),
+                Err(error) => log::warn!("event=folder_not_closed to={closed:o} error=\"{error}\""),
+            }
+        }
+        self.settle_folder_mode()
+    }
+
+    fn settle_folder_mode(&mut self) -> Result<(), Fatal> {
+        self.disk.mode = FolderMode::Settled;
+        self.drop_meta(AWAITED_ROW)
+    }
+}
