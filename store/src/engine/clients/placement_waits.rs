@@ -163,6 +163,7 @@ impl PlacementWaits {
             | PeerResponse::NodeStatus(_)
             | PeerResponse::Lacks { .. }
             | PeerResponse::Ordered { .. }
+            | PeerResponse::FolderMode { .. }
             | PeerResponse::Unknown => {
                 peer.heard_ms = now_ms;
             }
