@@ -232,6 +232,12 @@ impl Index {
         self.reopen(txn)
     }
 
+    /// Leaves the file as a kill would: as of the last checkpoint. Closing the database would make later commits durable
+    /// too, and their entries would not be applied again. The file stays locked until the process ends.
+    pub(crate) fn abandon(self) {
+        std::mem::forget(self.reader());
+    }
+
     /// Writes the state row and the cached rows, and gives the open transaction for its commit.
     fn closing(&mut self) -> Result<WriteTransaction, IndexError> {
         self.placed_cache.write_back(self.tables()?)?;

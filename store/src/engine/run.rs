@@ -25,6 +25,14 @@ impl Engine {
     /// # Errors
     /// When the index, the journal or the state directory fails: the node must stop.
     pub fn run(mut self, channels: &Channels) -> Result<(), Fatal> {
+        if let Err(error) = self.run_until_stop(channels) {
+            self.index.abandon();
+            return Err(error);
+        }
+        self.stop()
+    }
+
+    fn run_until_stop(&mut self, channels: &Channels) -> Result<(), Fatal> {
         let start = pickbox_raft::clock::now();
         self.ask_to_open();
         loop {
@@ -33,7 +41,7 @@ impl Engine {
             self.outbound.outbox.tell_time(u64::try_from(now.as_micros()).unwrap_or(u64::MAX));
             let taken = self.take_events(channels)?;
             if channels.stop.try_recv().is_ok() {
-                return self.stop();
+                return Ok(());
             }
             self.turn()?;
             if self.is_noted() {

@@ -173,27 +173,33 @@ impl Engine {
         Ok(true)
     }
 
-    /// Makes the last checkpoint of this run and marks the stop as clean.
+    /// Ends this run with a checkpoint. Without one, the next start recovers from the log and the journal, as after a
+    /// kill: only the log may have the contents of the last entries.
     pub(in crate::engine) fn stop(mut self) -> Result<(), Fatal> {
         self.give_up_requests();
+        let sealed = self.last_checkpoint();
+        if !matches!(sealed, Ok(true)) {
+            self.index.abandon();
+        }
+        sealed.map(drop)
+    }
+
+    /// Makes a checkpoint that marks the stop as clean; false if that is not possible.
+    fn last_checkpoint(&mut self) -> Result<bool, Fatal> {
         if !self.is_live() || self.is_short_of_space() {
-            // The next start recovers from the log and the journal, as after a kill.
-            return Ok(());
+            return Ok(false);
         }
-        let Some(job) = self.begin_checkpoint()? else { return Ok(()) };
-        match crate::syncer::sync(&self.disk.folder, &job) {
-            Ok(()) => {
-                self.set_meta("mark", b"clean")?;
-                if !self.seal(self.index.position())? {
-                    log::warn!("event=checkpoint_failed error=\"the disk is full\"");
-                }
-                Ok(())
-            }
-            Err(why) => {
-                log::error!("event=checkpoint_failed error=\"{why}\"");
-                Ok(())
-            }
+        let Some(job) = self.begin_checkpoint()? else { return Ok(false) };
+        if let Err(why) = crate::syncer::sync(&self.disk.folder, &job) {
+            log::error!("event=checkpoint_failed error=\"{why}\"");
+            return Ok(false);
         }
+        self.set_meta("mark", b"clean")?;
+        let is_sealed = self.seal(self.index.position())?;
+        if !is_sealed {
+            log::warn!("event=checkpoint_failed error=\"the disk is full\"");
+        }
+        Ok(is_sealed)
     }
 
     pub(in crate::engine) fn set_meta(&mut self, key: &str, value: &[u8]) -> Result<(), Fatal> {

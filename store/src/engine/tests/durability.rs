@@ -84,6 +84,20 @@ fn a_log_is_kept_for_bytes_that_cannot_be_put_aside() {
     assert_eq!(engine.disk.staging.list().unwrap().count(), 1, "they are beside it");
 }
 
+/// P4: a node that is stopped with a full disk reads such bytes from the log again.
+#[test]
+fn a_stop_without_a_checkpoint_applies_the_last_entries_again() {
+    let mut fleet = Fleet::new(2);
+    fleet.hosts[1].engine().disk.standing = Standing::Gone;
+    share(&mut fleet, 0, "f", "one");
+    fleet.hosts[1].engine().disk.space.refuses = true;
+    fleet.stop(1);
+    fleet.lose_contents();
+    fleet.start(1);
+    fleet.settle();
+    assert_eq!(fleet.hosts[1].read("f"), "one");
+}
+
 /// P2: a file is only renamed before it stands here: its bytes are still needed, and are no old version.
 #[test]
 fn bytes_stay_with_a_file_that_is_renamed_before_it_is_placed() {

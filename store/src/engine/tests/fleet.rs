@@ -378,6 +378,10 @@ impl Fleet {
     /// Ends an engine in order.
     pub(super) fn stop(&mut self, at: usize) {
         self.hosts[at].engine.take().unwrap().stop().unwrap();
+        // An abandoned index stays locked, since this process goes on. A copy is not.
+        let [index, copy] = ["index.redb", "copy"].map(|name| self.hosts[at].state().join(name));
+        std::fs::copy(&index, &copy).unwrap();
+        std::fs::rename(copy, index).unwrap();
     }
 
     /// Makes a checkpoint now.
