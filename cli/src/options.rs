@@ -117,7 +117,7 @@ pub(crate) struct DaemonArguments {
     trace: Option<PathBuf>,
 
     /// take part anew, as a new member over the same folder, though there is state: for a node that was
-    /// removed, or that is of a cluster which was founded anew; needs --join
+    /// removed, or that is of a cluster which was founded anew; needs --join or --token-file
     #[argh(switch)]
     rejoin: bool,
 

@@ -1,7 +1,7 @@
 //! The trace: one line of JSON for each step of the core that had an effect.
 //!
-//! It shows afterwards what a cluster did, to people or to a checker. `docs/testing.md` describes
-//! it. The consensus thread only queues lines. Another thread writes them, and notes how many were
+//! It shows afterwards what a cluster did, to people or to a checker. `Line` has its
+//! fields. The consensus thread only queues lines. Another thread writes them, and notes how many were
 //! dropped when it was too slow.
 
 use std::fs::File;

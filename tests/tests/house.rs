@@ -218,7 +218,7 @@ mod tests {
             of: "the opening of directory trees",
             words: &["Folder::open("],
             within: &ROOMS,
-            at: &["cli/src/daemon/"],
+            at: &["cli/src/daemon.rs", "cli/src/daemon/opening.rs"],
             except: &[(
                 "store/src/engine/disk/state_dir.rs",
                 "StateDir: the store's door to our own files",
@@ -293,6 +293,7 @@ mod tests {
                 ("cli/src/files/lock.rs", "the tool, waiting for a lock"),
                 ("admin/src/files/client/mod.rs", "a client, before it asks again"),
                 ("admin/src/files/client/watching.rs", "the same"),
+                ("cli/src/pause.rs", "the tool, waiting for nodes to confirm"),
                 ("cli/src/top.rs", "the tool, between two looks"),
                 ("cli/src/setup/serving.rs", "the tool, waiting for the service to serve"),
                 ("cli/src/member_admin.rs", "its own thread, waiting for a member to be gone"),

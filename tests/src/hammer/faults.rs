@@ -243,16 +243,7 @@ impl<'a> Faults<'a> {
         disks.iter().for_each(fill);
         sleep(length, end);
         disks.iter().for_each(SmallDisk::empty);
-        for node in 0..self.cluster.count() {
-            if self.cluster.daemon_mut(node).has_ended().is_some() {
-                let tail = self.cluster.daemon(node).log_tail();
-                if !tail.contains("No space left on device") {
-                    self.sites[node].book.broken(format!("node{} ended\n{tail}", node + 1));
-                }
-                *self.counts.entry("ended for lack of room").or_default() += 1;
-                self.cluster.restart(node);
-            }
-        }
+        self.look_after_all();
         name
     }
 
@@ -281,14 +272,10 @@ impl<'a> Faults<'a> {
         }
     }
 
-    /// No daemon may end by itself.
     fn look_after_all(&mut self) {
-        for node in 0..self.cluster.count() {
-            if let Some(status) = self.cluster.daemon_mut(node).has_ended() {
-                let tail = self.cluster.daemon(node).log_tail();
-                self.sites[node].book.broken(format!("node{} ended: {status}\n{tail}", node + 1));
-                self.cluster.restart(node);
-            }
+        let ended = super::settle::restart_ended(self.cluster, &self.sites[0].book);
+        if ended > 0 {
+            *self.counts.entry("ended for lack of room").or_default() += ended;
         }
     }
 

@@ -3,8 +3,11 @@
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+
+use rustix::process::Signal;
 
 /// Builds the program; none if there is no C compiler.
 pub(super) fn build(directory: &Path) -> Option<PathBuf> {
@@ -32,5 +35,9 @@ pub(super) fn store(
     drop(file);
     child.stdin.take().expect("a pipe").write_all(bytes)?;
     let status = child.wait()?;
+    if status.signal() == Some(Signal::BUS.as_raw()) {
+        // A store that needs a block has no other way to fail on a full disk.
+        return Err(rustix::io::Errno::NOSPC.into());
+    }
     if status.success() { Ok(()) } else { Err(io::Error::other(format!("mapped: {status}"))) }
 }

@@ -39,11 +39,8 @@ pub(super) fn settle(cluster: &mut Cluster, book: &Book) -> Settled {
     loop {
         for node in 0..cluster.count() {
             cluster.daemon(node).signal(Signal::CONT);
-            if let Some(status) = cluster.daemon_mut(node).has_ended() {
-                book.broken(format!("node{} ended while settling: {status}", node + 1));
-                cluster.restart(node);
-            }
         }
+        restart_ended(cluster, book);
         approvals += approve(cluster);
         let reports: Vec<Option<StatusReport>> =
             (0..cluster.count()).map(|node| cluster.status(node)).collect();
@@ -63,6 +60,25 @@ pub(super) fn settle(cluster: &mut Cluster, book: &Book) -> Settled {
         }
         std::thread::sleep(LOOK_AGAIN);
     }
+}
+
+/// Starts daemons again that ended by themselves, and counts them. Only a full disk is a reason to end. The process may
+/// take until the disk has room again.
+pub(super) fn restart_ended(cluster: &mut Cluster, book: &Book) -> u64 {
+    let mut count = 0;
+    for node in 0..cluster.count() {
+        let Some(status) = cluster.daemon_mut(node).has_ended() else { continue };
+        let tail = cluster.daemon(node).log_tail();
+        let last_words = tail.lines().rfind(|line| line.starts_with("pickboxd: "));
+        if status.code() != Some(1)
+            || !last_words.is_some_and(|line| line.to_lowercase().contains("no space left"))
+        {
+            book.broken(format!("node{} ended: {status}\n{tail}", node + 1));
+        }
+        cluster.restart(node);
+        count += 1;
+    }
+    count
 }
 
 /// Lets deletions happen that are held since they are many; on how many nodes there were any.

@@ -64,6 +64,11 @@ impl Host {
 
     fn unmount(&self) {
         run("umount", &[self.disk().to_str().unwrap()]);
+        // The mount namespace of another test may keep the dead file system, and mount(8) would take its loop device
+        // again for the same file.
+        let copy = self.root.join("copy");
+        run("cp", &["--sparse=always", self.image().to_str().unwrap(), copy.to_str().unwrap()]);
+        fs::rename(copy, self.image()).unwrap();
     }
 
     fn place(&self) -> Place {
