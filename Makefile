@@ -46,7 +46,6 @@ help: ## this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sort | sed -E 's/:.*## /\t/' | expand -t 16
 
 build: ## pickboxd and pickbox, optimised, in target/release
-OPTIMISED = --config tests/optimised.toml
 	cargo build --release -p pickbox-cli
 
 install: ## the programs, manual pages and completions: PREFIX=/usr/local DESTDIR=; build first
