@@ -206,10 +206,10 @@ fn another_version_is_not_understood() {
     let answers = fleet.ask_only(1, Query::Why(rel("f")));
     let facts = fleet.hosts[0].engine().facts_of(&rel("f")).unwrap();
     let told = || PeerResponse::Why(Box::new(facts.clone()));
-    fleet.hosts[1].engine().told(me, 9, 1, told());
+    fleet.hosts[1].engine().told(me, 9, 1, told()).unwrap();
     fleet.pass(1, 0);
     assert!(answers.try_recv().is_err(), "an answer of another version counts for none");
-    fleet.hosts[1].engine().told(me, 1, 1, told());
+    fleet.hosts[1].engine().told(me, 1, 1, told()).unwrap();
     fleet.pass(1, 0);
     assert!(answers.try_recv().is_ok());
 }
