@@ -73,7 +73,8 @@ pub fn run(options: Options) {
         Cluster::start(options.nodes)
     };
     // They go before the cluster does.
-    let disks = if options.is_tight { tight::furnish(&mut cluster) } else { Vec::new() };
+    let disks =
+        if options.is_tight { tight::furnish(&mut cluster, options.length) } else { Vec::new() };
     // A node that finds files in its folder before it has taken up the cluster's asks what they are.
     cluster.await_converged();
     let book = Arc::new(Book::create(&cluster.root().join("hammer.log")));
