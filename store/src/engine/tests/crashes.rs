@@ -645,6 +645,7 @@ fn a_directory_that_is_made_anew_gets_what_the_former_one_held() {
     fleet.converge();
     fleet.assert_same();
     assert_eq!(fleet.hosts[1].read("d/f"), "inside");
+    assert_eq!(std::fs::read_dir(fleet.hosts[1].state().join("quarantine")).unwrap().count(), 0);
 }
 
 /// Two hosts with the file `d/f`, and the row of `d` on the second one.
