@@ -101,6 +101,10 @@ impl DiskFile for HangingFile {
         self.file.sync_data()
     }
 
+    fn allocate(&self, length: u64) -> DiskResult<bool> {
+        self.file.allocate(length)
+    }
+
     fn length(&self) -> DiskResult<u64> {
         self.file.length()
     }

@@ -188,6 +188,13 @@ pub trait DiskFile {
     /// When the disk failed.
     fn length(&self) -> DiskResult<u64>;
 
+    /// Gives an empty file this length and reserves its blocks without writing them: they read as
+    /// zeros. Returns whether the file system can do that. Durable after [`DiskFile::sync_data`].
+    ///
+    /// # Errors
+    /// When there is no space or the disk failed.
+    fn allocate(&self, length: u64) -> DiskResult<bool>;
+
     /// Writes zeros over a range, so that its blocks are allocated and later writes to it change
     /// no metadata. Durable after [`DiskFile::sync_data`].
     ///

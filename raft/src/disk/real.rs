@@ -191,6 +191,14 @@ impl DiskFile for RealFile {
         fs::fdatasync(&self.fd).map_err(|errno| self.fail(Operation::Sync, errno))
     }
 
+    fn allocate(&self, length: u64) -> DiskResult<bool> {
+        match retry_on_intr(|| fs::fallocate(&self.fd, fs::FallocateFlags::empty(), 0, length)) {
+            Ok(()) => Ok(true),
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(false),
+            Err(errno) => Err(self.fail(Operation::Write, errno)),
+        }
+    }
+
     fn length(&self) -> DiskResult<u64> {
         let stat = fs::fstat(&self.fd).map_err(|errno| self.fail(Operation::Length, errno))?;
         u64::try_from(stat.st_size)

@@ -1,9 +1,9 @@
 //! The write-ahead log: everything that a node must not forget, in one order, on disk.
 //!
 //! Term, vote and entries share *one* log of records, because two files could disagree after a
-//! crash. A batch of [`LogOp`]s takes one vectored write and one `fdatasync`. The blocks of the
-//! file were written before, so the sync changes no metadata. Operations that arrive during a sync
-//! form the next batch.
+//! crash. A batch of [`LogOp`]s takes one vectored write and one `fdatasync`. The blocks for a
+//! small batch were written before, so its sync changes no metadata. Operations that arrive during
+//! a sync form the next batch.
 //!
 //! ```text
 //!   wal/00000007.wal   wal/00000008.wal          wal/00000009.wal
@@ -118,6 +118,8 @@ pub struct WalCounters {
     pub rotations: u64,
     /// Syncs to prepare and delete segments. No acknowledgement waits for them.
     pub maintenance_syncs: u64,
+    /// Zeros written to prepare blocks.
+    pub zeroed_bytes: u64,
 }
 
 /// The part of a segment that a record may use.
@@ -186,6 +188,7 @@ pub struct Wal<D: Disk> {
     /// Segments before this one are not needed.
     keep_from: u32,
     counters: WalCounters,
+    last_batch_bytes: u64,
     stopped: bool,
 }
 
@@ -547,6 +550,7 @@ impl<D: Disk> Wal<D> {
         self.write_buffer()?;
         self.counters.writes += 1;
         self.counters.bytes += bytes;
+        self.last_batch_bytes = bytes;
         Ok(())
     }
 

@@ -56,6 +56,7 @@ pub(super) fn create<D: Disk>(disk: D, options: Options) -> Result<Wal<D>, WalEr
         confirmed_before: 1,
         keep_from: 1,
         counters: WalCounters::default(),
+        last_batch_bytes: 0,
         stopped: false,
     };
     wal.rotate()?;
@@ -103,6 +104,7 @@ pub(super) fn open<D: Disk>(
         confirmed_before,
         keep_from,
         counters: WalCounters::default(),
+        last_batch_bytes: 0,
         stopped: false,
     })
 }

@@ -30,6 +30,8 @@ pub(super) struct Segment<F> {
     pub(super) nonce: u64,
     /// Its length in bytes, fixed.
     pub(super) length: u32,
+    /// Up to here its blocks are known to be written, not only reserved.
+    pub(super) written: u32,
     /// The last index of the log when it began.
     pub(super) head_last: Index,
     /// The open file.
@@ -106,7 +108,7 @@ pub(super) fn open<D: Disk>(disk: &D, number: u32) -> Result<Segment<D::File>, W
     if !(SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX).contains(&length) {
         return Err(corrupt("its header says an impossible length"));
     }
-    Ok(Segment { number, nonce, length, head_last: Index::ZERO, file })
+    Ok(Segment { number, nonce, length, written: 0, head_last: Index::ZERO, file })
 }
 
 /// Writes a segment's header into a file, durably.

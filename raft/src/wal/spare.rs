@@ -1,14 +1,22 @@
 //! Prepares the next segment, and recycles or deletes obsolete ones.
+//!
+//! The first sync of a block that is only reserved has to write the file system's metadata too.
+//! That doubles the time of a small batch, so zeros are written ahead of small batches. A large
+//! batch hardly notices it, and zeros would double the bytes of a burst.
 
 use pickbox_raft_core::ids::Index;
 
-use super::segment::{self, DIRECTORY, Segment, UNFINISHED};
+use super::segment::{self, DIRECTORY, RECORDS_FROM, Segment, UNFINISHED};
 use super::{Options, Wal, WalError};
 use crate::disk::{Disk, DiskFile};
 
 /// Zeros written between two syncs while a segment is prepared. A batch that arrives meanwhile
 /// waits no longer than that.
 const STEP_BYTES: u32 = 1024 * 1024;
+/// Batches up to this size get written blocks.
+const SMALL_BATCH_BYTES: u32 = 64 * 1024;
+/// Zeros written ahead of small batches in one step.
+const AHEAD_BYTES: u32 = 4 * SMALL_BATCH_BYTES;
 
 /// Whether there is more to prepare or to drop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,8 +68,30 @@ impl<D: Disk> Wal<D> {
             // records.
             _ if wal.durable_before != wal.next_sequence => Ok(Maintained::Idle),
             Some(number) => wal.drop_segment(number),
+            None if wal.zero_ahead()? => Ok(Maintained::More),
             None => wal.prepare(),
         })
+    }
+
+    /// Writes zeros behind the last record if the next small batch may need them, and returns
+    /// whether it did.
+    fn zero_ahead(&mut self) -> Result<bool, WalError> {
+        let Some(segment) = self.segments.values_mut().next_back() else { return Ok(false) };
+        // From a page of its own, so that no record is written again.
+        let from = segment.written.max(self.offset.next_multiple_of(RECORDS_FROM));
+        let is_needed = self.last_batch_bytes <= u64::from(SMALL_BATCH_BYTES)
+            && from < segment.length.min(self.offset + SMALL_BATCH_BYTES);
+        if !is_needed {
+            return Ok(false);
+        }
+        let bytes = AHEAD_BYTES.min(segment.length - from);
+        segment.written = from + bytes;
+        segment.file.write_zeros(from.into(), bytes.into())?;
+        self.counters.zeroed_bytes += u64::from(bytes);
+        self.counters.maintenance_syncs += 1;
+        // The file has records, so after any failed sync the log must stop.
+        segment.file.sync_data().map_err(WalError::Disk)?;
+        Ok(true)
     }
 
     pub(super) fn first_obsolete(&self) -> Option<u32> {
@@ -96,11 +126,18 @@ impl<D: Disk> Wal<D> {
             Spare::Missing => {
                 let file = self.disk.create(UNFINISHED)?;
                 let length = self.options.segment_bytes;
-                self.spare = Spare::Filling { file, done: 0, length };
+                self.spare = if self.give_up_if_full(file.allocate(length.into()))? {
+                    self.counters.maintenance_syncs += 1;
+                    self.give_up_if_full(file.sync_data())?;
+                    Spare::Ready(Segment { written: 0, ..self.finish(&file, length)? })
+                } else {
+                    Spare::Filling { file, done: 0, length }
+                };
             }
             Spare::Filling { file, done, length } if done < length => {
                 let step = STEP_BYTES.min(length - done);
                 self.give_up_if_full(file.write_zeros(u64::from(done), u64::from(step)))?;
+                self.counters.zeroed_bytes += u64::from(step);
                 self.counters.maintenance_syncs += 1;
                 self.give_up_if_full(file.sync_data())?;
                 self.spare = Spare::Filling { file, done: done + step, length };
@@ -113,7 +150,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Removes a file that could not be filled, because others may need its space.
-    fn give_up_if_full(&mut self, result: crate::disk::DiskResult<()>) -> Result<(), WalError> {
+    fn give_up_if_full<T>(&mut self, result: crate::disk::DiskResult<T>) -> Result<T, WalError> {
         if result.as_ref().is_err_and(crate::disk::DiskError::is_full) {
             self.disk.remove(UNFINISHED).map_err(WalError::Disk)?;
         }
@@ -129,7 +166,7 @@ impl<D: Disk> Wal<D> {
         self.sync_directory()?;
         // Opened anew, so that errors name the file as it is called now.
         let file = self.disk.open(&segment::path(number))?;
-        Ok(Segment { number, nonce, length, head_last: Index::ZERO, file })
+        Ok(Segment { number, nonce, length, written: length, head_last: Index::ZERO, file })
     }
 
     fn sync_directory(&mut self) -> Result<(), WalError> {

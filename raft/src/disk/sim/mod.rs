@@ -381,6 +381,14 @@ impl DiskFile for SimFile {
         })
     }
 
+    /// Only every other file can, so that both ways meet all faults.
+    fn allocate(&self, length: u64) -> DiskResult<bool> {
+        if self.id.is_multiple_of(2) {
+            return Ok(false);
+        }
+        self.write_zeros(0, length).map(|()| true)
+    }
+
     fn length(&self) -> DiskResult<u64> {
         let mut state = self.disk.lock();
         self.check(&state)

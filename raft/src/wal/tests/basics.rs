@@ -170,3 +170,25 @@ fn create_removes_what_an_interrupted_creation_left() {
     assert_eq!(wal.last(), position(0, 0));
     assert_eq!(contents(&after_power_cut(&disk).0), []);
 }
+
+/// A burst is written once. Small batches after it get written blocks again.
+#[test]
+fn zeros_are_written_only_ahead_of_small_batches() {
+    const KIB: u64 = 1024;
+    let directory = tempfile::tempdir().unwrap();
+    let disk = crate::disk::RealDisk::open(&directory.path().join("state")).unwrap();
+    let options = Options { segment_bytes: 2 * 1024 * 1024, nonce_seed: 7 };
+    let mut wal = Wal::create(disk.clone(), options).unwrap();
+    let mut zeroed_after = |indexes: std::ops::Range<u64>, bytes| {
+        for index in indexes {
+            wal.commit([append(index, 1, bytes)]).unwrap();
+            while wal.maintain().unwrap() == Maintained::More {}
+        }
+        wal.counters().zeroed_bytes
+    };
+    assert_eq!(zeroed_after(1..11, 500_000), 0);
+    assert_eq!(zeroed_after(11..12, 1_000), 256 * KIB);
+    assert_eq!(zeroed_after(12..42, 10_000), 512 * KIB);
+    drop(wal);
+    assert_eq!(Wal::restore(disk, options).unwrap().0.last(), position(41, 1));
+}

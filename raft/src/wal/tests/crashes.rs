@@ -251,8 +251,8 @@ fn a_full_disk_holds_up_rotation_and_nothing_before_it() {
     let (disk, mut wal) = created();
     disk.set_capacity(Some(16 * 1024 + 100));
     let mut model = Model::new(Shape::empty());
-    assert!(matches!(wal.maintain_patiently(0), Ok(Maintained::More)), "an empty file needs none");
-    assert!(matches!(wal.maintain_patiently(0), Err(WalError::Full(_))));
+    let end = (0..3).find_map(|_| wal.maintain_patiently(0).err());
+    assert!(matches!(end, Some(WalError::Full(_))), "{end:?}");
     let batch: Vec<_> = (1..=20).map(|index| append(index, 1, 1000)).collect();
     model.attempt(&batch);
     assert!(matches!(wal.commit(batch), Err(WalError::Full(_))));

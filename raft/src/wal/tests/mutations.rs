@@ -74,6 +74,10 @@ impl DiskFile for WatchedFile {
         self.0.sync_data()
     }
 
+    fn allocate(&self, length: u64) -> DiskResult<bool> {
+        self.0.allocate(length)
+    }
+
     fn length(&self) -> DiskResult<u64> {
         self.0.length()
     }
