@@ -67,7 +67,11 @@ impl<T> Inlet<T> for Sender<T> {
 
 impl<T> Outlet<T> for Receiver<T> {
     fn recv(&self) -> Result<T, RecvError> {
-        self.recv()
+        // A wait for one channel alone spins and yields first, on a core that other threads need.
+        crossbeam_channel::select_biased! {
+            recv(self) -> item => item,
+            recv(crossbeam_channel::never::<T>()) -> item => item,
+        }
     }
 
     fn recv_timeout(&self, timeout: Duration) -> Result<T, RecvTimeoutError> {

@@ -295,6 +295,7 @@ pub fn open<D: Disk + Clone>(options: Options<'_, D>) -> Result<Parts<D>, Error>
         origin: clock::now(),
         transport,
         commands,
+        awaits_progress: handle.awaits_progress.clone(),
         log,
         applied: applied.index,
         tracer: options.trace,

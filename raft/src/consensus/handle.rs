@@ -1,7 +1,7 @@
 //! The state machine's access to the consensus thread.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering, fence};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 
@@ -11,6 +11,8 @@ use crate::net::{Protocol, Waker};
 /// Capacity of the command channel. The consensus thread never blocks, so a full channel delays the
 /// sender only for a moment.
 const COMMANDS_MAX: usize = 1024;
+/// Reports that may wait for the next turn of the consensus thread.
+const UNHURRIED_MAX: usize = 16;
 
 /// The log has stopped and takes no more commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,21 +33,32 @@ pub struct Handle {
     waker: Waker,
     /// The newest protocol that any clone has required.
     required: Arc<AtomicU16>,
+    /// Whether committed entries wait for [`Command::Progress`]; set before the thread sleeps.
+    pub(crate) awaits_progress: Arc<AtomicBool>,
 }
 
 impl Handle {
     pub(crate) fn new(waker: Waker) -> (Self, Receiver<Command>) {
         let (commands, inbox) = bounded(COMMANDS_MAX);
-        (Self { commands, waker, required: Arc::default() }, inbox)
+        (Self { commands, waker, required: Arc::default(), awaits_progress: Arc::default() }, inbox)
     }
 
-    /// Sends a command and wakes the consensus thread if it sleeps.
+    /// Sends a command and wakes the consensus thread if it sleeps. Reports about applied entries
+    /// usually wait for its next turn, a heartbeat at most: they are not used before.
     ///
     /// # Errors
     /// When the log has stopped.
     pub fn send(&self, command: Command) -> Result<(), Closed> {
+        let is_report = matches!(command, Command::Progress { .. } | Command::Settled(_));
         self.commands.send(command).map_err(|_| Closed)?;
-        self.waker.wake();
+        // As in `Waker`: the thread sees the command, or we see its flag.
+        fence(Ordering::SeqCst);
+        if !is_report
+            || self.awaits_progress.load(Ordering::SeqCst)
+            || self.commands.len() > UNHURRIED_MAX
+        {
+            self.waker.wake();
+        }
         Ok(())
     }
 
@@ -97,5 +110,23 @@ mod tests {
         let (closed, _) = handle(&second);
         assert_eq!(closed.require_protocol(Protocol::V4), Err(Closed));
         assert_eq!(closed.require_protocol(Protocol::V4), Err(Closed), "it was not heard before");
+    }
+
+    #[test]
+    fn a_report_wakes_the_thread_only_if_it_is_awaited() {
+        let mut poll = Poll::new().unwrap();
+        let (handle, _commands) = Handle::new(Waker::new(poll.registry(), Token(0)).unwrap());
+        let mut wakes = |command| {
+            let mut events = mio::Events::with_capacity(1);
+            handle.waker.may_sleep();
+            handle.send(command).unwrap();
+            poll.poll(&mut events, Some(std::time::Duration::ZERO)).unwrap();
+            !events.is_empty()
+        };
+        let applied = pickbox_raft_core::ids::Index::ZERO;
+        assert!(!wakes(Command::Progress { applied, placed: applied }));
+        assert!(wakes(Command::Shutdown));
+        handle.awaits_progress.store(true, Ordering::SeqCst);
+        assert!(wakes(Command::Progress { applied, placed: applied }));
     }
 }

@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::Receiver;
@@ -102,6 +103,9 @@ pub struct Consensus {
     core: Core,
     transport: Transport,
     commands: Receiver<Command>,
+    awaits_progress: Arc<AtomicBool>,
+    /// The last entry that went to the state machine.
+    delivered: Index,
     log: LogPort,
     apply_channel: ApplyChannel,
     /// The origin of the core's time.
@@ -131,6 +135,7 @@ pub(crate) struct ConsensusParts {
     pub(crate) origin: Instant,
     pub(crate) transport: Transport,
     pub(crate) commands: Receiver<Command>,
+    pub(crate) awaits_progress: Arc<AtomicBool>,
     pub(crate) log: LogPort,
     pub(crate) applied: Index,
     pub(crate) tracer: Option<Tracer>,
@@ -145,6 +150,8 @@ impl Consensus {
             core: parts.core,
             transport: parts.transport,
             commands: parts.commands,
+            awaits_progress: parts.awaits_progress,
+            delivered: parts.applied,
             log: parts.log,
             apply_channel,
             origin: parts.origin,
@@ -186,14 +193,16 @@ impl Consensus {
     }
 
     fn turn(&mut self) -> Result<(), Stop> {
+        self.awaits_progress.store(self.core.commit() > self.delivered, Ordering::SeqCst);
         self.transport.waker().may_sleep();
         let timeout = self.timeout();
         self.transport.turn(timeout, &mut self.incoming).map_err(Stop::Poll)?;
+        // Reports did not wake this thread, and the answer to a heartbeat must have them.
+        self.handle_commands();
         for item in std::mem::take(&mut self.incoming) {
             self.on_transport_event(item)?;
         }
         self.handle_log_events()?;
-        self.handle_commands();
         if self.now() >= self.core.deadline() {
             self.step(CoreEvent::Tick);
         }
@@ -455,6 +464,7 @@ impl Consensus {
         if !output.roles.is_empty() || output.members_changed.is_some() {
             self.update_own_address();
         }
+        self.delivered = output.committed.last().map_or(self.delivered, |entry| entry.index);
         self.apply_channel.push_entries(output.committed);
         for ReadAnswer { id, index } in output.reads {
             self.apply_channel.push(Delivery::Read { id, index });
