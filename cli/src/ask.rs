@@ -7,10 +7,11 @@ use std::time::Duration;
 use pickbox_admin::client::{Address, Target};
 use pickbox_admin::token::Secret;
 use pickbox_admin::{StatusReport, client};
+use pickbox_raft::credentials::{self, Uid};
 use serde::Deserialize;
 
 use crate::exit::CliError;
-use crate::secret_file;
+use crate::{output, secret_file};
 
 /// How long a daemon may take for one answer.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(35);
@@ -56,6 +57,11 @@ pub(crate) fn target(addr: &str, token_file: Option<&Path>) -> Result<Target, Cl
         Some(path) => Address::Unix(path.into()),
         None => Address::Tcp(resolve(addr)?),
     };
+    if addr == ADDRESS_DEFAULT
+        && let Some(warning) = credentials::listener_at(resolve(addr)?).and_then(stranger_warning)
+    {
+        output::say(warning);
+    }
     let token = match token_file {
         Some(path) => {
             let secret = Secret::new(&secret_file::read(path)?);
@@ -64,6 +70,18 @@ pub(crate) fn target(addr: &str, token_file: Option<&Path>) -> Result<Target, Cl
         None => None,
     };
     Ok(Target { address, token })
+}
+
+/// A warning if another person runs the daemon at the default address: any user may take that port.
+fn stranger_warning(uid: Uid) -> Option<String> {
+    /// Lower numbers belong to services (`UID_MIN`, login.defs(5)).
+    const FIRST_PERSON: u32 = 1000;
+    (uid.as_raw() >= FIRST_PERSON && !credentials::is_self_or_root(uid)).then(|| {
+        format!(
+            "Warning: the program at {ADDRESS_DEFAULT} belongs to another user (uid {uid}), who gets what \
+             this command sends. To be sure of the node, name it: --addr unix:STATE-DIR/admin.sock."
+        )
+    })
 }
 
 /// The address behind `HOST:PORT`.
@@ -141,5 +159,12 @@ mod tests {
         ] {
             assert_eq!(one_line(name), sent, "{name:?}");
         }
+    }
+
+    #[test]
+    fn only_the_daemon_of_another_person_is_warned_of() {
+        let me = rustix::process::geteuid().as_raw();
+        let warns = |uid| stranger_warning(Uid::from_raw(uid)).is_some();
+        assert_eq!([0, 999, me, me + 1000].map(warns), [false, false, false, true]);
     }
 }

@@ -126,6 +126,17 @@ pub fn owner_of(local: SocketAddr, peer: SocketAddr) -> io::Result<Option<Uid>> 
     Ok(find(wanted)?.and_then(Socket::owner))
 }
 
+/// The user that listens at a loopback address, if `sock_diag` knows one. Another may listen there a
+/// moment later, so this serves for advice, not for rights.
+#[must_use]
+pub fn listener_at(address: SocketAddr) -> Option<Uid> {
+    // No connection comes from port 0.
+    let ends = Some(Ends::new(address, SocketAddr::new(address.ip(), 0)))
+        .filter(|ends| ends.are_local())?;
+    let socket = diag::find_or_listener(ends).ok()??;
+    (socket.uid != u32::MAX).then(|| Uid::from_raw(socket.uid))
+}
+
 fn find(wanted: Ends) -> io::Result<Option<Socket>> {
     match diag::find(wanted) {
         Ok(Some(socket)) => return Ok(Some(socket)),

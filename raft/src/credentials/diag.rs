@@ -53,6 +53,11 @@ const ANSWER_BYTES_MAX: usize = 4096;
 /// # Errors
 /// When the kernel cannot be asked (no netlink here), or gives another kind of answer.
 pub(super) fn find(wanted: Ends) -> io::Result<Option<Socket>> {
+    Ok(find_or_listener(wanted)?.filter(|socket| socket.ends == wanted))
+}
+
+/// As [`find`], but without such a connection the socket that would accept it.
+pub(super) fn find_or_listener(wanted: Ends) -> io::Result<Option<Socket>> {
     let kernel = open()?;
     let request = request(wanted);
     let sent = send(&kernel, &request, SendFlags::empty())?;
@@ -67,9 +72,7 @@ pub(super) fn find(wanted: Ends) -> io::Result<Option<Socket>> {
         return Err(invalid("an answer that is not from the kernel"));
     }
     let answer = buffer.get(..length).ok_or_else(|| invalid("an answer that is too long"))?;
-    let found = read(answer)?;
-    // The kernel may return a socket that listens at that port.
-    Ok(found.filter(|socket| socket.ends == wanted))
+    read(answer)
 }
 
 fn open() -> io::Result<OwnedFd> {

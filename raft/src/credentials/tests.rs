@@ -187,3 +187,11 @@ fn only_root_and_oneself_are_trusted() {
     assert!(is_self_or_root(me()) && is_self_or_root(Uid::ROOT));
     assert!(!is_self_or_root(Uid::from_raw(me().as_raw() + 1)));
 }
+
+#[test]
+fn a_listener_has_a_user() {
+    let (client, _accepted) = pair("127.0.0.1:0");
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    assert_eq!(listener_at(listener.local_addr().unwrap()), Some(me()));
+    assert_eq!(listener_at(client.local_addr().unwrap()), None);
+}
