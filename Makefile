@@ -4,7 +4,7 @@
 SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test lint lint-fix fmt doc deny check-unused security sim model fuzz crash hammer linearize lone planted bench \
-  bench-scan bench-catch-up test-cluster test-upgrade test-hosts test-package dist deb demo stop check pre-commit verify-all ci clean setup
+  bench-scan bench-catch-up bench-growth bench-nodes test-cluster test-upgrade test-hosts test-package dist deb demo stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
 N ?= 3
@@ -41,6 +41,8 @@ DESTDIR ?=
 
 BIN = $(or $(CARGO_TARGET_DIR),target)/release
 OPTIMISED = --config tests/optimised.toml
+BENCH = $(if $(AGAINST),FORMER=$$(scripts/build-release $(AGAINST)) && export FORMER &&) \
+  PICKBOXD=$(abspath $(BIN)/pickboxd) cargo run $(OPTIMISED) -p pickbox-tests --bin bench --
 
 help: ## this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sort | sed -E 's/:.*## /\t/' | expand -t 16
@@ -125,14 +127,20 @@ crash: ## the log under power cuts and kills: CUTS=30, FS="ext4 xfs"; needs root
 planted: ## known bugs, one at a time in a copy: the simulator or the tests must find each
 	tests/planted/run
 
-bench: build ## figures beside the floor of this disk; takes some minutes
-	PICKBOXD=$(abspath $(BIN)/pickboxd) cargo run --release -p pickbox-tests --bin bench
+bench: build ## figures beside the floor of this disk, some minutes; each bench takes AGAINST=COMMIT ROUNDS=3
+	$(BENCH)
 
 bench-scan: build ## the start over a million files: FILES=1000000 DIRS=100000; needs 5 GB and a quarter of an hour
-	PICKBOXD=$(abspath $(BIN)/pickboxd) cargo run --release -p pickbox-tests --bin bench -- scan
+	$(BENCH) scan
 
 bench-catch-up: build ## a node joins and comes back, with 1,000, 10,000 and 100,000 files; needs 5 GB and ten minutes
-	PICKBOXD=$(abspath $(BIN)/pickboxd) cargo run $(OPTIMISED) -p pickbox-tests --bin bench -- catch-up
+	$(BENCH) catch-up
+
+bench-growth: build ## the cost of a file while three folders grow: FILES=1000000; needs 16 GB and ten minutes
+	$(BENCH) growth
+
+bench-nodes: build ## an edit in the folders of many nodes: NODES=20
+	$(BENCH) nodes
 
 lint: ## clippy, warnings are errors
 	cargo clippy --workspace --all-targets -- -D warnings

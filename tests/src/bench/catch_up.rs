@@ -21,7 +21,7 @@ const CATCH_UP_MAX: Duration = Duration::from_hours(1);
 /// Pause between two questions, so that asking is no load.
 const ASK_EVERY: Duration = Duration::from_millis(50);
 
-/// Measures with each number of files in `directory`, which must not exist and is deleted at the end.
+/// Measures with each number of files in `directory`, which must not exist.
 #[must_use]
 pub fn catch_up(directory: &Path, file_counts: &[usize], mut say: impl FnMut(&str)) -> Vec<Row> {
     let mut rows = Vec::new();
@@ -38,7 +38,6 @@ pub fn catch_up(directory: &Path, file_counts: &[usize], mut say: impl FnMut(&st
         write_beyond_the_log(&cluster, count, FILE_BYTES - 1);
         rows.extend(measure(&mut cluster, node, count, "coming back"));
     }
-    fs::remove_dir_all(directory).expect("the bench directory");
     rows
 }
 
@@ -79,7 +78,7 @@ fn copy(from: &Path, to: &Path) -> Duration {
     begun.elapsed()
 }
 
-fn await_rest(cluster: &Cluster) {
+pub(super) fn await_rest(cluster: &Cluster) {
     let end = clock::now() + CATCH_UP_MAX;
     while !cluster.agrees() {
         assert!(clock::now() < end, "no rest within {CATCH_UP_MAX:?}\n{}", cluster.describe());

@@ -12,9 +12,10 @@ use pickbox_admin::node::Freshness;
 use pickbox_raft::clock;
 use pickbox_store::name::RelPath;
 
+use super::catch_up::await_rest;
 use super::etcd::{Etcd, EtcdClient};
 use super::figures::{Row, Sample};
-use super::puts::Put;
+use super::puts::{CLIENTS, Put, crowd};
 use super::work::file_content;
 use crate::cluster::Cluster;
 
@@ -60,7 +61,7 @@ fn best(sides: Vec<Side>) -> (Sample, Sample) {
 }
 
 /// One client at the leader that waits for each answer.
-pub(super) fn measure(cluster: &Cluster, root: &Path, count: usize) -> Vec<Row> {
+pub(super) fn measure(cluster: &Cluster, root: &Path, count: usize, seconds: usize) -> Vec<Row> {
     let root = root.join("beside-files");
     std::fs::create_dir(&root).expect("the bench directory");
     let etcd = Etcd::start(&root);
@@ -79,7 +80,35 @@ pub(super) fn measure(cluster: &Cluster, root: &Path, count: usize) -> Vec<Row> 
     let (etcd_puts, etcd_gets) = beside.unzip();
     let mut rows = rows("PUT of 1 KiB", &puts, etcd_puts.as_ref());
     rows.extend(self::rows("OPEN, READ, CLOSE of 1 KiB", &gets, etcd_gets.as_ref()));
+    rows.extend(etcd.map(|etcd| crowds(cluster, &etcd, seconds)));
     rows
+}
+
+impl Put for Client {
+    fn put(&mut self, key: &str, mut value: &[u8]) {
+        let path = RelPath::new(format!("api/{key}")).expect("a path");
+        self.put(&path, Terms::default(), &mut value, &mut |_| {}).expect("a put");
+    }
+}
+
+/// Many clients at the leader: the best round of each side.
+fn crowds(cluster: &Cluster, etcd: &Etcd, seconds: usize) -> Row {
+    let (mut ours, mut theirs) = (0.0_f64, 0.0_f64);
+    for round in 0..ROUNDS {
+        let leader = cluster.daemon(cluster.leader()).admin_address();
+        ours = ours.max(crowd(|_| Client::new(vec![leader.into()]), round, seconds).0);
+        await_rest(cluster);
+        let leader = etcd.leader();
+        theirs =
+            theirs.max(crowd(|_| EtcdClient::connect(leader).expect("etcd"), round, seconds).0);
+    }
+    Row::rates(
+        &format!("PUT beside etcd: {CLIENTS} clients"),
+        ours,
+        theirs,
+        "writes/s",
+        ">= 3 x etcd",
+    )
 }
 
 fn our_round(cluster: &Cluster, count: usize) -> Side {

@@ -1,16 +1,16 @@
 //! What the disk, the loopback and the processor do at best, by plain system calls.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use pickbox_raft::clock;
 
 use super::figures::{Sample, number};
-use super::work::{FILE_BYTES, PACE, file_content, write_burst};
+use super::work::{FILE_BYTES, FILES_PER_DIRECTORY, PACE, file_content, write_burst};
 
 const EDIT_BYTES: usize = 1024;
 /// The file that stands for a log: written in a ring, its blocks allocated before.
@@ -112,6 +112,33 @@ pub(super) fn burst(root: &Path, count: usize) -> f64 {
     number(count) / begun.elapsed().as_secs_f64()
 }
 
+/// Microseconds that the kernel takes for one new file of a burst that appears whole: it is written elsewhere,
+/// gets its mode and time, and is renamed. Two threads do that at once, as two receivers do.
+pub(super) fn placing(root: &Path, count: usize) -> f64 {
+    let place_all = |root: PathBuf| -> io::Result<()> {
+        let (staged, content) = (root.join("staged"), file_content(0, FILE_BYTES));
+        for number in 0..count {
+            let directory = root.join((number / FILES_PER_DIRECTORY).to_string());
+            if number % FILES_PER_DIRECTORY == 0 {
+                fs::create_dir_all(&directory)?;
+            }
+            let mut file = File::create_new(&staged)?;
+            file.write_all(&content)?;
+            file.set_permissions(Permissions::from_mode(0o640))?;
+            file.set_modified(UNIX_EPOCH)?;
+            fs::rename(&staged, directory.join(number.to_string()))?;
+        }
+        Ok(())
+    };
+    let begun = clock::now();
+    std::thread::scope(|scope| {
+        for name in ["floor-placing1", "floor-placing2"] {
+            scope.spawn(move || place_all(root.join(name)).expect("files"));
+        }
+    });
+    begun.elapsed().as_secs_f64() * 1e6 / number(count)
+}
+
 /// A large file to copy, and MB a second of three copies at once, each synced.
 pub(super) fn large(root: &Path, mib: usize) -> (PathBuf, f64) {
     let root = root.join("floor-large");
@@ -144,7 +171,7 @@ fn copy_synced(source: &Path, copy: &Path) -> io::Result<()> {
     }
 }
 
-fn sync(path: &Path) {
+pub(super) fn sync(path: &Path) {
     let directory = File::open(path).expect("a directory");
     rustix::fs::syncfs(directory).expect("a file system");
 }

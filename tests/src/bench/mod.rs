@@ -7,20 +7,23 @@
 //! | figure | begins | ends |
 //! |---|---|---|
 //! | latency | before a 1 KiB file is opened for writing, at most 5 a second | both others hold its bytes |
+//! | deletion | before such a file is deleted | it is gone on both others |
 //! | burst | before the first of 10,000 files of 4 KiB is made | all names with full size on all nodes |
 //! | `FORWARD`, one client | before a request for 1 KiB is sent | its `OK` |
-//! | `FORWARD`, 64 clients | the first request of the first one | the last `OK` of the last one |
+//! | `FORWARD`, `PUT`, 64 clients | the first request of the first one | the last `OK` of the last one |
 //! | `PUT`; `OPEN`, `READ`, `CLOSE` | before the (first) request for 1 KiB is sent | its (last) `OK` |
 //! | the log alone | a client of its own process asks the log, with nothing above it | the entry is applied at the leader |
 //! | large file | before `cp` of 1 GiB begins | both others have its full size |
 //!
 //! After each the folders are compared byte for byte, outside the timing.
 
+mod against;
 mod catch_up;
 mod etcd;
 mod figures;
 mod files;
 mod floor;
+mod growth;
 mod log;
 mod puts;
 mod scan;
@@ -30,8 +33,10 @@ use std::fs;
 use std::path::Path;
 
 use crate::cluster::{Cluster, Place, env_number};
+pub use against::comparison;
 pub use catch_up::catch_up;
 pub use figures::{Row, table};
+pub use growth::{growth, many_nodes};
 pub use scan::{ScanPlan, scan};
 
 /// What is measured how often, from the environment.
@@ -81,8 +86,7 @@ impl Plan {
     }
 }
 
-/// Runs everything in `directory`, which must not exist and is deleted at the end: files made while
-/// others have just been deleted are slower on ext4, so nothing is deleted before the folder is measured.
+/// Runs everything in `directory`, which must not exist.
 #[must_use]
 pub fn run(directory: &Path, plan: Plan, mut say: impl FnMut(&str)) -> Vec<Row> {
     fs::create_dir_all(directory).expect("the bench directory");
@@ -91,34 +95,36 @@ pub fn run(directory: &Path, plan: Plan, mut say: impl FnMut(&str)) -> Vec<Row> 
         rows.extend(folder(directory, plan, &mut say));
     }
     {
-        let cluster = start(directory, "commands");
+        let cluster = start(directory, "commands", 3);
         say("FORWARD: the floor, one client, many; etcd in turn");
         rows.extend(puts::measure(&cluster, directory, plan.put_count, plan.crowd_s));
         say("the file API: one client; etcd in turn");
-        rows.extend(files::measure(&cluster, directory, plan.put_count));
+        rows.extend(files::measure(&cluster, directory, plan.put_count, plan.crowd_s));
     }
-    fs::remove_dir_all(directory).expect("the bench directory");
     rows
 }
 
-fn start(directory: &Path, name: &str) -> Cluster {
+fn start(directory: &Path, name: &str, node_count: usize) -> Cluster {
     let (root, logs) = (directory.join(name), directory.join(format!("{name}.logs")));
     for made in [&root, &logs] {
-        fs::create_dir(made).expect("the bench directory");
+        fs::create_dir_all(made).expect("the bench directory");
     }
-    Cluster::start_in(Place { logs, root, launcher: Vec::new() }, 3)
+    Cluster::start_in(Place { logs, root, launcher: Vec::new() }, node_count)
 }
 
 /// What people see.
 fn folder(directory: &Path, plan: Plan, say: &mut impl FnMut(&str)) -> Vec<Row> {
     let mut rows = Vec::new();
-    let cluster = start(directory, "nodes");
+    let cluster = start(directory, "nodes", 3);
     say("latency: the floor, then edits");
-    let best = floor::latency(directory, plan.edit_count.min(60));
-    rows.extend(work::latency(&cluster, plan.edit_count, &best));
+    let edit_floor = floor::latency(directory, plan.edit_count.min(60));
+    rows.extend(work::latency(&cluster, plan.edit_count, &edit_floor));
     say("burst: the floor, then files");
     let best = floor::burst(directory, plan.file_count);
-    rows.push(work::burst(&cluster, plan.file_count, best));
+    let placing_us = floor::placing(directory, plan.file_count);
+    rows.extend(work::burst(&cluster, plan.file_count, best, placing_us));
+    say("deletions");
+    rows.push(work::deletions(&cluster, plan.edit_count.min(30), &edit_floor));
     say("idle");
     rows.extend(work::idle(&cluster, plan.idle_s));
     say("large file: the floor, then the file");

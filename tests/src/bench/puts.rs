@@ -16,7 +16,7 @@ use super::work::file_content;
 use crate::cluster::{Client, Cluster, Outcome};
 
 const VALUE_BYTES: usize = 1024;
-const CLIENTS: usize = 64;
+pub(super) const CLIENTS: usize = 64;
 const ROUNDS: usize = 3;
 /// Names in one directory.
 const NAMES: usize = 100;
@@ -135,7 +135,7 @@ fn beside(who: &str, ours: &Side, theirs: &Side) -> Vec<Row> {
     };
     let what = format!("{who} beside etcd: {CLIENTS} clients");
     vec![
-        times(50, "<= 0.7 x etcd"),
+        times(50, "<= 0.6 x etcd"),
         times(99, "-"),
         Row::rates(&what, ours.per_second, theirs.per_second, "writes/s", ">= 3 x etcd"),
     ]
@@ -165,7 +165,7 @@ fn alone(client: &mut impl Put, round: usize, count: usize) -> Sample {
 }
 
 /// Many clients for some time: writes a second, and how many there were.
-fn crowd<P: Put>(
+pub(super) fn crowd<P: Put>(
     connect: impl Fn(usize) -> P + Sync,
     round: usize,
     seconds: usize,

@@ -46,7 +46,7 @@ impl ScanPlan {
     }
 }
 
-/// Measures in `directory`, which must not exist and is deleted at the end.
+/// Measures in `directory`, which must not exist.
 #[must_use]
 pub fn scan(directory: &Path, plan: ScanPlan, mut say: impl FnMut(&str)) -> Vec<Row> {
     let (root, logs) = (directory.join("nodes"), directory.join("logs"));
@@ -80,7 +80,7 @@ pub fn scan(directory: &Path, plan: ScanPlan, mut say: impl FnMut(&str)) -> Vec<
             measured: format!("{:.2} s", begun.elapsed().as_secs_f64()),
             floor: Some(format!("{:.2} s", floor.as_secs_f64())),
             ratio: Some(begun.elapsed().as_secs_f64() / floor.as_secs_f64()),
-            target: "< 20 s",
+            target: "<= 2.5 x floor",
         });
         let cpu = number(cluster.daemon(0).cpu_ticks()) / 100.0;
         let threads = thread_times(cluster.daemon(0));
@@ -90,9 +90,6 @@ pub fn scan(directory: &Path, plan: ScanPlan, mut say: impl FnMut(&str)) -> Vec<
         assert!(watches > plan.directory_count, "every directory is watched: {watches}");
         rows.push(Row::plain("watches", watches.to_string(), "-"));
     }
-    drop(cluster);
-    say("taking the tree away");
-    fs::remove_dir_all(directory).expect("the bench directory");
     rows
 }
 

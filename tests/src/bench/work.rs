@@ -1,6 +1,8 @@
 //! What the cluster does.
 
 use std::fs;
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -8,13 +10,14 @@ use std::time::Duration;
 use pickbox_raft::clock;
 
 use super::figures::{Row, Sample, number};
+use super::floor::sync;
 use crate::cluster::{Cluster, PATIENCE};
 
 /// At most five edits a second: an idle processor wakes up slowly, as it does for people.
 pub(super) const PACE: Duration = Duration::from_millis(200);
 /// Size of a file of the burst.
 pub(super) const FILE_BYTES: usize = 4096;
-const FILES_PER_DIRECTORY: usize = 100;
+pub(super) const FILES_PER_DIRECTORY: usize = 100;
 const EDIT_BYTES: usize = 1024;
 /// `USER_HZ` of every Linux that matters.
 pub(super) const TICKS_PER_SECOND: f64 = 100.0;
@@ -35,7 +38,12 @@ pub(super) fn file_content(number: usize, length: usize) -> Vec<u8> {
 
 /// Makes `count` files in directories of a hundred.
 pub(super) fn write_burst(folder: &Path, count: usize, size: usize) {
-    for number in 0..count {
+    write_files(folder, 0..count, size);
+}
+
+/// Makes the files with these numbers.
+pub(super) fn write_files(folder: &Path, numbers: Range<usize>, size: usize) {
+    for number in numbers {
         let directory = folder.join(format!("d{:03}", number / FILES_PER_DIRECTORY));
         if number % FILES_PER_DIRECTORY == 0 {
             fs::create_dir_all(&directory).expect("a directory");
@@ -51,12 +59,12 @@ pub(super) fn latency(cluster: &Cluster, count: usize, floor: &Sample) -> Vec<Ro
     let before = counters(cluster);
     let edits = (0..count).map(|number| {
         std::thread::sleep(PACE);
-        edit(cluster, number)
+        edit(cluster, number, Some(&file_content(number, EDIT_BYTES)))
     });
     let sample = Sample::new(edits.collect());
     let after = counters(cluster);
     cluster.await_converged();
-    let mut rows: Vec<Row> = [(50, "<= 3 x floor"), (95, "-"), (99, "-")]
+    let mut rows: Vec<Row> = [(50, "<= 1.5 x floor"), (95, "-"), (99, "-")]
         .into_iter()
         .map(|(percent, target)| {
             let what = format!("latency p{percent}, 1 KiB, paced");
@@ -80,15 +88,27 @@ fn counters(cluster: &Cluster) -> [u64; 2] {
     })
 }
 
-/// From before the file is opened until both others hold its bytes.
-fn edit(cluster: &Cluster, number: usize) -> Duration {
-    let content = file_content(number, EDIT_BYTES);
+/// Deletes the first files of [`latency`] in the same way.
+pub(super) fn deletions(cluster: &Cluster, count: usize, floor: &Sample) -> Row {
+    let deletions = (0..count).map(|number| {
+        std::thread::sleep(PACE);
+        edit(cluster, number, None)
+    });
+    let median = Sample::new(deletions.collect()).percentile(50);
+    Row::times("deletion p50, paced", median, floor.percentile(50), "as an edit")
+}
+
+/// From before a file is written, or deleted for `None`, until all others show that.
+fn edit(cluster: &Cluster, number: usize, content: Option<&[u8]>) -> Duration {
     let path = format!("edit{number:05}");
     let writer = number % cluster.count();
     let begun = clock::now();
-    cluster.write(writer, &path, &content);
+    match content {
+        Some(content) => cluster.write(writer, &path, content),
+        None => fs::remove_file(cluster.path(writer, &path)).expect("a file"),
+    }
     for node in (0..cluster.count()).filter(|&node| node != writer) {
-        while cluster.read(node, &path).as_ref() != Some(&content) {
+        while cluster.read(node, &path).as_deref() != content {
             let elapsed = begun.elapsed();
             assert!(elapsed < PATIENCE, "{path} does not arrive\n{}", cluster.describe());
             // An error of at most one per cent, and a processor left to the daemons.
@@ -100,10 +120,12 @@ fn edit(cluster: &Cluster, number: usize) -> Duration {
 }
 
 /// Many files at once on one node.
-pub(super) fn burst(cluster: &Cluster, count: usize, floor: f64) -> Row {
+pub(super) fn burst(cluster: &Cluster, count: usize, floor: f64, placing_us: f64) -> Vec<Row> {
     let roots: Vec<_> = (0..cluster.count()).map(|node| cluster.path(node, "burst")).collect();
     fs::create_dir(&roots[0]).expect("a directory");
     cluster.await_converged();
+    sync(cluster.root());
+    let (cpu_before, written_before) = (cpu_us(cluster), written_kib(cluster.root()));
     let begun = clock::now();
     std::thread::scope(|scope| {
         scope.spawn(|| write_burst(&roots[0], count, FILE_BYTES));
@@ -112,9 +134,45 @@ pub(super) fn burst(cluster: &Cluster, count: usize, floor: f64) -> Row {
         }
     });
     let rate = number(count) / begun.elapsed().as_secs_f64();
+    let cpu = (cpu_us(cluster) - cpu_before) / number(count);
+    sync(cluster.root());
+    let written = written_kib(cluster.root()).zip(written_before).map_or_else(
+        || "unknown".to_owned(),
+        |(now, before)| {
+            format!("{:.1} x", number(now - before) / number(count * FILE_BYTES / 1024))
+        },
+    );
     cluster.await_converged();
     let what = format!("burst, {count} x 4 KiB");
-    Row::rates(&what, rate, floor, "files/s", ">= 1000 files/s")
+    vec![
+        Row::rates(&what, rate, floor, "files/s", ">= 0.5 x floor"),
+        Row::rates(
+            "its CPU time a file, all nodes (floor: placing twice)",
+            cpu,
+            2.0 * placing_us,
+            "us",
+            "<= 350 us",
+        ),
+        Row::plain(
+            "its bytes on the disk over its content, with the writer's own",
+            written,
+            "<= 5 x",
+        ),
+    ]
+}
+
+/// CPU time of all daemons so far.
+pub(super) fn cpu_us(cluster: &Cluster) -> f64 {
+    let ticks = cluster.running().into_iter().map(|node| cluster.daemon(node).cpu_ticks());
+    number(ticks.sum::<u64>()) / TICKS_PER_SECOND * 1e6
+}
+
+/// What was written to the device of a path, if it has one: the seventh field counts sectors of 512 bytes.
+fn written_kib(path: &Path) -> Option<u64> {
+    let device = path.metadata().ok()?.dev();
+    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let stat = fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).ok()?;
+    Some(stat.split_whitespace().nth(6)?.parse::<u64>().ok()? / 2)
 }
 
 fn await_burst(cluster: &Cluster, root: &Path, count: usize) {
@@ -150,7 +208,7 @@ pub(super) fn idle(cluster: &Cluster, seconds: usize) -> Vec<Row> {
     ]
 }
 
-fn memory(cluster: &Cluster, key: &str) -> String {
+pub(super) fn memory(cluster: &Cluster, key: &str) -> String {
     let sizes = cluster.running().into_iter().map(|node| cluster.daemon(node).memory_kb(key));
     format!("{:.1} MiB", number(sizes.max().unwrap_or(0)) / 1024.0)
 }

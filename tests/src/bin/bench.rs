@@ -1,35 +1,69 @@
-//! `make bench`: measures a three-node cluster on this machine and prints a table; `make bench-scan`
-//! (`bench scan`) measures the start over a folder of a million files, `make bench-catch-up` joining and coming back.
+//! `make bench` and the targets `bench-*`: measures clusters on this machine and prints a table.
 //!
 //! The files are made below the directory `BENCH_DIR`, else `target/bench`: measure the disk that
-//! matters. docs/performance.md tells how to read the figures.
+//! matters. With `FORMER`, the path of another daemon, both are measured in turns and compared.
+//! docs/performance.md tells how to read the figures.
+
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "that is what it is for")]
 
-use std::path::PathBuf;
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::{env, fs, io};
 
-use pickbox_tests::bench::{Plan, ScanPlan, catch_up, run, scan, table};
+use pickbox_tests::bench::{
+    Plan, Row, ScanPlan, catch_up, comparison, growth, many_nodes, run, scan, table,
+};
+use pickbox_tests::cluster::env_number;
 
-fn main() {
-    let base = std::env::var_os("BENCH_DIR").map_or_else(|| "target/bench".into(), PathBuf::from);
-    let directory = base.join(std::process::id().to_string());
-    let directory = std::path::absolute(&directory).unwrap_or(directory);
+/// Set for one turn of a comparison.
+const TURN: &str = "BENCH_TURN";
+
+fn main() -> io::Result<()> {
+    let base = env::var_os("BENCH_DIR").map_or_else(|| "target/bench".into(), PathBuf::from);
+    let directory = std::path::absolute(base.join(std::process::id().to_string()))?;
+    match env::var_os("FORMER") {
+        Some(former) => println!("{}", in_turns(&directory, &former)?),
+        None => println!("{}", table(&measure(&directory))),
+    }
+    // ext4 makes new files slowly for minutes after many were deleted, so nothing is deleted between turns.
+    if env::var_os(TURN).is_some() { Ok(()) } else { fs::remove_dir_all(directory) }
+}
+
+fn measure(directory: &Path) -> Vec<Row> {
     let say = |step: &str| eprintln!("{step}");
-    let rows = match std::env::args().nth(1).as_deref() {
-        None => {
-            let plan = Plan::from_environment();
-            eprintln!("{plan:?} in {}", directory.display());
-            run(&directory, plan, say)
-        }
-        Some("scan") => {
-            let plan = ScanPlan::from_environment();
-            eprintln!("{plan:?} in {}", directory.display());
-            scan(&directory, plan, say)
-        }
-        Some("catch-up") => catch_up(&directory, &[1_000, 10_000, 100_000], say),
+    eprintln!("in {}", directory.display());
+    match env::args().nth(1).as_deref() {
+        None => run(directory, Plan::from_environment(), say),
+        Some("scan") => scan(directory, ScanPlan::from_environment(), say),
+        Some("catch-up") => catch_up(directory, &[1_000, 10_000, 100_000], say),
+        Some("growth") => growth(directory, env_number("FILES", 1_000_000), say),
+        Some("nodes") => many_nodes(directory, env_number("NODES", 20), env_number("OPS", 60)),
         Some(other) => {
-            eprintln!("bench: '{other}' is not known: say nothing, scan or catch-up");
+            eprintln!(
+                "bench: '{other}' is not known: say nothing, scan, catch-up, growth or nodes"
+            );
             std::process::exit(2);
         }
-    };
-    println!("{}", table(&rows));
+    }
+}
+
+/// Runs this program for each daemon in each round. Who begins changes from round to round.
+fn in_turns(directory: &Path, former: &OsStr) -> io::Result<String> {
+    let (mut theirs, mut ours) = (Vec::new(), Vec::new());
+    for round in 0..env_number("ROUNDS", 3) {
+        for is_former in [round % 2 == 0, round % 2 == 1] {
+            let mut turn = Command::new(env::current_exe()?);
+            turn.args(env::args().skip(1)).stderr(Stdio::inherit());
+            turn.env_remove("FORMER").env(TURN, "1").env("BENCH_DIR", directory);
+            let output = turn.envs(is_former.then_some(("PICKBOXD", former))).output()?;
+            if !output.status.success() {
+                return Err(io::Error::other(format!("a turn ended with {}", output.status)));
+            }
+            let table = String::from_utf8_lossy(&output.stdout).into_owned();
+            eprintln!("{} build:\n{table}", if is_former { "the former" } else { "this" });
+            if is_former { &mut theirs } else { &mut ours }.push(table);
+        }
+    }
+    Ok(comparison(&env::var("AGAINST").unwrap_or_else(|_| "former".into()), &theirs, &ours))
 }
