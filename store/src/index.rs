@@ -5,7 +5,7 @@
 //! touching the disk, and [`Index::checkpoint`] makes it durable. After a kill the index is as of the last checkpoint.
 //! The log is applied again from there: the same entries give the same rows.
 //!
-//! The tables of the placed picture share this transaction: [`Index::tables`].
+//! The tables of the placed picture share this transaction.
 
 mod apply;
 pub(crate) mod cache;
@@ -20,6 +20,7 @@ mod read;
 mod simulated;
 pub(crate) mod state;
 pub(crate) mod tables;
+mod transaction;
 mod validate;
 
 use std::cell::RefCell;
@@ -49,7 +50,8 @@ pub use state::Counts;
 
 use cache::Recent;
 use state::State;
-use tables::{INCOMING, LIVE, STATE, Tables};
+use tables::{INCOMING, STATE, Tables};
+use transaction::OpenTransaction;
 
 /// Memory that the database may use to keep pages.
 const CACHE_BYTES: usize = 8 * 1024 * 1024;
@@ -57,16 +59,17 @@ const CACHE_BYTES: usize = 8 * 1024 * 1024;
 pub const CHANGES_PER_COMMIT: usize = 1_000;
 /// The key of the only row in [`STATE`].
 pub(crate) const STATE_ROW: &str = "state";
+const NO_TRANSACTION: IndexError = IndexError::Corrupt("used after a commit failed");
 
 /// The database with its open transaction.
 pub struct Index {
     // Declared first, so that it is dropped before its database.
-    txn: Option<WriteTransaction>,
+    txn: Option<OpenTransaction>,
     database: Arc<Database>,
     state: State,
     ancestry_cache: AncestryCache,
     /// Records that were read or changed lately; `None` for a file that does not exist.
-    record_cache: RefCell<Recent<FileId, Option<Record>>>,
+    record_cache: RefCell<Recent<FileId, Option<Box<Record>>>>,
     placed_cache: PlacedCache,
     /// Records changed since the last commit.
     changes: usize,
@@ -117,10 +120,8 @@ impl Index {
         // The rest of an import that was not finished.
         tables::drop_tables(&txn, &INCOMING)?;
         let state = read_state(&txn)?;
-        // All tables are made at once, so that a snapshot finds them.
-        drop(Tables::open(&txn, &LIVE)?);
         Ok(Self {
-            txn: Some(txn),
+            txn: Some(OpenTransaction::new(txn)?),
             database: Arc::new(database),
             state,
             ancestry_cache: AncestryCache::default(),
@@ -196,13 +197,25 @@ impl Index {
         self.state.history_rows
     }
 
-    /// The open transaction, for tables of other modules. A table can be open only once at a time: close those of the
-    /// index before calling the index again.
+    /// The open transaction, for tables of other modules. The agreed and placed tables are open already.
     ///
     /// # Errors
     /// After a commit failed: the node stops.
     pub fn tables(&self) -> Result<&WriteTransaction, IndexError> {
-        self.txn.as_ref().ok_or(IndexError::Corrupt("used after a commit failed"))
+        Ok(self.transaction()?.inner())
+    }
+
+    pub(crate) fn transaction(&self) -> Result<&OpenTransaction, IndexError> {
+        self.txn.as_ref().ok_or(NO_TRANSACTION)
+    }
+
+    fn agreed(&self) -> Result<&Tables<'_>, IndexError> {
+        Ok(self.transaction()?.agreed())
+    }
+
+    /// Takes the transaction out, with all its tables closed.
+    fn close_tables(&mut self) -> Result<WriteTransaction, IndexError> {
+        self.txn.take().ok_or(NO_TRANSACTION)?.close()
     }
 
     /// The rows of placed that are in memory. Changed ones are written with each commit.
@@ -240,16 +253,16 @@ impl Index {
 
     /// Writes the state row and the cached rows, and gives the open transaction for its commit.
     fn closing(&mut self) -> Result<WriteTransaction, IndexError> {
-        self.placed_cache.write_back(self.tables()?)?;
+        self.placed_cache.write_back(self.transaction()?.placed())?;
         let row = self.state.to_row()?;
         self.tables()?.open_table(STATE)?.insert(STATE_ROW, row.as_slice())?;
-        self.txn.take().ok_or(IndexError::Corrupt("used after a commit failed"))
+        self.close_tables()
     }
 
     fn reopen(&mut self, txn: WriteTransaction) -> Result<(), IndexError> {
         txn.commit()?;
         self.changes = 0;
-        self.txn = Some(self.database.begin_write()?);
+        self.txn = Some(OpenTransaction::new(self.database.begin_write()?)?);
         Ok(())
     }
 }

@@ -250,6 +250,7 @@ mod tests {
                 "store/src/index/",
                 "store/src/placed/tables.rs",
                 "store/src/placed/schema.rs",
+                "store/src/placed/stored.rs",
             ],
             except: &[
                 (
@@ -311,7 +312,10 @@ mod tests {
             ],
             within: &ROOMS,
             at: &["cli/src/threads.rs"],
-            except: &[],
+            except: &[(
+                "store/src/engine/uneven_rows.rs",
+                "they only read, and end within the call",
+            )],
         },
         Door {
             of: "the birth of processes",

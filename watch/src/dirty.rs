@@ -3,11 +3,13 @@
 //! All events of a name gather in one [`Mark`] until the name is examined. A file is examined at
 //! once when a writer closes it or when it is renamed. A new file waits for its close. Deleted
 //! names wait for each other, since a delete followed by a create of the same name is one
-//! replacement, and since mass deletions are weighed as a whole (traps T6, T8, T20).
+//! replacement, and since mass deletions are weighed as a whole (traps T6, T8, T20); for the
+//! exception see [`crate::lone_deletion`].
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use foldhash::HashMap;
 use pickbox_fs::Stat;
 use pickbox_types::ignored::is_ignore_file;
 use pickbox_types::observation::Hint;
@@ -184,6 +186,8 @@ pub(crate) struct Marks {
     found: BTreeSet<(Time, u64)>,
     /// Deletions that were released together and are not all examined yet.
     burst: BTreeSet<u64>,
+    /// Whether gathered deletions were released since [`Self::take_released`].
+    released: bool,
     /// The marks that a flush waits for: all except files that stay open for writing.
     owed: BTreeSet<u64>,
     /// The last id or order number.
@@ -490,6 +494,15 @@ impl Marks {
         self.remove(id)
     }
 
+    /// Takes the mark of a lone deletion before its time. Files in new directories may be older, so
+    /// it stays while there are any.
+    pub(crate) fn take_lone(&mut self, key: &Key) -> Option<Mark> {
+        let (mark, Wait::Deletes(_)) = self.named(key).filter(|_| self.found.is_empty())? else {
+            return None;
+        };
+        self.remove(mark.id)
+    }
+
     /// Records when a file that was found in a new directory came there.
     pub(crate) fn found(&mut self, key: &Key, time: Time) {
         if let Some(mut mark) = self.by_key.get(key).copied().and_then(|id| self.remove(id)) {
@@ -548,9 +561,15 @@ impl Marks {
         true
     }
 
+    /// Whether gathered deletions were released since the last call.
+    pub(crate) fn take_released(&mut self) -> bool {
+        std::mem::take(&mut self.released)
+    }
+
     /// Makes all deletions due at once, in their order, so the store can weigh them as a whole.
     fn release_deletes(&mut self, now: Instant) {
         while let Some((_, id)) = self.went.pop_first() {
+            self.released = true;
             self.burst.insert(id);
             if let Some(mark) = self.by_id.get_mut(&id)
                 && let Wait::Deletes(order) = mark.wait

@@ -1,6 +1,7 @@
 //! Enters directories: each gets its watch before it is listed, so no change is missed in between
 //! (trap T2).
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use inotify::WatchMask;
@@ -311,13 +312,13 @@ impl Watcher {
         }
     }
 
-    fn open_job(&self, job: &Job) -> Result<Dir, Unreached> {
+    fn open_job(&self, job: &Job) -> Result<Arc<Dir>, Unreached> {
         let Some(key) = &job.at else {
             let root = self.root().ok_or(Unreached::TooLong)?;
             return self.reach(root).map(|(_, dir)| dir);
         };
         let (place, parent) = self.reach(key.dir)?;
-        parent.open_dir(&key.name).map_err(|error| match error {
+        parent.open_dir(&key.name).map(Arc::new).map_err(|error| match error {
             FolderError::Absent(_) | FolderError::NotDirectory(_) => Unreached::Elsewhere,
             error => Unreached::Failed(place, error),
         })

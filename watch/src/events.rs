@@ -9,6 +9,7 @@ use crate::dirty::NameEvent;
 use crate::lane::EnterReason;
 use crate::moves::Half;
 use crate::source::InotifyEvent;
+use crate::transient::is_transient;
 use crate::tree::{DirId, Key};
 use crate::watcher::{WatchError, Watcher};
 
@@ -29,6 +30,7 @@ impl Watcher {
     /// this call is marked after it, since the kernel queues an event before the system call
     /// returns.
     pub(crate) fn drain(&mut self, now: Instant) -> Result<Drained, WatchError> {
+        self.reached.take();
         for _ in 0..READS_MAX {
             match self.source.read() {
                 Ok(events) => events.into_iter().for_each(|event| self.apply(event, now)),
@@ -55,6 +57,10 @@ impl Watcher {
         let key = Key { dir, name };
         if self.is_beside(dir) {
             return self.apply_beside(&key, event.mask, now);
+        }
+        // Editors delete a temporary name at each save.
+        if event.mask.contains(EventMask::DELETE) && !is_transient(key.name.as_bytes()) {
+            self.lone.deleted(&key, now);
         }
         if event.mask.contains(EventMask::ISDIR) {
             self.apply_to_directory(key, event.mask, event.cookie, now);

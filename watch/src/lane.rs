@@ -1,6 +1,7 @@
 //! Queues of directories to be entered.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use pickbox_fs::{Dir, Listing, Stat};
@@ -52,7 +53,7 @@ impl Job {
 #[derive(Debug)]
 pub(crate) struct Current {
     pub(crate) id: DirId,
-    pub(crate) dir: Dir,
+    pub(crate) dir: Arc<Dir>,
     /// The inode number of the directory.
     pub(crate) ino: u64,
     pub(crate) why: EnterReason,

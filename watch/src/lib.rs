@@ -31,6 +31,8 @@
 
 #[cfg(test)]
 mod chaos;
+#[cfg(test)]
+mod deletion_tests;
 mod dirty;
 mod enter;
 mod events;
@@ -40,6 +42,8 @@ mod ignore;
 mod lane;
 mod limits;
 mod linked;
+mod lone_deletion;
+mod moderation;
 mod moves;
 mod notices;
 mod old_paths;

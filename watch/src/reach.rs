@@ -5,6 +5,8 @@
 //! examining the wrong file. Therefore the inode is compared. If it differs, the directory is
 //! looked for again after the queue was read.
 
+use std::sync::Arc;
+
 use pickbox_fs::{Dir, FolderError};
 use pickbox_types::name::RelPath;
 use pickbox_types::observation::Place;
@@ -27,7 +29,7 @@ pub(crate) enum Unreached {
 
 impl Watcher {
     /// Opens the directory of a node, after checking that it is the right one.
-    pub(crate) fn reach(&self, id: DirId) -> Result<(Place, Dir), Unreached> {
+    pub(crate) fn reach(&self, id: DirId) -> Result<(Place, Arc<Dir>), Unreached> {
         let (place, path) = self.tree.path(id).ok_or(Unreached::TooLong)?;
         let node = self.tree.get(id).filter(|_| self.tree.is_linked(id));
         let (Some(node), Some(folder)) = (node, self.folder(place)) else {
@@ -38,15 +40,23 @@ impl Watcher {
                 Unreached::Forgotten(place, path)
             });
         };
+        if let Some((ino, dir)) = &*self.reached.borrow()
+            && (*ino, dir.path()) == (node.ino, &path)
+        {
+            return Ok((place, Arc::clone(dir)));
+        }
         let dir = match folder.dir(&path) {
-            Ok(dir) => dir,
+            Ok(dir) => Arc::new(dir),
             Err(FolderError::Absent(_) | FolderError::NotDirectory(_)) => {
                 return Err(Unreached::Elsewhere);
             }
             Err(error) => return Err(Unreached::Failed(place, error)),
         };
         match dir.stat_self() {
-            Ok(stat) if stat.ino == node.ino => Ok((place, dir)),
+            Ok(stat) if stat.ino == node.ino => {
+                self.reached.replace(Some((node.ino, Arc::clone(&dir))));
+                Ok((place, dir))
+            }
             Ok(_) => Err(Unreached::Elsewhere),
             Err(error) => Err(Unreached::Failed(place, error)),
         }

@@ -1,5 +1,6 @@
 //! Examines paths again for which no event may come: files with several names, and what could not be read.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use pickbox_fs::Dir;
@@ -18,7 +19,7 @@ impl Watcher {
     /// since an event or a walk will report its name.
     pub(crate) fn step_linked(&mut self, now: Instant) -> bool {
         let Some(slice) = self.linked.next_slice(now) else { return false };
-        let mut open: Option<(DirId, Dir)> = None;
+        let mut open: Option<(DirId, Arc<Dir>)> = None;
         for (key, known) in slice {
             if open.as_ref().is_none_or(|(id, _)| *id != key.dir) {
                 open = match self.reach(key.dir) {

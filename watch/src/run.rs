@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crossbeam_channel::{Receiver, Sender, TryRecvError, TrySendError};
+use crossbeam_channel::{Receiver, Sender, TryRecvError, TrySendError, never, select};
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token, Waker};
 use pickbox_fs::Folder;
@@ -15,6 +15,8 @@ use pickbox_types::name::RelPath;
 use pickbox_types::observation::Sighting;
 
 use crate::events::Drained;
+use crate::lone_deletion::LONE_WAIT;
+use crate::moderation::Moderation;
 use crate::watcher::{Counts, WatchError, WatchOptions, Watcher};
 
 /// Most requests for paths that wait.
@@ -198,24 +200,44 @@ impl Watch {
     /// When polling or reading fails; [`WatchError::Remounted`].
     pub fn run(mut self) -> Result<(), WatchError> {
         let mut events = Events::with_capacity(8);
+        let mut moderation = Moderation::default();
         loop {
-            let timeout = self.timeout(clock::now());
+            let now = clock::now();
+            let mut timeout = self.timeout(now);
+            // The poll counts in milliseconds, so a shorter wait is a pause too.
+            let short = timeout.filter(|timeout| *timeout <= LONE_WAIT);
+            let pause = short.unwrap_or_else(|| moderation.pause(now));
+            let mut control = None;
+            if !pause.is_zero() {
+                control = select! {
+                    recv(self.controls) -> ask => ask.ok(),
+                    // A wait for one channel alone would spin first.
+                    recv(never::<()>()) -> _ => None,
+                    default(pause) => None,
+                };
+                timeout = Some(Duration::ZERO);
+            }
             match self.poll.poll(&mut events, timeout) {
                 Err(error) if error.kind() != std::io::ErrorKind::Interrupted => {
                     return Err(WatchError::Io(error));
                 }
                 _ => {}
             }
-            if self.run_once()? == ThreadFlow::Stop {
+            if events.iter().any(|event| event.token() == QUEUE) {
+                moderation.woken(clock::now());
+            }
+            if self.run_once(control)? == ThreadFlow::Stop {
                 return Ok(());
             }
+            // An open directory would keep its inode and its watch after it is deleted.
+            self.watcher.reached.take();
         }
     }
 
     /// One turn. The kernel's queue always comes first.
-    fn run_once(&mut self) -> Result<ThreadFlow, WatchError> {
+    fn run_once(&mut self, control: Option<Ask>) -> Result<ThreadFlow, WatchError> {
         // Taken before the queue is read, so everything written before a request is marked by then.
-        let controls: Vec<Ask> = self.controls.try_iter().collect();
+        let controls: Vec<Ask> = control.into_iter().chain(self.controls.try_iter()).collect();
         while self.watcher.drain(clock::now())? == Drained::More {}
         self.watcher.expire_moves(clock::now());
         self.watcher.retry_unreadable(clock::now());

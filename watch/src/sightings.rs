@@ -3,7 +3,8 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use pickbox_fs::{Dir, Kind, Stat};
+use pickbox_fs::{Dir, FolderError, Kind, Stat};
+use pickbox_types::ignored::is_ignore_file;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Flushed, Hint, Observation, Place, Seen, Sighting};
 use pickbox_types::time::Time;
@@ -32,7 +33,7 @@ impl Watcher {
         if self.root_gone {
             return false;
         }
-        let Some(mark) = self.dirty.take_ready(now) else { return false };
+        let Some(mark) = self.dirty.take_ready(now) else { return self.hand_on_lone(now) };
         let above = self.above(mark.key.dir);
         if let Some(until) = above.iter().find_map(|key| self.dirty.puzzled_until(key))
             && until > now
@@ -44,6 +45,28 @@ impl Watcher {
             self.look_for(above, now);
         } else {
             self.look_for(mark, now);
+        }
+        true
+    }
+
+    /// Reports a lone deletion after all other marks that are due. Returns whether there was one.
+    /// In any doubt it is gathered like the others.
+    fn hand_on_lone(&mut self, now: Instant) -> bool {
+        let Some(key) = self.lone.take_due(now) else { return false };
+        // If the rules are missing for a moment, ignored files are replicated for good.
+        let waits = is_ignore_file(&key.name)
+            || self.fresh.len() > 0
+            // A directory that was emptied by renames must not overtake them.
+            || self.dirty.went().any(|mark| !self.tree.is_linked(mark.key.dir))
+            || self.above(key.dir).iter().any(|above| self.dirty.is_marked(above));
+        if !waits
+            && let Ok((place, dir)) = self.reach(key.dir)
+            && let Err(FolderError::Absent(_)) = dir.stat(&key.name)
+            && let Some(mut mark) = self.dirty.take_lone(&key)
+        {
+            mark.hint = mark.hint.with(Hint::LONE);
+            self.lone.reported(dir.path().join(&key.name));
+            self.look(mark, place, &dir, now);
         }
         true
     }
@@ -277,6 +300,9 @@ impl Watcher {
     pub(crate) fn report_deletions_complete(&mut self) {
         if self.told_gone && !self.walks.is_running() && self.dirty.is_burst_over() {
             self.told_gone = false;
+            if self.dirty.take_released() {
+                self.outbox.extend(self.lone.take_first_of_series().map(Sighting::SeriesBeganWith));
+            }
             self.outbox.push_back(Sighting::DeletionsComplete);
         }
     }

@@ -58,6 +58,7 @@ impl Steps {
             self.watcher.step_walk(LIST_ENTRIES, now);
         }
         self.watcher.report_deletions_complete();
+        self.watcher.reached.take();
         Ok(())
     }
 

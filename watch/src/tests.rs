@@ -248,6 +248,7 @@ fn a_walk_that_a_flush_waits_for_waits_for_no_more_deletions() {
             fs::write(folder.join(number.to_string()), "").unwrap();
         }
     });
+    fs::remove_file(rig.at("9")).unwrap();
     rig.pass(100);
     rig.watcher.walks.request(RelPath::root());
     for number in 0..5 {

@@ -1,12 +1,13 @@
 //! The state of the watcher: all that is known about the watched trees, and its figures for STATUS.
 
+use std::cell::RefCell;
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::fmt;
 use std::os::fd::RawFd;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use pickbox_fs::{Folder, FolderError, Whereabouts};
+use pickbox_fs::{Dir, Folder, FolderError, Whereabouts};
 use pickbox_types::ignored::Ignored;
 use pickbox_types::name::RelPath;
 use pickbox_types::observation::{Place, Sighting};
@@ -16,6 +17,7 @@ use crate::hot::{HotPolicy, HotRules};
 use crate::lane::Lane;
 use crate::limits::{self, WatchBudget};
 use crate::linked::Linked;
+use crate::lone_deletion::LoneDeletion;
 use crate::moves::Moves;
 use crate::notices::Notices;
 use crate::old_paths::OldPaths;
@@ -159,6 +161,10 @@ pub(crate) struct Watcher {
     pub(crate) tree: Tree,
     pub(crate) wds: WatchDescriptors,
     pub(crate) dirty: Marks,
+    pub(crate) lone: LoneDeletion,
+    /// The directory that was reached last in this turn, with its inode number. The marks of a
+    /// burst come directory by directory.
+    pub(crate) reached: RefCell<Option<(u64, Arc<Dir>)>>,
     pub(crate) moves: Moves,
     pub(crate) old_paths: OldPaths,
     /// New directories, to be watched and listed at once.
@@ -206,6 +212,8 @@ impl Watcher {
             tree: Tree::default(),
             wds: WatchDescriptors::default(),
             dirty: Marks::default(),
+            lone: LoneDeletion::default(),
+            reached: RefCell::default(),
             moves: Moves::default(),
             old_paths: OldPaths::default(),
             fresh: Lane::default(),
@@ -381,6 +389,7 @@ impl Watcher {
             self.linked.next_due(),
             self.unreadable.next_due(),
             self.dirty.next_due(),
+            self.lone.next_due(),
             self.moves.next_due(),
             self.walks.next_due(self.has_to_sweep()),
         ]

@@ -4,7 +4,7 @@
 //! the old watch are still unread (inotify(7), BUGS): everything up to its `IN_IGNORED` belongs to
 //! the old watch (trap T27).
 
-use std::collections::HashMap;
+use foldhash::HashMap;
 
 use crate::tree::DirId;
 

@@ -101,7 +101,7 @@ impl Dir {
         let mut given = None;
         if staged.owner.is_none() {
             let own = new.stat().map_err(failed)?.ids();
-            set_owner_if_allowed(&new, Some(own), old_stat.ids()).map_err(failed)?;
+            set_owner_if_allowed(&new, own, old_stat.ids()).map_err(failed)?;
             given = Some(old_stat.ids()).filter(|ids| *ids != own);
         }
         let mut inherited = Inherited::default();
@@ -151,7 +151,7 @@ impl Dir {
         }
         let own = new.stat().map_err(failed)?.ids();
         let Some(gid) = group.filter(|gid| *gid != own.gid) else { return Ok(None) };
-        set_owner_if_allowed(&new, Some(own), Ids { gid, ..own }).map_err(failed)?;
+        set_owner_if_allowed(&new, own, Ids { gid, ..own }).map_err(failed)?;
         // The daemon may not have been allowed to change it.
         Ok(Some(new.stat().map_err(failed)?.ids()))
     }

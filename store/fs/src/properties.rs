@@ -8,7 +8,7 @@ use rustix::io::Errno;
 
 use super::access_list::{own_mode, set_mode, set_rights};
 use super::inherit::is_unsupported;
-use super::{Dir, FileHandle, FolderError, Kind, Properties, Result, Stat};
+use super::{Dir, File, FileHandle, FolderError, Kind, Properties, Result, Stat};
 use pickbox_types::name::Name;
 use pickbox_types::owner::Ids;
 
@@ -67,6 +67,16 @@ impl Dir {
     }
 }
 
+impl File {
+    /// Changes owner, mode and time from `stat` to `wanted`, where they differ and the daemon may.
+    ///
+    /// # Errors
+    /// Without ownership.
+    pub fn set_properties(&self, stat: Stat, wanted: Properties) -> std::result::Result<(), Errno> {
+        set_properties(&self.handle, stat, wanted)
+    }
+}
+
 fn set_properties(
     entry: &FileHandle,
     stat: Stat,
@@ -76,7 +86,7 @@ fn set_properties(
     let mode = stat.kind.mask_mode(mode);
     // The owner goes first: the new mode must not give rights to the old owner.
     if let Some(ids) = owner {
-        set_owner_if_allowed(entry, Some(stat.ids()), ids)?;
+        set_owner_if_allowed(entry, stat.ids(), ids)?;
     }
     // With an access list, the group bits of the mode do not show the group's rights.
     let may_differ = stat.masked_mode() != mode || mode & 0o070 != 0;
@@ -92,16 +102,16 @@ fn set_properties(
     Ok(())
 }
 
-/// Changes the owner of an open file, if it is not known to be right already. If the daemon may not
+/// Changes the owner of an open file, if it is not right already. If the daemon may not
 /// do so or the file system has no owners, the old owner stays; that concerns this host only and is
 /// no error.
 pub(super) fn set_owner_if_allowed(
     thing: &FileHandle,
-    from: Option<Ids>,
+    from: Ids,
     ids: Ids,
 ) -> std::result::Result<(), Errno> {
-    let owner = from.is_none_or(|from| from.uid != ids.uid).then_some(ids.uid);
-    let group = from.is_none_or(|from| from.gid != ids.gid).then_some(ids.gid);
+    let owner = (from.uid != ids.uid).then_some(ids.uid);
+    let group = (from.gid != ids.gid).then_some(ids.gid);
     if owner.is_none() && group.is_none() {
         return Ok(());
     }

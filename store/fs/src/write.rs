@@ -195,7 +195,7 @@ fn finish(
 ) -> std::result::Result<Stat, Errno> {
     let Properties { mode, mtime, owner, lists } = properties;
     if let Some(ids) = owner {
-        super::properties::set_owner_if_allowed(&file.handle, None, ids)?;
+        super::properties::set_owner_if_allowed(&file.handle, file.stat()?.ids(), ids)?;
     }
     // Before the mode: only root can set attributes of a file without write permission.
     super::xattrs::change(&file.handle, Xattrs::NONE, xattrs)?;

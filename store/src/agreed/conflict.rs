@@ -30,7 +30,7 @@ pub(crate) fn conflict_name(
     Name::new([cut(name.as_bytes(), room), mark.as_bytes()].concat()).ok()
 }
 
-impl Namespace<'_> {
+impl Namespace<'_, '_> {
     pub(super) fn conflict_name(&self, name: &Name, number: u32) -> Result<Name, Stop> {
         let ChangeContext { origin_name, index, .. } = &self.context;
         conflict_name(name, origin_name, index, number).ok_or(Stop::Refused(Refusal::NameTooLong))

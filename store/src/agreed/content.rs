@@ -20,7 +20,7 @@ const DIRECTORY_MODE_MASK: u16 = 0o3777;
 const SYMLINK_MODE: u16 = 0o777;
 const NANOS_MAX: u32 = 999_999_999;
 
-impl Namespace<'_> {
+impl Namespace<'_, '_> {
     pub(super) fn replace(
         &mut self,
         id: FileId,

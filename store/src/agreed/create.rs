@@ -8,7 +8,7 @@ use crate::content_id::INLINE_BYTES_MAX;
 use crate::op::{Incoming, Location, Outcome};
 use crate::record::{Body, Record, VersionVector};
 
-impl Namespace<'_> {
+impl Namespace<'_, '_> {
     pub(super) fn create(&mut self, at: &Location, new: &Incoming) -> Result<Outcome, Stop> {
         check(new, INLINE_BYTES_MAX)?;
         let version = VersionVector::default().bumped(self.context.origin, self.context.index);

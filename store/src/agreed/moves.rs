@@ -9,7 +9,7 @@ use crate::name::Name;
 use crate::op::{Location, Outcome, Refusal};
 use crate::record::{Body, FileId, Record};
 
-impl Namespace<'_> {
+impl Namespace<'_, '_> {
     pub(super) fn move_file(&mut self, id: FileId, to: &Location) -> Result<Outcome, Stop> {
         not_root(id)?;
         let Some(record) = self.record(id)? else { return Ok(Outcome::Nothing) };

@@ -32,8 +32,8 @@ pub(super) struct PendingMove {
 
 /// The agreed tables while one change is applied.
 #[derive(Debug)]
-pub(crate) struct Namespace<'a> {
-    tables: Tables<'a>,
+pub(crate) struct Namespace<'a, 't> {
+    tables: &'a mut Tables<'t>,
     state: &'a mut State,
     ancestry_cache: &'a mut AncestryCache,
     pub(super) context: ChangeContext,
@@ -44,9 +44,9 @@ pub(crate) struct Namespace<'a> {
     minted: u32,
 }
 
-impl<'a> Namespace<'a> {
+impl<'a, 't> Namespace<'a, 't> {
     pub(crate) fn new(
-        tables: Tables<'a>,
+        tables: &'a mut Tables<'t>,
         state: &'a mut State,
         ancestry_cache: &'a mut AncestryCache,
         context: ChangeContext,
@@ -95,7 +95,7 @@ impl<'a> Namespace<'a> {
         &self,
         of: &HistoryFilter<'_>,
     ) -> Result<Option<HistoryRow>, IndexError> {
-        tables::last_directory(&self.tables, of)
+        tables::last_directory(self.tables, of)
     }
 
     pub(super) fn record(&self, id: FileId) -> Result<Option<Record>, IndexError> {
@@ -186,7 +186,7 @@ impl<'a> Namespace<'a> {
         }
         let touched = self.touched(id, before, after)?;
         let (before, after) = (touched.before.as_ref(), touched.after.as_ref());
-        write_row(&mut self.tables, self.state, id, before, after)?;
+        write_row(self.tables, self.state, id, before, after)?;
         match self.effects.touched.last_mut() {
             // Each content that the file had gets an effect of its own, because its bytes are kept.
             Some(last) if last.id == id && last.op == self.op && keeps_body(last, after) => {
@@ -241,10 +241,10 @@ impl<'a> Namespace<'a> {
             if before.is_none() && after.is_none() {
                 continue;
             }
-            write_row(&mut self.tables, self.state, id, after.as_ref(), before.as_ref())?;
+            write_row(self.tables, self.state, id, after.as_ref(), before.as_ref())?;
         }
         for row in self.effects.displaced.drain(displaced..) {
-            erase_history(&mut self.tables, self.state, &row)?;
+            erase_history(self.tables, self.state, &row)?;
         }
         self.ancestry_cache.forget();
         Ok(())
@@ -287,7 +287,7 @@ impl<'a> Namespace<'a> {
             wall_ms: self.context.wall_ms,
             reason,
         };
-        write_history(&mut self.tables, self.state, &row)?;
+        write_history(self.tables, self.state, &row)?;
         self.effects.displaced.push(row);
         Ok(())
     }
@@ -305,7 +305,7 @@ impl<'a> Namespace<'a> {
         for &key in &old {
             let row = tables::history_row(&self.tables.history, key)?
                 .ok_or(IndexError::Corrupt("a key of the history names no row"))?;
-            erase_history(&mut self.tables, self.state, &row)?;
+            erase_history(self.tables, self.state, &row)?;
             self.effects.pruned.push(row);
         }
         Ok(match u32::try_from(old.len()).unwrap_or(u32::MAX) {

@@ -39,7 +39,7 @@ impl ParentPlan {
     }
 }
 
-impl Namespace<'_> {
+impl Namespace<'_, '_> {
     /// The directory that an operation names, or, if it is gone, the one at the path it carries.
     pub(super) fn plan(&self, at: &Location) -> Result<ParentPlan, Stop> {
         let named = match at.parent {

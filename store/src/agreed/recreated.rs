@@ -19,7 +19,7 @@ pub(super) fn new_attributes() -> Attributes {
     Attributes { mode: NEW_MODE, ..Attributes::default() }
 }
 
-impl Namespace<'_> {
+impl Namespace<'_, '_> {
     /// The attributes for each missing directory of a plan: those of the last directory there, if the history still has
     /// it.
     pub(super) fn former_attributes(

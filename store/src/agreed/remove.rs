@@ -7,7 +7,7 @@ use crate::index::IndexError;
 use crate::op::Outcome;
 use crate::record::{Body, FileId, Record, VersionVector};
 
-impl Namespace<'_> {
+impl Namespace<'_, '_> {
     pub(super) fn delete(&mut self, id: FileId, base: &VersionVector) -> Result<Outcome, Stop> {
         not_root(id)?;
         let Some(record) = self.record(id)? else { return Ok(Outcome::Nothing) };

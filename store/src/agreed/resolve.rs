@@ -6,7 +6,7 @@ use crate::index::IndexError;
 use crate::op::{Incoming, Outcome, Refusal, SeenVersion, Take};
 use crate::record::{Body, FileId, Record};
 
-impl Namespace<'_> {
+impl Namespace<'_, '_> {
     /// Ends the conflict of `file` and its `copy`, if both are still as the user saw them.
     pub(super) fn resolve(
         &mut self,

@@ -14,7 +14,7 @@ use crate::name::{Name, RelPath};
 use crate::op::{Incoming, Keep, Outcome, PUT_BYTES_MAX, Refusal};
 use crate::record::{Body, FileId};
 
-impl Namespace<'_> {
+impl Namespace<'_, '_> {
     pub(super) fn transact(&mut self, asked: &Transaction<Incoming>) -> Result<Outcome, Stop> {
         let (touched, displaced) = (self.effects.touched.len(), self.effects.displaced.len());
         let done = self.apply_steps(asked);

@@ -230,9 +230,17 @@ impl HistoryStore {
         }
         let owner = self.dir.stat_self().ok().map(|dir| dir.ids());
         let wanted = Properties { mtime: stat.mtime, owner, ..Properties::OURS };
-        if (stat.mode, Some(stat.ids())) != (wanted.mode, owner)
-            && let Err(error) = from.set_properties(name, stat, wanted)
-        {
+        if (stat.mode, Some(stat.ids())) == (wanted.mode, owner) {
+            return;
+        }
+        // By name it takes a detour over /proc, but needs no right to read.
+        let set = match from.open_read(name) {
+            Ok(file) => file.set_properties(*stat, wanted),
+            Err(_) => {
+                from.set_properties(name, stat, wanted).map(drop).map_err(|error| error.errno())
+            }
+        };
+        if let Err(error) = set {
             log::debug!("event=history_not_closed error=\"{error}\"");
         }
     }

@@ -35,6 +35,7 @@ mod sightings;
 mod state;
 #[cfg(test)]
 mod tests;
+mod uneven_rows;
 
 pub use self::clients::content_reads::CAT_PIECE_BYTES;
 pub use self::clients::pending_restores::{VERSIONS_AHEAD_MAX, VERSIONS_BACK_MAX};

@@ -1,9 +1,13 @@
 //! Ordered and bounded collections of the engine.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::hash::Hash;
 use std::time::Duration;
 
+use foldhash::HashMap;
+
+use crate::content_id::ContentId;
+use crate::op::CHANGE_BYTES_MAX;
 use crate::placed::LocalId;
 
 /// A set that keeps the order and the times in which its members were added.
@@ -19,7 +23,7 @@ pub(super) struct OrderedSet<T> {
 
 impl<T> Default for OrderedSet<T> {
     fn default() -> Self {
-        Self { order: BTreeMap::new(), keys: HashMap::new(), next: 0, now_us: 0 }
+        Self { order: BTreeMap::new(), keys: HashMap::default(), next: 0, now_us: 0 }
     }
 }
 
@@ -97,7 +101,7 @@ impl<T: Copy + Eq + Hash> OrderedSet<T> {
 /// Contents of small files that were read for a proposal. The total size is bounded: contents beyond it are read again.
 #[derive(Debug, Default)]
 pub(super) struct SmallData {
-    bytes: HashMap<LocalId, Vec<u8>>,
+    bytes: HashMap<LocalId, (ContentId, Vec<u8>)>,
     total: usize,
 }
 
@@ -105,21 +109,28 @@ pub(super) struct SmallData {
 const SMALL_DATA_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 impl SmallData {
-    pub(super) fn insert(&mut self, id: LocalId, data: Vec<u8>) {
+    pub(super) fn insert(&mut self, id: LocalId, content: ContentId, data: Vec<u8>) {
         self.remove(id);
         if self.total + data.len() <= SMALL_DATA_BYTES_MAX {
             self.total += data.len();
-            self.bytes.insert(id, data);
+            self.bytes.insert(id, (content, data));
         }
     }
 
     pub(super) fn remove(&mut self, id: LocalId) {
-        if let Some(data) = self.bytes.remove(&id) {
+        if let Some((_, data)) = self.bytes.remove(&id) {
             self.total -= data.len();
         }
     }
 
-    pub(super) fn get(&self, id: LocalId) -> Option<&Vec<u8>> {
-        self.bytes.get(&id)
+    /// The bytes that were read for a row, if they are this content.
+    pub(super) fn get(&self, id: LocalId, content: ContentId) -> Option<&[u8]> {
+        let (found, data) = self.bytes.get(&id)?;
+        (*found == content).then_some(data)
+    }
+
+    /// Whether there are enough bytes for the proposal in flight and the next one.
+    pub(super) fn fills_next_proposal(&self) -> bool {
+        self.total >= 2 * CHANGE_BYTES_MAX
     }
 }

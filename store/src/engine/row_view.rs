@@ -1,8 +1,9 @@
 //! Values about rows: their actual state, their place in the log, results of a search.
 
 use crate::folder::Stat;
-use crate::placed::{LocalId, Seen, mode_and_time};
-use crate::reconcile::{Place, View};
+use crate::owner::OwnerRule;
+use crate::placed::{LocalId, Placed, Seen, mode_and_time};
+use crate::reconcile::{Agreed, Place, View};
 use crate::record::Record;
 
 /// The actual state of a row's file or directory: the third picture.
@@ -27,6 +28,29 @@ impl Actual {
 /// The place of a record in the agreed tree.
 pub(super) fn place_in_log(record: &Record) -> Place {
     Place { parent: Some(record.parent), name: record.name.clone() }
+}
+
+/// The agreed version of a record, without the owner if owners are not replicated: the first picture.
+pub(super) fn agreed_version(record: &Record, rule: OwnerRule) -> Agreed {
+    let mut attributes = record.attributes.clone();
+    attributes.owner = attributes.owner.filter(|_| rule == OwnerRule::Keep);
+    Agreed {
+        view: View { body: record.body.clone(), attributes, place: place_in_log(record) },
+        version: record.version.clone(),
+    }
+}
+
+/// The row without its owners, if they are not replicated.
+pub(super) fn without_owner(mut row: Placed, rule: OwnerRule) -> Placed {
+    if rule == OwnerRule::Own {
+        if let Some(seen) = &mut row.seen {
+            seen.owner = None;
+        }
+        if let Some(base) = &mut row.base {
+            base.view.attributes.owner = None;
+        }
+    }
+    row
 }
 
 /// Whether a file has the inode, size, times, mode and owner that were seen before. The change time is compared too,

@@ -3,14 +3,13 @@
 use crate::engine::fatal::{Fatal, is_full};
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::ports::WatchRequest;
-use crate::engine::row_view::{Actual, Below, place_in_log};
+use crate::engine::row_view::{Actual, Below, agreed_version, without_owner};
 use crate::engine::sightings::left_out::moved_below;
 use crate::engine::state::Engine;
 use crate::folder::{FolderError, Kind};
 use crate::history_rows::HistoryFilter;
 use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::op::{Location, Parent};
-use crate::owner::OwnerRule;
 use crate::placed::journal::{self, Note};
 use crate::placed::{LocalId, Placed, Tables};
 use crate::reconcile::{Agreed, Place, View};
@@ -43,7 +42,7 @@ impl Engine {
 
     pub(super) fn row(&mut self, id: LocalId) -> Result<Option<Placed>, Fatal> {
         let row = self.tables()?.get(id)?;
-        Ok(row.map(|row| self.disk.owners.without_owner(row)))
+        Ok(row.map(|row| without_owner(row, self.disk.owners.rule)))
     }
 
     /// The row at a name, if the name still belongs to it.
@@ -55,8 +54,7 @@ impl Engine {
         let tables = self.tables()?;
         let Some(id) = tables.at(parent, name)? else { return Ok(None) };
         let row = tables.get(id)?;
-        drop(tables);
-        Ok(row.map(|row| (id, self.disk.owners.without_owner(row))))
+        Ok(row.map(|row| (id, without_owner(row, self.disk.owners.rule))))
     }
 
     pub(super) fn row_of(&mut self, file: FileId) -> Result<Option<LocalId>, Fatal> {
@@ -328,14 +326,8 @@ impl Engine {
         Ok(Actual::Known(View { body, attributes: seen.attributes(), place }))
     }
 
-    /// The agreed version of a record, without the owner if this node does not replicate owners: the first picture.
     pub(super) fn agreed_of(&self, record: &Record) -> Agreed {
-        let mut attributes = record.attributes.clone();
-        attributes.owner = attributes.owner.filter(|_| self.disk.owners.rule == OwnerRule::Keep);
-        Agreed {
-            view: View { body: record.body.clone(), attributes, place: place_in_log(record) },
-            version: record.version.clone(),
-        }
+        agreed_version(record, self.disk.owners.rule)
     }
 
     pub(super) fn agreed(&mut self, id: FileId) -> Result<Option<Agreed>, Fatal> {

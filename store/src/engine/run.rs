@@ -1,13 +1,15 @@
 //! The `apply` thread: takes events, then does the work that follows from them.
 
+use std::ops::ControlFlow;
 use std::time::Duration;
 
-use crossbeam_channel::Select;
+use crossbeam_channel::{Select, never, select_biased};
 use pickbox_raft::api::{Delivery, Role};
 
 use crate::engine::clock::TICK_MS;
 use crate::engine::cluster::peer_codec;
 use crate::engine::fatal::Fatal;
+use crate::engine::outbound::Outbound;
 use crate::engine::ports::{Answer, Channels, Event, Outgoing, Reached, Taken};
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
@@ -18,6 +20,12 @@ use crate::observation::{Seen, Sighting};
 const EVENTS_PER_TURN: usize = 64;
 /// Rows that may wait for a proposal before sightings have to wait with the watcher.
 const OUTBOX_MAX: usize = 16 * 1024;
+/// Rows in one proposal from which on it counts as a part of a burst.
+const BURST_ROWS: usize = 16;
+/// Rows of a burst that are taken in ahead of the log. The cache of rows holds them.
+const BURST_AHEAD_ROWS: usize = 1_024;
+/// How long sightings wait for one proposal of a burst. A node without a majority must still know what is pending.
+const BURST_WAIT_MS: u64 = 250;
 
 impl Engine {
     /// Runs until the log stops or the engine is told to; then makes a last checkpoint.
@@ -35,11 +43,19 @@ impl Engine {
     fn run_until_stop(&mut self, channels: &Channels) -> Result<(), Fatal> {
         let start = pickbox_raft::clock::now();
         self.ask_to_open();
+        let mut woken_by = None;
         loop {
             let now = start.elapsed();
             self.tell_time(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
             self.outbound.outbox.tell_time(u64::try_from(now.as_micros()).unwrap_or(u64::MAX));
-            let taken = self.take_events(channels)?;
+            // The disk may have filled up during the wait. Then the event waits too.
+            let was_woken = woken_by.is_some();
+            if let Some(event) = woken_by
+                .take_if(|event| matches!(event, Event::Request(_)) || !self.is_short_of_space())
+            {
+                self.event(event)?;
+            }
+            let taken = self.take_events(channels)? || was_woken;
             if channels.stop.try_recv().is_ok() {
                 return Ok(());
             }
@@ -51,7 +67,10 @@ impl Engine {
             if self.rests() {
                 Self::rest(channels);
             } else if !(taken || self.has_work()) {
-                self.wait(channels);
+                match self.wait(channels) {
+                    ControlFlow::Continue(event) => woken_by = event,
+                    ControlFlow::Break(()) => return Ok(()),
+                }
             }
         }
     }
@@ -129,10 +148,11 @@ impl Engine {
     }
 
     fn take_events(&mut self, channels: &Channels) -> Result<bool, Fatal> {
-        let mut taken = false;
+        // An event that waits for space must not be overtaken, so only the next turn ends a rest.
+        let (mut taken, rested) = (false, self.rests());
         // While the disk is full, only clients are served. The log keeps its entries until there is space.
         for _ in 0..EVENTS_PER_TURN {
-            if self.is_short_of_space() || self.has_backlog() {
+            if rested || self.is_short_of_space() || self.has_backlog() {
                 break;
             }
             let Ok(delivery) = channels.deliveries.try_recv() else { break };
@@ -148,7 +168,7 @@ impl Engine {
             };
         }
         take!(channels.requests, Event::Request);
-        if self.rests() {
+        if rested || self.rests() {
             for (from, bytes) in channels.peers.try_iter().take(EVENTS_PER_TURN) {
                 self.peer_question(from, &bytes)?;
             }
@@ -159,7 +179,11 @@ impl Engine {
         take!(channels.peers, |(from, bytes)| Event::Peer(from, bytes));
         if self.takes_sightings() {
             // All that the channel holds: each placed file has an echo, and edits of users wait behind the echoes.
-            for sighting in channels.sightings.try_iter().take(channels.sightings.len()) {
+            for _ in 0..channels.sightings.len() {
+                if self.is_ahead_of_burst() {
+                    break;
+                }
+                let Ok(sighting) = channels.sightings.try_recv() else { break };
                 taken = true;
                 self.event(Event::Sighting(sighting))?;
             }
@@ -174,6 +198,15 @@ impl Engine {
         self.is_live() && self.outbound.outbox.len() < OUTBOX_MAX
     }
 
+    /// Whether the next proposal of a burst is full already. More rows and bytes would only be pushed out of memory
+    /// before their turn, and be read again.
+    fn is_ahead_of_burst(&self) -> bool {
+        let Outbound { flying, outbox, data, sent_ms, .. } = &self.outbound;
+        flying.len() >= BURST_ROWS
+            && self.clock.now_ms < sent_ms + BURST_WAIT_MS
+            && (data.fills_next_proposal() || outbox.len() >= BURST_AHEAD_ROWS)
+    }
+
     /// Waits for clients, the stop, or the next check for space.
     fn rest(channels: &Channels) {
         let mut select = Select::new();
@@ -182,25 +215,32 @@ impl Engine {
         let _ = select.ready_timeout(Duration::from_millis(TICK_MS));
     }
 
-    fn wait(&mut self, channels: &Channels) {
-        let mut select = Select::new();
-        select.recv(&channels.deliveries);
-        select.recv(&channels.contents);
-        select.recv(&channels.synced);
-        select.recv(&channels.peers);
-        select.recv(&channels.requests);
-        select.recv(&channels.stop);
-        if self.takes_sightings() {
-            select.recv(&channels.sightings);
-        }
-        if let Some(due_ms) = self.deadline() {
-            // Work that is due earlier is done at the next tick.
-            let due_ms = due_ms.max(self.clock.next_tick_ms);
-            let sleep_ms = due_ms.saturating_sub(self.clock.now_ms);
-            let _ = select.ready_timeout(Duration::from_millis(sleep_ms));
-        } else {
-            let _ = select.ready();
-        }
+    /// Sleeps until the next event or deadline; breaks at the stop. It receives the event, because a wait for
+    /// readiness alone spins and yields first, on a core that the other threads of the edit need.
+    fn wait(&self, channels: &Channels) -> ControlFlow<(), Option<Event>> {
+        let (no_sightings, is_ahead) = (never(), self.is_ahead_of_burst());
+        let sightings =
+            if self.takes_sightings() && !is_ahead { &channels.sightings } else { &no_sightings };
+        // Work that is due earlier is done at the next tick.
+        let due_ms = self.deadline().into_iter().chain(self.next_tick(is_ahead)).min();
+        let sleep = due_ms.map_or(Duration::MAX, |due_ms| {
+            Duration::from_millis(
+                due_ms.max(self.clock.next_tick_ms).saturating_sub(self.clock.now_ms),
+            )
+        });
+        ControlFlow::Continue(select_biased! {
+            recv(channels.stop) -> stop => match stop {
+                Ok(()) => return ControlFlow::Break(()),
+                Err(_) => None,
+            },
+            recv(channels.deliveries) -> delivery => delivery.ok().map(Event::Log),
+            recv(channels.requests) -> request => request.ok().map(Event::Request),
+            recv(channels.contents) -> event => event.ok().map(Event::Content),
+            recv(channels.synced) -> done => done.ok().map(Event::Synced),
+            recv(channels.peers) -> message => message.ok().map(|(from, bytes)| Event::Peer(from, bytes)),
+            recv(sightings) -> sighting => sighting.ok().map(Event::Sighting),
+            default(sleep) => None,
+        })
     }
 
     fn hand_out(&mut self, channels: &Channels) -> Result<(), Fatal> {
@@ -271,6 +311,10 @@ impl Engine {
             }
             Sighting::DeletionsComplete => {
                 self.deletions.guard.calm();
+                Ok(())
+            }
+            Sighting::SeriesBeganWith(path) => {
+                self.deletions.guard.fresh_began_with(path);
                 Ok(())
             }
             Sighting::Looked { dir, ino, looks } => self.looked(dir, ino, looks),

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use pickbox_raft::core::ids::{Incarnation, NodeId};
 
+use crate::content_id::ContentId;
 use crate::engine::clients::Clients;
 use crate::engine::clock::Clock;
 use crate::engine::cluster::{ClusterState, Metrics};
@@ -62,9 +63,9 @@ impl Engine {
             && !self.outbound.refused_rows.contains(&id)
     }
 
-    pub(super) fn remember_data(&mut self, id: LocalId, data: Option<Vec<u8>>) {
+    pub(super) fn remember_data(&mut self, id: LocalId, data: Option<(ContentId, Vec<u8>)>) {
         match data {
-            Some(data) => self.outbound.data.insert(id, data),
+            Some((content, data)) => self.outbound.data.insert(id, content, data),
             None => self.outbound.data.remove(id),
         }
     }

@@ -5,8 +5,7 @@ use pickbox_raft::core::log::{Content, Entry, Payload, Proposal};
 use pickbox_raft::core::members::Members;
 
 use super::error::IndexError;
-use super::tables::{LIVE, Tables};
-use super::{CHANGES_PER_COMMIT, Index};
+use super::{CHANGES_PER_COMMIT, Index, NO_TRANSACTION};
 use crate::agreed::payload;
 use crate::agreed::{ChangeContext, Effects, Namespace};
 use crate::op::Change;
@@ -131,12 +130,12 @@ impl Index {
             level: self.state.level,
             wall_ms: change.wall_ms,
         };
-        let txn = self.txn.as_ref().ok_or(IndexError::Corrupt("used after a commit failed"))?;
-        let tables = Tables::open(txn, &LIVE)?;
-        let effects = Namespace::new(tables, &mut self.state, &mut self.ancestry_cache, context)
-            .change(change)?;
+        let effects = self.txn.as_mut().ok_or(NO_TRANSACTION)?.change_agreed(|tables| {
+            Namespace::new(tables, &mut self.state, &mut self.ancestry_cache, context)
+                .change(change)
+        })?;
         for touched in &effects.touched {
-            self.record_cache.get_mut().insert(touched.id, touched.after.clone());
+            self.record_cache.get_mut().insert(touched.id, touched.after.clone().map(Box::new));
         }
         self.changes += effects.touched.len() + effects.displaced.len() + effects.pruned.len();
         Ok(effects)

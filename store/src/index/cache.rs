@@ -1,43 +1,33 @@
 //! A write-back cache before a table of the index.
 //!
 //! The engine reads the row of a file some twenty times on its way, and writes it two or three times. Each access to
-//! the database opens a table and decodes or encodes the row. So recent rows stay in memory, and a changed row is
+//! the database searches a tree and decodes or encodes the row. So recent rows stay in memory, and a changed row is
 //! written once: before its table is read by range, before a commit, or when the cache is full.
 
-use std::cell::{Cell, RefCell, RefMut};
-use std::collections::{BTreeSet, HashMap};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::Hash;
 
-use redb::{TableDefinition, WriteTransaction};
+use foldhash::HashMap;
 
 use super::error::IndexError;
+use crate::placed::stored::{OpenPlaced, StoredTables};
 
 /// Keys in one generation of a cache; it has two. One generation holds the files of several full log entries.
 /// Tests have few files, and must see rows leave the cache too.
 const GENERATION_KEYS: usize = if cfg!(test) { 48 } else { 1_792 };
 
-/// A table of the database, open.
-pub(crate) type OpenTable<'t, S> =
-    redb::Table<'t, <S as Schema>::StoredKey, <S as Schema>::StoredValue>;
-
 /// A table, and how its keys and values are stored.
 pub(crate) trait Schema {
     type Key: Clone + Ord + Hash;
     type Value: Clone + PartialEq;
-    type StoredKey: redb::Key + 'static;
-    type StoredValue: redb::Value + 'static;
 
-    const TABLE: TableDefinition<'static, Self::StoredKey, Self::StoredValue>;
-
-    fn read(
-        table: &OpenTable<'_, Self>,
-        key: &Self::Key,
-    ) -> Result<Option<Self::Value>, IndexError>;
+    fn read(tables: &StoredTables<'_>, key: &Self::Key) -> Result<Option<Self::Value>, IndexError>;
 
     /// Stores a value, or removes it for `None`.
     fn write(
-        table: &mut OpenTable<'_, Self>,
+        tables: &mut StoredTables<'_>,
         key: &Self::Key,
         value: Option<&Self::Value>,
     ) -> Result<(), IndexError>;
@@ -65,7 +55,7 @@ pub(crate) struct Recent<K, V> {
 
 impl<K, V> Default for Recent<K, V> {
     fn default() -> Self {
-        Self { young: HashMap::new(), old: HashMap::new() }
+        Self { young: HashMap::default(), old: HashMap::default() }
     }
 }
 
@@ -94,48 +84,47 @@ pub(crate) struct TableCache<S: Schema> {
     recent: RefCell<Recent<S::Key, Option<S::Value>>>,
     /// Keys whose values the database does not have yet. All of them are in the young generation.
     dirty: RefCell<BTreeSet<S::Key>>,
-    openings: Cell<u64>,
+    /// Reads and writes of single keys that went to the database.
+    accesses: Cell<u64>,
 }
 
 impl<S: Schema> Default for TableCache<S> {
     fn default() -> Self {
-        Self { recent: RefCell::default(), dirty: RefCell::default(), openings: Cell::new(0) }
+        Self { recent: RefCell::default(), dirty: RefCell::default(), accesses: Cell::new(0) }
     }
 }
 
 impl<S: Schema> TableCache<S> {
-    /// The table in this transaction. It is opened when the cache first cannot answer.
-    pub(crate) fn over<'t>(&'t self, txn: &'t WriteTransaction) -> CachedTable<'t, S> {
-        CachedTable { cache: self, txn, table: RefCell::new(None) }
+    /// The table among these open ones.
+    pub(crate) fn over<'t>(&'t self, tables: &'t RefCell<OpenPlaced>) -> CachedTable<'t, S> {
+        CachedTable { cache: self, tables }
     }
 
-    /// How often the table was opened.
     #[cfg(test)]
-    pub(crate) fn openings(&self) -> u64 {
-        self.openings.get()
+    pub(crate) fn accesses(&self) -> u64 {
+        self.accesses.get()
     }
 }
 
 /// A table behind its cache.
 pub(crate) struct CachedTable<'t, S: Schema> {
     cache: &'t TableCache<S>,
-    txn: &'t WriteTransaction,
-    // Boxed, because most uses never open it and an open table is large.
-    table: RefCell<Option<Box<OpenTable<'t, S>>>>,
+    tables: &'t RefCell<OpenPlaced>,
 }
 
 impl<S: Schema> fmt::Debug for CachedTable<'_, S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("CachedTable").field(&S::TABLE.to_string()).finish()
+        f.debug_struct("CachedTable").finish_non_exhaustive()
     }
 }
 
-impl<'t, S: Schema> CachedTable<'t, S> {
+impl<S: Schema> CachedTable<'_, S> {
     pub(crate) fn get(&self, key: &S::Key) -> Result<Option<S::Value>, IndexError> {
         if let Some(value) = self.cache.recent.borrow().get(key) {
             return Ok(value.clone());
         }
-        let value = S::read(&*self.open()?, key)?;
+        self.cache.accesses.update(|count| count + 1);
+        let value = S::read(self.tables.borrow().borrow_dependent(), key)?;
         self.remember(key.clone(), value.clone())?;
         Ok(value)
     }
@@ -150,10 +139,14 @@ impl<'t, S: Schema> CachedTable<'t, S> {
         Ok(())
     }
 
-    /// The table itself with all changes, for ranges and for rows that are read only once.
-    pub(crate) fn stored(&self) -> Result<RefMut<'_, OpenTable<'t, S>>, IndexError> {
+    /// Reads the table itself, with all changes: for ranges and for rows that are read only once. `read` must not
+    /// use a cache.
+    pub(crate) fn stored<T>(
+        &self,
+        read: impl FnOnce(&StoredTables<'_>) -> Result<T, IndexError>,
+    ) -> Result<T, IndexError> {
         self.write_back()?;
-        self.open()
+        read(self.tables.borrow().borrow_dependent())
     }
 
     /// Writes the changed values to the transaction, in the order of their keys.
@@ -161,7 +154,10 @@ impl<'t, S: Schema> CachedTable<'t, S> {
         let recent = self.cache.recent.borrow();
         for key in self.cache.dirty.take() {
             let value = recent.get(&key).ok_or(IndexError::Corrupt("a changed row was dropped"))?;
-            S::write(&mut *self.open()?, &key, value.as_ref())?;
+            self.cache.accesses.update(|count| count + 1);
+            self.tables
+                .borrow_mut()
+                .with_dependent_mut(|_, tables| S::write(tables, &key, value.as_ref()))?;
         }
         Ok(())
     }
@@ -173,17 +169,6 @@ impl<'t, S: Schema> CachedTable<'t, S> {
         self.cache.recent.borrow_mut().insert(key, value);
         Ok(())
     }
-
-    fn open(&self) -> Result<RefMut<'_, OpenTable<'t, S>>, IndexError> {
-        let mut slot = self.table.borrow_mut();
-        let table = if let Some(table) = slot.take() {
-            table
-        } else {
-            self.cache.openings.update(|count| count + 1);
-            Box::new(self.txn.open_table(S::TABLE)?)
-        };
-        Ok(RefMut::map(slot, |slot| &mut **slot.insert(table)))
-    }
 }
 
 #[cfg(test)]
@@ -191,46 +176,25 @@ mod tests {
     use std::collections::BTreeMap;
 
     use proptest::prelude::*;
+    use redb::Database;
     use redb::backends::InMemoryBackend;
-    use redb::{Database, ReadableTable};
 
     use super::*;
-
-    struct Numbers;
-
-    impl Schema for Numbers {
-        type Key = u8;
-        type Value = u8;
-        type StoredKey = u8;
-        type StoredValue = u8;
-
-        const TABLE: TableDefinition<'static, u8, u8> = TableDefinition::new("numbers");
-
-        fn read(table: &OpenTable<'_, Self>, key: &u8) -> Result<Option<u8>, IndexError> {
-            Ok(table.get(key)?.map(|value| value.value()))
-        }
-
-        fn write(
-            table: &mut OpenTable<'_, Self>,
-            key: &u8,
-            value: Option<&u8>,
-        ) -> Result<(), IndexError> {
-            store(table, *key, value.copied())
-        }
-    }
+    use crate::placed::LocalId;
+    use crate::placed::schema::IdsByInode;
 
     #[derive(Clone, Debug)]
     enum Access {
-        Get(u8),
-        Set(u8, Option<u8>),
+        Get(u64),
+        Set(u64, Option<LocalId>),
         Range,
     }
 
     fn access() -> impl Strategy<Value = Access> {
         // More keys than both generations hold, and few values, so that a write often changes nothing.
         prop_oneof![
-            150 => (0..160_u8).prop_map(Access::Get),
-            150 => (0..160_u8, prop::option::of(0..3_u8)).prop_map(|(key, to)| Access::Set(key, to)),
+            150 => (0..160_u64).prop_map(Access::Get),
+            150 => (0..160_u64, prop::option::of((0..3_u64).prop_map(LocalId::new))).prop_map(|(key, to)| Access::Set(key, to)),
             1 => Just(Access::Range),
         ]
     }
@@ -242,9 +206,10 @@ mod tests {
         fn a_cached_table_answers_like_a_map(accesses in prop::collection::vec(access(), 0..900)) {
             let database = Database::builder().create_with_backend(InMemoryBackend::new()).unwrap();
             let txn = database.begin_write().unwrap();
-            let (cache, mut map) = (TableCache::<Numbers>::default(), BTreeMap::new());
+            let tables = RefCell::new(OpenPlaced::open(txn.into()).unwrap());
+            let (cache, mut map) = (TableCache::<IdsByInode>::default(), BTreeMap::new());
             for access in accesses.into_iter().chain([Access::Range]) {
-                let mut table = cache.over(&txn);
+                let mut table = cache.over(&tables);
                 match access {
                     Access::Get(key) => prop_assert_eq!(table.get(&key).unwrap(), map.get(&key).copied()),
                     Access::Set(key, value) => {
@@ -253,10 +218,10 @@ mod tests {
                         map.extend(value.map(|value| (key, value)));
                     }
                     Access::Range => {
-                        let stored = table.stored().unwrap();
-                        let rows = stored.iter().unwrap().map(Result::unwrap);
-                        let rows = rows.map(|(key, value)| (key.value(), value.value()));
-                        prop_assert_eq!(&rows.collect::<BTreeMap<_, _>>(), &map);
+                        for key in 0..160 {
+                            let stored = table.stored(|tables| IdsByInode::read(tables, &key));
+                            prop_assert_eq!(stored.unwrap(), map.get(&key).copied());
+                        }
                     }
                 }
                 let recent = cache.recent.borrow();

@@ -5,7 +5,7 @@ use redb::{ReadableTable, ReadableTableMetadata};
 use super::Index;
 use super::error::IndexError;
 use super::state::Counts;
-use super::tables::{self, LIVE};
+use super::tables;
 use crate::digest::Digest;
 use crate::record::{FileId, Record};
 
@@ -29,14 +29,14 @@ pub struct Sums {
 /// # Errors
 /// When the database fails.
 pub fn recompute(index: &Index) -> Result<Sums, IndexError> {
-    let txn = index.tables()?;
+    let agreed = index.agreed()?;
     let mut sums = Sums {
-        names: txn.open_table(LIVE.names)?.len()?,
-        contents: txn.open_table(LIVE.contents)?.len()?,
-        copies: txn.open_table(LIVE.copies)?.len()?,
+        names: agreed.names.len()?,
+        contents: agreed.contents.len()?,
+        copies: agreed.copies.len()?,
         ..Sums::default()
     };
-    for row in txn.open_table(LIVE.records)?.iter()? {
+    for row in agreed.records.iter()? {
         let (id, row) = row?;
         let record: Record = tables::decode(row.value(), "a record")?;
         sums.digest.add(&FileId::from_number(id.value()).to_bytes(), row.value());

@@ -89,7 +89,7 @@ fn open(tape: RecordedFile) -> Index {
 }
 
 /// A table of another module, for what this node has on its disk.
-const OTHER: TableDefinition<'static, u64, u64> = TableDefinition::new("placed");
+const OTHER: TableDefinition<'static, u64, u64> = TableDefinition::new("other");
 
 /// A world with so many files, one directory and some history.
 fn world_of(files: usize) -> World {

@@ -193,7 +193,7 @@ fn small_world() -> World {
 }
 
 /// A table of another module.
-const OTHER: TableDefinition<'static, u64, u64> = TableDefinition::new("placed");
+const OTHER: TableDefinition<'static, u64, u64> = TableDefinition::new("other");
 
 #[test]
 fn pages_carry_the_whole_state_and_leave_other_tables_alone() {

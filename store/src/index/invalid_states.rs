@@ -27,8 +27,9 @@ fn give(forge: impl FnOnce(&mut Forger<'_>)) -> Result<(), ImportError> {
     world.put(2, "d/e", symlink("f"));
     {
         let index = &mut world.index;
-        let tables = Tables::open(index.txn.as_ref().unwrap(), &LIVE).unwrap();
-        forge(&mut Forger { tables, state: &mut index.state });
+        let txn = index.close_tables().unwrap();
+        forge(&mut Forger { tables: Tables::open(&txn, &LIVE).unwrap(), state: &mut index.state });
+        index.txn = Some(super::OpenTransaction::new(txn).unwrap());
     }
     let snapshot = world.index.snapshot().unwrap();
     let mut index = Index::in_memory().unwrap();

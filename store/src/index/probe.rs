@@ -1,6 +1,7 @@
 //! Access to the index for fuzzing. It is not part of the interface of this crate.
 
 use super::error::IndexError;
+use super::transaction::OpenTransaction;
 use super::{Importer, Index, read_state};
 
 impl Index {
@@ -9,13 +10,13 @@ impl Index {
     /// # Errors
     /// When the database fails.
     pub fn roll_back(&mut self) -> Result<(), IndexError> {
-        let txn = self.txn.take().ok_or(IndexError::Corrupt("used after a commit failed"))?;
-        txn.abort()?;
+        self.close_tables()?.abort()?;
         let txn = self.database.begin_write()?;
         self.state = read_state(&txn)?;
         self.ancestry_cache.forget();
+        self.record_cache.take();
         self.changes = 0;
-        self.txn = Some(txn);
+        self.txn = Some(OpenTransaction::new(txn)?);
         Ok(())
     }
 }

@@ -26,11 +26,27 @@ impl Index {
     /// When the database fails.
     pub fn record(&self, id: FileId) -> Result<Option<Record>, IndexError> {
         if let Some(record) = self.record_cache.borrow().get(&id) {
-            return Ok(record.clone());
+            return Ok(record.as_deref().cloned());
         }
-        let record = tables::record(&self.tables()?.open_table(LIVE.records)?, id)?;
-        self.record_cache.borrow_mut().insert(id, record.clone());
+        let record = self.uncached_record(id)?;
+        self.record_cache.borrow_mut().insert(id, record.clone().map(Box::new));
         Ok(record)
+    }
+
+    /// The same for a record that is read only once.
+    pub(crate) fn uncached_record(&self, id: FileId) -> Result<Option<Record>, IndexError> {
+        tables::record(&self.agreed()?.records, id)
+    }
+
+    /// Up to `limit` files in the order of their ids, after `after`.
+    pub(crate) fn file_ids(
+        &self,
+        after: Option<FileId>,
+        limit: usize,
+    ) -> Result<Vec<FileId>, IndexError> {
+        let start = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.to_number()));
+        let rows = self.agreed()?.records.range::<u128>((start, Bound::Unbounded))?;
+        rows.take(limit).map(|row| Ok(FileId::from_number(row?.0.value()))).collect()
     }
 
     /// The file with this name in this directory.
@@ -38,7 +54,7 @@ impl Index {
     /// # Errors
     /// When the database fails.
     pub fn lookup(&self, parent: FileId, name: &Name) -> Result<Option<FileId>, IndexError> {
-        tables::child(&self.tables()?.open_table(LIVE.names)?, parent, name)
+        tables::child(&self.agreed()?.names, parent, name)
     }
 
     /// Up to `limit` entries of a directory, by name, after `after`.
@@ -51,7 +67,7 @@ impl Index {
         after: Option<&Name>,
         limit: usize,
     ) -> Result<Vec<(Name, FileId)>, IndexError> {
-        tree::children(&self.tables()?.open_table(LIVE.names)?, parent, after, limit)
+        tree::children(&self.agreed()?.names, parent, after, limit)
     }
 
     /// The file at this path. Symlinks are not followed.
@@ -59,10 +75,10 @@ impl Index {
     /// # Errors
     /// When the database fails.
     pub fn resolve(&self, path: &RelPath) -> Result<Option<FileId>, IndexError> {
-        let names = self.tables()?.open_table(LIVE.names)?;
+        let names = &self.agreed()?.names;
         let mut id = FileId::ROOT;
         for name in path.names() {
-            match tables::child(&names, id, &name)? {
+            match tables::child(names, id, &name)? {
                 Some(child) => id = child,
                 None => return Ok(None),
             }
@@ -75,8 +91,8 @@ impl Index {
     /// # Errors
     /// When the database fails.
     pub(crate) fn find(&self, path: &RelPath) -> Result<Option<tree::PathEntry>, IndexError> {
-        let txn = self.tables()?;
-        tree::find(&txn.open_table(LIVE.records)?, &txn.open_table(LIVE.names)?, path)
+        let agreed = self.agreed()?;
+        tree::find(&agreed.records, &agreed.names, path)
     }
 
     /// Whether this directory is a git repository, judged by its entries.
@@ -84,9 +100,9 @@ impl Index {
     /// # Errors
     /// When the database fails.
     pub(crate) fn is_repository(&self, directory: FileId) -> Result<bool, IndexError> {
-        let txn = self.tables()?;
-        let (records, names) = (txn.open_table(LIVE.records)?, txn.open_table(LIVE.names)?);
-        tree::is_repository(&records, &names, directory)
+        let agreed = self.agreed()?;
+        let (records, names) = (&agreed.records, &agreed.names);
+        tree::is_repository(records, names, directory)
     }
 
     /// The path of a file. `None` if the file does not exist (any more), or if its path is too long, which can happen
@@ -95,11 +111,11 @@ impl Index {
     /// # Errors
     /// When the database fails.
     pub fn path_of(&self, id: FileId) -> Result<Option<RelPath>, IndexError> {
-        let records = self.tables()?.open_table(LIVE.records)?;
-        if id != FileId::ROOT && tables::record(&records, id)?.is_none() {
+        let records = &self.agreed()?.records;
+        if id != FileId::ROOT && tables::record(records, id)?.is_none() {
             return Ok(None);
         }
-        Ok(tree::Ancestry::of(&records, id)?.path())
+        Ok(tree::Ancestry::of(records, id)?.path())
     }
 
     /// Up to `limit` records in the order of their ids, after `after`.
@@ -111,7 +127,7 @@ impl Index {
         after: Option<FileId>,
         limit: usize,
     ) -> Result<Vec<(FileId, Record)>, IndexError> {
-        let records = self.tables()?.open_table(LIVE.records)?;
+        let records = &self.agreed()?.records;
         let start = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.to_number()));
         let rows = records.range::<u128>((start, Bound::Unbounded))?;
         rows.take(limit)
@@ -131,10 +147,10 @@ impl Index {
         &self,
         ids: impl IntoIterator<Item = FileId>,
     ) -> Result<HashMap<FileId, Record>, IndexError> {
-        let records = self.tables()?.open_table(LIVE.records)?;
+        let records = &self.agreed()?.records;
         let mut found = HashMap::new();
         for id in ids {
-            if let Some(record) = tables::record(&records, id)? {
+            if let Some(record) = tables::record(records, id)? {
                 found.insert(id, record);
             }
         }
@@ -150,7 +166,7 @@ impl Index {
         content: ContentId,
         limit: usize,
     ) -> Result<Vec<FileId>, IndexError> {
-        let contents = self.tables()?.open_table(LIVE.contents)?;
+        let contents = &self.agreed()?.contents;
         let rows = contents.range((&content.0, 0)..=(&content.0, u128::MAX))?;
         rows.take(limit).map(|row| Ok(FileId::from_number(row?.0.value().1))).collect()
     }
@@ -161,7 +177,7 @@ impl Index {
     /// When the database fails.
     pub fn copies(&self, after: Option<FileId>, limit: usize) -> Result<Vec<FileId>, IndexError> {
         let start = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.to_number()));
-        let copies = self.tables()?.open_table(LIVE.copies)?;
+        let copies = &self.agreed()?.copies;
         let rows = copies.range::<u128>((start, Bound::Unbounded))?;
         rows.take(limit).map(|row| Ok(FileId::from_number(row?.0.value()))).collect()
     }
@@ -172,7 +188,7 @@ impl Index {
     /// # Errors
     /// When the database fails.
     pub fn displaced_ms(&self, skipped: usize) -> Result<Option<u64>, IndexError> {
-        let keys = self.tables()?.open_table(LIVE.history_keys)?;
+        let keys = &self.agreed()?.history_keys;
         let Some(row) = keys.range::<&[u8]>(BY_TIME..)?.nth(skipped) else { return Ok(None) };
         let (key, ()) = {
             let (key, unit) = row?;
@@ -220,7 +236,7 @@ impl Index {
         before: Option<HistoryKey>,
         limit: usize,
     ) -> Result<Vec<HistoryRow>, IndexError> {
-        let rows = self.tables()?.open_table(LIVE.history)?;
+        let rows = &self.agreed()?.history;
         let end = before.map(HistoryKey::to_bytes);
         let end = end.as_ref().map_or(Bound::Unbounded, |key| Bound::Excluded(key.as_slice()));
         let newest = rows.range::<&[u8]>((Bound::Unbounded, end))?.rev().take(limit);
@@ -232,7 +248,7 @@ impl Index {
     /// # Errors
     /// When the database fails.
     pub fn has_history_below(&self, path: &RelPath) -> Result<bool, IndexError> {
-        let keys = self.tables()?.open_table(LIVE.history_keys)?;
+        let keys = &self.agreed()?.history_keys;
         let below = [b"p", path.as_bytes(), b"/"].concat();
         let first = keys.range::<&[u8]>(below.as_slice()..)?.next().transpose()?;
         Ok(first.is_some_and(|(key, _)| key.value().starts_with(&below)))
@@ -245,8 +261,8 @@ impl Index {
         order: Order,
         limit: usize,
     ) -> Result<Vec<HistoryRow>, IndexError> {
-        let txn = self.tables()?;
-        let (keys, rows) = (txn.open_table(LIVE.history_keys)?, txn.open_table(LIVE.history)?);
+        let agreed = self.agreed()?;
+        let (keys, rows) = (&agreed.history_keys, &agreed.history);
         let prefix = of.prefix();
         let key = |key: [u8; 12]| [prefix.as_slice(), &key].concat();
         let start = start.map(|start| key(start.to_bytes()));
@@ -257,7 +273,7 @@ impl Index {
             let tail = key.value().strip_prefix(prefix.as_slice());
             let key = tail.and_then(HistoryKey::from_bytes);
             let key = key.ok_or(IndexError::Corrupt("a key of the history"))?;
-            tables::history_row(&rows, key)?
+            tables::history_row(rows, key)?
                 .ok_or(IndexError::Corrupt("a key of the history names no row"))
         };
         let range = keys.range::<&[u8]>(bounds)?;
@@ -298,6 +314,14 @@ impl Reader {
     /// When the database fails.
     pub fn begin(&self) -> Result<ReadTransaction, IndexError> {
         Ok(self.database.begin_read()?)
+    }
+
+    /// A function that looks records up, as [`Index::record`].
+    pub(crate) fn records(
+        &self,
+    ) -> Result<impl Fn(FileId) -> Result<Option<Record>, IndexError>, IndexError> {
+        let records = self.begin()?.open_table(LIVE.records)?;
+        Ok(move |id| tables::record(&records, id))
     }
 
     /// As [`Index::holders_of_content`].

@@ -124,9 +124,13 @@ pub(crate) fn rename_tables(
     Ok(())
 }
 
+/// Room for most encoded rows.
+const ROW_BYTES: usize = 256;
+
 /// Encodes a row.
 pub(crate) fn encode<T: Serialize>(row: &T) -> Result<Vec<u8>, IndexError> {
-    postcard::to_allocvec(row).map_err(|_| IndexError::Corrupt("a row cannot be encoded"))
+    postcard::to_extend(row, Vec::with_capacity(ROW_BYTES))
+        .map_err(|_| IndexError::Corrupt("a row cannot be encoded"))
 }
 
 /// Decodes a row, which must use all of the bytes.

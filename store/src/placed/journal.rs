@@ -24,6 +24,8 @@ use super::{LocalId, Placed};
 use crate::name::Name;
 use crate::record::{Attributes, Body};
 
+/// Room for most notes about one row.
+const NOTE_BYTES: usize = 512;
 /// Maximum length of a record body: the note of a whole proposal.
 const NOTE_BYTES_MAX: u32 = 8 * 1024 * 1024;
 
@@ -91,7 +93,7 @@ pub enum Note {
 /// Appends a record to a buffer. A record that is too long is left out. Only a flight can be so long; it then counts as
 /// never noted.
 pub fn encode(note: &Note, buffer: &mut Vec<u8>) {
-    let Ok(body) = postcard::to_allocvec(note) else { return };
+    let Ok(body) = postcard::to_extend(note, Vec::with_capacity(NOTE_BYTES)) else { return };
     let Some(length) = u32::try_from(body.len()).ok().filter(|len| *len <= NOTE_BYTES_MAX) else {
         return;
     };

@@ -9,6 +9,7 @@
 
 pub mod journal;
 pub(crate) mod schema;
+pub(crate) mod stored;
 mod tables;
 
 use serde::{Deserialize, Serialize};

@@ -1,9 +1,13 @@
 //! How the rows of placed and their lookups are stored (docs/format.md), and their caches.
 
-use redb::{ReadableTable, TableDefinition, WriteTransaction};
+use std::cell::RefCell;
+use std::sync::Arc;
 
-use super::{LocalId, Placed};
-use crate::index::cache::{OpenTable, Schema, TableCache, store};
+use redb::ReadableTable;
+
+use super::stored::{OpenPlaced, StoredTables};
+use super::{LocalId, Placed, Seen};
+use crate::index::cache::{Schema, TableCache, store};
 use crate::index::error::IndexError;
 use crate::name::Name;
 use crate::record::FileId;
@@ -20,23 +24,23 @@ pub(crate) struct PlacedCache {
 
 impl PlacedCache {
     /// Writes all changes to the transaction.
-    pub(crate) fn write_back(&self, txn: &WriteTransaction) -> Result<(), IndexError> {
-        self.rows.over(txn).write_back()?;
-        self.names.over(txn).write_back()?;
-        self.files.over(txn).write_back()?;
-        self.inodes.over(txn).write_back()?;
-        self.nameless.over(txn).write_back()
+    pub(crate) fn write_back(&self, tables: &RefCell<OpenPlaced>) -> Result<(), IndexError> {
+        self.rows.over(tables).write_back()?;
+        self.names.over(tables).write_back()?;
+        self.files.over(tables).write_back()?;
+        self.inodes.over(tables).write_back()?;
+        self.nameless.over(tables).write_back()
     }
 
-    /// How often any of the tables was opened.
+    /// Reads and writes of single keys that went to the database.
     #[cfg(test)]
-    pub(crate) fn openings(&self) -> u64 {
+    pub(crate) fn accesses(&self) -> u64 {
         let Self { rows, names, files, inodes, nameless } = self;
-        rows.openings()
-            + names.openings()
-            + files.openings()
-            + inodes.openings()
-            + nameless.openings()
+        rows.accesses()
+            + names.accesses()
+            + files.accesses()
+            + inodes.accesses()
+            + nameless.accesses()
     }
 }
 
@@ -44,30 +48,34 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Placed, IndexError> {
     postcard::from_bytes(bytes).map_err(|_| IndexError::Corrupt("a row of placed"))
 }
 
+/// [`Placed::seen`] of a row that has a base. Decoding ends at the tag of the base, which is half of the row.
+pub(super) fn decode_seen_with_base(bytes: &[u8]) -> Result<Option<Seen>, IndexError> {
+    let (_parent, _name, seen, base): (LocalId, &[u8], Option<Seen>, Option<()>) =
+        postcard::from_bytes(bytes).map_err(|_| IndexError::Corrupt("a row of placed"))?;
+    Ok(base.and(seen))
+}
+
 /// The rows.
 pub(super) struct RowsById;
 
 impl Schema for RowsById {
     type Key = LocalId;
-    type Value = Placed;
-    type StoredKey = u64;
-    type StoredValue = &'static [u8];
+    // Rows are large: in the map itself they would make each search touch several cache lines.
+    type Value = Arc<Placed>;
 
-    const TABLE: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("placed");
-
-    fn read(table: &OpenTable<'_, Self>, id: &LocalId) -> Result<Option<Placed>, IndexError> {
-        table.get(id.0)?.map(|bytes| decode(bytes.value())).transpose()
+    fn read(tables: &StoredTables<'_>, id: &LocalId) -> Result<Option<Self::Value>, IndexError> {
+        tables.rows.get(id.0)?.map(|bytes| decode(bytes.value()).map(Arc::new)).transpose()
     }
 
     fn write(
-        table: &mut OpenTable<'_, Self>,
+        tables: &mut StoredTables<'_>,
         id: &LocalId,
-        row: Option<&Placed>,
+        row: Option<&Self::Value>,
     ) -> Result<(), IndexError> {
         let bytes = row.map(|row| postcard::to_extend(row, Vec::with_capacity(ROW_BYTES)));
         let bytes = bytes.transpose();
         let bytes = bytes.map_err(|_| IndexError::Corrupt("a row that cannot be encoded"))?;
-        store(table, id.0, bytes.as_deref())
+        store(&mut tables.rows, id.0, bytes.as_deref())
     }
 }
 
@@ -80,25 +88,20 @@ pub(super) struct IdsByName;
 impl Schema for IdsByName {
     type Key = (LocalId, Name);
     type Value = LocalId;
-    type StoredKey = (u64, &'static [u8]);
-    type StoredValue = u64;
-
-    const TABLE: TableDefinition<'static, Self::StoredKey, u64> =
-        TableDefinition::new("placed_names");
 
     fn read(
-        table: &OpenTable<'_, Self>,
+        tables: &StoredTables<'_>,
         (parent, name): &Self::Key,
     ) -> Result<Option<LocalId>, IndexError> {
-        Ok(table.get((parent.0, name.as_bytes()))?.map(|id| LocalId(id.value())))
+        Ok(tables.names.get((parent.0, name.as_bytes()))?.map(|id| LocalId(id.value())))
     }
 
     fn write(
-        table: &mut OpenTable<'_, Self>,
+        tables: &mut StoredTables<'_>,
         (parent, name): &Self::Key,
         id: Option<&LocalId>,
     ) -> Result<(), IndexError> {
-        store(table, (parent.0, name.as_bytes()), id.map(|id| id.0))
+        store(&mut tables.names, (parent.0, name.as_bytes()), id.map(|id| id.0))
     }
 }
 
@@ -108,46 +111,37 @@ pub(super) struct IdsByFile;
 impl Schema for IdsByFile {
     type Key = FileId;
     type Value = LocalId;
-    type StoredKey = &'static [u8];
-    type StoredValue = u64;
 
-    const TABLE: TableDefinition<'static, &'static [u8], u64> =
-        TableDefinition::new("placed_files");
-
-    fn read(table: &OpenTable<'_, Self>, file: &FileId) -> Result<Option<LocalId>, IndexError> {
-        Ok(table.get(file.to_bytes().as_slice())?.map(|id| LocalId(id.value())))
+    fn read(tables: &StoredTables<'_>, file: &FileId) -> Result<Option<LocalId>, IndexError> {
+        Ok(tables.files.get(file.to_bytes().as_slice())?.map(|id| LocalId(id.value())))
     }
 
     fn write(
-        table: &mut OpenTable<'_, Self>,
+        tables: &mut StoredTables<'_>,
         file: &FileId,
         id: Option<&LocalId>,
     ) -> Result<(), IndexError> {
-        store(table, file.to_bytes().as_slice(), id.map(|id| id.0))
+        store(&mut tables.files, file.to_bytes().as_slice(), id.map(|id| id.0))
     }
 }
 
 /// The row that was last seen with an inode number.
-pub(super) struct IdsByInode;
+pub(crate) struct IdsByInode;
 
 impl Schema for IdsByInode {
     type Key = u64;
     type Value = LocalId;
-    type StoredKey = u64;
-    type StoredValue = u64;
 
-    const TABLE: TableDefinition<'static, u64, u64> = TableDefinition::new("placed_inodes");
-
-    fn read(table: &OpenTable<'_, Self>, ino: &u64) -> Result<Option<LocalId>, IndexError> {
-        Ok(table.get(ino)?.map(|id| LocalId(id.value())))
+    fn read(tables: &StoredTables<'_>, ino: &u64) -> Result<Option<LocalId>, IndexError> {
+        Ok(tables.inodes.get(ino)?.map(|id| LocalId(id.value())))
     }
 
     fn write(
-        table: &mut OpenTable<'_, Self>,
+        tables: &mut StoredTables<'_>,
         ino: &u64,
         id: Option<&LocalId>,
     ) -> Result<(), IndexError> {
-        store(table, *ino, id.map(|id| id.0))
+        store(&mut tables.inodes, *ino, id.map(|id| id.0))
     }
 }
 
@@ -157,20 +151,16 @@ pub(super) struct NamelessIds;
 impl Schema for NamelessIds {
     type Key = LocalId;
     type Value = ();
-    type StoredKey = u64;
-    type StoredValue = ();
 
-    const TABLE: TableDefinition<'static, u64, ()> = TableDefinition::new("placed_nameless");
-
-    fn read(table: &OpenTable<'_, Self>, id: &LocalId) -> Result<Option<()>, IndexError> {
-        Ok(table.get(id.0)?.map(drop))
+    fn read(tables: &StoredTables<'_>, id: &LocalId) -> Result<Option<()>, IndexError> {
+        Ok(tables.nameless.get(id.0)?.map(drop))
     }
 
     fn write(
-        table: &mut OpenTable<'_, Self>,
+        tables: &mut StoredTables<'_>,
         id: &LocalId,
         present: Option<&()>,
     ) -> Result<(), IndexError> {
-        store(table, id.0, present.copied())
+        store(&mut tables.nameless, id.0, present.copied())
     }
 }

@@ -1,11 +1,16 @@
 //! The placed tables in the index. They share a transaction with the agreed tables, so both change together.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
 
 use redb::ReadableTable;
 
-use super::schema::{IdsByFile, IdsByInode, IdsByName, NamelessIds, RowsById, decode};
-use super::{LocalId, Placed};
+use super::schema::{
+    IdsByFile, IdsByInode, IdsByName, NamelessIds, RowsById, decode, decode_seen_with_base,
+};
+use super::stored::{FILES, ROWS};
+use super::{LocalId, Placed, Seen};
 use crate::index::cache::{CachedTable, Schema};
 use crate::index::{Index, IndexError, Reader};
 use crate::name::{DEPTH_MAX, Name, RelPath};
@@ -22,18 +27,18 @@ pub struct Tables<'t> {
 }
 
 impl<'t> Tables<'t> {
-    /// The tables of an index, each opened (or made) when it is needed.
+    /// The tables of an index.
     ///
     /// # Errors
     /// After a commit failed.
     pub fn of(index: &'t Index) -> Result<Self, IndexError> {
-        let (txn, cache) = (index.tables()?, index.placed_cache());
+        let (open, cache) = (index.transaction()?.placed(), index.placed_cache());
         Ok(Self {
-            rows: cache.rows.over(txn),
-            names: cache.names.over(txn),
-            files: cache.files.over(txn),
-            inodes: cache.inodes.over(txn),
-            nameless: cache.nameless.over(txn),
+            rows: cache.rows.over(open),
+            names: cache.names.over(open),
+            files: cache.files.over(open),
+            inodes: cache.inodes.over(open),
+            nameless: cache.nameless.over(open),
         })
     }
 
@@ -42,7 +47,8 @@ impl<'t> Tables<'t> {
     /// # Errors
     /// When the database fails.
     pub fn next_id(&self) -> Result<LocalId, IndexError> {
-        let last = self.rows.stored()?.last()?.map_or(0, |(key, _)| key.value());
+        let last =
+            self.rows.stored(|tables| Ok(tables.rows.last()?.map_or(0, |(key, _)| key.value())))?;
         Ok(LocalId(last.max(LocalId::FIRST.0 - 1) + 1))
     }
 
@@ -51,7 +57,7 @@ impl<'t> Tables<'t> {
     /// # Errors
     /// When the database fails.
     pub fn get(&self, id: LocalId) -> Result<Option<Placed>, IndexError> {
-        self.rows.get(&id)
+        Ok(self.rows.get(&id)?.map(Arc::unwrap_or_clone))
     }
 
     /// The row with this name in `parent`.
@@ -62,19 +68,46 @@ impl<'t> Tables<'t> {
         self.names.get(&(parent, name.clone()))
     }
 
-    /// The row with this name in `parent`, read past the cache. A walk reads each row once, and would only push
-    /// the rows of current edits out of it.
+    /// What was last seen at this name in `parent`, if the log knows the file. It is read past the cache: a walk reads
+    /// each row once, and would only push the rows of current edits out of it.
     ///
     /// # Errors
     /// When the database fails.
-    pub fn uncached_at(
+    pub fn seen_with_base(
         &self,
         parent: LocalId,
         name: &Name,
-    ) -> Result<Option<(LocalId, Placed)>, IndexError> {
+    ) -> Result<Option<(LocalId, Seen)>, IndexError> {
         let key = (parent, name.clone());
-        let Some(id) = IdsByName::read(&*self.names.stored()?, &key)? else { return Ok(None) };
-        Ok(RowsById::read(&*self.rows.stored()?, &id)?.map(|row| (id, row)))
+        let Some(id) = self.names.stored(|tables| IdsByName::read(tables, &key))? else {
+            return Ok(None);
+        };
+        self.rows.stored(|tables| {
+            let Some(bytes) = tables.rows.get(id.0)? else { return Ok(None) };
+            Ok(decode_seen_with_base(bytes.value())?.map(|seen| (id, seen)))
+        })
+    }
+
+    /// Those of these agreed files, which are in ascending order, that no row stands for.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn without_row(&self, files: &[FileId]) -> Result<Vec<FileId>, IndexError> {
+        let Some((first, last)) = files.first().zip(files.last()) else { return Ok(Vec::new()) };
+        let (first, last) = (first.to_bytes(), last.to_bytes());
+        self.files.stored(|tables| {
+            let (mut files, mut missing) = (files.iter().copied().peekable(), Vec::new());
+            for known in tables.files.range(first.as_slice()..=last.as_slice())? {
+                let (known, _) = known?;
+                while let Some(file) =
+                    files.next_if(|file| file.to_bytes().as_slice() <= known.value())
+                {
+                    missing.extend((file.to_bytes() != known.value()).then_some(file));
+                }
+            }
+            missing.extend(files);
+            Ok(missing)
+        })
     }
 
     /// The row of the agreed file `file`.
@@ -107,20 +140,28 @@ impl<'t> Tables<'t> {
         limit: usize,
     ) -> Result<Vec<(Name, LocalId)>, IndexError> {
         let from = after.map_or(&[][..], Name::as_bytes);
-        let mut found = Vec::new();
-        for row in self.names.stored()?.range((parent.0, from)..)? {
-            let (key, id) = row?;
-            let (holder, name) = key.value();
-            if holder != parent.0 || found.len() >= limit {
-                break;
+        self.names.stored(|tables| {
+            let mut found = Vec::new();
+            for row in tables.names.range((parent.0, from)..)? {
+                let (key, id) = row?;
+                let (holder, name) = key.value();
+                if holder != parent.0 || found.len() >= limit {
+                    break;
+                }
+                if after.is_some_and(|after| after.as_bytes() == name) {
+                    continue;
+                }
+                let name = Name::new(name).map_err(|_| IndexError::Corrupt("a placed name"))?;
+                found.push((name, LocalId(id.value())));
             }
-            if after.is_some_and(|after| after.as_bytes() == name) {
-                continue;
-            }
-            let name = Name::new(name).map_err(|_| IndexError::Corrupt("a placed name"))?;
-            found.push((name, LocalId(id.value())));
-        }
-        Ok(found)
+            Ok(found)
+        })
+    }
+
+    /// The numbers of all rows, in order.
+    pub(crate) fn ids(&self) -> Result<Vec<LocalId>, IndexError> {
+        self.rows
+            .stored(|tables| tables.rows.iter()?.map(|row| Ok(LocalId(row?.0.value()))).collect())
     }
 
     /// Rows by number, at most `limit`, after `after`.
@@ -133,13 +174,14 @@ impl<'t> Tables<'t> {
         limit: usize,
     ) -> Result<Vec<(LocalId, Placed)>, IndexError> {
         let from = after.map_or(0, |id| id.0 + 1);
-        let table = self.rows.stored()?;
-        let rows = table.range(from..)?.take(limit);
-        rows.map(|row| {
-            let (key, bytes) = row?;
-            Ok((LocalId(key.value()), decode(bytes.value())?))
+        self.rows.stored(|tables| {
+            let rows = tables.rows.range(from..)?.take(limit);
+            rows.map(|row| {
+                let (key, bytes) = row?;
+                Ok((LocalId(key.value()), decode(bytes.value())?))
+            })
+            .collect()
         })
-        .collect()
     }
 
     /// Writes or removes the row of `id` with its lookup entries; returns the former row.
@@ -192,7 +234,7 @@ impl<'t> Tables<'t> {
         if let Some(old) = &former {
             self.unlink(id, old, row)?;
         }
-        self.rows.set(id, row.cloned())?;
+        self.rows.set(id, row.cloned().map(Arc::new))?;
         let Some(row) = row else { return Ok(former) };
         if displaced.is_some() || self.other_with_name(id, row)?.is_none() {
             self.names.set((row.parent, row.name.clone()), Some(id))?;
@@ -250,7 +292,9 @@ impl<'t> Tables<'t> {
     /// # Errors
     /// When the database fails.
     pub fn nameless(&self, limit: usize) -> Result<Vec<LocalId>, IndexError> {
-        self.nameless.stored()?.iter()?.take(limit).map(|row| Ok(LocalId(row?.0.value()))).collect()
+        self.nameless.stored(|tables| {
+            tables.nameless.iter()?.take(limit).map(|row| Ok(LocalId(row?.0.value()))).collect()
+        })
     }
 
     /// Notes that the file was seen at its name: its row has a claim to the name again.
@@ -312,7 +356,7 @@ impl ReadTables {
     /// When the database fails.
     pub fn open(reader: &Reader) -> Result<Option<Self>, IndexError> {
         let txn = reader.begin()?;
-        match (txn.open_table(RowsById::TABLE), txn.open_table(IdsByFile::TABLE)) {
+        match (txn.open_table(ROWS), txn.open_table(FILES)) {
             (Ok(rows), Ok(files)) => Ok(Some(Self { rows, files })),
             (Err(redb::TableError::TableDoesNotExist(_)), _)
             | (_, Err(redb::TableError::TableDoesNotExist(_))) => Ok(None),
@@ -333,6 +377,25 @@ impl ReadTables {
 
     fn get(&self, id: LocalId) -> Result<Option<Placed>, IndexError> {
         self.rows.get(id.0)?.map(|bytes| decode(bytes.value())).transpose()
+    }
+
+    /// The rows with these numbers, in order.
+    pub(crate) fn rows(
+        &self,
+        numbers: Range<u64>,
+    ) -> Result<impl Iterator<Item = Result<(LocalId, Placed), IndexError>>, IndexError> {
+        Ok(self.rows.range(numbers)?.map(|row| {
+            let (key, bytes) = row?;
+            Ok((LocalId(key.value()), decode(bytes.value())?))
+        }))
+    }
+
+    /// The file of the log that a row stands for.
+    pub(crate) fn file_of(&self, id: LocalId) -> Result<Option<FileId>, IndexError> {
+        if id == LocalId::ROOT {
+            return Ok(Some(FileId::ROOT));
+        }
+        Ok(self.get(id)?.and_then(|row| row.base).map(|base| base.id))
     }
 
     /// The path of a row; `None` outside the folder.

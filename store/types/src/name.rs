@@ -209,7 +209,8 @@ impl RelPath {
     /// The entry `name` below this directory.
     #[must_use]
     pub fn join(&self, name: &Name) -> Self {
-        let mut bytes = self.0.clone();
+        let mut bytes = Vec::with_capacity(self.0.len() + 1 + name.0.len());
+        bytes.extend_from_slice(&self.0);
         if !bytes.is_empty() {
             bytes.push(b'/');
         }
@@ -225,8 +226,8 @@ impl RelPath {
         }
         let cut = self.0.iter().rposition(|&byte| byte == b'/');
         let (parent, name) = match cut {
-            Some(at) => (self.0.get(..at)?.to_vec(), self.0.get(at + 1..)?.to_vec()),
-            None => (Vec::new(), self.0.clone()),
+            Some(at) => (self.0.get(..at)?.to_vec(), self.0.get(at + 1..)?),
+            None => (Vec::new(), self.0.as_slice()),
         };
         Some((Self(parent), Name(name.into())))
     }

@@ -47,6 +47,8 @@ impl Hint {
     /// Still open for writing after the longest wait: a snapshot, perhaps of an unfinished write.
     /// Another observation follows once the file is closed.
     pub const HOT: Self = Self(1 << 9);
+    /// A deletion that did not wait for others, because none came shortly before it.
+    pub const LONE: Self = Self(1 << 10);
 
     /// Whether any of `reasons` is set.
     #[must_use]
@@ -92,6 +94,7 @@ impl std::fmt::Debug for Hint {
             (Self::ASKED, "asked"),
             (Self::PAIRED, "paired"),
             (Self::HOT, "hot"),
+            (Self::LONE, "lone"),
         ];
         f.debug_set()
             .entries(names.iter().filter(|(hint, _)| self.has(*hint)).map(|(_, name)| *name))
@@ -242,6 +245,8 @@ pub enum Sighting {
     /// All deletions known so far have been reported, and no walk is under way: they may be weighed
     /// as a whole (trap T20). This comes after everything from which a deletion may be concluded.
     DeletionsComplete,
+    /// The deletions that were just reported followed this [lone](Hint::LONE) one without a pause.
+    SeriesBeganWith(RelPath),
     /// The folder was moved, deleted or unmounted: stop placing, raise the alarm (trap T20).
     RootGone,
     /// The same folder is back at its path; a walk of all of it follows.

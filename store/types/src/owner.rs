@@ -27,14 +27,15 @@ pub struct Account {
 
 #[derive(Deserialize)]
 struct RawAccount {
-    name: String,
+    #[serde(deserialize_with = "crate::bytes::shared_text")]
+    name: Arc<str>,
     id: u32,
 }
 
 impl TryFrom<RawAccount> for Account {
     type Error = &'static str;
     fn try_from(raw: RawAccount) -> Result<Self, Self::Error> {
-        Self::new(raw.name, raw.id).ok_or("a user or group that cannot be")
+        Self::checked(raw.name, raw.id).ok_or("a user or group that cannot be")
     }
 }
 
@@ -43,9 +44,13 @@ impl Account {
     /// has characters that `passwd(5)` cannot hold, or if the number belongs to no account.
     #[must_use]
     pub fn new(name: String, id: u32) -> Option<Self> {
+        Self::checked(name.into(), id)
+    }
+
+    fn checked(name: Arc<str>, id: u32) -> Option<Self> {
         let bad = |byte: u8| matches!(byte, 0 | b'\n' | b':');
         let sound = id != NO_ID && name.len() <= ACCOUNT_NAME_BYTES_MAX && !name.bytes().any(bad);
-        sound.then_some(Self { name: name.into(), id })
+        sound.then_some(Self { name, id })
     }
 
     /// The name; empty if the host of the change had none.

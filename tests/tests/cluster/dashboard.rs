@@ -55,7 +55,9 @@ fn the_dashboard_goes_on_when_its_node_dies() {
 
     quarrel(&cluster, ODD);
     for number in 0..20 {
-        std::fs::remove_file(cluster.path(1, &format!("f{number}"))).unwrap();
+        // Moved out, since the first of as many deletions may leave at once.
+        std::fs::rename(cluster.path(1, &format!("f{number}")), cluster.root().join("trash"))
+            .unwrap();
     }
     browser.await_that("document.title === 'Degraded · Pickbox'");
     browser.await_that(

@@ -50,12 +50,29 @@ fn has_alarm(cluster: &Cluster, node: usize, words: &str) -> bool {
     report.is_some_and(|report| report.alarms.iter().any(|alarm| alarm.contains(words)))
 }
 
-/// `rm -rf FOLDER/*`
+/// `mv FOLDER/* TRASH`: unlike deletions, all of these are gathered.
 fn empty(folder: &Path) {
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }.unwrap();
+    let trash = tempfile::tempdir_in(folder.parent().unwrap()).unwrap().keep();
+    for entry in fs::read_dir(folder).unwrap().flatten() {
+        fs::rename(entry.path(), trash.join(entry.file_name())).unwrap();
     }
+}
+
+/// `rm -r` that stalls after its first file: that one may leave at once, and comes back with the others.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn at_most_one_file_escapes_a_hold_and_a_rejection_restores_it() {
+    let cluster = Cluster::start(3);
+    fill(&cluster, 300);
+    let before = cluster.await_converged();
+    fs::remove_file(cluster.path(1, "d/e/0")).unwrap();
+    std::thread::sleep(std::time::Duration::from_millis(5));
+    fs::remove_dir_all(cluster.path(1, "d")).unwrap();
+    cluster.await_that("the deletions are held", |cluster| has_alarm(cluster, 1, "node2-1"));
+    assert!(fs::read_dir(cluster.path(0, "d/e")).unwrap().count() >= 299);
+    let answer = cluster.ask(1, "REJECT all").unwrap();
+    assert!(answer.starts_with("OK 302 deletions rejected"), "{answer}");
+    assert_eq!(cluster.await_converged(), before);
 }
 
 /// trap T20, faults 46 and 47: an emptied folder deletes nothing elsewhere until somebody says so, also

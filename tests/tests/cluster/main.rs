@@ -15,6 +15,7 @@ mod admin;
 mod authority;
 mod barriers;
 mod contained;
+mod costs;
 mod dashboard;
 mod documents;
 mod editors;

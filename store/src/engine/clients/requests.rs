@@ -34,10 +34,7 @@ impl Engine {
                 let answer = self.approve(&choice)?;
                 (request.reply)(answer);
             }
-            Query::Reject(choice) => {
-                let answer = self.reject(&choice)?;
-                (request.reply)(answer);
-            }
+            Query::Reject(choice) => self.reject_with_escaped(request, &choice)?,
             Query::SetPause(scope, why) => {
                 let answer = self.order(scope, why)?;
                 (request.reply)(answer);

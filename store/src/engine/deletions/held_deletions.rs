@@ -31,6 +31,8 @@ pub(in crate::engine) struct HeldDeletions {
     pub(in crate::engine) fresh: BTreeSet<LocalId>,
     /// Since when there are fresh rows.
     fresh_ms: u64,
+    /// The lone deletion that the fresh ones followed.
+    pub(super) escaped: Option<RelPath>,
     /// Whether the watcher may report more deletions at once.
     gathering: bool,
     /// Whether the folder is being walked.
@@ -56,6 +58,8 @@ pub(in crate::engine) struct HeldDeletions {
 pub(super) struct HeldRows {
     pub(super) since_ms: u64,
     pub(super) rows: BTreeSet<LocalId>,
+    /// Lone deletions that these followed.
+    pub(super) escaped: Vec<RelPath>,
 }
 
 impl HeldDeletions {
@@ -94,6 +98,17 @@ impl HeldDeletions {
     /// The watcher has reported all deletions that it knows.
     pub(in crate::engine) fn calm(&mut self) {
         self.gathering = false;
+    }
+
+    /// The fresh deletions followed a lone one.
+    pub(in crate::engine) fn fresh_began_with(&mut self, path: RelPath) {
+        self.escaped = Some(path);
+    }
+
+    /// The lone deletions that came before the holds of these rows.
+    pub(super) fn escaped_with(&self, rows: &BTreeSet<LocalId>) -> BTreeSet<RelPath> {
+        let holds = self.holds.values().filter(|held| !held.rows.is_disjoint(rows));
+        holds.flat_map(|held| &held.escaped).cloned().collect()
     }
 
     pub(in crate::engine) fn walk_started(&mut self) {
@@ -147,7 +162,7 @@ impl HeldDeletions {
     pub(super) fn add_fresh(&mut self, id: LocalId, now_ms: u64) {
         if self.fresh.is_empty() {
             self.fresh_ms = now_ms;
-            self.doubt = None;
+            (self.doubt, self.escaped) = (None, None);
         }
         self.fresh.insert(id);
         self.entered += 1;

@@ -98,6 +98,9 @@ impl Engine {
             self.set_row(id, Some(&row))?;
             self.deletions.guard.add_held(id, note);
         }
+        if let Some(held) = self.deletions.guard.holds.get_mut(&note.number) {
+            held.escaped.extend(self.deletions.guard.escaped.take());
+        }
         let rows = self.deletions.guard.holds.get(&note.number).map_or(0, |held| held.rows.len());
         self.metrics.counters.holds += 1;
         log::error!("event=deletions_held hold={} count={rows}", self.hold_name(note.number));

@@ -4,11 +4,13 @@
 //! - `weigh` decides whether the recent deletions are too many, by the rule in `store/types/src/breaker.rs`. It is
 //!   called before each proposal.
 //! - `holds` keeps deletions that are too many until a person approves or rejects them.
+//! - `escaped` restores the first file of a rejected mass deletion, which did not wait.
 //! - `emptied` delays changes of directories above deletions.
 //! - `git` finds deletions that git made itself.
 
 mod emptied;
 mod emptied_directories;
+mod escaped;
 mod git;
 pub(super) mod held_deletions;
 mod holds;

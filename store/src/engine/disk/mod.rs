@@ -19,8 +19,9 @@ pub(super) mod state_dir;
 pub(super) mod swapped;
 mod tick;
 
-use std::collections::HashMap;
 use std::sync::Arc;
+
+use foldhash::HashMap;
 
 use self::access_list_scan::AccessListScan;
 use self::folder_identity::Standing;
@@ -86,7 +87,7 @@ impl DiskState {
             state,
             space: Space::default(),
             history,
-            dirs: HashMap::new(),
+            dirs: HashMap::default(),
             standing,
             mark,
             owners: Owners::new(rule, accounts),

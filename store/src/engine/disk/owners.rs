@@ -7,7 +7,7 @@
 
 use crate::folder::{Accounts, Stat};
 use crate::owner::OwnerRule;
-use crate::placed::{Placed, Seen};
+use crate::placed::Seen;
 use crate::record::Body;
 
 /// How long answers about accounts are kept.
@@ -40,19 +40,6 @@ impl Owners {
         let xattrs = before.map(|before| before.xattrs.clone()).unwrap_or_default();
         let unsupported = before.and_then(|before| before.unsupported.clone());
         Seen { stat, body, owner, xattrs, unsupported }
-    }
-
-    /// The row without its owners, if this node does not replicate them.
-    pub(in crate::engine) fn without_owner(&self, mut row: Placed) -> Placed {
-        if self.rule == OwnerRule::Own {
-            if let Some(seen) = &mut row.seen {
-                seen.owner = None;
-            }
-            if let Some(base) = &mut row.base {
-                base.view.attributes.owner = None;
-            }
-        }
-        row
     }
 
     /// Drops the answers about accounts when they expire, so that renamed accounts are noticed.

@@ -33,6 +33,17 @@ pub(super) fn verifies(dir: &Dir, name: &Name, content: ContentId, size: u64) ->
     matches!(read, Ok((_, Some(data))) if ContentId::of(&data) == content)
 }
 
+/// Whether a file has no [`writers`] and [`verifies`]. It is opened once for both.
+pub(super) fn is_closed_with(dir: &Dir, name: &Name, content: ContentId, size: u64) -> bool {
+    let is_large = size > INLINE_BYTES_MAX;
+    let Ok(file) = dir.open_read(name) else { return is_large };
+    let is_it = || {
+        let read = dir.read_small_from(name, &file, INLINE_BYTES_MAX);
+        matches!(read, Ok((_, Some(data))) if ContentId::of(&data) == content)
+    };
+    file.lease() == Lease::Idle && (is_large || is_it())
+}
+
 /// The name that a file had before it went to quarantine; its name there if that does not contain it.
 pub(super) fn former_name(kept: &Name) -> Name {
     let stood = kept.as_bytes().splitn(4, |byte| *byte == b'.').nth(3);

@@ -60,9 +60,14 @@ impl Incoming {
         self.in_doubt.remove(&content)
     }
 
-    /// Whether contents wait for their files to be placed.
-    pub(in crate::engine) fn has_any(&self) -> bool {
-        !self.bytes.is_empty() || !self.in_doubt.is_empty()
+    /// Whether there are such contents.
+    pub(in crate::engine) fn has_doubts(&self) -> bool {
+        !self.in_doubt.is_empty()
+    }
+
+    /// The files whose contents are in memory.
+    pub(in crate::engine) fn files(&self) -> impl Iterator<Item = FileId> {
+        self.bytes.keys().copied()
     }
 
     pub(in crate::engine) fn first(&self) -> Option<(FileId, ContentId)> {

@@ -23,6 +23,8 @@ use crate::record::{Body, FileId, Record};
 
 /// Files placed before the engine looks at its other inputs again.
 const PLACED_PER_TURN_MAX: usize = 256;
+/// New files placed after one check for space. Each takes at most 1 MiB.
+const NEW_FILES_PER_CHECK: usize = 8;
 /// Bytes of small contents in memory from which on files are placed first.
 const BACKLOG_BYTES: usize = 512 * 1024;
 /// Files tried again in one go.
@@ -41,8 +43,10 @@ impl Engine {
             return Ok(());
         }
         self.place_later(PLACED_PER_TURN_MAX)?;
-        for id in self.inbound.todo.first(PLACED_PER_TURN_MAX) {
-            if self.is_short_of_space() {
+        for (count, id) in self.inbound.todo.first(PLACED_PER_TURN_MAX).into_iter().enumerate() {
+            // The check writes the journal too. A new file does that itself, with its intent.
+            let is_checked = count % NEW_FILES_PER_CHECK == 0 || self.row_of(id)?.is_some();
+            if is_checked && self.is_short_of_space() {
                 return Ok(());
             }
             self.inbound.todo.take(id);

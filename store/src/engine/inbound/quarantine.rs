@@ -12,7 +12,9 @@ use crate::agreed::conflict::{CONFLICT_TRIES_MAX, conflict_name};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
-use crate::engine::inbound::displaced::{Writers, evicted, former_name, verifies, writers};
+use crate::engine::inbound::displaced::{
+    Writers, evicted, former_name, is_closed_with, verifies, writers,
+};
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Kind, Stat};
 use crate::name::{NAME_BYTES_MAX, Name};
@@ -43,8 +45,7 @@ impl Engine {
                 return Ok(());
             }
             (Kind::File, Some(Body::File { content, size }))
-                if writers(&self.disk.staging, name) == Writers::None
-                    && verifies(&self.disk.staging, name, *content, *size)
+                if is_closed_with(&self.disk.staging, name, *content, *size)
                     && self.keep_in_history(name, *content) =>
             {
                 return Ok(());
@@ -283,9 +284,9 @@ impl Engine {
             }
             Kind::File => match self.disk.quarantine.read_small(&row.name, INLINE_BYTES_MAX) {
                 Ok((stat, Some(data))) => {
-                    let body = Body::File { size: stat.size, content: ContentId::of(&data) };
-                    self.outbound.data.insert(id, data);
-                    body
+                    let content = ContentId::of(&data);
+                    self.outbound.data.insert(id, content, data);
+                    Body::File { size: stat.size, content }
                 }
                 _ => return Ok(()),
             },

@@ -1,8 +1,10 @@
 //! Files that could not be placed, by what they wait for. When a content comes, only the files that wait for it are
 //! tried, so a hundred thousand waiting files cost no more than one.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
+
+use foldhash::HashMap;
 
 use crate::content_id::ContentId;
 use crate::engine::inbound::wait_reason::WaitReason;

@@ -1,7 +1,8 @@
 //! Files of the log that are not in the folder yet, and since which entry each of them waits.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
+use foldhash::HashMap;
 use pickbox_raft::core::ids::Index as LogIndex;
 
 use crate::engine::queue::OrderedSet;

@@ -24,8 +24,9 @@ pub(super) mod transfers;
 pub(super) mod wall_clock;
 mod write_set;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use foldhash::{HashMap, HashSet};
 use pickbox_raft::core::ids::{NodeId, Serial};
 
 use self::api_write::ApiWrite;
@@ -48,6 +49,8 @@ pub(super) struct Outbound {
     /// Rows in proposals without a known outcome. Each is compared again when the outcome is known.
     pub(super) flying: HashSet<LocalId>,
     pub(super) in_flight: Option<InFlight>,
+    /// When the last proposal was made.
+    pub(super) sent_ms: u64,
     /// The proposal that was in flight when the previous run ended, until this run is open.
     pub(super) former: Option<ProposalNote>,
     /// The operations of a committed proposal, until its entry is applied.

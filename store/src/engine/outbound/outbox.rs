@@ -112,6 +112,7 @@ impl Engine {
         let in_flight = InFlight { proposal: proposal.clone(), flights, since_us };
         self.note_flight(Some(&in_flight));
         self.outbound.in_flight = Some(in_flight);
+        self.outbound.sent_ms = self.clock.now_ms;
         self.out.push_back(Outgoing::Log(Command::Propose(proposal)));
         Ok(())
     }

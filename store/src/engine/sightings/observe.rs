@@ -9,7 +9,7 @@ use crate::engine::state::Engine;
 use crate::folder::{FolderError, Kind, Stat};
 use crate::name::{Name, RelPath};
 use crate::observation::{self, Hint, Observation};
-use crate::placed::{LocalId, Placed, Tables};
+use crate::placed::{LocalId, Seen, Tables};
 use crate::record::Body;
 
 impl Engine {
@@ -32,7 +32,7 @@ impl Engine {
             self.sightings.unanswered.remove(known, &name);
         }
         if let observation::Seen::Gone | observation::Seen::ParentGone = seen {
-            return self.saw_nothing(known, &path, &seen);
+            return self.saw_nothing(known, &path, &seen, hint);
         }
         let Some(parent) = self.directory_seen(known)? else { return self.look_above(&directory) };
         let found = match seen {
@@ -66,7 +66,7 @@ impl Engine {
             }
             observation::Seen::Small { stat, content, data } => {
                 let body = Body::File { size: stat.size, content };
-                ObservedEntry::new(stat, Some(body), Some(data))
+                ObservedEntry::new(stat, Some(body), Some((content, data)))
             }
             observation::Seen::Large(stat) => {
                 self.sightings.unwritten = Some(stat);
@@ -102,6 +102,7 @@ impl Engine {
         parent: Option<LocalId>,
         path: &RelPath,
         seen: &observation::Seen,
+        hint: Hint,
     ) -> Result<(), Fatal> {
         let (Some(parent), Some((directory, name))) = (parent, path.split()) else {
             self.sightings.left_out.remove(path);
@@ -112,6 +113,9 @@ impl Engine {
                 self.sightings.left_out.remove(path);
                 // A list that failed before the directory was renamed may be reported after the rename.
                 self.sightings.left_out.moved(path, None);
+            }
+            if hint.has(Hint::LONE) && self.awaits_next_link(parent, &name)? {
+                return Ok(());
             }
             return self.gone_at(parent, &name);
         }
@@ -144,8 +148,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Takes in what a walk found in one directory. Nearly all of it is unchanged, so that case is cheap: two lookups
-    /// in tables that are opened once, and no path is made.
+    /// Takes in what a walk found in one directory. Nearly all of it is unchanged, so that case is cheap: two lookups,
+    /// and no path is made.
     pub(in crate::engine) fn looked(
         &mut self,
         directory: RelPath,
@@ -163,9 +167,9 @@ impl Engine {
         {
             let tables = Tables::of(&self.index)?;
             for (name, stat) in looks {
-                let known = tables.uncached_at(parent, &name)?;
-                let is_even = known.is_some_and(|(id, row)| {
-                    self.stands_as_agreed(id, &row, &stat)
+                let known = tables.seen_with_base(parent, &name)?;
+                let is_even = known.is_some_and(|(id, seen)| {
+                    self.stands_as_agreed(id, &seen, &stat)
                         && !self.is_known_trouble(directory, &name)
                 });
                 if !is_even {
@@ -180,10 +184,8 @@ impl Engine {
     }
 
     /// Whether a file is as its row says, and its row is settled.
-    fn stands_as_agreed(&self, id: LocalId, row: &Placed, stat: &Stat) -> bool {
-        let Some(seen) = &row.seen else { return false };
-        row.base.is_some()
-            && seen.body.is_some()
+    fn stands_as_agreed(&self, id: LocalId, seen: &Seen, stat: &Stat) -> bool {
+        seen.body.is_some()
             && is_unchanged(seen, stat)
             && !self.lifecycle.racy.has(id, seen)
             && self.is_settled(id)

@@ -1,5 +1,6 @@
 //! What the watcher saw at a name.
 
+use crate::content_id::ContentId;
 use crate::folder::{Kind, ReplicatedAttributes, Stat};
 use crate::observation::Hint;
 use crate::placed::{Placed, Seen};
@@ -11,14 +12,14 @@ pub(super) struct ObservedEntry {
     pub(super) stat: Stat,
     /// The content, when it was read.
     pub(super) body: Option<Body>,
-    /// The bytes of a small file.
-    pub(super) data: Option<Vec<u8>>,
+    /// The bytes of a small file, with their hash.
+    pub(super) data: Option<(ContentId, Vec<u8>)>,
     /// User attributes and access lists; `None` if they are as they were at the last look.
     pub(super) attached: Option<ReplicatedAttributes>,
 }
 
 impl ObservedEntry {
-    pub(super) fn new(stat: Stat, body: Option<Body>, data: Option<Vec<u8>>) -> Self {
+    pub(super) fn new(stat: Stat, body: Option<Body>, data: Option<(ContentId, Vec<u8>)>) -> Self {
         Self { stat, body, data, attached: None }
     }
 

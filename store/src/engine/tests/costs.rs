@@ -3,15 +3,16 @@
 use super::fleet::Fleet;
 use crate::contents::ContentCommand;
 
-/// The writer's node and a receiver open tables of placed only for keys that they meet for the first time.
+/// The writer's node and a receiver read and write each key of placed about once. No table is opened for it: the
+/// database would refuse that, since they stay open.
 #[test]
-fn a_new_file_opens_few_tables() {
+fn a_new_file_needs_few_accesses_to_the_database() {
     const FILES: u64 = 30;
     let mut fleet = Fleet::new(2);
-    let openings = |fleet: &mut Fleet| {
-        [0, 1].map(|at| fleet.hosts[at].engine().index.placed_cache().openings())
+    let accesses = |fleet: &mut Fleet| {
+        [0, 1].map(|at| fleet.hosts[at].engine().index.placed_cache().accesses())
     };
-    let before = openings(&mut fleet);
+    let before = accesses(&mut fleet);
     for number in 0..FILES {
         fleet.hosts[0].write(&format!("f{number}"), &number.to_string());
     }
@@ -19,8 +20,8 @@ fn a_new_file_opens_few_tables() {
     fleet.settle();
     fleet.look(1);
     fleet.assert_same();
-    for (before, after) in before.into_iter().zip(openings(&mut fleet)) {
-        assert!(after - before <= 6 * FILES, "{} openings", after - before);
+    for (before, after) in before.into_iter().zip(accesses(&mut fleet)) {
+        assert!(after - before <= 10 * FILES, "{} accesses", after - before);
     }
 }
 

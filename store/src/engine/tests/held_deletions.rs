@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use super::fleet::{Fleet, rel, share};
 use crate::breaker::HoldRule;
 use crate::engine::ports::{Answer, HoldChoice, HoldLine, Query};
+use crate::observation::{Hint, Sighting};
 
 /// Held above 4 files and a quarter.
 const RULE: HoldRule = HoldRule::Above { files: 4, percent: 25 };
@@ -550,4 +551,46 @@ fn a_flush_names_what_is_held() {
     let Answer::Partial(partial) = answer else { panic!("{answer:?}") };
     assert_eq!((partial.held.count, partial.open.count), (11, 0), "{partial:?}");
     assert!(!partial.held.paths.is_empty());
+}
+
+/// The first file of `rm -r` was committed as a lone deletion. One that was deleted on purpose before stays deleted.
+#[test]
+fn the_file_that_escaped_a_hold_comes_back_with_it() {
+    let mut fleet = fleet();
+    let remove = |fleet: &mut Fleet, path: &str| {
+        std::fs::remove_file(fleet.hosts[1].path(path)).unwrap();
+        let look = fleet.see(1, &rel(path)).unwrap();
+        fleet.sight(1, look);
+    };
+    remove(&mut fleet, "top0");
+    fleet.sight(1, Sighting::SeriesBeganWith(rel("top0")));
+    fleet.converge();
+    let before = fleet.hosts[0].tree();
+    remove(&mut fleet, "d/0");
+    fleet.converge();
+    assert!(!fleet.hosts[0].path("d/0").exists());
+    (1..6).for_each(|n| remove(&mut fleet, &format!("d/{n}")));
+    fleet.sight(1, Sighting::SeriesBeganWith(rel("d/0")));
+    fleet.calm(1);
+    fleet.settle();
+    assert_eq!(decide(&mut fleet, Query::Reject(HoldChoice::All)), 6);
+    fleet.converge();
+    fleet.assert_same();
+    assert_eq!(fleet.hosts[0].tree(), before);
+}
+
+/// P10: `rm current; ln -s NEW current` must not leave other nodes without a link.
+#[test]
+fn a_symlink_that_is_deleted_alone_waits_for_a_successor() {
+    let mut fleet = fleet();
+    std::os::unix::fs::symlink("d", fleet.hosts[1].path("current")).unwrap();
+    fleet.converge();
+    std::fs::remove_file(fleet.hosts[1].path("current")).unwrap();
+    let Some(Sighting::Saw(mut look)) = fleet.see(1, &rel("current")) else { panic!() };
+    look.hint = Hint::WENT.with(Hint::LONE);
+    fleet.tell(1, Sighting::Saw(look));
+    assert!(fleet.hosts[1].engine().outbound.in_flight.is_none());
+    fleet.pass(1, 1_000);
+    fleet.settle();
+    assert!(!fleet.hosts[0].path("current").exists());
 }

@@ -1,7 +1,8 @@
 //! A change in the making: its operations, and what it knows of the rows in it.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::BTreeSet;
 
+use foldhash::{HashMap, HashSet};
 use pickbox_raft::core::ids::NodeId;
 
 use crate::engine::outbound::in_flight::Flight;

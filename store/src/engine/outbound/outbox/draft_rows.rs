@@ -314,10 +314,8 @@ impl Engine {
         row: &Placed,
         content: ContentId,
     ) -> Result<Option<Vec<u8>>, Fatal> {
-        if let Some(data) = self.outbound.data.get(id)
-            && ContentId::of(data) == content
-        {
-            return Ok(Some(data.clone()));
+        if let Some(data) = self.outbound.data.get(id, content) {
+            return Ok(Some(data.to_vec()));
         }
         let read = match self.dir(row.parent) {
             Ok(dir) => dir.read_small(&row.name, INLINE_BYTES_MAX).ok().and_then(|(_, data)| data),

@@ -1,16 +1,16 @@
 //! The paths with the most replicated bytes in the last hour.
 //!
-//! This is a sketch of bounded size, "space saving" (Metwally, Agrawal, El Abbadi, 2005). A new path replaces the one
-//! with the lowest count, and takes over that count as its possible error. A path with more than 1/128 of all bytes is
-//! certainly in the sketch. The hour slides: the previous hour counts by the part of it that is less than sixty minutes
-//! ago.
+//! This is a sketch of bounded size, "space saving" (Metwally, Agrawal, El Abbadi, 2005). When it is full, the half
+//! with the lowest counts is dropped, and new paths begin with the highest of these counts as their possible error. A
+//! path with more than 1/128 of all bytes is certainly in the sketch. The hour slides: the previous hour counts by the
+//! part of it that is less than sixty minutes ago.
 
-use std::collections::HashMap;
+use foldhash::HashMap;
 
 use crate::name::RelPath;
 
 /// Most paths with a count.
-const PATHS_MAX: usize = 128;
+const PATHS_MAX: usize = 256;
 /// Most paths in the result.
 const NAMED_MAX: usize = 5;
 const HOUR_MS: u64 = 3_600_000;
@@ -37,6 +37,8 @@ impl Count {
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Busiest {
     hour: u64,
+    /// The highest count that was dropped.
+    dropped: Count,
     counts: HashMap<RelPath, Count>,
 }
 
@@ -48,29 +50,36 @@ impl Busiest {
             count.now = count.now.saturating_add(bytes);
             return;
         }
-        let mut count = Count::default();
         if self.counts.len() >= PATHS_MAX {
-            let least = self.counts.iter().min_by_key(|(path, count)| (count.sum(), *path));
-            if let Some((path, least)) = least.map(|(path, count)| (path.clone(), *count)) {
-                self.counts.remove(&path);
-                count = Count { error_now: least.now, error_before: least.before, ..least };
-            }
+            self.drop_lower_half();
         }
-        count.now = count.now.saturating_add(bytes);
+        let Count { now, before, .. } = self.dropped;
+        let count =
+            Count { now: now.saturating_add(bytes), before, error_now: now, error_before: before };
         self.counts.insert(path.clone(), count);
+    }
+
+    fn drop_lower_half(&mut self) {
+        let mut all: Vec<_> = self.counts.drain().collect();
+        let (_, (_, highest), _) = all
+            .select_nth_unstable_by(PATHS_MAX / 2 - 1, |(a, less), (b, more)| {
+                (less.sum(), a).cmp(&(more.sum(), b))
+            });
+        self.dropped = *highest;
+        self.counts.extend(all.drain(PATHS_MAX / 2..));
     }
 
     fn turn_to(&mut self, hour: u64) {
         match hour.saturating_sub(self.hour) {
             0 => return,
             1 => {
-                for count in self.counts.values_mut() {
+                for count in self.counts.values_mut().chain([&mut self.dropped]) {
                     let Count { now, error_now, .. } = *count;
                     *count = Count { before: now, error_before: error_now, ..Count::default() };
                 }
                 self.counts.retain(|_, count| count.before > 0);
             }
-            _ => self.counts.clear(),
+            _ => *self = Self::default(),
         }
         self.hour = hour;
     }

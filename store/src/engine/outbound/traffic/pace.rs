@@ -9,7 +9,9 @@
 //! The algorithm is the generic cell rate algorithm (ITU-T I.371). It needs one number for each path: the time when its
 //! budget is whole again.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+
+use foldhash::HashMap;
 
 use crate::name::RelPath;
 use crate::placed::LocalId;

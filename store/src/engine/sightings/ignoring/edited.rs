@@ -21,8 +21,10 @@ impl Engine {
         }
         let is_small = row.seen.as_ref().is_some_and(|seen| seen.stat.size <= IGNORE_BYTES_MAX);
         if is_ahead && is_small {
-            let rules =
-                self.outbound.data.get(id).map_or_else(Rules::unknown, |text| Rules::parse(text));
+            let rules = row
+                .content()
+                .and_then(|content| self.outbound.data.get(id, content))
+                .map_or_else(Rules::unknown, Rules::parse);
             self.sightings.ignoring.edited.insert(id, Arc::new(rules));
         } else {
             self.sightings.ignoring.edited.remove(&id);

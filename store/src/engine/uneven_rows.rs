@@ -1,0 +1,77 @@
+//! Finds the rows that differ from their records, among all rows as last committed.
+//!
+//! A start waits for this, and nothing else can run meanwhile. It only reads, so several cores share the rows.
+
+use std::num::NonZero;
+use std::ops::Range;
+use std::thread;
+
+use crate::engine::row_view::{agreed_version, without_owner};
+use crate::index::{IndexError, Reader};
+use crate::owner::OwnerRule;
+use crate::placed::{LocalId, Placed, ReadTables};
+use crate::reconcile::{Decision, Place, View, reconcile};
+use crate::record::{FileId, Record};
+
+/// Rows for which a thread pays. Tests have few rows, and must see them shared too.
+const THREAD_ROWS_MIN: u64 = if cfg!(test) { 20 } else { 16_384 };
+const THREADS_MAX: u64 = 4;
+
+/// The rows below `end` that are not known to equal their records, in order.
+pub(super) fn uneven_rows(
+    reader: &Reader,
+    end: LocalId,
+    rule: OwnerRule,
+) -> Result<Vec<LocalId>, IndexError> {
+    let end = end.get();
+    if end <= THREAD_ROWS_MIN {
+        return uneven_among(reader, 0..end, rule);
+    }
+    let cores = thread::available_parallelism().map_or(1, NonZero::get);
+    let threads = u64::try_from(cores).unwrap_or(1).min(THREADS_MAX);
+    let share = end.div_ceil(threads);
+    thread::scope(|scope| {
+        let begin = |part: u64| {
+            let work = move || uneven_among(reader, part * share..(part + 1) * share, rule);
+            (thread::Builder::new().name("compare".to_owned()).spawn_scoped(scope, work), work)
+        };
+        let mut uneven = Vec::new();
+        for (thread, work) in (0..threads).map(begin).collect::<Vec<_>>() {
+            // If the system has no thread to spare, this one does the work.
+            uneven.extend(thread.ok().and_then(|it| it.join().ok()).unwrap_or_else(work)?);
+        }
+        Ok(uneven)
+    })
+}
+
+fn uneven_among(
+    reader: &Reader,
+    numbers: Range<u64>,
+    rule: OwnerRule,
+) -> Result<Vec<LocalId>, IndexError> {
+    let Some(tables) = ReadTables::open(reader)? else { return Ok(Vec::new()) };
+    let (record_of, mut uneven) = (reader.records()?, Vec::new());
+    // The rows of one directory are close together.
+    let mut parent = (LocalId::ROOT, Some(FileId::ROOT));
+    for row in tables.rows(numbers)? {
+        let (id, row) = row?;
+        if row.parent != parent.0 {
+            parent = (row.parent, tables.file_of(row.parent)?);
+        }
+        let record = row.base.as_ref().map(|base| record_of(base.id)).transpose()?.flatten();
+        if !record.is_some_and(|record| is_even(without_owner(row, rule), parent.1, &record, rule))
+        {
+            uneven.push(id);
+        }
+    }
+    Ok(uneven)
+}
+
+/// Whether a row is in the folder, in the directory `parent`, and nothing is to be done about it.
+fn is_even(row: Placed, parent: Option<FileId>, record: &Record, rule: OwnerRule) -> bool {
+    let Some(seen) = row.seen.filter(|_| row.parent != LocalId::QUARANTINE) else { return false };
+    let (attributes, Some(body)) = (seen.attributes(), seen.body) else { return false };
+    let actual = View { body, attributes, place: Place { parent, name: row.name } };
+    reconcile(Some(&agreed_version(record, rule)), row.base.as_ref(), Some(&actual))
+        == Decision::Nothing
+}

@@ -1,0 +1,76 @@
+//! What a small file costs in real daemons, in counts that do not depend on the machine.
+
+use std::fs;
+use std::path::Path;
+
+use pickbox_tests::cluster::{Cluster, Place};
+
+const FILES: u64 = 1_000;
+const FILE_BYTES: u64 = 4096;
+
+/// The most calls for ten new files, on the writer's node and a receiver together.
+const CALLS_MAX: [(&str, u64); 6] = [
+    ("renameat2", 11),
+    ("openat2", 45),
+    ("pwrite64", 27),
+    ("fchownat", 1),
+    ("statx", 175),
+    ("fdatasync", 3),
+];
+
+/// How often all threads made a call so far.
+fn calls(traces: &Path, call: &str) -> u64 {
+    let (files, start) = (fs::read_dir(traces).unwrap().flatten(), format!("{call}("));
+    let count = |text: String| text.lines().filter(|line| line.starts_with(&start)).count();
+    let all: usize = files.map(|file| count(fs::read_to_string(file.path()).unwrap())).sum();
+    all.try_into().unwrap()
+}
+
+fn counter(cluster: &Cluster, key: &str) -> u64 {
+    (0..cluster.count()).map(|node| cluster.status(node).unwrap().counters[key]).sum()
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_file_of_a_burst_takes_few_calls_messages_and_bytes() {
+    if !rustix::process::geteuid().is_root() {
+        println!("skipped: only root may trace a daemon");
+        return;
+    }
+    let temp = tempfile::Builder::new().prefix("pickbox-test-").tempdir().unwrap();
+    let (root, traces) = (temp.path().to_owned(), temp.path().join("traces"));
+    fs::create_dir(&traces).unwrap();
+    let output = traces.join("trace").display().to_string();
+    let launcher = ["strace", "-D", "-ff", "-qq", "-s", "0", "-o", &output];
+    let launcher = launcher.map(str::to_owned).to_vec();
+    let cluster = Cluster::start_in(Place { logs: root.clone(), root, launcher }, 2);
+    cluster.await_converged();
+
+    // During a pause, so that the size of the batches does not depend on who is faster.
+    assert!(cluster.ask(0, "PAUSE").unwrap().starts_with("OK"));
+    let calls_before = CALLS_MAX.map(|(call, _)| calls(&traces, call));
+    let keys = ["log_last", "wal_bytes", "bytes_sent"];
+    let before = keys.map(|key| counter(&cluster, key));
+    for number in 0..FILES {
+        let content = format!("{number:8}").repeat(usize::try_from(FILE_BYTES / 8).unwrap());
+        cluster.write(0, &format!("f{number}"), content);
+    }
+    cluster.await_that("all files are seen", |_| calls(&traces, "llistxattr") >= FILES);
+    assert!(cluster.ask(0, "RESUME").unwrap().starts_with("OK"));
+    cluster.await_that("the last file is placed", |it| {
+        it.path(1, &format!("f{}", FILES - 1)).exists()
+    });
+    cluster.await_converged();
+
+    for ((call, most), before) in CALLS_MAX.into_iter().zip(calls_before) {
+        let count = calls(&traces, call) - before;
+        println!("{call}: {count}");
+        assert!(count <= most * FILES / 10, "{call}: {count} for {FILES} files");
+    }
+    let [entries, logged, sent] = [0, 1, 2].map(|at| counter(&cluster, keys[at]) - before[at]);
+    // Each entry is three messages and one sync a node.
+    assert!(entries <= 2 * FILES / 100, "{entries} entries in two logs");
+    assert!(logged <= 2 * FILES * FILE_BYTES * 11 / 10, "{logged} bytes in two logs");
+    // From a follower, an entry travels to the leader and back.
+    assert!(sent <= 2 * FILES * FILE_BYTES * 11 / 10, "{sent} bytes sent");
+}
