@@ -140,6 +140,9 @@ impl Engine {
         journal::encode(&Note::Row(id, row.cloned()), &mut self.journal.buffer);
         self.lifecycle.index_changed = true;
         let former = self.tables()?.put_displacing(id, row, deprived)?;
+        if let Some(former) = &former {
+            self.note_unclaimed(former, row);
+        }
         let file = |row: &Placed| row.base.as_ref().map(|base| base.id);
         let holds_nothing = row
             .and_then(|row| row.seen.as_ref())

@@ -9,7 +9,7 @@
 //!
 //! During the run no content may be committed that no program ever finished writing. At rest all trees
 //! and digests are equal, nothing is pending, and every content that a user wrote and closed is in
-//! some folder or history, unless a user who had it before him overwrote or deleted it. On each host one
+//! some folder, or in the log and a history, unless a user who had it before him overwrote or deleted it. On each host one
 //! works in a directory where nobody else does: it is everywhere as a plain one to which the same was done.
 
 mod host;

@@ -191,12 +191,18 @@ impl World {
                 lock(&writer.people).lone.judge(&host.fs, &host.name())?;
             }
         }
-        let mut found = Vec::new();
+        let (mut found, mut shown) = (Vec::new(), Vec::new());
         for host in &self.hosts {
             contents(&host.fs, "", &mut found);
+            contents(&host.fs, "folder", &mut shown);
         }
         let written = lock(&self.written);
-        let lost = written.kept.iter().find(|(content, _)| !found.contains(content));
+        // No command lists a content that the log never had, so a copy in a history does not count. Only the repair
+        // after a power cut may put one there (P2).
+        let lost = written.kept.iter().find(|(content, (host, _))| {
+            let may_be_hidden = self.committed.contains(content) || self.lost_power.contains(host);
+            !if may_be_hidden { &found } else { &shown }.contains(content)
+        });
         match lost {
             Some((content, (host, begin))) => {
                 Err(format!("a content that host {host} wrote is gone: {content} {begin:?}"))

@@ -39,7 +39,9 @@ pub(super) struct World {
     /// Large contents that a majority has.
     pub(super) held: HashMap<ContentId, Vec<u8>>,
     /// All contents that the log names.
-    committed: std::collections::BTreeSet<ContentId>,
+    pub(super) committed: std::collections::BTreeSet<ContentId>,
+    /// The hosts that had a power cut.
+    pub(super) lost_power: Vec<usize>,
     pub(super) written: Shared<Written>,
     pub(super) epoch: Instant,
     pub(super) now_us: u64,
@@ -141,6 +143,7 @@ impl World {
             log: Vec::new(),
             held: HashMap::new(),
             committed: std::collections::BTreeSet::new(),
+            lost_power: Vec::new(),
             written,
             epoch: pickbox_raft::clock::now(),
             now_us: 0,
@@ -311,6 +314,7 @@ impl World {
             });
             let committed = &self.committed;
             lock(&self.hosts[at].people).after_cut(|content| committed.contains(&content));
+            self.lost_power.push(at);
             self.report.tally.note("a power cut");
         } else {
             self.tell(format!("host {at}: killed"));

@@ -1,7 +1,8 @@
-//! All changes in the order of the log, as `WATCH` tells them, in a file beside the folders: for who looks for the
-//! cause of a failure.
+//! All changes in the order of the log, as `WATCH` tells them, in a file beside the folders: for the judge, and
+//! to find the cause of a failure.
 
-use std::fs::File;
+use std::collections::HashSet;
+use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use super::site::Site;
 
+pub(super) const FILE: &str = "changes.log";
 /// Between two tries to find a node that tells.
 const PAUSE: Duration = Duration::from_millis(200);
 /// A node that says nothing for so long may be cut off.
@@ -26,6 +28,15 @@ pub(super) fn follow(sites: &[Site], path: &Path, end: &AtomicBool) {
         let _ = listen(site, &mut from, &mut file, end);
         std::thread::sleep(PAUSE);
     }
+}
+
+/// The hashes of all contents that were written down.
+pub(super) fn contents(path: &Path) -> HashSet<String> {
+    let text = fs::read_to_string(path).expect("the changes");
+    text.split("\"sha256\":\"")
+        .skip(1)
+        .filter_map(|rest| Some(rest.get(..64)?.to_owned()))
+        .collect()
 }
 
 fn listen(site: &Site, from: &mut u64, file: &mut File, end: &AtomicBool) -> io::Result<()> {

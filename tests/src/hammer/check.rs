@@ -5,9 +5,9 @@ use std::fmt::Write;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::apart;
 use super::book::{Deed, Pages};
 use super::content::{Hash, describe, hash, hex};
+use super::{apart, changes};
 use crate::cluster::{Cluster, differences};
 use crate::lone;
 
@@ -34,7 +34,7 @@ pub(super) struct Found {
 pub(super) struct Verdict {
     pub in_folders: u64,
     pub in_history: u64,
-    /// Destroyed by a program on the node where it was written, and nowhere else any more.
+    /// Destroyed by a program on the node where it was written, and in no folder.
     pub destroyed: u64,
     /// Displaced, and let go of by the history for want of room.
     pub let_go: u64,
@@ -107,18 +107,25 @@ fn judge_trees(cluster: &Cluster, verdict: &mut Verdict) {
 /// Every content that was closed is somewhere, or was destroyed by programs.
 fn judge_writings(cluster: &Cluster, pages: &Pages, found: &Found, verdict: &mut Verdict) {
     let mut missing: Vec<(&Hash, &Vec<Deed>)> = Vec::new();
+    let logged = changes::contents(&cluster.root().join(changes::FILE));
     for (hash, deeds) in &pages.closed {
         if found.folders.contains_key(hash) {
             verdict.in_folders += 1;
-        } else if found.history.contains_key(hash) {
+            continue;
+        }
+        let Some(why) = why_lost(pages, hash, deeds) else {
+            verdict.destroyed += 1;
+            continue;
+        };
+        // No command lists a content that the log never had, so a copy in a history does not count.
+        let was_logged = logged.contains(&hex(hash)) || is_listed(cluster, hash);
+        if was_logged && found.history.contains_key(hash) {
             verdict.in_history += 1;
-        } else if found.is_tight && was_displaced(cluster, hash) {
+        } else if was_logged && found.is_tight {
             verdict.let_go += 1;
-        } else if let Some(why) = why_lost(pages, hash, deeds) {
+        } else {
             missing.push((hash, deeds));
             verdict.lost.push(format!("{}: {why}", hex(hash)));
-        } else {
-            verdict.destroyed += 1;
         }
     }
     for (number, (hash, deeds)) in missing.into_iter().enumerate().take(TOLD) {
@@ -153,8 +160,8 @@ fn why_lost(pages: &Pages, hash: &Hash, deeds: &[Deed]) -> Option<String> {
     None
 }
 
-/// Whether the log had it, and something came after it.
-fn was_displaced(cluster: &Cluster, hash: &Hash) -> bool {
+/// Whether the list of versions has it. On small disks the list has only the last minutes.
+fn is_listed(cluster: &Cluster, hash: &Hash) -> bool {
     let answer = cluster.ask(0, &format!("FIND {}", hex(hash)));
     answer.is_ok_and(|text| text.starts_with("OK [{"))
 }

@@ -122,7 +122,7 @@ fn work(
     let over = AtomicBool::new(false);
     let end = clock::now() + options.length;
     let pace = options.length / SEQUENCES_MAX;
-    let (plain, told) = (cluster.root().join("plain"), cluster.root().join("changes.log"));
+    let (plain, told) = (cluster.root().join("plain"), cluster.root().join(changes::FILE));
     std::thread::scope(|scope| {
         // In a tight world nobody ends as he would elsewhere.
         let alone: Vec<_> = sites

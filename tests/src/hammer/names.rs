@@ -19,7 +19,11 @@ pub(super) fn rename(writer: &mut Writer<'_>, from: &Path, to: &Path) -> io::Res
 
 fn move_by(writer: &Writer<'_>, from: &Path, to: &Path, flags: RenameFlags) -> io::Result<()> {
     let call = || renameat_with(CWD, from, CWD, to, flags).map_err(io::Error::from);
-    writer.site.moving(call)
+    writer.site.moving(call).inspect(|()| say_moved(writer.site, from, to))
+}
+
+fn say_moved(site: &Site, from: &Path, to: &Path) {
+    site.book.say(format_args!("n{} moved {} {}", site.node + 1, site.told(from), site.told(to)));
 }
 
 fn same_inode(one: &Path, other: &Path) -> bool {
@@ -69,7 +73,10 @@ fn replace(writer: &mut Writer<'_>, from: &Path, to: &Path) -> io::Result<()> {
         // rename(2) of one of two names of one file over the other does nothing.
         return Ok(());
     }
-    writer.site.taking(to, "rename", |to| fs::rename(from, to))
+    writer
+        .site
+        .taking(to, "rename", |to| fs::rename(from, to))
+        .inspect(|()| say_moved(writer.site, from, to))
 }
 
 /// As `rm -r`: file by file, the deepest first.

@@ -91,6 +91,7 @@ impl Engine {
         for id in self.deletions.missing.keys().copied().collect::<Vec<_>>() {
             self.end_missing(id)?;
         }
+        self.claim_files()?;
         let displaced: Vec<LocalId> = self.inbound.quarantined.keys().copied().collect();
         let mut open = PathSample { count: flushed.open_count, paths: flushed.open };
         for id in displaced {

@@ -54,6 +54,7 @@ impl Engine {
             + self.deletions.missing.len()
             + self.sightings.looks.len()
             + self.quarantined_undecided()
+            + self.inbound.rowless_count()
             + usize::from(!self.has_scanned())
             + usize::from(self.misses_rules())
     }

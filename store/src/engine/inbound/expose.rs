@@ -129,17 +129,14 @@ impl Engine {
         if let Err(error) = self.disk.staging.exchange(&staged.name, &dir, &row.name) {
             return self.not_exposed(&staged, error, row.parent, &row.name);
         }
-        let out = match self.disk.staging.stat(&staged.name) {
-            Ok(out) => out,
-            Err(error) => return Err(WaitReason::Blocked(error).into()),
-        };
+        let out = self.disk.staging.stat(&staged.name).ok();
         let was = new.base.as_ref().map(|base| base.view.place.clone());
         let displaced = staged.name.clone();
-        let expected = old_seen.stat.same_content_hint(&out);
+        let expected = out.is_some_and(|out| old_seen.stat.same_content_hint(&out));
         let made = self.exposed_now(&staged, record);
         self.placed_at(local, new, &dir, made)?;
         let body = if expected { old_seen.body.clone() } else { None };
-        let out = self.seen(out, body, Some(&old_seen));
+        let out = self.seen(out.unwrap_or(old_seen.stat), body, Some(&old_seen));
         let base = Base {
             view: View { place: was.unwrap_or(old_base.view.place), ..old_base.view },
             ..old_base

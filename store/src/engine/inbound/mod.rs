@@ -6,7 +6,7 @@
 //!   and `attributes` bring the folder to it.
 //! - A file that cannot be placed yet waits in [`stuck`], with its [`wait_reason`].
 //! - An old version that came out of the folder goes to history, by way of `quarantine` if a program may still write to
-//!   it.
+//!   it. `unclaimed` sees to it that none stays outside without a row.
 
 mod applied;
 mod attributes;
@@ -26,18 +26,21 @@ mod stage;
 pub(super) mod staged;
 pub(super) mod stuck;
 mod tick;
+mod unclaimed;
 pub(super) mod unplaced;
 pub(super) mod wait_reason;
 mod waiting_links;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use self::content_search::ContentSearch;
 use self::incoming::Incoming;
 use self::stuck::Stuck;
 use self::unplaced::Unplaced;
 use self::waiting_links::WaitingLinks;
-use crate::placed::LocalId;
+use crate::name::Name;
+use crate::placed::{LocalId, Seen};
+use crate::reconcile::Base;
 
 /// Files on their way from the log to the folder.
 #[derive(Debug, Default)]
@@ -49,7 +52,18 @@ pub(super) struct Inbound {
     pub(super) quarantined: BTreeMap<LocalId, u64>,
     /// The last of them that was swept; the next sweep goes on behind it.
     pub(super) swept: LocalId,
+    /// Names in quarantine that have lost their rows.
+    pub(super) unclaimed: BTreeSet<Name>,
+    /// Displaced files in staging that could not be moved to quarantine yet.
+    pub(super) stranded: BTreeMap<Name, (Seen, Option<Base>)>,
     pub(super) placed_count: u64,
     pub(super) links: WaitingLinks,
     pub(super) content_search: ContentSearch,
+}
+
+impl Inbound {
+    /// Files outside the folder that wait for a row.
+    pub(super) fn rowless_count(&self) -> usize {
+        self.unclaimed.len() + self.stranded.len()
+    }
 }

@@ -330,8 +330,9 @@ impl Engine {
             return self.examine_and_wait(error, row.parent, &row.name);
         }
         self.set_row(local, None)?;
-        let (Some(seen), Ok(stat)) = (row.seen, self.disk.staging.stat(&out)) else {
-            return Ok(());
+        let Some(seen) = row.seen else { return Ok(()) };
+        let Ok(stat) = self.disk.staging.stat(&out) else {
+            return Ok(self.quarantine_it(&out, seen, row.base)?);
         };
         let body = seen.body.clone().filter(|_| seen.stat.same_content_hint(&stat));
         let seen = Seen { body: None, ..seen };

@@ -86,7 +86,12 @@ impl Engine {
         if let Err(error) =
             self.disk.staging.rename_no_replace(name, &self.disk.quarantine, &row.name)
         {
-            log::warn!("event=quarantine_failed error=\"{error}\"");
+            if self.may_say() {
+                log::warn!("event=quarantine_failed error=\"{error}\"");
+            }
+            if let Some(seen) = row.seen.filter(|_| !matches!(error, FolderError::Absent(_))) {
+                self.inbound.stranded.insert(name.clone(), (seen, row.base));
+            }
             return self.set_row(local, None);
         }
         self.inbound.quarantined.insert(local, self.clock.now_ms);

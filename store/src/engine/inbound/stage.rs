@@ -196,6 +196,15 @@ impl Engine {
         id: FileId,
         record: &Record,
     ) -> Result<Staged, WaitReason> {
+        // The name in staging may be the one of a stranded edit, which must not be taken for an earlier attempt.
+        if self
+            .inbound
+            .stranded
+            .values()
+            .any(|(_, base)| base.as_ref().is_some_and(|base| base.id == id))
+        {
+            return Err(WaitReason::Undecided);
+        }
         match &record.body {
             Body::Directory => Err(WaitReason::Undecided),
             Body::Symlink { target } => self.stage_symlink(id, record, target),

@@ -9,12 +9,15 @@ impl Engine {
     pub(in crate::engine) fn inbound_tick(&mut self) -> Result<(), Fatal> {
         self.retry_stuck()?;
         self.search_contents()?;
+        self.claim_files()?;
         self.sweep_quarantine()
     }
 
     /// When the next [`Self::inbound_tick`] is due, in milliseconds of this run.
     pub(in crate::engine) fn inbound_deadline(&self) -> Option<u64> {
         let Inbound { stuck, quarantined, .. } = &self.inbound;
-        self.next_tick(!stuck.is_empty() || !quarantined.is_empty())
+        self.next_tick(
+            !stuck.is_empty() || !quarantined.is_empty() || self.inbound.rowless_count() > 0,
+        )
     }
 }

@@ -95,7 +95,10 @@ impl Engine {
         };
         let body = content.map(|content| Body::File { size: stat.size, content });
         let expected = base.as_ref().is_some_and(|base| Some(&base.view.body) == body.as_ref());
-        if expected || base.is_none() {
+        // A power cut tears files that the daemon wrote.
+        let is_ours = self.lifecycle.cut.is_some() || name.as_bytes().starts_with(b"k.");
+        let is_known = body.as_ref().map_or(Ok(false), |body| self.is_content_known(body))?;
+        if expected || base.is_none() && (is_ours || is_known) {
             let seen = self.seen(stat, body, None);
             return self.retire(name, &seen, None);
         }
@@ -132,25 +135,7 @@ impl Engine {
                 self.inbound.quarantined.insert(id, 0);
                 continue;
             }
-            let Ok(stat) = self.disk.quarantine.stat(&name) else { continue };
-            if stat.kind != Kind::File || self.adopts_former() {
-                // The sweep returns it to the folder, unless the log has its content.
-                let id = self.new_local();
-                let seen = Some(self.seen(stat, None, None));
-                let row =
-                    Placed { parent: LocalId::QUARANTINE, name, seen, base: None, hold: None };
-                self.set_row(id, Some(&row))?;
-                self.inbound.quarantined.insert(id, 0);
-                self.lifecycle.recovered += 1;
-                continue;
-            }
-            // Its row is lost, but the history finds its content by hash.
-            let Ok(file) = self.disk.quarantine.open_read(&name) else { continue };
-            if let Ok((content, _)) = hash_file(&file)
-                && let Err(error) = self.disk.history.keep(&self.disk.quarantine, &name, content)
-            {
-                log::warn!("event=history_failed content={content} error=\"{error}\"");
-            }
+            self.claim_file(name)?;
             self.lifecycle.recovered += 1;
         }
         Ok(())

@@ -153,3 +153,30 @@ fn a_directory_that_is_another_one_is_opened_anew() {
     engine.set_row(id, Some(&row)).unwrap();
     assert!(engine.dir(id).unwrap().stat(&Name::new("g").unwrap()).is_ok());
 }
+
+/// An eviction takes a user's new file along, and then the row ends: while the node runs, or with it.
+#[test]
+fn a_file_whose_row_ends_in_quarantine_comes_back() {
+    for (is_killed, times) in [(false, 1), (true, 1), (false, 20_000), (true, 20_000)] {
+        let mut fleet = Fleet::new(2);
+        share(&mut fleet, 0, "f", "one");
+        fleet.hosts[0].write("f", &"newest".repeat(times));
+        let engine = fleet.hosts[0].engine();
+        let id = engine.resolve_local(&rel("f")).unwrap().unwrap();
+        let row = engine.row(id).unwrap().unwrap();
+        assert!(engine.evict(id, row).is_ok());
+        engine.set_row(id, None).unwrap();
+        engine.flush_journal().unwrap();
+        if is_killed {
+            fleet.kill(0);
+            fleet.start(0);
+        }
+        fleet.converge();
+        fleet.assert_same();
+        assert!(
+            fleet.hosts[1].tree().values().any(|text| text.contains("newest")),
+            "{is_killed} {times}"
+        );
+        assert_eq!(fs::read_dir(fleet.hosts[0].state().join("quarantine")).unwrap().count(), 0);
+    }
+}

@@ -34,7 +34,10 @@ pub(super) fn work(mut program: Program<'_>, door: &Door, folders: &[PathBuf], d
         let is_so = ["FLUSH", "WAIT all"].iter().all(|barrier| {
             let answer = door.ask(&format!("{barrier} timeout {SECONDS}"), PATIENCE);
             program.book.say(format_args!("n{} {barrier}: {answer:?}", program.node + 1));
-            answer.is_ok_and(|answer| answer.starts_with("OK"))
+            // Files that other programs have open are elsewhere.
+            answer.is_ok_and(|answer| {
+                answer.starts_with("OK") || answer.contains(" open, 0 held, 0 unreadable;")
+            })
         });
         if is_so {
             program.book.count(if is_emptied { "wait after a decision" } else { "wait for all" });

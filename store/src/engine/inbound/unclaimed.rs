@@ -1,0 +1,68 @@
+//! Files outside the folder that no row stands for.
+//!
+//! A rename takes whatever has the name, so any file that left the folder may be a user's newest edit. Its row can
+//! end first: by a late report about the former file, by a kill, or because the disk refused a step. Such a file gets
+//! a row without a base. The sweep of quarantine returns it to the folder, unless the log knows its content.
+
+use crate::contents::staging::hash_file;
+use crate::engine::fatal::Fatal;
+use crate::engine::inbound::displaced::{Writers, writers};
+use crate::engine::state::Engine;
+use crate::folder::{FolderError, Kind};
+use crate::name::Name;
+use crate::placed::{LocalId, Placed};
+use crate::record::Body;
+
+impl Engine {
+    /// Notes a name in quarantine if its row ceases to stand for a file there. Usually the file has left.
+    pub(in crate::engine) fn note_unclaimed(&mut self, former: &Placed, row: Option<&Placed>) {
+        let stays = row.is_some_and(|row| {
+            row.seen.is_some() && (row.parent, &row.name) == (former.parent, &former.name)
+        });
+        if former.parent == LocalId::QUARANTINE
+            && !stays
+            && !matches!(self.disk.quarantine.stat(&former.name), Err(FolderError::Absent(_)))
+        {
+            self.inbound.unclaimed.insert(former.name.clone());
+        }
+    }
+
+    /// Gives rows to the files that were noted, and moves those to quarantine that the disk refused before.
+    pub(in crate::engine) fn claim_files(&mut self) -> Result<(), Fatal> {
+        for name in std::mem::take(&mut self.inbound.unclaimed) {
+            if self.row_at(LocalId::QUARANTINE, &name)?.is_none_or(|(_, row)| row.seen.is_none()) {
+                self.claim_file(name)?;
+            }
+        }
+        for (name, (seen, base)) in std::mem::take(&mut self.inbound.stranded) {
+            self.quarantine_it(&name, seen, base)?;
+        }
+        Ok(())
+    }
+
+    /// Gives a row to a file in quarantine.
+    pub(in crate::engine) fn claim_file(&mut self, name: Name) -> Result<(), Fatal> {
+        let stat = match self.disk.quarantine.stat(&name) {
+            Ok(stat) => stat,
+            Err(FolderError::Absent(_)) => return Ok(()),
+            Err(_) => {
+                self.inbound.unclaimed.insert(name);
+                return Ok(());
+            }
+        };
+        log::info!("event=unclaimed_file name=\"{name}\"");
+        // The sweep reads only small files, and would take any large one for an edit.
+        let is_closed =
+            stat.kind == Kind::File && writers(&self.disk.quarantine, &name) != Writers::Some;
+        let file = is_closed.then(|| self.disk.quarantine.open_read(&name).ok()).flatten();
+        let body = file
+            .and_then(|file| hash_file(&file).ok())
+            .map(|(content, size)| Body::File { size, content });
+        let (id, seen) = (self.new_local(), Some(self.seen(stat, body, None)));
+        self.inbound.quarantined.insert(id, self.clock.now_ms);
+        self.set_row(
+            id,
+            Some(&Placed { parent: LocalId::QUARANTINE, name, seen, base: None, hold: None }),
+        )
+    }
+}
