@@ -63,7 +63,9 @@ impl StateTransfer {
 
     /// Notes the request of a peer until its turn comes.
     fn request(&mut self, from: NodeId, request: PageRequest, now_ms: u64) {
-        if self.senders.len() >= SERVED_MAX && !self.senders.contains_key(&from) {
+        if self.senders.values().filter(|sender| !sender.is_sent).count() >= SERVED_MAX
+            && !self.senders.contains_key(&from)
+        {
             // The peer repeats its request.
             return;
         }

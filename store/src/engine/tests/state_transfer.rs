@@ -482,3 +482,25 @@ fn a_state_may_hold_this_runs_own_opening() {
     share(&mut fleet, 1, "file 1", "edited here");
     assert_eq!(fleet.hosts[0].read("file 1"), "edited here");
 }
+
+/// Many nodes join at once. Those that have their state must not keep the others waiting until their snapshots idle out.
+#[test]
+fn a_state_that_was_sent_makes_room_for_the_next_node() {
+    let mut fleet = Fleet::new(7);
+    (1..7).for_each(|at| fleet.kill(at));
+    fleet.hosts[0].write("f", "text");
+    fleet.look(0);
+    fleet.settle_others(1);
+    fleet.wire = Some(VecDeque::new());
+    for at in 1..7 {
+        fleet.start(at);
+        fleet.need_state(at, 0);
+        fleet.pass(0, 100);
+        let mut pages = 0;
+        while let Some(letter) = next_letter(&mut fleet) {
+            pages += usize::from(is_page(&letter));
+            fleet.carry(letter);
+        }
+        assert!(pages > 0, "node {at} gets no page");
+    }
+}

@@ -39,14 +39,14 @@ impl Engine {
                 }
                 self.take_snapshot_for(&mut sender, |has| has.index >= at_least.index)?;
                 if sender.position().is_some_and(|has| has.index >= at_least.index) {
-                    self.send_page(to, &sender, Cursor::default())?;
+                    self.send_page(to, &mut sender, Cursor::default())?;
                 }
             }
             Some(PageRequest::Continue { position, cursor }) => {
                 // If no entry was applied since the snapshot was dropped, a new one is the same.
                 self.take_snapshot_for(&mut sender, |has| has == position)?;
                 if sender.position() == Some(position) {
-                    self.send_page(to, &sender, cursor)?;
+                    self.send_page(to, &mut sender, cursor)?;
                 } else {
                     self.say(to, &PeerMessage::Gone { position })?;
                 }
@@ -72,9 +72,15 @@ impl Engine {
         Ok(())
     }
 
-    fn send_page(&mut self, to: NodeId, sender: &StateSender, cursor: Cursor) -> Result<(), Fatal> {
+    fn send_page(
+        &mut self,
+        to: NodeId,
+        sender: &mut StateSender,
+        cursor: Cursor,
+    ) -> Result<(), Fatal> {
         let Some(snapshot) = &sender.snapshot else { return Ok(()) };
         let page = snapshot.page(&cursor, self.lifecycle.catchup.page_bytes)?;
+        sender.is_sent = page.next.is_none();
         self.say(to, &PeerMessage::Page { next: page.next, bytes: page.bytes })
     }
 

@@ -36,6 +36,8 @@ pub(super) struct StateSender {
     /// Bytes of entries that were applied before the snapshot was taken.
     pub(super) begun_bytes: u64,
     pub(super) used_ms: u64,
+    /// Whether the last page was sent. The log is still kept for the peer, but it takes no place of another.
+    pub(super) is_sent: bool,
     /// The last request, until it is answered.
     pub(super) request: Option<PageRequest>,
 }
