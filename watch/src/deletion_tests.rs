@@ -63,3 +63,14 @@ fn a_directory_does_not_overtake_what_was_moved_out_of_it() {
     fs::remove_dir(rig.at("d")).unwrap();
     assert!(gone_after(&mut rig, &[], 200).is_empty());
 }
+
+/// The directory of the last look has left the folder. What is written there does not belong to the folder.
+#[test]
+fn an_open_directory_is_not_kept_over_new_events() {
+    let mut rig = rig();
+    rig.write("d/f", "inside");
+    rig.pass(0);
+    fs::rename(rig.at("d"), rig.at("../outside/d")).unwrap();
+    rig.write("../outside/d/f", "outside");
+    assert!(!rig.looks(0).iter().any(|look| matches!(look.seen, Seen::Small { .. })));
+}

@@ -5,17 +5,20 @@ use std::path::Path;
 
 use pickbox_tests::cluster::{Cluster, Place};
 
-const FILES: u64 = 1_000;
+/// More than a checkpoint syncs one by one.
+const FILES: u64 = 1_010;
 const FILE_BYTES: u64 = 4096;
 
-/// The most calls for ten new files, on the writer's node and a receiver together.
-const CALLS_MAX: [(&str, u64); 6] = [
+/// The most calls for ten new files, from their proposal until one receiver has seen its own echo. A file takes one
+/// rename, two writes (content, journal), at most two opens (itself, the directory of its echo), and is not read again.
+const CALLS_MAX: [(&str, u64); 7] = [
     ("renameat2", 11),
-    ("openat2", 45),
-    ("pwrite64", 27),
+    ("openat2", 25),
+    ("pwrite64", 28),
+    ("pread64", 9),
     ("fchownat", 1),
-    ("statx", 175),
-    ("fdatasync", 3),
+    ("statx", 69),
+    ("fdatasync", 1),
 ];
 
 /// How often all threads made a call so far.
@@ -48,7 +51,6 @@ fn a_file_of_a_burst_takes_few_calls_messages_and_bytes() {
 
     // During a pause, so that the size of the batches does not depend on who is faster.
     assert!(cluster.ask(0, "PAUSE").unwrap().starts_with("OK"));
-    let calls_before = CALLS_MAX.map(|(call, _)| calls(&traces, call));
     let keys = ["log_last", "wal_bytes", "bytes_sent"];
     let before = keys.map(|key| counter(&cluster, key));
     for number in 0..FILES {
@@ -56,6 +58,7 @@ fn a_file_of_a_burst_takes_few_calls_messages_and_bytes() {
         cluster.write(0, &format!("f{number}"), content);
     }
     cluster.await_that("all files are seen", |_| calls(&traces, "llistxattr") >= FILES);
+    let calls_before = CALLS_MAX.map(|(call, _)| calls(&traces, call));
     assert!(cluster.ask(0, "RESUME").unwrap().starts_with("OK"));
     cluster.await_that("the last file is placed", |it| {
         it.path(1, &format!("f{}", FILES - 1)).exists()
