@@ -1,7 +1,7 @@
 //! Reads the events of a burst in batches, as network cards moderate interrupts.
 //!
-//! Waking this thread costs the writing program, or the thread that places files, about as much as
-//! its own system call. So while events keep coming, the thread pauses instead of listening. The
+//! The writing program, or the thread that places files, pays for waking this thread inside its
+//! own system call. So while events keep coming, the thread pauses instead of listening. The
 //! first events after a calm are never delayed.
 
 use std::time::{Duration, Instant};

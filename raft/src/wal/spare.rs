@@ -1,7 +1,7 @@
 //! Prepares the next segment, and recycles or deletes obsolete ones.
 //!
 //! The first sync of a block that is only reserved has to write the file system's metadata too.
-//! That doubles the time of a small batch, so zeros are written ahead of small batches. A large
+//! That slows a small batch down, so zeros are written ahead of small batches. A large
 //! batch hardly notices it, and zeros would double the bytes of a burst.
 
 use pickbox_raft_core::ids::Index;

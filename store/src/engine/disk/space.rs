@@ -14,8 +14,8 @@ pub(in crate::engine) struct Room {
     pub(in crate::engine) files: u64,
 }
 
-/// With less free space than this the engine pauses. It leaves room for what one step writes before the next check: a
-/// file of 1 MiB, the pages of a commit, a note.
+/// With less free space than this the engine pauses. It leaves room for what one step writes before the next check:
+/// eight files of 1 MiB, the pages of a commit, a note.
 const LOW: Room = Room { bytes: 16 * 1024 * 1024, files: 256 };
 /// The engine continues when this much is free. It is more than [`LOW`], so that single files do not switch it back and
 /// forth.
