@@ -287,7 +287,7 @@ pub struct VersionReport {
     pub sha256: Option<String>,
     /// Modification time, seconds since 1970; none for directories and deletions.
     pub mtime: Option<i64>,
-    /// When the change was made, by the clock of that node, in milliseconds since 1970. Not recorded for
+    /// When the change was made, by the clock of that node, in milliseconds since 1970. May be unknown for
     /// the first version of a file.
     #[serde(default)]
     pub wall_ms: Option<u64>,

@@ -1,7 +1,5 @@
 //! Lists the versions of a path, and finds the one that an entry made.
 
-use std::collections::HashMap;
-
 use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
 
 use crate::content_id::ContentId;
@@ -130,8 +128,6 @@ impl Engine {
         }
         rows.sort_by_key(|row| std::cmp::Reverse(row.key));
         rows.dedup_by_key(|row| row.key);
-        // The entry that displaced a version made the next one, so the history has its time.
-        let times: HashMap<_, _> = rows.iter().map(|row| (row.key.index, row.wall_ms)).collect();
         for row in rows {
             if lines.len() > VERSIONS_MAX {
                 break;
@@ -144,8 +140,15 @@ impl Engine {
         if let Some(oldest) = lines.last_mut() {
             oldest.has_older = has_older;
         }
-        for line in &mut lines {
-            line.wall_ms = line.wall_ms.or_else(|| times.get(&line.index).copied());
+        self.with_times(lines)
+    }
+
+    /// Adds when the versions were made. The history has the time of each entry that displaced a version.
+    fn with_times(&self, mut lines: Vec<VersionLine>) -> Result<Vec<VersionLine>, Fatal> {
+        for line in lines.iter_mut().filter(|line| line.wall_ms.is_none()) {
+            let end = HistoryKey { index: line.index, ordinal: u32::MAX };
+            let last = self.index.history_before(Some(end), 1)?.pop();
+            line.wall_ms = last.filter(|row| row.key.index == line.index).map(|row| row.wall_ms);
         }
         Ok(lines)
     }
@@ -259,6 +262,6 @@ impl Engine {
         for row in self.index.newest_history(&HistoryFilter::Content(content), VERSIONS_MAX)? {
             lines.push(self.past(row)?);
         }
-        Ok(lines)
+        self.with_times(lines)
     }
 }

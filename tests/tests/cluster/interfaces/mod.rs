@@ -168,6 +168,9 @@ fn eventful_cluster(dashboard: u16) -> Cluster {
     for change in ["MKDIR former", "RENAME former directory", "TOKEN CREATE"] {
         assert!(cluster.ask(0, change).unwrap().starts_with("OK "), "{change}");
     }
+    // A later version has more fields than a first one, and a quarrel alone may leave either.
+    cluster.write(0, "note", "first");
+    cluster.await_converged();
     quarrel(&cluster, "note");
     for path in &held {
         fs::remove_file(path).unwrap();
