@@ -59,9 +59,8 @@ dist: build ## an archive for any distribution, in target/dist
 deb: build ## the package for Debian and Ubuntu, in target/dist
 	scripts/deb $(BIN) $(dir $(BIN))dist
 
-# Optimising over the borders of crates would double the time that a newcomer waits.
-demo: export CARGO_PROFILE_RELEASE_LTO ?= off
-demo: build ## three nodes in ./data: files made on each appear on all
+demo: ## three nodes in ./data: files made on each appear on all
+	cargo build --release --config scripts/demo.toml -p pickbox-cli
 	$(BIN)/pickbox script demo-3-nodes -n $(N)
 
 stop: ## end the nodes of `make demo`

@@ -20,7 +20,7 @@ use pickbox_raft_core::ids::IoSeq;
 use pickbox_raft_core::log::Entry;
 
 use crate::clock;
-use crate::disk::Disk;
+use crate::disk::{Disk, RealDisk};
 use crate::handoff::{Inlet, Outlet};
 use crate::net::Vouched;
 use crate::roster;
@@ -132,6 +132,15 @@ enum End {
 impl From<WalError> for End {
     fn from(error: WalError) -> Self {
         Self::Failed(error)
+    }
+}
+
+impl LogWriter<RealDisk> {
+    /// [`Self::run`], compiled with this crate: a generic function is optimised only as much as the
+    /// crate that calls it.
+    #[inline(never)]
+    pub fn run_on_disk(self) {
+        self.run();
     }
 }
 

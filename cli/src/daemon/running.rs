@@ -125,7 +125,7 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
         other => Some(other.to_string()),
     })?;
     threads.start("log-writer", move || {
-        log_writer.run();
+        log_writer.run_on_disk();
         None
     })?;
     threads.start("gate", move || gate.run().err().map(|error| error.to_string()))?;
