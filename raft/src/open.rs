@@ -9,6 +9,7 @@ use crossbeam_channel::Receiver;
 use mio::Poll;
 use pickbox_raft_core::event::LogOp;
 use pickbox_raft_core::ids::{ClusterId, Epoch, Incarnation, Index, LogPosition};
+use pickbox_raft_core::limits::{ByteLimits, ENTRY_BYTES_MAX, INFLIGHT_BYTES_MAX};
 use pickbox_raft_core::members::Members;
 use pickbox_raft_core::time::Time;
 use pickbox_raft_core::{Config, Core, CoreEvent, Restored};
@@ -31,6 +32,14 @@ use crate::token::Token;
 use crate::trace::Tracer;
 use crate::wal::{self, Wal, WalError};
 use crate::{roster, runs};
+
+/// Keeps in memory only what may be in flight, and hands over two full entries at a time. A slower
+/// peer gets its entries from the page cache.
+const LIMITS: ByteLimits = ByteLimits {
+    recent_bytes: INFLIGHT_BYTES_MAX,
+    apply_bytes: 2 * ENTRY_BYTES_MAX,
+    ..ByteLimits::USUAL
+};
 
 /// How a node without state begins. A node with state ignores this and continues.
 #[derive(Clone, Debug)]
@@ -251,7 +260,8 @@ pub fn open<D: Disk + Clone>(options: Options<'_, D>) -> Result<Parts<D>, Error>
     if applied.index > last && options.installed.is_none() {
         return Err(Error::LogBehind { applied: applied.index, last });
     }
-    let config = Config::new(identity.node, identity::random_u64()?);
+    let mut config = Config::new(identity.node, identity::random_u64()?);
+    config.limits = LIMITS;
     let core = Core::new(config, restored, applied.index, Time::default());
     let logged = Logged {
         in_force: (core.members(), core.members_index()),

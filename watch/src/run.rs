@@ -101,6 +101,9 @@ impl Handle {
     /// When too many requests wait, or the thread has ended. The error contains the request.
     pub fn ask(&self, ask: Ask) -> Result<(), NotTaken> {
         let queue = match &ask {
+            Ask::Examine(_) | Ask::Walk(_) if self.asks.len() >= ASKS_MAX => {
+                return Err(NotTaken::Full(ask));
+            }
             Ask::Examine(_) | Ask::Walk(_) => &self.asks,
             Ask::Sync(_) | Ask::Flush(_) | Ask::Status(_) | Ask::Ignore(_) | Ask::Stop => {
                 &self.controls
@@ -182,7 +185,8 @@ impl Watch {
             .register(&mut SourceFd(&fd), QUEUE, Interest::READABLE)
             .map_err(WatchError::Io)?;
         let waker = Waker::new(poll.registry(), WAKE).map_err(WatchError::Io)?;
-        let (ask_sender, asks) = crossbeam_channel::bounded(ASKS_MAX);
+        // `Handle::ask` keeps the bound. A bounded channel would take its 2.5 MiB at once.
+        let (ask_sender, asks) = crossbeam_channel::unbounded();
         let (control_sender, controls) = crossbeam_channel::bounded(CONTROLS_MAX);
         let handle = Handle {
             asks: ask_sender,

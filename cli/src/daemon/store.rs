@@ -17,7 +17,7 @@ use crate::exit::{self, AnyError};
 use crate::options::DaemonOptions;
 
 /// Commands and events between the engine and the content worker.
-const CONTENT_QUEUE_MAX: usize = 4096;
+const CONTENT_QUEUE_MAX: usize = 1024;
 /// Pages of the namespace that may wait for the engine.
 const PAGES_MAX: usize = 16;
 
