@@ -59,11 +59,8 @@ impl Engine {
             if channels.stop.try_recv().is_ok() {
                 return Ok(());
             }
-            self.turn()?;
-            if self.is_noted() {
-                // A proposal must not be out before the note about it.
-                self.hand_out(channels)?;
-            }
+            self.turn_sending(|engine| engine.hand_out(channels))?;
+            self.hand_out(channels)?;
             if self.rests() {
                 Self::rest(channels);
             } else if !(taken || self.has_work()) {
@@ -111,6 +108,14 @@ impl Engine {
     /// # Errors
     /// As [`Self::run`].
     pub fn turn(&mut self) -> Result<(), Fatal> {
+        self.turn_sending(|_| Ok(()))
+    }
+
+    /// A turn that calls `send` before the background work, so that an edit does not wait for a commit of the index.
+    fn turn_sending(
+        &mut self,
+        send: impl FnOnce(&mut Self) -> Result<(), Fatal>,
+    ) -> Result<(), Fatal> {
         if self.is_short_of_space() {
             self.refuse_writes_without_space();
             self.give_up_reads(&Answer::NoSpace);
@@ -128,6 +133,8 @@ impl Engine {
         self.place_all()?;
         self.propose_whole();
         self.propose()?;
+        self.flush_journal()?;
+        send(self)?;
         self.tick()?;
         self.send_pages()?;
         self.fill_drafts();
@@ -244,6 +251,10 @@ impl Engine {
     }
 
     fn hand_out(&mut self, channels: &Channels) -> Result<(), Fatal> {
+        if !self.is_noted() {
+            // A proposal must not be out before the note about it.
+            return Ok(());
+        }
         let (mut refused, mut unreached) = (Vec::new(), Vec::new());
         for outgoing in self.out.drain(..) {
             match outgoing {

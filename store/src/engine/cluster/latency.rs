@@ -1,6 +1,6 @@
 //! The replication latency: the time from the detection of an edit until the folders of all other nodes have it.
 //!
-//! One edit at a time is followed, and only while a client looks at the cluster's status. When the edit is in the
+//! At most one edit a second is followed, and only while a client looks at the cluster's status. When the edit is in the
 //! log, the other nodes are asked whether they have placed it, and answer when they have
 //! ([`crate::engine::clients::waits`]). So this costs nothing while the cluster is idle or unobserved.
 

@@ -11,6 +11,8 @@ use crate::placed::LocalId;
 pub(super) const FOLLOWS: u64 = 0;
 /// Edits are followed for so long after a request for the cluster's status.
 const LOOKED_MS: u64 = 60_000;
+/// Time from one followed edit to the next. The questions about it compete with the edit for the processors.
+pub(in crate::engine) const SAMPLE_MS: u64 = 1_000;
 /// An edit is followed no longer than this.
 pub(in crate::engine) const GIVE_UP_MS: u64 = 10_000;
 
@@ -26,6 +28,7 @@ struct FollowedEdit {
 /// The measured latencies, and the edit that is followed.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct LatencyTracker {
+    from_ms: u64,
     until_ms: u64,
     followed: Option<FollowedEdit>,
     pub(in crate::engine) spread: ReplicationLatency,
@@ -37,9 +40,10 @@ impl LatencyTracker {
         self.until_ms = now_ms + LOOKED_MS;
     }
 
-    /// Follows an edit if no other one is followed.
+    /// Follows an edit if no other one is followed, or was just now.
     pub(super) fn follow(&mut self, row: LocalId, now_ms: u64) {
-        if self.followed.is_none() && now_ms < self.until_ms {
+        if self.followed.is_none() && (self.from_ms..self.until_ms).contains(&now_ms) {
+            self.from_ms = now_ms + SAMPLE_MS;
             self.followed = Some(FollowedEdit { row, found_ms: now_ms, landed: None });
         }
     }
