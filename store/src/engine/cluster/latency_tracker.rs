@@ -12,7 +12,7 @@ pub(super) const FOLLOWS: u64 = 0;
 /// Edits are followed for so long after a request for the cluster's status.
 const LOOKED_MS: u64 = 60_000;
 /// Time from one followed edit to the next. The questions about it compete with the edit for the processors.
-pub(in crate::engine) const SAMPLE_MS: u64 = 1_000;
+pub(in crate::engine) const FOLLOW_EVERY_MS: u64 = 1_000;
 /// An edit is followed no longer than this.
 pub(in crate::engine) const GIVE_UP_MS: u64 = 10_000;
 
@@ -43,7 +43,7 @@ impl LatencyTracker {
     /// Follows an edit if no other one is followed, or was just now.
     pub(super) fn follow(&mut self, row: LocalId, now_ms: u64) {
         if self.followed.is_none() && (self.from_ms..self.until_ms).contains(&now_ms) {
-            self.from_ms = now_ms + SAMPLE_MS;
+            self.from_ms = now_ms + FOLLOW_EVERY_MS;
             self.followed = Some(FollowedEdit { row, found_ms: now_ms, landed: None });
         }
     }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::mpsc::Receiver;
 
 use super::fleet::{Fleet, rel, share};
-use crate::engine::cluster::latency_tracker::{GIVE_UP_MS, SAMPLE_MS};
+use crate::engine::cluster::latency_tracker::{FOLLOW_EVERY_MS, GIVE_UP_MS};
 use crate::engine::cluster::peer_status_cache::{ANSWER_MS, ASK_AGAIN_MS, FRESH_MS, GLANCES_MAX};
 use crate::engine::cluster::stall_detector::{LATE_MS, SAMPLE_MS};
 use crate::engine::ports::{Answer, PeerReport, Query, StoreStatus};
@@ -169,12 +169,12 @@ fn an_edit_is_followed_until_it_is_everywhere() {
     assert_eq!(spread(&mut fleet), [0, 0, 0, 0, 1, 0, 0, 0, 0, 0], "less than 50 ms");
     fleet.kill(2);
     edit(&mut fleet, "too soon after the last one");
-    fleet.pass(0, SAMPLE_MS);
+    fleet.pass(0, FOLLOW_EVERY_MS);
     assert_eq!(spread(&mut fleet).iter().sum::<u64>(), 1);
     edit(&mut fleet, "the third node is dead");
     fleet.pass(0, 0);
     assert_eq!(spread(&mut fleet)[0], 1);
-    fleet.pass(0, SAMPLE_MS);
+    fleet.pass(0, FOLLOW_EVERY_MS);
     fleet.hosts[0].write("f", "never committed");
     fleet.look(0);
     wait(&mut fleet, 0, GIVE_UP_MS);
