@@ -4,7 +4,7 @@
 SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test lint lint-fix fmt doc deny check-unused security sim model fuzz crash hammer linearize lone planted bench \
-  bench-scan bench-catch-up bench-growth bench-nodes test-cluster test-upgrade test-hosts test-package dist deb demo stop check pre-commit verify-all ci clean setup
+  bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts test-package dist deb demo stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
 N ?= 3
@@ -137,6 +137,9 @@ bench-catch-up: build ## a node joins and comes back, with 1,000, 10,000 and 100
 
 bench-growth: build ## the cost of a file while three folders grow: FILES=1000000; needs 16 GB and ten minutes
 	$(BENCH) growth
+
+bench-transfers: build ## edits, copies and rotations of large files: BIG_MIB=1024; needs 18 GB
+	$(BENCH) transfers
 
 bench-nodes: build ## an edit in the folders of many nodes: NODES=20
 	$(BENCH) nodes

@@ -41,6 +41,7 @@ APPROVE id|all            replicate them
 REJECT id|all             undo them: what was deleted is put back
 PAUSE [all] [why]         propose and place nothing on this node, or on all, until RESUME; folders stay usable
 RESUME [all]              go on
+SCRUB, FSCK               begin to check the files of this node, or its state too; STATUS json has the result
 LOCAL LOG|CAT|FIND|CONFLICTS ...  the same from what this node has, at once: perhaps old, but without a majority too
 WHY [+json] path          why it is as it is: here, on the others, in the log
 FLUSH [timeout SECONDS]   answers OK N when all that changed in this node's folder before is committed
@@ -126,6 +127,9 @@ fn render_reply(reply: &Reply, form: Form) -> Result<String, Refusal> {
             });
             let before = before.unwrap_or_default();
             Ok(format!("OK paused: nothing is proposed or placed until RESUME{before}\n"))
+        }
+        (Reply::Scrubbing, _) => {
+            Ok("OK running: `scrub` in STATUS json has the result\n".to_owned())
         }
         (Reply::Resumed(true), _) => Ok("OK resumed\n".to_owned()),
         (Reply::Resumed(false), _) => Ok("OK resumed; it was not paused\n".to_owned()),

@@ -35,7 +35,7 @@ impl Request {
             | Self::RotateKey(_)
             | Self::FinishUpgrade
             | Self::Pause(..)
-            | Self::Resume(_)
+            | Self::Resume(_) | Self::Scrub(_)
             | Self::Resolve { .. }
             // `FLUSH` and `WAIT` read and change nothing, but their answers name paths, and they occupy the
             // node for minutes.
@@ -159,7 +159,7 @@ mod tests {
     ];
 
     /// Every command, with who may: a letter for each of [`CALLERS`] in their order, `-` for no.
-    const TABLE: [(&str, &str); 56] = [
+    const TABLE: [(&str, &str); 58] = [
         ("STATUS", "omtsgu-"),
         ("STATUS json", "omtsgu-"),
         ("MEMBERS", "omtsgu-"),
@@ -184,6 +184,8 @@ mod tests {
         ("FINISH_UPGRADE", "omt----"),
         ("PAUSE all a new kernel", "omt----"),
         ("RESUME", "omt----"),
+        ("SCRUB", "omt----"),
+        ("FSCK", "omt----"),
         ("LOG a", "omt----"),
         ("HISTORY a", "omt----"),
         ("CAT a@1", "omt----"),

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use pickbox_types::scrub::ScrubKind;
+
 use crate::arguments::{parse_number, parse_path, split_word};
 use crate::authority::Need;
 use crate::conflicts;
@@ -69,6 +71,8 @@ impl AdminCommand {
             Self::Ask(Request::Wait { .. }, _) => "WAIT",
             Self::Ask(Request::Pause(..), _) => "PAUSE",
             Self::Ask(Request::Resume(_), _) => "RESUME",
+            Self::Ask(Request::Scrub(ScrubKind::Scrub), _) => "SCRUB",
+            Self::Ask(Request::Scrub(ScrubKind::Fsck), _) => "FSCK",
             Self::Ask(Request::Held, _) => "HELD",
             Self::Ask(Request::Decide(decision, _), _) => decision.word(),
         }
@@ -112,9 +116,13 @@ pub(crate) fn parse(line: &[u8]) -> Result<AdminCommand, Refusal> {
         b"AUTH" if !rest.is_empty() => Ok(AdminCommand::Auth(SentToken(rest.to_vec()))),
         b"AUTH" => Err(bad("say AUTH and the token")),
         b"FINISH_UPGRADE" if rest.is_empty() => ask(Request::FinishUpgrade),
+        b"SCRUB" if rest.is_empty() => ask(Request::Scrub(ScrubKind::Scrub)),
+        b"FSCK" if rest.is_empty() => ask(Request::Scrub(ScrubKind::Fsck)),
         b"SESSION" if rest.is_empty() => Ok(AdminCommand::Session),
         b"HELP" if rest.is_empty() => Ok(AdminCommand::Help),
-        b"SESSION" | b"HELP" | b"FINISH_UPGRADE" => Err(bad("this command takes no argument")),
+        b"SESSION" | b"HELP" | b"FINISH_UPGRADE" | b"SCRUB" | b"FSCK" => {
+            Err(bad("this command takes no argument"))
+        }
         _ => parse_other(word, rest),
     }
 }

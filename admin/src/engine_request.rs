@@ -101,6 +101,9 @@ pub fn of(request: Request) -> Option<EngineRequest> {
             Query::SetPause(scope, None),
             read!(Answer::PauseChanged(before) => Reply::Resumed(before.is_some()), else refusal),
         ),
+        Request::Scrub(kind) => {
+            (Query::Scrub(kind), read!(Answer::Scrubbing => Reply::Scrubbing, else refusal))
+        }
         Request::Held => (
             Query::Held,
             read!(Answer::Held(lines) => Reply::Holds(lines.into_iter().map(hold_report).collect()), else refusal),

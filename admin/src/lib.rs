@@ -69,6 +69,7 @@ pub mod status;
 mod stream;
 pub mod table;
 pub mod token;
+pub mod transfers;
 mod upgrade;
 pub mod verdict;
 pub mod why;

@@ -8,6 +8,7 @@ use mio::{Token, Waker};
 use pickbox_types::files::{FileAnswer, FileQuery, Transaction};
 use pickbox_types::name::RelPath;
 use pickbox_types::requests::{ConflictKey, HoldChoice};
+use pickbox_types::scrub::ScrubKind;
 use pickbox_types::why::WhyReport;
 use serde::{Deserialize, Serialize};
 
@@ -92,6 +93,8 @@ pub enum Request {
     Pause(Scope, PauseReason),
     /// End the pause.
     Resume(Scope),
+    /// Begin to check this node's disk.
+    Scrub(ScrubKind),
     /// List the deletions that this node holds.
     Held,
     /// Approve or reject held deletions.
@@ -187,6 +190,7 @@ impl Request {
             | Self::FinishUpgrade
             | Self::Pause(..)
             | Self::Resume(_)
+            | Self::Scrub(_)
             | Self::Resolve { .. }
             | Self::Decide(..) => true,
         }
@@ -263,6 +267,8 @@ pub enum Reply {
     Paused(Option<(String, String)>),
     /// To [`Request::Resume`]: whether it was paused.
     Resumed(bool),
+    /// To [`Request::Scrub`]: it is running.
+    Scrubbing,
     /// To [`Request::Decide`]: the number of files and directories.
     Decided(HoldDecision, u64),
 }

@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use pickbox_types::name::RelPath;
 use pickbox_types::requests::HoldChoice;
+use pickbox_types::scrub::ScrubKind;
 
 use crate::answer;
 use crate::command::{self, AdminCommand, Form};
@@ -118,6 +119,8 @@ fn say(request: &Request, form: Form) -> String {
         Request::Pause(Scope::Here, why) => format!("PAUSE {}", why.as_str()),
         Request::Resume(Scope::All) => "RESUME all".into(),
         Request::Resume(Scope::Here) => "RESUME".into(),
+        Request::Scrub(ScrubKind::Scrub) => "SCRUB".into(),
+        Request::Scrub(ScrubKind::Fsck) => "FSCK".into(),
         Request::RotateKey(AbsentMembers::Refuse) => "ROTATE_KEY".into(),
         Request::RotateKey(AbsentMembers::Leave) => "ROTATE_KEY anyway".into(),
         Request::Resolve { path, take, seen } => {

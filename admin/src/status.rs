@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
 use pickbox_types::name::RelPath;
+use pickbox_types::scrub::ScrubReport;
 use serde::{Deserialize, Serialize};
 
 use crate::node_report::NodeReport;
 use crate::path_text;
+use crate::table::bytes_words;
+use crate::transfers::TransferReport;
 use crate::verdict::{ClusterVerdict, StatusReason, judge};
 
 /// How many entries a node may be behind and still count as caught up: under load there are always some.
@@ -88,6 +91,12 @@ pub struct StatusReport {
     /// The daemon's state directory, likewise.
     #[serde(default)]
     pub state_dir: Option<String>,
+    /// Large files on their way to or from this node.
+    #[serde(default)]
+    pub transfers: Vec<TransferReport>,
+    /// The last `SCRUB` or `FSCK` of this run. None for clients without full rights.
+    #[serde(default)]
+    pub scrub: Option<ScrubReport>,
 }
 
 /// A histogram of durations.
@@ -296,6 +305,8 @@ impl StatusReport {
         }
         self.ignoring.clear();
         self.busiest.clear();
+        self.transfers.iter_mut().for_each(|transfer| transfer.path = None);
+        self.scrub = None;
         (self.data_dir, self.state_dir) = (None, None);
         for vitals in self.nodes.iter_mut().filter_map(|node| node.vitals.as_mut()) {
             vitals.waits = None;
@@ -400,6 +411,16 @@ impl StatusReport {
         found.map_or_else(|| format!("number {number}"), |member| member.node_id.clone())
     }
 
+    /// How much the old versions take on this node, if there are any.
+    #[must_use]
+    pub fn history_words(&self) -> Option<String> {
+        let versions = self.counters.get("history_versions").filter(|count| **count > 0)?;
+        Some(format!(
+            "{} in {versions} old versions",
+            bytes_words(*self.counters.get("history_bytes")?)
+        ))
+    }
+
     fn write_lines(&self, out: &mut String) -> fmt::Result {
         writeln!(out, "node_id: {}", self.node_id)?;
         writeln!(out, "cluster_id: {}", self.cluster_id)?;
@@ -412,12 +433,14 @@ impl StatusReport {
         writeln!(out, "placed_index: {}", self.placed_index)?;
         writeln!(out, "pending: {}", self.pending)?;
         self.waiting.iter().try_for_each(|line| writeln!(out, "waiting: {line}"))?;
+        self.transfers.iter().try_for_each(|transfer| writeln!(out, "transfer: {transfer}"))?;
         self.ignoring.iter().try_for_each(|line| writeln!(out, "ignore: {line}"))?;
         self.busiest.iter().try_for_each(|busy| writeln!(out, "busiest: {busy}"))?;
         self.alarms.iter().try_for_each(|line| writeln!(out, "alarm: {line}"))?;
         self.notices.iter().try_for_each(|line| writeln!(out, "notice: {line}"))?;
         self.upgrade.iter().try_for_each(|words| writeln!(out, "upgrade: {words}"))?;
         writeln!(out, "conflicts: {}", self.conflicts)?;
+        self.history_words().iter().try_for_each(|words| writeln!(out, "history: {words}"))?;
         writeln!(out, "root_digest: {}", self.root_digest)?;
         writeln!(out, "members: {}", self.members.len())?;
         self.write_members(out)?;
@@ -511,6 +534,8 @@ pub(crate) mod tests {
             process: ProcessReport::default(),
             data_dir: None,
             state_dir: None,
+            transfers: Vec::new(),
+            scrub: None,
         }
     }
 

@@ -4,11 +4,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::client::Target;
 use serde::Serialize;
 
 use crate::ask::{ADDRESS_DEFAULT, PATIENCE, ask_within, ok_of, parse, target};
 use crate::exit::{CliError, Exit};
 use crate::output::show;
+use crate::transfers::with_progress;
 
 /// The default timeout in seconds.
 const TIMEOUT_SECONDS: u64 = 30;
@@ -80,7 +82,7 @@ struct UpTo {
 pub(crate) fn flush(arguments: &FlushArguments) -> Result<Exit, CliError> {
     let FlushArguments { timeout, addr, token_file, json } = arguments;
     let line = format!("FLUSH timeout {timeout}");
-    let answer = ask_within(target(addr, token_file.as_deref())?, &line, patience(*timeout))?;
+    let answer = await_answer(&target(addr, token_file.as_deref())?, &line, *timeout)?;
     show_index(&answer, *json)
 }
 
@@ -89,13 +91,14 @@ pub(crate) fn wait(arguments: &WaitArguments) -> Result<Exit, CliError> {
     let index = index.map_or(String::new(), |index| format!(" {index}"));
     let all = if *all { " all" } else { "" };
     let line = format!("WAIT{index}{all} timeout {timeout}");
-    let answer = ask_within(target(addr, token_file.as_deref())?, &line, patience(*timeout))?;
+    let answer = await_answer(&target(addr, token_file.as_deref())?, &line, *timeout)?;
     show_index(&answer, *json)
 }
 
-/// The node times out first: it says what it waited for.
-fn patience(timeout: u64) -> Duration {
-    PATIENCE.saturating_add(Duration::from_secs(timeout))
+fn await_answer(target: &Target, line: &str, timeout: u64) -> Result<String, CliError> {
+    // The node times out first: it says what it waited for.
+    let patience = PATIENCE.saturating_add(Duration::from_secs(timeout));
+    with_progress(target, || ask_within(target.clone(), line, patience))
 }
 
 fn show_index(answer: &str, json: bool) -> Result<Exit, CliError> {

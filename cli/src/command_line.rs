@@ -20,10 +20,12 @@ use crate::member::MemberArguments;
 use crate::options::DaemonArguments;
 use crate::pause::{PauseArguments, ResumeArguments};
 use crate::recover::RecoverArguments;
+use crate::scrub::{FsckArguments, ScrubArguments};
 use crate::setup::SetupArguments;
 use crate::status::StatusArguments;
 use crate::token::TokenArguments;
 use crate::top::TopArguments;
+use crate::transfers::TransfersArguments;
 use crate::upgrade::FinishUpgradeArguments;
 use crate::versions::{CatArguments, FindArguments, LogArguments};
 use crate::why::WhyArguments;
@@ -71,6 +73,9 @@ pub(crate) enum ToolCommand {
     Node(NodeArguments),
     Pause(PauseArguments),
     Resume(ResumeArguments),
+    Transfers(TransfersArguments),
+    Scrub(ScrubArguments),
+    Fsck(FsckArguments),
     Held(HeldArguments),
     Approve(ApproveArguments),
     Reject(RejectArguments),

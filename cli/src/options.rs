@@ -13,6 +13,7 @@ use pickbox_store::owner::OwnerRule;
 use pickbox_watch::{HotRules, WatchOptions};
 use rustix::process::{Uid, geteuid};
 
+use crate::bulk_rate::BulkRate;
 use crate::exit::CliError;
 use crate::sandbox::SandboxMode;
 use crate::text_input;
@@ -156,6 +157,16 @@ pub(crate) struct DaemonArguments {
     #[argh(option)]
     hot: Vec<String>,
 
+    /// bytes a second that this node sends, and receives, of files over 32 KiB: 512K, 10M, 20Mbit, or by
+    /// this host's time of day, as in "08:00,2M 19:00,off" (default off)
+    #[argh(option, default = "BulkRate::default()")]
+    bulk_rate: BulkRate,
+
+    /// seconds between two slow readings of all files, which find and repair rot (default 604800, a week; 0:
+    /// never)
+    #[argh(option, default = "604_800")]
+    scrub_interval: u32,
+
     /// error, warn, info, debug or trace (default info)
     #[argh(option, default = "LevelFilter::Info")]
     log_level: LevelFilter,
@@ -220,6 +231,10 @@ pub struct DaemonOptions {
     pub owner_rule: OwnerRule,
     /// How the folder is watched.
     pub watch: WatchOptions,
+    /// The limit for large files.
+    pub bulk_rate: BulkRate,
+    /// The pause between two scrubs in the background, if there are any.
+    pub scrub_interval: Option<Duration>,
     /// The log level.
     pub log_level: LevelFilter,
     /// How much of the sandbox is required.
@@ -346,6 +361,9 @@ impl DaemonArguments {
             hold_rule: parse_holds(self.hold_deletes.as_deref())?,
             owner_rule: parse_owners(self.owners.as_deref(), geteuid())?,
             watch: watch_options(self.scan_interval, &self.hot)?,
+            bulk_rate: self.bulk_rate,
+            scrub_interval: (self.scrub_interval > 0)
+                .then(|| Duration::from_secs(self.scrub_interval.into())),
             log_level: self.log_level,
             sandbox: self.sandbox,
         })

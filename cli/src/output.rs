@@ -122,27 +122,40 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// Time between two updates. What ends sooner shows nothing.
-    const INTERVAL: Duration = Duration::from_millis(500);
+    pub(crate) const INTERVAL: Duration = Duration::from_millis(500);
 
     pub(crate) fn new(what: String) -> Self {
         let due = io::stderr().is_terminal().then(|| clock::now() + Self::INTERVAL);
         Self { what, due, is_shown: false }
     }
 
+    /// Whether there is a terminal to show it.
+    pub(crate) fn is_seen(&self) -> bool {
+        self.due.is_some()
+    }
+
     /// Reports how many bytes are done.
     pub(crate) fn tell(&mut self, bytes: u64, of: Option<u64>) {
+        let mib = |bytes: u64| bytes >> 20;
+        let part = of.filter(|size| *size > 0).map_or(String::new(), |size| {
+            let percent = bytes.saturating_mul(100) / size;
+            format!(" of {} MiB, {percent} %", mib(size))
+        });
+        self.tell_text(&format!("{} MiB{part}", mib(bytes)));
+    }
+
+    /// Shows a line. It loses its start if it is too long: a line that wraps cannot be rewritten.
+    pub(crate) fn tell_text(&mut self, text: &str) {
         let now = clock::now();
         if self.due.is_none_or(|due| now < due) {
             return;
         }
         self.due = Some(now + Self::INTERVAL);
         self.is_shown = true;
-        let mib = |bytes: u64| bytes >> 20;
-        let part = of.filter(|size| *size > 0).map_or(String::new(), |size| {
-            let percent = bytes.saturating_mul(100) / size;
-            format!(" of {} MiB, {percent} %", mib(size))
-        });
-        let _ = write!(io::stderr(), "\r{}: {} MiB{part}\x1b[K", self.what, mib(bytes));
+        let line = harmless(&format!("{}: {text}", self.what));
+        let room = tcgetwinsize(io::stderr()).ok().and_then(|size| size.ws_col.checked_sub(1));
+        let excess = line.chars().count().saturating_sub(room.map_or(usize::MAX, usize::from));
+        let _ = write!(io::stderr(), "\r{}\x1b[K", line.chars().skip(excess).collect::<String>());
     }
 }
 

@@ -101,8 +101,10 @@ fn for_people(report: &StatusReport) -> String {
     };
     let known = [
         named("waiting", &report.waiting),
+        report.transfers.iter().map(|transfer| format!("transfer: {transfer}\n")).collect(),
         named("ignore", &report.ignoring),
         named("notice", &report.notices),
+        named("history", report.history_words().as_slice()),
     ]
     .concat();
     let mut text = format!("{}\n{}", report.verdict_text(), report.nodes_text());

@@ -131,6 +131,8 @@ fn report(
         process: process_usage::report(started),
         data_dir: None,
         state_dir: None,
+        transfers: store.transfers.iter().map(Into::into).collect(),
+        scrub: store.scrub.clone(),
     }
 }
 
@@ -290,6 +292,17 @@ fn counters(
         ("fetch_failures", counters.fetch_failures),
         ("digest_differences", counters.digest_differences),
         ("space_shortages", counters.space_shortages),
+        ("content_sent", store.transferred.sent),
+        ("content_received", store.transferred.received),
+        ("content_reused", store.transferred.reused),
+        ("rotten", store.rotten),
+        ("transfers", u64::try_from(store.transfers.len()).unwrap_or(u64::MAX)),
+        (
+            "transfer_bytes_left",
+            store.transfers.iter().map(|it| it.size.saturating_sub(it.present)).sum(),
+        ),
+        ("history_versions", store.history_versions),
+        ("history_bytes", store.history_bytes),
     ];
     if let Some(WatcherState { counts: watch, .. }) = watch {
         let wide = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);

@@ -12,7 +12,8 @@ use crate::exit::{CliError, Exit};
 use crate::files::{self, LockArguments};
 use crate::{
     accounts, barriers, cluster, completions, conflicts, doctor, holds, manual, member, output,
-    pause, recover, setup, start, status, suggest, token, top, upgrade, versions, why,
+    pause, recover, scrub, setup, start, status, suggest, token, top, transfers, upgrade, versions,
+    why,
 };
 
 /// The actions of `pickbox node`.
@@ -101,6 +102,9 @@ fn dispatch(command: Option<ToolCommand>) -> Result<Exit, CliError> {
         Some(ToolCommand::Recover(arguments)) => recover::run(&arguments),
         Some(ToolCommand::Pause(arguments)) => pause::pause(&arguments),
         Some(ToolCommand::Resume(arguments)) => pause::resume(&arguments),
+        Some(ToolCommand::Transfers(arguments)) => transfers::transfers(&arguments),
+        Some(ToolCommand::Scrub(arguments)) => scrub::scrub(&arguments),
+        Some(ToolCommand::Fsck(arguments)) => scrub::fsck(&arguments),
         Some(ToolCommand::Held(arguments)) => holds::held(&arguments),
         Some(ToolCommand::Approve(arguments)) => holds::approve(&arguments),
         Some(ToolCommand::Reject(arguments)) => holds::reject(&arguments),

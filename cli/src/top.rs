@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::client::Target;
 use pickbox_admin::table::{Side, bytes_words, table};
+use pickbox_admin::transfers::transfers_table;
 use pickbox_admin::{ClusterVerdict, StatusReport, json};
 use pickbox_raft::clock;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -159,6 +160,9 @@ fn frame(report: &StatusReport, rates: Rates) -> String {
         rates.syncs,
         rates.messages,
     );
+    if !report.transfers.is_empty() {
+        text.extend(["\n", &transfers_table(&report.transfers)]);
+    }
     if !report.busiest.is_empty() {
         let head = ["BYTES IN THE LAST HOUR", "BUSIEST PATHS"].map(str::to_owned).to_vec();
         let row = |busy: &pickbox_admin::status::BusyPath| {

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, ErrorKind};
 use std::ops::Bound;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use mio::{Events, Poll, Token};
@@ -88,6 +88,8 @@ pub enum BulkEvent {
         from: NodeId,
         /// The content.
         bytes: Vec<u8>,
+        /// When it was read from the connection.
+        arrived: Instant,
     },
     /// After [`BulkError::Busy`]: the queue has room again.
     Drained(NodeId),
@@ -101,6 +103,12 @@ pub struct BulkHandle {
 }
 
 impl BulkHandle {
+    /// The protocol that a connected peer speaks.
+    #[must_use]
+    pub fn protocol(&self, of: NodeId) -> Option<Protocol> {
+        self.queues.lock().by_peer.get(&of)?.protocol
+    }
+
     /// Checks whether a message can be sent now.
     ///
     /// # Errors
@@ -449,7 +457,12 @@ impl Bulk {
                 };
                 self.notices.insert(id, next);
                 if next.is_reported && !notice.is_reported {
-                    self.queues.lock().by_peer.insert(id, PeerQueue::default());
+                    let reader = self.readers.values().find(|reader| reader.from == id);
+                    let protocol = reader.and_then(|reader| reader.stream.agreed());
+                    self.queues
+                        .lock()
+                        .by_peer
+                        .insert(id, PeerQueue { protocol, ..PeerQueue::default() });
                 }
                 if self.deliver(event, 0).is_some() {
                     return Some(End::Asked);
@@ -563,7 +576,10 @@ impl Bulk {
             if let Some((_, bytes)) = reader.parser.next_frame().map_err(|e| e.to_string())? {
                 let size = bytes.len();
                 self.served = token;
-                if self.deliver(BulkEvent::Message { from, bytes }, size).is_some() {
+                if self
+                    .deliver(BulkEvent::Message { from, bytes, arrived: clock::now() }, size)
+                    .is_some()
+                {
                     return Ok(BulkReadOutcome::Unheard);
                 }
                 continue;

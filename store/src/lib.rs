@@ -44,5 +44,5 @@ pub use pickbox_fs::lease;
 pub use pickbox_types::{
     access_list, breaker, bytes, content_id, counters, data_loss, digest, files, git_index, hasher,
     history_rows, ignored, locks, name, node_status, observation, op, owner, reconcile, record,
-    requests, sessions, status, time, why, xattr,
+    requests, scrub, sessions, status, time, transfers, why, xattr,
 };

@@ -1,42 +1,91 @@
 //! Finds a content on this disk. The content worker asks on its own thread, and the last commit of the index answers.
 //! The answer may be stale, so the reader verifies what it reads.
 
+use std::ops::Range;
+
 use crate::content_id::ContentId;
-use crate::contents::worker::ContentLocator;
 use crate::folder::Stat;
 use crate::index::{IndexError, Reader};
 use crate::name::RelPath;
-use crate::placed::{ReadTables, Seen};
+use crate::placed::{LocalId, Placed, ReadTables};
 
-/// Most paths in one answer.
+/// Most files in one answer.
 const PLACES_MAX: usize = 4;
+/// Files of the log whose rows are looked at for one content. This node may have placed only some of them.
+const CANDIDATES_MAX: usize = 16;
+/// Rows in one page.
+const PAGE_ROWS: usize = 128;
 
-/// A function that looks up contents in the committed rows.
-#[must_use]
-pub fn locator(reader: Reader) -> ContentLocator {
-    Box::new(move |content| {
-        places(&reader, content).unwrap_or_else(|error| {
-            log::warn!("event=locate_failed content={content} error=\"{error}\"");
-            Vec::new()
-        })
-    })
+/// A file of the folder, as its row describes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalFile {
+    /// Its row.
+    pub row: LocalId,
+    /// Its path.
+    pub path: RelPath,
+    /// Its `stat` when it was seen last.
+    pub stat: Stat,
+    /// Its content then.
+    pub content: ContentId,
 }
 
-fn places(reader: &Reader, content: ContentId) -> Result<Vec<(RelPath, Stat)>, IndexError> {
-    let files = reader.holders_of_content(content, PLACES_MAX)?;
-    if files.is_empty() {
-        return Ok(Vec::new());
-    }
-    let Some(tables) = ReadTables::open(reader)? else { return Ok(Vec::new()) };
-    let mut found = Vec::new();
-    for file in files {
-        let Some(row) = tables.of_file(file)? else { continue };
-        if row.content() != Some(content) {
-            continue;
+/// The files of the folder, as far as the engine knows them. All methods fail when the index does.
+#[expect(clippy::missing_errors_doc, reason = "the same for all methods")]
+pub trait Catalog {
+    /// Some files that hold a content.
+    fn holders(&self, content: ContentId) -> Result<Vec<LocalFile>, IndexError>;
+
+    /// The files among the first few of these rows. Those rows are taken off the range.
+    fn next_files(&self, rows: &mut Range<u64>) -> Result<Vec<LocalFile>, IndexError>;
+
+    /// A number above those of all rows.
+    fn rows_end(&self) -> Result<u64, IndexError>;
+}
+
+impl Catalog for Reader {
+    fn holders(&self, content: ContentId) -> Result<Vec<LocalFile>, IndexError> {
+        // A node that lags still has versions in its folder that the log has displaced.
+        let mut found = Vec::new();
+        for candidates in [Self::holders_of_content, Self::former_holders_of_content] {
+            let files = candidates(self, content, CANDIDATES_MAX)?;
+            let tables = if files.is_empty() { None } else { ReadTables::open(self)? };
+            let Some(tables) = tables else { continue };
+            for file in files {
+                if let Some((id, row)) = tables.of_file(file)?
+                    && row.content() == Some(content)
+                    && found.len() < PLACES_MAX
+                {
+                    found.extend(local_file(&tables, id, &row)?);
+                }
+            }
+            if !found.is_empty() {
+                break;
+            }
         }
-        if let (Some(Seen { stat, .. }), Some(path)) = (&row.seen, tables.path_of(&row)?) {
-            found.push((path, *stat));
-        }
+        Ok(found)
     }
-    Ok(found)
+
+    fn next_files(&self, rows: &mut Range<u64>) -> Result<Vec<LocalFile>, IndexError> {
+        let (asked, mut files) = (std::mem::replace(rows, rows.end..rows.end), Vec::new());
+        let Some(tables) = ReadTables::open(self)? else { return Ok(files) };
+        for row in tables.rows(asked)?.take(PAGE_ROWS) {
+            let (id, row) = row?;
+            rows.start = id.get() + 1;
+            files.extend(local_file(&tables, id, &row)?);
+        }
+        Ok(files)
+    }
+
+    fn rows_end(&self) -> Result<u64, IndexError> {
+        ReadTables::open(self)?.map_or(Ok(0), |tables| tables.end())
+    }
+}
+
+fn local_file(
+    tables: &ReadTables,
+    id: LocalId,
+    row: &Placed,
+) -> Result<Option<LocalFile>, IndexError> {
+    let (Some(content), Some(seen)) = (row.content(), &row.seen) else { return Ok(None) };
+    Ok(tables.path_of(row)?.map(|path| LocalFile { row: id, path, stat: seen.stat, content }))
 }

@@ -376,6 +376,27 @@ async function showConflicts(report) {
   }
 }
 
+function showTransfers(report) {
+  const transfers = report.transfers ?? [];
+  const figure = (text) => make('td', { class: 'figure' }, text);
+  const left = (seconds) => (seconds < 120 ? `${seconds} s` : `${number(Math.floor(seconds / 60))} min`);
+  const row = (transfer) => {
+    const ends = [transfer.nodes.join(', '), report.node_id];
+    return make(
+      'tr',
+      {},
+      make('td', { class: 'path mono' }, transfer.path === null ? '–' : pathText(transfer.path)),
+      make('td', {}, (transfer.direction === 'in' ? ends : ends.reverse()).join(' → ')),
+      figure(`${bytes(transfer.done_bytes)} of ${bytes(transfer.size)}`),
+      figure(bytes(transfer.reused_bytes)),
+      figure(`${bytes(transfer.bytes_per_second)}/s`),
+      figure(transfer.seconds_left === null ? '–' : left(transfer.seconds_left)),
+    );
+  };
+  $('transfers-part').hidden = transfers.length === 0;
+  $('transfers').replaceChildren(...transfers.map(row));
+}
+
 function showHeld(report) {
   const held = report.nodes.flatMap((node) => (node.holds ?? []).map((hold) => ({ node: node.node_id, ...hold })));
   const key = JSON.stringify(held);
@@ -487,6 +508,7 @@ function show(report) {
   showFlow(report);
   showSpread(report);
   showHeld(report);
+  showTransfers(report);
   showConflicts(report);
   for (const part of document.querySelectorAll('[data-names]')) part.hidden = !report.entrusted;
   $('stranger').hidden = report.entrusted;

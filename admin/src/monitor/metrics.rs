@@ -129,6 +129,38 @@ pub const METRICS: &[Metric] = &[
     counter("bytes_sent", "pickbox_sent_bytes_total", "Bytes sent to other nodes."),
     counter("wal_syncs", "pickbox_log_syncs_total", "Syncs of the log."),
     counter("wal_bytes", "pickbox_log_written_bytes_total", "Bytes written to the log."),
+    counter(
+        "content_sent",
+        "pickbox_content_sent_bytes_total",
+        "Bytes of contents sent beside the log, after compression.",
+    ),
+    counter(
+        "content_received",
+        "pickbox_content_received_bytes_total",
+        "Bytes of contents received beside the log, as they were sent.",
+    ),
+    counter(
+        "content_reused",
+        "pickbox_content_reused_bytes_total",
+        "Bytes of arriving files that were found on this disk.",
+    ),
+    counter(
+        "rotten",
+        "pickbox_rotten_files_total",
+        "Files whose bytes changed while size and times did not.",
+    ),
+    gauge("transfers", "pickbox_transfers", "Large files on their way to or from this node."),
+    gauge(
+        "transfer_bytes_left",
+        "pickbox_transfer_remaining_bytes",
+        "Bytes that the transfers still lack.",
+    ),
+    gauge(
+        "history_versions",
+        "pickbox_history_versions",
+        "Old versions whose bytes are on this disk.",
+    ),
+    gauge("history_bytes", "pickbox_history_bytes", "The space that old versions take."),
     gauge("log_first", "pickbox_log_first_index", "The first entry that the log still has."),
     gauge("log_last", "pickbox_log_last_index", "The last entry of the log."),
     gauge("records", "pickbox_records", "Files, directories and symlinks that the cluster has."),

@@ -70,6 +70,7 @@ impl Node for FakeNode {
             Request::Flush { .. } => ticket.answer(Ok(Reply::UpTo { index: 7 })),
             Request::Held => ticket.answer(Ok(Reply::Holds(Vec::new()))),
             Request::Pause(..) => ticket.answer(Ok(Reply::Paused(None))),
+            Request::Scrub(_) => ticket.answer(Ok(Reply::Scrubbing)),
             Request::Resume(_) => ticket.answer(Ok(Reply::Resumed(true))),
             Request::Decide(verdict, _) => ticket.answer(Ok(Reply::Decided(verdict, 2))),
         }
@@ -134,6 +135,8 @@ pub(crate) fn report() -> StatusReport {
         }],
         is_live: true,
         data_dir: None,
+        transfers: Vec::new(),
+        scrub: None,
         state_dir: None,
         counters: std::collections::BTreeMap::new(),
         histograms: std::collections::BTreeMap::new(),

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 use std::path::Path;
+use std::time::Duration;
 
 use pickbox_admin::fits_socket;
 use pickbox_store::breaker::HoldRule;
@@ -37,7 +38,9 @@ pub(super) fn settings(options: &DaemonOptions) -> Vec<(&'static str, Option<Val
         StartMode::Join(Some(member)) => Some(text(&member.as_str())),
         _ => None,
     };
-    let scan_interval = watch.scan_every.map_or(0, |every| every.as_secs());
+    let seconds = |every: Option<Duration>| {
+        Some(Value::Integer(i64::try_from(every.unwrap_or_default().as_secs()).unwrap_or(i64::MAX)))
+    };
     vec![
         ("node-id", Some(text(&options.node_id))),
         ("host", Some(text(&options.listen_address.ip()))),
@@ -67,8 +70,10 @@ pub(super) fn settings(options: &DaemonOptions) -> Vec<(&'static str, Option<Val
         ("trace", options.trace.as_deref().and_then(path)),
         ("hold-deletes", Some(text(&hold_deletes(options.hold_rule)))),
         ("owners", Some(text(&if options.owner_rule == OwnerRule::Keep { "keep" } else { "own" }))),
-        ("scan-interval", Some(Value::Integer(i64::try_from(scan_interval).unwrap_or(i64::MAX)))),
+        ("scan-interval", seconds(watch.scan_every)),
         ("hot", Some(Value::Array(watch.hot.text().iter().map(text).collect()))),
+        ("bulk-rate", Some(text(&options.bulk_rate))),
+        ("scrub-interval", seconds(options.scrub_interval)),
         ("log-level", Some(text(&options.log_level.to_string().to_lowercase()))),
         ("sandbox", Some(text(&options.sandbox))),
     ]

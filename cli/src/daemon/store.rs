@@ -7,11 +7,11 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 use pickbox_raft::Parts;
 use pickbox_raft::disk::RealDisk;
 use pickbox_store::agreed::level;
+use pickbox_store::contents::chunk_index::{CHUNK_INDEX, ChunkIndex};
 use pickbox_store::contents::worker::{ContentParts, ContentWorker};
 use pickbox_store::contents::{ContentCommand, history::HistoryStore, staging};
-use pickbox_store::engine::{Engine, Fatal, FolderMismatch, StateDir};
+use pickbox_store::engine::{self, Engine, Fatal, FolderMismatch, StateDir};
 use pickbox_store::folder::{Accounts, Folder};
-use pickbox_store::{engine, locate};
 
 use crate::exit::{self, AnyError};
 use crate::options::DaemonOptions;
@@ -45,7 +45,6 @@ impl Store {
         let history = Arc::new(HistoryStore::open(state.child("history")?)?);
         let staging_dir = state.child("staging")?;
         let recovered = staging::recover(&staging_dir)?;
-        let locate = locate::locator(index.reader());
         let (contents, commands) = bounded(CONTENT_QUEUE_MAX);
         let (events, content_events) = bounded(CONTENT_QUEUE_MAX);
         let (to_engine, peers) = bounded(PAGES_MAX);
@@ -56,7 +55,10 @@ impl Store {
             staging: staging_dir,
             recovered,
             history: history.clone(),
-            locate,
+            catalog: Box::new(index.reader()),
+            chunks: ChunkIndex::new(state.path_of(CHUNK_INDEX)),
+            rate_limit: options.bulk_rate.limit(),
+            scrub_interval: options.scrub_interval,
             wire: Box::new(parts.bulk_handle.clone()),
             messages: parts.bulk_events.clone(),
             commands,

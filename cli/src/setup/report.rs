@@ -81,6 +81,13 @@ impl SetupReport {
         let addr =
             if admin == ADDRESS_DEFAULT { String::new() } else { format!(" --addr {admin}") };
         let count = report.members.len();
+        if count > 1 && (!report.is_live || report.pending > 0) {
+            text.extend([
+                "Files are still arriving: `pickbox wait --timeout 86400",
+                &addr,
+                "` shows how far they are.\n",
+            ]);
+        }
         // Writing to a String cannot fail.
         let _ = match next {
             Some(next) => write!(

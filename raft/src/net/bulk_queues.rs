@@ -32,6 +32,8 @@ pub(crate) struct PeerQueue {
     pub(crate) bytes: usize,
     /// Whether a sender was refused because the queue was full.
     pub(crate) was_full: bool,
+    /// The protocol of the peer's connection.
+    pub(crate) protocol: Option<Protocol>,
 }
 
 /// Requests to the bulk thread.

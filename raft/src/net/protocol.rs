@@ -20,9 +20,11 @@ impl Protocol {
     pub const V3: Self = Self(3);
     /// Greetings include the version of the program.
     pub const V4: Self = Self(4);
+    /// Contents are sent in chunks, and compressed.
+    pub const V5: Self = Self(5);
 
     /// All versions that this program supports, the newest first.
-    pub(crate) const SUPPORTED: [Self; 2] = [Self::V4, Self::V3];
+    pub(crate) const SUPPORTED: [Self; 3] = [Self::V5, Self::V4, Self::V3];
     /// The oldest supported version.
     pub(crate) const OLDEST: Self = {
         let [.., oldest] = Self::SUPPORTED;

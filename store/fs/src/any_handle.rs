@@ -210,6 +210,10 @@ impl FileHandle {
         either!(self, handle => handle.reserve(bytes))
     }
 
+    pub(super) fn resize(&self, bytes: u64) -> Result<()> {
+        either!(self, handle => handle.resize(bytes))
+    }
+
     pub(super) fn punch_hole(&self, offset: u64, bytes: u64) -> Result<()> {
         match self {
             Self::Kernel(handle) => handle.punch_hole(offset, bytes),

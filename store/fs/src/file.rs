@@ -139,7 +139,15 @@ impl File {
         self.handle.reserve(bytes)
     }
 
-    /// Asks the kernel to start writing these bytes to the disk.
+    /// Sets its size.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn resize(&self, bytes: u64) -> Result<(), Errno> {
+        self.handle.resize(bytes)
+    }
+
+    /// Asks the kernel to start writing these bytes to the disk, and to drop those that are there from its cache.
     pub fn write_behind(&self, offset: u64, bytes: u64) {
         self.handle.write_behind(offset, bytes);
     }

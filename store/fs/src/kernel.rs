@@ -73,6 +73,8 @@ pub(super) enum OpenMode {
     Directory,
     /// A file, for reading.
     Read,
+    /// A file, for reading and writing.
+    Update,
     /// A new file with mode 0600, for reading and writing.
     Create,
     /// Any entry, only for metadata (`O_PATH`): it is not opened for reading, so no device wakes
@@ -85,6 +87,7 @@ impl OpenMode {
         match self {
             Self::Directory => (OPEN_DIRECTORY, Mode::empty()),
             Self::Read => (OPEN_READ, Mode::empty()),
+            Self::Update => (OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty()),
             Self::Create => (OPEN_NEW, Mode::RUSR | Mode::WUSR),
             Self::Metadata => (OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty()),
         }
@@ -400,6 +403,10 @@ impl FileHandle {
     /// Reserves `bytes` on the disk and sets the size to that.
     pub(super) fn reserve(&self, bytes: u64) -> Result<()> {
         rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, bytes)
+    }
+
+    pub(super) fn resize(&self, bytes: u64) -> Result<()> {
+        rustix::fs::ftruncate(&self.0, bytes)
     }
 
     /// Frees the space of these bytes; they read as zeros afterwards.

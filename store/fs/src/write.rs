@@ -55,6 +55,15 @@ impl Dir {
         opened.map(|handle| File { handle }).map_err(|errno| self.error(name, errno))
     }
 
+    /// Opens one of the daemon's own files for reading and writing.
+    ///
+    /// # Errors
+    /// `Absent`, `Blocked`.
+    pub fn open_ours(&self, name: &Name) -> Result<File> {
+        let opened = self.handle.open_beneath(self.entry(name)?, OpenMode::Update);
+        opened.map(|handle| File { handle }).map_err(|errno| self.error(name, errno))
+    }
+
     /// Creates a whole new file: content, owner, extended attributes, rights and time, in this
     /// order, so that nobody can ever read what the finished file would not let them. Not synced.
     /// The file appears under its name when it is complete; until then it is called [`UNFINISHED_FILE`],

@@ -245,6 +245,33 @@ impl HistoryStore {
         }
     }
 
+    /// Whether a spare copy of this size fits. It must not push out old versions, so it gets half of the share.
+    pub(crate) fn has_room_for_spare(&self, size: u64) -> bool {
+        let Usage { mut held, limit, .. } = *self.usage();
+        held.add(size);
+        held.is_within(HistorySize { objects: limit.objects / 2, bytes: limit.bytes / 2 })
+    }
+
+    /// Makes a test independent of how full its disk is.
+    #[cfg(test)]
+    pub(crate) fn unlimited(self) -> Self {
+        self.usage().limit = HistorySize::ALL;
+        self
+    }
+
+    /// The entries of the group for hashes that begin with this byte: objects, or names that are none.
+    pub(crate) fn group(&self, byte: u8) -> Result<Vec<Result<ContentId, Name>>, FolderError> {
+        let dir = match self.dir.open_dir(&Name::made(format!("{byte:02x}"))) {
+            Err(FolderError::Absent(_)) => return Ok(Vec::new()),
+            other => other?,
+        };
+        let object = |name: Name| {
+            let content = std::str::from_utf8(name.as_bytes()).ok().and_then(ContentId::parse_hex);
+            content.filter(|content| content.0.first() == Some(&byte)).ok_or(name)
+        };
+        dir.list()?.map(|entry| Ok(object(entry?.name))).collect()
+    }
+
     /// Whether there is an object of this content. Does not read it.
     #[must_use]
     pub fn has(&self, content: ContentId) -> bool {

@@ -83,3 +83,9 @@ pub(crate) fn read_exact(file: &File, buffer: &mut [u8], offset: u64) -> Result<
         _ => ReadError::Unreadable(error.to_string()),
     })
 }
+
+/// The start of the buffer, as long as the rest of a file if that fits.
+pub(crate) fn slice_of(buffer: &mut [u8], rest: u64) -> &mut [u8] {
+    let len = usize::try_from(rest).unwrap_or(usize::MAX).min(buffer.len());
+    buffer.get_mut(..len).unwrap_or_default()
+}

@@ -1,13 +1,15 @@
 //! The messages between the content workers of two nodes.
 //!
-//! A frame is one version byte and a postcard-encoded [`Message`]. In [`Message::Piece`] and [`Message::Small`], raw
-//! bytes follow. See docs/format.md.
+//! A frame is one version byte and a postcard-encoded [`Message`]. In [`Message::Piece`], [`Message::Small`] and
+//! [`Message::Chunks`], raw bytes follow. See docs/format.md.
 
 use pickbox_raft::core::ids::{Incarnation, Index};
 use serde::{Deserialize, Serialize};
 
+use super::chunks::{Chunk, decode_page};
 use super::{PIECE_BYTES, SMALL_BATCH_BYTES, SMALL_BATCH_COUNT, Ticket};
 use crate::content_id::ContentId;
+use crate::name::RelPath;
 
 /// The version of this protocol.
 pub const VERSION: u8 = 1;
@@ -18,6 +20,16 @@ pub const FRAME_BYTES_MAX: usize = HEADER_BYTES_MAX + PIECE_BYTES;
 
 const _: () = assert!(SMALL_BATCH_BYTES <= PIECE_BYTES);
 const _: () = assert!(SMALL_BATCH_COUNT * 40 + 64 <= HEADER_BYTES_MAX);
+
+/// What a peer understands.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Dialect {
+    /// The messages up to [`Message::Over`].
+    #[default]
+    WholeFiles,
+    /// All messages, and [envelopes](super::envelope).
+    Chunks,
+}
 
 /// An offer, identified by the run of its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -140,6 +152,40 @@ pub enum Message {
         /// The newest entry that the offering node had applied.
         after: Index,
     },
+    /// A request for a page of the list of chunks. The answer waits until the file is read that far.
+    GetChunks {
+        /// What to list.
+        source: Source,
+        /// Where the first chunk begins.
+        offset: u64,
+    },
+    /// A page of the list of chunks, which follows the header.
+    Chunks {
+        /// What is listed.
+        source: Source,
+        /// Where the first chunk begins.
+        offset: u64,
+        /// Where the last one ends.
+        end: u64,
+    },
+    /// Follows an offer of a file of the folder.
+    About {
+        /// The offer.
+        id: OfferId,
+        /// The file. It is only shown to people.
+        path: RelPath,
+        /// The former content of the file, which probably has most of its chunks.
+        basis: Option<ContentId>,
+    },
+    /// How much of an offer this node has.
+    Progress {
+        /// The offer.
+        id: OfferId,
+        /// The bytes in staging.
+        present: u64,
+        /// Those of them that it found on its own disk.
+        reused: u64,
+    },
 }
 
 /// Why a frame cannot be read.
@@ -198,6 +244,8 @@ fn check(message: &Message, payload: &[u8]) -> Result<(), BadFrame> {
         Message::Get { len, .. } => {
             payload.is_empty() && usize::try_from(*len).is_ok_and(|len| len <= PIECE_BYTES)
         }
+        Message::Chunks { offset, end, .. } => decode_page(*offset, payload)
+            .is_some_and(|page| page.last().map(Chunk::end) == Some(*end)),
         _ => payload.is_empty(),
     };
     ok.then_some(()).ok_or(BadFrame::Payload)

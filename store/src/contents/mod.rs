@@ -1,6 +1,6 @@
 //! Copies files that are too large for the log from node to node. The log only names them by their hash.
 //!
-//! **Offers.** A node with a new large file *offers* it. Its peers pull pieces of [`PIECE_BYTES`] from the live file,
+//! **Offers.** A node with a new large file *offers* it. Its peers pull pieces from the live file,
 //! write them to their staging directories, sync them, and answer `Have` with the SHA-256 of what they received. Once a
 //! majority of voters holds the same synced content, the engine gets [`ContentEvent::Held`] and may propose the change.
 //! So every content that the log names is on a majority of disks.
@@ -8,21 +8,30 @@
 //! **Fetches.** A node that lacks a content which the log names *fetches* it by its SHA-256 from any node that has it:
 //! in staging, in history, or as a live file.
 //!
-//! Receivers pull, so each limits what is on its way to it. After a lost connection, a transfer goes on from the last
-//! byte written. A restart forgets everything but the whole contents in staging.
+//! **Chunks.** In both cases the receiver first asks for the list of the content's chunks. It copies those that any file
+//! or old version on its disk has, and requests only the rest. Lists and their index are hints: a content gets its name
+//! from the SHA-256 of all its bytes.
+//!
+//! Receivers pull, so each limits what is on its way to it. After a lost connection or a restart, a transfer goes on
+//! with the chunks that it lacks.
 //!
 //! The modules, beginning with those that do no I/O:
 //!
-//! - [`message`]: the messages between peers.
+//! - [`message`], [`envelope`]: the messages between peers. [`chunks`]: where contents are cut.
 //! - [`machine`]: the protocol, with offers, pulls, fetches, windows and retries. No I/O, no clock.
-//! - [`staging`], [`history`]: the daemon's own files. `live_file`: the files of the user.
-//! - [`worker`]: the thread that connects them.
+//! - [`staging`], [`history`]: the daemon's own files. `live_file`: the files of the user. [`chunk_index`]: which of them
+//!   has a chunk.
+//! - [`worker`]: the thread that connects them, and scrubs the disk.
 
 pub use crate::hasher;
+pub mod chunk_index;
+pub mod chunks;
+pub mod envelope;
 pub mod history;
 pub(crate) mod live_file;
 pub mod machine;
 pub mod message;
+mod remnants;
 pub mod staging;
 pub mod wire;
 pub mod worker;
@@ -33,9 +42,12 @@ use serde::{Deserialize, Serialize};
 use self::message::{OfferId, OfferRefusal};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::folder::Stat;
+use crate::locate::LocalFile;
 use crate::name::{Name, RelPath};
+use crate::scrub::{ScrubKind, ScrubReport};
+use crate::transfers::{Direction, TransferCounts};
 
-/// Bytes of one piece.
+/// Bytes of one piece, at most.
 pub const PIECE_BYTES: usize = 1024 * 1024;
 /// Pieces requested from one peer and not received yet. This bounds what a peer queues for this node, and so the memory
 /// of both.
@@ -102,6 +114,8 @@ pub struct OfferRequest {
     pub file: OfferedFile,
     /// The `stat` of the file when the engine decided.
     pub expect: Stat,
+    /// The former content of the file.
+    pub basis: Option<ContentId>,
     /// All other members, including learners.
     pub peers: Vec<NodeId>,
     /// The majority that the change needs when it is proposed.
@@ -167,9 +181,13 @@ pub enum ContentCommand {
         /// The run.
         incarnation: Incarnation,
     },
-    /// Read a whole object of the history. If it does not hash to its name, it is removed and [`ContentEvent::Corrupt`]
-    /// follows.
+    /// Read the files that hold a content. [`ContentEvent::Corrupt`] or [`ContentEvent::Rotten`] follows for those
+    /// that have other bytes.
     Verify(ContentId),
+    /// A later version of this content is about to be fetched: its chunks should be in the index.
+    Basis(ContentId),
+    /// Check this node's disk now. Answered by [`ContentEvent::Scrubbed`].
+    Scrub(ScrubKind),
     /// Stop the thread.
     Stop,
 }
@@ -244,8 +262,47 @@ pub enum ContentEvent {
     Over(EndedOffer),
     /// A history object did not hash to its name and was removed.
     Corrupt(ContentId),
+    /// A file of the folder has other bytes than its row says, though its size and times are the same.
+    Rotten {
+        /// The file according to its row.
+        file: Box<LocalFile>,
+        /// The hash of its bytes.
+        found: ContentId,
+    },
+    /// The transfers under way, and the counts since the start. Sent twice a second while they change.
+    Transfers(Vec<TransferProgress>, TransferCounts),
+    /// How far [`ContentCommand::Scrub`] is.
+    Scrubbed(Box<ScrubReport>),
     /// The thread is about to end, for this reason.
     Stopped(String),
+}
+
+/// A transfer under way.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TransferProgress {
+    /// What is transferred, if that is known.
+    pub subject: Option<TransferSubject>,
+    /// Whether it comes or goes.
+    pub direction: Direction,
+    /// The nodes that send it, or the one that receives it.
+    pub peers: Vec<NodeId>,
+    /// The size of the content.
+    pub size: u64,
+    /// The bytes that the receiver has.
+    pub present: u64,
+    /// Those of them that it found on its own disk.
+    pub reused: u64,
+    /// By how many bytes a second `present` grows.
+    pub rate: u64,
+}
+
+/// What is transferred.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TransferSubject {
+    /// An offered file.
+    Path(RelPath),
+    /// A content. The engine knows which file has it.
+    Content(ContentId),
 }
 
 /// Why a request about a live file failed.

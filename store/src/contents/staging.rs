@@ -2,15 +2,16 @@
 //!
 //! - `t.ORIGIN.INCARNATION.TICKET`, `t.own.TICKET`, `t.content.SHA256`: partial. `t.draft.N`: written by the engine.
 //!   They hold only bytes that another node has or that were never acknowledged, so they are removed at start.
+//! - `t.rest.N`: a large partial file that is kept for the next attempt.
 //! - `f.SHA256`: bytes that were found under the name of another content, and set aside.
 //! - `c.SHA256`: a whole content. If it hashes to its name, it belongs to the daemon. If not, it was exchanged with a
 //!   file of the folder, and belongs to the user.
 
 use rustix::io::Errno;
 
-use super::PIECE_BYTES;
 use super::hasher::Hasher;
 use super::machine::{PullFailure, PullKey};
+use super::{PIECE_BYTES, remnants};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::folder::{Dir, File, FolderError, free_bytes};
 use crate::name::Name;
@@ -22,6 +23,9 @@ const WRITE_BEHIND_BYTES: u64 = 8 * 1024 * 1024;
 /// Bytes that an incoming content must leave free. If it took the last ones, the node would pause because of a file
 /// that it cannot place anyway.
 pub(crate) const LEFT_BYTES: u64 = 64 * 1024 * 1024;
+
+/// How the names of the engine's drafts begin.
+pub(crate) const DRAFT_PREFIX: &[u8] = b"t.draft.";
 
 /// Whether a content may come in.
 pub(crate) fn fits(size: u64, free_bytes: u64) -> bool {
@@ -55,17 +59,19 @@ pub enum Integrity {
     Foreign,
 }
 
-/// Cleans up staging before the worker starts. Partial files are removed. Whole ones are verified, and renamed to
+/// Cleans up staging before the worker starts. Partial files are removed or set aside. Whole ones are verified, and renamed to
 /// `f.SHA256` if they do not match their name, so that they are never placed. All other files are left as they are.
 ///
 /// # Errors
 /// When the directory cannot be read or changed.
 pub fn recover(dir: &Dir) -> Result<Vec<Recovered>, FolderError> {
     let mut found = Vec::new();
-    for listed in dir.list()? {
+    for listed in dir.list()?.collect::<Vec<_>>() {
         let name = listed?.name;
-        if name.as_bytes().starts_with(b"t.") {
+        if name.as_bytes().starts_with(DRAFT_PREFIX) || name.as_bytes().starts_with(b"t.own.") {
             dir.unlink(&name)?;
+        } else if name.as_bytes().starts_with(b"t.") {
+            remnants::set_aside(dir, &name)?;
         } else if let Some(content) = parse_staged(&name) {
             let file = dir.open_read(&name)?;
             let (actual, size) = hash_file(&file).map_err(|_| FolderError::Other {
@@ -98,7 +104,7 @@ fn set_aside(dir: &Dir, name: &Name, actual: ContentId) -> Result<(), FolderErro
     }
 }
 
-fn parse_staged(name: &Name) -> Option<ContentId> {
+pub(crate) fn parse_staged(name: &Name) -> Option<ContentId> {
     let hex = name.as_bytes().strip_prefix(b"c.")?;
     ContentId::parse_hex(std::str::from_utf8(hex).ok()?)
 }
@@ -155,17 +161,37 @@ impl Partial {
             // It is written by one call, which tells as soon whether there is room.
             return Ok(partial);
         }
-        match partial.file.reserve(size) {
-            // A file system that cannot reserve space reports a full disk later.
-            Ok(()) | Err(Errno::OPNOTSUPP) => Ok(partial),
-            Err(errno) => {
-                partial.remove(dir);
-                Err(errno_failure(errno))
-            }
-        }
+        partial.reserve().inspect_err(|_| partial.remove(dir))?;
+        Ok(partial)
     }
 
-    /// Takes over a whole file that has another name in this directory. Its bytes are still to be counted.
+    fn reserve(&self) -> Result<(), PullFailure> {
+        let reserved = match self.file.reserve(self.size) {
+            // A file system that cannot reserve space reports a full disk later.
+            Err(Errno::OPNOTSUPP) => self.file.resize(self.size),
+            other => other,
+        };
+        reserved.map_err(errno_failure)
+    }
+
+    /// Makes it share the blocks of a file of any size, and keeps its own size. False if the file system cannot.
+    pub(crate) fn rebase(&self, basis: &File) -> Result<bool, PullFailure> {
+        // ioctl_ficlone(2) takes an unaligned end of the source only as the end of the target.
+        self.file.resize(0).map_err(errno_failure)?;
+        let is_cloned = self.file.clone_from(basis);
+        if is_cloned {
+            self.file.resize(self.size).map_err(errno_failure)?
+        } else {
+            self.reserve()?
+        }
+        Ok(is_cloned)
+    }
+
+    pub(crate) fn name(&self) -> &Name {
+        &self.name
+    }
+
+    /// Takes over a file of this size that has another name in this directory. Its bytes are still to be counted.
     pub(crate) fn take(
         dir: &Dir,
         key: PullKey,
@@ -174,11 +200,11 @@ impl Partial {
     ) -> Result<Self, PullFailure> {
         let name = partial_name(key).ok_or(PullFailure::Disk)?;
         dir.rename_no_replace(from, dir, &name).map_err(failure)?;
-        let file = dir.open_read(&name).map_err(failure)?;
+        let file = dir.open_ours(&name).map_err(failure)?;
         Ok(Self { name, file, size, written: 0, flushed: 0, hasher: Hasher::default() })
     }
 
-    /// Bytes written, from the start.
+    /// Bytes written and hashed, from the start.
     pub(crate) fn written(&self) -> u64 {
         self.written
     }
@@ -198,26 +224,31 @@ impl Partial {
         &self.file
     }
 
-    /// Appends bytes. Blocks of zeros give their reserved space back, so a sparse file stays sparse.
+    /// Appends bytes.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), PullFailure> {
+        self.write_at(bytes, self.written)?;
+        self.count(bytes);
+        Ok(())
+    }
+
+    /// Writes bytes without counting them. Blocks of zeros give their reserved space back, so a sparse file stays sparse.
+    pub(crate) fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), PullFailure> {
         let written = if self.size <= INLINE_BYTES_MAX {
             // Its size is not set ahead, so a hole at its end would be missing.
-            self.file.write_all_at(bytes, self.written)
+            self.file.write_all_at(bytes, offset)
         } else {
-            self.file.write_sparse_at(bytes, self.written)
+            self.file.write_sparse_at(bytes, offset)
         };
-        written.map_err(|error| io_failure(&error))?;
-        self.count(bytes);
-        if self.written - self.flushed >= WRITE_BEHIND_BYTES {
-            self.write_behind();
-        }
-        Ok(())
+        written.map_err(|error| io_failure(&error))
     }
 
     /// Counts the next bytes, which are in the file already.
     pub(crate) fn count(&mut self, bytes: &[u8]) {
         self.hasher.update(bytes);
         self.written += u64::try_from(bytes.len()).unwrap_or_default();
+        if self.written - self.flushed >= WRITE_BEHIND_BYTES {
+            self.write_behind();
+        }
     }
 
     /// Asks the kernel to start writing the new bytes to disk.

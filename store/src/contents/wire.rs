@@ -2,9 +2,15 @@
 
 use pickbox_raft::bulk::{BulkError, BulkHandle};
 use pickbox_raft::core::ids::NodeId;
+use pickbox_raft::net::Protocol;
+
+use super::message::Dialect;
 
 /// Sends messages to peers: over the bulk connections, or over a simulated network in tests.
 pub trait Wire {
+    /// What a connected peer understands.
+    fn dialect(&self, of: NodeId) -> Dialect;
+
     /// Whether a message can be queued now.
     ///
     /// # Errors
@@ -19,6 +25,10 @@ pub trait Wire {
 }
 
 impl Wire for BulkHandle {
+    fn dialect(&self, of: NodeId) -> Dialect {
+        if self.protocol(of) >= Some(Protocol::V5) { Dialect::Chunks } else { Dialect::WholeFiles }
+    }
+
     fn room(&self, to: NodeId) -> Result<(), BulkError> {
         Self::room(self, to)
     }

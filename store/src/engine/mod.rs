@@ -31,6 +31,7 @@ mod queue;
 mod row_view;
 mod rows;
 mod run;
+mod scrub;
 mod sightings;
 mod state;
 #[cfg(test)]

@@ -14,6 +14,7 @@ use crate::engine::inbound::Inbound;
 use crate::engine::lifecycle::{Journal, Lifecycle, StartPhase};
 use crate::engine::outbound::{Contents, Outbound};
 use crate::engine::ports::Outgoing;
+use crate::engine::scrub::Scrubs;
 use crate::engine::sightings::Sightings;
 use crate::index::Index;
 use crate::placed::LocalId;
@@ -37,6 +38,7 @@ pub struct Engine {
     pub(super) inbound: Inbound,
     pub(super) contents: Contents,
     pub(super) lifecycle: Lifecycle,
+    pub(super) scrubs: Scrubs,
     pub(super) metrics: Metrics,
 }
 

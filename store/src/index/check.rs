@@ -24,7 +24,7 @@ pub struct Sums {
     pub copies: u64,
 }
 
-/// Reads all rows, which is slow: for tests and for `scrub`.
+/// Reads all rows, which is slow: for tests and for `fsck`.
 ///
 /// # Errors
 /// When the database fails.

@@ -324,6 +324,31 @@ impl Reader {
         Ok(move |id| tables::record(&records, id))
     }
 
+    /// Up to `limit` files that had this content once, the latest first.
+    pub(crate) fn former_holders_of_content(
+        &self,
+        content: ContentId,
+        limit: usize,
+    ) -> Result<Vec<FileId>, IndexError> {
+        let txn = self.begin()?;
+        let keys = match txn.open_table(LIVE.history_keys) {
+            Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
+            other => other?,
+        };
+        let first = HistoryFilter::Content(content).prefix();
+        let last = [first.as_slice(), &[u8::MAX; 12]].concat();
+        let mut files = Vec::new();
+        for row in keys.range::<&[u8]>(first.as_slice()..=last.as_slice())?.rev().take(limit) {
+            let key =
+                row?.0.value().strip_prefix(first.as_slice()).and_then(HistoryKey::from_bytes);
+            let key = key.ok_or(IndexError::Corrupt("a key of the history"))?;
+            files.extend(
+                tables::history_row(&txn.open_table(LIVE.history)?, key)?.map(|row| row.file),
+            );
+        }
+        Ok(files)
+    }
+
     /// As [`Index::holders_of_content`].
     ///
     /// # Errors

@@ -21,7 +21,7 @@ impl StorageBackend for FileBackend {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        Ok(self.0.resize_simulated(len)?)
+        Ok(self.0.resize(len)?)
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -368,11 +368,15 @@ impl ReadTables {
     ///
     /// # Errors
     /// When the database fails.
-    pub fn of_file(&self, file: FileId) -> Result<Option<Placed>, IndexError> {
-        match self.files.get(file.to_bytes().as_slice())? {
-            Some(id) => self.get(LocalId(id.value())),
-            None => Ok(None),
-        }
+    pub fn of_file(&self, file: FileId) -> Result<Option<(LocalId, Placed)>, IndexError> {
+        let Some(id) = self.files.get(file.to_bytes().as_slice())? else { return Ok(None) };
+        let id = LocalId(id.value());
+        Ok(self.get(id)?.map(|row| (id, row)))
+    }
+
+    /// A number above those of all rows.
+    pub(crate) fn end(&self) -> Result<u64, IndexError> {
+        Ok(self.rows.last()?.map_or(0, |(id, _)| id.value().saturating_add(1)))
     }
 
     fn get(&self, id: LocalId) -> Result<Option<Placed>, IndexError> {

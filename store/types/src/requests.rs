@@ -12,6 +12,7 @@ use crate::name::RelPath;
 use crate::node_status::NodeStatus;
 use crate::op::{Refusal, Take};
 use crate::record::{Body, FileId};
+use crate::scrub::ScrubKind;
 use crate::status::{HoldLine, StoreStatus};
 use crate::time::Time;
 use crate::why::WhyReport;
@@ -118,6 +119,8 @@ pub enum Query {
     Reject(HoldChoice),
     /// Pause for this reason; `None`: resume.
     SetPause(Scope, Option<String>),
+    /// Begin a scrub. The status tells how far it is.
+    Scrub(ScrubKind),
     /// Explain the state of a path.
     Why(RelPath),
     /// Raise the level of the log to the newest one that every member supports.
@@ -159,6 +162,8 @@ pub enum HoldChoice {
 pub enum Answer {
     /// To [`Query::SetPause`]: done. If there was a pause before: the node that ordered it, and its reason.
     PauseChanged(Option<(String, String)>),
+    /// To [`Query::Scrub`]: it is running.
+    Scrubbing,
     /// Committed at this index.
     Committed(Index),
     /// The log has the operation, and refused it for this reason.

@@ -5,6 +5,8 @@ use pickbox_raft::core::ids::Index;
 use crate::counters::Counters;
 use crate::name::RelPath;
 use crate::node_status::{DiskSpace, OverdueWork, ReplicationLatency, Rules};
+use crate::scrub::ScrubReport;
+use crate::transfers::{TransferCounts, TransferLine};
 
 /// Deletions that are held together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,4 +75,16 @@ pub struct StoreStatus {
     pub rules: Rules,
     /// Its wall clock, in milliseconds since 1970.
     pub wall_ms: u64,
+    /// Large files on their way to or from this node.
+    pub transfers: Vec<TransferLine>,
+    /// Their bytes since the start.
+    pub transferred: TransferCounts,
+    /// The number of old versions whose bytes are on this disk.
+    pub history_versions: u64,
+    /// The space that they take.
+    pub history_bytes: u64,
+    /// Rotten files found since the start.
+    pub rotten: u64,
+    /// The last scrub that was ordered in this run.
+    pub scrub: Option<ScrubReport>,
 }

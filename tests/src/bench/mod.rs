@@ -27,6 +27,7 @@ mod growth;
 mod log;
 mod puts;
 mod scan;
+mod transfers;
 mod work;
 
 use std::fs;
@@ -38,6 +39,7 @@ pub use catch_up::catch_up;
 pub use figures::{Row, table};
 pub use growth::{growth, many_nodes};
 pub use scan::{ScanPlan, scan};
+pub use transfers::transfers;
 
 /// What is measured how often, from the environment.
 #[derive(Clone, Copy, Debug)]

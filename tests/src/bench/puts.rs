@@ -61,11 +61,11 @@ pub(super) fn measure(cluster: &Cluster, root: &Path, count: usize, seconds: usi
     for round in 0..ROUNDS {
         floors.push(floor::log_sync(root, count));
         let leader = cluster.daemon(cluster.leader()).door();
-        let before = wal_syncs(cluster);
+        let before = cluster.counter_sum("wal_syncs");
         let alone = alone(&mut Client::new(vec![leader.clone()], 0), round, count);
-        let between = wal_syncs(cluster);
+        let between = cluster.counter_sum("wal_syncs");
         let (per_second, done) = crowd(|_| Client::new(vec![leader.clone()], 0), round, seconds);
-        let after = wal_syncs(cluster);
+        let after = cluster.counter_sum("wal_syncs");
         let nodes = number(cluster.count());
         let per = |syncs: u64, commits: usize| number(syncs) / number(commits) / nodes;
         syncs.push((per(between - before, count), per(after - between, done)));
@@ -139,14 +139,6 @@ fn beside(who: &str, ours: &Side, theirs: &Side) -> Vec<Row> {
         times(99, "-"),
         Row::rates(&what, ours.per_second, theirs.per_second, "writes/s", ">= 3 x etcd"),
     ]
-}
-
-fn wal_syncs(cluster: &Cluster) -> u64 {
-    let of = |node| {
-        let report = cluster.status(node).expect("a status");
-        *report.counters.get("wal_syncs").expect("that counter")
-    };
-    cluster.running().into_iter().map(of).sum()
 }
 
 fn key(round: usize, client: usize, write: usize) -> String {

@@ -79,13 +79,7 @@ pub(super) fn latency(cluster: &Cluster, count: usize, floor: &Sample) -> Vec<Ro
 
 /// Log syncs and messages of all nodes since their start.
 fn counters(cluster: &Cluster) -> [u64; 2] {
-    ["wal_syncs", "messages_sent"].map(|key| {
-        let count = |node| {
-            let report = cluster.status(node).expect("a status");
-            *report.counters.get(key).unwrap_or_else(|| panic!("no counter {key}"))
-        };
-        cluster.running().into_iter().map(count).sum()
-    })
+    ["wal_syncs", "messages_sent"].map(|key| cluster.counter_sum(key))
 }
 
 /// Deletes the first files of [`latency`] in the same way.

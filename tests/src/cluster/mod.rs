@@ -261,6 +261,15 @@ impl Cluster {
         (0..self.count()).filter(|&number| self.daemons[number].is_running()).collect()
     }
 
+    /// A counter of `STATUS`, summed over the running nodes.
+    #[must_use]
+    pub fn counter_sum(&self, key: &str) -> u64 {
+        self.running()
+            .into_iter()
+            .map(|node| self.status(node).expect("a status").counters[key])
+            .sum()
+    }
+
     /// Ends a node without warning.
     pub fn kill(&mut self, number: usize) {
         self.daemons[number].signal(Signal::KILL);

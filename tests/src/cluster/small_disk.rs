@@ -54,6 +54,27 @@ impl SmallDisk {
         Self { at: at.to_owned() }
     }
 
+    /// Changes the first bytes of a file on the device, behind the back of the file system. It must be ext4 with blocks
+    /// of 4 KiB.
+    ///
+    /// # Panics
+    /// When the file has no block.
+    pub fn rot(&self, file: &Path) {
+        File::open(file).and_then(|file| file.sync_all()).expect("a file");
+        // FIBMAP; perl is part of every Debian.
+        let script = r#"open F, "<", $ARGV[0] or die $!; $b = pack("L", 0); ioctl(F, 1, $b) or die $!;
+            open D, "+<", $ARGV[1] or die $!; seek D, 4096 * (unpack("L", $b) or die), 0; print D "rot""#;
+        run(
+            "perl",
+            &[
+                "-e",
+                script,
+                &file.to_string_lossy(),
+                &self.at.with_extension("image").to_string_lossy(),
+            ],
+        );
+    }
+
     /// Takes every byte that is left.
     ///
     /// # Panics

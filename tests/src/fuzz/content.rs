@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use pickbox_raft_core::ids::{Incarnation, NodeId};
 use pickbox_store::content_id::ContentId;
+use pickbox_store::contents::chunks::{Chunk, encode_page};
 use pickbox_store::contents::machine::{Action, Input, Machine, TICK};
 use pickbox_store::contents::message::{
-    FRAME_BYTES_MAX, Message, OfferId, OfferRefusal, SmallItem, Source, decode, encode,
+    Dialect, FRAME_BYTES_MAX, Message, OfferId, OfferRefusal, SmallItem, Source, decode, encode,
 };
-use pickbox_store::contents::{ContentCommand, PIECE_BYTES, SMALL_BATCH_COUNT, Ticket};
+use pickbox_store::contents::{ContentCommand, PIECE_BYTES, SMALL_BATCH_COUNT, Ticket, envelope};
+use pickbox_store::name::RelPath;
 
 use super::{framed, parts};
 
@@ -33,10 +35,11 @@ pub(super) fn take(bytes: &[u8]) {
         step(&mut machine, input);
     }
     for (number, frame) in parts(rest).enumerate() {
-        let Ok((message, payload)) = decode(frame) else { continue };
+        let Ok((frame, held)) = envelope::open(frame.to_vec()) else { continue };
+        let Ok((message, payload)) = decode(&frame) else { continue };
         let payload_bytes = check(&message, payload);
         let from = NodeId::new(2 + u64::from(number % 2 == 1));
-        let actions = step(&mut machine, Input::Message { from, message, payload_bytes });
+        let actions = step(&mut machine, Input::Message { from, message, payload_bytes, held });
         judge(&actions, payload.len());
         if ticks >> (number % 8) & 1 == 1 {
             judge(&step(&mut machine, Input::Tick), 0);
@@ -52,7 +55,8 @@ fn begin() -> Vec<Input> {
         let command = ContentCommand::Fetch { content: id(name), size, from: peers.to_vec() };
         Input::Command(command)
     };
-    let ups = peers.map(Input::Up).into_iter();
+    let ups = [Input::Up(peers[0], Dialect::Chunks), Input::Up(peers[1], Dialect::WholeFiles)]
+        .into_iter();
     ups.chain([fetch("large", SIZE), fetch("small", 5)]).collect()
 }
 
@@ -77,7 +81,9 @@ fn judge(actions: &[Action], payload_bytes: usize) {
             Action::StoreSmall { offset, len, .. } => {
                 assert!(offset.saturating_add(*len) <= payload_bytes, "bytes that did not come");
             }
-            Action::Write(_) => assert!(payload_bytes > 0, "nothing to write"),
+            Action::Write { .. } | Action::Search { .. } => {
+                assert!(payload_bytes > 0, "nothing to write")
+            }
             _ => {}
         }
     }
@@ -93,6 +99,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
     let large = Source::Content(id("large"));
     let batch = 1;
     let small = SmallItem { content: id("small"), len: 5 };
+    let page = encode_page(&[Chunk::of(0, b"bytes")]);
     let messages = [
         (Message::Hello(Incarnation::new(7)), &b""[..]),
         (Message::Offer { id: offer, size: 70_000, content: None }, b""),
@@ -110,11 +117,18 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         (Message::Small { batch, items: vec![small], gone: vec![id("not")] }, b"small"),
         (Message::Small { batch, items: vec![small, small], gone: Vec::new() }, b"smallsmall"),
         (Message::Bad(id("has")), b""),
+        (Message::GetChunks { source: Source::Content(id("has")), offset: 0 }, b""),
+        (Message::Chunks { source: large, offset: 0, end: 5 }, &page),
+        (Message::About { id: offer, path: RelPath::root(), basis: Some(id("has")) }, b""),
+        (Message::Progress { id: offer, present: 9, reused: 1 }, b""),
     ];
     let frame = |(message, payload): &(Message, &[u8])| {
         framed(&[encode(message, payload.len()), payload.to_vec()].concat())
     };
-    let all: Vec<Vec<u8>> = messages.iter().map(frame).collect();
+    let piece =
+        [encode(&Message::Piece { source: large, offset: 0 }, 0), b"text".repeat(1024)].concat();
+    let compressed = framed(&envelope::seal(piece, || Duration::ZERO));
+    let all: Vec<Vec<u8>> = messages.iter().map(frame).chain([compressed]).collect();
     let alone = all.iter().map(|one| [&[0][..], one].concat());
     alone.chain([[&[0x55][..], &all.concat()].concat()]).collect()
 }

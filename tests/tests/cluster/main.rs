@@ -14,6 +14,7 @@
 mod admin;
 mod authority;
 mod barriers;
+mod chunks;
 mod contained;
 mod costs;
 mod dashboard;

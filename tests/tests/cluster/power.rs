@@ -107,7 +107,12 @@ impl Promised {
     fn work(&mut self, cluster: &Cluster, round: usize, until: std::time::Instant) {
         for number in 0.. {
             let seed = u64::try_from(round * 100_000 + number).unwrap();
-            let content = noise(seed, if number % 7 == 0 { 50_000 } else { 900 });
+            let content = match number % 7 {
+                0 => noise(seed, 50_000),
+                // Most of its chunks are copied from files that the power cut may damage.
+                4 => [noise(1, 400_000), noise(seed, 900)].concat(),
+                _ => noise(seed, 900),
+            };
             let node = number % cluster.count();
             // Every other change replaces a file of an earlier round.
             let path =

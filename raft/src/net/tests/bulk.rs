@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::rig::{Node, PATIENCE, identity, listen, members, mesh, node, wait_until};
+use super::rig::{Node, PATIENCE, identity, is_same, listen, members, mesh, node, wait_until};
 use crate::bulk::{ARRIVED_BYTES_MAX, BulkError, BulkEvent, CONTENT_BYTES_MAX, QUEUE_BYTES_MAX};
 
 fn message(from: u64, bytes: Vec<u8>) -> BulkEvent {
-    BulkEvent::Message { from: node(from), bytes }
+    BulkEvent::Message { from: node(from), bytes, arrived: crate::clock::now() }
 }
 
 /// Messages of any size up to the limit arrive in order, in both directions.
@@ -20,7 +20,7 @@ fn contents_arrive_whole_and_in_order() {
         let bytes: Vec<u8> = (0..=250).cycle().take(size).collect();
         nodes[0].bulk.send(node(2), bytes.clone()).expect("there is room");
         let event = nodes[1].events.recv_timeout(PATIENCE).expect("it arrives");
-        assert!(event == message(1, bytes), "{size} bytes arrive as they were");
+        assert!(is_same(&event, &message(1, bytes)), "{size} bytes arrive as they were");
     }
     nodes[1].bulk.send(node(1), b"back".to_vec()).expect("there is room");
     nodes[0].expect_event(&message(2, b"back".to_vec()));
@@ -60,7 +60,7 @@ fn a_receiver_that_takes_nothing_stops_the_sender() {
 
     for number in 0..sent {
         let event = nodes[1].events.recv_timeout(PATIENCE).expect("it arrives");
-        assert!(event == message(1, piece(number)), "piece {number} arrives in its place");
+        assert!(is_same(&event, &message(1, piece(number))), "piece {number} arrives in its place");
     }
     nodes[0].expect_event(&BulkEvent::Drained(node(2)));
     nodes[0].bulk.send(node(2), piece(sent)).expect("there is room again");

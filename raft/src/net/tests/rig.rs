@@ -190,7 +190,18 @@ impl Node {
 
     pub(crate) fn expect_event(&self, wanted: &BulkEvent) {
         let deadline = clock::now() + PATIENCE;
-        while &self.events.recv_deadline(deadline).expect("it comes in time") != wanted {}
+        while !is_same(&self.events.recv_deadline(deadline).expect("it comes in time"), wanted) {}
+    }
+}
+
+/// Whether two events are equal but for the time.
+pub(crate) fn is_same(one: &BulkEvent, other: &BulkEvent) -> bool {
+    match (one, other) {
+        (
+            BulkEvent::Message { from, bytes, .. },
+            BulkEvent::Message { from: by, bytes: same, .. },
+        ) => (from, bytes) == (by, same),
+        _ => one == other,
     }
 }
 

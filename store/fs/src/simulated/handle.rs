@@ -341,7 +341,7 @@ impl SimulatedHandle {
         if held < len { volume.resize(self.at.id, len) } else { Ok(()) }
     }
 
-    pub(super) fn resize(&self, bytes: u64) -> Result<()> {
+    pub(crate) fn resize(&self, bytes: u64) -> Result<()> {
         let len = usize::try_from(bytes).map_err(|_| Errno::FBIG)?;
         self.call("ftruncate", b"")?.resize(self.at.id, len)
     }

@@ -236,19 +236,6 @@ impl Dir {
     }
 }
 
-impl File {
-    /// Sets its size.
-    ///
-    /// # Errors
-    /// Errors that a test injects.
-    pub fn resize_simulated(&self, bytes: u64) -> std::result::Result<(), Errno> {
-        match &self.handle {
-            super::FileHandle::Simulated(handle) => handle.resize(bytes),
-            super::FileHandle::Kernel(_) => Err(Errno::OPNOTSUPP),
-        }
-    }
-}
-
 impl Folder {
     /// The simulated volume that has this folder, if it is simulated.
     #[must_use]

@@ -23,8 +23,10 @@ const LARGE_ACTIVE_MAX: usize = PULLS_ACTIVE_MAX / 2;
 #[derive(Debug, Default)]
 pub(super) struct Fetches {
     wanted: BTreeMap<ContentId, Fetch>,
-    /// Large contents that are still to be started.
-    queue: VecDeque<ContentId>,
+    /// Large contents that are still to be started: by the magnitude of their size, then in order.
+    queue: BTreeMap<(u32, u64), ContentId>,
+    /// The number of the last content that was queued.
+    queued: u64,
     /// Small contents to be requested, by the peer that is to be asked.
     small: BTreeMap<NodeId, VecDeque<ContentId>>,
     /// The open request to each peer.
@@ -161,14 +163,15 @@ impl Machine {
             return self.start_fetch(content, size);
         }
         fetch.state = FetchState::Queued;
-        self.fetches.queue.push_back(content);
+        self.fetches.queued += 1;
+        self.fetches.queue.insert((fetch.size.ilog10(), self.fetches.queued), content);
         self.start_queued_fetches();
     }
 
     /// Starts waiting fetches, as far as there is room.
     fn start_queued_fetches(&mut self) {
         while self.fetches.large_active.len() < LARGE_ACTIVE_MAX
-            && let Some(content) = self.fetches.queue.pop_front()
+            && let Some((_, content)) = self.fetches.queue.pop_first()
         {
             let Some(size) = self.fetches.wanted.get(&content).map(|fetch| fetch.size) else {
                 continue;
@@ -236,7 +239,7 @@ impl Machine {
             self.fetches.wanted.get(&content).is_some_and(|fetch| !fetch.excluded.is_empty());
         let reason = if asked { FetchFailure::NobodyHasIt } else { FetchFailure::NobodyReachable };
         if asked {
-            self.stop_pulling(content);
+            self.suspend(PullKey::Content(content));
         }
         self.retry_later(content, reason);
     }

@@ -4,11 +4,18 @@
 //! Time is a [`Duration`] since any fixed moment, and never goes back.
 
 mod fetches;
+mod offer;
 mod offers;
+mod ports;
+mod progress;
+mod pull;
 mod pulls;
+mod requests;
+mod settled;
 mod staged;
 #[cfg(test)]
 mod tests;
+mod window;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -18,13 +25,13 @@ use pickbox_raft::core::ids::{Incarnation, NodeId};
 
 use self::fetches::Fetches;
 use self::offers::Offers;
+pub use self::ports::{Action, Done, Durability, Input, PullFailure, PullKey};
 use self::pulls::Pulls;
 use self::staged::StagedSet;
-use super::message::{Message, OfferId, Source};
-use super::{ContentCommand, ContentEvent, EndedOffer, OfferedFile, Ticket};
+use self::window::Window;
+use super::message::{Dialect, Message};
+use super::{ContentCommand, ContentEvent, EndedOffer};
 use crate::content_id::ContentId;
-use crate::folder::Stat;
-use crate::name::Name;
 
 /// How often the machine looks for stalled transfers while anything is under way.
 pub const TICK: Duration = Duration::from_millis(500);
@@ -34,209 +41,15 @@ pub const STALL: Duration = Duration::from_secs(3);
 /// [`ContentCommand::Close`].
 pub const UNSENT_ENDS_MAX: usize = 1024;
 
-/// A content that is being written to staging.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum PullKey {
-    /// The content of a peer's offer.
-    Offer {
-        /// The peer.
-        origin: NodeId,
-        /// The offer.
-        id: OfferId,
-    },
-    /// A content that the engine wants.
-    Content(ContentId),
-    /// This node's own immutable copy of a file that it offers.
-    Own(Ticket),
-}
-
-/// Whether a content must be on the disk before it counts as stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Durability {
-    /// Synced, with its name: it counts towards a majority.
-    Synced,
-    /// In the page cache: it can be fetched again.
-    Cached,
-}
-
-/// Why a content could not be written to staging.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PullFailure {
-    /// The disk is full.
-    NoSpace,
-    /// The disk failed.
-    Disk,
-    /// No local file holds it.
-    NotHere,
-    /// The bytes hash to something else.
-    Mismatch,
-}
-
-/// The result of an action.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Done {
-    /// [`Action::OpenOffer`]: the file is as expected.
-    Opened {
-        /// The offer.
-        ticket: Ticket,
-        /// Its size.
-        size: u64,
-    },
-    /// The offered file is not as expected, or changed since.
-    OfferChanged(Ticket),
-    /// The offered file cannot be read, with the error of the system.
-    OfferUnreadable(Ticket, String),
-    /// The offered file was read to its end.
-    OfferHashed {
-        /// The offer.
-        ticket: Ticket,
-        /// Its content.
-        content: ContentId,
-        /// The `stat` of the file after that.
-        stat: Stat,
-    },
-    /// [`Action::SyncLive`].
-    LiveSynced(Ticket),
-    /// [`Action::Finish`], [`Action::Local`], [`Action::CopyOwn`], [`Action::StoreSmall`]: the content is in staging
-    /// under its hash.
-    Stored {
-        /// The pull that it belongs to.
-        pull: PullKey,
-        /// Its hash.
-        content: ContentId,
-        /// Its size.
-        size: u64,
-    },
-    /// One of the same actions failed. It left nothing in staging.
-    PullFailed {
-        /// The pull that it belongs to.
-        pull: PullKey,
-        /// The reason.
-        reason: PullFailure,
-    },
-    /// [`Action::SyncStaged`].
-    Synced(ContentId),
-    /// The content in staging was gone or damaged, and is removed.
-    StagedLost(ContentId),
-}
-
-/// An input of the machine.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Input {
-    /// A command of the engine.
-    Command(ContentCommand),
-    /// The peer is connected: messages can be sent to it.
-    Up(NodeId),
-    /// The peer is not connected any more.
-    Down(NodeId),
-    /// A message of a peer.
-    Message {
-        /// The peer.
-        from: NodeId,
-        /// The message.
-        message: Message,
-        /// The number of bytes after its header.
-        payload_bytes: u64,
-    },
-    /// The result of an action.
-    Done(Done),
-    /// Time passed.
-    Tick,
-}
-
-/// An action for the worker. Actions are carried out in order.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
-    /// Send a message without bytes.
-    Send(NodeId, Message),
-    /// Read and send a piece, or answer that it is gone.
-    Answer {
-        /// The peer.
-        to: NodeId,
-        /// What to read from.
-        source: Source,
-        /// Where the piece begins.
-        offset: u64,
-        /// Its length.
-        len: u32,
-    },
-    /// Read and send small contents.
-    AnswerSmall {
-        /// The peer.
-        to: NodeId,
-        /// The number of the request.
-        batch: u64,
-        /// The contents.
-        contents: Vec<ContentId>,
-    },
-    /// Open a file, keep it open, and hash it when there is nothing more urgent.
-    OpenOffer {
-        /// The number of the offer.
-        ticket: Ticket,
-        /// The file.
-        file: OfferedFile,
-        /// The `stat` that it must have.
-        expect: Stat,
-    },
-    /// Close the file of an offer.
-    CloseOffer(Ticket),
-    /// Sync the live file itself.
-    SyncLive(Ticket),
-    /// Make an immutable, synced copy of the offered file as [`PullKey::Own`].
-    CopyOwn(Ticket),
-    /// Take over the offered draft with this name as [`PullKey::Own`].
-    TakeDraft(Ticket, Name),
-    /// Create a partial file and reserve its space.
-    Begin {
-        /// The pull.
-        pull: PullKey,
-        /// The size.
-        size: u64,
-    },
-    /// Append the bytes of the current message.
-    Write(PullKey),
-    /// Name a partial file by its hash. If `expect` is set, the hash must be that.
-    Finish {
-        /// The pull.
-        pull: PullKey,
-        /// The expected content.
-        expect: Option<ContentId>,
-        /// Whether it must be synced.
-        durability: Durability,
-    },
-    /// Remove a partial file.
-    Abandon(PullKey),
-    /// Copy a content from another file of this node, if there is one.
-    Local {
-        /// The content.
-        content: ContentId,
-        /// Its size.
-        size: u64,
-    },
-    /// Store a part of the bytes of the current message.
-    StoreSmall {
-        /// The content.
-        content: ContentId,
-        /// Where its bytes begin.
-        offset: usize,
-        /// Their number.
-        len: usize,
-    },
-    /// Sync this content in staging.
-    SyncStaged(ContentId),
-    /// Remove this content from staging.
-    Remove(ContentId),
-    /// Verify the stored content: a peer received wrong bytes of it from here, or a client reads it.
-    Verify(ContentId),
-    /// Send an event to the engine.
-    Notify(ContentEvent),
-}
-
 /// The state of a peer.
 #[derive(Debug, Default)]
 struct PeerState {
     /// Whether messages can be sent.
     up: bool,
+    dialect: Dialect,
+    window: Window,
+    /// When its last piece came.
+    last_piece: Duration,
     /// Its run, once it said so.
     incarnation: Option<Incarnation>,
     /// When its last message came.
@@ -293,11 +106,11 @@ impl Machine {
         self.now = self.now.max(now);
         match input {
             Input::Command(command) => self.command(command),
-            Input::Up(peer) => self.up(peer),
+            Input::Up(peer, dialect) => self.up(peer, dialect),
             Input::Down(peer) => self.down(peer),
-            Input::Message { from, message, payload_bytes } => {
+            Input::Message { from, message, payload_bytes, held } => {
                 self.peer(from).last_message = now;
-                self.message(from, message, payload_bytes);
+                self.message(from, message, payload_bytes, held);
             }
             Input::Done(done) => self.done(done),
             Input::Tick => self.tick(),
@@ -329,12 +142,13 @@ impl Machine {
             ContentCommand::Forget { origin, id } => self.dropped(origin, id),
             ContentCommand::Close { origin, incarnation } => self.close(origin, incarnation),
             ContentCommand::Verify(content) => self.act(Action::Verify(content)),
-            // The worker handles it itself.
-            ContentCommand::Stop => {}
+            ContentCommand::Basis(content) => self.act(Action::Index(content)),
+            // The worker handles these itself.
+            ContentCommand::Scrub(_) | ContentCommand::Stop => {}
         }
     }
 
-    fn message(&mut self, from: NodeId, message: Message, payload_bytes: u64) {
+    fn message(&mut self, from: NodeId, message: Message, payload_bytes: u64, held: Duration) {
         match message {
             Message::Hello(incarnation) => self.hello(from, incarnation),
             Message::Offer { id, size, content } => self.offered(from, id, size, content),
@@ -345,8 +159,18 @@ impl Machine {
                 let over = EndedOffer { origin: from, id, content, after };
                 self.notify(ContentEvent::Over(over));
             }
-            Message::Get { source, offset, len } => self.asked(from, source, offset, len),
-            Message::Piece { source, offset } => self.piece(from, source, offset, payload_bytes),
+            Message::Get { source, offset, len } => {
+                self.asked(from, source, Action::Answer { to: from, source, offset, len });
+            }
+            Message::GetChunks { source, offset } => {
+                self.asked(from, source, Action::AnswerChunks { to: from, source, offset });
+            }
+            Message::Chunks { source, offset, end } => self.listed(from, source, offset..end),
+            Message::About { id, path, basis } => self.described(from, id, path, basis),
+            Message::Progress { id, present, reused } => self.progressed(from, id, present, reused),
+            Message::Piece { source, offset } => {
+                self.piece(from, source, offset, payload_bytes, held)
+            }
             Message::Gone(source) => self.gone(from, source),
             Message::Have { id, content } => self.has(from, id, content),
             Message::Failed { id, reason } => self.refused(from, id, reason),
@@ -367,6 +191,8 @@ impl Machine {
             Done::LiveSynced(ticket) => self.live_synced(ticket),
             Done::Stored { pull, content, size } => self.stored(pull, content, size),
             Done::PullFailed { pull, reason } => self.pull_failed(pull, reason),
+            Done::Searched { pull, found, missing } => self.searched(pull, found, missing),
+            Done::Damaged { pull, range, sender } => self.damaged(pull, range, sender),
             Done::Synced(content) => self.staged_synced(content),
             Done::StagedLost(content) => self.staged.forget(content),
         }
@@ -374,16 +200,21 @@ impl Machine {
 
     fn tick(&mut self) {
         self.ticked = self.now;
+        self.tick_progress();
         self.tick_offers();
         self.tick_pulls();
         self.tick_fetches();
     }
 
     /// The peer is connected in both directions. Earlier messages of either side may be lost.
-    fn up(&mut self, peer: NodeId) {
+    fn up(&mut self, peer: NodeId, dialect: Dialect) {
         let now = self.now;
         let state = self.peer(peer);
-        state.up = true;
+        (state.up, state.dialect) = (true, dialect);
+        state.window = match dialect {
+            Dialect::WholeFiles => Window::default(),
+            Dialect::Chunks => Window::adaptive(),
+        };
         state.last_message = now;
         state.hello_state = HelloState::Missing;
         self.send(peer, Message::Hello(self.incarnation));
@@ -436,6 +267,13 @@ impl Machine {
     fn send(&mut self, to: NodeId, message: Message) {
         if self.is_up(to) {
             self.actions.push(Action::Send(to, message));
+        }
+    }
+
+    /// Sends a message of [`Dialect::Chunks`] that other peers can do without.
+    fn send_if_understood(&mut self, to: NodeId, message: Message) {
+        if self.peer(to).dialect == Dialect::Chunks {
+            self.send(to, message);
         }
     }
 

@@ -3,119 +3,33 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use pickbox_raft::core::ids::{Index, NodeId};
+use pickbox_raft::core::ids::NodeId;
 
+use super::offer::{Offer, OfferState, OwnCopy, PeerCopy, PeerProgress};
+use super::progress::Meter;
 use super::{Action, Machine, PullFailure, PullKey, UNSENT_ENDS_MAX};
 use crate::content_id::ContentId;
 use crate::contents::message::{Message, OfferId, OfferRefusal, Source};
 use crate::contents::{
     ContentEvent, FailReason, OFFERS_ACTIVE_MAX, OFFERS_MAX, OfferRequest, OfferedFile, Quorum,
-    Ticket,
+    Ticket, TransferProgress, TransferSubject,
 };
 use crate::folder::Stat;
+use crate::transfers::Direction;
 
 /// The pause after a peer refused an offer, or after this node's own copy failed.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
-/// How long the file of a settled offer stays open without requests from peers.
-const SETTLED_IDLE: Duration = Duration::from_secs(10);
 
 /// All offers of this run.
 #[derive(Debug, Default)]
 pub(super) struct Offers {
-    active: BTreeMap<Ticket, Offer>,
+    pub(super) active: BTreeMap<Ticket, Offer>,
     queue: VecDeque<OfferRequest>,
 }
 
 impl Offers {
     pub(super) fn is_empty(&self) -> bool {
         self.active.is_empty() && self.queue.is_empty()
-    }
-}
-
-/// One offered file.
-#[derive(Debug)]
-struct Offer {
-    request: OfferRequest,
-    /// `None` until the file is open.
-    size: Option<u64>,
-    /// Known once the file was read to its end.
-    hashed: Option<(ContentId, Stat)>,
-    peers: BTreeMap<NodeId, PeerCopy>,
-    own: OwnCopy,
-    /// The number of holders in the last [`ContentEvent::Held`] for the current members.
-    reported_holders: usize,
-    /// Whether [`ContentEvent::Held`] was ever sent: since then the log may name the offer.
-    was_held: bool,
-    state: OfferState,
-    /// When it was opened.
-    since: Duration,
-    /// When a peer last requested bytes of it.
-    last_request: Duration,
-}
-
-/// What a peer has of the offer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PeerCopy {
-    Nothing,
-    Whole(ContentId),
-    Refused { until: Duration },
-}
-
-/// What this node holds besides the live file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum OwnCopy {
-    Nothing,
-    Making,
-    Syncing,
-    Copy(ContentId),
-    Synced,
-    Failed { until: Duration },
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum OfferState {
-    Wanted,
-    /// The engine ended the offer. If the log names it, it does so at this entry or before.
-    Settled(Index),
-}
-
-impl Offer {
-    fn new(request: OfferRequest, now: Duration) -> Self {
-        let peers = request.peers.iter().map(|peer| (*peer, PeerCopy::Nothing)).collect();
-        Self {
-            request,
-            size: None,
-            hashed: None,
-            peers,
-            own: OwnCopy::Nothing,
-            reported_holders: 0,
-            was_held: false,
-            state: OfferState::Wanted,
-            since: now,
-            last_request: now,
-        }
-    }
-
-    fn holds(&self, node: NodeId, me: NodeId, content: ContentId) -> bool {
-        if node == me {
-            return self.own == OwnCopy::Synced || self.own == OwnCopy::Copy(content);
-        }
-        self.peers.get(&node) == Some(&PeerCopy::Whole(content))
-    }
-
-    fn holders(&self, me: NodeId, content: ContentId) -> Vec<NodeId> {
-        let nodes = self.peers.keys().copied().chain([me]);
-        let mut holders: Vec<NodeId> =
-            nodes.filter(|node| self.holds(*node, me, content)).collect();
-        holders.sort_unstable();
-        holders
-    }
-
-    /// Whether any node read other bytes than this one.
-    fn disagrees(&self, content: ContentId) -> bool {
-        let other = |copy: &PeerCopy| matches!(copy, PeerCopy::Whole(theirs) if *theirs != content);
-        self.peers.values().any(other)
-            || matches!(self.own, OwnCopy::Copy(theirs) if theirs != content)
     }
 }
 
@@ -159,7 +73,11 @@ impl Machine {
         };
         offer.peers.insert(peer, PeerCopy::Nothing);
         let content = offer.hashed.map(|(content, _)| content);
+        let (file, basis) = (offer.request.file.clone(), offer.request.basis);
         self.send(peer, Message::Offer { id, size, content });
+        if let OfferedFile::Live(path) = file {
+            self.send_if_understood(peer, Message::About { id, path, basis });
+        }
     }
 
     /// Repeats all offers that a peer may have missed.
@@ -217,18 +135,57 @@ impl Machine {
         self.check_offer(id.ticket);
     }
 
-    /// A peer requests bytes. If the offer is over, the answer is `Gone`.
-    pub(super) fn asked(&mut self, from: NodeId, source: Source, offset: u64, len: u32) {
+    /// A peer requests bytes or their list. If the offer is over, it hears `Gone` instead of `answer`.
+    pub(super) fn asked(&mut self, from: NodeId, source: Source, answer: Action) {
         if let Source::Offer(id) = source {
-            let open = self.offers.active.get_mut(&id.ticket).filter(|offer| {
-                id.incarnation == self.incarnation && offer.peers.contains_key(&from)
-            });
-            match open {
-                Some(offer) => offer.last_request = self.now,
+            let me = self.node;
+            match self.pulled_offer(from, id) {
                 None => return self.send(from, Message::Gone(source)),
+                // It would travel in vain. The peer asks again.
+                Some(offer) if offer.is_refused(me) => return,
+                Some(_) => {}
             }
         }
-        self.act(Action::Answer { to: from, source, offset, len });
+        self.act(answer);
+    }
+
+    /// The open offer for which a peer shows interest.
+    fn pulled_offer(&mut self, by: NodeId, id: OfferId) -> Option<&mut Offer> {
+        let offer = self.offers.active.get_mut(&id.ticket)?;
+        (id.incarnation == self.incarnation && offer.peers.contains_key(&by)).then(|| {
+            offer.last_request = self.now;
+            offer
+        })
+    }
+
+    /// A peer says how far it is.
+    pub(super) fn progressed(&mut self, from: NodeId, id: OfferId, present: u64, reused: u64) {
+        let Some(offer) = self.pulled_offer(from, id) else { return };
+        let meter = offer.progress.get(&from).map_or(Meter::starting(offer.since), |it| it.meter);
+        offer.progress.insert(from, PeerProgress { present, reused, meter });
+    }
+
+    /// How far the connected peers are with the offers of this node.
+    pub(super) fn outgoing_transfers(&self) -> impl Iterator<Item = TransferProgress> {
+        self.offers.active.values().flat_map(move |offer| {
+            offer.lacking().filter(|(peer, _)| self.is_up(*peer)).filter_map(move |(peer, _)| {
+                let PeerProgress { present, reused, meter } = *offer.progress.get(&peer)?;
+                let subject = match &offer.request.file {
+                    OfferedFile::Live(path) => Some(TransferSubject::Path(path.clone())),
+                    OfferedFile::Draft(_) => None,
+                };
+                let (direction, size, rate) = (Direction::Out, offer.size?, meter.rate?);
+                Some(TransferProgress {
+                    subject,
+                    direction,
+                    peers: vec![peer],
+                    size,
+                    present,
+                    reused,
+                    rate,
+                })
+            })
+        })
     }
 
     /// The live file itself is synced. This suffices if this node is the only voter.
@@ -250,14 +207,19 @@ impl Machine {
 
     /// This node's own copy could not be made.
     pub(super) fn own_failed(&mut self, ticket: Ticket, reason: PullFailure) {
-        log::warn!("cannot copy an offered file: ticket={} reason={reason:?}", ticket.0);
         let until = self.now + REFUSED_PAUSE;
         let Some(offer) = self.offers.active.get_mut(&ticket) else { return };
         offer.own = OwnCopy::Failed { until };
+        if offer.may_spare && offer.state != OfferState::Wanted {
+            return self.close_if_done(ticket);
+        }
+        log::warn!("cannot copy an offered file: ticket={} reason={reason:?}", ticket.0);
         if let OfferedFile::Draft(_) = offer.request.file {
             // The draft was taken over, and is gone.
             let reason = FailReason::Unreadable("it cannot be stored".to_owned());
             self.cancel_offer(ticket, Some(ContentEvent::Failed { ticket, reason }));
+        } else {
+            self.notify(ContentEvent::Refused { ticket, peer: self.node, reason: reason.into() });
         }
     }
 
@@ -279,51 +241,14 @@ impl Machine {
         self.check_offer(ticket);
     }
 
-    /// The engine is done with the offer. A slow peer may not have applied the entry that names it yet. So an offer
-    /// that was held ends with a log index.
-    pub(super) fn end_offer(&mut self, ticket: Ticket, after: Index) {
-        let offer = self.offers.active.get_mut(&ticket);
-        let Some(offer) = offer.filter(|offer| offer.was_held) else {
-            return self.cancel_offer(ticket, None);
-        };
-        offer.state = OfferState::Settled(after);
-        offer.last_request = self.now;
-        if let OwnCopy::Copy(content) = offer.own {
-            offer.own = OwnCopy::Nothing;
-            self.unref(content, PullKey::Own(ticket));
-        }
-        self.close_if_done(ticket);
-    }
-
-    fn close_if_done(&mut self, ticket: Ticket) {
-        let Some(offer) = self.offers.active.get(&ticket) else { return };
-        let idle = self.now.saturating_sub(offer.last_request) > SETTLED_IDLE;
-        let pulling =
-            |(peer, copy): (&NodeId, &PeerCopy)| *copy == PeerCopy::Nothing && self.is_up(*peer);
-        if matches!(offer.state, OfferState::Settled(_))
-            && (idle || !offer.peers.iter().any(pulling))
-        {
-            self.end_settled(ticket);
-        }
-    }
-
-    /// Closes a settled offer, and tells all peers that may have a copy.
-    fn end_settled(&mut self, ticket: Ticket) {
-        let id = self.offer_id(ticket);
-        let Some(offer) = self.close_offer(ticket) else { return };
-        let (OfferState::Settled(after), Some((content, _))) = (offer.state, offer.hashed) else {
-            return;
-        };
-        for peer in offer.peers.into_keys() {
-            self.send_end(peer, offer.since, Message::Over { id, content, after });
-        }
-    }
-
     /// Closes an offer without telling the peers.
-    fn close_offer(&mut self, ticket: Ticket) -> Option<Offer> {
+    pub(super) fn close_offer(&mut self, ticket: Ticket) -> Option<Offer> {
         let offer = self.offers.active.remove(&ticket)?;
         match offer.own {
             OwnCopy::Making => self.abandon(PullKey::Own(ticket)),
+            OwnCopy::Copy(content) if offer.was_held && offer.lacking().next().is_some() => {
+                self.retire(content, PullKey::Own(ticket));
+            }
             OwnCopy::Copy(content) => self.unref(content, PullKey::Own(ticket)),
             _ => {}
         }
@@ -349,7 +274,7 @@ impl Machine {
 
     /// Tells a peer that an offer has ended, now or when it is connected again. A peer that was away `since` the offer
     /// began has nothing of it.
-    fn send_end(&mut self, peer: NodeId, since: Duration, end: Message) {
+    pub(super) fn send_end(&mut self, peer: NodeId, since: Duration, end: Message) {
         if self.is_up(peer) {
             return self.send(peer, end);
         }
@@ -383,6 +308,7 @@ impl Machine {
             return self.end_settled(ticket);
         }
         // The engine ends the offer, since only it knows what the log may name.
+        offer.may_spare = false;
         let is_waited_for = offer.reported_holders == 0;
         self.act(Action::CloseOffer(ticket));
         if is_waited_for {
@@ -446,7 +372,9 @@ impl Machine {
         let quorum = &offer.request.quorum;
         let reachable = |node: NodeId| match offer.peers.get(&node) {
             Some(PeerCopy::Whole(_)) => true,
-            Some(PeerCopy::Nothing) => self.is_awake(node, offer.since),
+            Some(PeerCopy::Nothing) => {
+                self.is_awake(node, offer.since) && !offer.is_far_behind(node)
+            }
             Some(PeerCopy::Refused { .. }) | None => false,
         };
         if offer.size.is_none()
@@ -467,7 +395,7 @@ impl Machine {
         self.make_own(ticket, own, action);
     }
 
-    fn make_own(&mut self, ticket: Ticket, own: OwnCopy, action: Action) {
+    pub(super) fn make_own(&mut self, ticket: Ticket, own: OwnCopy, action: Action) {
         if let Some(offer) = self.offers.active.get_mut(&ticket) {
             offer.own = own;
         }
@@ -477,7 +405,10 @@ impl Machine {
     pub(super) fn tick_offers(&mut self) {
         let now = self.now;
         let mut again = Vec::new();
-        for (ticket, offer) in &self.offers.active {
+        for (ticket, offer) in &mut self.offers.active {
+            for progress in offer.progress.values_mut() {
+                progress.meter.read(progress.present, now);
+            }
             let due =
                 |copy: &PeerCopy| matches!(copy, PeerCopy::Refused { until } if *until <= now);
             let peers = offer.peers.iter().filter(|(_, copy)| due(copy));
@@ -489,7 +420,7 @@ impl Machine {
         self.check_all_offers();
     }
 
-    fn offer_id(&self, ticket: Ticket) -> OfferId {
+    pub(super) fn offer_id(&self, ticket: Ticket) -> OfferId {
         OfferId { incarnation: self.incarnation, ticket }
     }
 }

@@ -1,107 +1,56 @@
-//! The receiving side: requests pieces in order, within a window for each peer.
-//!
-//! Whenever something may be lost, a pull goes back to the last byte written (go-back-N). TCP keeps the order, so only
-//! a broken connection loses anything, and a piece that is not the next one is a duplicate.
+//! The receiving side: how pulls begin and end.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
 
 use pickbox_raft::core::ids::{Incarnation, NodeId};
 
+use super::progress::Meter;
+use super::pull::{Pull, PullStage};
 use super::{Action, Durability, Machine, PullFailure, PullKey};
 use crate::content_id::ContentId;
 use crate::contents::message::{Message, OfferId, OfferRefusal, Source};
-use crate::contents::{
-    ContentEvent, FetchFailure, OFFERS_PER_PEER_MAX, PIECE_BYTES_U64, PULLS_ACTIVE_MAX,
-    WINDOW_PIECES,
-};
-
-/// How long a piece may take before it is requested again.
-const PIECE_STALL: Duration = Duration::from_secs(5);
-/// Bytes requested from one peer and not received yet.
-const WINDOW_BYTES: u64 = WINDOW_PIECES * PIECE_BYTES_U64;
+use crate::contents::{ContentEvent, FetchFailure, OFFERS_PER_PEER_MAX, PULLS_ACTIVE_MAX};
+use crate::name::RelPath;
 
 /// All contents being received.
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
-    pulls: BTreeMap<PullKey, Pull>,
+    pub(super) all: BTreeMap<PullKey, Pull>,
     queue: VecDeque<PullKey>,
+    /// The number of the last request for a piece.
+    pub(super) requests: u64,
+    /// Sizes of contents whose chunks did not fit. The size is all that is known of an offer at its start.
+    distrusted: VecDeque<u64>,
 }
 
 impl Pulls {
     pub(super) fn is_empty(&self) -> bool {
-        self.pulls.is_empty()
+        self.all.is_empty()
     }
 
     /// The number of pulls with an open file.
     fn active(&self) -> usize {
-        self.pulls.len().saturating_sub(self.queue.len())
+        self.all.len().saturating_sub(self.queue.len())
     }
 
-    /// The pulls from this peer.
-    fn of_peer(&mut self, peer: NodeId) -> impl Iterator<Item = &mut Pull> {
-        self.pulls.values_mut().filter(move |pull| pull.from == peer)
+    pub(super) fn keys_where(&self, is_meant: impl Fn(&Pull) -> bool) -> Vec<PullKey> {
+        self.all.iter().filter(|(_, pull)| is_meant(pull)).map(|(key, _)| *key).collect()
     }
 
-    fn requested_bytes(&self, peer: NodeId) -> u64 {
-        let of_peer = self.pulls.values().filter(|pull| pull.from == peer);
-        of_peer.map(|pull| pull.asked - pull.written).sum()
-    }
-}
-
-/// One content being received.
-#[derive(Debug)]
-struct Pull {
-    from: NodeId,
-    source: Source,
-    size: u64,
-    /// Bytes on disk, from the start.
-    written: u64,
-    /// Bytes requested, from the start.
-    asked: u64,
-    stage: PullStage,
-    /// The content, according to the offering node.
-    sealed: Option<ContentId>,
-    /// When the last piece came.
-    last_piece: Duration,
-    /// The peers that sent bytes of it.
-    senders: BTreeSet<NodeId>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PullStage {
-    Queued,
-    Receiving,
-    Finishing,
-}
-
-impl Pull {
-    fn new(from: NodeId, source: Source, size: u64) -> Self {
-        Self {
-            from,
-            source,
-            size,
-            written: 0,
-            asked: 0,
-            stage: PullStage::Queued,
-            sealed: None,
-            last_piece: Duration::ZERO,
-            senders: BTreeSet::new(),
-        }
+    pub(super) fn unanswered_bytes(&self, peer: NodeId) -> u64 {
+        let requests = self.all.values().flat_map(Pull::requests);
+        requests.filter(|request| request.peer == peer).map(|request| request.len).sum()
     }
 
-    fn wants_more(&self) -> bool {
-        self.stage == PullStage::Receiving && self.asked < self.size
+    /// The next pull of this size requests every byte. So a wrong list, or two chunks with one id, cost time only.
+    pub(super) fn distrust_lists(&mut self, size: u64) {
+        self.trust_lists(size);
+        self.distrusted.truncate(PULLS_ACTIVE_MAX);
+        self.distrusted.push_front(size);
     }
 
-    fn go_back(&mut self, now: Duration) {
-        self.asked = self.written;
-        self.last_piece = now;
-    }
-
-    /// The length of the piece that starts at `offset`.
-    fn piece_at(&self, offset: u64) -> u64 {
-        self.size.saturating_sub(offset).min(PIECE_BYTES_U64)
+    fn trust_lists(&mut self, size: u64) {
+        self.distrusted.retain(|distrusted| *distrusted != size);
     }
 }
 
@@ -120,34 +69,29 @@ impl Machine {
         {
             return self.answer_from_staging(key, content);
         }
-        if let Some(pull) = self.pulls.pulls.get_mut(&key) {
+        if let Some(pull) = self.pulls.all.get_mut(&key) {
             pull.sealed = pull.sealed.or(content);
             return;
         }
-        if self.pulls.of_peer(from).count() >= OFFERS_PER_PEER_MAX {
+        if self.pulls.all.values().filter(|pull| pull.from == from).count() >= OFFERS_PER_PEER_MAX {
             return self.send(from, Message::Failed { id, reason: OfferRefusal::Busy });
         }
-        let mut pull = Pull::new(from, Source::Offer(id), size);
-        pull.sealed = content;
-        self.enqueue(key, pull);
+        self.enqueue(key, Pull::new(from, Source::Offer(id), size, content));
     }
 
     /// Starts to receive a content that the engine wants from this peer, or switches to this peer.
     pub(super) fn pull_content(&mut self, content: ContentId, size: u64, from: NodeId) {
         let key = PullKey::Content(content);
-        if let Some(pull) = self.pulls.pulls.get_mut(&key) {
-            let former = std::mem::replace(&mut pull.from, from);
-            pull.go_back(self.now);
-            self.request_pieces(former);
-            return self.request_pieces(from);
+        if let Some(pull) = self.pulls.all.get_mut(&key) {
+            pull.from = from;
+            self.request_list(key);
+            return self.request_from_all();
         }
-        let mut pull = Pull::new(from, Source::Content(content), size);
-        pull.sealed = Some(content);
-        self.enqueue(key, pull);
+        self.enqueue(key, Pull::new(from, Source::Content(content), size, Some(content)));
     }
 
     fn enqueue(&mut self, key: PullKey, pull: Pull) {
-        self.pulls.pulls.insert(key, pull);
+        self.pulls.all.insert(key, pull);
         self.pulls.queue.push_back(key);
         self.start_queued();
     }
@@ -161,57 +105,47 @@ impl Machine {
     }
 
     fn start(&mut self, key: PullKey) {
-        let now = self.now;
-        let Some(pull) = self.pulls.pulls.get_mut(&key) else { return };
-        pull.stage = PullStage::Receiving;
-        pull.last_piece = now;
-        let (size, from) = (pull.size, pull.from);
+        let Some(pull) = self.pulls.all.get_mut(&key) else { return };
+        (pull.stage, pull.meter) = (PullStage::Receiving, Meter::starting(self.now));
+        let size = pull.size;
+        if self.pulls.distrusted.contains(&size) {
+            pull.want_unlisted();
+            self.pulls.trust_lists(size);
+        }
         self.act(Action::Begin { pull: key, size });
-        if size == 0 {
-            self.finish(key);
-        }
-        self.request_pieces(from);
+        self.finish_if_whole(key);
+        self.request_list(key);
+        self.request_from_all();
     }
 
-    /// Requests as much from the peer as the window allows. The pull that waits for the fewest bytes comes first, so
-    /// that a small file does not wait behind a large one.
-    fn request_pieces(&mut self, peer: NodeId) {
-        if !self.is_up(peer) {
+    /// Drops all bytes of a pull and begins again.
+    pub(super) fn restart(&mut self, key: PullKey) {
+        let Some(pull) = self.pulls.all.get_mut(&key) else { return };
+        let path = pull.path.take();
+        *pull = Pull::new(pull.from, pull.source, pull.size, pull.sealed);
+        pull.path = path;
+        self.act(Action::Abandon(key));
+        self.start(key);
+    }
+
+    /// The offering node says which file it is.
+    pub(super) fn described(
+        &mut self,
+        origin: NodeId,
+        id: OfferId,
+        path: RelPath,
+        basis: Option<ContentId>,
+    ) {
+        let Some(pull) = self.pulls.all.get_mut(&PullKey::Offer { origin, id }) else { return };
+        pull.path = Some(path);
+        self.actions.extend(basis.map(Action::Index));
+    }
+
+    pub(super) fn finish_if_whole(&mut self, key: PullKey) {
+        let Some(pull) = self.pulls.all.get_mut(&key) else { return };
+        if pull.stage != PullStage::Receiving || pull.present < pull.size {
             return;
         }
-        while self.pulls.requested_bytes(peer) < WINDOW_BYTES {
-            let wanting = self.pulls.of_peer(peer).filter(|pull| pull.wants_more());
-            let Some(pull) = wanting.min_by_key(|pull| pull.asked - pull.written) else { return };
-            let (source, offset, len) = (pull.source, pull.asked, pull.piece_at(pull.asked));
-            pull.asked += len;
-            let len = u32::try_from(len).unwrap_or(u32::MAX);
-            self.send(peer, Message::Get { source, offset, len });
-        }
-    }
-
-    /// A piece came.
-    pub(super) fn piece(&mut self, from: NodeId, source: Source, offset: u64, len: u64) {
-        let key = key_of(from, source);
-        let Some(pull) = self.pulls.pulls.get_mut(&key) else { return };
-        let next =
-            pull.stage == PullStage::Receiving && pull.from == from && offset == pull.written;
-        if !next || len != pull.piece_at(offset) {
-            return;
-        }
-        pull.written += len;
-        pull.asked = pull.asked.max(pull.written);
-        pull.last_piece = self.now;
-        pull.senders.insert(from);
-        let whole = pull.written == pull.size;
-        self.act(Action::Write(key));
-        if whole {
-            self.finish(key);
-        }
-        self.request_pieces(from);
-    }
-
-    fn finish(&mut self, key: PullKey) {
-        let Some(pull) = self.pulls.pulls.get_mut(&key) else { return };
         pull.stage = PullStage::Finishing;
         let (expect, durability) = match key {
             PullKey::Content(content) => (Some(content), Durability::Cached),
@@ -223,7 +157,7 @@ impl Machine {
     /// The offering node knows the content now. If it is in staging here already, the pull ends.
     pub(super) fn sealed(&mut self, from: NodeId, id: OfferId, content: ContentId) {
         let key = PullKey::Offer { origin: from, id };
-        let Some(pull) = self.pulls.pulls.get_mut(&key) else { return };
+        let Some(pull) = self.pulls.all.get_mut(&key) else { return };
         pull.sealed = Some(content);
         if self.staged.has(content) && pull.stage != PullStage::Finishing {
             self.abandon(key);
@@ -242,27 +176,38 @@ impl Machine {
 
     /// The peer does not have the requested bytes.
     pub(super) fn gone(&mut self, from: NodeId, source: Source) {
-        let key = key_of(from, source);
-        if self.pulls.pulls.get(&key).is_none_or(|pull| pull.from != from) {
-            return;
-        }
+        let key = PullKey::of(from, source);
+        let Some(pull) = self.pulls.all.get_mut(&key) else { return };
+        pull.withdraw(from);
+        pull.lacking.insert(from);
         match key {
+            _ if pull.from != from => self.request_from_all(),
             PullKey::Content(content) => self.source_gone(content, from),
-            PullKey::Offer { .. } | PullKey::Own(_) => self.abandon(key),
+            // The log may name it, and then it is fetched from another node.
+            PullKey::Offer { .. } | PullKey::Own(_) => self.suspend(key),
         }
     }
 
     /// Ends a pull without a result. A fetch that waited for it looks elsewhere.
     pub(super) fn abandon(&mut self, key: PullKey) {
-        let Some(pull) = self.pulls.pulls.remove(&key) else {
+        self.end_pull(key, Action::Abandon(key));
+    }
+
+    /// The same, but a later pull can use its bytes.
+    pub(super) fn suspend(&mut self, key: PullKey) {
+        self.end_pull(key, Action::Suspend(key));
+    }
+
+    fn end_pull(&mut self, key: PullKey, action: Action) {
+        let Some(pull) = self.pulls.all.remove(&key) else {
             if matches!(key, PullKey::Own(_)) {
-                self.act(Action::Abandon(key));
+                self.act(action);
             }
             return;
         };
         self.pulls.queue.retain(|queued| *queued != key);
         if pull.stage != PullStage::Queued {
-            self.act(Action::Abandon(key));
+            self.act(action);
         }
         self.pull_over(&pull, key);
     }
@@ -270,7 +215,7 @@ impl Machine {
     /// Starts waiting pulls. A fetch that relied on this one looks elsewhere.
     fn pull_over(&mut self, pull: &Pull, key: PullKey) {
         self.start_queued();
-        self.request_pieces(pull.from);
+        self.request_from_all();
         if let (PullKey::Offer { .. }, Some(content)) = (key, pull.sealed) {
             self.offer_pull_ended(content);
         }
@@ -283,12 +228,17 @@ impl Machine {
                 && pull.sealed == Some(content)
                 && self.is_up(pull.from)
         };
-        self.pulls.pulls.iter().any(coming)
+        self.pulls.all.iter().any(coming)
     }
 
     /// The content is in staging under its hash.
     pub(super) fn stored(&mut self, key: PullKey, content: ContentId, size: u64) {
-        let pull = self.pulls.pulls.remove(&key);
+        let pull = self.pulls.all.remove(&key);
+        match pull.as_ref().filter(|pull| pull.is_chunked) {
+            Some(pull) if pull.sealed != Some(content) => self.pulls.distrust_lists(size),
+            Some(pull) if pull.damage.1 > 0 => self.pulls.trust_lists(size),
+            _ => {}
+        }
         match key {
             PullKey::Offer { origin, id } => {
                 self.staged.add(content, size, Durability::Synced);
@@ -323,15 +273,11 @@ impl Machine {
 
     /// The content could not be written to staging.
     pub(super) fn pull_failed(&mut self, key: PullKey, reason: PullFailure) {
-        let pull = self.pulls.pulls.remove(&key);
+        let pull = self.pulls.all.remove(&key);
         self.pulls.queue.retain(|queued| *queued != key);
         match key {
             PullKey::Offer { origin, id } => {
-                let reason = match reason {
-                    PullFailure::NoSpace => OfferRefusal::NoSpace,
-                    _ => OfferRefusal::Disk,
-                };
-                self.send(origin, Message::Failed { id, reason });
+                self.send(origin, Message::Failed { id, reason: reason.into() });
             }
             PullKey::Own(ticket) => self.own_failed(ticket, reason),
             PullKey::Content(content) => match reason {
@@ -339,7 +285,12 @@ impl Machine {
                 PullFailure::Disk => self.retry_later(content, FetchFailure::Disk),
                 PullFailure::NotHere => self.no_local_source(content),
                 PullFailure::Mismatch => {
-                    let senders = pull.as_ref().map(|pull| pull.senders.clone());
+                    if let Some(pull) = pull.as_ref().filter(|pull| pull.is_chunked) {
+                        self.pulls.distrust_lists(pull.size);
+                    }
+                    // With chunks, all pieces matched their checksums: the senders are not to blame.
+                    let whole = pull.as_ref().filter(|pull| !pull.is_chunked);
+                    let senders = whole.map(|pull| pull.senders.clone());
                     self.mismatch(content, &senders.unwrap_or_default());
                 }
             },
@@ -349,18 +300,11 @@ impl Machine {
         }
     }
 
-    /// Requests to the peer, or its answers, may be lost.
-    pub(super) fn repeat_requests(&mut self, peer: NodeId) {
-        let now = self.now;
-        self.pulls.of_peer(peer).for_each(|pull| pull.go_back(now));
-        self.request_pieces(peer);
-    }
-
     /// The peer is away. Contents that others may have are requested from them; offers wait for the peer.
     pub(super) fn source_disconnected(&mut self, peer: NodeId) {
-        let now = self.now;
-        self.pulls.of_peer(peer).for_each(|pull| pull.go_back(now));
-        let keys = self.pulls.pulls.iter().filter(|(_, pull)| pull.from == peer);
+        self.pulls.all.values_mut().for_each(|pull| pull.withdraw(peer));
+        self.request_from_all();
+        let keys = self.pulls.all.iter().filter(|(_, pull)| pull.from == peer);
         let contents: Vec<(PullKey, Option<ContentId>)> =
             keys.map(|(key, pull)| (*key, pull.sealed)).collect();
         for (key, sealed) in contents {
@@ -375,29 +319,29 @@ impl Machine {
     /// Another run of the peer is up, so the offers of its former run are void. Contents that arrived whole wait for
     /// the log.
     pub(super) fn forget_other_runs(&mut self, peer: NodeId, incarnation: Incarnation) {
-        self.abandon_where(|origin, id| origin == peer && id.incarnation != incarnation);
+        self.suspend_where(|origin, id| origin == peer && id.incarnation != incarnation);
     }
 
     /// The log closed a run of a node.
     pub(super) fn close(&mut self, origin: NodeId, incarnation: Incarnation) {
-        self.abandon_where(|node, id| node == origin && id.incarnation == incarnation);
+        self.suspend_where(|node, id| node == origin && id.incarnation == incarnation);
         for (key, content) in self.staged.refs_of(origin, incarnation) {
             self.unref(content, key);
         }
     }
 
-    fn abandon_where(&mut self, which: impl Fn(NodeId, OfferId) -> bool) {
+    fn suspend_where(&mut self, which: impl Fn(NodeId, OfferId) -> bool) {
         let hit =
             |key: &PullKey| matches!(key, PullKey::Offer { origin, id } if which(*origin, *id));
-        let keys: Vec<PullKey> = self.pulls.pulls.keys().copied().filter(|key| hit(key)).collect();
+        let keys: Vec<PullKey> = self.pulls.all.keys().copied().filter(|key| hit(key)).collect();
         for key in keys {
-            self.abandon(key);
+            self.suspend(key);
         }
     }
 
     /// Whether a part of a wanted content is here.
     pub(super) fn is_pulling(&self, content: ContentId) -> bool {
-        self.pulls.pulls.contains_key(&PullKey::Content(content))
+        self.pulls.all.contains_key(&PullKey::Content(content))
     }
 
     /// Ends the pull of a content that is no longer wanted.
@@ -408,33 +352,6 @@ impl Machine {
     /// Bytes requested from the peer and not received yet.
     #[must_use]
     pub fn unanswered_bytes(&self, peer: NodeId) -> u64 {
-        self.pulls.requested_bytes(peer)
-    }
-
-    pub(super) fn tick_pulls(&mut self) {
-        let now = self.now;
-        let stalled = |pull: &Pull| {
-            pull.stage == PullStage::Receiving
-                && pull.asked > pull.written
-                && now.saturating_sub(pull.last_piece) > PIECE_STALL
-        };
-        let late = self.pulls.pulls.iter().filter(|(_, pull)| stalled(pull));
-        let late: Vec<(PullKey, NodeId)> = late.map(|(key, pull)| (*key, pull.from)).collect();
-        for (key, from) in late {
-            if let Some(pull) = self.pulls.pulls.get_mut(&key) {
-                pull.go_back(now);
-            }
-            match key {
-                PullKey::Content(content) => self.source_silent(content, from),
-                PullKey::Offer { .. } | PullKey::Own(_) => self.request_pieces(from),
-            }
-        }
-    }
-}
-
-fn key_of(from: NodeId, source: Source) -> PullKey {
-    match source {
-        Source::Offer(id) => PullKey::Offer { origin: from, id },
-        Source::Content(content) => PullKey::Content(content),
+        self.pulls.unanswered_bytes(peer)
     }
 }

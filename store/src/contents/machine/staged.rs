@@ -155,6 +155,11 @@ impl StagedSet {
 }
 
 impl Machine {
+    /// Whether a whole content is in staging, as far as the protocol knows.
+    pub(crate) fn is_staged(&self, content: ContentId) -> bool {
+        self.staged.has(content)
+    }
+
     /// The content of a peer's offer is in staging already. It is synced before the answer, if necessary.
     pub(super) fn answer_from_staging(&mut self, key: PullKey, content: ContentId) {
         let PullKey::Offer { origin, id } = key else { return };
@@ -192,6 +197,13 @@ impl Machine {
         self.remove_if_idle(content);
     }
 
+    /// As [`Self::unref`], but a content that nobody needs here goes to the history.
+    pub(super) fn retire(&mut self, content: ContentId, key: PullKey) {
+        self.staged.end(content, key);
+        self.dispose_if_idle(content, Action::Retire(content));
+        self.unref(content, key);
+    }
+
     /// The engine no longer wants it.
     pub(super) fn release(&mut self, content: ContentId) {
         self.cancel_fetch(content);
@@ -202,11 +214,15 @@ impl Machine {
     }
 
     pub(super) fn remove_if_idle(&mut self, content: ContentId) {
+        self.dispose_if_idle(content, Action::Remove(content));
+    }
+
+    fn dispose_if_idle(&mut self, content: ContentId, action: Action) {
         let staged = self.staged.contents.get(&content);
         let is_claimed = |staged: &Staged| staged.claimed == Claim::Engine;
         if staged.is_some_and(|staged| !is_claimed(staged)) && !self.staged.is_needed(content) {
             self.staged.contents.remove(&content);
-            self.act(Action::Remove(content));
+            self.act(action);
         }
     }
 

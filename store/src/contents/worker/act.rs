@@ -1,15 +1,21 @@
 //! Carries out the actions of the protocol.
 
+use std::time::Duration;
+
 use super::ContentWorker;
-use super::jobs::{FinishSource, Finishing, ReadJob};
+use super::jobs::ReadJob;
 use super::peer_queues::Outgoing;
 use super::serve::{ContentFile, offer_over};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::contents::chunks::decode_page;
 use crate::contents::live_file::LiveFile;
 use crate::contents::machine::{Action, Done, Durability, PullFailure, PullKey};
-use crate::contents::staging::{LEFT_BYTES, Partial, remove_staged, store_small, sync_staged};
+use crate::contents::message::{OfferId, Source};
+use crate::contents::staging::{
+    LEFT_BYTES, Partial, fits, remove_staged, staged_name, store_small, sync_staged,
+};
 use crate::contents::{OfferedFile, Ticket};
-use crate::folder::Stat;
+use crate::folder::{Stat, free_bytes};
 use crate::name::Name;
 
 impl ContentWorker {
@@ -18,8 +24,9 @@ impl ContentWorker {
         match action {
             Action::Send(to, message) => self.send(to, Outgoing::Plain(message)),
             Action::Answer { to, source, offset, len } => {
-                self.send(to, Outgoing::Piece { source, offset, len });
+                self.send(to, Outgoing::Piece { source, offset, len, waited: self.message_waited });
             }
+            Action::AnswerChunks { to, source, offset } => self.answer_chunks(to, source, offset),
             Action::AnswerSmall { to, batch, contents } => {
                 self.send(to, Outgoing::Small { batch, contents });
             }
@@ -29,12 +36,18 @@ impl ContentWorker {
             Action::CloseOffer(ticket) => self.close_offer(ticket),
             Action::SyncLive(ticket) => return self.sync_live(ticket),
             Action::CopyOwn(ticket) => return self.copy_own(ticket),
+            Action::CopySpare(ticket) => return self.copy_spare(ticket),
             Action::TakeDraft(ticket, name) => return self.take_draft(ticket, &name),
             Action::Begin { pull, size } => return self.begin(pull, size),
-            Action::Write(pull) => return self.write(pull, payload),
-            Action::Finish { pull, expect, durability } => {
-                self.finish(pull, expect, durability, FinishSource::Peers);
+            Action::Index(content) => self.index_basis(content),
+            Action::Search { pull, offset } => {
+                self.assemblies.get_mut(&pull)?.chunks.extend(decode_page(offset, payload)?);
             }
+            Action::Write { pull, offset, from } => return self.write(pull, offset, payload, from),
+            Action::Finish { pull, expect, durability } => {
+                self.assemblies.get_mut(&pull)?.finish = Some((expect, durability));
+            }
+            Action::Suspend(pull) => self.suspend(pull),
             Action::Abandon(pull) => self.abandon(pull),
             Action::Local { content, size } => return self.local(content, size),
             Action::StoreSmall { content, offset, len } => {
@@ -47,6 +60,7 @@ impl ContentWorker {
                 });
             }
             Action::Remove(content) => remove_staged(&self.parts.staging, content),
+            Action::Retire(content) => self.retire(content),
             Action::Verify(content) => self.verify(content),
             Action::Notify(event) => self.notify(event),
         }
@@ -60,7 +74,7 @@ impl ContentWorker {
         };
         match opened {
             Ok(live) => {
-                self.jobs.push(ReadJob::hash_offer(ticket, live.clone()));
+                self.begin_list(self.source_of(ticket), ContentFile::Live(live.clone()));
                 let size = live.size();
                 self.offers.insert(ticket, live);
                 Done::Opened { ticket, size }
@@ -71,7 +85,11 @@ impl ContentWorker {
 
     fn close_offer(&mut self, ticket: Ticket) {
         self.offers.remove(&ticket);
-        self.jobs.retain(|job| !job.is_of_offer(ticket));
+        self.end_list(self.source_of(ticket));
+    }
+
+    fn source_of(&self, ticket: Ticket) -> Source {
+        Source::Offer(OfferId { incarnation: self.parts.incarnation, ticket })
     }
 
     fn sync_live(&mut self, ticket: Ticket) -> Option<Done> {
@@ -111,63 +129,54 @@ impl ContentWorker {
         expect: Option<ContentId>,
         durability: Durability,
     ) -> Option<Done> {
-        let partial = match Partial::create(&self.parts.staging, key, source.size()) {
+        let partial = match self.create_partial(key, source.size()) {
             Ok(partial) => partial,
-            Err(reason) => return Some(self.refused(key, source.size(), reason)),
+            Err(reason) => return Some(Done::PullFailed { pull: key, reason }),
         };
-        let cloned = match &source {
-            ContentFile::Ours(file) => partial.clone_from(file),
-            ContentFile::Live(live) => partial.clone_from(live.file()),
-        };
+        let cloned = partial.clone_from(source.file());
         self.partials.insert(key, partial);
         self.jobs.push(ReadJob::copy(key, source, cloned, expect, durability));
         None
     }
 
-    fn begin(&mut self, pull: PullKey, size: u64) -> Option<Done> {
-        match Partial::create(&self.parts.staging, pull, size) {
-            Ok(partial) => {
-                self.partials.insert(pull, partial);
-                None
-            }
-            Err(reason) => Some(self.refused(pull, size, reason)),
-        }
-    }
-
-    /// The content cannot be stored. If the disk is full, the history makes room for the next attempt.
-    fn refused(&self, pull: PullKey, size: u64, reason: PullFailure) -> Done {
-        if reason == PullFailure::NoSpace {
+    /// Creates a partial file. If the disk is full, remnants and the history make room for the next attempt.
+    pub(super) fn create_partial(
+        &mut self,
+        pull: PullKey,
+        size: u64,
+    ) -> Result<Partial, PullFailure> {
+        let partial = Partial::create(&self.parts.staging, pull, size);
+        if let Err(PullFailure::NoSpace) = partial {
+            self.remnants.expire(&self.parts.staging, Duration::MAX);
             self.parts.history.make_room(size.saturating_add(LEFT_BYTES));
         }
-        Done::PullFailed { pull, reason }
+        partial
     }
 
-    fn write(&mut self, pull: PullKey, payload: &[u8]) -> Option<Done> {
-        match self.partials.get_mut(&pull)?.write(payload) {
-            Ok(()) => None,
-            Err(reason) => {
-                self.abandon(pull);
-                Some(Done::PullFailed { pull, reason })
-            }
+    fn copy_spare(&mut self, ticket: Ticket) -> Option<Done> {
+        let free = free_bytes(&self.parts.staging).unwrap_or(u64::MAX);
+        let has_room = |size| fits(size, free) && self.parts.history.has_room_for_spare(size);
+        if self.offers.get(&ticket).map(LiveFile::size).is_some_and(has_room) {
+            return self.copy_own(ticket);
         }
+        Some(Done::PullFailed { pull: PullKey::Own(ticket), reason: PullFailure::NoSpace })
     }
 
-    /// Adds a whole content to the next batch that gets its names.
-    pub(super) fn finish(
-        &mut self,
-        key: PullKey,
-        expect: Option<ContentId>,
-        durability: Durability,
-        origin: FinishSource,
-    ) {
-        if let Some(partial) = self.partials.remove(&key) {
-            self.finishing.push(Finishing { key, partial, expect, durability, origin });
+    fn retire(&self, content: ContentId) {
+        let (staging, history) = (&self.parts.staging, &self.parts.history);
+        let is_kept = staged_name(content).is_some_and(|name| {
+            staging.stat(&name).is_ok_and(|stat| history.has_room_for_spare(stat.size))
+                && history.keep(staging, &name, content).is_ok()
+        });
+        if !is_kept {
+            remove_staged(staging, content);
         }
     }
 
     pub(super) fn abandon(&mut self, key: PullKey) {
         self.jobs.retain(|job| !job.is_copy_of(key));
-        if let Some(partial) = self.partials.remove(&key) {
+        let pulled = self.assemblies.remove(&key).map(|assembly| assembly.partial);
+        if let Some(partial) = self.partials.remove(&key).or(pulled) {
             partial.remove(&self.parts.staging);
         }
         let staging = &self.parts.staging;
@@ -205,15 +214,6 @@ impl ContentWorker {
         match store_small(&self.parts.staging, content, bytes) {
             Ok(()) => Done::Stored { pull, content, size },
             Err(reason) => Done::PullFailed { pull, reason },
-        }
-    }
-
-    fn verify(&mut self, content: ContentId) {
-        self.stop_serving(content);
-        if let Some(file) = self.parts.history.open_object(content)
-            && !self.jobs.iter().any(|job| job.is_verify_of(content))
-        {
-            self.jobs.push(ReadJob::verify(content, file));
         }
     }
 }

@@ -1,17 +1,26 @@
 //! The thread that copies contents. It connects the protocol with files, channels and connections.
 //!
-//! One turn takes some commands and some messages, makes finished contents durable, and reads and hashes one piece. The
-//! thread sleeps when there is nothing to do.
+//! One turn takes some commands and some messages, does one short step of each long job, and makes finished contents
+//! durable. The thread sleeps when there is nothing to do.
 
 mod act;
+mod assembly;
+mod fsck;
 mod jobs;
+mod lists;
+mod pacer;
 mod peer_queues;
+mod receive;
+mod scrub;
+mod search;
 mod serve;
 #[cfg(test)]
 mod tests;
+mod upkeep;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -20,20 +29,27 @@ use pickbox_raft::bulk::BulkEvent;
 use pickbox_raft::clock;
 use pickbox_raft::core::ids::{Incarnation, NodeId};
 
+use self::assembly::Assembly;
 use self::jobs::{Finishing, ReadJob};
-use self::peer_queues::Link;
+use self::lists::ChunkLists;
+use self::peer_queues::{Link, Pacers};
+use self::scrub::Scrubber;
 use self::serve::ContentFile;
+use self::upkeep::Upkeep;
+use super::chunk_index::ChunkIndex;
 use super::history::HistoryStore;
 use super::live_file::LiveFile;
-use super::machine::{Input, Machine, PullKey};
-use super::message::decode;
+use super::machine::{Done, Input, Machine, PullKey, TICK};
+use super::message::{BadFrame, Message, decode};
+use super::remnants::Remnants;
 use super::staging::{Integrity, Partial, Recovered};
 use super::wire::Wire;
-use super::{ContentCommand, ContentEvent, Ticket};
+use super::{ContentCommand, ContentEvent, PIECE_BYTES, Ticket, envelope};
 use crate::content_id::ContentId;
 use crate::engine::ENGINE_TAG;
 use crate::folder::{Dir, Folder, Stat};
-use crate::name::RelPath;
+use crate::locate::Catalog;
+use crate::transfers::TransferCounts;
 
 /// Messages taken in one turn.
 const MESSAGES_PER_TURN: usize = 4;
@@ -44,10 +60,11 @@ const COMMANDS_PER_TURN: usize = 256;
 const EVENTS_WAITING_MAX: usize = 1024;
 /// Contents that are made durable together. There may be fewer if nothing else is waiting.
 const FINISH_BATCH_MAX: usize = 32;
+/// Turns for which a whole content waits for others.
+const FINISH_TURNS_MAX: u64 = 16;
 
-/// Finds the live files that hold a content, as far as the engine knows. Used before answering a peer, and before
-/// fetching a content.
-pub type ContentLocator = Box<dyn FnMut(ContentId) -> Vec<(RelPath, Stat)> + Send>;
+/// The bytes a second that this node may send now, and receive; `None` without a limit.
+pub type RateLimit = Box<dyn Fn() -> Option<NonZeroU64> + Send>;
 
 /// The parts of a worker.
 pub struct ContentParts {
@@ -64,7 +81,13 @@ pub struct ContentParts {
     /// The displaced versions.
     pub history: Arc<HistoryStore>,
     /// Finds live files that hold a content.
-    pub locate: ContentLocator,
+    pub catalog: Box<dyn Catalog + Send>,
+    /// Finds contents that have a chunk.
+    pub chunks: ChunkIndex,
+    /// The limit for transfers.
+    pub rate_limit: RateLimit,
+    /// The pause between two scrubs in the background; `None` for no such scrubs.
+    pub scrub_interval: Option<Duration>,
     /// Sends to the peers.
     pub wire: Box<dyn Wire + Send>,
     /// Messages of the peers.
@@ -88,20 +111,48 @@ impl fmt::Debug for ContentParts {
 pub struct ContentWorker {
     parts: ContentParts,
     machine: Machine,
+    #[cfg(not(test))]
     epoch: Instant,
+    /// Tests move the clock themselves, so that a seed always gives the same run.
+    #[cfg(test)]
+    test_time: Duration,
     /// Live files on offer.
     offers: BTreeMap<Ticket, LiveFile>,
-    /// Contents that are being written to staging.
+    lists: ChunkLists,
+    /// Contents that are being pulled into staging.
+    assemblies: BTreeMap<PullKey, Assembly>,
+    remnants: Remnants,
+    /// Contents that are being copied to staging from one file.
     partials: BTreeMap<PullKey, Partial>,
     /// Whole contents that still need their name.
     finishing: Vec<Finishing>,
     jobs: Vec<ReadJob>,
-    /// Counts the pieces read, so that the oldest job and the shortest take turns.
-    pieces_read: u64,
+    /// Results that came up while other actions were carried out.
+    late_results: Vec<Done>,
+    /// Counts the turns, so that long and short work can alternate.
+    turns: u64,
+    turn_begun: Duration,
+    /// How long the current message waited for this thread.
+    message_waited: Duration,
     buffer: Vec<u8>,
     links: BTreeMap<NodeId, Link>,
     served: VecDeque<(ContentId, ContentFile)>,
+    /// Files of the folder that do not hold the content of their rows.
+    rotten: VecDeque<(ContentId, Stat)>,
+    pacers: Pacers,
+    scrubber: Scrubber,
+    upkeep: Upkeep,
+    counts: TransferCounts,
+    reported: Reported,
     waiting_events: VecDeque<ContentEvent>,
+}
+
+/// The last [`ContentEvent::Transfers`].
+#[derive(Clone, Copy, Debug, Default)]
+struct Reported {
+    at: Duration,
+    has_transfers: bool,
+    counts: TransferCounts,
 }
 
 /// The result of a turn.
@@ -121,14 +172,29 @@ impl ContentWorker {
             intact.map(|found| (found.content, found.size)).collect();
         let machine = Machine::new(parts.node, parts.incarnation, &staged);
         Self {
+            remnants: Remnants::found_in(&parts.staging),
+            scrubber: Scrubber::new(parts.scrub_interval),
             parts,
             machine,
+            #[cfg(not(test))]
             epoch: clock::now(),
+            #[cfg(test)]
+            test_time: Duration::ZERO,
             offers: BTreeMap::new(),
             partials: BTreeMap::new(),
             finishing: Vec::new(),
             jobs: Vec::new(),
-            pieces_read: 0,
+            lists: ChunkLists::default(),
+            assemblies: BTreeMap::new(),
+            late_results: Vec::new(),
+            turns: 0,
+            turn_begun: Duration::ZERO,
+            message_waited: Duration::ZERO,
+            rotten: VecDeque::new(),
+            pacers: Pacers::default(),
+            upkeep: Upkeep::default(),
+            counts: TransferCounts::default(),
+            reported: Reported::default(),
             buffer: Vec::new(),
             links: BTreeMap::new(),
             served: VecDeque::new(),
@@ -154,21 +220,47 @@ impl ContentWorker {
         if commands == TurnResult::Over || messages == TurnResult::Over {
             return TurnResult::Over;
         }
+        self.turns = self.turns.wrapping_add(1);
         self.tick();
-        let no_messages = messages == TurnResult::Idle;
+        self.send_queued();
+        self.close_gaps();
         let mut worked = commands == TurnResult::Worked || messages == TurnResult::Worked;
-        if !self.finishing.is_empty() && (no_messages || self.finishing.len() >= FINISH_BATCH_MAX) {
+        worked |= self.parts.chunks.work();
+        if !self.has_event_backlog() {
+            worked |= self.assemble() | self.read_next_piece() | self.scrub(self.now());
+        }
+        if self.is_batch_due(messages) {
             self.finish_batch();
             worked = true;
         }
-        if !self.has_event_backlog() && !self.jobs.is_empty() {
-            self.read_next_piece();
+        while let Some(done) = self.late_results.pop() {
+            self.input(Input::Done(done), &[]);
             worked = true;
         }
         if worked { TurnResult::Worked } else { TurnResult::Idle }
     }
 
+    /// Whole contents wait for others while messages come, but not for the end of a long transfer.
+    fn is_batch_due(&self, messages: TurnResult) -> bool {
+        !self.finishing.is_empty()
+            && (messages == TurnResult::Idle
+                || self.finishing.len() >= FINISH_BATCH_MAX
+                || self.turns.is_multiple_of(FINISH_TURNS_MAX))
+    }
+
+    /// Lends the buffer for one piece.
+    fn with_buffer<T>(&mut self, work: impl FnOnce(&mut Self, &mut [u8]) -> T) -> T {
+        let mut buffer = std::mem::take(&mut self.buffer);
+        buffer.resize(PIECE_BYTES, 0);
+        let result = work(self, &mut buffer);
+        self.buffer = buffer;
+        result
+    }
+
     fn now(&self) -> Duration {
+        #[cfg(test)]
+        return self.test_time;
+        #[cfg(not(test))]
         clock::now().saturating_duration_since(self.epoch)
     }
 
@@ -182,6 +274,7 @@ impl ContentWorker {
                 Ok(ContentCommand::Stop) | Err(TryRecvError::Disconnected) => {
                     return TurnResult::Over;
                 }
+                Ok(ContentCommand::Scrub(kind)) => self.order_scrub(kind),
                 Ok(command) => self.input(Input::Command(command), &[]),
                 Err(TryRecvError::Empty) if taken == 0 => return TurnResult::Idle,
                 Err(TryRecvError::Empty) => break,
@@ -208,25 +301,50 @@ impl ContentWorker {
     fn bulk_event(&mut self, event: BulkEvent) {
         match event {
             BulkEvent::Up(peer) => {
-                self.links.insert(peer, Link::default());
-                self.input(Input::Up(peer), &[]);
+                let dialect = self.parts.wire.dialect(peer);
+                self.links.insert(peer, Link::new(dialect));
+                self.input(Input::Up(peer, dialect), &[]);
             }
             BulkEvent::Down(peer) => {
                 self.links.remove(&peer);
                 self.input(Input::Down(peer), &[]);
             }
             BulkEvent::Drained(peer) => self.drained(peer),
-            BulkEvent::Message { from, bytes } if bytes.first() == Some(&ENGINE_TAG) => {
+            BulkEvent::Message { from, bytes, .. } if bytes.first() == Some(&ENGINE_TAG) => {
                 self.pass_to_engine(from, &bytes);
             }
-            BulkEvent::Message { from, bytes } => match decode(&bytes) {
-                Ok((message, payload)) => {
-                    let payload_bytes = u64::try_from(payload.len()).unwrap_or(u64::MAX);
-                    self.input(Input::Message { from, message, payload_bytes }, payload);
+            BulkEvent::Message { from, bytes, arrived } => {
+                if let Err(error) = self.take_frame(from, bytes, arrived) {
+                    log::warn!("bad content message: peer={from} error={error:?}");
                 }
-                Err(error) => log::warn!("bad content message: peer={from} error={error:?}"),
-            },
+            }
         }
+    }
+
+    fn take_frame(
+        &mut self,
+        from: NodeId,
+        bytes: Vec<u8>,
+        arrived: Instant,
+    ) -> Result<(), BadFrame> {
+        let wire_bytes = u64::try_from(bytes.len()).unwrap_or_default();
+        let (frame, held) = envelope::open(bytes)?;
+        let (message, payload) = decode(&frame)?;
+        if !payload.is_empty() {
+            self.counts.received += wire_bytes;
+        }
+        if let Message::Small { .. } = message {
+            // Its request did not tell its size.
+            let now = self.now();
+            self.pacers.requested.charge(wire_bytes, (self.parts.rate_limit)(), now);
+        }
+        self.message_waited = clock::now().saturating_duration_since(arrived);
+        let payload_bytes = u64::try_from(payload.len()).unwrap_or(u64::MAX);
+        self.input(
+            Input::Message { from, message, payload_bytes, held: held + self.message_waited },
+            payload,
+        );
+        Ok(())
     }
 
     /// Passes a message between engines on, such as a page of the agreed state. If the engine is busy, the message is
@@ -257,9 +375,42 @@ impl ContentWorker {
     }
 
     fn tick(&mut self) {
-        if self.machine.deadline().is_some_and(|due| due <= self.now()) {
+        let now = self.now();
+        self.turn_begun = now;
+        if self.machine.deadline().is_some_and(|due| due <= now) {
             self.input(Input::Tick, &[]);
         }
+        self.keep_up(now);
+        if self.report_deadline().is_some_and(|due| due <= now) && !self.has_event_backlog() {
+            let transfers = self.machine.transfers();
+            self.reported =
+                Reported { at: now, has_transfers: !transfers.is_empty(), counts: self.counts };
+            self.notify(ContentEvent::Transfers(transfers, self.counts));
+        }
+    }
+
+    /// When the engine hears of the transfers next, if there may be news.
+    fn report_deadline(&self) -> Option<Duration> {
+        let Reported { at, has_transfers, counts } = self.reported;
+        match self.machine.deadline() {
+            Some(_) => Some(at + TICK),
+            None if has_transfers => Some(at),
+            None => (counts != self.counts).then_some(at + TICK),
+        }
+    }
+
+    /// When there is work that waits for time only.
+    fn deadline(&self) -> Duration {
+        let with_events = [
+            self.report_deadline(),
+            self.search_deadline(self.turn_begun),
+            self.scrubber.deadline(),
+        ];
+        let with_events = with_events.into_iter().filter(|_| !self.has_event_backlog());
+        with_events
+            .chain([self.machine.deadline(), self.send_deadline()])
+            .flatten()
+            .fold(self.upkeep.due, Duration::min)
     }
 
     fn notify(&mut self, event: ContentEvent) {
@@ -277,7 +428,7 @@ impl ContentWorker {
         }
     }
 
-    /// Waits for a command, a message, room for an event, or the machine's deadline.
+    /// Waits for a command, a message, room for an event, or a deadline.
     fn sleep(&self) {
         let mut select = Select::new();
         select.recv(&self.parts.commands);
@@ -287,14 +438,7 @@ impl ContentWorker {
         if !self.waiting_events.is_empty() {
             select.send(&self.parts.events);
         }
-        match self.machine.deadline() {
-            None => {
-                select.ready();
-            }
-            // The next turn finds out what woke it, if anything.
-            Some(due) => {
-                let _ = select.ready_timeout(due.saturating_sub(self.now()));
-            }
-        }
+        // The next turn finds out what woke it, if anything.
+        let _ = select.ready_timeout(self.deadline().saturating_sub(self.now()));
     }
 }

@@ -1,32 +1,64 @@
-//! Queues for peers whose connections are full. They hold only messages, not the bytes of pieces: those are read when
-//! there is room for them.
+//! Queues for peers whose connections are full, or while the limit of the rate is reached. They hold only messages, not
+//! the bytes of pieces: those are read when it is their turn.
+//!
+//! The limit holds back pieces, and requests for pieces. To the windows of the protocol it looks like a slow link.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use pickbox_raft::bulk::BulkError;
 use pickbox_raft::core::ids::NodeId;
 
 use super::ContentWorker;
+use super::pacer::Pacer;
 use crate::content_id::ContentId;
+use crate::contents::chunks::{Chunk, encode_page};
 use crate::contents::machine::Input;
-use crate::contents::message::{Message, Source, encode};
+use crate::contents::message::{Dialect, Message, Source, encode};
+use crate::contents::{SMALL_BATCH_BYTES, envelope};
 
 /// Messages that may wait for one peer. If there are more, all are dropped, and the peer must ask again.
-const WAITING_MAX: usize = 1024;
+const WAITING_MAX: usize = 2048;
 
 /// The queue for one peer.
 #[derive(Debug, Default)]
 pub(super) struct Link {
+    dialect: Dialect,
     waiting: VecDeque<Outgoing>,
-    state: State,
+    /// Whether the connection takes nothing until it is drained.
+    is_full: bool,
+    /// Whether messages were dropped.
+    has_gap: bool,
+    /// When a message last left the queue.
+    served_at: Duration,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum State {
-    #[default]
-    Whole,
-    /// Messages were dropped.
-    Gap,
+impl Link {
+    pub(super) fn new(dialect: Dialect) -> Self {
+        Self { dialect, ..Self::default() }
+    }
+}
+
+/// The limit of the rate in both directions.
+#[derive(Debug, Default)]
+pub(super) struct Pacers {
+    sent: Pacer,
+    pub(super) requested: Pacer,
+}
+
+impl Pacers {
+    /// When the next message of a queue may go, as far as that depends on time.
+    fn turn_of(&self, link: &Link) -> Option<Duration> {
+        Some(match link.waiting.front().filter(|_| !link.is_full)? {
+            Outgoing::Plain(Message::Get { .. } | Message::GetSmall { .. }) => {
+                self.requested.free_at
+            }
+            Outgoing::Plain(_) => Duration::ZERO,
+            Outgoing::Piece { .. } | Outgoing::Small { .. } | Outgoing::Page { .. } => {
+                self.sent.free_at
+            }
+        })
+    }
 }
 
 /// A message to be sent.
@@ -34,59 +66,111 @@ enum State {
 pub(super) enum Outgoing {
     /// A message without bytes.
     Plain(Message),
-    /// A piece.
-    Piece { source: Source, offset: u64, len: u32 },
+    /// A piece, whose request `waited` so long for this thread.
+    Piece { source: Source, offset: u64, len: u32, waited: Duration },
     /// Small contents.
     Small { batch: u64, contents: Vec<ContentId> },
+    /// A page of a list. Without chunks it says that the source is gone.
+    Page { source: Source, page: Vec<Chunk> },
 }
 
 impl ContentWorker {
     /// Sends a message, or queues it.
     pub(super) fn send(&mut self, to: NodeId, outgoing: Outgoing) {
         let Some(link) = self.links.get_mut(&to) else { return };
-        if link.waiting.is_empty() && link.state == State::Whole {
-            if self.send_now(to, &outgoing) != Err(BulkError::Busy) {
-                return;
-            }
-            let Some(link) = self.links.get_mut(&to) else { return };
-            link.waiting.push_back(outgoing);
-        } else if link.waiting.len() < WAITING_MAX {
+        if link.waiting.len() < WAITING_MAX {
             link.waiting.push_back(outgoing);
         } else {
             log::warn!("a peer asks for more than it takes: peer={to}");
             link.waiting.clear();
-            link.state = State::Gap;
+            link.has_gap = true;
         }
-    }
-
-    fn send_now(&mut self, to: NodeId, outgoing: &Outgoing) -> Result<(), BulkError> {
-        self.parts.wire.room(to)?;
-        let frame = match outgoing {
-            Outgoing::Plain(message) => encode(message, 0),
-            Outgoing::Piece { source, offset, len } => self.piece(*source, *offset, *len),
-            Outgoing::Small { batch, contents } => self.small(*batch, contents),
-        };
-        self.parts.wire.send(to, frame)
+        self.send_queued();
     }
 
     /// The connection has room again.
     pub(super) fn drained(&mut self, peer: NodeId) {
-        while let Some(link) = self.links.get_mut(&peer)
-            && let Some(next) = link.waiting.pop_front()
-        {
-            if self.send_now(peer, &next) == Err(BulkError::Busy) {
-                if let Some(link) = self.links.get_mut(&peer) {
-                    link.waiting.push_front(next);
-                }
-                return;
-            }
-        }
-        if let Some(link) = self.links.get_mut(&peer)
-            && link.state == State::Gap
-        {
-            // As after a new connection, both sides repeat their messages.
-            link.state = State::Whole;
-            self.input(Input::Up(peer), &[]);
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.is_full = false;
         }
     }
+
+    /// When the limit of the rate lets the next message go.
+    pub(super) fn send_deadline(&self) -> Option<Duration> {
+        self.links.values().filter_map(|link| self.pacers.turn_of(link)).min()
+    }
+
+    /// Sends what may go now. The peers take turns.
+    pub(super) fn send_queued(&mut self) {
+        loop {
+            let now = self.now();
+            let due = self
+                .links
+                .iter_mut()
+                .filter(|(_, link)| self.pacers.turn_of(link).is_some_and(|at| at <= now));
+            let Some((&to, link)) = due.min_by_key(|(_, link)| link.served_at) else { return };
+            if self.parts.wire.room(to) == Err(BulkError::Busy) {
+                link.is_full = true;
+                continue;
+            }
+            link.served_at = now;
+            let (dialect, Some(next)) = (link.dialect, link.waiting.pop_front()) else { return };
+            let frame = self.frame(&next, dialect, now);
+            // The engine sends on the same connection, and may have filled it meanwhile.
+            if self.parts.wire.send(to, frame) == Err(BulkError::Busy)
+                && let Some(link) = self.links.get_mut(&to)
+            {
+                link.waiting.push_front(next);
+                link.is_full = true;
+            }
+        }
+    }
+
+    /// After dropped messages both sides repeat theirs, as after a new connection.
+    pub(super) fn close_gaps(&mut self) {
+        let is_ready = |link: &Link| link.has_gap && !link.is_full;
+        if let Some((&peer, link)) = self.links.iter_mut().find(|(_, link)| is_ready(link)) {
+            link.has_gap = false;
+            let dialect = link.dialect;
+            self.input(Input::Up(peer, dialect), &[]);
+        }
+    }
+
+    /// Makes the frame of a message, and counts it.
+    fn frame(&mut self, outgoing: &Outgoing, dialect: Dialect, now: Duration) -> Vec<u8> {
+        let rate = (self.parts.rate_limit)();
+        let (frame, waited) = match outgoing {
+            Outgoing::Plain(message) => {
+                if let Message::Get { len, .. } = message {
+                    self.pacers.requested.charge((*len).into(), rate, now);
+                }
+                return encode(message, 0);
+            }
+            Outgoing::Piece { source, offset, len, waited } => {
+                (self.piece(*source, *offset, *len), *waited)
+            }
+            Outgoing::Small { batch, contents } => {
+                let share = rate.and_then(|rate| usize::try_from(rate.get() / 4).ok());
+                let bytes_max = share.unwrap_or(usize::MAX).min(SMALL_BATCH_BYTES);
+                (self.small(*batch, contents, bytes_max), Duration::ZERO)
+            }
+            Outgoing::Page { source, page } => (page_frame(*source, page), Duration::ZERO),
+        };
+        let frame = match dialect {
+            Dialect::WholeFiles => frame,
+            Dialect::Chunks => envelope::seal(frame, || waited + self.now().saturating_sub(now)),
+        };
+        let bytes = u64::try_from(frame.len()).unwrap_or_default();
+        self.pacers.sent.charge(bytes, rate, now);
+        self.counts.sent += bytes;
+        frame
+    }
+}
+
+fn page_frame(source: Source, page: &[Chunk]) -> Vec<u8> {
+    let (Some(first), Some(last)) = (page.first(), page.last()) else {
+        return encode(&Message::Gone(source), 0);
+    };
+    let header = Message::Chunks { source, offset: first.offset, end: last.end() };
+    [encode(&header, 0), encode_page(page)].concat()
 }

@@ -2,15 +2,18 @@
 
 use super::ContentWorker;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::contents::Ticket;
 use crate::contents::live_file::{LiveFile, ReadError, read_exact};
-use crate::contents::machine::{Done, Input};
+use crate::contents::machine::Done;
 use crate::contents::message::{Message, SmallItem, Source, encode};
 use crate::contents::staging::open_staged;
-use crate::contents::{SMALL_BATCH_BYTES, Ticket};
 use crate::folder::File;
+use crate::locate::LocalFile;
 
 /// Files that stay open between two requests for pieces.
 const SERVED_MAX: usize = 16;
+/// Rotten files that are remembered. Receivers refuse the bytes of others.
+const ROTTEN_MAX: usize = 256;
 
 /// A file that holds a content.
 #[derive(Debug)]
@@ -29,6 +32,13 @@ impl ContentFile {
                 live.read(buffer, offset)?;
                 live.look().map(|_| ())
             }
+        }
+    }
+
+    pub(super) fn file(&self) -> &File {
+        match self {
+            Self::Ours(file) => file,
+            Self::Live(live) => live.file(),
         }
     }
 
@@ -78,8 +88,7 @@ impl ContentWorker {
         let live = self.offers.get(&ticket).ok_or(ReadError::Changed)?;
         let read = live.read(buffer, offset).and_then(|()| live.look());
         if let Err(error) = &read {
-            let done = offer_over(ticket, error.clone());
-            self.input(Input::Done(done), &[]);
+            self.late_results.push(offer_over(ticket, error.clone()));
         }
         read.map(|_| ())
     }
@@ -109,29 +118,58 @@ impl ContentWorker {
     }
 
     /// A file of this node that holds a content.
-    pub(super) fn open_content(&mut self, content: ContentId) -> Option<ContentFile> {
+    pub(super) fn open_content(&self, content: ContentId) -> Option<ContentFile> {
         let staged = open_staged(&self.parts.staging, content);
         staged.map(ContentFile::Ours).or_else(|| self.open_elsewhere(content))
     }
 
     /// The same, without looking in staging.
-    pub(super) fn open_elsewhere(&mut self, content: ContentId) -> Option<ContentFile> {
+    pub(super) fn open_elsewhere(&self, content: ContentId) -> Option<ContentFile> {
         if let Some(file) = self.parts.history.open_object(content) {
             return Some(ContentFile::Ours(file));
         }
-        let places = (self.parts.locate)(content);
-        let folder = &self.parts.folder;
-        let mut open = places.into_iter().map(|(path, stat)| LiveFile::open(folder, &path, stat));
-        open.find_map(Result::ok).map(ContentFile::Live)
+        let is_sound = |file: &LocalFile| !self.rotten.contains(&(content, file.stat));
+        self.open_live(self.holders(content).into_iter().filter(is_sound))
+    }
+
+    /// A file that has, or had a moment ago, most chunks of a content.
+    pub(super) fn open_donor(&self, content: ContentId) -> Option<ContentFile> {
+        let rotten = || self.open_live(self.holders(content).into_iter());
+        self.open_content(content).or_else(|| self.lists.offered(content)).or_else(rotten)
+    }
+
+    fn open_live(&self, mut files: impl Iterator<Item = LocalFile>) -> Option<ContentFile> {
+        let open = |file: LocalFile| LiveFile::open(&self.parts.folder, &file.path, file.stat).ok();
+        files.find_map(open).map(ContentFile::Live)
+    }
+
+    /// Files of the folder that hold a content, as far as the engine knows.
+    pub(super) fn holders(&self, content: ContentId) -> Vec<LocalFile> {
+        self.parts.catalog.holders(content).unwrap_or_else(|error| {
+            log::warn!("event=locate_failed content={content} error=\"{error}\"");
+            Vec::new()
+        })
+    }
+
+    /// Neither serves nor copies this file any more.
+    pub(super) fn mark_rotten(&mut self, file: &LocalFile) {
+        self.stop_serving(file.content);
+        self.rotten.truncate(ROTTEN_MAX - 1);
+        self.rotten.push_front((file.content, file.stat));
     }
 
     /// The frame that answers a request for small contents.
-    pub(super) fn small(&mut self, batch: u64, contents: &[ContentId]) -> Vec<u8> {
+    pub(super) fn small(
+        &mut self,
+        batch: u64,
+        contents: &[ContentId],
+        bytes_max: usize,
+    ) -> Vec<u8> {
         let (mut items, mut gone, mut payload) = (Vec::new(), Vec::new(), Vec::new());
         for content in contents {
             match self.read_small(*content) {
                 None => gone.push(*content),
-                Some(bytes) if payload.len() + bytes.len() <= SMALL_BATCH_BYTES => {
+                Some(bytes) if items.is_empty() || payload.len() + bytes.len() <= bytes_max => {
                     let len = u32::try_from(bytes.len()).unwrap_or_default();
                     items.push(SmallItem { content: *content, len });
                     payload.extend_from_slice(&bytes);
@@ -154,7 +192,11 @@ impl ContentWorker {
         }
         let mut bytes = vec![0; usize::try_from(size).ok()?];
         served.read(&mut bytes, 0).ok()?;
-        (ContentId::of(&bytes) == content).then_some(bytes)
+        if ContentId::of(&bytes) != content {
+            self.verify(content);
+            return None;
+        }
+        Some(bytes)
     }
 }
 

@@ -64,8 +64,14 @@ impl Engine {
         let ticket = Ticket(self.contents.next_ticket);
         let (peers, quorum) = (self.peers(), self.quorum());
         let StagedFile { name, stat: expect } = file;
-        let request =
-            OfferRequest { ticket, file: OfferedFile::Draft(name), expect, peers, quorum };
+        let request = OfferRequest {
+            ticket,
+            file: OfferedFile::Draft(name),
+            expect,
+            basis: None,
+            peers,
+            quorum,
+        };
         self.out.push_back(Outgoing::Content(ContentCommand::Offer(request)));
         ticket
     }

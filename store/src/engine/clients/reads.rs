@@ -146,6 +146,7 @@ impl Engine {
             | Query::Wait { .. }
             | Query::Held
             | Query::SetPause(..)
+            | Query::Scrub(_)
             | Query::Approve(_)
             | Query::Reject(_)
             | Query::Why(_)

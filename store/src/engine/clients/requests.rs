@@ -39,6 +39,7 @@ impl Engine {
                 let answer = self.order(scope, why)?;
                 (request.reply)(answer);
             }
+            Query::Scrub(kind) => (request.reply)(self.order_scrub(kind)?),
             // The first two ask all members, including those that joined a moment ago.
             Query::RaiseLevel
             | Query::CompareClocks

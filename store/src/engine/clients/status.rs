@@ -3,6 +3,7 @@
 use pickbox_raft::api::Command;
 use pickbox_raft::core::ids::Index as LogIndex;
 
+use crate::contents::{TransferProgress, TransferSubject};
 use crate::engine::deletions::held_deletions::alarm;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
@@ -11,9 +12,12 @@ use crate::engine::ports::{HoldLine, Outgoing, StoreStatus};
 use crate::engine::state::Engine;
 use crate::name::RelPath;
 use crate::placed::LocalId;
+use crate::transfers::TransferLine;
 
 /// Waiting changes that STATUS names.
 const NAMED_MAX: usize = 8;
+/// Transfers that STATUS names.
+const TRANSFERS_MAX: usize = 64;
 
 impl Engine {
     /// The last entry up to which the folder shows all changes.
@@ -65,9 +69,10 @@ impl Engine {
 
     /// The part of the status that the store knows.
     pub(in crate::engine) fn store_status(&mut self) -> Result<StoreStatus, Fatal> {
+        let rot = self.rot_alarm()?;
         let (waiting, ignoring) = (self.waiting()?, self.ignore_lines()?);
         let holds = self.holds()?;
-        let counts = self.index.counts();
+        let (counts, history) = (self.index.counts(), self.disk.history.held());
         let trouble = self.troubles().len();
         let wide = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         Ok(StoreStatus {
@@ -84,7 +89,7 @@ impl Engine {
             left_out: wide(self.sightings.left_out.len()),
             ignoring,
             held: wide(self.deletions.guard.held_count() + self.lifecycle.strangers.len()),
-            alarms: self.alarms(&holds),
+            alarms: self.alarms(&holds).into_iter().chain(rot).collect(),
             holds,
             busiest: self.outbound.traffic.busiest.top(self.clock.now_ms),
             live: self.has_scanned(),
@@ -94,7 +99,33 @@ impl Engine {
             spread: self.metrics.spreading.spread,
             rules: self.rules(),
             wall_ms: self.wall_now_ms(),
+            transfers: self.transfer_lines()?,
+            transferred: self.contents.transfers.counts,
+            history_versions: history.objects,
+            history_bytes: history.bytes,
+            rotten: self.scrubs.found(),
+            scrub: self.scrub_report(),
         })
+    }
+
+    /// The large files under way, with names for their contents and nodes.
+    fn transfer_lines(&self) -> Result<Vec<TransferLine>, Fatal> {
+        let mut lines = Vec::new();
+        for progress in self.contents.transfers.progress.iter().take(TRANSFERS_MAX) {
+            let TransferProgress { subject, direction, peers, size, present, reused, rate } =
+                progress.clone();
+            let path = match subject {
+                Some(TransferSubject::Path(path)) => Some(path),
+                Some(TransferSubject::Content(content)) => {
+                    let file = self.index.holders_of_content(content, 1)?.pop();
+                    file.map_or(Ok(None), |file| self.index.path_of(file))?
+                }
+                None => None,
+            };
+            let nodes = peers.into_iter().map(|peer| self.member_name(peer)).collect();
+            lines.push(TransferLine { path, direction, nodes, size, present, reused, rate });
+        }
+        Ok(lines)
     }
 
     /// Problems that a person has to solve.
@@ -108,7 +139,7 @@ impl Engine {
     }
 
     /// Problems that stop the whole node.
-    fn troubles(&self) -> Vec<String> {
+    pub(in crate::engine) fn troubles(&self) -> Vec<String> {
         let troubles = [
             self.version_trouble(),
             self.root_trouble(),
@@ -122,6 +153,7 @@ impl Engine {
     /// Names some of the changes that wait, after the problems that stop them.
     pub(in crate::engine) fn waiting(&mut self) -> Result<Vec<String>, Fatal> {
         let mut lines = self.troubles();
+        lines.extend(self.beyond_repair().take(NAMED_MAX));
         let stuck: Vec<_> =
             self.inbound.stuck.iter().take(NAMED_MAX).map(|(id, why)| (id, why.clone())).collect();
         for (id, why) in stuck {

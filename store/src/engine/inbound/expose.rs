@@ -1,8 +1,11 @@
 //! Moves a new version from staging into the folder: to a free name, or in exchange for the old version.
 
+use crate::contents::ContentCommand;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::Staged;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
+use crate::engine::outbound::transfers::large_content;
+use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Kind, Stat};
 use crate::name::Name;
@@ -104,7 +107,13 @@ impl Engine {
             return Ok(());
         };
         let dir = self.dir_step(row.parent)?;
-        let mut staged = self.stage_any(id, record)?;
+        let mut staged = self.stage_any(id, record).inspect_err(|why| {
+            if let (WaitReason::Content(_), Some(basis)) = (why, large_content(&old_base.view.body))
+            {
+                // Before the fetch, which may be among the messages already.
+                self.out.push_front(Outgoing::Content(ContentCommand::Basis(basis)));
+            }
+        })?;
         let (name, of) = (&staged.name, self.properties(&record.attributes));
         let known = &old_seen.xattrs;
         match self.disk.staging.inherit(name, &of, &dir, &row.name, &old_seen.stat, known) {

@@ -181,14 +181,24 @@ impl Engine {
         Ok(self.row_at(parent, &record.name)?.is_some_and(|(_, row)| row.base.is_none()))
     }
 
-    /// Has the agreed version of `file` placed over a damaged file, which goes to the history.
+    /// Restores a file that a power cut damaged.
     pub(in crate::engine) fn recover(
+        &mut self,
+        id: LocalId,
+        row: Placed,
+        file: FileId,
+    ) -> Result<(), Fatal> {
+        self.lifecycle.recovered += 1;
+        self.place_anew(id, row, file)
+    }
+
+    /// Has the agreed version of `file` placed over a damaged file, which goes to the history.
+    pub(in crate::engine) fn place_anew(
         &mut self,
         id: LocalId,
         mut row: Placed,
         file: FileId,
     ) -> Result<(), Fatal> {
-        self.lifecycle.recovered += 1;
         match self.actual(&row)? {
             Actual::Gone | Actual::Unread => self.set_row(id, None)?,
             Actual::Known(view) => {

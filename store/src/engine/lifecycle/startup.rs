@@ -29,6 +29,7 @@ use crate::engine::lifecycle::power_cut::PowerCut;
 use crate::engine::lifecycle::{Journal, Lifecycle, StartPhase, adoption};
 use crate::engine::outbound::{Contents, Outbound};
 use crate::engine::ports::Outgoing;
+use crate::engine::scrub::Scrubs;
 use crate::engine::sightings::Sightings;
 use crate::engine::state::Engine;
 use crate::index::Index;
@@ -87,6 +88,7 @@ impl Engine {
             inbound: Inbound::default(),
             contents: Contents::default(),
             lifecycle: Lifecycle::new(adoption::under_way(&index)?),
+            scrubs: Scrubs::default(),
             metrics: Metrics::default(),
             index,
         })

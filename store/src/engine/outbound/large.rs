@@ -47,12 +47,19 @@ impl Engine {
                 self.draft_content_came(content);
                 self.contents.leftovers.fetched(content);
                 self.answer_cats(content)?;
+                self.repair_with(content)?;
                 self.content_came(content)?;
             }
             ContentEvent::FetchFailed { content, reason } => self.fetch_failed(content, reason),
             ContentEvent::Corrupt(content) => {
                 log::warn!("event=rotten_history content={content}");
                 self.forget_open(content);
+            }
+            ContentEvent::Rotten { file, found } => self.rot_found(*file, found)?,
+            ContentEvent::Scrubbed(report) => self.scrubbed(*report)?,
+            ContentEvent::Transfers(progress, counts) => {
+                (self.contents.transfers.progress, self.contents.transfers.counts) =
+                    (progress, counts);
             }
             ContentEvent::Stopped(why) => return Err(Fatal::Worker(why)),
         }
@@ -197,6 +204,7 @@ impl Engine {
         self.cancel_offer(id);
         self.contents.transfers.file_order.offer_over(id);
         self.forget_rules_of(id);
+        self.scrubs.forget(id);
         self.outbound.outbox.remove(id);
         self.deletions.guard.forget(id);
         self.lifecycle.strangers.remove(&id);

@@ -8,7 +8,7 @@ use pickbox_raft::core::members::{MemberRole, Members};
 use crate::contents::message::OfferRefusal;
 use crate::contents::{ContentCommand, OfferRequest, OfferedFile, Quorum, Ticket};
 use crate::engine::fatal::Fatal;
-use crate::engine::outbound::transfers::words;
+use crate::engine::outbound::transfers::{large_content, words};
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
@@ -66,7 +66,9 @@ impl Engine {
         let expect = seen.stat;
         let ticket = self.contents.add_offer(id, expect);
         self.goes_out(id)?;
-        let request = OfferRequest { ticket, file: OfferedFile::Live(path), expect, peers, quorum };
+        let basis = row.base.as_ref().and_then(|base| large_content(&base.view.body));
+        let request =
+            OfferRequest { ticket, file: OfferedFile::Live(path), expect, basis, peers, quorum };
         self.out.push_back(Outgoing::Content(ContentCommand::Offer(request)));
         Ok(Some(ticket))
     }

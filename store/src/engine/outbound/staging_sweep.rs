@@ -34,6 +34,7 @@ impl Engine {
     /// Whether a file or a client waits for a content.
     fn is_wanted(&self, content: ContentId) -> bool {
         self.inbound.stuck.wants(content)
+            || self.scrubs.wants(content)
             || self.clients.cats.wait_for(content)
             || self.clients.drafts.wait_for(content)
     }

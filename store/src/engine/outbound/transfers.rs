@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use pickbox_raft::core::ids::NodeId;
 
-use crate::content_id::ContentId;
-use crate::contents::FetchFailure;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::message::OfferRefusal;
+use crate::contents::{FetchFailure, TransferProgress};
 use crate::engine::outbound::file_order::FileOrder;
 use crate::placed::LocalId;
 use crate::record::{Body, Record};
+use crate::transfers::TransferCounts;
 
 /// Large contents under way, and what hinders them. It has entries only for current offers and fetches.
 #[derive(Debug, Default)]
@@ -18,6 +19,9 @@ pub(in crate::engine) struct Transfers {
     /// Contents that the worker is to fetch and has not brought yet.
     pub(in crate::engine) fetching: HashSet<ContentId>,
     pub(in crate::engine) file_order: FileOrder,
+    /// What the worker last said of the transfers.
+    pub(in crate::engine) progress: Vec<TransferProgress>,
+    pub(in crate::engine) counts: TransferCounts,
     refused: HashMap<LocalId, BTreeMap<NodeId, OfferRefusal>>,
     missing: HashMap<ContentId, FetchFailure>,
 }
@@ -63,6 +67,11 @@ impl Transfers {
         self.missing.insert(content, why);
     }
 
+    /// Whether an attempt to fetch a content has failed.
+    pub(in crate::engine) fn has_failed(&self, content: ContentId) -> bool {
+        self.missing.contains_key(&content)
+    }
+
     /// Why a content is not here yet, as a text that follows a path and a colon.
     pub(in crate::engine) fn why_missing(&self, content: ContentId) -> String {
         let Some(why) = self.missing.get(&content) else {
@@ -102,5 +111,13 @@ pub(in crate::engine) fn content_of(record: Option<&Record>) -> Option<ContentId
     match record?.body {
         Body::File { content, .. } => Some(content),
         Body::Directory | Body::Symlink { .. } => None,
+    }
+}
+
+/// The content of a file that is too large for the log.
+pub(in crate::engine) fn large_content(body: &Body) -> Option<ContentId> {
+    match *body {
+        Body::File { content, size } if size > INLINE_BYTES_MAX => Some(content),
+        _ => None,
     }
 }

@@ -43,7 +43,7 @@ impl Engine {
         if let Some((id, row)) = &occupant
             && row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(&found.stat))
         {
-            return self.looked_again(*id, row.clone(), found);
+            return self.looked_again(*id, row.clone(), found, hint);
         }
         let mover = self.mover(&found.stat, parent, name)?;
         match (occupant, mover) {
@@ -231,13 +231,20 @@ impl Engine {
         id: LocalId,
         mut row: Placed,
         found: ObservedEntry,
+        hint: Hint,
     ) -> Result<(), Fatal> {
         let Some(old) = row.seen.clone() else { return Ok(()) };
         let unchanged = is_unchanged(&old, &found.stat);
         let was_read = found.body.is_some();
         let body = found.body.or_else(|| old.body.clone().filter(|_| unchanged));
         let is_attached = found.attached.as_ref().is_none_or(|found| old.has(found));
+        if unchanged && body != old.body && self.suspects_rot(id, &row, hint) {
+            return Ok(());
+        }
         if unchanged && is_attached && body == old.body {
+            if !was_read && hint.has(Hint::WROTE) {
+                self.scrubs.note_writer(id);
+            }
             if !was_read && self.lifecycle.racy.has(id, &old) {
                 return self.read_racy(id, row);
             }

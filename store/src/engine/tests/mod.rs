@@ -40,6 +40,7 @@ mod reads;
 mod replication;
 mod restore;
 mod roots;
+mod rot;
 mod silent_changes;
 mod space;
 mod state_transfer;

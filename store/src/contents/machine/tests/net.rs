@@ -9,7 +9,7 @@ use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::machine::{
     Action, Done, Durability, Input, Machine, PullFailure, PullKey, UNSENT_ENDS_MAX,
 };
-use crate::contents::message::{Message, SmallItem, Source};
+use crate::contents::message::{Dialect, Message, SmallItem, Source};
 use crate::contents::{
     ContentCommand, ContentEvent, EndedOffer, OfferRequest, OfferedFile, PIECE_BYTES_U64, Quorum,
     Ticket, WINDOW_PIECES,
@@ -98,6 +98,8 @@ pub(super) struct Node {
     pub(super) events: Vec<ContentEvent>,
     pub(super) full: bool,
     finishing: Vec<Done>,
+    /// The bytes that the current message has, or lists.
+    message_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -149,9 +151,13 @@ impl Node {
                 let former = node.partials.insert(pull, (0, size, BTreeSet::new()));
                 assert!(former.is_none(), "a partial file is made once");
             }
-            Action::Write(pull) => {
+            Action::Search { pull, offset } => {
+                let missing = std::iter::once(offset..offset + node.message_bytes).collect();
+                return Some(Done::Searched { pull, found: 0, missing });
+            }
+            Action::Write { pull, .. } => {
                 let partial = node.partials.get_mut(&pull).unwrap();
-                partial.0 += (partial.1 - partial.0).min(PIECE_BYTES_U64);
+                partial.0 += node.message_bytes;
                 partial.2.extend(of);
             }
             Action::Finish { pull, expect, .. } => {
@@ -165,7 +171,7 @@ impl Node {
                     Done::Stored { pull, content, size }
                 });
             }
-            Action::Abandon(pull) => {
+            Action::Abandon(pull) | Action::Suspend(pull) => {
                 node.partials.remove(&pull);
                 node.finishing.retain(|done| !matches!(done, Done::Stored { pull: p, .. } | Done::PullFailed { pull: p, .. } if *p == pull));
             }
@@ -202,7 +208,7 @@ impl Node {
                 staged.1 = Durability::Synced;
                 return Some(Done::Synced(content));
             }
-            Action::Remove(content) => {
+            Action::Remove(content) | Action::Retire(content) => {
                 node.staging.remove(&content);
             }
             other => panic!("{other:?}"),
@@ -250,6 +256,7 @@ impl Net {
             events: Vec::new(),
             full: false,
             finishing: Vec::new(),
+            message_bytes: 0,
         };
         self.nodes.insert(id, node);
     }
@@ -270,8 +277,10 @@ impl Net {
         if a != b && !self.is_connected(a, b) {
             self.wires.insert((a, b), VecDeque::new());
             self.wires.insert((b, a), VecDeque::new());
-            self.input(a, Input::Up(b));
-            self.input(b, Input::Up(a));
+            // Node 5 has the first version.
+            let dialect = if a.max(b) == node(5) { Dialect::WholeFiles } else { Dialect::Chunks };
+            self.input(a, Input::Up(b, dialect));
+            self.input(b, Input::Up(a, dialect));
         }
     }
 
@@ -306,6 +315,7 @@ impl Net {
             ticket: Ticket(ticket),
             file: OfferedFile::Live(path(at)),
             expect: stat(live.size),
+            basis: None,
             peers,
             quorum: Quorum { sets: vec![self.ids()] },
         }
@@ -354,7 +364,16 @@ impl Net {
         match action {
             Action::Send(to, message) => self.send(id, to, message, 0, vec![]),
             Action::Answer { to, source, offset, len } => {
-                self.answer(id, to, source, offset, u64::from(len));
+                self.answer(id, to, source, offset, Some(u64::from(len)));
+            }
+            Action::AnswerChunks { to, source, offset } => {
+                self.answer(id, to, source, offset, None)
+            }
+            Action::CopySpare(ticket) => {
+                return Some(Done::PullFailed {
+                    pull: PullKey::Own(ticket),
+                    reason: PullFailure::NoSpace,
+                });
             }
             Action::AnswerSmall { to, batch, contents } => {
                 self.answer_small(id, to, batch, &contents);
@@ -365,14 +384,17 @@ impl Net {
             | Action::CopyOwn(_)
             | Action::TakeDraft(..) => return node.act_on_offer(action),
             Action::Begin { .. }
-            | Action::Write(_)
+            | Action::Search { .. }
+            | Action::Write { .. }
+            | Action::Suspend(_)
             | Action::Finish { .. }
             | Action::Abandon(_) => return node.act_on_partial(action, of),
             Action::Local { .. }
             | Action::StoreSmall { .. }
             | Action::SyncStaged(_)
+            | Action::Retire(_)
             | Action::Remove(_) => return node.act_on_staging(action),
-            Action::Verify(_) => {}
+            Action::Verify(_) | Action::Index(_) => {}
             Action::Notify(event) => {
                 if let ContentEvent::Held { content, holders, .. } = &event {
                     self.check_held(id, *content, holders);
@@ -393,7 +415,8 @@ impl Net {
         assert!(holders.len() * 2 > self.nodes.len(), "a majority: {holders:?}");
     }
 
-    fn answer(&mut self, id: NodeId, to: NodeId, source: Source, offset: u64, len: u64) {
+    /// Sends a piece of this length, or a page.
+    fn answer(&mut self, id: NodeId, to: NodeId, source: Source, offset: u64, len: Option<u64>) {
         let node = &self.nodes[&id];
         let have = match source {
             Source::Offer(offer) => node.open.get(&offer.ticket).map(|(path, live)| {
@@ -410,6 +433,16 @@ impl Net {
         };
         match have {
             Some((content, size, true)) => {
+                let Some(len) = len else {
+                    let end = size.min(offset + 2_500_000);
+                    return self.send(
+                        id,
+                        to,
+                        Message::Chunks { source, offset, end },
+                        end - offset,
+                        vec![],
+                    );
+                };
                 assert!(offset + len <= size, "only what is there is asked for");
                 self.piece_bytes += len;
                 self.send(id, to, Message::Piece { source, offset }, len, vec![content]);
@@ -445,7 +478,12 @@ impl Net {
             wire.push_front(frame.clone());
         }
         let Frame { message, bytes, of } = frame;
-        self.input_with(to, Input::Message { from, message, payload_bytes: bytes }, &of);
+        self.nodes.get_mut(&to).unwrap().message_bytes = bytes;
+        self.input_with(
+            to,
+            Input::Message { from, message, payload_bytes: bytes, held: Duration::ZERO },
+            &of,
+        );
         true
     }
 

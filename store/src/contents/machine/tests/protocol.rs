@@ -49,6 +49,18 @@ fn an_offer_waits_for_a_majority_and_no_longer() {
 
 /// A full peer is asked again later (fault 21 and the like: it clears by itself).
 #[test]
+fn what_no_majority_can_hold_does_not_travel() {
+    let mut net = Net::connected(4);
+    (net.node(3).full, net.node(4).full) = (true, true);
+    net.offer(1, 1, large(1, 50));
+    net.run(60 * SECOND);
+    assert!(net.piece_bytes < 1 << 20, "{}", net.piece_bytes);
+    net.node(3).full = false;
+    net.run(20 * SECOND);
+    assert!(net.held(1, 1).is_some());
+}
+
+#[test]
 fn a_peer_that_was_full_gets_the_offer_again() {
     let mut net = Net::connected(3);
     net.node(3).full = true;

@@ -1,234 +1,21 @@
-//! Workers on real files, connected by channels instead of sockets. One thread runs all of them.
+//! Offers, fetches, staging and the history.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
 
-use crossbeam_channel::{Receiver, Sender, unbounded};
-use pickbox_raft::bulk::{BulkError, BulkEvent};
+use pickbox_raft::bulk::BulkEvent;
 use pickbox_raft::clock;
-use pickbox_raft::core::ids::{Incarnation, Index, NodeId};
-use tempfile::TempDir;
+use pickbox_raft::core::ids::Index;
 
-use super::{ContentParts, ContentWorker, TurnResult};
+use super::rig::{Cluster, bytes, name, node};
 use crate::content_id::ContentId;
 use crate::contents::history::{HistoryObject, HistorySize, HistoryStore, Stored};
 use crate::contents::machine::PullKey;
 use crate::contents::staging::{Integrity, Partial, recover, staged_name};
-use crate::contents::wire::Wire;
 use crate::contents::{
-    ContentCommand, ContentEvent, FetchFailure, OfferRequest, OfferedFile, PIECE_BYTES, Quorum,
-    Ticket, WINDOW_PIECES,
+    ContentCommand, ContentEvent, FetchFailure, OfferedFile, PIECE_BYTES, Ticket,
 };
-use crate::folder::{Folder, Stat};
-use crate::name::{Name, RelPath};
-
-type Inboxes = Arc<Mutex<BTreeMap<NodeId, Sender<BulkEvent>>>>;
-
-/// Sends to the inboxes of the running workers.
-struct Channels {
-    me: NodeId,
-    inboxes: Inboxes,
-}
-
-impl Wire for Channels {
-    fn room(&self, to: NodeId) -> Result<(), BulkError> {
-        let inboxes = self.inboxes.lock().unwrap();
-        inboxes.get(&to).map(|_| ()).ok_or(BulkError::Unreachable)
-    }
-
-    fn send(&self, to: NodeId, bytes: Vec<u8>) -> Result<(), BulkError> {
-        let inboxes = self.inboxes.lock().unwrap();
-        let inbox = inboxes.get(&to).ok_or(BulkError::Unreachable)?;
-        let window = usize::try_from(WINDOW_PIECES).unwrap();
-        assert!(inbox.len() < (window + 1) * 3 + 64, "memory: {} messages wait", inbox.len());
-        inbox.send(BulkEvent::Message { from: self.me, bytes }).unwrap();
-        Ok(())
-    }
-}
-
-struct Node {
-    worker: ContentWorker,
-    commands: Sender<ContentCommand>,
-    events: Receiver<ContentEvent>,
-    seen: Vec<ContentEvent>,
-}
-
-struct Cluster {
-    dir: TempDir,
-    nodes: BTreeMap<u64, Node>,
-    inboxes: Inboxes,
-    runs: u64,
-}
-
-fn node(id: u64) -> NodeId {
-    NodeId::new(id)
-}
-
-fn name(text: &str) -> Name {
-    Name::new(text).unwrap()
-}
-
-/// Test data in which no two pieces are equal.
-fn bytes(seed: u64, len: usize) -> Vec<u8> {
-    let blocks = (0_u64..).map(|block| {
-        let mut bytes = [u8::try_from(block % 251).unwrap(); 1024];
-        bytes[..8].copy_from_slice(&block.to_le_bytes());
-        bytes[8..16].copy_from_slice(&seed.to_le_bytes());
-        bytes
-    });
-    let mut all = Vec::with_capacity(len + 1024);
-    blocks.take(len / 1024 + 1).for_each(|block| all.extend_from_slice(&block));
-    all.truncate(len);
-    all
-}
-
-impl Cluster {
-    fn new(nodes: u64) -> Self {
-        let mut cluster = Self {
-            dir: tempfile::tempdir().unwrap(),
-            nodes: BTreeMap::new(),
-            inboxes: Inboxes::default(),
-            runs: 0,
-        };
-        (1..=nodes).for_each(|id| cluster.start(id));
-        cluster
-    }
-
-    fn path(&self, id: u64, place: &str) -> PathBuf {
-        self.dir.path().join(format!("{place}{id}"))
-    }
-
-    fn open(&self, id: u64, place: &str) -> Folder {
-        let path = self.path(id, place);
-        fs::create_dir_all(&path).unwrap();
-        Folder::open(&path).unwrap()
-    }
-
-    fn start(&mut self, id: u64) {
-        self.runs += 1;
-        let staging = self.open(id, "staging").dir(&RelPath::root()).unwrap();
-        let recovered = recover(&staging).unwrap();
-        let history = self.open(id, "history").dir(&RelPath::root()).unwrap();
-        let folder = Arc::new(self.open(id, "folder"));
-        let (inbox, messages) = unbounded();
-        let (commands, command_end) = unbounded();
-        let (event_end, events) = unbounded();
-        let place = self.path(id, "folder");
-        let engine = crossbeam_channel::bounded(1).0;
-        let worker = ContentWorker::new(ContentParts {
-            engine,
-            node: node(id),
-            incarnation: Incarnation::new(self.runs),
-            folder: Arc::clone(&folder),
-            staging,
-            recovered,
-            history: Arc::new(HistoryStore::open(history).unwrap()),
-            locate: Box::new(move |content| locate(&place, content)),
-            wire: Box::new(Channels { me: node(id), inboxes: Arc::clone(&self.inboxes) }),
-            messages,
-            commands: command_end,
-            events: event_end,
-        });
-        let others: Vec<u64> = self.nodes.keys().copied().collect();
-        for other in others {
-            inbox.send(BulkEvent::Up(node(other))).unwrap();
-            self.inboxes.lock().unwrap()[&node(other)].send(BulkEvent::Up(node(id))).unwrap();
-        }
-        self.inboxes.lock().unwrap().insert(node(id), inbox);
-        self.nodes.insert(id, Node { worker, commands, events, seen: Vec::new() });
-    }
-
-    fn kill(&mut self, id: u64) {
-        self.nodes.remove(&id);
-        self.inboxes.lock().unwrap().remove(&node(id));
-        for inbox in self.inboxes.lock().unwrap().values() {
-            inbox.send(BulkEvent::Down(node(id))).unwrap();
-        }
-    }
-
-    /// Runs each worker for so many turns, or until all are idle.
-    fn turns(&mut self, most: usize) {
-        for _ in 0..most {
-            let mut worked = false;
-            for node in self.nodes.values_mut() {
-                worked |= node.worker.turn() == TurnResult::Worked;
-                node.seen.extend(node.events.try_iter());
-            }
-            if !worked {
-                return;
-            }
-        }
-    }
-
-    fn settle(&mut self) {
-        self.turns(usize::MAX);
-    }
-
-    fn command(&self, id: u64, command: ContentCommand) {
-        self.nodes[&id].commands.send(command).unwrap();
-    }
-
-    fn write(&self, id: u64, file: &str, bytes: &[u8]) -> Stat {
-        fs::write(self.path(id, "folder").join(file), bytes).unwrap();
-        self.open(id, "folder").dir(&RelPath::root()).unwrap().stat(&name(file)).unwrap()
-    }
-
-    fn offer(&self, id: u64, ticket: u64, file: &str, expect: Stat, nodes: u64) {
-        self.offer_file(id, ticket, OfferedFile::Live(RelPath::new(file).unwrap()), expect, nodes);
-    }
-
-    fn offer_file(&self, id: u64, ticket: u64, file: OfferedFile, expect: Stat, nodes: u64) {
-        let peers = (1..=nodes).filter(|peer| *peer != id).map(node).collect();
-        self.command(
-            id,
-            ContentCommand::Offer(OfferRequest {
-                ticket: Ticket(ticket),
-                file,
-                expect,
-                peers,
-                quorum: Quorum { sets: vec![(1..=nodes).map(node).collect()] },
-            }),
-        );
-    }
-
-    fn staged(&self, id: u64, content: ContentId) -> Option<Vec<u8>> {
-        fs::read(self.path(id, "staging").join(format!("c.{content}"))).ok()
-    }
-
-    fn staging_names(&self, id: u64) -> Vec<String> {
-        let entries = fs::read_dir(self.path(id, "staging")).unwrap();
-        entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
-    }
-
-    fn held(&self, id: u64) -> Option<(ContentId, Vec<NodeId>)> {
-        self.nodes[&id].seen.iter().rev().find_map(|event| match event {
-            ContentEvent::Held { content, holders, .. } => Some((*content, holders.clone())),
-            _ => None,
-        })
-    }
-
-    fn fetch(&self, id: u64, bytes: &[u8]) {
-        let size = u64::try_from(bytes.len()).unwrap();
-        let content = ContentId::of(bytes);
-        self.command(id, ContentCommand::Fetch { content, size, from: vec![] });
-    }
-}
-
-/// All files of the folder that hold the content, as the index of the engine would find them.
-fn locate(folder: &Path, content: ContentId) -> Vec<(RelPath, Stat)> {
-    let dir = Folder::open(folder).unwrap();
-    let root = dir.dir(&RelPath::root()).unwrap();
-    let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
-    let holding = entries
-        .filter(|entry| fs::read(entry.path()).is_ok_and(|bytes| ContentId::of(&bytes) == content));
-    let names = holding.map(|entry| entry.file_name().into_string().unwrap());
-    names
-        .map(|file| (RelPath::new(file.as_str()).unwrap(), root.stat(&name(&file)).unwrap()))
-        .collect()
-}
+use crate::name::RelPath;
 
 #[test]
 fn a_large_file_reaches_both_peers_byte_for_byte() {
@@ -523,9 +310,9 @@ fn history_drops_by_age_and_counts_from_the_last_displacement() {
 fn nonsense_from_a_peer_is_dropped() {
     let mut cluster = Cluster::new(2);
     cluster.settle();
-    let inbox = cluster.inboxes.lock().unwrap()[&node(1)].clone();
+    let inbox = cluster.net().inboxes[&node(1)].clone();
     for bytes in [vec![], vec![0], vec![1, 255], vec![1; 2 * PIECE_BYTES]] {
-        inbox.send(BulkEvent::Message { from: node(2), bytes }).unwrap();
+        inbox.send(BulkEvent::Message { from: node(2), bytes, arrived: clock::now() }).unwrap();
     }
     cluster.settle();
     let data = bytes(1, 40_000);
@@ -533,34 +320,4 @@ fn nonsense_from_a_peer_is_dropped() {
     cluster.offer(1, 1, "big", stat, 2);
     cluster.settle();
     assert!(cluster.held(1).is_some());
-}
-
-/// A measurement rather than a test: `cargo test --release -p pickbox-store -- --ignored --nocapture
-/// measure_a_gibibyte`. Three workers on three threads and one disk, without sockets.
-#[test]
-#[ignore = "takes seconds and three gibibytes of disk"]
-fn measure_a_gibibyte() {
-    let mut cluster = Cluster::new(3);
-    let data = bytes(1, 1024 * PIECE_BYTES);
-    let content = ContentId::of(&data);
-    let stat = cluster.write(1, "big", &data);
-    rustix::fs::sync();
-    cluster.settle();
-    let begun = clock::now();
-    cluster.offer(1, 1, "big", stat, 3);
-    let nodes: Vec<Node> = std::mem::take(&mut cluster.nodes).into_values().collect();
-    let ends: Vec<_> =
-        nodes.iter().map(|node| (node.commands.clone(), node.events.clone())).collect();
-    std::thread::scope(|scope| {
-        for node in nodes {
-            scope.spawn(|| node.worker.run());
-        }
-        let held = ends[0].1.iter().find(|event| matches!(event, ContentEvent::Held { .. }));
-        let seconds = begun.elapsed().as_secs_f64();
-        println!("1 GiB held by a majority after {seconds:.2} s, {:.0} MB/s", 1073.7 / seconds);
-        assert!(matches!(held, Some(ContentEvent::Held { content: told, .. }) if told == content));
-        for (commands, _) in &ends {
-            commands.send(ContentCommand::Stop).unwrap();
-        }
-    });
 }

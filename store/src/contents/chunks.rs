@@ -1,0 +1,223 @@
+//! Cuts a content into chunks where its bytes say so (`FastCDC`). An edit then changes only the chunks that it touches,
+//! even if it moves all later bytes.
+//!
+//! The cut points are protocol: a node that cuts elsewhere finds none of its chunks in the lists of the others.
+
+use std::ops::Range;
+
+use fastcdc::v2020::FastCDC;
+
+use super::PIECE_BYTES;
+use crate::content_id::ContentId;
+use crate::hasher::Hasher;
+
+/// The shortest chunk, but for the last one of a content.
+pub const CHUNK_BYTES_MIN: usize = 32 * 1024;
+/// The length from which on a cut is likely.
+const CHUNK_BYTES_NORMAL: usize = 64 * 1024;
+/// The longest chunk.
+pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
+/// Chunks in one page of a list.
+pub const PAGE_CHUNKS_MAX: usize = 512;
+/// Bytes of a chunk in a page.
+const RECORD_BYTES: usize = 19;
+
+const _: () = assert!(CHUNK_BYTES_MAX < PIECE_BYTES && CHUNK_BYTES_MAX < 1 << 24);
+
+/// The first 96 bits of the SHA-256 of a chunk. It only finds candidates: the SHA-256 of the whole content decides.
+pub type ChunkId = [u8; 12];
+
+/// One chunk of a content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Chunk {
+    /// Where it begins.
+    pub offset: u64,
+    /// Its length.
+    pub len: u32,
+    /// Its name.
+    pub id: ChunkId,
+    /// Its CRC-32. This tells which chunk is damaged, at a tenth of the cost of a second SHA-256.
+    pub checksum: u32,
+}
+
+impl Chunk {
+    /// The chunk with these bytes.
+    #[must_use]
+    pub fn of(offset: u64, bytes: &[u8]) -> Self {
+        let mut hasher = Hasher::default();
+        hasher.update(bytes);
+        let id = hasher.finish().0.first_chunk().copied().unwrap_or_default();
+        let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        Self { offset, len, id, checksum: crc32fast::hash(bytes) }
+    }
+
+    /// Where the next one begins.
+    #[must_use]
+    pub fn end(&self) -> u64 {
+        self.offset + u64::from(self.len)
+    }
+
+    pub(crate) fn range(&self) -> Range<u64> {
+        self.offset..self.end()
+    }
+
+    pub(crate) fn matches(&self, bytes: &[u8]) -> bool {
+        crc32fast::hash(bytes) == self.checksum
+    }
+}
+
+/// Consecutive chunks as bytes, for peers and for the index.
+#[must_use]
+pub fn encode_page(chunks: &[Chunk]) -> Vec<u8> {
+    let mut page = Vec::with_capacity(chunks.len() * RECORD_BYTES);
+    for chunk in chunks {
+        let [len @ .., _] = chunk.len.to_le_bytes();
+        page.extend(len.into_iter().chain(chunk.id).chain(chunk.checksum.to_le_bytes()));
+    }
+    page
+}
+
+/// The chunks of a page that begins at `offset`; `None` if it is not a page.
+#[must_use]
+pub fn decode_page(mut offset: u64, page: &[u8]) -> Option<Vec<Chunk>> {
+    let (records, []) = page.as_chunks::<RECORD_BYTES>() else { return None };
+    if !(1..=PAGE_CHUNKS_MAX).contains(&records.len()) {
+        return None;
+    }
+    let mut chunks = Vec::with_capacity(records.len());
+    for &[l0, l1, l2, id @ .., c0, c1, c2, c3] in records {
+        let len = u32::from_le_bytes([l0, l1, l2, 0]);
+        let shortest = if chunks.len() + 1 == records.len() { 1 } else { CHUNK_BYTES_MIN };
+        if !(shortest..=CHUNK_BYTES_MAX).contains(&usize::try_from(len).ok()?) {
+            return None;
+        }
+        chunks.push(Chunk { offset, len, id, checksum: u32::from_le_bytes([c0, c1, c2, c3]) });
+        offset = offset.checked_add(u64::from(len))?;
+    }
+    Some(chunks)
+}
+
+/// At most a page of the chunks from `offset` on; none if no chunk begins there.
+pub(crate) fn page_at(chunks: &[Chunk], offset: u64) -> &[Chunk] {
+    let first = chunks.binary_search_by_key(&offset, |chunk| chunk.offset).ok();
+    let rest = first.and_then(|first| chunks.get(first..)).unwrap_or_default();
+    rest.get(..PAGE_CHUNKS_MAX).unwrap_or(rest)
+}
+
+/// Lists the chunks of a content and hashes it, in one pass.
+#[derive(Debug)]
+pub(crate) struct Chunker {
+    size: u64,
+    chunks: Vec<Chunk>,
+    hasher: Hasher,
+}
+
+impl Chunker {
+    pub(crate) fn new(size: u64) -> Self {
+        Self { size, chunks: Vec::new(), hasher: Hasher::default() }
+    }
+
+    /// Where the next bytes must begin.
+    pub(crate) fn offset(&self) -> u64 {
+        self.chunks.last().map_or(0, Chunk::end)
+    }
+
+    /// Bytes that are in no chunk yet.
+    pub(crate) fn rest(&self) -> u64 {
+        self.size - self.offset()
+    }
+
+    /// Takes the bytes from [`Self::offset`] on: all the rest, or at least [`CHUNK_BYTES_MAX`]. It leaves those whose
+    /// cut may depend on later ones.
+    pub(crate) fn take(&mut self, bytes: &[u8]) {
+        let is_all = u64::try_from(bytes.len()) == Ok(self.rest());
+        let needed = if is_all { 1 } else { CHUNK_BYTES_MAX };
+        let cutter = FastCDC::new(bytes, CHUNK_BYTES_MIN, CHUNK_BYTES_NORMAL, CHUNK_BYTES_MAX);
+        let mut start = 0;
+        while bytes.len() - start >= needed {
+            let (_, end) = cutter.cut(start, bytes.len() - start);
+            let chunk = bytes.get(start..end).unwrap_or_default();
+            self.hasher.update(chunk);
+            self.chunks.push(Chunk::of(self.offset(), chunk));
+            start = end;
+        }
+    }
+
+    /// The chunks so far.
+    pub(crate) fn chunks(&self) -> &[Chunk] {
+        &self.chunks
+    }
+
+    /// The hash of the content, once all of it was taken.
+    pub(crate) fn content(&self) -> Option<ContentId> {
+        (self.rest() == 0).then(|| self.hasher.clone().finish())
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Bytes that neither repeat nor compress.
+    pub(crate) fn noise(seed: u64, len: usize) -> Vec<u8> {
+        let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
+        let mut bytes = Vec::with_capacity(len + 8);
+        while bytes.len() < len {
+            state ^= state << 13;
+            state ^= state >> 7;
+            state ^= state << 17;
+            bytes.extend_from_slice(&state.to_le_bytes());
+        }
+        bytes.truncate(len);
+        bytes
+    }
+
+    pub(crate) fn cut(bytes: &[u8], read_bytes: usize) -> Vec<Chunk> {
+        let mut chunker = Chunker::new(bytes.len().try_into().unwrap());
+        while chunker.rest() > 0 {
+            let rest = &bytes[chunker.offset().try_into().unwrap()..];
+            chunker.take(&rest[..rest.len().min(read_bytes)]);
+        }
+        assert_eq!(chunker.content(), Some(ContentId::of(bytes)));
+        chunker.chunks
+    }
+
+    /// If this fails after an update of `fastcdc`, nodes of two versions share no chunks.
+    #[test]
+    fn the_cut_points_and_their_page_never_change() {
+        let chunks = cut(&[noise(1, 600_000), vec![0; 500_001]].concat(), PIECE_BYTES);
+        let lengths: Vec<u32> = chunks.iter().map(|chunk| chunk.len).collect();
+        assert_eq!(lengths, [44_750, 219_962, 100_125, 69_513, 78_783, 262_144, 262_144, 62_580]);
+        // The SHA-256 and the CRC-32 of "abc" are published.
+        let page = b"\x03\0\0\xba\x78\x16\xbf\x8f\x01\xcf\xea\x41\x41\x40\xde\xc2\x41\x24\x35";
+        assert_eq!(encode_page(&[Chunk::of(0, b"abc")]), page);
+    }
+
+    #[test]
+    fn what_is_no_page_is_refused() {
+        let chunk = Chunk::of(0, &vec![1; CHUNK_BYTES_MIN]);
+        let of = |len| Chunk { len, ..chunk };
+        let many = vec![chunk; PAGE_CHUNKS_MAX + 1];
+        for chunks in [&[][..], &[of(0)], &[of(1), chunk], &[of(1 << 20)], &many] {
+            assert_eq!(decode_page(0, &encode_page(chunks)), None);
+        }
+        assert_eq!(decode_page(0, &encode_page(&[chunk; 2])[1..]), None);
+        assert_eq!(decode_page(u64::MAX, &encode_page(&[chunk])), None);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(16))]
+
+        #[test]
+        fn chunks_do_not_depend_on_how_a_file_is_read(
+            seed: u64, len in 1..2 * PIECE_BYTES, read_bytes in CHUNK_BYTES_MAX..PIECE_BYTES,
+        ) {
+            let bytes = noise(seed, len);
+            let chunks = cut(&bytes, read_bytes);
+            prop_assert_eq!(&chunks, &cut(&bytes, usize::MAX));
+            prop_assert_eq!(decode_page(0, &encode_page(&chunks)), Some(chunks));
+        }
+    }
+}

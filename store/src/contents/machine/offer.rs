@@ -1,0 +1,137 @@
+//! One offered file, and what each node has of it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use pickbox_raft::core::ids::{Index, NodeId};
+
+use super::progress::Meter;
+use crate::content_id::ContentId;
+use crate::contents::{OfferRequest, OfferedFile};
+use crate::folder::Stat;
+
+/// One offered file.
+#[derive(Debug)]
+pub(super) struct Offer {
+    pub(super) request: OfferRequest,
+    /// `None` until the file is open.
+    pub(super) size: Option<u64>,
+    /// Known once the file was read to its end.
+    pub(super) hashed: Option<(ContentId, Stat)>,
+    pub(super) peers: BTreeMap<NodeId, PeerCopy>,
+    pub(super) own: OwnCopy,
+    /// The number of holders in the last [`ContentEvent::Held`] for the current members.
+    pub(super) reported_holders: usize,
+    /// Whether [`ContentEvent::Held`] was ever sent: since then the log may name the offer.
+    pub(super) was_held: bool,
+    pub(super) state: OfferState,
+    /// When it was opened.
+    pub(super) since: Duration,
+    /// When a peer last requested bytes of it.
+    pub(super) last_request: Duration,
+    /// How far the peers are that have said so.
+    pub(super) progress: BTreeMap<NodeId, PeerProgress>,
+    /// Whether the file can still be copied for slow peers.
+    pub(super) may_spare: bool,
+}
+
+/// What a peer last said of its pull.
+#[derive(Debug)]
+pub(super) struct PeerProgress {
+    pub(super) present: u64,
+    pub(super) reused: u64,
+    pub(super) meter: Meter,
+}
+
+/// What a peer has of the offer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PeerCopy {
+    Nothing,
+    Whole(ContentId),
+    Refused { until: Duration },
+}
+
+/// What this node holds besides the live file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OwnCopy {
+    Nothing,
+    Making,
+    Syncing,
+    Copy(ContentId),
+    Synced,
+    Failed { until: Duration },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OfferState {
+    Wanted,
+    /// The engine ended the offer. If the log names it, it does so at this entry or before.
+    Settled(Index),
+}
+
+impl Offer {
+    pub(super) fn new(request: OfferRequest, now: Duration) -> Self {
+        let peers = request.peers.iter().map(|peer| (*peer, PeerCopy::Nothing)).collect();
+        Self {
+            may_spare: matches!(request.file, OfferedFile::Live(_)),
+            progress: BTreeMap::new(),
+            request,
+            size: None,
+            hashed: None,
+            peers,
+            own: OwnCopy::Nothing,
+            reported_holders: 0,
+            was_held: false,
+            state: OfferState::Wanted,
+            since: now,
+            last_request: now,
+        }
+    }
+
+    pub(super) fn holds(&self, node: NodeId, me: NodeId, content: ContentId) -> bool {
+        if node == me {
+            return self.own == OwnCopy::Synced || self.own == OwnCopy::Copy(content);
+        }
+        self.peers.get(&node) == Some(&PeerCopy::Whole(content))
+    }
+
+    pub(super) fn holders(&self, me: NodeId, content: ContentId) -> Vec<NodeId> {
+        let nodes = self.peers.keys().copied().chain([me]);
+        let mut holders: Vec<NodeId> =
+            nodes.filter(|node| self.holds(*node, me, content)).collect();
+        holders.sort_unstable();
+        holders
+    }
+
+    /// Whether this peer has less than half, and needs seconds more, while another one has all.
+    pub(super) fn is_far_behind(&self, peer: NodeId) -> bool {
+        let is_slow = |PeerProgress { present, meter, .. }: &PeerProgress| {
+            let rest = self.size.unwrap_or_default().saturating_sub(*present);
+            rest > *present && meter.rate.is_some_and(|rate| rest / 2 > rate)
+        };
+        self.progress.get(&peer).is_some_and(is_slow)
+            && self.peers.values().any(|copy| matches!(copy, PeerCopy::Whole(_)))
+    }
+
+    /// Whether so many nodes cannot hold it that no majority is left.
+    pub(super) fn is_refused(&self, me: NodeId) -> bool {
+        let may_hold = |node| match self.peers.get(&node) {
+            Some(copy) => !matches!(copy, PeerCopy::Refused { .. }),
+            None => node == me && !matches!(self.own, OwnCopy::Failed { .. }),
+        };
+        !self.was_held && !self.request.quorum.satisfied(may_hold)
+    }
+
+    /// The peers that do not have all of it.
+    pub(super) fn lacking(&self) -> impl Iterator<Item = (NodeId, PeerCopy)> {
+        let peers = self.peers.iter().map(|(peer, copy)| (*peer, *copy));
+        peers.filter(|(_, copy)| !matches!(copy, PeerCopy::Whole(_)))
+    }
+
+    /// Whether any node read other bytes than this one.
+    pub(super) fn disagrees(&self, content: ContentId) -> bool {
+        let other = |copy: &PeerCopy| matches!(copy, PeerCopy::Whole(theirs) if *theirs != content);
+        self.peers.values().any(other)
+            || matches!(self.own, OwnCopy::Copy(theirs) if theirs != content)
+    }
+}

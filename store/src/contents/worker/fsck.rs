@@ -1,0 +1,69 @@
+//! The worker's part of `fsck`, after the scrub: whatever is in the chunk index and in staging has an owner.
+
+use super::ContentWorker;
+use crate::content_id::INLINE_BYTES_MAX;
+use crate::contents::chunk_index::PlaceKey;
+use crate::contents::staging::{DRAFT_PREFIX, parse_staged};
+use crate::name::Name;
+use crate::scrub::ScrubReport;
+
+/// Places of chunks that one step looks at.
+const STEP_PLACES: usize = 4_096;
+
+/// What is checked next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FsckStep {
+    /// The places of chunks after this one belong to lists. The upkeep reaches all lists, but no other places.
+    Places(Option<PlaceKey>),
+    Staging,
+}
+
+impl FsckStep {
+    pub(super) const ALL: [Self; 2] = [Self::Places(None), Self::Staging];
+}
+
+impl ContentWorker {
+    /// Does a step, and returns what is left of it.
+    pub(super) fn fsck(&mut self, step: FsckStep, report: &mut ScrubReport) -> Option<FsckStep> {
+        match step {
+            FsckStep::Places(after) => {
+                let (orphans, last) =
+                    self.parts.chunks.read(|tables| tables.orphans(after, STEP_PLACES));
+                if orphans == 0 {
+                    return last.map(|last| FsckStep::Places(Some(last)));
+                }
+                self.parts.chunks.discard("it has chunks of no list");
+                report
+                    .repaired
+                    .add("the chunk index had chunks of no content, and is built anew".to_owned());
+            }
+            FsckStep::Staging => {
+                // The engine lists it too, and reports an error.
+                let entries = self.parts.staging.list().into_iter().flatten().flatten();
+                for entry in entries.filter(|entry| self.is_orphan(&entry.name)) {
+                    report.add_orphan("staging", &entry.name);
+                }
+            }
+        }
+        None
+    }
+
+    /// Whether a file in staging has a name of this thread, which does not know it.
+    fn is_orphan(&self, name: &Name) -> bool {
+        if let Some(content) = parse_staged(name) {
+            // The engine puts small contents there itself.
+            let is_large =
+                self.parts.staging.stat(name).is_ok_and(|stat| stat.size > INLINE_BYTES_MAX);
+            return is_large && !self.machine.is_staged(content);
+        }
+        let pulled = self.assemblies.values().map(|assembly| &assembly.partial);
+        let whole = self.finishing.iter().map(|finishing| &finishing.partial);
+        name.as_bytes().starts_with(b"t.")
+            && !name.as_bytes().starts_with(DRAFT_PREFIX)
+            && !self.remnants.has(name)
+            && pulled
+                .chain(whole)
+                .chain(self.partials.values())
+                .all(|partial| partial.name() != name)
+    }
+}

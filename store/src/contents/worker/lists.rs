@@ -1,0 +1,182 @@
+//! Makes the lists of chunks, and sends them to peers page by page while the files are still being read.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pickbox_raft::core::ids::NodeId;
+
+use super::ContentWorker;
+use super::jobs::ReadJob;
+use super::peer_queues::Outgoing;
+use super::serve::{ContentFile, offer_over};
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::contents::chunks::{Chunk, Chunker, page_at};
+use crate::contents::live_file::{ReadError, slice_of};
+use crate::contents::machine::{Done, Input};
+use crate::contents::message::{Message, Source};
+
+/// Chunks for which a page waits, unless it is the last one.
+const PAGE_CHUNKS_MIN: usize = 64;
+/// Contents that are listed at a time, besides the offers. Peers ask again for others.
+const LISTINGS_MAX: usize = 32;
+
+/// A file that is being cut and hashed.
+#[derive(Debug)]
+pub(super) struct ChunkReader {
+    pub(super) file: ContentFile,
+    pub(super) chunker: Chunker,
+}
+
+impl ChunkReader {
+    pub(super) fn new(file: ContentFile) -> Self {
+        Self { chunker: Chunker::new(file.size()), file }
+    }
+
+    /// Reads one piece. Returns the hash at the end.
+    pub(super) fn step(&mut self, buffer: &mut [u8]) -> Result<Option<ContentId>, ReadError> {
+        let piece = slice_of(buffer, self.chunker.rest());
+        self.file.read(piece, self.chunker.offset())?;
+        self.chunker.take(piece);
+        Ok(self.chunker.content())
+    }
+}
+
+/// The lists in memory: those of open offers, and those that are being made.
+#[derive(Debug, Default)]
+pub(super) struct ChunkLists {
+    readers: BTreeMap<Source, ChunkReader>,
+    /// Contents that are listed because a later version of them is arriving.
+    bases: BTreeSet<Source>,
+    /// The offsets of the pages that peers wait for.
+    awaited: BTreeMap<Source, BTreeMap<NodeId, u64>>,
+}
+
+impl ChunkLists {
+    pub(super) fn basis_sizes(&self) -> impl Iterator<Item = u64> {
+        let readers = self.bases.iter().filter_map(|source| self.readers.get(source));
+        readers.map(|reader| reader.chunker.offset() + reader.chunker.rest())
+    }
+
+    /// The file of an offer with this content. The catalog has it only once it is committed.
+    pub(super) fn offered(&self, content: ContentId) -> Option<ContentFile> {
+        self.readers.values().find_map(|reader| match &reader.file {
+            ContentFile::Live(live) if reader.chunker.content() == Some(content) => {
+                Some(ContentFile::Live(live.clone()))
+            }
+            _ => None,
+        })
+    }
+}
+
+impl ContentWorker {
+    pub(super) fn begin_list(&mut self, source: Source, file: ContentFile) {
+        self.jobs.push(ReadJob::List { source, size: file.size() });
+        self.lists.readers.insert(source, ChunkReader::new(file));
+    }
+
+    /// Forgets a list. Peers that still wait for it hear that it is gone.
+    pub(super) fn end_list(&mut self, source: Source) {
+        self.lists.readers.remove(&source);
+        self.lists.bases.remove(&source);
+        for peer in self.lists.awaited.remove(&source).unwrap_or_default().into_keys() {
+            self.send(peer, Outgoing::Plain(Message::Gone(source)));
+        }
+    }
+
+    fn has_room_for_list(&self) -> bool {
+        self.lists.readers.len() < self.offers.len() + LISTINGS_MAX
+    }
+
+    /// Lists a content that the index lacks: it is from before an upgrade, or the index was lost.
+    pub(super) fn index_basis(&mut self, content: ContentId) {
+        let source = Source::Content(content);
+        if self.has_room_for_list()
+            && !self.lists.readers.contains_key(&source)
+            && !self.parts.chunks.has(content)
+            && let Some(file) =
+                self.open_content(content).filter(|file| file.size() > INLINE_BYTES_MAX)
+        {
+            self.begin_list(source, file);
+            self.lists.bases.insert(source);
+        }
+    }
+
+    /// A peer asks for a page.
+    pub(super) fn answer_chunks(&mut self, to: NodeId, source: Source, offset: u64) {
+        if !self.lists.readers.contains_key(&source) {
+            let Source::Content(content) = source else {
+                return self.send_page(to, source, Vec::new());
+            };
+            let Some(file) = self.open_content(content) else {
+                return self.send_page(to, source, Vec::new());
+            };
+            match self.parts.chunks.page(content, offset) {
+                Some(page) => return self.send_page(to, source, page),
+                None if self.has_room_for_list() => self.begin_list(source, file),
+                None => return,
+            }
+        }
+        self.lists.awaited.entry(source).or_default().insert(to, offset);
+        self.send_awaited_pages(source);
+    }
+
+    fn send_awaited_pages(&mut self, source: Source) {
+        for (peer, offset) in self.lists.awaited.remove(&source).unwrap_or_default() {
+            let chunker = self.lists.readers.get(&source).map(|reader| &reader.chunker);
+            let page = page_at(chunker.map(Chunker::chunks).unwrap_or_default(), offset);
+            if page.len() < PAGE_CHUNKS_MIN && chunker.is_some_and(|chunker| chunker.rest() > 0) {
+                self.lists.awaited.entry(source).or_default().insert(peer, offset);
+            } else {
+                self.send_page(peer, source, page.to_vec());
+            }
+        }
+    }
+
+    fn send_page(&mut self, to: NodeId, source: Source, page: Vec<Chunk>) {
+        self.send(to, Outgoing::Page { source, page });
+    }
+
+    /// Reads one piece for a list. Returns whether more is to be read.
+    pub(super) fn step_list(&mut self, source: Source) -> bool {
+        let read = self.with_buffer(|worker, buffer| {
+            Some(worker.lists.readers.get_mut(&source)?.step(buffer))
+        });
+        match (read, source) {
+            (None, _) => {}
+            (Some(Ok(None)), _) => {
+                self.send_awaited_pages(source);
+                return true;
+            }
+            (Some(Ok(Some(content))), _) => self.complete_list(source, content),
+            (Some(Err(error)), Source::Offer(id)) => {
+                self.input(Input::Done(offer_over(id.ticket, error)), &[])
+            }
+            (Some(Err(_)), Source::Content(_)) => self.end_list(source),
+        }
+        false
+    }
+
+    fn complete_list(&mut self, source: Source, content: ContentId) {
+        let chunks = self.lists.readers.get(&source).map(|reader| reader.chunker.chunks().to_vec());
+        match source {
+            Source::Content(expected) if expected != content => {
+                self.end_list(source);
+                return self.verify(expected);
+            }
+            Source::Content(_) => {
+                self.send_awaited_pages(source);
+                self.end_list(source);
+            }
+            Source::Offer(id) => {
+                let Some(live) = self.offers.get(&id.ticket) else { return };
+                let done = match live.look() {
+                    Ok(stat) => Done::OfferHashed { ticket: id.ticket, content, stat },
+                    Err(error) => offer_over(id.ticket, error),
+                };
+                // The peers must know the hash before they can finish.
+                self.input(Input::Done(done), &[]);
+                self.send_awaited_pages(source);
+            }
+        }
+        self.add_to_index(content, chunks.unwrap_or_default());
+    }
+}

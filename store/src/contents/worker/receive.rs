@@ -1,0 +1,214 @@
+//! The files of pulls: begins them, fills them from peers and from this disk, and hands them on when they are whole.
+
+use std::time::Duration;
+
+use pickbox_raft::core::ids::NodeId;
+
+use super::ContentWorker;
+use super::assembly::Assembly;
+use super::jobs::{FinishSource, Finishing};
+use super::search::{ChunkLookup, ChunkSearch, Prefill};
+use crate::contents::PIECE_BYTES_U64;
+use crate::contents::chunks::{Chunk, PAGE_CHUNKS_MAX};
+use crate::contents::live_file::slice_of;
+use crate::contents::machine::{Done, Input, PullFailure, PullKey};
+use crate::contents::staging::Partial;
+
+/// A search waits for the list of a content that is at most so many times larger: that may be its former version.
+const BASIS_FACTOR_MAX: u64 = 4;
+/// A smaller file is copied faster than a clone of it is read from the disk.
+const CLONED_BYTES_MIN: u64 = 256 * 1024;
+
+impl ContentWorker {
+    /// Creates the partial file of a pull, or takes over a remnant.
+    pub(super) fn begin(&mut self, pull: PullKey, size: u64) -> Option<Done> {
+        let mut search = ChunkSearch::default();
+        let remnant = self.remnants.take(size);
+        search.prefill = if remnant.is_some() { Prefill::Remnant } else { Prefill::Nothing };
+        let partial = match remnant {
+            Some(name) => Partial::take(&self.parts.staging, pull, &name, size),
+            None => self.create_partial(pull, size),
+        };
+        match partial {
+            Ok(partial) => self.assemblies.insert(pull, Assembly::new(partial, search)).and(None),
+            Err(reason) => Some(Done::PullFailed { pull, reason }),
+        }
+    }
+
+    pub(super) fn write(
+        &mut self,
+        pull: PullKey,
+        offset: u64,
+        bytes: &[u8],
+        from: NodeId,
+    ) -> Option<Done> {
+        let reason = self.assemblies.get_mut(&pull)?.write(offset, bytes, Some(from)).err()?;
+        self.abandon(pull);
+        Some(Done::PullFailed { pull, reason })
+    }
+
+    pub(super) fn suspend(&mut self, pull: PullKey) {
+        if self.assemblies.get(&pull).is_some_and(|assembly| !assembly.is_empty())
+            && let Some(assembly) = self.assemblies.remove(&pull)
+        {
+            let now = self.now();
+            self.remnants.keep(&self.parts.staging, assembly.partial.name(), now);
+        }
+        self.abandon(pull);
+    }
+
+    /// Does a step for the pulls that have work, for about two pieces in all. Usually the shortest comes first.
+    /// Returns whether there was any work.
+    pub(super) fn assemble(&mut self) -> bool {
+        let now = self.now();
+        let has_work = |it: &Assembly| {
+            self.may_search(it, now) || it.hashable().is_some() || it.finish.is_some()
+        };
+        let ready = self.assemblies.iter().filter(|(_, assembly)| has_work(assembly));
+        let mut ready: Vec<_> = ready.map(|(pull, assembly)| (assembly.rest(), *pull)).collect();
+        ready.sort_unstable();
+        let mut budget = 2 * PIECE_BYTES_U64;
+        if self.turns.is_multiple_of(4) {
+            ready.reverse();
+        }
+        for &(rest, pull) in &ready {
+            self.step_assembly(pull, now);
+            budget = budget.saturating_sub(rest);
+            if budget == 0 {
+                break;
+            }
+        }
+        !ready.is_empty()
+    }
+
+    /// When the next paused search goes on.
+    pub(super) fn search_deadline(&self, now: Duration) -> Option<Duration> {
+        let ends = self.assemblies.values().filter_map(|assembly| assembly.search.paused_until);
+        ends.filter(|end| *end > now).min()
+    }
+
+    fn may_search(&self, assembly: &Assembly, now: Duration) -> bool {
+        let Assembly { search, chunks, partial, .. } = assembly;
+        let mut awaited = self.lists.basis_sizes().chain(self.parts.chunks.unwritten_sizes());
+        search.next_chunk < chunks.len()
+            && search.paused_until.is_none_or(|end| end <= now)
+            && (search.next_chunk > 0
+                || !awaited.any(|size| size / BASIS_FACTOR_MAX <= partial.size()))
+    }
+
+    fn step_assembly(&mut self, pull: PullKey, now: Duration) {
+        let Some(mut assembly) = self.assemblies.remove(&pull) else { return };
+        let results = self.with_buffer(|worker, buffer| {
+            let may_search = worker.may_search(&assembly, now);
+            let searched =
+                may_search.then(|| worker.search(pull, &mut assembly, buffer)).transpose()?;
+            let damaged =
+                assembly.hash(buffer)?.map(|(range, sender)| Done::Damaged { pull, range, sender });
+            Ok([searched, damaged])
+        });
+        match (&results, assembly.finish) {
+            (Err(_), _) => assembly.partial.remove(&self.parts.staging),
+            (Ok(_), Some((expect, durability))) if assembly.rest() == 0 => {
+                let Assembly { partial, chunks, .. } = assembly;
+                let origin = FinishSource::Peers;
+                self.finishing.push(Finishing {
+                    key: pull,
+                    partial,
+                    chunks,
+                    expect,
+                    durability,
+                    origin,
+                });
+            }
+            (Ok(_), _) => drop(self.assemblies.insert(pull, assembly)),
+        }
+        let results =
+            results.unwrap_or_else(|reason| [Some(Done::PullFailed { pull, reason }), None]);
+        for done in results.into_iter().flatten() {
+            if let (Done::Damaged { .. }, Some(assembly)) = (&done, self.assemblies.get_mut(&pull))
+            {
+                assembly.finish = None;
+            }
+            self.input(Input::Done(done), &[]);
+        }
+    }
+
+    /// Looks for the next chunks, until two pieces are read or the page ends.
+    fn search(
+        &mut self,
+        pull: PullKey,
+        assembly: &mut Assembly,
+        buffer: &mut [u8],
+    ) -> Result<Done, PullFailure> {
+        if assembly.search.places.is_empty() {
+            let page =
+                assembly.chunks.iter().skip(assembly.search.next_chunk).take(PAGE_CHUNKS_MAX);
+            let count = page.len();
+            assembly.search.places = self
+                .parts
+                .chunks
+                .read(|tables| page.map(|chunk| tables.places(chunk.id)).collect());
+            assembly.search.places.resize(count, Vec::new());
+        }
+        let (mut found, mut missing, mut read) = (0, Vec::new(), 0);
+        while read < 2 * PIECE_BYTES_U64
+            && let Some(places) = assembly.search.places.front()
+            && let Some(&chunk) = assembly.chunks.get(assembly.search.next_chunk)
+        {
+            if assembly.search.prefill == Prefill::Remnant || !places.is_empty() {
+                read += u64::from(chunk.len);
+            }
+            match self.copy_chunk(assembly, &chunk, slice_of(buffer, chunk.len.into()))? {
+                Some(true) => found += u64::from(chunk.len),
+                Some(false) => missing.push(chunk.range()),
+                None => break,
+            }
+            assembly.search.places.pop_front();
+            assembly.search.next_chunk += 1;
+        }
+        self.counts.reused += found;
+        Ok(Done::Searched { pull, found, missing })
+    }
+
+    /// Brings a chunk from this disk into the partial file. Returns whether it is there; `None` if the search pauses.
+    fn copy_chunk(
+        &self,
+        assembly: &mut Assembly,
+        chunk: &Chunk,
+        bytes: &mut [u8],
+    ) -> Result<Option<bool>, PullFailure> {
+        let is_in_place = match assembly.search.prefill {
+            Prefill::Nothing => false,
+            // The checksum alone would miss a record that changed together with its own CRC.
+            Prefill::Remnant => {
+                assembly.partial.file().read_exact_at(bytes, chunk.offset).is_ok()
+                    && chunk.matches(bytes)
+                    && Chunk::of(chunk.offset, bytes) == *chunk
+            }
+            Prefill::Clone(basis) => assembly
+                .search
+                .places
+                .front()
+                .is_some_and(|places| places.contains(&(basis, chunk.offset))),
+        };
+        if is_in_place {
+            assembly.note(chunk.range(), None);
+            return Ok(Some(true));
+        }
+        let may_clone = assembly.is_empty() && assembly.partial.size() >= CLONED_BYTES_MIN;
+        match assembly.search.read(chunk, bytes, self.now(), |content| self.open_donor(content)) {
+            // The first chunk found is in the same place in both files, so probably most are.
+            ChunkLookup::Read(donor, (basis, offset)) if may_clone && offset == chunk.offset => {
+                if assembly.partial.rebase(donor.file())? {
+                    assembly.search.prefill = Prefill::Clone(basis);
+                    assembly.note(chunk.range(), None);
+                    return Ok(Some(true));
+                }
+            }
+            ChunkLookup::Read(..) => {}
+            ChunkLookup::Missing => return Ok(Some(false)),
+            ChunkLookup::Paused => return Ok(None),
+        }
+        assembly.write(chunk.offset, bytes, None).map(|()| Some(true))
+    }
+}

@@ -1,0 +1,299 @@
+//! Scrubs: reads files and old versions, and compares them with their hashes. The engine repairs rotten files.
+//!
+//! Three passes can be under way. Contents that a peer or a client doubts come first, then the scrub that an admin
+//! ordered, then the slow one in the background.
+
+use std::collections::VecDeque;
+use std::num::NonZeroU64;
+use std::ops::Range;
+use std::time::Duration;
+
+use super::ContentWorker;
+use super::fsck::FsckStep;
+use super::lists::ChunkReader;
+use super::pacer::Pacer;
+use super::serve::ContentFile;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::contents::ContentEvent;
+use crate::contents::chunks::Chunk;
+use crate::contents::live_file::{LiveFile, ReadError};
+use crate::contents::machine::TICK;
+use crate::lease::Lease;
+use crate::locate::LocalFile;
+use crate::scrub::{ScrubKind, ScrubReport};
+
+/// The pace of the scrub in the background, in bytes a second: under 1 % of a core.
+const BACKGROUND_BYTES: u64 = 2 * 1024 * 1024;
+/// What any step counts at that pace, for the seek.
+const STEP_BYTES_MIN: u64 = 128 * 1024;
+/// The time from the start to the first scrub in the background.
+const FIRST_PASS_AFTER: Duration = Duration::from_mins(10);
+/// Doubted files that may wait. A scrub finds any others.
+const DOUBTED_MAX: usize = 1_024;
+
+/// The passes of this node.
+#[derive(Debug, Default)]
+pub(super) struct Scrubber {
+    doubted: Option<ScrubPass>,
+    ordered: Option<ScrubPass>,
+    reported_at: Duration,
+    background: Option<ScrubPass>,
+    pacer: Pacer,
+    /// The pause between two passes in the background; `None` if there are none.
+    interval: Option<Duration>,
+}
+
+#[derive(Debug, Default)]
+struct ScrubPass {
+    steps: VecDeque<ScrubStep>,
+    reading: Option<(Subject, ChunkReader)>,
+    /// Whether files are dropped from the page cache first, so that the disk is read.
+    drops_cache: bool,
+    report: ScrubReport,
+}
+
+#[derive(Debug, PartialEq)]
+enum ScrubStep {
+    Read(Subject),
+    Rows(Range<u64>),
+    /// The old versions whose hashes begin with this byte.
+    Group(u8),
+    Fsck(FsckStep),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum Subject {
+    File(Box<LocalFile>),
+    Version(ContentId),
+}
+
+impl Scrubber {
+    pub(super) fn new(interval: Option<Duration>) -> Self {
+        let pacer = Pacer { free_at: interval.unwrap_or_default().min(FIRST_PASS_AFTER) };
+        Self { pacer, interval, ..Self::default() }
+    }
+
+    /// When the next step in the background is due.
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.interval.map(|_| self.pacer.free_at)
+    }
+}
+
+impl ContentWorker {
+    /// Reads the files that hold a content.
+    pub(super) fn verify(&mut self, content: ContentId) {
+        self.stop_serving(content);
+        let files = self.holders(content).into_iter().map(|file| Subject::File(Box::new(file)));
+        let pass = self.scrubber.doubted.get_or_insert_default();
+        for subject in [Subject::Version(content)].into_iter().chain(files) {
+            let is_read = pass.reading.as_ref().is_some_and(|(read, _)| *read == subject);
+            let step = ScrubStep::Read(subject);
+            if !is_read && pass.steps.len() < DOUBTED_MAX && !pass.steps.contains(&step) {
+                pass.steps.push_back(step);
+            }
+        }
+    }
+
+    /// Begins the scrub that an admin ordered.
+    pub(super) fn order_scrub(&mut self, kind: ScrubKind) {
+        let mut pass = ScrubPass { drops_cache: true, ..self.whole_pass() };
+        pass.report.kind = kind;
+        if kind == ScrubKind::Fsck {
+            pass.steps.extend(FsckStep::ALL.map(ScrubStep::Fsck));
+        }
+        self.scrubber.ordered = Some(pass);
+    }
+
+    /// A pass over everything. Each run begins at another row, so that restarts do not keep it from the last ones.
+    fn whole_pass(&self) -> ScrubPass {
+        let end = self.parts.catalog.rows_end().unwrap_or(u64::MAX);
+        let first = self.parts.incarnation.get().checked_rem(end).unwrap_or_default();
+        let rows = [first..end, 0..first].map(ScrubStep::Rows);
+        let steps = rows.into_iter().chain((0..=u8::MAX).map(ScrubStep::Group)).collect();
+        ScrubPass { steps, ..ScrubPass::default() }
+    }
+
+    /// Does one step of the most urgent pass. Returns whether one was due.
+    pub(super) fn scrub(&mut self, now: Duration) -> bool {
+        if let Some(mut pass) = self.scrubber.doubted.take() {
+            self.scrubber.doubted = self.step_pass(&mut pass).then_some(pass);
+        } else if let Some(mut pass) = self.scrubber.ordered.take() {
+            pass.report.done = !self.step_pass(&mut pass);
+            if pass.report.done || now >= self.scrubber.reported_at + TICK {
+                self.scrubber.reported_at = now;
+                self.notify(ContentEvent::Scrubbed(Box::new(pass.report.clone())));
+            }
+            self.scrubber.ordered = (!pass.report.done).then_some(pass);
+        } else if self.scrubber.deadline().is_some_and(|due| due <= now) {
+            self.scrub_in_background(now);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    fn scrub_in_background(&mut self, now: Duration) {
+        let mut pass = self.scrubber.background.take().unwrap_or_else(|| self.whole_pass());
+        let (before, was_reading) = (pass.report.bytes, pass.reading.is_some());
+        if !self.step_pass(&mut pass) {
+            let ScrubReport { files, versions, bytes, .. } = pass.report;
+            log::info!("event=scrubbed files={files} versions={versions} bytes={bytes}");
+            self.scrubber.pacer.free_at =
+                now.saturating_add(self.scrubber.interval.unwrap_or_default());
+            return;
+        }
+        if was_reading {
+            let bytes = (pass.report.bytes - before).max(STEP_BYTES_MIN);
+            self.scrubber.pacer.charge(bytes, NonZeroU64::new(BACKGROUND_BYTES), now);
+        }
+        self.scrubber.background = Some(pass);
+    }
+
+    /// Returns whether there was a step left.
+    fn step_pass(&mut self, pass: &mut ScrubPass) -> bool {
+        let ScrubPass { steps, reading, drops_cache, report } = pass;
+        if let Some((subject, mut reader)) = reading.take() {
+            let before = reader.chunker.offset();
+            let read = self.with_buffer(|_, buffer| reader.step(buffer));
+            report.bytes += reader.chunker.offset() - before;
+            match read {
+                Ok(None) => *reading = Some((subject, reader)),
+                Ok(Some(found)) => self.judge(subject, &reader, found, report),
+                Err(error) => self.not_read(&subject, error, report),
+            }
+            return true;
+        }
+        let Some(step) = steps.pop_front() else { return false };
+        let mut next = Vec::new();
+        match step {
+            ScrubStep::Read(subject) => match self.open_subject(&subject) {
+                Ok(file) => {
+                    if *drops_cache {
+                        file.file().write_behind(0, file.size());
+                    }
+                    *reading = Some((subject, ChunkReader::new(file)));
+                }
+                Err(error) => self.not_read(&subject, error, report),
+            },
+            ScrubStep::Rows(mut rows) => match self.parts.catalog.next_files(&mut rows) {
+                Ok(files) => {
+                    next.extend(
+                        files
+                            .into_iter()
+                            .map(|file| ScrubStep::Read(Subject::File(Box::new(file)))),
+                    );
+                    next.extend((!rows.is_empty()).then_some(ScrubStep::Rows(rows)));
+                }
+                Err(error) => report.problems.add(format!("the index cannot be read: {error}")),
+            },
+            ScrubStep::Group(byte) => match self.parts.history.group(byte) {
+                Ok(names) => {
+                    for name in names {
+                        match name {
+                            Ok(content) => next.push(ScrubStep::Read(Subject::Version(content))),
+                            Err(name) if report.kind == ScrubKind::Fsck => report.problems.add(format!(
+                                "history/{byte:02x}/{name} is no old version, and is never removed: move it away"
+                            )),
+                            Err(_) => {}
+                        }
+                    }
+                }
+                Err(error) => report.problems.add(format!("the history cannot be listed: {error}")),
+            },
+            ScrubStep::Fsck(step) => next.extend(self.fsck(step, report).map(ScrubStep::Fsck)),
+        }
+        next.into_iter().rev().for_each(|step| steps.push_front(step));
+        true
+    }
+
+    fn open_subject(&self, subject: &Subject) -> Result<ContentFile, ReadError> {
+        match subject {
+            Subject::File(file) => {
+                LiveFile::open(&self.parts.folder, &file.path, file.stat).map(ContentFile::Live)
+            }
+            Subject::Version(content) => self
+                .parts
+                .history
+                .open_object(*content)
+                .map(ContentFile::Ours)
+                .ok_or(ReadError::Changed),
+        }
+    }
+
+    fn not_read(&mut self, subject: &Subject, error: ReadError, report: &mut ScrubReport) {
+        match (subject, error) {
+            (_, ReadError::Changed) => report.skipped += 1,
+            (Subject::Version(content), ReadError::Unreadable(_)) => {
+                self.drop_version(*content, report)
+            }
+            (Subject::File(file), ReadError::Unreadable(why)) => {
+                log::error!("event=scrub_unreadable path=\"{}\" error=\"{why}\"", file.path);
+                report.problems.add(format!("{}: cannot be read ({why}): check the disk, and copy the file from another node", file.path));
+            }
+        }
+    }
+
+    /// A file was read to its end, and has the hash `found`.
+    fn judge(
+        &mut self,
+        subject: Subject,
+        reader: &ChunkReader,
+        found: ContentId,
+        report: &mut ScrubReport,
+    ) {
+        let (count, expected) = match &subject {
+            Subject::File(file) => (&mut report.files, file.content),
+            Subject::Version(content) => (&mut report.versions, *content),
+        };
+        *count += 1;
+        let handle = reader.file.file();
+        // Writes through a mapping change no time until they are written back.
+        let is_untouched = |file: &LocalFile| {
+            handle.lease() != Lease::Busy
+                && handle.stat().is_ok_and(|stat| stat.same_to_ctime(&file.stat))
+        };
+        match subject {
+            _ if found == expected => self.check_list(found, reader.chunker.chunks(), report),
+            Subject::Version(content) => self.drop_version(content, report),
+            Subject::File(file) if is_untouched(&file) => {
+                self.mark_rotten(&file);
+                self.notify(ContentEvent::Rotten { file, found });
+            }
+            Subject::File(_) => report.skipped += 1,
+        }
+    }
+
+    /// Adds the list of a sound content to the index, or replaces a wrong one.
+    fn check_list(&mut self, content: ContentId, chunks: &[Chunk], report: &mut ScrubReport) {
+        if chunks.last().map_or(0, Chunk::end) <= INLINE_BYTES_MAX {
+            return;
+        }
+        let wrong = self.parts.chunks.read(|tables| {
+            let Some(number) = tables.number(content)? else { return Ok(None) };
+            Ok((!tables.has_chunks(number, chunks)?).then_some(number))
+        });
+        if let Some(number) = wrong {
+            self.parts.chunks.remove(number);
+            report
+                .repaired
+                .add(format!("the list of chunks of {content} was wrong, and is made anew"));
+        }
+        self.parts.chunks.add(content, chunks.to_vec());
+    }
+
+    fn drop_version(&mut self, content: ContentId, report: &mut ScrubReport) {
+        self.stop_serving(content);
+        match self.parts.history.drop_object(content) {
+            Ok(_) => {
+                report.repaired.add(format!("the old version {content} was damaged, and is removed here; other nodes may have it"));
+                self.notify(ContentEvent::Corrupt(content));
+            }
+            Err(error) => {
+                log::warn!("cannot remove a rotten history object: {error}");
+                report.problems.add(format!(
+                    "the old version {content} is damaged, and cannot be removed: {error}"
+                ));
+            }
+        }
+    }
+}

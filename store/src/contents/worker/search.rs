@@ -1,0 +1,99 @@
+//! Looks for the chunks of an arriving content on this disk.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use super::serve::ContentFile;
+use crate::content_id::ContentId;
+use crate::contents::chunks::Chunk;
+
+/// How long a content may be out of sight. The catalog is as old as the engine's last commit, so it misses a file that
+/// was just placed or renamed.
+const OUT_OF_SIGHT: Duration = Duration::from_millis(300);
+/// Files that stay open for one search.
+const DONORS_MAX: usize = 2;
+
+/// A content that has a chunk, and the chunk's offset in it.
+pub(super) type ChunkPlace = (ContentId, u64);
+
+/// How far the search for one content is.
+#[derive(Debug, Default)]
+pub(super) struct ChunkSearch {
+    /// The first chunk that was not looked for.
+    pub(super) next_chunk: usize,
+    /// What the index says of that chunk and some after it.
+    pub(super) places: VecDeque<Vec<ChunkPlace>>,
+    pub(super) prefill: Prefill,
+    /// The files from which chunks were read last.
+    donors: VecDeque<(ContentId, ContentFile)>,
+    /// Contents that the index names and this disk does not have.
+    gone: BTreeSet<ContentId>,
+    /// When the one pause of this search ends.
+    pub(super) paused_until: Option<Duration>,
+}
+
+/// What the partial file held before any chunk was written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Prefill {
+    #[default]
+    Nothing,
+    /// The bytes of an earlier attempt.
+    Remnant,
+    /// The blocks of this content.
+    Clone(ContentId),
+}
+
+/// The result for one chunk.
+#[derive(Debug)]
+pub(super) enum ChunkLookup<'a> {
+    /// It was read from this place in this file.
+    Read(&'a ContentFile, ChunkPlace),
+    Missing,
+    /// Look again after the pause.
+    Paused,
+}
+
+impl ChunkSearch {
+    /// Reads the next chunk into `bytes` from one of its places.
+    pub(super) fn read(
+        &mut self,
+        chunk: &Chunk,
+        bytes: &mut [u8],
+        now: Duration,
+        open: impl Fn(ContentId) -> Option<ContentFile>,
+    ) -> ChunkLookup<'_> {
+        let mut places = self.places.front().cloned().unwrap_or_default();
+        places.sort_by_key(|(content, _)| self.donor(*content).is_none());
+        for &(content, offset) in &places {
+            if self.donor(content).is_none() && !self.gone.contains(&content) {
+                let Some(file) = open(content) else {
+                    self.gone.insert(content);
+                    continue;
+                };
+                self.donors.truncate(DONORS_MAX - 1);
+                self.donors.push_front((content, file));
+            }
+            // A file that has changed meanwhile may still have the chunk.
+            let has_it = |donor: &ContentFile| {
+                donor.file().read_exact_at(bytes, offset).is_ok() && chunk.matches(bytes)
+            };
+            if self.donor(content).is_some_and(has_it) {
+                return self.donor(content).map_or(ChunkLookup::Missing, |donor| {
+                    ChunkLookup::Read(donor, (content, offset))
+                });
+            }
+        }
+        if self.paused_until.is_none()
+            && places.iter().any(|(content, _)| self.gone.contains(content))
+        {
+            self.paused_until = Some(now + OUT_OF_SIGHT);
+            self.gone.clear();
+            return ChunkLookup::Paused;
+        }
+        ChunkLookup::Missing
+    }
+
+    fn donor(&self, content: ContentId) -> Option<&ContentFile> {
+        self.donors.iter().find(|(open, _)| *open == content).map(|(_, file)| file)
+    }
+}

@@ -1,0 +1,147 @@
+//! Only what is new travels.
+
+use std::fs;
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use pickbox_raft::core::ids::Index;
+
+use super::rig::{Cluster, MIB};
+use crate::content_id::ContentId;
+use crate::contents::chunk_index::CHUNK_INDEX;
+use crate::contents::chunks::CHUNK_BYTES_MAX;
+use crate::contents::chunks::tests::noise;
+use crate::contents::worker::upkeep::UPKEEP_EVERY;
+use crate::contents::{ContentCommand, Ticket};
+
+#[test]
+fn an_edit_sends_the_chunks_that_it_touches() {
+    let mut cluster = Cluster::new(2);
+    let (one, other) = (noise(1, 3 * MIB), noise(2, 2 * MIB));
+    assert!(cluster.share(1, "one", &one) > one.len());
+    cluster.share(2, "other", &other);
+    for (what, edited, chunks_max) in [
+        ("a copy", one.clone(), 0),
+        ("a byte in front", [b"x", &one[..]].concat(), 1),
+        ("a byte less in the middle", [&one[..MIB], &one[MIB + 1..]].concat(), 1),
+        ("an appended line", [&one[..], b"line"].concat(), 1),
+        ("the first half", one[..3 * MIB / 2].to_vec(), 1),
+        ("two files in one", [&other[..], &one[..]].concat(), 2),
+    ] {
+        let sent = cluster.share(1, what, &edited);
+        assert!(sent < chunks_max * CHUNK_BYTES_MAX + 2_000, "{what}: {sent}");
+    }
+}
+
+#[test]
+fn an_old_version_is_made_from_the_history() {
+    let (mut cluster, data) = (Cluster::new(2), noise(1, MIB));
+    cluster.share(1, "f", &data);
+    cluster.move_to_history(2, "f");
+    assert!(cluster.share(1, "restored", &data) < 2_000);
+}
+
+/// As after an upgrade.
+#[test]
+fn a_former_version_that_the_index_lacks_is_listed_first() {
+    let (mut cluster, data) = (Cluster::new(2), noise(1, 6 * MIB));
+    cluster.share(1, "f", &data);
+    cluster.kill(2);
+    fs::remove_file(cluster.path(2, CHUNK_INDEX)).unwrap();
+    cluster.start(2);
+    assert!(cluster.share(1, "f", &data[..2 * MIB]) < CHUNK_BYTES_MAX);
+}
+
+#[test]
+fn a_node_of_the_first_version_gets_whole_files_and_the_others_chunks() {
+    let (mut cluster, text) = (Cluster::new(2), b"a line of text\n".repeat(100_000));
+    cluster.net().first_version = Some(3);
+    cluster.start(3);
+    for file in ["f", "copy"] {
+        let sent = cluster.share(1, file, &text);
+        assert!((text.len()..text.len() + 10_000).contains(&sent), "{sent}");
+    }
+    assert!(cluster.share(3, "from the old one", &text) > 2 * text.len());
+}
+
+#[test]
+fn a_fetch_takes_pieces_from_all_that_have_it() {
+    let (mut cluster, data) = (Cluster::new(4), noise(1, 12 * MIB));
+    for id in [1, 2] {
+        cluster.write(id, "f", &data);
+    }
+    cluster.fetch(4, &data);
+    cluster.settle();
+    cluster.assert_staged(4, &data);
+    let sent = [1, 2].map(|id| usize::try_from(cluster.nodes[&id].worker.counts.sent).unwrap());
+    assert!(sent.iter().all(|sent| *sent > MIB / 8) && sent[0] + sent[1] < 13 * MIB, "{sent:?}");
+}
+
+#[test]
+fn a_small_file_overtakes_a_large_one() {
+    let (mut cluster, large, small) = (Cluster::new(2), noise(1, 24 * MIB), noise(2, 100_000));
+    cluster.write_and_offer(1, "large", &large);
+    cluster.run_until(|cluster| cluster.net().bytes > MIB);
+    cluster.write_and_offer(1, "small", &small);
+    cluster.run_until(|cluster| cluster.staged(2, ContentId::of(&small)).is_some());
+    assert!(cluster.staged(2, ContentId::of(&large)).is_none());
+}
+
+/// The time is the workers' own: it jumps while they are idle.
+#[test]
+fn the_rate_is_limited_for_all_peers_together_in_both_directions() {
+    for (limited, seconds_min) in [(1, 30), (2, 15)] {
+        let (mut cluster, data) = (Cluster::new(3), noise(1, MIB));
+        cluster.nodes.get_mut(&limited).unwrap().worker.parts.rate_limit =
+            Box::new(|| NonZeroU64::new(64 * 1024));
+        let sent = cluster.share(1, "f", &data);
+        assert!(cluster.nodes[&limited].worker.now() > Duration::from_secs(seconds_min - 1));
+        assert!(sent < 5 * MIB / 2, "{sent}");
+    }
+}
+
+#[test]
+fn a_version_outlives_its_files_while_a_node_is_away() {
+    for count in [3, 5] {
+        let (mut cluster, data) = (Cluster::new(count), noise(1, MIB));
+        cluster.kill(count);
+        let stat = cluster.write(1, "f", &data);
+        cluster.offer(1, 1, "f", stat, count);
+        cluster.settle();
+        cluster.command(1, ContentCommand::End { ticket: Ticket(1), after: Index::ZERO });
+        cluster.settle();
+        assert!(cluster.staging_names(1).is_empty());
+        (2..count).for_each(|id| cluster.kill(id));
+        cluster.write(1, "f", b"overwritten in place");
+        cluster.start(count);
+        cluster.fetch(count, &data);
+        cluster.settle();
+        cluster.assert_staged(count, &data);
+    }
+}
+
+#[test]
+fn lists_are_collected_when_their_contents_are_gone_and_not_before() {
+    let mut cluster = Cluster::new(2);
+    let files = ["stays", "old", "deleted", "moves"];
+    let contents = [0, 1, 2, 3].map(|at| {
+        let data = noise(1 + u64::try_from(at).unwrap(), 100_000);
+        cluster.share(1, files[at], &data);
+        ContentId::of(&data)
+    });
+    assert_eq!(
+        cluster.nodes[&1].worker.parts.history.held().objects,
+        0,
+        "no spare copies while all keep up"
+    );
+    cluster.pass(UPKEEP_EVERY);
+    let (folder, aside) = (cluster.path(2, "folder"), cluster.path(2, "aside"));
+    cluster.move_to_history(2, "old");
+    fs::remove_file(folder.join("deleted")).unwrap();
+    fs::rename(folder.join("moves"), &aside).unwrap();
+    cluster.pass(UPKEEP_EVERY);
+    fs::rename(aside, folder.join("moved")).unwrap();
+    cluster.pass(UPKEEP_EVERY);
+    let index = &mut cluster.nodes.get_mut(&2).unwrap().worker.parts.chunks;
+    assert_eq!(contents.map(|content| index.has(content)), [true, true, false, true]);
+}

@@ -1,0 +1,176 @@
+//! Chunks that are lost, damaged or out of order, sources that change, and kills.
+
+use std::fs;
+use std::time::Duration;
+
+use super::rig::{Cluster, MIB};
+use crate::content_id::ContentId;
+use crate::contents::chunks::tests::{cut, noise};
+use crate::contents::chunks::{CHUNK_BYTES_MAX, Chunk};
+use crate::contents::message::{Message, decode};
+use crate::contents::{ContentEvent, envelope};
+
+/// Whether a frame has a piece or a page.
+fn has_payload(frame: &[u8]) -> bool {
+    let (frame, _) = envelope::open(frame.to_vec()).unwrap();
+    matches!(decode(&frame), Ok((Message::Piece { .. } | Message::Chunks { .. }, _)))
+}
+
+#[test]
+fn lost_damaged_repeated_and_reordered_chunks_make_the_right_file() {
+    for seed in 1..=24 {
+        let (mut cluster, old) = (Cluster::new(3), noise(seed, 2 * MIB));
+        cluster.share(1, "old", &old);
+        let new = [&noise(seed + 100, MIB), &old[..], &noise(seed + 200, 3 * MIB / 2)].concat();
+        let (mut dice, mut late) = (noise(seed, 40).into_iter(), None);
+        cluster.net().fault = Some(Box::new(move |mut frame| {
+            let throw = has_payload(&frame).then(|| dice.next()).flatten();
+            match throw.map(|throw| throw % 10) {
+                Some(0) => vec![],
+                Some(1) => vec![frame.clone(), frame],
+                Some(2) => late.replace(frame).into_iter().collect(),
+                Some(3) => {
+                    let last_of_payload = frame.len() - 9;
+                    frame[last_of_payload] ^= 1;
+                    vec![frame]
+                }
+                Some(_) => [frame].into_iter().chain(late.take()).collect(),
+                None => vec![frame],
+            }
+        }));
+        println!("seed {seed}");
+        if seed % 2 == 0 {
+            cluster.share(1, "new", &new);
+        } else {
+            cluster.write(1, "new", &new);
+            cluster.write(2, "new", &new);
+            cluster.fetch(3, &new);
+            cluster.run_until(|cluster| cluster.staged(3, ContentId::of(&new)).is_some());
+            cluster.assert_staged(3, &new);
+        }
+    }
+}
+
+#[test]
+fn a_rotten_chunk_of_this_disk_is_requested_instead() {
+    let (mut cluster, data) = (Cluster::new(2), noise(1, 3 * MIB));
+    cluster.share(1, "f", &data);
+    cluster.rot(2, "f", MIB);
+    let sent = cluster.share(1, "copy", &data);
+    assert!((10_000..CHUNK_BYTES_MAX + 2_000).contains(&sent), "{sent}");
+}
+
+#[test]
+fn a_peer_with_a_rotten_chunk_costs_that_chunk_and_learns_of_it() {
+    let (mut cluster, data) = (Cluster::new(2), noise(1, 3 * MIB));
+    cluster.share(1, "f", &data);
+    cluster.rot(1, "f", data.len() - 1);
+    cluster.start(3);
+    cluster.settle();
+    cluster.net().bytes = 0;
+    cluster.fetch(3, &data);
+    cluster.settle();
+    cluster.assert_staged(3, &data);
+    assert!(cluster.net().bytes < data.len() + 2 * CHUNK_BYTES_MAX);
+    assert!(matches!(cluster.nodes[&1].seen.last(), Some(ContentEvent::Rotten { .. })));
+}
+
+/// The index claims that a file has the chunks of another one, and even the checksums agree.
+#[test]
+fn chunks_that_only_seem_equal_end_in_a_whole_transfer() {
+    let with_checksum = |mut bytes: Vec<u8>| {
+        bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+        bytes.resize(40_000, 0);
+        bytes
+    };
+    let (here, wanted) = (with_checksum(noise(1, 900)), with_checksum(noise(2, 900)));
+    assert!(Chunk::of(0, &wanted).matches(&here));
+    for is_offered in [true, false] {
+        let mut cluster = Cluster::new(2);
+        cluster.write(2, "here", &here);
+        cluster
+            .nodes
+            .get_mut(&2)
+            .unwrap()
+            .worker
+            .add_to_index(ContentId::of(&here), cut(&wanted, MIB));
+        if is_offered {
+            cluster.share(1, "f", &wanted);
+        } else {
+            cluster.write(1, "f", &wanted);
+            cluster.fetch(2, &wanted);
+            cluster.run_until(|cluster| cluster.staged(2, ContentId::of(&wanted)).is_some());
+            cluster.assert_staged(2, &wanted);
+        }
+        assert_eq!(cluster.nodes[&2].worker.counts.reused, 40_000, "it was misled once");
+    }
+}
+
+#[test]
+fn a_source_that_changes_its_file_is_replaced() {
+    let (mut cluster, data) = (Cluster::new(3), noise(1, 12 * MIB));
+    cluster.write(1, "f", &data);
+    cluster.write(2, "f", &data);
+    cluster.fetch(3, &data);
+    cluster.run_until(|cluster| cluster.net().bytes > 2 * MIB);
+    cluster.write(1, "f", &noise(2, 11 * MIB));
+    cluster.settle();
+    cluster.assert_staged(3, &data);
+}
+
+#[test]
+fn a_file_may_go_or_change_while_its_chunks_are_copied() {
+    for is_collected in [true, false] {
+        let (mut cluster, data) = (Cluster::new(2), noise(1, 8 * MIB));
+        cluster.share(1, "f", &data);
+        if is_collected {
+            cluster.move_to_history(2, "f");
+        }
+        cluster.write_and_offer(1, "copy", &data);
+        cluster.run_until(|cluster| cluster.nodes[&2].worker.counts.reused > 0);
+        cluster.write(2, "f", &noise(2, 6 * MIB));
+        let parts = &mut cluster.nodes.get_mut(&2).unwrap().worker.parts;
+        parts.history.drop_object(ContentId::of(&data)).unwrap();
+        parts.chunks.remove(0);
+        cluster.settle();
+        cluster.assert_staged(2, &data);
+    }
+}
+
+#[test]
+fn a_transfer_goes_on_after_a_kill_of_either_side() {
+    for killed in [1, 2] {
+        let (mut cluster, data) = (Cluster::new(2), noise(1, 24 * MIB));
+        cluster.write_and_offer(1, "f", &data);
+        cluster.run_until(|cluster| cluster.nodes[&2].worker.counts.received > 12 << 20);
+        cluster.kill(killed);
+        cluster.start(killed);
+        cluster.net().bytes = 0;
+        if killed == 1 {
+            cluster.write_and_offer(1, "f", &data);
+        }
+        cluster.settle();
+        cluster.assert_staged(2, &data);
+        assert!(cluster.net().bytes < 13 * MIB);
+        assert_eq!(cluster.staging_names(2).len(), 1);
+    }
+}
+
+/// After a power cut, a partial file may have any bytes.
+#[test]
+fn a_remnant_is_verified_and_goes_if_nothing_needs_it() {
+    let (mut cluster, data) = (Cluster::new(2), noise(1, 8 * MIB));
+    cluster.kill(2);
+    let staging = cluster.path(2, "staging");
+    fs::write(
+        staging.join("t.1.1.1"),
+        [&noise(2, MIB), &data[MIB..7 * MIB], &vec![0; MIB]].concat(),
+    )
+    .unwrap();
+    fs::write(staging.join("t.1.1.2"), vec![0; 9 * MIB]).unwrap();
+    cluster.start(2);
+    assert!(cluster.share(1, "f", &data) < 3 * MIB);
+    assert_eq!(cluster.staging_names(2).len(), 1);
+    cluster.pass(Duration::from_mins(10));
+    assert!(cluster.staging_names(2).is_empty());
+}

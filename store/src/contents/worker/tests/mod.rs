@@ -1,0 +1,7 @@
+//! Workers on real files, connected by channels instead of sockets. One thread runs all of them.
+
+mod deltas;
+mod faults;
+mod rig;
+mod scrubs;
+mod whole_contents;

@@ -1,0 +1,92 @@
+//! Scrubs that an admin orders, and what `fsck` checks of the engine's own state.
+
+use crate::contents::ContentCommand;
+use crate::engine::disk::state_dir::names_in;
+use crate::engine::fatal::Fatal;
+use crate::engine::inbound::staged::content_of_whole;
+use crate::engine::ports::{Answer, Outgoing};
+use crate::engine::state::Engine;
+use crate::index::recompute;
+use crate::placed::LocalId;
+use crate::scrub::{Findings, ScrubKind, ScrubReport};
+
+impl Engine {
+    /// Begins a scrub, unless one is running that checks as much.
+    pub(in crate::engine) fn order_scrub(&mut self, kind: ScrubKind) -> Result<Answer, Fatal> {
+        let starting = (!self.has_scanned()).then(|| {
+            "the node has not compared its folder with the log yet: see `pickbox status`".to_owned()
+        });
+        let trouble = self.troubles().into_iter().next().or(self.pause_trouble()).or(starting);
+        if let Some(why) = trouble {
+            return Ok(Answer::Blocked(why));
+        }
+        if self.scrubs.ordered.as_ref().is_none_or(|report| report.done || report.kind < kind) {
+            // The worker reads committed rows.
+            self.index.commit()?;
+            self.scrubs.ordered = Some(ScrubReport { kind, ..ScrubReport::default() });
+            (self.scrubs.repaired, self.scrubs.problems) =
+                (Findings::default(), Findings::default());
+            self.out.push_back(Outgoing::Content(ContentCommand::Scrub(kind)));
+        }
+        Ok(Answer::Scrubbing)
+    }
+
+    /// The worker tells how far it is.
+    pub(in crate::engine) fn scrubbed(&mut self, mut report: ScrubReport) -> Result<(), Fatal> {
+        if self.scrubs.ordered.as_ref().is_none_or(|ordered| ordered.kind != report.kind) {
+            return Ok(());
+        }
+        if report.done && report.kind == ScrubKind::Fsck {
+            self.check_references(&mut report.problems)?;
+            self.check_orphans(&mut report)?;
+        }
+        self.scrubs.ordered = Some(report);
+        Ok(())
+    }
+
+    /// The last ordered scrub. It is done once each rotten file is repaired, or its content could not be fetched.
+    pub(in crate::engine) fn scrub_report(&self) -> Option<ScrubReport> {
+        let mut report = self.scrubs.ordered.clone()?;
+        report.repaired.merge(self.scrubs.repaired.clone());
+        report.problems.merge(self.scrubs.problems.clone());
+        let failed = self.beyond_repair().map(|sentence| report.problems.add(sentence)).count();
+        report.done &= failed == self.scrubs.rotten.len();
+        Some(report)
+    }
+
+    /// The records are those that the digest stands for, and their contents are here or on their way.
+    fn check_references(&mut self, problems: &mut Findings) -> Result<(), Fatal> {
+        let (sums, counts) = (recompute(&self.index)?, self.index.counts());
+        let stored =
+            (self.index.digest(), counts, counts.records(), counts.files, counts.conflicts);
+        if (sums.digest, sums.counts, sums.names, sums.contents, sums.copies) != stored {
+            problems.add("the records in the index do not match its digest: let this node join again (--rejoin)".to_owned());
+        }
+        for content in self.contents.transfers.missing().collect::<Vec<_>>() {
+            for id in self.inbound.stuck.waiting_for(content) {
+                let path = self.path_of_file(Some(id))?;
+                problems.add(format!("{path}: {}", self.contents.transfers.why_missing(content)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Each file in quarantine has a row, and staging has only the worker's files between two turns.
+    fn check_orphans(&mut self, report: &mut ScrubReport) -> Result<(), Fatal> {
+        for name in names_in(&self.disk.staging)? {
+            let is_the_workers =
+                name.as_bytes().starts_with(b"t.") || content_of_whole(&name).is_some();
+            if !is_the_workers && !self.inbound.stranded.contains_key(&name) {
+                report.add_orphan("staging", &name);
+            }
+        }
+        for name in names_in(&self.disk.quarantine)? {
+            if self.row_at(LocalId::QUARANTINE, &name)?.is_none()
+                && !self.inbound.unclaimed.contains(&name)
+            {
+                report.add_orphan("quarantine", &name);
+            }
+        }
+        Ok(())
+    }
+}

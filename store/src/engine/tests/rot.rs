@@ -1,0 +1,80 @@
+//! Files whose bytes change on the disk while size and times do not.
+
+use super::fleet::{Fleet, rel, share};
+use crate::content_id::ContentId;
+use crate::contents::{ContentEvent, FetchFailure};
+use crate::engine::ports::{Answer, Event, Query};
+use crate::locate::LocalFile;
+use crate::name::Name;
+use crate::observation::{Hint, Observation, Sighting};
+use crate::placed::LocalId;
+use crate::scrub::{ScrubKind, ScrubReport};
+
+/// Gives `f` on the second host other bytes, and its row the new times. Returns what the worker would report.
+fn rot(fleet: &mut Fleet, text: &str) -> Event {
+    fleet.hosts[1].write("f", text);
+    let (engine, name) = (fleet.hosts[1].engine(), Name::new("f").unwrap());
+    let (id, mut row) = engine.row_at(LocalId::ROOT, &name).unwrap().unwrap();
+    let seen = row.seen.as_mut().unwrap();
+    let properties = engine.properties(&seen.attributes());
+    seen.stat = engine.disk.folder.root().set_properties_ours(&name, properties).unwrap();
+    let file =
+        LocalFile { row: id, path: rel("f"), stat: seen.stat, content: row.content().unwrap() };
+    engine.set_row(id, Some(&row)).unwrap();
+    Event::Content(ContentEvent::Rotten {
+        file: Box::new(file),
+        found: ContentId::of(text.as_bytes()),
+    })
+}
+
+#[test]
+fn a_rotten_file_is_replaced_and_never_proposed() {
+    for len in [9, 40_000] {
+        let (mut fleet, sound, rotten) = (Fleet::new(2), "s".repeat(len), "r".repeat(len));
+        share(&mut fleet, 0, "f", &sound);
+        let (entries, found) = (fleet.log_len(), rot(&mut fleet, &rotten));
+        fleet.give(1, found);
+        fleet.converge();
+        assert!(fleet.hosts[1].read("f") == sound);
+        assert_eq!(fleet.log_len(), entries);
+        assert!(fleet.hosts[1].engine().disk.history.has(ContentId::of(rotten.as_bytes())));
+    }
+}
+
+#[test]
+fn without_a_sound_copy_the_file_stays_and_an_edit_ends_the_alarm() {
+    let mut fleet = Fleet::new(2);
+    share(&mut fleet, 0, "f", "sound");
+    fleet.loses_contents = true;
+    assert_eq!(fleet.ask(1, Query::Scrub(ScrubKind::Fsck)), Answer::Scrubbing);
+    let found = rot(&mut fleet, "round");
+    fleet.give(1, found);
+    let report = ScrubReport { kind: ScrubKind::Fsck, done: true, ..ScrubReport::default() };
+    fleet.give(1, Event::Content(ContentEvent::Scrubbed(Box::new(report))));
+    let state = |fleet: &mut Fleet| {
+        let status = fleet.hosts[1].engine().store_status().unwrap();
+        let report = status.scrub.unwrap();
+        (report.done, report.problems.count, status.alarms.len())
+    };
+    assert_eq!(state(&mut fleet), (false, 0, 0));
+    let (content, reason) = (ContentId::of(b"sound"), FetchFailure::NobodyHasIt);
+    fleet.give(1, Event::Content(ContentEvent::FetchFailed { content, reason }));
+    assert_eq!(state(&mut fleet), (true, 1, 1));
+    assert_eq!(fleet.hosts[1].read("f"), "round");
+    share(&mut fleet, 1, "f", "written again");
+    assert_eq!(state(&mut fleet), (true, 0, 0));
+    assert_eq!(fleet.hosts[0].tree().len(), 1, "no conflict copy");
+}
+
+/// Trap T18: a write through a mapping, or a second one within a tick of the clock.
+#[test]
+fn what_a_writer_changed_unseen_is_an_edit() {
+    let (mut fleet, edited) = (Fleet::new(2), "e".repeat(40_000));
+    share(&mut fleet, 0, "f", &"s".repeat(40_000));
+    let found = rot(&mut fleet, &edited);
+    let Some(Sighting::Saw(seen)) = fleet.see(1, &rel("f")) else { panic!("it is there") };
+    fleet.sight(1, Sighting::Saw(Observation { hint: Hint::WROTE, ..seen }));
+    fleet.give(1, found);
+    fleet.converge();
+    assert!(fleet.hosts[0].read("f") == edited);
+}

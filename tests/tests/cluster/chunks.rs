@@ -1,0 +1,200 @@
+//! Large files between real daemons: what travels, how it is shown, and rot on a real disk.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::process::Command;
+
+use pickbox_tests::cluster::{Cluster, SmallDisk, tool_program};
+
+use crate::files::noise;
+
+const MIB: usize = 1 << 20;
+
+/// The MiB that all running nodes sent since their starts, once their folders are equal.
+fn sent_mib(cluster: &Cluster) -> u64 {
+    cluster.await_converged();
+    cluster.counter_sum("bytes_sent") >> 20
+}
+
+/// The exit code and the output of a command of `pickbox`.
+fn pickbox(cluster: &Cluster, node: usize, words: &[&str]) -> (i32, String) {
+    let address = cluster.daemon(node).admin_address().to_string();
+    let output =
+        Command::new(tool_program()).args(words).args(["--addr", &address]).output().unwrap();
+    (
+        output.status.code().unwrap(),
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+    )
+}
+
+fn overwrite(cluster: &Cluster, node: usize, path: &str, offset: u64) {
+    let file = File::options().write(true).open(cluster.path(node, path)).unwrap();
+    file.write_all_at(&noise(offset, 100), offset).unwrap();
+}
+
+fn may_mount() -> bool {
+    let is_root = rustix::process::geteuid().is_root();
+    if !is_root {
+        println!("skipped: mounting needs root");
+    }
+    is_root
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn known_contents_are_not_sent_again() {
+    let (cluster, data) = (Cluster::start(3), noise(1, 12 * MIB));
+    cluster.write(0, "a", &data);
+    cluster.write(0, "b", "small");
+    let before = sent_mib(&cluster);
+    let steps: [(&str, &dyn Fn()); 6] = [
+        ("moved over another", &|| fs::rename(cluster.path(0, "a"), cluster.path(0, "b")).unwrap()),
+        ("deleted", &|| fs::remove_file(cluster.path(1, "b")).unwrap()),
+        ("brought back", &|| cluster.write(1, "c", &data)),
+        ("copied", &|| cluster.write(2, "d", &data)),
+        ("overwritten in the middle", &|| overwrite(&cluster, 0, "c", 5_000_000)),
+        ("a byte in front", &|| cluster.write(1, "d", [b"x", &data[..]].concat())),
+    ];
+    for (what, step) in steps {
+        step();
+        assert!(sent_mib(&cluster) - before < 4, "{what}");
+    }
+    for node in 0..3 {
+        let (code, text) = pickbox(&cluster, node, &["fsck"]);
+        assert!(
+            code == 0 && text.contains("read 2 files") && text.contains("0 repaired"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_node_that_was_away_and_one_with_an_old_copy_fetch_the_differences() {
+    let mut cluster = Cluster::start(3);
+    cluster.write(0, "f", noise(1, 12 * MIB));
+    cluster.await_converged();
+    cluster.kill(2);
+    let before = sent_mib(&cluster);
+    for offset in [0, 7_000_000] {
+        overwrite(&cluster, 0, "f", offset);
+        cluster.await_converged();
+    }
+    let old = cluster.read(2, "f").unwrap();
+    cluster.restart(2);
+    assert!(sent_mib(&cluster) - before < 4);
+    let fourth = cluster.prepare_node();
+    cluster.write(fourth, "f", old);
+    cluster.daemon_mut(fourth).entry.push("--merge".to_owned());
+    cluster.restart(fourth);
+    assert!(sent_mib(&cluster) - before < 6);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_slow_transfer_is_shown_and_holds_up_no_other_node() {
+    let mut cluster = Cluster::start(3);
+    cluster.terminate(2);
+    cluster.daemon_mut(2).entry.push("--bulk-rate=00:00,64K 12:00,65K".to_owned());
+    cluster.restart(2);
+    cluster.await_converged();
+    cluster.write(0, "large", noise(1, 30 * MIB));
+    cluster.await_that("node2 has it", |cluster| cluster.path(1, "large").exists());
+    for (node, command, words) in [
+        (0, "transfers", "large  to node3"),
+        (2, "transfers", "large  from node1"),
+        (2, "status", "transfer: large: "),
+    ] {
+        cluster.await_that(words, |cluster| pickbox(cluster, node, &[command]).1.contains(words));
+    }
+    cluster.write(1, "small", "overtakes");
+    cluster.await_content("small", "overtakes");
+    let report = cluster.status(2).unwrap();
+    assert!(report.counters["transfer_bytes_left"] > 0);
+    assert_eq!(report.without_names().transfers[0].path, None);
+    cluster.kill(2);
+    cluster.daemon_mut(2).entry.pop();
+    cluster.restart(2);
+    cluster.await_converged();
+    assert_eq!(pickbox(&cluster, 2, &["fsck"]).0, 0);
+}
+
+#[test]
+#[ignore = "needs built daemons and root: make test-cluster"]
+fn rot_on_the_device_is_repaired_and_does_not_spread() {
+    if !may_mount() {
+        return;
+    }
+    let mut cluster = Cluster::start(3);
+    let disk = SmallDisk::mount(&cluster.root().join("small"), 300, &["-b4096"]);
+    cluster.move_to(2, &disk);
+    let files = [("small", noise(1, 900)), ("large", noise(2, 12 * MIB))];
+    for (path, data) in &files {
+        cluster.write(0, path, data);
+    }
+    let before = sent_mib(&cluster);
+    for (path, _) in &files {
+        disk.rot(&cluster.path(2, path));
+    }
+    let (code, text) = pickbox(&cluster, 2, &["scrub"]);
+    assert!(code == 0 && text.contains("repaired: large") && text.contains("2 repaired"), "{text}");
+    for (path, data) in &files {
+        cluster.await_content(path, data);
+    }
+    assert!(sent_mib(&cluster) - before < 3);
+
+    cluster.terminate(0);
+    cluster.terminate(1);
+    disk.rot(&cluster.path(2, "large"));
+    let (code, text) = pickbox(&cluster, 2, &["fsck"]);
+    assert!(code == 1 && text.contains("PROBLEM: large: is damaged"), "{text}");
+    cluster.restart(0);
+    cluster.await_content("large", &files[1].1);
+}
+
+#[test]
+#[ignore = "needs built daemons and root: make test-cluster"]
+fn a_file_that_no_majority_can_hold_is_named_and_does_not_travel() {
+    if !may_mount() {
+        return;
+    }
+    let mut cluster = Cluster::start(3);
+    let disk = SmallDisk::mount(&cluster.root().join("small"), 250, &[]);
+    cluster.move_to(1, &disk);
+    cluster.move_to(2, &disk);
+    let before = sent_mib(&cluster);
+    cluster.write(0, "large", noise(1, MIB).repeat(200));
+    cluster.await_that("it says who lacks room", |cluster| {
+        let waiting = cluster.status(0).unwrap().waiting.concat();
+        waiting.starts_with("large: ") && waiting.matches("has no room").count() == 2
+    });
+    fs::remove_file(cluster.path(0, "large")).unwrap();
+    assert!(sent_mib(&cluster) - before < 2);
+}
+
+#[test]
+#[ignore = "needs built daemons and root: make test-cluster"]
+fn versions_share_their_blocks_where_there_are_reflinks() {
+    if !fs::read_to_string("/proc/filesystems").unwrap().contains("xfs") {
+        return println!("skipped: this kernel does not know XFS");
+    }
+    if !may_mount() {
+        return;
+    }
+    let mut cluster = Cluster::start(3);
+    let disk = SmallDisk::formatted(&cluster.root().join("xfs"), 4_000, &["mkfs.xfs", "-q"]);
+    cluster.move_to(2, &disk);
+    let mut data = noise(1, 40 * MIB + 1);
+    let free_mib = |data: &[u8]| {
+        cluster.write(0, "f", data);
+        cluster.await_converged();
+        let space = rustix::fs::statvfs(cluster.folder(2)).unwrap();
+        (space.f_bfree * space.f_frsize) >> 20
+    };
+    let before = free_mib(&data);
+    for len in [41 * MIB, 39 * MIB + 7, 39 * MIB + 7] {
+        data.resize(len, 7);
+        data[0] += 1;
+        assert!(free_mib(&data) + 30 > before);
+    }
+}
