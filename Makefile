@@ -1,5 +1,5 @@
 # Everything that is done with this repository. `make` lists it.
-# Needs cargo (rustup takes the toolchain of rust-toolchain.toml), a C linker and coreutils;
+# Needs cargo (rustup takes the toolchain of rust-toolchain.toml), a C compiler and coreutils;
 # `make setup` installs what the cluster tests use besides.
 SHELL := bash
 .DEFAULT_GOAL := help

@@ -13,7 +13,7 @@ use pickbox_types::ignored::IGNORE_BYTES_MAX;
 use pickbox_types::op::Refusal as Cannot;
 use pickbox_types::record::Body;
 use pickbox_types::requests::{
-    Answer, Availability, ConflictLine, ConflictPage, ConflictSide, Freshness, Partial,
+    Answer, Availability, ConflictLine, ConflictPage, ConflictSide, Freshness, HoldChoice, Partial,
     Piece as Part, Query, VersionLine,
 };
 use pickbox_types::status::HoldLine;
@@ -108,17 +108,7 @@ pub fn of(request: Request) -> Option<EngineRequest> {
             Query::Held,
             read!(Answer::Held(lines) => Reply::Holds(lines.into_iter().map(hold_report).collect()), else refusal),
         ),
-        Request::Decide(verdict, which) => {
-            let query = match verdict {
-                HoldDecision::Approve => Query::Approve(which),
-                HoldDecision::Reject => Query::Reject(which),
-            };
-            let read = read!(
-                Answer::Decided { count } => Reply::Decided(verdict, u64::try_from(count).unwrap_or(u64::MAX)),
-                else refusal
-            );
-            (query, read)
-        }
+        Request::Decide(verdict, which) => decision(verdict, which),
         Request::Status
         | Request::Own
         | Request::Change(_)
@@ -127,6 +117,18 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         | Request::RotateKey(_) => return None,
     };
     Some(EngineRequest { query, freshness: wanted, read })
+}
+
+fn decision(verdict: HoldDecision, which: HoldChoice) -> (Query, Read) {
+    let query = match verdict {
+        HoldDecision::Approve => Query::Approve(which),
+        HoldDecision::Reject => Query::Reject(which),
+    };
+    let read = read!(
+        Answer::Decided { count } => Reply::Decided(verdict, u64::try_from(count).unwrap_or(u64::MAX)),
+        else refusal
+    );
+    (query, read)
 }
 
 fn question(look: Lookup) -> (Query, Read) {

@@ -31,7 +31,7 @@ impl BulkRate {
     /// The limit by this host's clock.
     pub(crate) fn limit(&self) -> RateLimit {
         let rates = self.clone();
-        let now = || Timestamp::UNIX_EPOCH.checked_add(clock::wall()).unwrap_or_default();
+        let now = || Timestamp::default().checked_add(clock::wall()).unwrap_or_default();
         Box::new(move || {
             rates.at(rates.zone.as_ref().map_or(Time::MIN, |zone| zone.to_datetime(now()).time()))
         })

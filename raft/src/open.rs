@@ -260,8 +260,7 @@ pub fn open<D: Disk + Clone>(options: Options<'_, D>) -> Result<Parts<D>, Error>
     if applied.index > last && options.installed.is_none() {
         return Err(Error::LogBehind { applied: applied.index, last });
     }
-    let mut config = Config::new(identity.node, identity::random_u64()?);
-    config.limits = LIMITS;
+    let config = Config { limits: LIMITS, ..Config::new(identity.node, identity::random_u64()?) };
     let core = Core::new(config, restored, applied.index, Time::default());
     let logged = Logged {
         in_force: (core.members(), core.members_index()),

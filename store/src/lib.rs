@@ -37,6 +37,7 @@ pub mod engine;
 pub mod index;
 pub mod locate;
 pub mod placed;
+mod redb_file;
 pub mod syncer;
 
 pub use pickbox_fs as folder;

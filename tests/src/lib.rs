@@ -2,7 +2,6 @@
 
 #[expect(
     clippy::expect_used,
-    clippy::panic,
     clippy::indexing_slicing,
     clippy::missing_panics_doc,
     reason = "it belongs to tests and fails by panicking"

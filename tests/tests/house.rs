@@ -295,6 +295,7 @@ mod tests {
                 ("admin/src/files/client/mod.rs", "a client, before it asks again"),
                 ("admin/src/files/client/watching.rs", "the same"),
                 ("cli/src/pause.rs", "the tool, waiting for nodes to confirm"),
+                ("cli/src/scrub.rs", "the tool, waiting for the end of a scrub"),
                 ("cli/src/top.rs", "the tool, between two looks"),
                 ("cli/src/setup/serving.rs", "the tool, waiting for the service to serve"),
                 ("cli/src/member_admin.rs", "its own thread, waiting for a member to be gone"),
@@ -312,10 +313,10 @@ mod tests {
             ],
             within: &ROOMS,
             at: &["cli/src/threads.rs"],
-            except: &[(
-                "store/src/engine/uneven_rows.rs",
-                "they only read, and end within the call",
-            )],
+            except: &[
+                ("store/src/engine/uneven_rows.rs", "they only read, and end within the call"),
+                ("cli/src/transfers.rs", "the tool: shows progress beside a request that waits"),
+            ],
         },
         Door {
             of: "the birth of processes",

@@ -7,7 +7,7 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 use pickbox_raft::Parts;
 use pickbox_raft::disk::RealDisk;
 use pickbox_store::agreed::level;
-use pickbox_store::contents::chunk_index::{CHUNK_INDEX, ChunkIndex};
+use pickbox_store::contents::chunk_index::ChunkIndex;
 use pickbox_store::contents::worker::{ContentParts, ContentWorker};
 use pickbox_store::contents::{ContentCommand, history::HistoryStore, staging};
 use pickbox_store::engine::{self, Engine, Fatal, FolderMismatch, StateDir};
@@ -56,7 +56,7 @@ impl Store {
             recovered,
             history: history.clone(),
             catalog: Box::new(index.reader()),
-            chunks: ChunkIndex::new(state.path_of(CHUNK_INDEX)),
+            chunks: ChunkIndex::new(state.dir()?),
             rate_limit: options.bulk_rate.limit(),
             scrub_interval: options.scrub_interval,
             wire: Box::new(parts.bulk_handle.clone()),

@@ -44,6 +44,7 @@ use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::folder::Stat;
 use crate::locate::LocalFile;
 use crate::name::{Name, RelPath};
+use crate::placed::LocalId;
 use crate::scrub::{ScrubKind, ScrubReport};
 use crate::transfers::{Direction, TransferCounts};
 
@@ -184,6 +185,8 @@ pub enum ContentCommand {
     /// Read the files that hold a content. [`ContentEvent::Corrupt`] or [`ContentEvent::Rotten`] follows for those
     /// that have other bytes.
     Verify(ContentId),
+    /// Read one file. Answered by [`ContentEvent::Sound`] or [`ContentEvent::Rotten`], unless the file is changing.
+    Check(Box<LocalFile>),
     /// A later version of this content is about to be fetched: its chunks should be in the index.
     Basis(ContentId),
     /// Check this node's disk now. Answered by [`ContentEvent::Scrubbed`].
@@ -269,6 +272,8 @@ pub enum ContentEvent {
         /// The hash of its bytes.
         found: ContentId,
     },
+    /// To [`ContentCommand::Check`]: the file of this row has its content.
+    Sound(LocalId),
     /// The transfers under way, and the counts since the start. Sent twice a second while they change.
     Transfers(Vec<TransferProgress>, TransferCounts),
     /// How far [`ContentCommand::Scrub`] is.

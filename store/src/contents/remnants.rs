@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use super::PULLS_ACTIVE_MAX;
+use super::machine::PullKey;
 use crate::folder::{Dir, FolderError, Stat};
 use crate::name::Name;
 
@@ -34,6 +36,8 @@ struct Remnant {
     name: Name,
     size: u64,
     expires: Duration,
+    /// The pull that left it, if that was in this run.
+    pull: Option<PullKey>,
 }
 
 impl Remnants {
@@ -42,16 +46,19 @@ impl Remnants {
         let mut remnants = Self::default();
         let names = dir.list().into_iter().flatten().flatten().map(|entry| entry.name);
         for name in names.filter(|name| name.as_bytes().starts_with(PREFIX.as_bytes())) {
-            remnants.keep(dir, &name, Duration::ZERO);
+            remnants.keep(dir, &name, None, Duration::ZERO);
         }
         remnants
     }
 
     /// Keeps a partial file if it is large, and removes it otherwise.
-    pub(super) fn keep(&mut self, dir: &Dir, partial: &Name, now: Duration) {
+    pub(super) fn keep(&mut self, dir: &Dir, partial: &Name, pull: Option<PullKey>, now: Duration) {
+        if let Some(oldest) = self.0.first().filter(|_| self.0.len() >= PULLS_ACTIVE_MAX) {
+            self.expire(dir, oldest.expires);
+        }
         match set_aside(dir, partial) {
             Ok(Some((name, size))) => {
-                self.0.push(Remnant { name, size, expires: now + REMNANT_LIFE })
+                self.0.push(Remnant { name, size, expires: now + REMNANT_LIFE, pull });
             }
             Ok(None) => {}
             Err(error) => log::warn!("cannot remove a partial content: {error}"),
@@ -70,7 +77,16 @@ impl Remnants {
 
     /// Removes those whose time is over at `now`.
     pub(super) fn expire(&mut self, dir: &Dir, now: Duration) {
-        for remnant in self.0.extract_if(.., |remnant| remnant.expires <= now) {
+        self.remove_where(dir, |remnant| remnant.expires <= now);
+    }
+
+    /// Removes what a pull left: its content is not wanted any more.
+    pub(super) fn remove_of(&mut self, dir: &Dir, pull: PullKey) {
+        self.remove_where(dir, |remnant| remnant.pull == Some(pull));
+    }
+
+    fn remove_where(&mut self, dir: &Dir, is_meant: impl FnMut(&mut Remnant) -> bool) {
+        for remnant in self.0.extract_if(.., is_meant) {
             if let Err(error) = dir.unlink(&remnant.name) {
                 log::warn!("cannot remove a partial content: {error}");
             }

@@ -180,9 +180,9 @@ impl Partial {
         self.file.resize(0).map_err(errno_failure)?;
         let is_cloned = self.file.clone_from(basis);
         if is_cloned {
-            self.file.resize(self.size).map_err(errno_failure)?
+            self.file.resize(self.size).map_err(errno_failure)?;
         } else {
-            self.reserve()?
+            self.reserve()?;
         }
         Ok(is_cloned)
     }

@@ -10,7 +10,9 @@
 //!   old ones. The watcher reports the exchange, which equals the log.
 //!
 //! The state of each folder is in its `mod.rs`. A file either defines types, or has methods of [`Engine`] that no other
-//! file imports.
+//! file imports. What needs only a part's own state is a method of that state. A step is a method of [`Engine`], because
+//! nearly each one reads the index, writes the journal and wakes another part: as a method of its part it would borrow
+//! all of these, or hand back a list of effects to be carried out in the same order.
 
 mod clients;
 mod clock;

@@ -33,7 +33,7 @@ impl Engine {
     /// # Errors
     /// When the index, the journal or the state directory fails: the node must stop.
     pub fn run(mut self, channels: &Channels) -> Result<(), Fatal> {
-        if let Err(error) = self.run_until_stop(channels) {
+        if let Err(error) = self.run_until_stop(channels).and_then(|()| self.hand_down_doubts()) {
             self.index.abandon();
             return Err(error);
         }
@@ -384,6 +384,7 @@ impl Engine {
         self.lifecycle_tick()?;
         self.outbound_tick()?;
         self.clients_tick()?;
+        self.scrub_tick()?;
         if std::mem::take(&mut self.lifecycle.index_changed) {
             self.index.commit()?;
         }
@@ -402,6 +403,7 @@ impl Engine {
             self.lifecycle_deadline(),
             self.outbound_deadline(),
             self.clients_deadline(),
+            self.scrubs.deadline(),
         ];
         all.into_iter().flatten().min()
     }

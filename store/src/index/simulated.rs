@@ -1,37 +1,10 @@
 //! The index in a file of a simulated volume, where kills and power cuts affect it like any other file.
 
-use std::io;
-
-use redb::{Database, StorageBackend};
+use redb::Database;
 
 use super::{Index, IndexError};
 use crate::folder::File;
-
-/// The file that holds the database.
-#[derive(Debug)]
-struct FileBackend(File);
-
-impl StorageBackend for FileBackend {
-    fn len(&self) -> io::Result<u64> {
-        Ok(self.0.stat()?.size)
-    }
-
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(out, offset)
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        Ok(self.0.resize(len)?)
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(data, offset)
-    }
-}
+use crate::redb_file::FileBackend;
 
 impl Index {
     /// Opens the database in this open file, or makes it if the file is empty.

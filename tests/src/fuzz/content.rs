@@ -82,7 +82,7 @@ fn judge(actions: &[Action], payload_bytes: usize) {
                 assert!(offset.saturating_add(*len) <= payload_bytes, "bytes that did not come");
             }
             Action::Write { .. } | Action::Search { .. } => {
-                assert!(payload_bytes > 0, "nothing to write")
+                assert!(payload_bytes > 0, "nothing to write");
             }
             _ => {}
         }

@@ -5,6 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::process::Command;
 
 use pickbox_tests::cluster::{Cluster, SmallDisk, tool_program};
+use rustix::process::geteuid;
 
 use crate::files::noise;
 
@@ -30,14 +31,6 @@ fn pickbox(cluster: &Cluster, node: usize, words: &[&str]) -> (i32, String) {
 fn overwrite(cluster: &Cluster, node: usize, path: &str, offset: u64) {
     let file = File::options().write(true).open(cluster.path(node, path)).unwrap();
     file.write_all_at(&noise(offset, 100), offset).unwrap();
-}
-
-fn may_mount() -> bool {
-    let is_root = rustix::process::geteuid().is_root();
-    if !is_root {
-        println!("skipped: mounting needs root");
-    }
-    is_root
 }
 
 #[test]
@@ -84,6 +77,7 @@ fn a_node_that_was_away_and_one_with_an_old_copy_fetch_the_differences() {
     cluster.restart(2);
     assert!(sent_mib(&cluster) - before < 4);
     let fourth = cluster.prepare_node();
+    fs::create_dir(cluster.folder(fourth)).unwrap();
     cluster.write(fourth, "f", old);
     cluster.daemon_mut(fourth).entry.push("--merge".to_owned());
     cluster.restart(fourth);
@@ -122,8 +116,8 @@ fn a_slow_transfer_is_shown_and_holds_up_no_other_node() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn rot_on_the_device_is_repaired_and_does_not_spread() {
-    if !may_mount() {
-        return;
+    if !geteuid().is_root() {
+        return println!("skipped: mounting needs root");
     }
     let mut cluster = Cluster::start(3);
     let disk = SmallDisk::mount(&cluster.root().join("small"), 300, &["-b4096"]);
@@ -155,8 +149,8 @@ fn rot_on_the_device_is_repaired_and_does_not_spread() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn a_file_that_no_majority_can_hold_is_named_and_does_not_travel() {
-    if !may_mount() {
-        return;
+    if !geteuid().is_root() {
+        return println!("skipped: mounting needs root");
     }
     let mut cluster = Cluster::start(3);
     let disk = SmallDisk::mount(&cluster.root().join("small"), 250, &[]);
@@ -178,8 +172,8 @@ fn versions_share_their_blocks_where_there_are_reflinks() {
     if !fs::read_to_string("/proc/filesystems").unwrap().contains("xfs") {
         return println!("skipped: this kernel does not know XFS");
     }
-    if !may_mount() {
-        return;
+    if !geteuid().is_root() {
+        return println!("skipped: mounting needs root");
     }
     let mut cluster = Cluster::start(3);
     let disk = SmallDisk::formatted(&cluster.root().join("xfs"), 4_000, &["mkfs.xfs", "-q"]);
@@ -196,5 +190,28 @@ fn versions_share_their_blocks_where_there_are_reflinks() {
         data.resize(len, 7);
         data[0] += 1;
         assert!(free_mib(&data) + 30 > before);
+    }
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn an_edit_that_keeps_its_time_and_is_renamed_at_once_is_no_rot() {
+    let mut cluster = Cluster::start(3);
+    cluster.write(0, "a", noise(1, MIB));
+    for (from, to, is_watched) in [("a", "b", true), ("b", "c", false)] {
+        cluster.await_converged();
+        if !is_watched {
+            cluster.terminate(0);
+        }
+        let file = File::options().write(true).open(cluster.path(0, from)).unwrap();
+        let time = file.metadata().unwrap().modified().unwrap();
+        file.write_all_at(to.as_bytes(), 0).and_then(|()| file.set_modified(time)).unwrap();
+        fs::rename(cluster.path(0, from), cluster.path(0, to)).unwrap();
+        drop(file);
+        let edited = cluster.read(0, to).unwrap();
+        if !is_watched {
+            cluster.restart(0);
+        }
+        cluster.await_content(to, edited);
     }
 }

@@ -20,10 +20,11 @@ use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Network, Shell, tool_program};
 
 /// Pages with commands, from the top of the repository.
-const PAGES: [&str; 8] = [
+const PAGES: [&str; 9] = [
     "README.md",
     "docs/backups.md",
     "docs/installing.md",
+    "docs/large-files.md",
     "docs/moving.md",
     "docs/operations.md",
     "docs/protocol.md",

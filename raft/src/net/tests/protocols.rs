@@ -190,7 +190,7 @@ fn version_of_two(by: &Node) -> Option<String> {
 #[test]
 fn neighbouring_versions_talk_until_a_newer_protocol_is_required() {
     let (old, new) = (Outcome::Talks(Protocol::V3), Outcome::Talks(Protocol::NEWEST));
-    let refused = Outcome::Refused(HandshakeRefusal::Version { ours: 5 });
+    let refused = Outcome::Refused(HandshakeRefusal::Version { ours: 4 });
     for (them, required, when_they_dial, when_they_are_dialed) in [
         (FIRST, Required::Never, &old, &old),
         (FIRST, Required::Before, &refused, &Outcome::Ends),
@@ -230,7 +230,7 @@ fn a_survey_is_answered_in_any_protocol() {
     require(&one);
     one.order(Order::Require(Protocol::V3));
     let refused = dial_as_two(&one, (FIRST, Purpose::Consensus), &listener).map(drop);
-    assert_eq!(refused, Err(HandshakeRefusal::Version { ours: 5 }));
+    assert_eq!(refused, Err(HandshakeRefusal::Version { ours: 4 }));
     assert!(dial_as_two(&one, (FIRST, Purpose::Survey), &listener).is_ok());
     one.expect(|incoming| matches!(incoming, TransportEvent::Survey(_)));
 }
@@ -252,7 +252,7 @@ fn a_greeting_of_another_protocol_or_with_garbage_is_refused() {
     let at = &nodes[0].address;
     let me = identity(2, nodes[1].address.parse().unwrap());
     let hello = |protocol| Hello::of(&me, node(1), Purpose::Consensus, protocol);
-    let (old, new) = (hello(Protocol::V3), hello(Protocol::V4));
+    let (old, new) = (hello(Protocol::V3), hello(Protocol::NEWEST));
     assert_eq!(refusal(at, THIS, &old), HandshakeRefusal::Version { ours: 5 });
     assert_eq!(refusal(at, FIRST, &(&new, "0.1.0")), HandshakeRefusal::Version { ours: 3 });
 

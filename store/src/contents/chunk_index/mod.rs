@@ -9,27 +9,35 @@ mod tables;
 mod tests;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::fs;
-use std::path::PathBuf;
+use std::fmt;
 
-use redb::{Database, Durability, Error};
+use redb::{Database, Error, WriteTransaction};
 
+#[cfg(test)]
+pub(crate) use self::file::CHUNK_INDEX;
 pub(crate) use self::tables::{ChunkTables, IndexedList, PlaceKey};
 use super::chunks::{Chunk, PAGE_CHUNKS_MAX, page_at};
 use crate::content_id::ContentId;
-
-/// The name of its file in the state directory.
-pub const CHUNK_INDEX: &str = "chunks.redb";
+use crate::folder::Dir;
 
 /// The index. Its file is created when the first list is added.
-#[derive(Debug)]
 pub struct ChunkIndex {
-    path: PathBuf,
+    dir: Dir,
+    /// Stays open from one [`Self::sync`] to the next: opening tables costs more than a lookup.
+    txn: Option<OpenChunkTables>,
     database: Option<Database>,
     additions: VecDeque<Addition>,
     removals: BTreeSet<u64>,
     is_synced: bool,
 }
+
+self_cell::self_cell!(
+    struct OpenChunkTables {
+        owner: WriteTransaction,
+        #[covariant]
+        dependent: ChunkTables,
+    }
+);
 
 /// A list that is not wholly in the database yet.
 #[derive(Debug)]
@@ -42,11 +50,12 @@ struct Addition {
 }
 
 impl ChunkIndex {
-    /// The index in this file.
+    /// The index in this directory.
     #[must_use]
-    pub fn new(path: PathBuf) -> Self {
+    pub fn new(dir: Dir) -> Self {
         Self {
-            path,
+            dir,
+            txn: None,
             database: None,
             additions: VecDeque::new(),
             removals: BTreeSet::new(),
@@ -59,13 +68,10 @@ impl ChunkIndex {
         &mut self,
         ask: impl FnOnce(&ChunkTables<'_>) -> Result<T, Error>,
     ) -> T {
-        if self.database.is_none() && !self.path.exists() {
+        if self.database.is_none() && !file::is_in(&self.dir) {
             return T::default();
         }
-        // This is the only thread, so a transaction that is dropped serves as well as one for reading.
-        let answer =
-            self.with_database(|database| ask(&ChunkTables::open(&database.begin_write()?)?));
-        answer.unwrap_or_default()
+        self.with_tables(|tables| ask(tables)).unwrap_or_default()
     }
 
     pub(crate) fn has(&mut self, content: ContentId) -> bool {
@@ -124,19 +130,20 @@ impl ChunkIndex {
 
     /// Makes all changes durable.
     pub(crate) fn sync(&mut self) {
-        if !std::mem::replace(&mut self.is_synced, true) {
-            self.with_database(|database| Ok(database.begin_write()?.commit()?));
+        if !std::mem::replace(&mut self.is_synced, true)
+            && let Some(Err(error)) = self.txn.take().map(|txn| txn.into_owner().commit())
+        {
+            self.discard(&error.to_string());
         }
     }
 
     /// Deletes all of it.
     pub(crate) fn discard(&mut self, why: &str) {
         log::warn!("event=chunk_index_dropped error=\"{why}\" action=\"it is built anew\"");
-        (self.database, self.is_synced) = (None, true);
+        (self.txn, self.database, self.is_synced) = (None, None, true);
         self.additions.clear();
         self.removals.clear();
-        // If this fails, the next use fails too, and tries again.
-        let _ = fs::remove_file(&self.path);
+        file::remove(&self.dir);
     }
 
     fn write<T>(
@@ -144,27 +151,39 @@ impl ChunkIndex {
         change: impl FnOnce(&mut ChunkTables<'_>) -> Result<T, Error>,
     ) -> Option<T> {
         self.is_synced = false;
-        self.with_database(|database| {
-            let mut txn = database.begin_write()?;
-            txn.set_durability(Durability::None)?;
-            let result = change(&mut ChunkTables::open(&txn)?)?;
-            txn.commit()?;
-            Ok(result)
-        })
+        self.with_tables(change)
     }
 
-    fn with_database<T>(&mut self, work: impl FnOnce(&Database) -> Result<T, Error>) -> Option<T> {
-        let database = self.database.take().map_or_else(|| file::open(&self.path), Ok);
-        let result = database.and_then(|database| work(self.database.insert(database)));
+    fn with_tables<T>(
+        &mut self,
+        work: impl FnOnce(&mut ChunkTables<'_>) -> Result<T, Error>,
+    ) -> Option<T> {
+        let txn = self.txn.take().map_or_else(|| self.begin(), Ok);
+        let result =
+            txn.and_then(|txn| self.txn.insert(txn).with_dependent_mut(|_, tables| work(tables)));
         result.inspect_err(|error| self.discard(&error.to_string())).ok()
+    }
+
+    fn begin(&mut self) -> Result<OpenChunkTables, Error> {
+        let database = self.database.take().map_or_else(|| file::open(&self.dir), Ok)?;
+        OpenChunkTables::try_new(self.database.insert(database).begin_write()?, |txn| {
+            ChunkTables::open(txn)
+        })
+    }
+}
+
+impl fmt::Debug for ChunkIndex {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ChunkIndex").finish_non_exhaustive()
     }
 }
 
 impl Drop for ChunkIndex {
     fn drop(&mut self) {
         self.sync();
+        self.txn = None;
         if let Some(database) = self.database.take() {
-            file::close(database, &self.path);
+            file::close(database, &self.dir);
         }
     }
 }

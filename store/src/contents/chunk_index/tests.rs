@@ -1,11 +1,15 @@
 //! The index against a map, and over damaged files.
 
 use std::collections::BTreeMap;
+use std::fs;
 
 use proptest::prelude::*;
+use tempfile::TempDir;
 
 use super::*;
 use crate::contents::chunks::CHUNK_BYTES_MIN;
+use crate::folder::Folder;
+use crate::name::RelPath;
 
 /// List `n` has 150 chunks more than the one before, and shares most with its neighbours.
 fn list(n: u32) -> (ContentId, Vec<Chunk>) {
@@ -14,8 +18,12 @@ fn list(n: u32) -> (ContentId, Vec<Chunk>) {
     (ContentId::of(&n.to_le_bytes()), (0..=n * 150).map(chunk).collect())
 }
 
-fn filled(path: PathBuf) -> ChunkIndex {
-    let mut index = ChunkIndex::new(path);
+fn open(home: &TempDir) -> ChunkIndex {
+    ChunkIndex::new(Folder::open(home.path()).unwrap().dir(&RelPath::root()).unwrap())
+}
+
+fn filled(home: &TempDir) -> ChunkIndex {
+    let mut index = open(home);
     (0..3).map(list).for_each(|(content, chunks)| index.add(content, chunks));
     while index.work() {}
     index
@@ -29,7 +37,7 @@ proptest! {
         changes in prop::collection::vec((0..5_u32, any::<bool>()), 0..8),
     ) {
         let home = tempfile::tempdir().unwrap();
-        let (mut index, mut map) = (ChunkIndex::new(home.path().join(CHUNK_INDEX)), BTreeMap::new());
+        let (mut index, mut map) = (open(&home), BTreeMap::new());
         for (n, adds) in [(4, true), (3, true), (4, false)].into_iter().chain(changes) {
             let (content, chunks) = list(n);
             if adds {
@@ -56,12 +64,12 @@ proptest! {
 #[test]
 fn a_list_that_was_cut_off_does_not_count() {
     let home = tempfile::tempdir().unwrap();
-    let (path, (content, chunks)) = (home.path().join(CHUNK_INDEX), list(4));
-    let mut index = ChunkIndex::new(path.clone());
+    let (content, chunks) = list(4);
+    let mut index = open(&home);
     index.add(content, chunks);
     index.work();
     index.sync();
-    index = ChunkIndex::new(path);
+    index = open(&home);
     assert!(!index.has(content));
     let lists = index.read(|tables| tables.lists_before(u64::MAX, 9));
     assert_eq!(lists, [IndexedList { number: 0, content, is_whole: false }]);
@@ -72,11 +80,11 @@ fn a_damaged_index_is_dropped_and_a_sound_one_is_kept() {
     let home = tempfile::tempdir().unwrap();
     let path = home.path().join(CHUNK_INDEX);
     for page in 0..12 {
-        drop(filled(path.clone()));
-        assert!(ChunkIndex::new(path.clone()).has(list(2).0));
+        drop(filled(&home));
+        assert!(open(&home).has(list(2).0));
         let mut bytes = fs::read(&path).unwrap();
         bytes[page * 4096] ^= 0xA5;
         fs::write(&path, bytes).unwrap();
-        assert!(!ChunkIndex::new(path.clone()).has(list(2).0));
+        assert!(!open(&home).has(list(2).0));
     }
 }

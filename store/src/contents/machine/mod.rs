@@ -4,6 +4,7 @@
 //! Time is a [`Duration`] since any fixed moment, and never goes back.
 
 mod fetches;
+mod meter;
 mod offer;
 mod offers;
 mod ports;
@@ -144,7 +145,7 @@ impl Machine {
             ContentCommand::Verify(content) => self.act(Action::Verify(content)),
             ContentCommand::Basis(content) => self.act(Action::Index(content)),
             // The worker handles these itself.
-            ContentCommand::Scrub(_) | ContentCommand::Stop => {}
+            ContentCommand::Scrub(_) | ContentCommand::Check(_) | ContentCommand::Stop => {}
         }
     }
 
@@ -169,7 +170,7 @@ impl Machine {
             Message::About { id, path, basis } => self.described(from, id, path, basis),
             Message::Progress { id, present, reused } => self.progressed(from, id, present, reused),
             Message::Piece { source, offset } => {
-                self.piece(from, source, offset, payload_bytes, held)
+                self.piece(from, source, offset, payload_bytes, held);
             }
             Message::Gone(source) => self.gone(from, source),
             Message::Have { id, content } => self.has(from, id, content),

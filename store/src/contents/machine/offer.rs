@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pickbox_raft::core::ids::{Index, NodeId};
 
-use super::progress::Meter;
+use super::meter::Meter;
 use crate::content_id::ContentId;
 use crate::contents::{OfferRequest, OfferedFile};
 use crate::folder::Stat;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use pickbox_raft::core::ids::NodeId;
 
+use super::meter::Meter;
 use super::offer::{Offer, OfferState, OwnCopy, PeerCopy, PeerProgress};
-use super::progress::Meter;
 use super::{Action, Machine, PullFailure, PullKey, UNSENT_ENDS_MAX};
 use crate::content_id::ContentId;
 use crate::contents::message::{Message, OfferId, OfferRefusal, Source};
@@ -138,11 +138,16 @@ impl Machine {
     /// A peer requests bytes or their list. If the offer is over, it hears `Gone` instead of `answer`.
     pub(super) fn asked(&mut self, from: NodeId, source: Source, answer: Action) {
         if let Source::Offer(id) = source {
-            let me = self.node;
+            let (me, until) = (self.node, self.now + REFUSED_PAUSE);
             match self.pulled_offer(from, id) {
                 None => return self.send(from, Message::Gone(source)),
-                // It would travel in vain. The peer asks again.
-                Some(offer) if offer.is_refused(me) => return,
+                // It would travel in vain. The peer gets the offer again with those that refused it.
+                Some(offer) if offer.is_refused(me) => {
+                    if let Some(copy @ PeerCopy::Nothing) = offer.peers.get_mut(&from) {
+                        *copy = PeerCopy::Refused { until };
+                    }
+                    return self.send(from, Message::Gone(source));
+                }
                 Some(_) => {}
             }
         }
@@ -411,8 +416,15 @@ impl Machine {
             }
             let due =
                 |copy: &PeerCopy| matches!(copy, PeerCopy::Refused { until } if *until <= now);
-            let peers = offer.peers.iter().filter(|(_, copy)| due(copy));
-            again.extend(peers.map(|(peer, _)| (*ticket, *peer)));
+            // All at once, or each would be sent away for the refusals of the others.
+            if offer.peers.values().any(due) {
+                let refused =
+                    offer.peers.iter().filter(|(_, copy)| matches!(copy, PeerCopy::Refused { .. }));
+                again.extend(refused.map(|(peer, _)| (*ticket, *peer)));
+                if let (OwnCopy::Failed { .. }, OfferState::Wanted) = (offer.own, offer.state) {
+                    offer.own = OwnCopy::Nothing;
+                }
+            }
         }
         for (ticket, peer) in again {
             self.send_offer(ticket, peer);

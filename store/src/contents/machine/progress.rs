@@ -1,40 +1,10 @@
 //! How far the transfers are, for people and for the offering nodes.
 
-use std::time::Duration;
-
 use super::pull::PullStage;
-use super::{Machine, PullKey, TICK};
+use super::{Machine, PullKey};
 use crate::contents::message::Message;
 use crate::contents::{TransferProgress, TransferSubject};
 use crate::transfers::Direction;
-
-/// The rate at which a count of bytes grows.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Meter {
-    pub(super) bytes: u64,
-    at: Duration,
-    /// Bytes a second, mostly of the last two seconds; `None` before the first reading.
-    pub(super) rate: Option<u64>,
-}
-
-impl Meter {
-    pub(super) fn starting(at: Duration) -> Self {
-        Self { at, ..Self::default() }
-    }
-
-    /// Takes a reading, unless the last one is too recent. Returns whether the count has grown.
-    pub(super) fn read(&mut self, bytes: u64, now: Duration) -> bool {
-        let (grown, elapsed) = (bytes.saturating_sub(self.bytes), now.saturating_sub(self.at));
-        if elapsed < TICK / 2 {
-            return false;
-        }
-        let rate =
-            u64::try_from(u128::from(grown) * 1_000 / elapsed.as_millis()).unwrap_or(u64::MAX);
-        let rate = self.rate.map_or(rate, |former| former / 4 * 3 + rate / 4);
-        *self = Self { bytes, at: now, rate: Some(rate) };
-        grown > 0
-    }
-}
 
 impl Machine {
     /// Tells the offering nodes how far their files are. They hear nothing else while chunks are copied on this disk.

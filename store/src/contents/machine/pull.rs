@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use pickbox_raft::core::ids::NodeId;
 
-use super::progress::Meter;
+use super::meter::Meter;
 use super::window::PIECE_BYTES_MIN;
 use crate::content_id::ContentId;
 use crate::contents::PIECE_BYTES_U64;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use pickbox_raft::core::ids::{Incarnation, NodeId};
 
-use super::progress::Meter;
+use super::meter::Meter;
 use super::pull::{Pull, PullStage};
 use super::{Action, Durability, Machine, PullFailure, PullKey};
 use crate::content_id::ContentId;
@@ -199,16 +199,12 @@ impl Machine {
     }
 
     fn end_pull(&mut self, key: PullKey, action: Action) {
-        let Some(pull) = self.pulls.all.remove(&key) else {
-            if matches!(key, PullKey::Own(_)) {
-                self.act(action);
-            }
-            return;
-        };
-        self.pulls.queue.retain(|queued| *queued != key);
-        if pull.stage != PullStage::Queued {
+        // Also without a pull: there may be this node's own copy, or a remnant.
+        if self.pulls.all.contains_key(&key) || action == Action::Abandon(key) {
             self.act(action);
         }
+        let Some(pull) = self.pulls.all.remove(&key) else { return };
+        self.pulls.queue.retain(|queued| *queued != key);
         self.pull_over(&pull, key);
     }
 

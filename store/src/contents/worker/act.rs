@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::ContentWorker;
+use super::content_file::{ContentFile, offer_over};
 use super::jobs::ReadJob;
 use super::peer_queues::Outgoing;
-use super::serve::{ContentFile, offer_over};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::chunks::decode_page;
 use crate::contents::live_file::LiveFile;
@@ -175,6 +175,7 @@ impl ContentWorker {
 
     pub(super) fn abandon(&mut self, key: PullKey) {
         self.jobs.retain(|job| !job.is_copy_of(key));
+        self.remnants.remove_of(&self.parts.staging, key);
         let pulled = self.assemblies.remove(&key).map(|assembly| assembly.partial);
         if let Some(partial) = self.partials.remove(&key).or(pulled) {
             partial.remove(&self.parts.staging);

@@ -1,26 +1,14 @@
 //! The worker's part of `fsck`, after the scrub: whatever is in the chunk index and in staging has an owner.
 
 use super::ContentWorker;
+use super::scrubber::FsckStep;
 use crate::content_id::INLINE_BYTES_MAX;
-use crate::contents::chunk_index::PlaceKey;
 use crate::contents::staging::{DRAFT_PREFIX, parse_staged};
 use crate::name::Name;
 use crate::scrub::ScrubReport;
 
 /// Places of chunks that one step looks at.
 const STEP_PLACES: usize = 4_096;
-
-/// What is checked next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FsckStep {
-    /// The places of chunks after this one belong to lists. The upkeep reaches all lists, but no other places.
-    Places(Option<PlaceKey>),
-    Staging,
-}
-
-impl FsckStep {
-    pub(super) const ALL: [Self; 2] = [Self::Places(None), Self::Staging];
-}
 
 impl ContentWorker {
     /// Does a step, and returns what is left of it.

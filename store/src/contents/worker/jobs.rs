@@ -1,7 +1,7 @@
 //! Long reads, done piece by piece between messages. And the end of each content: it is synced and named, and the
 //! protocol hears of it.
 
-use super::serve::{ContentFile, offer_over};
+use super::content_file::{ContentFile, offer_over};
 use super::{ContentWorker, TurnResult};
 use crate::content_id::ContentId;
 use crate::contents::chunks::Chunk;

@@ -1,16 +1,14 @@
 //! Makes the lists of chunks, and sends them to peers page by page while the files are still being read.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use pickbox_raft::core::ids::NodeId;
 
 use super::ContentWorker;
+use super::chunk_lists::ChunkReader;
+use super::content_file::{ContentFile, offer_over};
 use super::jobs::ReadJob;
 use super::peer_queues::Outgoing;
-use super::serve::{ContentFile, offer_over};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::chunks::{Chunk, Chunker, page_at};
-use crate::contents::live_file::{ReadError, slice_of};
 use crate::contents::machine::{Done, Input};
 use crate::contents::message::{Message, Source};
 
@@ -18,54 +16,6 @@ use crate::contents::message::{Message, Source};
 const PAGE_CHUNKS_MIN: usize = 64;
 /// Contents that are listed at a time, besides the offers. Peers ask again for others.
 const LISTINGS_MAX: usize = 32;
-
-/// A file that is being cut and hashed.
-#[derive(Debug)]
-pub(super) struct ChunkReader {
-    pub(super) file: ContentFile,
-    pub(super) chunker: Chunker,
-}
-
-impl ChunkReader {
-    pub(super) fn new(file: ContentFile) -> Self {
-        Self { chunker: Chunker::new(file.size()), file }
-    }
-
-    /// Reads one piece. Returns the hash at the end.
-    pub(super) fn step(&mut self, buffer: &mut [u8]) -> Result<Option<ContentId>, ReadError> {
-        let piece = slice_of(buffer, self.chunker.rest());
-        self.file.read(piece, self.chunker.offset())?;
-        self.chunker.take(piece);
-        Ok(self.chunker.content())
-    }
-}
-
-/// The lists in memory: those of open offers, and those that are being made.
-#[derive(Debug, Default)]
-pub(super) struct ChunkLists {
-    readers: BTreeMap<Source, ChunkReader>,
-    /// Contents that are listed because a later version of them is arriving.
-    bases: BTreeSet<Source>,
-    /// The offsets of the pages that peers wait for.
-    awaited: BTreeMap<Source, BTreeMap<NodeId, u64>>,
-}
-
-impl ChunkLists {
-    pub(super) fn basis_sizes(&self) -> impl Iterator<Item = u64> {
-        let readers = self.bases.iter().filter_map(|source| self.readers.get(source));
-        readers.map(|reader| reader.chunker.offset() + reader.chunker.rest())
-    }
-
-    /// The file of an offer with this content. The catalog has it only once it is committed.
-    pub(super) fn offered(&self, content: ContentId) -> Option<ContentFile> {
-        self.readers.values().find_map(|reader| match &reader.file {
-            ContentFile::Live(live) if reader.chunker.content() == Some(content) => {
-                Some(ContentFile::Live(live.clone()))
-            }
-            _ => None,
-        })
-    }
-}
 
 impl ContentWorker {
     pub(super) fn begin_list(&mut self, source: Source, file: ContentFile) {
@@ -148,7 +98,7 @@ impl ContentWorker {
             }
             (Some(Ok(Some(content))), _) => self.complete_list(source, content),
             (Some(Err(error)), Source::Offer(id)) => {
-                self.input(Input::Done(offer_over(id.ticket, error)), &[])
+                self.input(Input::Done(offer_over(id.ticket, error)), &[]);
             }
             (Some(Err(_)), Source::Content(_)) => self.end_list(source),
         }

@@ -5,6 +5,8 @@
 
 mod act;
 mod assembly;
+mod chunk_lists;
+mod content_file;
 mod fsck;
 mod jobs;
 mod lists;
@@ -12,6 +14,7 @@ mod pacer;
 mod peer_queues;
 mod receive;
 mod scrub;
+mod scrubber;
 mod search;
 mod serve;
 #[cfg(test)]
@@ -30,11 +33,11 @@ use pickbox_raft::clock;
 use pickbox_raft::core::ids::{Incarnation, NodeId};
 
 use self::assembly::Assembly;
+use self::chunk_lists::ChunkLists;
+use self::content_file::ContentFile;
 use self::jobs::{Finishing, ReadJob};
-use self::lists::ChunkLists;
 use self::peer_queues::{Link, Pacers};
-use self::scrub::Scrubber;
-use self::serve::ContentFile;
+use self::scrubber::Scrubber;
 use self::upkeep::Upkeep;
 use super::chunk_index::ChunkIndex;
 use super::history::HistoryStore;
@@ -275,6 +278,7 @@ impl ContentWorker {
                     return TurnResult::Over;
                 }
                 Ok(ContentCommand::Scrub(kind)) => self.order_scrub(kind),
+                Ok(ContentCommand::Check(file)) => self.check(file),
                 Ok(command) => self.input(Input::Command(command), &[]),
                 Err(TryRecvError::Empty) if taken == 0 => return TurnResult::Idle,
                 Err(TryRecvError::Empty) => break,

@@ -52,9 +52,10 @@ impl ContentWorker {
             && let Some(assembly) = self.assemblies.remove(&pull)
         {
             let now = self.now();
-            self.remnants.keep(&self.parts.staging, assembly.partial.name(), now);
+            self.remnants.keep(&self.parts.staging, assembly.partial.name(), Some(pull), now);
+        } else {
+            self.abandon(pull);
         }
-        self.abandon(pull);
     }
 
     /// Does a step for the pulls that have work, for about two pieces in all. Usually the shortest comes first.

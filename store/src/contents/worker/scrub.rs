@@ -1,18 +1,15 @@
 //! Scrubs: reads files and old versions, and compares them with their hashes. The engine repairs rotten files.
 //!
-//! Three passes can be under way. Contents that a peer or a client doubts come first, then the scrub that an admin
+//! Several passes can be under way. What a peer, a client or the engine doubts comes first, then the scrub that an admin
 //! ordered, then the slow one in the background.
 
-use std::collections::VecDeque;
 use std::num::NonZeroU64;
-use std::ops::Range;
 use std::time::Duration;
 
 use super::ContentWorker;
-use super::fsck::FsckStep;
-use super::lists::ChunkReader;
-use super::pacer::Pacer;
-use super::serve::ContentFile;
+use super::chunk_lists::ChunkReader;
+use super::content_file::ContentFile;
+use super::scrubber::{FsckStep, ScrubPass, ScrubStep, Subject};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::ContentEvent;
 use crate::contents::chunks::Chunk;
@@ -22,62 +19,10 @@ use crate::lease::Lease;
 use crate::locate::LocalFile;
 use crate::scrub::{ScrubKind, ScrubReport};
 
-/// The pace of the scrub in the background, in bytes a second: under 1 % of a core.
+/// The pace of the scrub in the background, in bytes a second.
 const BACKGROUND_BYTES: u64 = 2 * 1024 * 1024;
 /// What any step counts at that pace, for the seek.
 const STEP_BYTES_MIN: u64 = 128 * 1024;
-/// The time from the start to the first scrub in the background.
-const FIRST_PASS_AFTER: Duration = Duration::from_mins(10);
-/// Doubted files that may wait. A scrub finds any others.
-const DOUBTED_MAX: usize = 1_024;
-
-/// The passes of this node.
-#[derive(Debug, Default)]
-pub(super) struct Scrubber {
-    doubted: Option<ScrubPass>,
-    ordered: Option<ScrubPass>,
-    reported_at: Duration,
-    background: Option<ScrubPass>,
-    pacer: Pacer,
-    /// The pause between two passes in the background; `None` if there are none.
-    interval: Option<Duration>,
-}
-
-#[derive(Debug, Default)]
-struct ScrubPass {
-    steps: VecDeque<ScrubStep>,
-    reading: Option<(Subject, ChunkReader)>,
-    /// Whether files are dropped from the page cache first, so that the disk is read.
-    drops_cache: bool,
-    report: ScrubReport,
-}
-
-#[derive(Debug, PartialEq)]
-enum ScrubStep {
-    Read(Subject),
-    Rows(Range<u64>),
-    /// The old versions whose hashes begin with this byte.
-    Group(u8),
-    Fsck(FsckStep),
-}
-
-#[derive(Clone, Debug, PartialEq)]
-enum Subject {
-    File(Box<LocalFile>),
-    Version(ContentId),
-}
-
-impl Scrubber {
-    pub(super) fn new(interval: Option<Duration>) -> Self {
-        let pacer = Pacer { free_at: interval.unwrap_or_default().min(FIRST_PASS_AFTER) };
-        Self { pacer, interval, ..Self::default() }
-    }
-
-    /// When the next step in the background is due.
-    pub(super) fn deadline(&self) -> Option<Duration> {
-        self.interval.map(|_| self.pacer.free_at)
-    }
-}
 
 impl ContentWorker {
     /// Reads the files that hold a content.
@@ -86,12 +31,16 @@ impl ContentWorker {
         let files = self.holders(content).into_iter().map(|file| Subject::File(Box::new(file)));
         let pass = self.scrubber.doubted.get_or_insert_default();
         for subject in [Subject::Version(content)].into_iter().chain(files) {
-            let is_read = pass.reading.as_ref().is_some_and(|(read, _)| *read == subject);
-            let step = ScrubStep::Read(subject);
-            if !is_read && pass.steps.len() < DOUBTED_MAX && !pass.steps.contains(&step) {
-                pass.steps.push_back(step);
-            }
+            pass.add(subject);
         }
+    }
+
+    /// Reads one file for the engine, from its start: a reading that has begun may be past a write.
+    pub(super) fn check(&mut self, file: Box<LocalFile>) {
+        let (pass, subject) = (self.scrubber.checked.get_or_insert_default(), Subject::File(file));
+        pass.confirms = true;
+        pass.reading.take_if(|(read, _)| *read == subject);
+        pass.add(subject);
     }
 
     /// Begins the scrub that an admin ordered.
@@ -117,6 +66,8 @@ impl ContentWorker {
     pub(super) fn scrub(&mut self, now: Duration) -> bool {
         if let Some(mut pass) = self.scrubber.doubted.take() {
             self.scrubber.doubted = self.step_pass(&mut pass).then_some(pass);
+        } else if let Some(mut pass) = self.scrubber.checked.take() {
+            self.scrubber.checked = self.step_pass(&mut pass).then_some(pass);
         } else if let Some(mut pass) = self.scrubber.ordered.take() {
             pass.report.done = !self.step_pass(&mut pass);
             if pass.report.done || now >= self.scrubber.reported_at + TICK {
@@ -151,15 +102,22 @@ impl ContentWorker {
 
     /// Returns whether there was a step left.
     fn step_pass(&mut self, pass: &mut ScrubPass) -> bool {
-        let ScrubPass { steps, reading, drops_cache, report } = pass;
+        let ScrubPass { steps, reading, drops_cache, confirms, report } = pass;
         if let Some((subject, mut reader)) = reading.take() {
             let before = reader.chunker.offset();
             let read = self.with_buffer(|_, buffer| reader.step(buffer));
             report.bytes += reader.chunker.offset() - before;
             match read {
                 Ok(None) => *reading = Some((subject, reader)),
-                Ok(Some(found)) => self.judge(subject, &reader, found, report),
-                Err(error) => self.not_read(&subject, error, report),
+                Ok(Some(found)) => {
+                    if let (Subject::File(file), true) = (&subject, *confirms)
+                        && file.content == found
+                    {
+                        self.notify(ContentEvent::Sound(file.row));
+                    }
+                    self.judge(subject, &reader, found, report);
+                }
+                Err(error) => subject.not_read(error, report),
             }
             return true;
         }
@@ -173,7 +131,7 @@ impl ContentWorker {
                     }
                     *reading = Some((subject, ChunkReader::new(file)));
                 }
-                Err(error) => self.not_read(&subject, error, report),
+                Err(error) => subject.not_read(error, report),
             },
             ScrubStep::Rows(mut rows) => match self.parts.catalog.next_files(&mut rows) {
                 Ok(files) => {
@@ -217,19 +175,6 @@ impl ContentWorker {
                 .open_object(*content)
                 .map(ContentFile::Ours)
                 .ok_or(ReadError::Changed),
-        }
-    }
-
-    fn not_read(&mut self, subject: &Subject, error: ReadError, report: &mut ScrubReport) {
-        match (subject, error) {
-            (_, ReadError::Changed) => report.skipped += 1,
-            (Subject::Version(content), ReadError::Unreadable(_)) => {
-                self.drop_version(*content, report)
-            }
-            (Subject::File(file), ReadError::Unreadable(why)) => {
-                log::error!("event=scrub_unreadable path=\"{}\" error=\"{why}\"", file.path);
-                report.problems.add(format!("{}: cannot be read ({why}): check the disk, and copy the file from another node", file.path));
-            }
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::serve::ContentFile;
+use super::content_file::ContentFile;
 use crate::content_id::ContentId;
 use crate::contents::chunks::Chunk;
 

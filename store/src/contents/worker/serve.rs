@@ -1,54 +1,18 @@
 //! Reads bytes for peers: from an offered file, from staging, from the history, or from a live file.
 
 use super::ContentWorker;
+use super::content_file::{ContentFile, offer_over};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::Ticket;
-use crate::contents::live_file::{LiveFile, ReadError, read_exact};
-use crate::contents::machine::Done;
+use crate::contents::live_file::{LiveFile, ReadError};
 use crate::contents::message::{Message, SmallItem, Source, encode};
 use crate::contents::staging::open_staged;
-use crate::folder::File;
 use crate::locate::LocalFile;
 
 /// Files that stay open between two requests for pieces.
 const SERVED_MAX: usize = 16;
 /// Rotten files that are remembered. Receivers refuse the bytes of others.
 const ROTTEN_MAX: usize = 256;
-
-/// A file that holds a content.
-#[derive(Debug)]
-pub(super) enum ContentFile {
-    /// A file of the daemon.
-    Ours(File),
-    /// A file of the user, which may change.
-    Live(LiveFile),
-}
-
-impl ContentFile {
-    pub(super) fn read(&self, buffer: &mut [u8], offset: u64) -> Result<(), ReadError> {
-        match self {
-            Self::Ours(file) => read_exact(file, buffer, offset),
-            Self::Live(live) => {
-                live.read(buffer, offset)?;
-                live.look().map(|_| ())
-            }
-        }
-    }
-
-    pub(super) fn file(&self) -> &File {
-        match self {
-            Self::Ours(file) => file,
-            Self::Live(live) => live.file(),
-        }
-    }
-
-    pub(super) fn size(&self) -> u64 {
-        match self {
-            Self::Ours(file) => file.stat().map_or(0, |stat| stat.size),
-            Self::Live(live) => live.size(),
-        }
-    }
-}
 
 impl ContentWorker {
     /// The frame that answers a request for a piece.
@@ -197,13 +161,5 @@ impl ContentWorker {
             return None;
         }
         Some(bytes)
-    }
-}
-
-/// The result for the protocol when an offered file can no longer be read as expected.
-pub(super) fn offer_over(ticket: Ticket, error: ReadError) -> Done {
-    match error {
-        ReadError::Changed => Done::OfferChanged(ticket),
-        ReadError::Unreadable(words) => Done::OfferUnreadable(ticket, words),
     }
 }

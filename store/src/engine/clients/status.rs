@@ -69,7 +69,6 @@ impl Engine {
 
     /// The part of the status that the store knows.
     pub(in crate::engine) fn store_status(&mut self) -> Result<StoreStatus, Fatal> {
-        let rot = self.rot_alarm()?;
         let (waiting, ignoring) = (self.waiting()?, self.ignore_lines()?);
         let holds = self.holds()?;
         let (counts, history) = (self.index.counts(), self.disk.history.held());
@@ -89,7 +88,7 @@ impl Engine {
             left_out: wide(self.sightings.left_out.len()),
             ignoring,
             held: wide(self.deletions.guard.held_count() + self.lifecycle.strangers.len()),
-            alarms: self.alarms(&holds).into_iter().chain(rot).collect(),
+            alarms: self.alarms(&holds),
             holds,
             busiest: self.outbound.traffic.busiest.top(self.clock.now_ms),
             live: self.has_scanned(),
@@ -134,6 +133,7 @@ impl Engine {
         alarms.extend(self.pause_trouble());
         alarms.extend(self.version_trouble());
         alarms.extend(self.brought_trouble());
+        alarms.extend(self.rot_alarm());
         alarms.extend(holds.iter().map(alarm));
         alarms
     }

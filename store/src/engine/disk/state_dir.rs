@@ -127,7 +127,10 @@ impl StateDir {
     }
 
     /// The directory itself.
-    pub(in crate::engine) fn dir(&self) -> Result<Dir, FolderError> {
+    ///
+    /// # Errors
+    /// When it cannot be opened.
+    pub fn dir(&self) -> Result<Dir, FolderError> {
         self.root.dir(&RelPath::root())
     }
 

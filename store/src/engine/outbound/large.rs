@@ -56,6 +56,7 @@ impl Engine {
                 self.forget_open(content);
             }
             ContentEvent::Rotten { file, found } => self.rot_found(*file, found)?,
+            ContentEvent::Sound(row) => self.scrubs.doubts.confirmed(row),
             ContentEvent::Scrubbed(report) => self.scrubbed(*report)?,
             ContentEvent::Transfers(progress, counts) => {
                 (self.contents.transfers.progress, self.contents.transfers.counts) =
@@ -204,7 +205,6 @@ impl Engine {
         self.cancel_offer(id);
         self.contents.transfers.file_order.offer_over(id);
         self.forget_rules_of(id);
-        self.scrubs.forget(id);
         self.outbound.outbox.remove(id);
         self.deletions.guard.forget(id);
         self.lifecycle.strangers.remove(&id);

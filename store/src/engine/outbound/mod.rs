@@ -51,6 +51,8 @@ pub(super) struct Outbound {
     pub(super) in_flight: Option<InFlight>,
     /// When the last proposal was made.
     pub(super) sent_ms: u64,
+    /// No rows are drafted before this time.
+    next_draft_ms: u64,
     /// The proposal that was in flight when the previous run ended, until this run is open.
     pub(super) former: Option<ProposalNote>,
     /// The operations of a committed proposal, until its entry is applied.

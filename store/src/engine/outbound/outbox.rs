@@ -19,6 +19,7 @@ use self::draft::Draft;
 use self::order::Drafted;
 use crate::agreed::payload;
 use crate::engine::clients::pending_restores::RIGHTS_BYTES;
+use crate::engine::clock::TICK_MS;
 use crate::engine::disk::folder_identity::Standing;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::in_flight::{Flight, InFlight};
@@ -28,6 +29,10 @@ use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::op::{Change, OPS_MAX, Op};
 use crate::placed::journal::{self, Note, ProposedRow};
+
+/// If so many rows wait while large files travel, the next draft waits a moment. Each draft looks at all of them again,
+/// and every file that arrives would cause one.
+const WAITING_ROWS_MANY: usize = 128;
 
 impl Engine {
     /// Proposes what waits, if nothing is in flight.
@@ -39,6 +44,9 @@ impl Engine {
         }
         let idle = self.outbound.outbox.is_empty() && self.outbound.api_writes.is_empty();
         if idle && self.rules.retention.before_ms.is_none() && !self.has_late_locks() {
+            return Ok(());
+        }
+        if self.clock.now_ms < self.outbound.next_draft_ms && self.outbound.api_writes.is_empty() {
             return Ok(());
         }
         self.outbound.traffic.pace.begin();
@@ -58,6 +66,7 @@ impl Engine {
         ids.extend(self.outbound.outbox.first(rows_max));
         let rules = self.edited_rules();
         draft.rules = self.rules_to_come()?;
+        let mut waiting = 0;
         for id in rules.into_iter().chain(ids).take(rows_max) {
             let is_large = self.contents.offers.contains_key(&id);
             if !is_large && self.comes_later(id) {
@@ -65,14 +74,21 @@ impl Engine {
             }
             if self.is_being_emptied(id)? || self.is_led_to(id)? {
                 self.outbound.outbox.renew(id);
+                waiting += 1;
                 continue;
             }
             match self.draft_in_order(id, is_large, &mut draft)? {
                 Drafted::Full => break,
                 // It goes to the end, so that the other rows get their turn.
-                Drafted::Later => self.outbound.outbox.renew(id),
+                Drafted::Later => {
+                    self.outbound.outbox.renew(id);
+                    waiting += 1;
+                }
                 Drafted::Taken => draft.ring_is_closed(),
             }
+        }
+        if waiting >= WAITING_ROWS_MANY && !self.contents.offers.is_empty() {
+            self.outbound.next_draft_ms = self.clock.now_ms + TICK_MS / 2;
         }
         if draft.has_room(0) {
             // If the log refuses one of these, its lock is late again.

@@ -11,6 +11,7 @@ impl Engine {
     /// The time when the next tick is needed.
     pub(in crate::engine) fn outbound_deadline(&self) -> Option<u64> {
         let waits = !self.contents.leftovers.is_empty()
+            || self.clock.now_ms < self.outbound.next_draft_ms
             || self.outbound.traffic.pace.has_waiting()
             || self.contents.transfers.file_order.waits_for_time(self.clock.now_ms);
         self.next_tick(waits)

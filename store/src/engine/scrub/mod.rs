@@ -1,12 +1,17 @@
 //! Rot: bytes that changed on the disk while size and times did not. The content worker finds it.
 //!
-//! [`repair`] replaces rotten files. [`order`] has the scrubs that an admin orders, and the engine's part of `fsck`.
+//! [`repair`] replaces rotten files, and [`doubts`] keeps edits from being taken for rot.
+//! [`order`] has the scrubs that an admin orders, and the engine's part of `fsck`.
 
+mod checks;
+mod doubts;
 mod order;
 mod repair;
+mod tick;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
+use self::doubts::Doubts;
 use crate::content_id::ContentId;
 use crate::locate::LocalFile;
 use crate::placed::LocalId;
@@ -20,8 +25,9 @@ const ROTTEN_MAX: usize = 4_096;
 pub(super) struct Scrubs {
     /// Rotten files that wait for their contents, with the hashes of their bytes.
     rotten: BTreeMap<LocalId, (LocalFile, ContentId)>,
-    /// Large files that a program had open for writing while their times stayed. Other bytes in them are an edit.
-    written: BTreeSet<LocalId>,
+    /// When they are looked at next.
+    retry_ms: u64,
+    pub(super) doubts: Doubts,
     /// The worker's part of the last ordered scrub.
     ordered: Option<ScrubReport>,
     /// The engine's part of it.
@@ -36,17 +42,15 @@ impl Scrubs {
         self.rotten.values().any(|(file, _)| file.content == content)
     }
 
+    pub(super) fn deadline(&self) -> Option<u64> {
+        (!self.rotten.is_empty())
+            .then_some(self.retry_ms)
+            .into_iter()
+            .chain(self.doubts.deadline())
+            .min()
+    }
+
     pub(super) fn found(&self) -> u64 {
         self.found
-    }
-
-    /// A writer closed this file, and neither its size nor its times tell whether it wrote.
-    pub(super) fn note_writer(&mut self, row: LocalId) {
-        self.written.insert(row);
-    }
-
-    /// The row is gone.
-    pub(super) fn forget(&mut self, row: LocalId) {
-        self.written.remove(&row);
     }
 }

@@ -23,12 +23,11 @@ impl Engine {
         file: LocalFile,
         found: ContentId,
     ) -> Result<(), Fatal> {
-        let Some(mut row) = self.row_at_rest(&file)? else { return Ok(()) };
-        if self.scrubs.written.remove(&file.row) {
-            if let Some(seen) = &mut row.seen {
-                seen.body = None;
-            }
-            self.set_row(file.row, Some(&row))?;
+        if self.row_at_rest(&file)?.is_none() {
+            return Ok(());
+        }
+        if self.scrubs.doubts.remove(file.row) {
+            self.forget_content(file.row)?;
             return self.settle(file.row);
         }
         let LocalFile { path, content, stat, .. } = &file;
@@ -68,11 +67,12 @@ impl Engine {
     pub(in crate::engine) fn repair_with(&mut self, content: ContentId) -> Result<(), Fatal> {
         let waiting = self.scrubs.rotten.extract_if(.., |_, (file, _)| file.content == content);
         for (id, (file, found)) in waiting.collect::<Vec<_>>() {
-            if self.scrubs.written.contains(&id) {
-                self.rot_found(file, found)?;
+            let at_rest = self.row_at_rest(&file)?;
+            let Some(mut row) = at_rest.filter(|_| !self.scrubs.doubts.has(id)) else {
+                // `retry_repairs` comes back to it.
+                self.scrubs.rotten.insert(id, (file, found));
                 continue;
-            }
-            let Some(mut row) = self.row_at_rest(&file)? else { continue };
+            };
             let (Some(seen), Some(base)) = (&mut row.seen, &row.base) else { continue };
             seen.body = Some(Body::File { size: file.stat.size, content: found });
             let agreed = base.id;
@@ -84,27 +84,68 @@ impl Engine {
         Ok(())
     }
 
-    /// The alarm about rotten files for which no sound copy is to be had. Those that have changed since are forgotten.
-    pub(in crate::engine) fn rot_alarm(&mut self) -> Result<Option<String>, Fatal> {
-        for (id, (file, found)) in std::mem::take(&mut self.scrubs.rotten) {
-            if self.row(id)?.is_some_and(|row| is_as_read(&row, &file)) {
-                self.scrubs.rotten.insert(id, (file, found));
-            } else {
-                self.is_left(Some(file.content));
-            }
+    /// A rotten file was read again, after a `chmod` say. If it still has the rotten bytes, its row gets the sound
+    /// content back, so that only the rest of the change is proposed.
+    pub(in crate::engine) fn hide_known_rot(
+        &mut self,
+        id: LocalId,
+        row: &mut Placed,
+    ) -> Result<(), Fatal> {
+        let content = row.content();
+        let (Some((file, found)), Some(seen)) = (self.scrubs.rotten.get_mut(&id), &mut row.seen)
+        else {
+            return Ok(());
+        };
+        if seen.stat.same_content_hint(&file.stat)
+            && (content == Some(*found) || content == Some(file.content))
+        {
+            file.stat = seen.stat;
+            seen.body = Some(Body::File { size: seen.stat.size, content: file.content });
+            self.set_row(id, Some(row))?;
         }
-        // Any user of the host may read alarms, so it names no file.
-        let count = self.beyond_repair().count();
-        Ok((count > 0).then(|| format!("{count} files are damaged on this disk, and no sound copy could be fetched: `pickbox scrub` names them")))
+        Ok(())
     }
 
-    /// A sentence for each rotten file whose content could not be fetched.
+    /// Forgets rotten files that were written since, and fetches again for those that were busy.
+    pub(super) fn retry_repairs(&mut self) -> Result<(), Fatal> {
+        for (id, (file, found)) in std::mem::take(&mut self.scrubs.rotten) {
+            let is_same = |row: Placed| {
+                row.content().is_none_or(|content| content == file.content || content == found)
+                    && row.seen.is_some_and(|seen| seen.stat.same_content_hint(&file.stat))
+            };
+            if !self.row(id)?.is_some_and(is_same) {
+                self.is_left(Some(file.content));
+                continue;
+            }
+            if self.row_at_rest(&file)?.is_some() && !self.scrubs.doubts.has(id) {
+                self.fetch_from(file.content, file.stat.size, Vec::new());
+            }
+            self.scrubs.rotten.insert(id, (file, found));
+        }
+        Ok(())
+    }
+
+    /// Any user of the host may read alarms, so this one names no file.
+    pub(in crate::engine) fn rot_alarm(&self) -> Option<String> {
+        let count = self.beyond_repair().count();
+        (count > 0).then(|| format!("{count} files are damaged on this disk, and cannot be repaired now: `pickbox scrub` names them"))
+    }
+
+    /// A sentence for each rotten file whose content is not on its way.
     pub(in crate::engine) fn beyond_repair(&self) -> impl Iterator<Item = String> {
         let transfers = &self.contents.transfers;
-        let files = self.scrubs.rotten.values().map(|(file, _)| file);
-        files.filter(|file| transfers.has_failed(file.content)).map(|LocalFile { path, content, .. }| {
-            let why = transfers.why_missing(*content);
-            format!("{path}: is damaged on this disk, and {why}. If no node has a sound copy, write it again from a backup")
+        self.scrubs.rotten.values().filter_map(|(LocalFile { path, content, .. }, _)| {
+            let why = if transfers.has_failed(*content) {
+                format!(
+                    "{}. If no node has a sound copy, write it again from a backup",
+                    transfers.why_missing(*content)
+                )
+            } else if transfers.fetching.contains(content) {
+                return None;
+            } else {
+                "is repaired once it is not in use".to_owned()
+            };
+            Some(format!("{path}: is damaged on this disk, and {why}"))
         })
     }
 

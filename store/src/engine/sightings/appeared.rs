@@ -46,6 +46,24 @@ impl Engine {
             return self.looked_again(*id, row.clone(), found, hint);
         }
         let mover = self.mover(&found.stat, parent, name)?;
+        // A rename changes the ctime, so only the watcher can tell that the file was not written too.
+        let is_in_doubt = mover.is_some() && (hint.has(Hint::WROTE) || !hint.has(Hint::PAIRED));
+        self.took_name((parent, name), occupant, mover, found, hint)?;
+        if is_in_doubt && let Some((id, row)) = self.row_at(parent, name)? {
+            self.scrubs.doubts.insert(id, &row, self.clock.now_ms);
+        }
+        Ok(())
+    }
+
+    /// Takes in another inode at a name. `occupant` had the name, `mover` had the inode.
+    fn took_name(
+        &mut self,
+        (parent, name): (LocalId, &Name),
+        occupant: Option<(LocalId, Placed)>,
+        mover: Option<(LocalId, Placed)>,
+        found: ObservedEntry,
+        hint: Hint,
+    ) -> Result<(), Fatal> {
         match (occupant, mover) {
             (None, None) => self.new_thing(parent, name, found),
             (None, Some((id, row))) => self.moved(id, row, parent, name, found),
@@ -243,7 +261,7 @@ impl Engine {
         }
         if unchanged && is_attached && body == old.body {
             if !was_read && hint.has(Hint::WROTE) {
-                self.scrubs.note_writer(id);
+                self.scrubs.doubts.insert(id, &row, self.clock.now_ms);
             }
             if !was_read && self.lifecycle.racy.has(id, &old) {
                 return self.read_racy(id, row);

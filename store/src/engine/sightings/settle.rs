@@ -31,6 +31,7 @@ impl Engine {
             row.base = Some(base);
             self.set_row(id, Some(&row))?;
         }
+        self.hide_known_rot(id, &mut row)?;
         let actual = match self.actual(&row)? {
             Actual::Unread => {
                 self.outbound.outbox.remove(id);

@@ -1,8 +1,11 @@
 //! Files whose bytes change on the disk while size and times do not.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
 use super::fleet::{Fleet, rel, share};
 use crate::content_id::ContentId;
-use crate::contents::{ContentEvent, FetchFailure};
+use crate::contents::{ContentCommand, ContentEvent, FetchFailure};
 use crate::engine::ports::{Answer, Event, Query};
 use crate::locate::LocalFile;
 use crate::name::Name;
@@ -62,19 +65,51 @@ fn without_a_sound_copy_the_file_stays_and_an_edit_ends_the_alarm() {
     assert_eq!(state(&mut fleet), (true, 1, 1));
     assert_eq!(fleet.hosts[1].read("f"), "round");
     share(&mut fleet, 1, "f", "written again");
+    fleet.pass(1, 1_000);
     assert_eq!(state(&mut fleet), (true, 0, 0));
     assert_eq!(fleet.hosts[0].tree().len(), 1, "no conflict copy");
 }
 
 /// Trap T18: a write through a mapping, or a second one within a tick of the clock.
 #[test]
-fn what_a_writer_changed_unseen_is_an_edit() {
-    let (mut fleet, edited) = (Fleet::new(2), "e".repeat(40_000));
-    share(&mut fleet, 0, "f", &"s".repeat(40_000));
-    let found = rot(&mut fleet, &edited);
-    let Some(Sighting::Saw(seen)) = fleet.see(1, &rel("f")) else { panic!("it is there") };
-    fleet.sight(1, Sighting::Saw(Observation { hint: Hint::WROTE, ..seen }));
-    fleet.give(1, found);
-    fleet.converge();
-    assert!(fleet.hosts[0].read("f") == edited);
+fn other_bytes_are_an_edit_after_a_writer_until_the_file_was_found_sound() {
+    for was_sound in [false, true] {
+        let (mut fleet, first, other) = (Fleet::new(2), "s".repeat(40_000), "e".repeat(40_000));
+        share(&mut fleet, 0, "f", &first);
+        let Some(Sighting::Saw(seen)) = fleet.see(1, &rel("f")) else { panic!("it is there") };
+        fleet.sight(1, Sighting::Saw(Observation { hint: Hint::WROTE, ..seen }));
+        fleet.pass(1, 2_000);
+        let checked = fleet.told.iter().find_map(|(_, told)| match told {
+            ContentCommand::Check(file) => Some(file.row),
+            _ => None,
+        });
+        if was_sound {
+            fleet.give(1, Event::Content(ContentEvent::Sound(checked.unwrap())));
+        }
+        let found = rot(&mut fleet, &other);
+        fleet.give(1, found);
+        fleet.converge();
+        assert!(fleet.hosts[0].read("f") == if was_sound { first } else { other });
+    }
+}
+
+#[test]
+fn a_chmod_does_not_spread_rot_that_is_known() {
+    for len in [9, 40_000] {
+        let (mut fleet, sound) = (Fleet::new(2), "s".repeat(len));
+        share(&mut fleet, 0, "f", &sound);
+        fleet.loses_contents = true;
+        let found = rot(&mut fleet, &"r".repeat(len));
+        fleet.give(1, found);
+        fs::set_permissions(fleet.hosts[1].path("f"), Permissions::from_mode(0o700)).unwrap();
+        fleet.look(1);
+        fleet.settle();
+        fleet.loses_contents = false;
+        fleet.converge();
+        assert!(fleet.hosts[1].read("f") == sound);
+        assert_eq!(
+            fleet.hosts[0].path("f").metadata().unwrap().permissions().mode() & 0o777,
+            0o700
+        );
+    }
 }

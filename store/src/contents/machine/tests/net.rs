@@ -367,7 +367,7 @@ impl Net {
                 self.answer(id, to, source, offset, Some(u64::from(len)));
             }
             Action::AnswerChunks { to, source, offset } => {
-                self.answer(id, to, source, offset, None)
+                self.answer(id, to, source, offset, None);
             }
             Action::CopySpare(ticket) => {
                 return Some(Done::PullFailed {

@@ -55,6 +55,7 @@ fn what_no_majority_can_hold_does_not_travel() {
     net.offer(1, 1, large(1, 50));
     net.run(60 * SECOND);
     assert!(net.piece_bytes < 1 << 20, "{}", net.piece_bytes);
+    assert_eq!(net.node(2).machine.unanswered_bytes(node(1)), 0, "it holds up no other file");
     net.node(3).full = false;
     net.run(20 * SECOND);
     assert!(net.held(1, 1).is_some());
@@ -69,6 +70,7 @@ fn a_peer_that_was_full_gets_the_offer_again() {
     assert_eq!(net.held(1, 1).unwrap().1, vec![node(1), node(2)]);
     let (ticket, peer, reason) = (Ticket(1), node(3), OfferRefusal::NoSpace);
     assert!(net.saw(1, &ContentEvent::Refused { ticket, peer, reason }));
+    assert_eq!(net.node(2).machine.unanswered_bytes(node(1)), 0, "it holds up no other file");
     net.node(3).full = false;
     net.run(20 * SECOND);
     assert_eq!(net.held(1, 1).unwrap().1, vec![node(1), node(2), node(3)]);

@@ -47,7 +47,7 @@ fn a_former_version_that_the_index_lacks_is_listed_first() {
     let (mut cluster, data) = (Cluster::new(2), noise(1, 6 * MIB));
     cluster.share(1, "f", &data);
     cluster.kill(2);
-    fs::remove_file(cluster.path(2, CHUNK_INDEX)).unwrap();
+    fs::remove_file(cluster.path(2, "state").join(CHUNK_INDEX)).unwrap();
     cluster.start(2);
     assert!(cluster.share(1, "f", &data[..2 * MIB]) < CHUNK_BYTES_MAX);
 }

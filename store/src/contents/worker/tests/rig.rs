@@ -14,7 +14,7 @@ use pickbox_raft::core::ids::{Incarnation, Index, NodeId};
 use tempfile::TempDir;
 
 use crate::content_id::ContentId;
-use crate::contents::chunk_index::{CHUNK_INDEX, ChunkIndex};
+use crate::contents::chunk_index::ChunkIndex;
 use crate::contents::history::HistoryStore;
 use crate::contents::message::{Dialect, VERSION};
 use crate::contents::staging::recover;
@@ -200,7 +200,7 @@ impl Cluster {
             recovered,
             history: Arc::new(HistoryStore::open(history).unwrap().unlimited()),
             catalog: Box::new(FolderCatalog { folder: place, rotten: Arc::clone(&self.rotten) }),
-            chunks: ChunkIndex::new(self.path(id, CHUNK_INDEX)),
+            chunks: ChunkIndex::new(self.open(id, "state").dir(&RelPath::root()).unwrap()),
             rate_limit: Box::new(|| None),
             scrub_interval: None,
             wire: Box::new(Channels { me: node(id), net: Arc::clone(&self.net) }),

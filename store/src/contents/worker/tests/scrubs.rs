@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::rig::{Cluster, MIB};
 use crate::content_id::ContentId;
 use crate::contents::chunks::tests::{cut, noise};
-use crate::contents::worker::scrub::Scrubber;
+use crate::contents::worker::scrubber::Scrubber;
 use crate::contents::{ContentCommand, ContentEvent};
 use crate::scrub::{ScrubKind, ScrubReport};
 

@@ -67,7 +67,7 @@ fn a_file_written_to_on_its_way_is_reported_and_leaves_nothing() {
     let mut cluster = Cluster::new(3);
     let stat = cluster.write(1, "big", &bytes(1, 20 * PIECE_BYTES));
     cluster.offer(1, 1, "big", stat, 3);
-    cluster.turns(5);
+    cluster.run_until(|cluster| cluster.nodes[&2].worker.counts.received > 10_000);
     cluster.write(1, "big", &bytes(2, 20 * PIECE_BYTES));
     cluster.settle();
     assert_eq!(cluster.nodes[&1].seen, [ContentEvent::Changed(Ticket(1))]);

@@ -1,0 +1,59 @@
+//! The lists of chunks that are in memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pickbox_raft::core::ids::NodeId;
+
+use super::content_file::ContentFile;
+use crate::content_id::ContentId;
+use crate::contents::chunks::Chunker;
+use crate::contents::live_file::{ReadError, slice_of};
+use crate::contents::message::Source;
+
+/// A file that is being cut and hashed.
+#[derive(Debug)]
+pub(super) struct ChunkReader {
+    pub(super) file: ContentFile,
+    pub(super) chunker: Chunker,
+}
+
+impl ChunkReader {
+    pub(super) fn new(file: ContentFile) -> Self {
+        Self { chunker: Chunker::new(file.size()), file }
+    }
+
+    /// Reads one piece. Returns the hash at the end.
+    pub(super) fn step(&mut self, buffer: &mut [u8]) -> Result<Option<ContentId>, ReadError> {
+        let piece = slice_of(buffer, self.chunker.rest());
+        self.file.read(piece, self.chunker.offset())?;
+        self.chunker.take(piece);
+        Ok(self.chunker.content())
+    }
+}
+
+/// The lists in memory: those of open offers, and those that are being made.
+#[derive(Debug, Default)]
+pub(super) struct ChunkLists {
+    pub(super) readers: BTreeMap<Source, ChunkReader>,
+    /// Contents that are listed because a later version of them is arriving.
+    pub(super) bases: BTreeSet<Source>,
+    /// The offsets of the pages that peers wait for.
+    pub(super) awaited: BTreeMap<Source, BTreeMap<NodeId, u64>>,
+}
+
+impl ChunkLists {
+    pub(super) fn basis_sizes(&self) -> impl Iterator<Item = u64> {
+        let readers = self.bases.iter().filter_map(|source| self.readers.get(source));
+        readers.map(|reader| reader.chunker.offset() + reader.chunker.rest())
+    }
+
+    /// The file of an offer with this content. The catalog has it only once it is committed.
+    pub(super) fn offered(&self, content: ContentId) -> Option<ContentFile> {
+        self.readers.values().find_map(|reader| match &reader.file {
+            ContentFile::Live(live) if reader.chunker.content() == Some(content) => {
+                Some(ContentFile::Live(live.clone()))
+            }
+            _ => None,
+        })
+    }
+}

@@ -1,0 +1,83 @@
+//! Large files that may have been written though their size and times do not tell: a writer closed them, or they were
+//! renamed unwatched. They are read soon, and other bytes in them are an edit. Later, those would count as rot.
+
+use std::collections::BTreeMap;
+
+use crate::content_id::INLINE_BYTES_MAX;
+use crate::placed::{LocalId, Placed};
+
+/// The pause before a file is read grows with its size, so that a database that is opened all the time costs little.
+const PAUSE_MS_MIN: u64 = 1_000;
+const PAUSE_BYTES_PER_MS: u64 = 20_000;
+/// The worker does not answer for a file that is open for writing. It is asked again after so many pauses.
+const PAUSES_BEFORE_RETRY: u64 = 10;
+/// Files that the worker is asked to read in one tick.
+const CHECKS_PER_TICK: usize = 64;
+
+/// The files in doubt.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct Doubts {
+    rows: BTreeMap<LocalId, Doubt>,
+    /// The earliest time of any of them.
+    due_ms: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Doubt {
+    due_ms: u64,
+    pause_ms: u64,
+    /// Whether the worker was asked after the last sign of a writer.
+    is_asked: bool,
+}
+
+impl Doubts {
+    pub(in crate::engine) fn insert(&mut self, id: LocalId, row: &Placed, now_ms: u64) {
+        let size = row.content().and(row.seen.as_ref()).map_or(0, |seen| seen.stat.size);
+        if size > INLINE_BYTES_MAX {
+            let pause_ms = PAUSE_MS_MIN + size / PAUSE_BYTES_PER_MS;
+            let due_ms = now_ms + pause_ms;
+            let due_ms = self.rows.get(&id).map_or(due_ms, |doubt| doubt.due_ms.min(due_ms));
+            self.rows.insert(id, Doubt { due_ms, pause_ms, is_asked: false });
+            self.due_ms = Some(self.due_ms.map_or(due_ms, |other| other.min(due_ms)));
+        }
+    }
+
+    pub(super) fn has(&self, id: LocalId) -> bool {
+        self.rows.contains_key(&id)
+    }
+
+    pub(super) fn remove(&mut self, id: LocalId) -> bool {
+        self.rows.remove(&id).is_some()
+    }
+
+    /// The worker found the bytes that the row names.
+    pub(in crate::engine) fn confirmed(&mut self, id: LocalId) {
+        if self.rows.get(&id).is_some_and(|doubt| doubt.is_asked) {
+            self.remove(id);
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<u64> {
+        self.due_ms
+    }
+
+    /// The next files whose pause is over. Unless they are removed, they come again later.
+    pub(super) fn take_due(&mut self, now_ms: u64) -> Vec<LocalId> {
+        if self.due_ms.is_none_or(|due_ms| due_ms > now_ms) {
+            return Vec::new();
+        }
+        let mut ids = Vec::new();
+        for (id, doubt) in
+            self.rows.iter_mut().filter(|(_, doubt)| doubt.due_ms <= now_ms).take(CHECKS_PER_TICK)
+        {
+            (doubt.due_ms, doubt.is_asked) = (now_ms + PAUSES_BEFORE_RETRY * doubt.pause_ms, true);
+            ids.push(*id);
+        }
+        self.due_ms = self.rows.values().map(|doubt| doubt.due_ms).min();
+        ids
+    }
+
+    pub(super) fn into_rows(self) -> impl Iterator<Item = LocalId> {
+        self.rows.into_keys()
+    }
+}

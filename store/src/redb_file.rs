@@ -1,0 +1,33 @@
+//! Lets redb use a file that was opened beneath a directory, real or simulated.
+
+use std::io;
+
+use redb::StorageBackend;
+
+use crate::folder::File;
+
+/// The file that holds the database.
+#[derive(Debug)]
+pub(crate) struct FileBackend(pub(crate) File);
+
+impl StorageBackend for FileBackend {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.0.stat()?.size)
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.0.read_exact_at(out, offset)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        Ok(self.0.resize(len)?)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.0.write_all_at(data, offset)
+    }
+}
