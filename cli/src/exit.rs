@@ -153,7 +153,7 @@ impl fmt::Display for CliError {
             Self::Damaged(text) => write!(
                 f,
                 "What was shown is damaged: {text}. Do not use it; ask another node (--addr), or \
-                 this one again: it looks for a good copy by itself."
+                 this one again after `pickbox scrub`."
             ),
             Self::Local { doing, source } => write!(f, "{doing}: {source}."),
         }

@@ -3,6 +3,8 @@
 
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
+
 use crate::content_id::ContentId;
 use crate::folder::Stat;
 use crate::index::{IndexError, Reader};
@@ -17,7 +19,7 @@ const CANDIDATES_MAX: usize = 16;
 const PAGE_ROWS: usize = 128;
 
 /// A file of the folder, as its row describes it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalFile {
     /// Its row.
     pub row: LocalId,

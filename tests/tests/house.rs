@@ -235,7 +235,7 @@ mod tests {
             of: "the index file",
             words: &["Database::"],
             within: &ROOMS,
-            at: &["store/src/index.rs"],
+            at: &["store/src/index.rs", "store/src/contents/chunk_index/file.rs"],
             except: &[(
                 "store/src/index/simulated.rs",
                 "in a file of a simulated volume: compiled for tests and the simulator alone",
@@ -251,6 +251,8 @@ mod tests {
                 "store/src/placed/tables.rs",
                 "store/src/placed/schema.rs",
                 "store/src/placed/stored.rs",
+                "store/src/contents/chunk_index/",
+                "store/src/redb_file.rs",
             ],
             except: &[
                 (

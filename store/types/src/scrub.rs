@@ -43,7 +43,8 @@ impl ScrubReport {
     /// Notes a file in one of the store's directories that nothing refers to.
     pub fn add_orphan(&mut self, directory: &str, name: &Name) {
         self.problems.add(format!(
-            "{directory}/{name} belongs to nothing: a restart of pickboxd sorts it out"
+            "{directory}/{name} belongs to nothing: remove it if it is junk. \
+             Else the next start of pickboxd takes it for an interrupted change, and may put it into the folder"
         ));
     }
 }

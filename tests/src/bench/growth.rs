@@ -43,5 +43,5 @@ pub fn growth(directory: &Path, file_count: usize, mut say: impl FnMut(&str)) ->
 #[must_use]
 pub fn many_nodes(directory: &Path, node_count: usize, edit_count: usize) -> Vec<Row> {
     let best = floor::latency(directory, edit_count);
-    work::latency(&start(directory, "nodes", node_count), edit_count, &best)
+    work::latency(&start(directory, "nodes", node_count), edit_count, &best, "<= 20 ms")
 }

@@ -120,7 +120,7 @@ fn folder(directory: &Path, plan: Plan, say: &mut impl FnMut(&str)) -> Vec<Row> 
     let cluster = start(directory, "nodes", 3);
     say("latency: the floor, then edits");
     let edit_floor = floor::latency(directory, plan.edit_count.min(60));
-    rows.extend(work::latency(&cluster, plan.edit_count, &edit_floor));
+    rows.extend(work::latency(&cluster, plan.edit_count, &edit_floor, "<= 1.5 x floor"));
     say("burst: the floor, then files");
     let best = floor::burst(directory, plan.file_count);
     let placing_us = floor::placing(directory, plan.file_count);

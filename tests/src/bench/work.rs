@@ -54,7 +54,12 @@ pub(super) fn write_files(folder: &Path, numbers: Range<usize>, size: usize) {
 }
 
 /// Edits one after the other, each on another node.
-pub(super) fn latency(cluster: &Cluster, count: usize, floor: &Sample) -> Vec<Row> {
+pub(super) fn latency(
+    cluster: &Cluster,
+    count: usize,
+    floor: &Sample,
+    target: &'static str,
+) -> Vec<Row> {
     cluster.await_converged();
     let before = counters(cluster);
     let edits = (0..count).map(|number| {
@@ -64,7 +69,7 @@ pub(super) fn latency(cluster: &Cluster, count: usize, floor: &Sample) -> Vec<Ro
     let sample = Sample::new(edits.collect());
     let after = counters(cluster);
     cluster.await_converged();
-    let mut rows: Vec<Row> = [(50, "<= 1.5 x floor"), (95, "-"), (99, "-")]
+    let mut rows: Vec<Row> = [(50, target), (95, "-"), (99, "-")]
         .into_iter()
         .map(|(percent, target)| {
             let what = format!("latency p{percent}, 1 KiB, paced");

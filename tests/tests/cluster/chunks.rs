@@ -142,6 +142,10 @@ fn rot_on_the_device_is_repaired_and_does_not_spread() {
     disk.rot(&cluster.path(2, "large"));
     let (code, text) = pickbox(&cluster, 2, &["fsck"]);
     assert!(code == 1 && text.contains("PROBLEM: large: is damaged"), "{text}");
+    // The start reads the file again, since it is young.
+    cluster.terminate(2);
+    cluster.daemon_mut(2).entry.pop();
+    cluster.restart(2);
     cluster.restart(0);
     cluster.await_content("large", &files[1].1);
 }

@@ -172,7 +172,12 @@ fn a_node_that_is_to_come_back_is_an_alarm() {
             })
         })
     });
-    let text = cluster.ask(1, "STATUS").unwrap();
+    // A leader whose disk stalls hands over, and for that moment the verdict is about the election.
+    let mut text = String::new();
+    cluster.await_that("a leader is known", |cluster| {
+        text = cluster.ask(1, "STATUS").unwrap();
+        !text.contains("\nleader_id: unknown")
+    });
     assert!(text.starts_with("DEGRADED") && text.contains("\nalarm: node3 came back"), "{text}");
     cluster.restart(2);
     await_role(&cluster, 0, "node3", MemberRole::Voter);

@@ -27,7 +27,9 @@ impl Meter {
         }
         let rate =
             u64::try_from(u128::from(grown) * 1_000 / elapsed.as_millis()).unwrap_or(u64::MAX);
-        let rate = self.rate.map_or(rate, |former| former / 4 * 3 + rate / 4);
+        // Chunks of this disk come far faster than those of a peer, so their rate says nothing about the rest.
+        let former = self.rate.filter(|former| grown == 0 || former / 4 <= rate);
+        let rate = former.map_or(rate, |former| former / 4 * 3 + rate / 4);
         *self = Self { bytes, at: now, rate: Some(rate) };
         grown > 0
     }

@@ -11,7 +11,7 @@ use crate::contents::{PIECE_BYTES_U64, WINDOW_PIECES};
 /// The smallest piece. Pieces are multiples of it, so that pages of zeros stay whole.
 pub(super) const PIECE_BYTES_MIN: u64 = 4 * 1024;
 const WINDOW_BYTES_MIN: u64 = PIECE_BYTES_MIN;
-const WINDOW_BYTES_FIRST: u64 = 256 * 1024;
+const WINDOW_BYTES_FIRST: u64 = 64 * 1024;
 const WINDOW_BYTES_MAX: u64 = WINDOW_PIECES * PIECE_BYTES_U64;
 /// Most pieces into which the window is cut.
 const PIECES_MAX: u64 = 32;

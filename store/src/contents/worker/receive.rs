@@ -62,10 +62,10 @@ impl ContentWorker {
     /// Returns whether there was any work.
     pub(super) fn assemble(&mut self) -> bool {
         let now = self.now();
-        let has_work = |it: &Assembly| {
-            self.may_search(it, now) || it.hashable().is_some() || it.finish.is_some()
+        let has_work = |pull, it: &Assembly| {
+            self.may_search(pull, it, now) || it.hashable().is_some() || it.finish.is_some()
         };
-        let ready = self.assemblies.iter().filter(|(_, assembly)| has_work(assembly));
+        let ready = self.assemblies.iter().filter(|(pull, assembly)| has_work(**pull, assembly));
         let mut ready: Vec<_> = ready.map(|(pull, assembly)| (assembly.rest(), *pull)).collect();
         ready.sort_unstable();
         let mut budget = 2 * PIECE_BYTES_U64;
@@ -88,19 +88,32 @@ impl ContentWorker {
         ends.filter(|end| *end > now).min()
     }
 
-    fn may_search(&self, assembly: &Assembly, now: Duration) -> bool {
-        let Assembly { search, chunks, partial, .. } = assembly;
-        let mut awaited = self.lists.basis_sizes().chain(self.parts.chunks.unwritten_sizes());
+    fn may_search(&self, pull: PullKey, assembly: &Assembly, now: Duration) -> bool {
+        let Assembly { search, chunks, .. } = assembly;
         search.next_chunk < chunks.len()
             && search.paused_until.is_none_or(|end| end <= now)
-            && (search.next_chunk > 0
-                || !awaited.any(|size| size / BASIS_FACTOR_MAX <= partial.size()))
+            && (search.next_chunk > 0 || !self.awaits_donor(pull, assembly))
+    }
+
+    /// Whether a content that probably has the chunks of a pull will be in the index soon: its former version, or a
+    /// copy that the same peer is sending.
+    fn awaits_donor(&self, pull: PullKey, assembly: &Assembly) -> bool {
+        let (size, first) = (assembly.partial.size(), assembly.chunks.first());
+        let begun = self.assemblies.iter().filter(|(_, other)| other.search.next_chunk > 0);
+        let begun = begun.map(|(key, other)| (*key, &other.partial, &other.chunks));
+        let whole = self.finishing.iter().map(|other| (other.key, &other.partial, &other.chunks));
+        let mut listed = self.lists.basis_sizes().chain(self.parts.chunks.unwritten_sizes());
+        listed.any(|other| other / BASIS_FACTOR_MAX <= size)
+            || begun.chain(whole).any(|(key, partial, chunks)| {
+                (partial.size(), chunks.first()) == (size, first)
+                    && matches!((key, pull), (PullKey::Offer { origin, .. }, PullKey::Offer { origin: own, .. }) if origin == own)
+            })
     }
 
     fn step_assembly(&mut self, pull: PullKey, now: Duration) {
         let Some(mut assembly) = self.assemblies.remove(&pull) else { return };
         let results = self.with_buffer(|worker, buffer| {
-            let may_search = worker.may_search(&assembly, now);
+            let may_search = worker.may_search(pull, &assembly, now);
             let searched =
                 may_search.then(|| worker.search(pull, &mut assembly, buffer)).transpose()?;
             let damaged =

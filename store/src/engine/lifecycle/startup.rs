@@ -134,6 +134,7 @@ impl Engine {
         self.recover_quarantine()?;
         self.close_left_open(&noted)?;
         self.begin_racy()?;
+        self.load_rotten()?;
         self.index.checkpoint()?;
         let state = self.disk.state.dir()?;
         self.journal.file.remove_older(&state)?;

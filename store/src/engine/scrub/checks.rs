@@ -21,14 +21,14 @@ impl Engine {
         Ok(())
     }
 
-    /// The node stops: its next run reads the files in doubt.
+    /// The node stops: its next run reads the files in doubt, and knows the rotten ones.
     pub(in crate::engine) fn hand_down_doubts(&mut self) -> Result<(), Fatal> {
         for id in std::mem::take(&mut self.scrubs.doubts).into_rows() {
             if !self.scrubs.rotten.contains_key(&id) {
                 self.forget_content(id)?;
             }
         }
-        Ok(())
+        self.save_rotten()
     }
 
     pub(super) fn forget_content(&mut self, id: LocalId) -> Result<(), Fatal> {

@@ -16,7 +16,27 @@ use crate::record::Body;
 /// After this time, the event of any write that shares a file's change time has come.
 const EVENTS_SETTLED_SECS: i64 = 60;
 
+/// The row of the engine's table with the rotten files that wait.
+const ROTTEN_ROW: &str = "rotten";
+
 impl Engine {
+    /// Takes over the rotten files of the last run.
+    pub(in crate::engine) fn load_rotten(&mut self) -> Result<(), Fatal> {
+        let stored = self.meta(ROTTEN_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+        self.scrubs.rotten = stored.unwrap_or_default();
+        Ok(())
+    }
+
+    /// Stores them with the next checkpoint, if they have changed.
+    pub(super) fn save_rotten(&mut self) -> Result<(), Fatal> {
+        let bytes = postcard::to_allocvec(&self.scrubs.rotten).map_err(|_| Fatal::Encode)?;
+        if self.meta(ROTTEN_ROW)?.map_or(self.scrubs.rotten.is_empty(), |stored| stored == bytes) {
+            return Ok(());
+        }
+        self.lifecycle.bytes_since_checkpoint += u64::try_from(bytes.len()).unwrap_or_default();
+        self.set_meta(ROTTEN_ROW, &bytes)
+    }
+
     /// The worker read other bytes in a file than its row says.
     pub(in crate::engine) fn rot_found(
         &mut self,

@@ -8,9 +8,10 @@ const RETRY_MS: u64 = 1_000;
 
 impl Engine {
     pub(in crate::engine) fn scrub_tick(&mut self) -> Result<(), Fatal> {
-        if self.clock.now_ms >= self.scrubs.retry_ms {
+        if self.clock.now_ms >= self.scrubs.retry_ms && !self.scrubs.rotten.is_empty() {
             self.scrubs.retry_ms = self.clock.now_ms + RETRY_MS;
             self.retry_repairs()?;
+            self.save_rotten()?;
         }
         self.check_doubts()
     }

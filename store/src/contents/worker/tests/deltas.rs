@@ -34,6 +34,17 @@ fn an_edit_sends_the_chunks_that_it_touches() {
 }
 
 #[test]
+fn copies_that_are_made_at_once_travel_once() {
+    let (mut cluster, data) = (Cluster::new(2), noise(1, 3 * MIB));
+    for file in ["a", "b", "c", "d"] {
+        cluster.write_and_offer(1, file, &data);
+    }
+    cluster.settle();
+    assert_eq!(cluster.nodes[&1].seen.len(), 4, "all are held");
+    assert!(cluster.net().bytes < data.len() + 10_000);
+}
+
+#[test]
 fn an_old_version_is_made_from_the_history() {
     let (mut cluster, data) = (Cluster::new(2), noise(1, MIB));
     cluster.share(1, "f", &data);
