@@ -1,7 +1,7 @@
 //! Black-box tests: real daemons, real folders, on this machine.
 //!
 //! They need the built programs and some minutes, so they are ignored by a plain `cargo test`;
-//! `make test-cluster` runs them (`N=5` for five nodes). docs/testing.md says which environment
+//! `make test-cluster` runs them (`N=5` for five nodes). tests/README.md says which environment
 //! variables there are.
 #![expect(
     clippy::unwrap_used,

@@ -2,7 +2,7 @@
 //!
 //! `tests/interfaces` lists what the releases offer, a line for each fact. The tests here find out the same
 //! facts of today's programs, and fail with each line that is not true any more. What is new is free until it is
-//! released: docs/testing.md says how a release extends the lists.
+//! released: tests/README.md says how a release extends the lists.
 
 mod asking;
 mod commands;
