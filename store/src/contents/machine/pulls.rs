@@ -87,6 +87,12 @@ impl Machine {
             self.request_list(key);
             return self.request_from_all();
         }
+        // The offering node is away, so the fetch goes on with what it sent.
+        for offer in
+            self.pulls.keys_where(|pull| pull.sealed == Some(content) && !self.is_up(pull.from))
+        {
+            self.suspend(offer);
+        }
         self.enqueue(key, Pull::new(from, Source::Content(content), size, Some(content)));
     }
 

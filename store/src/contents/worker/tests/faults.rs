@@ -1,6 +1,7 @@
 //! Chunks that are lost, damaged or out of order, sources that change, and kills.
 
 use std::fs;
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use super::rig::{Cluster, MIB};
@@ -154,6 +155,25 @@ fn a_transfer_goes_on_after_a_kill_of_either_side() {
         assert!(cluster.net().bytes < 13 * MIB);
         assert_eq!(cluster.staging_names(2).len(), 1);
     }
+}
+
+#[test]
+fn a_fetch_goes_on_where_the_offer_of_a_dead_node_stopped() {
+    let (mut cluster, data) = (Cluster::new(2), noise(1, 24 * MIB));
+    cluster.nodes.get_mut(&2).unwrap().worker.parts.rate_limit =
+        Box::new(|| NonZeroU64::new(1 << 24));
+    cluster.write_and_offer(1, "f", &data);
+    cluster.run_until(|cluster| cluster.nodes[&2].worker.counts.received > 12 << 20);
+    cluster.kill(1);
+    cluster.start(3);
+    cluster.write(3, "f", &data);
+    cluster.fetch(2, &data);
+    cluster.run_until(|cluster| {
+        cluster.nodes[&2].seen.iter().any(|it| matches!(it, ContentEvent::Fetched(_)))
+    });
+    cluster.assert_staged(2, &data);
+    assert!(cluster.nodes[&3].worker.counts.sent < 13 << 20);
+    assert_eq!(cluster.staging_names(2).len(), 1);
 }
 
 /// After a power cut, a partial file may have any bytes.
