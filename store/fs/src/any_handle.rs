@@ -228,6 +228,13 @@ impl FileHandle {
         }
     }
 
+    pub(super) fn is_cached_at(&self, offset: u64) -> bool {
+        match self {
+            Self::Kernel(handle) => handle.is_cached_at(offset),
+            Self::Simulated(_) => true,
+        }
+    }
+
     pub(super) fn clone_from(&self, source: &Self) -> Result<()> {
         match (self, source) {
             (Self::Kernel(handle), Self::Kernel(source)) => handle.clone_from(source),

@@ -152,6 +152,13 @@ impl File {
         self.handle.write_behind(offset, bytes);
     }
 
+    /// Whether the byte at `offset` can be read without the disk. True beyond the end, and where the file system
+    /// cannot tell.
+    #[must_use]
+    pub fn is_cached_at(&self, offset: u64) -> bool {
+        self.handle.is_cached_at(offset)
+    }
+
     /// Makes it share the blocks of `source`. Returns whether the file system supports this.
     #[must_use]
     pub fn clone_from(&self, source: &Self) -> bool {

@@ -3,6 +3,7 @@
 //! There are no decisions here. Names are checked before, and errors are returned as they are.
 
 use std::collections::VecDeque;
+use std::io::IoSliceMut;
 use std::mem::MaybeUninit;
 use std::num::NonZeroU64;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
@@ -13,7 +14,7 @@ use rustix::fs::{
     Advice, AtFlags, CWD, FallocateFlags, Gid, Mode, OFlags, RawDir, RenameFlags, ResolveFlags,
     StatxFlags, Timespec, Timestamps, Uid, XattrFlags,
 };
-use rustix::io::Errno;
+use rustix::io::{Errno, ReadWriteFlags};
 
 use super::list::ListedEntry;
 use super::rename_fallback;
@@ -419,6 +420,13 @@ impl FileHandle {
     /// (mm/fadvise.c: `POSIX_FADV_DONTNEED` starts write-back first).
     pub(super) fn write_behind(&self, offset: u64, bytes: u64) {
         let _ = rustix::fs::fadvise(&self.0, offset, NonZeroU64::new(bytes), Advice::DontNeed);
+    }
+
+    /// preadv2(2): with `RWF_NOWAIT`, a read that would wait for the disk fails with `EAGAIN`.
+    pub(super) fn is_cached_at(&self, offset: u64) -> bool {
+        let mut byte = [0];
+        let buffers = &mut [IoSliceMut::new(&mut byte)];
+        rustix::io::preadv2(&self.0, buffers, offset, ReadWriteFlags::NOWAIT) != Err(Errno::AGAIN)
     }
 
     /// Makes this file share the blocks of another.

@@ -62,7 +62,15 @@ impl Chunk {
     }
 
     pub(crate) fn matches(&self, bytes: &[u8]) -> bool {
-        crc32fast::hash(bytes) == self.checksum
+        self.matches_parts(&[bytes])
+    }
+
+    pub(crate) fn matches_parts(&self, parts: &[&[u8]]) -> bool {
+        let mut checksum = crc32fast::Hasher::new();
+        for part in parts {
+            checksum.update(part);
+        }
+        checksum.finalize() == self.checksum
     }
 }
 

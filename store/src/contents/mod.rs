@@ -31,6 +31,7 @@ pub mod history;
 pub(crate) mod live_file;
 pub mod machine;
 pub mod message;
+mod page_cache;
 mod remnants;
 pub mod staging;
 pub mod wire;

@@ -11,14 +11,10 @@ use rustix::io::Errno;
 
 use super::hasher::Hasher;
 use super::machine::{PullFailure, PullKey};
-use super::{PIECE_BYTES, remnants};
+use super::{PIECE_BYTES, page_cache, remnants};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::folder::{Dir, File, FolderError, free_bytes};
 use crate::name::Name;
-
-/// After so many bytes, the kernel is asked to start writing them to disk, so that little is left for the sync at the
-/// end.
-const WRITE_BEHIND_BYTES: u64 = 8 * 1024 * 1024;
 
 /// Bytes that an incoming content must leave free. If it took the last ones, the node would pause because of a file
 /// that it cannot place anyway.
@@ -246,12 +242,13 @@ impl Partial {
     pub(crate) fn count(&mut self, bytes: &[u8]) {
         self.hasher.update(bytes);
         self.written += u64::try_from(bytes.len()).unwrap_or_default();
-        if self.written - self.flushed >= WRITE_BEHIND_BYTES {
+        if self.written - self.flushed >= page_cache::STEP_BYTES {
+            page_cache::drop_behind(&self.file, self.flushed..self.written);
             self.write_behind();
         }
     }
 
-    /// Asks the kernel to start writing the new bytes to disk.
+    /// Asks the kernel to start writing the new bytes to disk, so that little is left for the sync at the end.
     pub(crate) fn write_behind(&mut self) {
         self.file.write_behind(self.flushed, self.written - self.flushed);
         self.flushed = self.written;

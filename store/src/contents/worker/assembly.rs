@@ -1,7 +1,7 @@
 //! A content that is put together from pieces of peers and chunks of this disk, in any order.
 //!
-//! Whatever their source, the bytes are read back from the partial file in order and hashed. So the hash is that of the
-//! file, even if a file of the folder changed while it was copied or cloned.
+//! The bytes are hashed in order: as they are written if it is their turn, else read back from the partial file. So the
+//! hash is that of the file, even if a file of the folder changed while it was copied or cloned.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -58,6 +58,7 @@ impl Assembly {
             && self.search.prefill == Prefill::Nothing
     }
 
+    /// Writes bytes, and hashes them if it is their turn. A damaged chunk is left to [`Self::hash`].
     pub(super) fn write(
         &mut self,
         offset: u64,
@@ -65,7 +66,22 @@ impl Assembly {
         from: Option<NodeId>,
     ) -> Result<(), PullFailure> {
         self.partial.write_at(bytes, offset)?;
-        self.note(offset..offset + u64::try_from(bytes.len()).unwrap_or_default(), from);
+        let end = offset + u64::try_from(bytes.len()).unwrap_or_default();
+        self.note(offset..end, from);
+        while let Some(range) =
+            self.hashable().filter(|range| range.end > offset && range.end <= end)
+        {
+            let index = |at: u64| usize::try_from(at.saturating_sub(offset)).unwrap_or_default();
+            let tail = bytes.get(index(range.start)..index(range.end)).unwrap_or_default();
+            // A chunk may have begun in an earlier piece.
+            let mut head =
+                vec![0; usize::try_from(offset.saturating_sub(range.start)).unwrap_or(0)];
+            self.read_back(&mut head, range.start)?;
+            if !self.count(&[&head, tail]) {
+                break;
+            }
+            self.take_unhashed(range.end);
+        }
         Ok(())
     }
 
@@ -93,17 +109,31 @@ impl Assembly {
         let limit = self.partial.written() + 2 * PIECE_BYTES_U64;
         while let Some(range) = self.hashable().filter(|range| range.start < limit) {
             let bytes = slice_of(buffer, range.end - range.start);
-            self.partial.file().read_exact_at(bytes, range.start).map_err(|_| PullFailure::Disk)?;
+            self.read_back(bytes, range.start)?;
             let sender = self.take_unhashed(range.end);
-            if let Some(chunk) = self.chunks.get(self.next_chunk) {
-                if !chunk.matches(bytes) {
-                    return Ok(Some((range, sender)));
-                }
-                self.next_chunk += 1;
+            if !self.count(&[bytes]) {
+                return Ok(Some((range, sender)));
             }
-            self.partial.count(bytes);
         }
         Ok(None)
+    }
+
+    fn read_back(&self, bytes: &mut [u8], offset: u64) -> Result<(), PullFailure> {
+        self.partial.file().read_exact_at(bytes, offset).map_err(|_| PullFailure::Disk)
+    }
+
+    /// Hashes the parts of [`Self::hashable`], unless they are a damaged chunk.
+    fn count(&mut self, parts: &[&[u8]]) -> bool {
+        if let Some(chunk) = self.chunks.get(self.next_chunk) {
+            if !chunk.matches_parts(parts) {
+                return false;
+            }
+            self.next_chunk += 1;
+        }
+        for part in parts {
+            self.partial.count(part);
+        }
+        true
     }
 
     /// Forgets the written bytes before `end`. Returns the peer that sent them, if it was one.
@@ -115,5 +145,61 @@ impl Assembly {
             self.unhashed.insert(end, (last_end, sender));
         }
         sender.filter(|_| taken.iter().all(|(_, other)| *other == sender))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::contents::chunks::tests::{cut, noise};
+    use crate::contents::machine::PullKey;
+    use crate::contents::{PIECE_BYTES, Ticket};
+    use crate::folder::Folder;
+
+    /// Writes these pieces of `data`, and hashes what is left. Returns the bytes that were read meanwhile.
+    fn assemble(data: &[u8], piece_bytes: usize, order: impl Iterator<Item = usize>) -> usize {
+        let read_bytes = || {
+            let counts = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+            counts.split_whitespace().nth(1).unwrap().parse::<usize>().unwrap()
+        };
+        let home = tempfile::tempdir().unwrap();
+        let (folder, size) = (Folder::open(home.path()).unwrap(), data.len().try_into().unwrap());
+        let partial = Partial::create(folder.root(), PullKey::Own(Ticket(1)), size).unwrap();
+        let mut assembly = Assembly::new(partial, ChunkSearch::default());
+        assembly.chunks = cut(data, usize::MAX);
+        let before = read_bytes();
+        for at in order {
+            let Some(piece) = data.chunks(piece_bytes).nth(at) else { continue };
+            assembly.write((at * piece_bytes).try_into().unwrap(), piece, None).unwrap();
+        }
+        while assembly.hashable().is_some() {
+            assert_eq!(assembly.hash(&mut vec![0; PIECE_BYTES]), Ok(None));
+        }
+        assert_eq!(assembly.partial.content(), ContentId::of(data));
+        read_bytes() - before
+    }
+
+    #[test]
+    fn only_pieces_that_come_before_their_turn_are_read_back() {
+        let data = noise(1, 6 * PIECE_BYTES);
+        assert!(assemble(&data, PIECE_BYTES, 0..6) < data.len() / 8);
+        assert!(assemble(&data, PIECE_BYTES, (0..6).rev()) > data.len() * 5 / 6);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(16))]
+
+        #[test]
+        fn pieces_in_any_order_give_the_hash_of_the_content(
+            seed: u64,
+            piece_bytes in 20_000..200_000_usize,
+            order in Just((0..6).collect::<Vec<usize>>()).prop_shuffle(),
+        ) {
+            let in_order = 0..4;
+            let order = in_order.chain(order.into_iter().map(|at| at + 4));
+            assemble(&noise(seed, 10 * piece_bytes - 1), piece_bytes, order);
+        }
     }
 }

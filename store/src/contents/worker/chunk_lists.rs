@@ -9,22 +9,33 @@ use crate::content_id::ContentId;
 use crate::contents::chunks::Chunker;
 use crate::contents::live_file::{ReadError, slice_of};
 use crate::contents::message::Source;
+use crate::contents::page_cache::ReadPass;
 
 /// A file that is being cut and hashed.
 #[derive(Debug)]
 pub(super) struct ChunkReader {
     pub(super) file: ContentFile,
     pub(super) chunker: Chunker,
+    /// `None` if peers or a search are about to read the file too.
+    pass: Option<ReadPass>,
 }
 
 impl ChunkReader {
     pub(super) fn new(file: ContentFile) -> Self {
-        Self { chunker: Chunker::new(file.size()), file }
+        Self { chunker: Chunker::new(file.size()), file, pass: Some(ReadPass::default()) }
+    }
+
+    /// The reader leaves the bytes in the page cache.
+    pub(super) fn caching(file: ContentFile) -> Self {
+        Self { pass: None, ..Self::new(file) }
     }
 
     /// Reads one piece. Returns the hash at the end.
     pub(super) fn step(&mut self, buffer: &mut [u8]) -> Result<Option<ContentId>, ReadError> {
         let piece = slice_of(buffer, self.chunker.rest());
+        if let Some(pass) = &mut self.pass {
+            pass.over(self.file.file(), self.chunker.offset(), piece.len());
+        }
         self.file.read(piece, self.chunker.offset())?;
         self.chunker.take(piece);
         Ok(self.chunker.content())

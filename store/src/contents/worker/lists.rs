@@ -20,7 +20,7 @@ const LISTINGS_MAX: usize = 32;
 impl ContentWorker {
     pub(super) fn begin_list(&mut self, source: Source, file: ContentFile) {
         self.jobs.push(ReadJob::List { source, size: file.size() });
-        self.lists.readers.insert(source, ChunkReader::new(file));
+        self.lists.readers.insert(source, ChunkReader::caching(file));
     }
 
     /// Forgets a list. Peers that still wait for it hear that it is gone.

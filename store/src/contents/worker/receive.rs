@@ -113,7 +113,9 @@ impl ContentWorker {
     fn step_assembly(&mut self, pull: PullKey, now: Duration) {
         let Some(mut assembly) = self.assemblies.remove(&pull) else { return };
         let results = self.with_buffer(|worker, buffer| {
-            let may_search = worker.may_search(pull, &assembly, now);
+            // Hashing catches up first. Then the chunks that the search copies need not be read back.
+            let may_search =
+                assembly.hashable().is_none() && worker.may_search(pull, &assembly, now);
             let searched =
                 may_search.then(|| worker.search(pull, &mut assembly, buffer)).transpose()?;
             let damaged =

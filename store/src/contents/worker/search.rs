@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::content_file::ContentFile;
 use crate::content_id::ContentId;
 use crate::contents::chunks::Chunk;
+use crate::contents::page_cache::ReadPass;
 
 /// How long a content may be out of sight. The catalog is as old as the engine's last commit, so it misses a file that
 /// was just placed or renamed.
@@ -25,7 +26,7 @@ pub(super) struct ChunkSearch {
     pub(super) places: VecDeque<Vec<ChunkPlace>>,
     pub(super) prefill: Prefill,
     /// The files from which chunks were read last.
-    donors: VecDeque<(ContentId, ContentFile)>,
+    donors: VecDeque<(ContentId, ContentFile, ReadPass)>,
     /// Contents that the index names and this disk does not have.
     gone: BTreeSet<ContentId>,
     /// When the one pause of this search ends.
@@ -71,13 +72,14 @@ impl ChunkSearch {
                     continue;
                 };
                 self.donors.truncate(DONORS_MAX - 1);
-                self.donors.push_front((content, file));
+                self.donors.push_front((content, file, ReadPass::default()));
             }
             // A file that has changed meanwhile may still have the chunk.
-            let has_it = |donor: &ContentFile| {
-                donor.file().read_exact_at(bytes, offset).is_ok() && chunk.matches(bytes)
-            };
-            if self.donor(content).is_some_and(has_it) {
+            if let Some((_, donor, pass)) =
+                self.donors.iter_mut().find(|(open, ..)| *open == content)
+                && pass.over(donor.file(), offset, bytes.len()).read_exact_at(bytes, offset).is_ok()
+                && chunk.matches(bytes)
+            {
                 return self.donor(content).map_or(ChunkLookup::Missing, |donor| {
                     ChunkLookup::Read(donor, (content, offset))
                 });
@@ -94,6 +96,6 @@ impl ChunkSearch {
     }
 
     fn donor(&self, content: ContentId) -> Option<&ContentFile> {
-        self.donors.iter().find(|(open, _)| *open == content).map(|(_, file)| file)
+        self.donors.iter().find(|(open, ..)| *open == content).map(|(_, file, _)| file)
     }
 }
