@@ -34,7 +34,7 @@ impl Engine {
     }
 
     /// The late work that STATUS shows. A file that a program keeps open is not late, since only the program can
-    /// close it.
+    /// close it. Nor is one whose transfer is slow, as under `--bulk-rate`.
     pub(in crate::engine) fn late(&mut self) -> Result<Option<OverdueWork>, Fatal> {
         let for_ms = self.clock.now_ms.saturating_sub(self.metrics.overdue.since_ms);
         if for_ms < LATE_MS {
@@ -45,12 +45,17 @@ impl Engine {
             return late(WorkKind::Scanning, None);
         }
         for id in self.metrics.overdue.rows.clone() {
-            if matches!(self.flush_blocker(id)?, FlushBlocker::Undecided) {
+            let is_sent =
+                self.contents.offers.contains_key(&id) && self.contents.transfers.is_sending(id);
+            if !is_sent && matches!(self.flush_blocker(id)?, FlushBlocker::Undecided) {
                 let detail = format!("{}: {}", self.shown_path(id)?, self.why_undecided(id));
                 return late(WorkKind::Proposing, Some(detail));
             }
         }
-        if self.metrics.overdue.applied > self.placed_index() {
+        let is_received = self.contents.transfers.is_receiving()
+            && self.inbound.stuck.waits_only_for_contents()
+            && self.may_place();
+        if self.metrics.overdue.applied > self.placed_index() && !is_received {
             let detail = self.waits_words(self.metrics.overdue.applied)?;
             return late(WorkKind::Placing, Some(detail));
         }

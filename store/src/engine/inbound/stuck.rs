@@ -115,6 +115,11 @@ impl Stuck {
         &self.blocked
     }
 
+    /// Whether each file waits for its own content or for that of another file.
+    pub(in crate::engine) fn waits_only_for_contents(&self) -> bool {
+        self.others.len() == self.together.len()
+    }
+
     /// Whether a file waits for a content.
     pub(in crate::engine) fn wants(&self, content: ContentId) -> bool {
         self.of_content.contains_key(&content)

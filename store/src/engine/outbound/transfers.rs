@@ -11,7 +11,10 @@ use crate::contents::{FetchFailure, TransferProgress};
 use crate::engine::outbound::file_order::FileOrder;
 use crate::placed::LocalId;
 use crate::record::{Body, Record};
-use crate::transfers::TransferCounts;
+use crate::transfers::{Direction, TransferCounts};
+
+/// Bytes a second below which a transfer counts as stalled. The rate of one that has stopped sinks only slowly to zero.
+const FLOWING_RATE_MIN: u64 = 256;
 
 /// Large contents under way, and what hinders them. It has entries only for current offers and fetches.
 #[derive(Debug, Default)]
@@ -42,6 +45,21 @@ impl Transfers {
     pub(super) fn refusals(&self, id: LocalId) -> impl Iterator<Item = (NodeId, OfferRefusal)> {
         let refused = self.refused.get(&id).into_iter().flatten();
         refused.map(|(peer, reason)| (*peer, *reason))
+    }
+
+    /// Whether bytes are flowing in this direction. Files that wait for their turn then wait for no person.
+    fn is_flowing(&self, direction: Direction) -> bool {
+        self.progress.iter().any(|it| it.direction == direction && it.rate >= FLOWING_RATE_MIN)
+    }
+
+    /// Whether the offer of a row only takes time.
+    pub(in crate::engine) fn is_sending(&self, id: LocalId) -> bool {
+        !self.refused.contains_key(&id) && self.is_flowing(Direction::Out)
+    }
+
+    /// Whether all fetches only take time.
+    pub(in crate::engine) fn is_receiving(&self) -> bool {
+        self.missing.is_empty() && self.is_flowing(Direction::In)
     }
 
     /// A content has arrived, or is not needed any more.

@@ -4,11 +4,13 @@ use std::collections::VecDeque;
 use std::sync::mpsc::Receiver;
 
 use super::fleet::{Fleet, rel, share};
+use crate::contents::{ContentEvent, TransferProgress};
 use crate::engine::cluster::latency_tracker::{FOLLOW_EVERY_MS, GIVE_UP_MS};
 use crate::engine::cluster::peer_status_cache::{ANSWER_MS, ASK_AGAIN_MS, FRESH_MS, GLANCES_MAX};
 use crate::engine::cluster::stall_detector::{LATE_MS, SAMPLE_MS};
-use crate::engine::ports::{Answer, PeerReport, Query, StoreStatus};
+use crate::engine::ports::{Answer, Event, PeerReport, Query, StoreStatus};
 use crate::node_status::{OverdueWork, WorkKind};
+use crate::transfers::{Direction, TransferCounts};
 
 fn look(answers: &Receiver<Answer>) -> (StoreStatus, Vec<PeerReport>) {
     match answers.try_recv() {
@@ -147,6 +149,26 @@ fn what_does_not_get_on_is_late() {
     assert_eq!(told.what, WorkKind::Placing);
     assert!(told.detail.is_some_and(|why| why.starts_with("large on node2: ")));
     assert!(fleet.hosts[1].engine().index.resolve(&rel("large")).unwrap().is_some());
+}
+
+#[test]
+fn a_slow_transfer_is_late_only_when_it_stands_still() {
+    for (at, direction) in [(0, Direction::Out), (1, Direction::In)] {
+        let mut fleet = Fleet::new(2);
+        (fleet.has_slow_offers, fleet.loses_contents) = (at == 0, at == 1);
+        fleet.hosts[0].write("large", &"x".repeat(100_000));
+        fleet.look(0);
+        fleet.settle();
+        wait(&mut fleet, at, LATE_MS + 2 * SAMPLE_MS);
+        for (rate, is_late) in [(32_768, false), (3, true)] {
+            let (subject, peers, size, present) = (None, Vec::new(), 100_000, 50_000);
+            let progress =
+                TransferProgress { subject, direction, peers, size, present, reused: 0, rate };
+            let event = ContentEvent::Transfers(vec![progress], TransferCounts::default());
+            fleet.give(at, Event::Content(event));
+            assert_eq!(late(&mut fleet, at).is_some(), is_late, "{direction:?} at {rate}");
+        }
+    }
 }
 
 /// Only while somebody looks, and only when it is in every folder that can be reached.
