@@ -9,7 +9,7 @@ use crate::contents::{ContentCommand, ContentEvent, FetchFailure};
 use crate::engine::ports::{Answer, Event, Query};
 use crate::locate::LocalFile;
 use crate::name::Name;
-use crate::observation::{Hint, Observation, Sighting};
+use crate::observation::{Hint, Observation, Seen, Sighting};
 use crate::placed::LocalId;
 use crate::scrub::{ScrubKind, ScrubReport};
 
@@ -111,5 +111,27 @@ fn a_chmod_does_not_spread_rot_that_is_known() {
             fleet.hosts[0].path("f").metadata().unwrap().permissions().mode() & 0o777,
             0o700
         );
+    }
+}
+
+/// Without the event of the `chmod` alone, a program may have written the file and restored its time.
+#[test]
+fn a_chmod_does_not_spread_rot_that_no_scrub_has_found() {
+    for len in [9, 40_000] {
+        for (hint, spreads) in [(Hint::ATTRIBUTES, false), (Hint::SCANNED, true)] {
+            let (mut fleet, sound, rotten) = (Fleet::new(2), "s".repeat(len), "r".repeat(len));
+            share(&mut fleet, 0, "f", &sound);
+            rot(&mut fleet, &rotten);
+            fs::set_permissions(fleet.hosts[1].path("f"), Permissions::from_mode(0o700)).unwrap();
+            let Some(Sighting::Saw(saw)) = fleet.see(1, &rel("f")) else { panic!("it is there") };
+            let seen = Seen::StatOnly(*saw.seen.stat().unwrap());
+            fleet.sight(1, Sighting::Saw(Observation { hint, seen, ..saw }));
+            fleet.settle();
+            assert_eq!(
+                fleet.hosts[0].path("f").metadata().unwrap().permissions().mode() & 0o777,
+                0o700
+            );
+            assert!(fleet.hosts[0].read("f") == if spreads { rotten } else { sound }, "{hint:?}");
+        }
     }
 }
