@@ -13,6 +13,7 @@ use std::time::Duration;
 use pickbox_raft::clock;
 
 use super::figures::{Row, number};
+use super::floor;
 use super::work::{FILE_BYTES, TICKS_PER_SECOND, write_burst};
 use crate::cluster::{Cluster, Place};
 
@@ -34,6 +35,9 @@ pub fn catch_up(directory: &Path, file_counts: &[usize], mut say: impl FnMut(&st
         write_beyond_the_log(&cluster, count, FILE_BYTES);
         let node = cluster.prepare_node();
         rows.extend(measure(&mut cluster, node, count, "joining"));
+        let copied = copy(cluster.folder(0), &cluster.root().join("copy"));
+        let placed = floor::placing(cluster.root(), count, 1);
+        rows.push(Row::times("one thread that only places as many files", placed, copied, "-"));
         cluster.terminate(node);
         write_beyond_the_log(&cluster, count, FILE_BYTES - 1);
         rows.extend(measure(&mut cluster, node, count, "coming back"));
@@ -55,7 +59,7 @@ fn write_beyond_the_log(cluster: &Cluster, count: usize, size: usize) {
 }
 
 fn measure(cluster: &mut Cluster, node: usize, count: usize, what: &str) -> [Row; 2] {
-    let floor = copy(cluster.folder(0), &cluster.root().join(what));
+    let copied = copy(cluster.folder(0), &cluster.root().join(what));
     let begun = clock::now();
     cluster.daemon_mut(node).start();
     await_rest(cluster);
@@ -64,7 +68,7 @@ fn measure(cluster: &mut Cluster, node: usize, count: usize, what: &str) -> [Row
     let cost = format!("{cpu_us:.0} us, {} MiB", daemon.memory_kb("VmHWM") / 1024);
     cluster.await_converged();
     [
-        Row::times(&format!("{what}, {count} files"), taken, floor, "the same a file"),
+        Row::times(&format!("{what}, {count} files"), taken, copied, "the same a file"),
         Row::plain("its CPU time a file, and peak memory", cost, "-"),
     ]
 }

@@ -14,13 +14,15 @@ use pickbox_store::name::RelPath;
 
 use super::catch_up::await_rest;
 use super::etcd::{Etcd, EtcdClient};
-use super::figures::{Row, Sample};
+use super::figures::{Row, Sample, number};
+use super::floor;
 use super::puts::{CLIENTS, Put, crowd};
 use super::work::file_content;
 use crate::cluster::Cluster;
 
 const VALUE_BYTES: usize = 1024;
 const ROUNDS: usize = 3;
+const PLACED_FILES: usize = 10_000;
 
 /// Answers of one side: to writes, and to reads.
 struct Side {
@@ -80,7 +82,7 @@ pub(super) fn measure(cluster: &Cluster, root: &Path, count: usize, seconds: usi
     let (etcd_puts, etcd_gets) = beside.unzip();
     let mut rows = rows("PUT of 1 KiB", &puts, etcd_puts.as_ref());
     rows.extend(self::rows("OPEN, READ, CLOSE of 1 KiB", &gets, etcd_gets.as_ref()));
-    rows.extend(etcd.map(|etcd| crowds(cluster, &etcd, seconds)));
+    rows.extend(etcd.into_iter().flat_map(|etcd| crowds(cluster, &etcd, &root, seconds)));
     rows
 }
 
@@ -91,8 +93,8 @@ impl Put for Client {
     }
 }
 
-/// Many clients at the leader: the best round of each side.
-fn crowds(cluster: &Cluster, etcd: &Etcd, seconds: usize) -> Row {
+/// Many clients at the leader: the best round of each side. Each write makes a file on three nodes, which bounds it.
+fn crowds(cluster: &Cluster, etcd: &Etcd, root: &Path, seconds: usize) -> [Row; 2] {
     let (mut ours, mut theirs) = (0.0_f64, 0.0_f64);
     for round in 0..ROUNDS {
         let leader = cluster.daemon(cluster.leader()).admin_address();
@@ -102,13 +104,18 @@ fn crowds(cluster: &Cluster, etcd: &Etcd, seconds: usize) -> Row {
         theirs =
             theirs.max(crowd(|_| EtcdClient::connect(leader).expect("etcd"), round, seconds).0);
     }
-    Row::rates(
-        &format!("PUT beside etcd: {CLIENTS} clients"),
-        ours,
-        theirs,
-        "writes/s",
-        ">= 3 x etcd",
-    )
+    let placed = number(PLACED_FILES) / floor::placing(root, PLACED_FILES, 3).as_secs_f64();
+    let what = format!("PUT beside etcd: {CLIENTS} clients");
+    [
+        Row::rates(&what, ours, theirs, "writes/s", ">= 3 x etcd"),
+        Row::rates(
+            "three threads that only place files, beside etcd",
+            placed,
+            theirs,
+            "files/s",
+            "-",
+        ),
+    ]
 }
 
 fn our_round(cluster: &Cluster, count: usize) -> Side {

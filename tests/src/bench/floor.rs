@@ -12,7 +12,7 @@ use pickbox_raft::clock;
 use super::figures::{Sample, number};
 use super::work::{FILE_BYTES, FILES_PER_DIRECTORY, PACE, file_content, write_burst};
 
-const EDIT_BYTES: usize = 1024;
+pub(super) const EDIT_BYTES: usize = 1024;
 /// The file that stands for a log: written in a ring, its blocks allocated before.
 const LOG_BYTES: u64 = 4 << 20;
 const MIB: usize = 1 << 20;
@@ -58,14 +58,14 @@ fn make_all(folders: &[PathBuf]) {
     }
 }
 
-fn prepared_log(path: &Path) -> File {
+pub(super) fn prepared_log(path: &Path) -> File {
     let log = File::create(path).expect("a log");
     let zeros = vec![0; usize::try_from(LOG_BYTES).expect("small")];
     log.write_all_at(&zeros, 0).and_then(|()| log.sync_all()).expect("a log");
     log
 }
 
-fn append(log: &File, number: usize, content: &[u8]) {
+pub(super) fn append(log: &File, number: usize, content: &[u8]) {
     let offset = u64::try_from(number * EDIT_BYTES).expect("small") % LOG_BYTES;
     log.write_all_at(content, offset).and_then(|()| log.sync_data()).expect("a log");
 }
@@ -112,9 +112,17 @@ pub(super) fn burst(root: &Path, count: usize) -> f64 {
     number(count) / begun.elapsed().as_secs_f64()
 }
 
-/// Microseconds that the kernel takes for one new file of a burst that appears whole: it is written elsewhere,
-/// gets its mode and time, and is renamed. Two threads do that at once, as two receivers do.
-pub(super) fn placing(root: &Path, count: usize) -> f64 {
+/// Makes a file that appears whole: it is written elsewhere, gets its mode and time, and is renamed.
+pub(super) fn place(staged: &Path, content: &[u8], to: &Path) -> io::Result<()> {
+    let mut file = File::create_new(staged)?;
+    file.write_all(content)?;
+    file.set_permissions(Permissions::from_mode(0o640))?;
+    file.set_modified(UNIX_EPOCH)?;
+    fs::rename(staged, to)
+}
+
+/// The time in which so many threads each [`place`] the files of a burst, as so many receivers do.
+pub(super) fn placing(root: &Path, count: usize, receivers: usize) -> Duration {
     let place_all = |root: PathBuf| -> io::Result<()> {
         let (staged, content) = (root.join("staged"), file_content(0, FILE_BYTES));
         for number in 0..count {
@@ -122,21 +130,18 @@ pub(super) fn placing(root: &Path, count: usize) -> f64 {
             if number % FILES_PER_DIRECTORY == 0 {
                 fs::create_dir_all(&directory)?;
             }
-            let mut file = File::create_new(&staged)?;
-            file.write_all(&content)?;
-            file.set_permissions(Permissions::from_mode(0o640))?;
-            file.set_modified(UNIX_EPOCH)?;
-            fs::rename(&staged, directory.join(number.to_string()))?;
+            place(&staged, &content, &directory.join(number.to_string()))?;
         }
         Ok(())
     };
     let begun = clock::now();
     std::thread::scope(|scope| {
-        for name in ["floor-placing1", "floor-placing2"] {
-            scope.spawn(move || place_all(root.join(name)).expect("files"));
+        for receiver in 0..receivers {
+            let root = root.join(format!("floor-placing{receiver}"));
+            scope.spawn(move || place_all(root).expect("files"));
         }
     });
-    begun.elapsed().as_secs_f64() * 1e6 / number(count)
+    begun.elapsed()
 }
 
 /// A large file to copy, and MB a second of three copies at once, each synced.

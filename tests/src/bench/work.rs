@@ -10,7 +10,7 @@ use std::time::Duration;
 use pickbox_raft::clock;
 
 use super::figures::{Row, Sample, number};
-use super::floor::sync;
+use super::floor::{EDIT_BYTES, sync};
 use crate::cluster::{Cluster, PATIENCE};
 
 /// At most five edits a second: an idle processor wakes up slowly, as it does for people.
@@ -18,7 +18,6 @@ pub(super) const PACE: Duration = Duration::from_millis(200);
 /// Size of a file of the burst.
 pub(super) const FILE_BYTES: usize = 4096;
 pub(super) const FILES_PER_DIRECTORY: usize = 100;
-const EDIT_BYTES: usize = 1024;
 /// `USER_HZ` of every Linux that matters.
 pub(super) const TICKS_PER_SECOND: f64 = 100.0;
 
