@@ -18,6 +18,8 @@ use crate::options::DaemonOptions;
 
 /// Commands and events between the engine and the content worker.
 const CONTENT_QUEUE_MAX: usize = 1024;
+/// Events of the content worker that wait for the engine. Each may hold a content of 32 KiB.
+const CONTENT_EVENTS_MAX: usize = 128;
 /// Pages of the namespace that may wait for the engine.
 const PAGES_MAX: usize = 16;
 
@@ -46,7 +48,7 @@ impl Store {
         let staging_dir = state.child("staging")?;
         let recovered = staging::recover(&staging_dir)?;
         let (contents, commands) = bounded(CONTENT_QUEUE_MAX);
-        let (events, content_events) = bounded(CONTENT_QUEUE_MAX);
+        let (events, content_events) = bounded(CONTENT_EVENTS_MAX);
         let (to_engine, peers) = bounded(PAGES_MAX);
         let worker = ContentWorker::new(ContentParts {
             node: me.node,

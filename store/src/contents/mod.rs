@@ -124,6 +124,16 @@ pub struct OfferRequest {
     pub quorum: Quorum,
 }
 
+/// How the engine takes a fetched content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FetchForm {
+    /// As a file in staging.
+    Staged,
+    /// Also as [`ContentEvent::Bytes`], if it is small and comes from a peer. Then its file is written once and renamed
+    /// once, like one from the log.
+    StagedOrBytes,
+}
+
 /// Commands of the engine to the worker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ContentCommand {
@@ -157,6 +167,8 @@ pub enum ContentCommand {
         size: u64,
         /// Nodes that may have it, the best first. After them, all connected peers are asked.
         from: Vec<NodeId>,
+        /// How it may be delivered.
+        form: FetchForm,
     },
     /// The engine no longer wants this content in staging, or no longer wants it fetched. It is removed unless an offer
     /// of a peer still needs it. Sent only because of log entries.
@@ -246,6 +258,8 @@ pub enum ContentEvent {
     },
     /// The content is in staging as [`staging::staged_name`].
     Fetched(ContentId),
+    /// The verified bytes of a small content: see [`FetchForm::StagedOrBytes`]. The fetch is over.
+    Bytes(ContentId, Vec<u8>),
     /// The content could not be fetched yet. The worker keeps trying.
     FetchFailed {
         /// The content.

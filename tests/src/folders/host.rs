@@ -9,10 +9,10 @@ use pickbox_raft::core::ids::{ClusterId, Incarnation, NodeId, Term};
 use pickbox_raft::core::log::{Entry, Proposal};
 use pickbox_store::agreed::level;
 use pickbox_store::breaker::HoldRule;
-use pickbox_store::content_id::ContentId;
+use pickbox_store::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_store::contents::history::HistoryStore;
 use pickbox_store::contents::staging::staged_name;
-use pickbox_store::contents::{ContentCommand, ContentEvent, OfferRequest};
+use pickbox_store::contents::{ContentCommand, ContentEvent, FetchForm, OfferRequest};
 use pickbox_store::engine::ExistingFilesPolicy;
 use pickbox_store::engine::ports::{
     Answer, Freshness, Outgoing, Query, Request, StoreStatus, WatchRequest,
@@ -122,7 +122,7 @@ pub(super) struct Up {
     pub(super) proposed: Option<Arc<Proposal>>,
     sync: Option<SyncJob>,
     offers: Vec<OfferRequest>,
-    wanted: Vec<ContentId>,
+    wanted: Vec<(ContentId, FetchForm)>,
     started_us: u64,
     life: u64,
 }
@@ -409,10 +409,10 @@ impl Host {
 
     /// The first content that it wants.
     pub(super) fn wants(&self) -> Option<ContentId> {
-        self.up.as_ref().and_then(|up| up.wanted.first().copied())
+        self.up.as_ref().and_then(|up| Some(up.wanted.first()?.0))
     }
 
-    /// A content arrives in staging.
+    /// A content arrives.
     pub(super) fn fetched(
         &mut self,
         now_us: u64,
@@ -420,7 +420,12 @@ impl Host {
         bytes: &[u8],
     ) -> Result<(), String> {
         if let Some(up) = &mut self.up {
-            up.wanted.retain(|wanted| *wanted != content);
+            let takes_bytes = up.wanted.contains(&(content, FetchForm::StagedOrBytes));
+            up.wanted.retain(|(wanted, _)| *wanted != content);
+            if takes_bytes && u64::try_from(bytes.len()).is_ok_and(|len| len <= INLINE_BYTES_MAX) {
+                let event = ContentEvent::Bytes(content, bytes.to_vec());
+                return self.give(now_us, Event::Content(event));
+            }
         }
         let Some(name) = staged_name(content) else { return Ok(()) };
         let new = NewFile { bytes, properties: Properties::OURS, xattrs: Xattrs::NONE };
@@ -495,13 +500,13 @@ impl Up {
                 Outgoing::Content(ContentCommand::End { ticket, .. }) => {
                     self.offers.retain(|offer| offer.ticket != ticket);
                 }
-                Outgoing::Content(ContentCommand::Fetch { content, .. })
-                    if !self.wanted.contains(&content) =>
+                Outgoing::Content(ContentCommand::Fetch { content, form, .. })
+                    if self.wanted.iter().all(|(wanted, _)| *wanted != content) =>
                 {
-                    self.wanted.push(content);
+                    self.wanted.push((content, form));
                 }
                 Outgoing::Content(ContentCommand::Release(content)) => {
-                    self.wanted.retain(|wanted| *wanted != content);
+                    self.wanted.retain(|(wanted, _)| *wanted != content);
                 }
                 Outgoing::Sync(job) => self.sync = Some(job),
                 Outgoing::Log(_)

@@ -9,7 +9,9 @@ use pickbox_store::contents::machine::{Action, Input, Machine, TICK};
 use pickbox_store::contents::message::{
     Dialect, FRAME_BYTES_MAX, Message, OfferId, OfferRefusal, SmallItem, Source, decode, encode,
 };
-use pickbox_store::contents::{ContentCommand, PIECE_BYTES, SMALL_BATCH_COUNT, Ticket, envelope};
+use pickbox_store::contents::{
+    ContentCommand, FetchForm, PIECE_BYTES, SMALL_BATCH_COUNT, Ticket, envelope,
+};
 use pickbox_store::name::RelPath;
 
 use super::{framed, parts};
@@ -52,7 +54,8 @@ pub(super) fn take(bytes: &[u8]) {
 fn begin() -> Vec<Input> {
     let peers = [2, 3].map(NodeId::new);
     let fetch = |name, size| {
-        let command = ContentCommand::Fetch { content: id(name), size, from: peers.to_vec() };
+        let (from, form) = (peers.to_vec(), FetchForm::StagedOrBytes);
+        let command = ContentCommand::Fetch { content: id(name), size, from, form };
         Input::Command(command)
     };
     let ups = [Input::Up(peers[0], Dialect::Chunks), Input::Up(peers[1], Dialect::WholeFiles)]
@@ -78,7 +81,7 @@ fn judge(actions: &[Action], payload_bytes: usize) {
                 assert!(usize::try_from(*len).is_ok_and(|len| len <= PIECE_BYTES));
             }
             Action::AnswerSmall { contents, .. } => assert!(contents.len() <= SMALL_BATCH_COUNT),
-            Action::StoreSmall { offset, len, .. } => {
+            Action::StoreSmall { offset, len, .. } | Action::PassSmall { offset, len, .. } => {
                 assert!(offset.saturating_add(*len) <= payload_bytes, "bytes that did not come");
             }
             Action::Write { .. } | Action::Search { .. } => {

@@ -9,7 +9,8 @@ use super::{Action, Machine, PullKey, STALL};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::message::{Message, SmallItem};
 use crate::contents::{
-    ContentEvent, FETCHES_MAX, FetchFailure, PULLS_ACTIVE_MAX, SMALL_BATCH_BYTES, SMALL_BATCH_COUNT,
+    ContentEvent, FETCHES_MAX, FetchFailure, FetchForm, PULLS_ACTIVE_MAX, SMALL_BATCH_BYTES,
+    SMALL_BATCH_COUNT,
 };
 
 /// First pause after no peer had it; doubled up to [`BACKOFF_MAX`].
@@ -85,7 +86,7 @@ struct Fetch {
 /// Who wants a content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Requester {
-    Engine,
+    Engine(FetchForm),
     /// Offers of peers, after the engine renamed the staged copy away.
     Offers,
 }
@@ -113,18 +114,24 @@ impl Fetch {
 
 impl Machine {
     /// The engine wants a content in staging.
-    pub(super) fn fetch(&mut self, content: ContentId, size: u64, from: Vec<NodeId>) {
+    pub(super) fn fetch(
+        &mut self,
+        content: ContentId,
+        size: u64,
+        from: Vec<NodeId>,
+        form: FetchForm,
+    ) {
         if self.staged.has(content) {
             self.staged.claim(content);
             return self.notify(ContentEvent::Fetched(content));
         }
         if let Some(fetch) = self.fetches.wanted.get_mut(&content) {
             fetch.hints = from;
-            fetch.requester = Requester::Engine;
+            fetch.requester = Requester::Engine(form);
         } else if self.fetches.wanted.len() >= FETCHES_MAX {
             self.notify(ContentEvent::FetchFailed { content, reason: FetchFailure::Busy });
         } else {
-            self.add_fetch(content, size, from, Requester::Engine);
+            self.add_fetch(content, size, from, Requester::Engine(form));
         }
     }
 
@@ -251,7 +258,7 @@ impl Machine {
         let Some(fetch) = self.fetches.wanted.get_mut(&content) else { return };
         fetch.state = FetchState::Pausing { until: now + fetch.pause };
         fetch.pause = (fetch.pause * 2).min(BACKOFF_MAX);
-        if fetch.reported.replace(reason) != Some(reason) && fetch.requester == Requester::Engine {
+        if fetch.reported.replace(reason) != Some(reason) && fetch.requester != Requester::Offers {
             self.notify(ContentEvent::FetchFailed { content, reason });
         }
         self.start_queued_fetches();
@@ -297,13 +304,18 @@ impl Machine {
         let Some(fetch) = self.fetches.wanted.remove(&content) else { return };
         self.fetches.large_active.remove(&content);
         self.stop_pulling(content);
-        if fetch.requester == Requester::Engine {
+        if fetch.requester != Requester::Offers {
             self.staged.claim(content);
             self.notify(ContentEvent::Fetched(content));
         } else {
             self.remove_if_idle(content);
         }
         self.start_queued_fetches();
+    }
+
+    /// The engine has the bytes.
+    pub(super) fn passed(&mut self, content: ContentId) {
+        self.fetches.wanted.remove(&content);
     }
 
     /// The offers that needed it are over.
@@ -361,9 +373,17 @@ impl Machine {
         let mut answered = BTreeSet::new();
         for item in items {
             let len = usize::try_from(item.len).unwrap_or(usize::MAX);
-            if asked.contains(&item.content) && self.fetches.wanted.contains_key(&item.content) {
-                answered.insert(item.content);
-                self.act(Action::StoreSmall { content: item.content, offset, len });
+            let content = item.content;
+            if let Some(fetch) = self.fetches.wanted.get(&content)
+                && asked.contains(&content)
+                && answered.insert(content)
+            {
+                self.act(match fetch.requester {
+                    Requester::Engine(FetchForm::StagedOrBytes) => {
+                        Action::PassSmall { content, offset, len }
+                    }
+                    _ => Action::StoreSmall { content, offset, len },
+                });
             }
             offset += len;
         }

@@ -137,7 +137,9 @@ impl Machine {
                 self.regroup(ticket, &peers, quorum);
             }
             ContentCommand::End { ticket, after } => self.end_offer(ticket, after),
-            ContentCommand::Fetch { content, size, from } => self.fetch(content, size, from),
+            ContentCommand::Fetch { content, size, from, form } => {
+                self.fetch(content, size, from, form)
+            }
             ContentCommand::Release(content) => self.release(content),
             ContentCommand::Adopted { content, author } => self.adopted(content, author),
             ContentCommand::Forget { origin, id } => self.dropped(origin, id),
@@ -191,6 +193,7 @@ impl Machine {
             Done::OfferHashed { ticket, content, stat } => self.hashed(ticket, content, stat),
             Done::LiveSynced(ticket) => self.live_synced(ticket),
             Done::Stored { pull, content, size } => self.stored(pull, content, size),
+            Done::Passed(content) => self.passed(content),
             Done::PullFailed { pull, reason } => self.pull_failed(pull, reason),
             Done::Searched { pull, found, missing } => self.searched(pull, found, missing),
             Done::Damaged { pull, range, sender } => self.damaged(pull, range, sender),

@@ -107,6 +107,8 @@ pub enum Done {
         /// The reason.
         reason: PullFailure,
     },
+    /// [`Action::PassSmall`]: the engine gets the bytes. If they were wrong, the result is [`Self::PullFailed`].
+    Passed(ContentId),
     /// [`Action::Search`], for some of the chunks.
     Searched {
         /// The pull.
@@ -257,6 +259,15 @@ pub enum Action {
     },
     /// Store a part of the bytes of the current message.
     StoreSmall {
+        /// The content.
+        content: ContentId,
+        /// Where its bytes begin.
+        offset: usize,
+        /// Their number.
+        len: usize,
+    },
+    /// Verify a part of the bytes of the current message, and send it to the engine.
+    PassSmall {
         /// The content.
         content: ContentId,
         /// Where its bytes begin.

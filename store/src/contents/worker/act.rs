@@ -14,7 +14,7 @@ use crate::contents::message::{OfferId, Source};
 use crate::contents::staging::{
     LEFT_BYTES, Partial, fits, remove_staged, staged_name, store_small, sync_staged,
 };
-use crate::contents::{OfferedFile, Ticket};
+use crate::contents::{ContentEvent, OfferedFile, Ticket};
 use crate::folder::{Stat, free_bytes};
 use crate::name::Name;
 
@@ -52,6 +52,9 @@ impl ContentWorker {
             Action::Local { content, size } => return self.local(content, size),
             Action::StoreSmall { content, offset, len } => {
                 return Some(self.store_small(content, payload.get(offset..offset + len)));
+            }
+            Action::PassSmall { content, offset, len } => {
+                return Some(self.pass_small(content, payload.get(offset..offset + len)));
             }
             Action::SyncStaged(content) => {
                 return Some(match sync_staged(&self.parts.staging, content) {
@@ -206,6 +209,17 @@ impl ContentWorker {
             }
             _ => absent,
         }
+    }
+
+    fn pass_small(&mut self, content: ContentId, bytes: Option<&[u8]>) -> Done {
+        let Some(bytes) = bytes.filter(|bytes| ContentId::of(bytes) == content) else {
+            return Done::PullFailed {
+                pull: PullKey::Content(content),
+                reason: PullFailure::Mismatch,
+            };
+        };
+        self.notify(ContentEvent::Bytes(content, bytes.to_vec()));
+        Done::Passed(content)
     }
 
     fn store_small(&mut self, content: ContentId, bytes: Option<&[u8]>) -> Done {

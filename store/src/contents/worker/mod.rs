@@ -59,8 +59,8 @@ const MESSAGES_PER_TURN: usize = 4;
 /// Commands taken in one turn.
 const COMMANDS_PER_TURN: usize = 256;
 /// Events waiting for the engine, above which the worker takes no messages and reads no files. It always takes
-/// commands: the engine may be blocked while it sends one.
-const EVENTS_WAITING_MAX: usize = 1024;
+/// commands: the engine may be blocked while it sends one. Each event may hold a small content.
+const EVENTS_WAITING_MAX: usize = 128;
 /// Contents that are made durable together. There may be fewer if nothing else is waiting.
 const FINISH_BATCH_MAX: usize = 32;
 /// Turns for which a whole content waits for others.

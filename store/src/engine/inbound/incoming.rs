@@ -1,8 +1,8 @@
-//! Small contents that came inside log entries and are not placed yet.
+//! Small contents that came inside log entries or from peers, and are not placed yet.
 
 use std::collections::{BTreeMap, HashSet};
 
-use crate::content_id::ContentId;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::record::FileId;
 
 /// Most bytes kept in memory.
@@ -23,6 +23,12 @@ pub(in crate::engine) struct Incoming {
 impl Incoming {
     pub(super) fn has_room_for(&self, data: &[u8]) -> bool {
         self.total + data.len() <= INCOMING_BYTES_MAX
+    }
+
+    /// Whether any small content would fit.
+    pub(super) fn has_room_for_any(&self) -> bool {
+        u64::try_from(INCOMING_BYTES_MAX.saturating_sub(self.total))
+            .is_ok_and(|room| room >= INLINE_BYTES_MAX)
     }
 
     pub(super) fn insert(&mut self, id: FileId, content: ContentId, data: Vec<u8>) {

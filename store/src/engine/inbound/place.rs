@@ -13,6 +13,7 @@ use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::displaced_name;
 use crate::engine::inbound::wait_reason::{NotPlaced, Placing, WaitReason, or_waits};
+use crate::engine::outbound::transfers::content_of;
 use crate::engine::row_view::Actual;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Kind};
@@ -61,6 +62,23 @@ impl Engine {
         self.inbound.todo.len() >= PLACED_PER_TURN_MAX
             && self.inbound.incoming.total >= BACKLOG_BYTES
             && self.may_place()
+    }
+
+    /// Places the files that waited for these bytes. Those beyond the bounds of a turn and of memory fetch them again.
+    pub(in crate::engine) fn bytes_came(
+        &mut self,
+        content: ContentId,
+        bytes: &[u8],
+    ) -> Result<(), Fatal> {
+        for id in self.inbound.stuck.waiting_for(content).into_iter().take(PLACED_PER_TURN_MAX) {
+            // A file that changed while it waited may have its newer content in memory.
+            if self.inbound.incoming.has_room_for(bytes)
+                && content_of(self.index.record(id)?.as_ref()) == Some(content)
+            {
+                self.inbound.incoming.insert(id, content, bytes.to_vec());
+            }
+        }
+        self.content_came(content)
     }
 
     /// Places the files that waited for a content that is here now.

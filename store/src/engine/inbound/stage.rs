@@ -3,7 +3,7 @@
 use pickbox_raft::core::ids::NodeId;
 
 use crate::content_id::ContentId;
-use crate::contents::ContentCommand;
+use crate::contents::{ContentCommand, FetchForm};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::{Staged, staged_file_name, whole_name};
 use crate::engine::inbound::wait_reason::WaitReason;
@@ -258,7 +258,9 @@ impl Engine {
                 other => return other,
             }
         }
-        self.fetch(content, size, record);
+        let has_room = self.inbound.incoming.has_room_for_any();
+        let form = if has_room { FetchForm::StagedOrBytes } else { FetchForm::Staged };
+        self.fetch_as(content, size, vec![record.author], form);
         Err(WaitReason::Content(content))
     }
 
@@ -300,8 +302,13 @@ impl Engine {
         size: u64,
         from: Vec<NodeId>,
     ) {
+        self.fetch_as(content, size, from, FetchForm::Staged);
+    }
+
+    fn fetch_as(&mut self, content: ContentId, size: u64, from: Vec<NodeId>, form: FetchForm) {
         if self.contents.transfers.fetching.insert(content) {
-            self.out.push_back(Outgoing::Content(ContentCommand::Fetch { content, size, from }));
+            let fetch = ContentCommand::Fetch { content, size, from, form };
+            self.out.push_back(Outgoing::Content(fetch));
         }
     }
 

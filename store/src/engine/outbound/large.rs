@@ -4,7 +4,7 @@ use pickbox_raft::core::ids::NodeId;
 
 use crate::agreed::Touched;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::contents::{ContentCommand, ContentEvent, FailReason, FetchFailure, Ticket};
+use crate::contents::{ContentCommand, ContentEvent, FailReason, FetchFailure, FetchForm, Ticket};
 use crate::engine::clients::pending_transactions::Part;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
@@ -49,6 +49,18 @@ impl Engine {
                 self.answer_cats(content)?;
                 self.repair_with(content)?;
                 self.content_came(content)?;
+            }
+            ContentEvent::Bytes(content, bytes) => {
+                self.contents.transfers.fetching.remove(&content);
+                self.contents.transfers.fetch_over(content);
+                if self.is_wanted_in_staging(content) {
+                    self.fetch_from(
+                        content,
+                        u64::try_from(bytes.len()).unwrap_or_default(),
+                        Vec::new(),
+                    );
+                }
+                self.bytes_came(content, &bytes)?;
             }
             ContentEvent::FetchFailed { content, reason } => self.fetch_failed(content, reason),
             ContentEvent::Corrupt(content) => {
@@ -124,7 +136,8 @@ impl Engine {
                 Some(..=INLINE_BYTES_MAX) => self.contents.leftovers.stashed(content),
                 Some(size) => {
                     // The content is here, so the worker answers at once.
-                    let fetch = ContentCommand::Fetch { content, size, from: Vec::new() };
+                    let (from, form) = (Vec::new(), FetchForm::Staged);
+                    let fetch = ContentCommand::Fetch { content, size, from, form };
                     self.out.push_back(Outgoing::Content(fetch));
                 }
             }

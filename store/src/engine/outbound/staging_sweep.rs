@@ -33,8 +33,12 @@ impl Engine {
 
     /// Whether a file or a client waits for a content.
     fn is_wanted(&self, content: ContentId) -> bool {
-        self.inbound.stuck.wants(content)
-            || self.scrubs.wants(content)
+        self.inbound.stuck.wants(content) || self.is_wanted_in_staging(content)
+    }
+
+    /// Whether a repair or a client waits for a content. They read it from staging.
+    pub(super) fn is_wanted_in_staging(&self, content: ContentId) -> bool {
+        self.scrubs.wants(content)
             || self.clients.cats.wait_for(content)
             || self.clients.drafts.wait_for(content)
     }

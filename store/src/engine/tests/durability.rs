@@ -7,7 +7,7 @@ use pickbox_raft::core::members::{Member, MemberRole};
 
 use super::fleet::{Fleet, rel, share};
 use crate::content_id::ContentId;
-use crate::contents::{ContentCommand, OfferRequest};
+use crate::contents::{ContentCommand, FetchForm, OfferRequest};
 use crate::engine::clock::TICK_MS;
 use crate::engine::cluster::retention_schedule::{PRUNE_EVERY_MS, PRUNE_MORE_MS};
 use crate::engine::disk::folder_identity::Standing;
@@ -716,7 +716,7 @@ fn a_closed_run_takes_its_offers_along_but_not_what_it_committed() {
         said.map(|(_, command)| command.clone()).collect::<Vec<_>>()
     };
     assert_eq!(told(1), std::slice::from_ref(&close));
-    let claim = ContentCommand::Fetch { content, size, from: Vec::new() };
+    let claim = ContentCommand::Fetch { content, size, from: Vec::new(), form: FetchForm::Staged };
     assert_eq!(told(2), [claim, close]);
 }
 

@@ -16,7 +16,7 @@ use crate::agreed::level::Level;
 use crate::breaker::HoldRule;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::history::HistoryStore;
-use crate::contents::{ContentCommand, ContentEvent, OfferRequest, OfferedFile};
+use crate::contents::{ContentCommand, ContentEvent, FetchForm, OfferRequest, OfferedFile};
 use crate::engine::cluster::peer_codec::vitals_letter;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::whole_name;
@@ -47,7 +47,7 @@ pub(super) struct Host {
     /// Whether the log gives it nothing before it has taken over a state.
     needs_state: bool,
     /// Contents that its worker has not found yet.
-    wanted: Vec<ContentId>,
+    wanted: Vec<(ContentId, FetchForm)>,
     /// Proposed and not yet in the log.
     pub(super) proposed: Option<Arc<Proposal>>,
     pub(super) now_ms: u64,
@@ -509,7 +509,7 @@ impl Fleet {
                 let held = ContentEvent::Held { ticket, content, size, stat, holders };
                 self.give(at, Event::Content(held));
             }
-            ContentCommand::Fetch { content, .. } => self.fetch(at, content),
+            ContentCommand::Fetch { content, form, .. } => self.fetch(at, content, form),
             _ => {}
         }
     }
@@ -527,15 +527,20 @@ impl Fleet {
     }
 
     /// Brings a content to a host that wants it; the worker tries on while nobody has it.
-    fn fetch(&mut self, at: usize, content: ContentId) {
+    fn fetch(&mut self, at: usize, content: ContentId, form: FetchForm) {
         let bytes = match self.contents.get(&content) {
             Some(bytes) => Some(bytes.clone()),
             None if self.hide_contents => None,
             None => self.find_bytes(content),
         };
         let Some(bytes) = bytes.filter(|_| !self.loses_contents) else {
-            return self.hosts[at].wanted.push(content);
+            return self.hosts[at].wanted.push((content, form));
         };
+        if form == FetchForm::StagedOrBytes
+            && u64::try_from(bytes.len()).unwrap() <= INLINE_BYTES_MAX
+        {
+            return self.give(at, Event::Content(ContentEvent::Bytes(content, bytes)));
+        }
         let new = NewFile {
             bytes: &bytes,
             properties: Properties::OURS,
@@ -793,8 +798,8 @@ impl Fleet {
                 any |= self.answer_asks(at);
                 let wanted = std::mem::take(&mut self.hosts[at].wanted);
                 let up = self.hosts[at].is_up();
-                for content in wanted.into_iter().filter(|_| up) {
-                    self.fetch(at, content);
+                for (content, form) in wanted.into_iter().filter(|_| up) {
+                    self.fetch(at, content, form);
                 }
                 self.pass(at, 1_000);
             }

@@ -6,12 +6,15 @@ use pickbox_raft::api::{Command, Delivery};
 use pickbox_raft::core::ids::{LogPosition, Term};
 use pickbox_raft::core::log::Content;
 
-use super::fleet::{Fleet, Letter, share};
+use super::fleet::{Fleet, Letter, rel, share};
+use crate::content_id::ContentId;
+use crate::contents::{ContentCommand, FetchForm};
 use crate::engine::Event;
 use crate::engine::lifecycle::catchup::sender::{
     HELD_LOG_BYTES_MAX, PAGES_PER_TICK_MAX, SNAPSHOT_IDLE_MS,
 };
 use crate::engine::peer_message::PeerMessage;
+use crate::engine::ports::{Answer, Query};
 
 /// Small pages, so that a small namespace has many.
 const PAGE_BYTES: usize = 150;
@@ -122,6 +125,34 @@ fn a_transfer_that_is_cut_goes_on_with_the_page_that_is_missing() {
 }
 
 /// checklist 73, fault 61: a page that came damaged is asked for again.
+/// Equal files share one fetch. A client that waits for the same content needs it in staging.
+#[test]
+fn small_files_of_a_state_are_placed_from_memory() {
+    let mut fleet = behind(2);
+    for number in 0..20 {
+        fleet.hosts[0].write(&format!("twin {number}"), "equal");
+    }
+    fleet.look(0);
+    fleet.settle_others(1);
+    fleet.loses_contents = true;
+    fleet.need_state(1, 0);
+    carry_all(&mut fleet);
+    fleet.wire = None;
+    fleet.settle();
+    let index = fleet.hosts[1].engine().index.position().index;
+    let read = fleet.ask_only(1, Query::Cat { path: rel("twin 0"), index, offset: 0 });
+    fleet.loses_contents = false;
+    finish(&mut fleet);
+    assert!(matches!(read.try_recv(), Ok(Answer::Piece(_))));
+    let forms = fleet.told.iter().filter_map(|(_, told)| match told {
+        ContentCommand::Fetch { content, form, .. } if *content == ContentId::of(b"equal") => {
+            Some(*form)
+        }
+        _ => None,
+    });
+    assert_eq!(forms.collect::<Vec<_>>(), [FetchForm::StagedOrBytes, FetchForm::Staged]);
+}
+
 #[test]
 fn a_page_that_came_damaged_costs_that_page() {
     let mut fleet = behind(3);

@@ -391,6 +391,7 @@ impl Net {
             | Action::Abandon(_) => return node.act_on_partial(action, of),
             Action::Local { .. }
             | Action::StoreSmall { .. }
+            | Action::PassSmall { .. }
             | Action::SyncStaged(_)
             | Action::Retire(_)
             | Action::Remove(_) => return node.act_on_staging(action),

@@ -8,8 +8,8 @@ use super::net::{Dice, Live, Net, SMALL, content, large, node, path};
 use crate::contents::machine::{Done, Durability, Input};
 use crate::contents::message::OfferRefusal;
 use crate::contents::{
-    ContentCommand, ContentEvent, EndedOffer, FETCHES_MAX, FetchFailure, OFFERS_ACTIVE_MAX,
-    PIECE_BYTES_U64, Quorum, Ticket,
+    ContentCommand, ContentEvent, EndedOffer, FETCHES_MAX, FetchFailure, FetchForm,
+    OFFERS_ACTIVE_MAX, PIECE_BYTES_U64, Quorum, Ticket,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -17,7 +17,12 @@ const SECOND: Duration = Duration::from_secs(1);
 const SEEDS: u64 = 12;
 
 fn fetch(n: u64, size: u64) -> ContentCommand {
-    ContentCommand::Fetch { content: content(n), size, from: vec![node(1)] }
+    ContentCommand::Fetch {
+        content: content(n),
+        size,
+        from: vec![node(1)],
+        form: FetchForm::Staged,
+    }
 }
 
 /// The change of an offer is decided.
@@ -473,7 +478,15 @@ fn through_random_faults_every_held_is_true_and_everything_arrives() {
         net.connect_all();
         for n in 0..20_u64 {
             let size = if n.is_multiple_of(2) { SMALL } else { large(n, n).size };
-            net.command(1, ContentCommand::Fetch { content: content(n), size, from: vec![] });
+            net.command(
+                1,
+                ContentCommand::Fetch {
+                    content: content(n),
+                    size,
+                    from: vec![],
+                    form: FetchForm::Staged,
+                },
+            );
         }
         net.offer(1, 10_000, large(10_000, 3));
         net.run(120 * SECOND);
@@ -510,7 +523,12 @@ fn random_step(net: &mut Net, dice: &mut Dice, ticket: &mut u64) {
             let size = if n.is_multiple_of(2) { SMALL } else { large(n, n).size };
             net.command(
                 a.get(),
-                ContentCommand::Fetch { content: content(n), size, from: vec![b] },
+                ContentCommand::Fetch {
+                    content: content(n),
+                    size,
+                    from: vec![b],
+                    form: FetchForm::Staged,
+                },
             );
         }
         9 | 10 => net.command(a.get(), settled(dice.below(*ticket + 1))),

@@ -9,7 +9,7 @@ use crate::content_id::ContentId;
 use crate::contents::chunks::tests::{cut, noise};
 use crate::contents::chunks::{CHUNK_BYTES_MAX, Chunk};
 use crate::contents::message::{Message, decode};
-use crate::contents::{ContentEvent, envelope};
+use crate::contents::{ContentCommand, ContentEvent, FetchForm, envelope};
 
 /// Whether a frame has a piece or a page.
 fn has_payload(frame: &[u8]) -> bool {
@@ -74,6 +74,26 @@ fn a_peer_with_a_rotten_chunk_costs_that_chunk_and_learns_of_it() {
     cluster.assert_staged(3, &data);
     assert!(cluster.net().bytes < data.len() + 2 * CHUNK_BYTES_MAX);
     assert!(matches!(cluster.nodes[&1].seen.last(), Some(ContentEvent::Rotten { .. })));
+}
+
+#[test]
+fn small_contents_reach_the_engine_as_bytes_once_they_are_verified() {
+    let (mut cluster, data) = (Cluster::new(3), noise(1, 1_000));
+    (1..=2).for_each(|id| _ = cluster.write(id, "f", &data));
+    cluster.settle();
+    let mut is_first = true;
+    cluster.net().fault = Some(Box::new(move |mut frame| {
+        if frame.len() > 1_000 && std::mem::take(&mut is_first) {
+            frame[500] ^= 1;
+        }
+        vec![frame]
+    }));
+    let (content, form) = (ContentId::of(&data), FetchForm::StagedOrBytes);
+    cluster.command(3, ContentCommand::Fetch { content, size: 1_000, from: Vec::new(), form });
+    cluster.settle();
+    assert_eq!(cluster.nodes[&3].seen, [ContentEvent::Bytes(content, data)]);
+    assert!(cluster.staging_names(3).is_empty());
+    assert_eq!(cluster.nodes[&3].worker.machine.deadline(), None, "the fetch is over");
 }
 
 /// The index claims that a file has the chunks of another one, and even the checksums agree.

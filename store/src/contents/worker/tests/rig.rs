@@ -21,7 +21,8 @@ use crate::contents::staging::recover;
 use crate::contents::wire::Wire;
 use crate::contents::worker::{ContentParts, ContentWorker, TurnResult};
 use crate::contents::{
-    ContentCommand, ContentEvent, OfferRequest, OfferedFile, Quorum, Ticket, WINDOW_PIECES,
+    ContentCommand, ContentEvent, FetchForm, OfferRequest, OfferedFile, Quorum, Ticket,
+    WINDOW_PIECES,
 };
 use crate::folder::{Folder, Stat};
 use crate::index::IndexError;
@@ -393,6 +394,9 @@ impl Cluster {
     pub(super) fn fetch(&self, id: u64, bytes: &[u8]) {
         let size = u64::try_from(bytes.len()).unwrap();
         let content = ContentId::of(bytes);
-        self.command(id, ContentCommand::Fetch { content, size, from: vec![] });
+        self.command(
+            id,
+            ContentCommand::Fetch { content, size, from: vec![], form: FetchForm::Staged },
+        );
     }
 }
