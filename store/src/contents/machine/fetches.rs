@@ -304,7 +304,7 @@ impl Machine {
         let Some(fetch) = self.fetches.wanted.remove(&content) else { return };
         self.fetches.large_active.remove(&content);
         self.stop_pulling(content);
-        if fetch.requester != Requester::Offers {
+        if let Requester::Engine(_) = fetch.requester {
             self.staged.claim(content);
             self.notify(ContentEvent::Fetched(content));
         } else {

@@ -138,7 +138,7 @@ impl Machine {
             }
             ContentCommand::End { ticket, after } => self.end_offer(ticket, after),
             ContentCommand::Fetch { content, size, from, form } => {
-                self.fetch(content, size, from, form)
+                self.fetch(content, size, from, form);
             }
             ContentCommand::Release(content) => self.release(content),
             ContentCommand::Adopted { content, author } => self.adopted(content, author),
