@@ -43,7 +43,7 @@ pub(crate) fn of(
         return Err(Refusal::new(Code::Stopping, text));
     };
     let report = report(own, store, &log, watch.as_ref());
-    let vitals = || own_vitals(store, Some(&log), watch.as_ref());
+    let vitals = || own_node_status(store, Some(&log), watch.as_ref());
     let nodes = others.map(|others| nodes(&report, &log, vitals(), others)).unwrap_or_default();
     let members = with_what_they_say(report.members, &nodes);
     let [data_dir, state_dir] = places;
@@ -70,7 +70,7 @@ pub(crate) fn vitals(
     watch: &pickbox_watch::Handle,
 ) -> NodeStatus {
     let (log, watch) = neighbours(log, watch);
-    own_vitals(store, log.as_ref(), watch.as_ref())
+    own_node_status(store, log.as_ref(), watch.as_ref())
 }
 
 /// What the log or the watcher answers, unless it takes too long.
@@ -146,7 +146,7 @@ fn all_alarms(
     told.into_iter().flatten().flatten().collect()
 }
 
-fn own_vitals(
+fn own_node_status(
     store: &StoreStatus,
     log: Option<&Status>,
     watch: Option<&WatcherState>,

@@ -189,7 +189,7 @@ impl Watcher {
         }
         // Also for a new directory: it may be a known one that the watcher had lost.
         if let Some((_, dir)) = self.tree.path(current.id) {
-            self.told_gone = true;
+            self.has_reported_gone = true;
             self.outbox.push_back(Sighting::Listed { dir, ino: current.ino, names: current.names });
         }
         self.tree.release(current.id);

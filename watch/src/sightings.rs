@@ -290,7 +290,7 @@ impl Watcher {
     }
 
     fn saw_in(&mut self, dir_ino: u64, place: Place, path: RelPath, seen: Seen, hint: Hint) {
-        self.told_gone |= matches!(seen, Seen::Gone | Seen::ParentGone);
+        self.has_reported_gone |= matches!(seen, Seen::Gone | Seen::ParentGone);
         let observation = Observation { place, path, dir_ino, seen, hint };
         self.outbox.push_back(Sighting::Saw(observation));
     }
@@ -298,8 +298,8 @@ impl Watcher {
     /// Reports once that all known deletions have been sent, so the store can weigh them as a whole
     /// (trap T20). Not during a walk, which may find a missing file elsewhere.
     pub(crate) fn report_deletions_complete(&mut self) {
-        if self.told_gone && !self.walks.is_running() && self.dirty.is_burst_over() {
-            self.told_gone = false;
+        if self.has_reported_gone && !self.walks.is_running() && self.dirty.is_burst_over() {
+            self.has_reported_gone = false;
             if self.dirty.take_released() {
                 self.outbox.extend(self.lone.take_first_of_series().map(Sighting::SeriesBeganWith));
             }

@@ -19,7 +19,7 @@ use crate::lane::Lane;
 pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(100);
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// After this time without a walk the pause is short again.
-const CALM: Duration = Duration::from_mins(1);
+const QUIET_PERIOD: Duration = Duration::from_mins(1);
 /// Interval between two listings of directories without a watch.
 pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(30);
 /// If a file was written through a name that disappeared before it was examined, all directories
@@ -174,7 +174,7 @@ impl Walks {
         if is_busy || self.waiting.is_empty() || now < self.not_before {
             return Vec::new();
         }
-        if now > self.last_end + CALM {
+        if now > self.last_end + QUIET_PERIOD {
             self.pause = PAUSE_MIN;
         }
         std::mem::take(&mut self.waiting)

@@ -182,7 +182,7 @@ pub(crate) struct Watcher {
     pub(crate) hot: HotRules,
     pub(crate) outbox: VecDeque<Sighting>,
     /// Whether a deletion may have been reported since the last [`Sighting::DeletionsComplete`].
-    pub(crate) told_gone: bool,
+    pub(crate) has_reported_gone: bool,
     /// Whether files in new directories are being reported.
     pub(crate) tells_found: bool,
     /// All directories above the deleted names, with the count of deletions for which this was
@@ -226,7 +226,7 @@ impl Watcher {
             notices: Notices::of(folder.root()),
             hot: options.hot,
             outbox: VecDeque::new(),
-            told_gone: false,
+            has_reported_gone: false,
             tells_found: false,
             above_went: (0, HashSet::new()),
             overflow_count: 0,

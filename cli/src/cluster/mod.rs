@@ -31,7 +31,7 @@ use settings::Settings;
 const LOG_LINES: usize = 40;
 /// Time limit for an answer of a node that this tool did not start: another program may have its
 /// port.
-const GLANCE: Duration = Duration::from_secs(5);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Manage a cluster of nodes on this machine: start, stop, restart, status, logs, clean; add more
 /// nodes, or let one join any cluster that runs.
@@ -253,7 +253,7 @@ fn runs(node: &LocalNode) -> Result<bool, CliError> {
 /// The status of a node that was started by `pickbox node start` or `pickboxd`. A node of another
 /// cluster may have the same name and port: the folder tells them apart.
 fn answer_of_foreign(node: &LocalNode) -> Option<StatusReport> {
-    let answer = ask::ask_within(node.admin, "STATUS json", GLANCE).ok()?;
+    let answer = ask::ask_within(node.admin, "STATUS json", STATUS_TIMEOUT).ok()?;
     let report: StatusReport = ask::parse(&answer).ok()?;
     let is_it = report.data_dir.as_ref().is_some_and(|at| Path::new(at) == node.folder);
     is_it.then_some(report)

@@ -178,7 +178,7 @@ fn spawn_store(
         syncer::run(&sync_folder, &history, &sync_jobs, &sync_done);
         None
     })?;
-    let (vitals_log, vitals_watch) = (log.clone(), ends.watch.clone());
+    let (status_log, status_watch) = (log.clone(), ends.watch.clone());
     let watch = ends.watch;
     let channels = Channels {
         deliveries: parts.deliveries.clone(),
@@ -210,7 +210,7 @@ fn spawn_store(
         }),
         peer: Box::new(move |to, bytes| send_page(&bulk, to, &bytes)),
         sync: jobs,
-        vitals: Box::new(move |store| status_report::vitals(store, &vitals_log, &vitals_watch)),
+        vitals: Box::new(move |store| status_report::vitals(store, &status_log, &status_watch)),
     };
     Ok((engine, channels))
 }

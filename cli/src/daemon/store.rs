@@ -78,7 +78,7 @@ impl Store {
                 history: history.clone(),
                 cluster: me.cluster,
                 folder_rule: options.folder_rule,
-                brought: options.existing_files,
+                existing_files: options.existing_files,
                 holds: options.hold_rule,
                 owners: options.owner_rule,
                 accounts,

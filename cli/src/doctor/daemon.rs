@@ -35,7 +35,7 @@ pub(super) fn checks(
         checks.push(Check::finding("member", why.text.clone(), fix));
         return checks;
     }
-    checks.extend(judge_time(clock::wall(), &told_times(report)));
+    checks.extend(judge_time(clock::wall(), &reported_times(report)));
     checks.extend(report.alarms.iter().map(|alarm| {
         let fix = "pickbox status    # and what it says after alarm:";
         Check::finding("alarm", alarm.clone(), fix)
@@ -45,7 +45,7 @@ pub(super) fn checks(
 }
 
 /// What the clocks of the other nodes show now, as far as they report it.
-fn told_times(report: &StatusReport) -> Vec<(Duration, &str)> {
+fn reported_times(report: &StatusReport) -> Vec<(Duration, &str)> {
     let others = report.nodes.iter().filter(|node| node.node_id != report.node_id);
     let told = others.filter_map(|node| {
         let told = node.vitals.as_ref().map(|vitals| vitals.wall_ms).filter(|told| *told > 0)?;

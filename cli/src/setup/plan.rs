@@ -61,7 +61,7 @@ fn again(
     let (options, file) = (&known.options, request.instance.settings());
     let file = file.display();
     let folder = options.data_dir.display();
-    if request.folder.as_ref().is_some_and(|wished| *wished != options.data_dir) {
+    if request.folder.as_ref().is_some_and(|requested| *requested != options.data_dir) {
         return Err(usage(format!(
             "{} serves {folder}, as {file} says. For a further folder of this host say --name NAME too, such as --name www.",
             request.instance
@@ -69,7 +69,7 @@ fn again(
     }
     let (ip, port) = (options.listen_address.ip().to_string(), options.listen_address.port());
     let other_host = request.host.as_ref().filter(|host| **host != ip);
-    if other_host.is_some() || request.port.is_some_and(|wished| wished != port) {
+    if other_host.is_some() || request.port.is_some_and(|requested| requested != port) {
         return Err(usage(format!(
             "This node is at {ip} port {port}. To change that, change {file}, then run `systemctl restart {}`.",
             request.instance

@@ -475,16 +475,18 @@ impl Pending {
                 Ok(hello.map(|hello| Authenticated::Member(key, hello)))
             }
             Stage::Joiner { key, request } => {
-                let Some(wish) = read_request(&mut self.stream, request)? else { return Ok(None) };
+                let Some(join_request) = read_request(&mut self.stream, request)? else {
+                    return Ok(None);
+                };
                 let applicant = Applicant {
-                    request: &wish,
+                    request: &join_request,
                     key: *key,
                     is_own: self.is_own,
                     exporter: self.stream.exporter().unwrap_or_default(),
                 };
                 let warrant = admission::authorize(trust, cluster, &applicant, clock::wall());
                 let warrant = warrant.map_err(CloseReason::Refused)?;
-                Ok(Some(Authenticated::Joiner(*key, wish, warrant)))
+                Ok(Some(Authenticated::Joiner(*key, join_request, warrant)))
             }
         }
     }

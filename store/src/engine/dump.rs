@@ -7,7 +7,7 @@ use crate::placed::Placed;
 use crate::record::Record;
 
 /// Rows and records that are printed.
-const TOLD_MAX: usize = 10_000;
+const DUMPED_MAX: usize = 10_000;
 
 impl Engine {
     /// The pending work, then each row and each record in a line.
@@ -22,19 +22,19 @@ impl Engine {
             self.sightings.looks,
             self.sightings.open_for_writing,
             self.inbound.quarantined,
-            self.inbound.todo.first(20),
+            self.inbound.unplaced.first(20),
             self.inbound.stuck,
             self.has_scanned()
         );
         // Writing to a String cannot fail.
-        let rows = self.tables().and_then(|tables| Ok(tables.page(None, TOLD_MAX)?));
+        let rows = self.tables().and_then(|tables| Ok(tables.page(None, DUMPED_MAX)?));
         for (id, row) in rows.unwrap_or_default() {
             let Placed { parent, name, seen, base, .. } = row;
             let seen = seen.map(|seen| (seen.stat.ino, seen.stat.mode, seen.body));
             let base = base.map(|it| (it.id, it.view.body, it.view.place, it.version));
             let _ = write!(text, "\nrow {id:?} in {parent:?} {name} seen {seen:?} base {base:?}");
         }
-        for (id, record) in self.index.records(None, TOLD_MAX).unwrap_or_default() {
+        for (id, record) in self.index.records(None, DUMPED_MAX).unwrap_or_default() {
             let Record { parent, name, body, version, attributes, .. } = record;
             let mode = attributes.mode;
             let _ = write!(text, "\nrecord {id} in {parent} {name} {body:?} {mode:o} {version:?}");

@@ -24,7 +24,7 @@ impl Engine {
             }
             Ok(PeerMessage::Page { next, bytes }) => return self.receive_page(from, next, &bytes),
             Ok(PeerMessage::Gone { position }) => return self.state_gone(from, position),
-            Ok(PeerMessage::Sum(sum)) => return self.take_sum(from, sum),
+            Ok(PeerMessage::Sum(sum)) => return self.take_digest(from, sum),
             Ok(PeerMessage::Ask { version, number, question }) => {
                 return self.asked(from, version, number, &question);
             }
@@ -52,7 +52,7 @@ impl Engine {
         }
     }
 
-    pub(in crate::engine) fn say(
+    pub(in crate::engine) fn send_to_peer(
         &mut self,
         to: NodeId,
         message: &PeerMessage,

@@ -21,7 +21,7 @@ impl Engine {
             let Some(last) = page.last() else { break };
             after = Some(*last);
             for id in Tables::of(&self.index)?.without_row(&page)? {
-                self.inbound.todo.insert(id);
+                self.inbound.unplaced.insert(id);
             }
         }
         for id in self.rows_to_settle()? {
@@ -30,11 +30,11 @@ impl Engine {
             }
         }
         // The targets of links may be newer than the links, so the links are placed last.
-        for id in self.inbound.todo.first(usize::MAX) {
+        for id in self.inbound.unplaced.first(usize::MAX) {
             if let Some(Record { body: Body::Symlink { .. }, .. }) =
                 self.index.uncached_record(id)?
             {
-                self.inbound.todo.renew(id);
+                self.inbound.unplaced.renew(id);
             }
         }
         Ok(())

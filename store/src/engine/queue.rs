@@ -29,7 +29,7 @@ impl<T> Default for OrderedSet<T> {
 
 impl<T: Copy + Eq + Hash> OrderedSet<T> {
     /// Sets the current time.
-    pub(super) fn tell_time(&mut self, now_us: u64) {
+    pub(super) fn set_time(&mut self, now_us: u64) {
         self.now_us = now_us;
     }
 

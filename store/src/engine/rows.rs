@@ -192,7 +192,7 @@ impl Engine {
     /// Queues a file of the log that lost its row, so that it is placed again.
     fn unplace(&mut self, was: Option<FileId>) {
         if let Some(file) = was {
-            self.inbound.todo.insert(file);
+            self.inbound.unplaced.insert(file);
         }
     }
 
@@ -223,7 +223,7 @@ impl Engine {
     pub(super) fn note_intent(&mut self, id: LocalId, row: &Placed) -> Placing<()> {
         journal::encode(&Note::Intent(id, row.clone()), &mut self.journal.buffer);
         self.flush_journal()?;
-        if self.is_noted() {
+        if self.is_journal_written() {
             return Ok(());
         }
         Err(WaitReason::Blocked(FolderError::NoSpace(RelPath::root().join(&row.name))).into())

@@ -33,7 +33,7 @@ impl Engine {
     /// # Errors
     /// When the index, the journal or the state directory fails: the node must stop.
     pub fn run(mut self, channels: &Channels) -> Result<(), Fatal> {
-        if let Err(error) = self.run_until_stop(channels).and_then(|()| self.hand_down_doubts()) {
+        if let Err(error) = self.run_until_stop(channels).and_then(|()| self.save_doubts()) {
             self.index.abandon();
             return Err(error);
         }
@@ -46,8 +46,8 @@ impl Engine {
         let mut woken_by = None;
         loop {
             let now = start.elapsed();
-            self.tell_time(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
-            self.outbound.outbox.tell_time(u64::try_from(now.as_micros()).unwrap_or(u64::MAX));
+            self.set_time(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
+            self.outbound.outbox.set_time(u64::try_from(now.as_micros()).unwrap_or(u64::MAX));
             // The disk may have filled up during the wait. Then the event waits too.
             let was_woken = woken_by.is_some();
             if let Some(event) = woken_by
@@ -59,9 +59,9 @@ impl Engine {
             if channels.stop.try_recv().is_ok() {
                 return Ok(());
             }
-            self.turn_sending(|engine| engine.hand_out(channels))?;
-            self.hand_out(channels)?;
-            if self.rests() {
+            self.turn_sending(|engine| engine.send_outgoing(channels))?;
+            self.send_outgoing(channels)?;
+            if self.waits_for_space() {
                 Self::rest(channels);
             } else if !(taken || self.has_work()) {
                 match self.wait(channels) {
@@ -74,18 +74,18 @@ impl Engine {
 
     /// Whether the next turn has work even without an event.
     fn has_work(&self) -> bool {
-        let has_to_place = !self.inbound.todo.is_empty() && self.may_place();
+        let has_to_place = !self.inbound.unplaced.is_empty() && self.may_place();
         has_to_place
             || self.has_pages_to_send()
             || self.clients.drafts.has_to_copy()
-            || self.has_to_return()
+            || self.has_restore_work()
             || self.has_reads_to_answer()
     }
 
     /// Sets the current time, in milliseconds of this run.
-    pub fn tell_time(&mut self, now_ms: u64) {
+    pub fn set_time(&mut self, now_ms: u64) {
         self.clock.now_ms = now_ms;
-        self.outbound.outbox.tell_time(now_ms.saturating_mul(1_000));
+        self.outbound.outbox.set_time(now_ms.saturating_mul(1_000));
     }
 
     /// Takes one event. [`Self::turn`] does the work that follows from it.
@@ -120,10 +120,10 @@ impl Engine {
             self.refuse_writes_without_space();
             self.give_up_reads(&Answer::NoSpace);
             self.give_up_flushes(&Answer::NoSpace);
-            self.tell_changes();
+            self.answer_change_polls();
             self.waits_turn()?;
-            self.whys_turn();
-            self.glances_turn()?;
+            self.path_reports_turn();
+            self.peer_status_turn()?;
             // Only a full disk is waited for. Other errors of the disk end the node.
             return self.flush_journal();
         }
@@ -131,32 +131,32 @@ impl Engine {
         self.answer_applied_reads()?;
         self.ask_for_reads();
         self.place_all()?;
-        self.propose_whole();
+        self.queue_large_transactions();
         self.propose()?;
         self.flush_journal()?;
         send(self)?;
         self.tick()?;
         self.send_pages()?;
         self.fill_drafts();
-        self.returning_turn()?;
-        self.tell_changes();
+        self.restores_turn()?;
+        self.answer_change_polls();
         self.flush_journal()?;
         self.report_progress();
         self.flushes_turn()?;
-        self.whys_turn();
-        self.glances_turn()?;
+        self.path_reports_turn();
+        self.peer_status_turn()?;
         self.waits_turn()
     }
 
     /// The messages since the last call. They must not be sent before the notes about them are in the journal: see
-    /// [`Self::is_noted`].
+    /// [`Self::is_journal_written`].
     pub fn take_outgoing(&mut self) -> impl Iterator<Item = Outgoing> + '_ {
         self.out.drain(..)
     }
 
     fn take_events(&mut self, channels: &Channels) -> Result<bool, Fatal> {
         // An event that waits for space must not be overtaken, so only the next turn ends a rest.
-        let (mut taken, rested) = (false, self.rests());
+        let (mut taken, rested) = (false, self.waits_for_space());
         // While the disk is full, only clients are served. The log keeps its entries until there is space.
         for _ in 0..EVENTS_PER_TURN {
             if rested || self.is_short_of_space() || self.has_backlog() {
@@ -175,7 +175,7 @@ impl Engine {
             };
         }
         take!(channels.requests, Event::Request);
-        if rested || self.rests() {
+        if rested || self.waits_for_space() {
             for (from, bytes) in channels.peers.try_iter().take(EVENTS_PER_TURN) {
                 self.peer_question(from, &bytes)?;
             }
@@ -250,8 +250,8 @@ impl Engine {
         })
     }
 
-    fn hand_out(&mut self, channels: &Channels) -> Result<(), Fatal> {
-        if !self.is_noted() {
+    fn send_outgoing(&mut self, channels: &Channels) -> Result<(), Fatal> {
+        if !self.is_journal_written() {
             // A proposal must not be out before the note about it.
             return Ok(());
         }
@@ -272,7 +272,7 @@ impl Engine {
                 }
                 Outgoing::NodeStatus { to, number, store } => {
                     let vitals = (channels.vitals)(&store);
-                    (channels.peer)(to, peer_codec::vitals_letter(number, vitals));
+                    (channels.peer)(to, peer_codec::encode_node_status(number, vitals));
                 }
                 Outgoing::Sync(job) => {
                     // The syncer takes one job at a time and the engine asks for no second one.
@@ -287,7 +287,7 @@ impl Engine {
             self.peer_unreachable(peer);
         }
         // Requests for the status of unreachable nodes need not wait.
-        self.glances_turn()
+        self.peer_status_turn()
     }
 
     fn delivery(&mut self, delivery: Delivery) -> Result<(), Fatal> {
@@ -299,7 +299,7 @@ impl Engine {
             }
             Delivery::NeedState { from, at_least } => self.need_state(from, at_least),
             Delivery::Role(change) => {
-                self.rules.quorum.leads = change.role == Role::Leader;
+                self.cluster.quorum.leads = change.role == Role::Leader;
                 self.leader_is(change.leader);
                 self.count_locks();
                 Ok(())
@@ -313,7 +313,7 @@ impl Engine {
         match sighting {
             Sighting::Saw(observation) => {
                 if matches!(observation.seen, Seen::Gone | Seen::ParentGone) {
-                    self.deletions.guard.gather();
+                    self.deletions.held.gather();
                 }
                 let before = self.outbound.outbox.last();
                 self.observe(observation)?;
@@ -321,16 +321,16 @@ impl Engine {
                 Ok(())
             }
             Sighting::DeletionsComplete => {
-                self.deletions.guard.calm();
+                self.deletions.held.end_gathering();
                 Ok(())
             }
             Sighting::SeriesBeganWith(path) => {
-                self.deletions.guard.fresh_began_with(path);
+                self.deletions.held.fresh_began_with(path);
                 Ok(())
             }
             Sighting::Looked { dir, ino, looks } => self.looked(dir, ino, looks),
             Sighting::Listed { dir, ino, names } => {
-                self.deletions.guard.gather();
+                self.deletions.held.gather();
                 let mut names: Vec<Name> = names;
                 names.sort_unstable();
                 self.listed(dir, ino, &names)
@@ -344,14 +344,14 @@ impl Engine {
                 if top.is_root() {
                     self.sightings.ignoring.walk_started();
                 }
-                self.deletions.guard.walk_started();
+                self.deletions.held.walk_started();
                 Ok(())
             }
             Sighting::WalkDone { top, complete } => {
                 if top.is_root() {
                     self.sightings.ignoring.walk_done();
                 }
-                self.deletions.guard.walk_done();
+                self.deletions.held.walk_done();
                 self.walk_done(&top, complete);
                 if !self.has_scanned() {
                     return Ok(());

@@ -33,7 +33,7 @@ pub struct Engine {
     pub(super) outbound: Outbound,
     pub(super) deletions: Deletions,
     pub(super) sightings: Sightings,
-    pub(super) rules: ClusterState,
+    pub(super) cluster: ClusterState,
     pub(super) clients: Clients,
     pub(super) inbound: Inbound,
     pub(super) contents: Contents,

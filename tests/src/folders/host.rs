@@ -231,13 +231,13 @@ impl Host {
             cluster: ClusterId([7; 16]),
             folder_rule: FolderRule::Marked,
             holds: HoldRule::default(),
-            brought: ExistingFilesPolicy::Merge,
+            existing_files: ExistingFilesPolicy::Merge,
             owners: OwnerRule::Own,
             accounts: Accounts::default(),
             newest: level::NEWEST,
         };
         let mut engine = Engine::open(options, index).map_err(fatal)?;
-        engine.tell_time(0);
+        engine.set_time(0);
         let folder = self.fs.folder("folder").map_err(failed)?;
         let quarantine = self.fs.folder("state/quarantine").map_err(failed)?;
         let now = epoch + Duration::from_micros(now_us);
@@ -303,7 +303,7 @@ impl Host {
     ) -> Result<(), String> {
         let name = self.name();
         let Some(up) = &mut self.up else { return Ok(()) };
-        up.engine.tell_time((now_us - up.started_us) / 1000);
+        up.engine.set_time((now_us - up.started_us) / 1000);
         let acted = act(up);
         if self.fs.life() != up.life {
             self.bury();
@@ -488,7 +488,7 @@ fn in_short(sighting: &Sighting) -> String {
 
 impl Up {
     fn take_outgoing(&mut self) {
-        if !self.engine.is_noted() {
+        if !self.engine.is_journal_written() {
             return;
         }
         let said: Vec<_> = self.engine.take_outgoing().collect();

@@ -10,14 +10,19 @@ use crate::engine::cluster::peer_status_cache::PeerStatusCache;
 pub(in crate::engine) struct Barriers {
     pub(in crate::engine) flushes: Flushes,
     pub(in crate::engine) waits: PlacementWaits,
-    pub(in crate::engine) whys: PathReports,
-    pub(in crate::engine) glances: PeerStatusCache,
+    pub(in crate::engine) path_reports: PathReports,
+    pub(in crate::engine) peer_statuses: PeerStatusCache,
 }
 
 impl Barriers {
     /// Whether time alone may end one of them.
     pub(super) fn is_active(&self) -> bool {
-        let waiting = [self.flushes.len(), self.waits.len(), self.whys.len(), self.glances.len()];
+        let waiting = [
+            self.flushes.len(),
+            self.waits.len(),
+            self.path_reports.len(),
+            self.peer_statuses.len(),
+        ];
         waiting.into_iter().any(|count| count > 0)
     }
 }

@@ -31,9 +31,9 @@ impl Engine {
                 let range = ContentRange { content, size, offset };
                 match self.piece(range)? {
                     Some(data) => range.answer(data),
-                    None if self.clients.cats.is_full() => Answer::Busy,
+                    None if self.clients.content_reads.is_full() => Answer::Busy,
                     None => {
-                        self.clients.cats.wait(range, request);
+                        self.clients.content_reads.wait(range, request);
                         self.fetch_from(content, size, Vec::new());
                         return Ok(());
                     }
@@ -59,7 +59,7 @@ impl Engine {
         if range.len() == 0 {
             return Ok(Some(Vec::new()));
         }
-        if let Some(data) = self.clients.cats.read_open(range, self.clock.now_ms) {
+        if let Some(data) = self.clients.content_reads.read_open(range, self.clock.now_ms) {
             return Ok(Some(data));
         }
         for id in self.index.holders_of_content(range.content, 8)? {
@@ -105,7 +105,7 @@ impl Engine {
         if let Some(file) = staged.filter(is_it)
             && let Some(data) = range.read(&file)
         {
-            self.clients.cats.keep(range.content, file, self.clock.now_ms);
+            self.clients.content_reads.keep(range.content, file, self.clock.now_ms);
             return Some(data);
         }
         let file = self.disk.history.open_object(range.content)?;
@@ -114,13 +114,16 @@ impl Engine {
             self.out.push_back(Outgoing::Content(ContentCommand::Verify(range.content)));
         }
         let data = data?;
-        self.clients.cats.keep(range.content, file, self.clock.now_ms);
+        self.clients.content_reads.keep(range.content, file, self.clock.now_ms);
         Some(data)
     }
 
     /// A content has arrived in staging: answers the readers that wait for it.
-    pub(in crate::engine) fn answer_cats(&mut self, content: ContentId) -> Result<(), Fatal> {
-        let ready = self.clients.cats.take_waiting(content);
+    pub(in crate::engine) fn answer_content_reads(
+        &mut self,
+        content: ContentId,
+    ) -> Result<(), Fatal> {
+        let ready = self.clients.content_reads.take_waiting(content);
         if ready.is_empty() {
             return Ok(());
         }
@@ -143,7 +146,11 @@ impl Engine {
     }
 
     /// A content could not be fetched: refuses the readers that wait for it.
-    pub(in crate::engine) fn fail_cats(&mut self, content: ContentId, reason: FetchFailure) {
+    pub(in crate::engine) fn fail_content_reads(
+        &mut self,
+        content: ContentId,
+        reason: FetchFailure,
+    ) {
         let why = match reason {
             FetchFailure::NobodyHasIt => "no node that can be reached has its bytes any more",
             FetchFailure::NobodyReachable => "no other node can be reached",
@@ -151,7 +158,7 @@ impl Engine {
             FetchFailure::Disk => "the disk failed",
             FetchFailure::Busy => "too many contents are being fetched",
         };
-        for WaitingReader { request, .. } in self.clients.cats.take_waiting(content) {
+        for WaitingReader { request, .. } in self.clients.content_reads.take_waiting(content) {
             (request.reply)(Answer::Unavailable(why.into()));
         }
         self.draft_content_failed(content, why);
@@ -159,7 +166,7 @@ impl Engine {
 
     /// An object of the history turned out to be damaged.
     pub(in crate::engine) fn forget_open(&mut self, content: ContentId) {
-        self.clients.cats.close(content);
+        self.clients.content_reads.close(content);
     }
 }
 

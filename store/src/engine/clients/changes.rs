@@ -84,7 +84,7 @@ impl Engine {
     }
 
     /// Answers the waiting requests for which something has changed, or whose time is over.
-    pub(in crate::engine) fn tell_changes(&mut self) {
+    pub(in crate::engine) fn answer_change_polls(&mut self) {
         let Some(waiting) = self.clients.changes.take_waiting(self.clock.now_ms) else { return };
         let waiting = waiting.into_iter().filter_map(|poll| self.answer_poll(poll)).collect();
         self.clients.changes.waiting = waiting;

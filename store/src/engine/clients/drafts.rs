@@ -260,7 +260,7 @@ impl Engine {
     /// Refuses all clients that wait for a draft or a transaction with large contents.
     pub(in crate::engine) fn give_up_drafts(&mut self, answer: &Answer) {
         self.clients.drafts.give_up(answer);
-        self.give_up_returning(answer);
-        self.give_up_ahead(answer);
+        self.give_up_restores(answer);
+        self.give_up_large_transactions(answer);
     }
 }

@@ -170,7 +170,7 @@ impl Engine {
             self.drop_contents(&asked);
             (request.reply)(answer);
         } else if asked.contents().any(|content| matches!(content, FileContent::Large(..))) {
-            self.send_ahead(request, asked, returning);
+            self.offer_transaction(request, asked, returning);
         } else {
             let whole = asked.map(|content| match content {
                 FileContent::Here(new) => new,

@@ -37,7 +37,7 @@ impl Engine {
     pub(in crate::engine) fn flush(&mut self, request: Request, timeout_ms: u64) {
         if self.is_short_of_space() {
             (request.reply)(Answer::NoSpace);
-        } else if let Some(why) = self.standstill() {
+        } else if let Some(why) = self.halt_reason() {
             (request.reply)(Answer::Blocked(why));
         } else if self.clients.barriers.flushes.len() >= FLUSHES_MAX {
             (request.reply)(Answer::Busy);
@@ -67,7 +67,7 @@ impl Engine {
                     flushes.ask_again(question);
                 }
             }
-            WatchRequest::Ignore(_) => self.sightings.ignoring.not_told(),
+            WatchRequest::Ignore(_) => self.sightings.ignoring.mark_unsent(),
             WatchRequest::Examine(_) | WatchRequest::Rescan(_) => {
                 let at_ms = self.clock.now_ms + crate::engine::sightings::LOOK_MS;
                 self.sightings.looks.insert(
@@ -138,7 +138,7 @@ impl Engine {
             .chain(self.sightings.looks.keys())
             .chain(self.deletions.missing.keys())
             .copied();
-        waiting.chain(timed).chain(self.deletions.guard.fresh()).collect()
+        waiting.chain(timed).chain(self.deletions.held.fresh()).collect()
     }
 
     /// Whether the last observation of a row is not in the log yet.
@@ -148,7 +148,7 @@ impl Engine {
             || self.contents.offers.contains_key(&id)
             || self.sightings.looks.contains_key(&id)
             || self.deletions.missing.contains_key(&id)
-            || self.deletions.guard.is_fresh(id)
+            || self.deletions.held.is_fresh(id)
     }
 
     /// Answers the flushes that are complete, and asks the watcher on behalf of new ones.

@@ -28,7 +28,7 @@ const LEADERLESS_MS: u64 = 10_000;
 
 impl Engine {
     /// Offers the large contents to the other nodes. The transaction is proposed when a majority has them.
-    pub(in crate::engine) fn send_ahead(
+    pub(in crate::engine) fn offer_transaction(
         &mut self,
         request: Request,
         asked: Transaction<FileContent>,
@@ -104,7 +104,7 @@ impl Engine {
     }
 
     /// Queues the transactions whose contents are on a majority for the next proposal.
-    pub(in crate::engine) fn propose_whole(&mut self) {
+    pub(in crate::engine) fn queue_large_transactions(&mut self) {
         if !self.knows_leader() {
             return;
         }
@@ -167,7 +167,7 @@ impl Engine {
 
     /// The log did not take the proposal of a write, perhaps because the members have changed: asks again
     /// which nodes hold its contents.
-    pub(in crate::engine) fn part_again(&mut self, write: &mut ApiWrite) {
+    pub(in crate::engine) fn recheck_holders(&mut self, write: &mut ApiWrite) {
         for (ticket, part) in &mut write.large {
             part.holders.clear();
             self.contents.undecided_offers.retain(|undecided| undecided != ticket);
@@ -208,22 +208,22 @@ impl Engine {
                 self.member_name(peer),
                 crate::engine::outbound::transfers::words(why)
             );
-            self.end_ahead(ticket, &Answer::Unavailable(words));
+            self.end_large_transaction(ticket, &Answer::Unavailable(words));
         }
     }
 
     /// A content cannot be offered.
     pub(in crate::engine) fn part_failed(&mut self, ticket: Ticket) {
-        self.end_ahead(ticket, &Answer::File(FileAnswer::Not(FileRefusal::NoDraft)));
+        self.end_large_transaction(ticket, &Answer::File(FileAnswer::Not(FileRefusal::NoDraft)));
     }
 
-    fn end_ahead(&mut self, ticket: Ticket, answer: &Answer) {
+    fn end_large_transaction(&mut self, ticket: Ticket, answer: &Answer) {
         let of = |ahead: &mut PendingTransaction| ahead.parts.contains_key(&ticket);
         let ended: Vec<PendingTransaction> = self.clients.drafts.ahead.extract_if(.., of).collect();
-        self.answer_ahead(ended, answer);
+        self.answer_large_transaction(ended, answer);
     }
 
-    fn answer_ahead(&mut self, ended: Vec<PendingTransaction>, answer: &Answer) {
+    fn answer_large_transaction(&mut self, ended: Vec<PendingTransaction>, answer: &Answer) {
         for PendingTransaction { request, parts, drafts, .. } in ended {
             for part in parts.into_keys() {
                 self.end_ticket(part);
@@ -237,20 +237,20 @@ impl Engine {
     }
 
     /// Refuses the transactions that wait while there is no leader.
-    pub(in crate::engine) fn ahead_tick(&mut self) {
+    pub(in crate::engine) fn large_transactions_tick(&mut self) {
         if !self.clients.drafts.ahead.is_empty() && self.has_no_leader_for(LEADERLESS_MS) {
-            self.give_up_ahead(&Answer::NoQuorum);
+            self.give_up_large_transactions(&Answer::NoQuorum);
         }
     }
 
     /// Refuses all transactions that wait for their contents.
-    pub(in crate::engine) fn give_up_ahead(&mut self, answer: &Answer) {
+    pub(in crate::engine) fn give_up_large_transactions(&mut self, answer: &Answer) {
         let ended = std::mem::take(&mut self.clients.drafts.ahead);
-        self.answer_ahead(ended, answer);
+        self.answer_large_transaction(ended, answer);
     }
 
     /// The offers of transactions.
-    pub(in crate::engine) fn tickets_ahead(&self) -> Vec<Ticket> {
+    pub(in crate::engine) fn transaction_tickets(&self) -> Vec<Ticket> {
         let ahead = self.clients.drafts.ahead.iter().flat_map(|ahead| ahead.parts.keys());
         let queued = self.outbound.api_writes.iter().flat_map(|write| write.large.keys());
         ahead.chain(queued).copied().collect()

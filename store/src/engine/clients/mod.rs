@@ -47,7 +47,7 @@ use crate::engine::cluster::pause_order::Pause;
 pub(super) struct Clients {
     pub(super) reads: ReadQueue,
     pub(super) barriers: Barriers,
-    pub(super) cats: ContentReads,
+    pub(super) content_reads: ContentReads,
     pub(super) drafts: Drafts,
     pub(super) changes: RecentChanges,
     pub(super) pause: Pause,
@@ -58,7 +58,7 @@ impl Clients {
         Self {
             reads: ReadQueue::of(incarnation),
             barriers: Barriers::default(),
-            cats: ContentReads::default(),
+            content_reads: ContentReads::default(),
             drafts: Drafts::default(),
             changes: RecentChanges::default(),
             pause: Pause::default(),

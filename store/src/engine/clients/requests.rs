@@ -79,7 +79,7 @@ impl Engine {
 
     /// Queues a write for the next proposal.
     pub(in crate::engine) fn take_write(&mut self, write: ApiWrite) {
-        if self.is_behind_for_good() {
+        if self.cannot_follow_log() {
             // This node would never learn the outcome.
             let why = self.version_trouble().or_else(|| self.digest_trouble()).unwrap_or_default();
             self.end_write(write, Answer::Blocked(why));
@@ -109,10 +109,10 @@ impl Engine {
         }
         self.clients.reads.give_up(&answer);
         self.clients.barriers.flushes.give_up(&answer);
-        self.clients.barriers.whys.answer_all();
-        self.clients.barriers.glances.give_up(&answer);
+        self.clients.barriers.path_reports.answer_all();
+        self.clients.barriers.peer_statuses.give_up(&answer);
         self.clients.barriers.waits.give_up(&answer);
-        self.clients.cats.give_up(&answer);
+        self.clients.content_reads.give_up(&answer);
         self.give_up_drafts(&answer);
         self.clients.changes.give_up(&answer);
     }

@@ -101,7 +101,7 @@ impl Engine {
     }
 
     /// Gathers more versions, and proposes the transactions that are complete.
-    pub(in crate::engine) fn returning_turn(&mut self) -> Result<(), Fatal> {
+    pub(in crate::engine) fn restores_turn(&mut self) -> Result<(), Fatal> {
         for mut restore in std::mem::take(&mut self.clients.drafts.returning) {
             if let Err(answer) = self.gather(&mut restore)? {
                 self.end_restore(restore, answer);
@@ -122,7 +122,7 @@ impl Engine {
     }
 
     /// Whether the next turn advances a restore, without an event.
-    pub(in crate::engine) fn has_to_return(&self) -> bool {
+    pub(in crate::engine) fn has_restore_work(&self) -> bool {
         let is_ready = |one: &PendingRestore| one.is_whole() && self.may_propose(one);
         self.clients.drafts.returning.iter().any(|one| one.has_to_gather() || is_ready(one))
     }
@@ -261,7 +261,7 @@ impl Engine {
     }
 
     /// Refuses all transactions that wait for versions.
-    pub(in crate::engine) fn give_up_returning(&mut self, answer: &Answer) {
+    pub(in crate::engine) fn give_up_restores(&mut self, answer: &Answer) {
         for restore in std::mem::take(&mut self.clients.drafts.returning) {
             self.end_restore(restore, answer.clone());
         }

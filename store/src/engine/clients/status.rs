@@ -23,8 +23,8 @@ impl Engine {
     /// The last entry up to which the folder shows all changes.
     pub(in crate::engine) fn placed_index(&self) -> LogIndex {
         let position = self.index.position().index;
-        let placed = match self.inbound.todo.since() {
-            _ if !self.is_live() => self.inbound.todo.floor,
+        let placed = match self.inbound.unplaced.since() {
+            _ if !self.is_live() => self.inbound.unplaced.floor,
             // The changes of that entry are missing, those before are placed. A rejected deletion brings back a file
             // that was placed once: then this index goes down, and new waits include that file.
             Some(since) => LogIndex::new(since.get().saturating_sub(1)),
@@ -37,7 +37,7 @@ impl Engine {
     pub(in crate::engine) fn report_progress(&mut self) {
         let applied = self.index.position().index;
         let placed = self.placed_index();
-        self.inbound.todo.floor = placed;
+        self.inbound.unplaced.floor = placed;
         if self.metrics.reported != (applied, placed) {
             self.metrics.reported = (applied, placed);
             self.out.push_back(Outgoing::Log(Command::Progress { applied, placed }));
@@ -54,7 +54,7 @@ impl Engine {
             + landing
             + offered
             + self.outbound.api_writes.len()
-            + self.deletions.guard.fresh_count()
+            + self.deletions.held.fresh_count()
             + self.deletions.missing.len()
             + self.sightings.looks.len()
             + self.quarantined_undecided()
@@ -81,13 +81,13 @@ impl Engine {
             records: counts.records(),
             conflicts: counts.conflicts,
             undecided: wide(self.undecided()),
-            unplaced: wide(self.inbound.todo.len() + self.inbound.stuck.len() + trouble),
+            unplaced: wide(self.inbound.unplaced.len() + self.inbound.stuck.len() + trouble),
             blocked: wide(self.inbound.stuck.blocked().len() + trouble),
             waiting,
             recovered: self.lifecycle.recovered,
             left_out: wide(self.sightings.left_out.len()),
             ignoring,
-            held: wide(self.deletions.guard.held_count() + self.lifecycle.strangers.len()),
+            held: wide(self.deletions.held.held_count() + self.lifecycle.unknown_files.len()),
             alarms: self.alarms(&holds),
             holds,
             busiest: self.outbound.traffic.busiest.top(self.clock.now_ms),
@@ -95,7 +95,7 @@ impl Engine {
             disk: self.disk(),
             late: self.late()?,
             counters: self.metrics.counters,
-            spread: self.metrics.spreading.spread,
+            spread: self.metrics.latency.spread,
             rules: self.rules(),
             wall_ms: self.wall_now_ms(),
             transfers: self.transfer_lines()?,
@@ -132,7 +132,7 @@ impl Engine {
         let mut alarms: Vec<String> = self.root_trouble().into_iter().collect();
         alarms.extend(self.pause_trouble());
         alarms.extend(self.version_trouble());
-        alarms.extend(self.brought_trouble());
+        alarms.extend(self.adoption_trouble());
         alarms.extend(self.rot_alarm());
         alarms.extend(holds.iter().map(alarm));
         alarms
@@ -186,7 +186,7 @@ impl Engine {
         }
         let rows = [
             (
-                self.lifecycle.strangers.iter().take(NAMED_MAX).copied().collect(),
+                self.lifecycle.unknown_files.iter().take(NAMED_MAX).copied().collect(),
                 "not the cluster's: see the alarm",
             ),
             (self.outbound.outbox.first(NAMED_MAX), "not proposed yet"),
@@ -199,7 +199,7 @@ impl Engine {
                 "being looked at again",
             ),
             (
-                self.deletions.guard.fresh().take(NAMED_MAX).collect(),
+                self.deletions.held.fresh().take(NAMED_MAX).collect(),
                 "deleted, weighed with what else is",
             ),
             (

@@ -8,7 +8,7 @@ impl Engine {
     /// Ends requests that have waited too long, and closes what clients no longer use.
     pub(in crate::engine) fn clients_tick(&mut self) -> Result<(), Fatal> {
         let (now_ms, applied) = (self.clock.now_ms, self.index.position().index);
-        self.clients.cats.close_unused(now_ms);
+        self.clients.content_reads.close_unused(now_ms);
         self.drafts_tick();
         self.clients.reads.refuse_late(now_ms, applied);
         self.flushes_tick()?;
@@ -17,8 +17,8 @@ impl Engine {
 
     /// The time when the next tick is needed.
     pub(in crate::engine) fn clients_deadline(&self) -> Option<u64> {
-        let Clients { reads, barriers, cats, drafts, changes, .. } = &self.clients;
-        let waits = cats.is_active() || reads.len() > 0 || barriers.is_active();
+        let Clients { reads, barriers, content_reads, drafts, changes, .. } = &self.clients;
+        let waits = content_reads.is_active() || reads.len() > 0 || barriers.is_active();
         [self.next_tick(waits), drafts.due_ms(), changes.due_ms()].into_iter().flatten().min()
     }
 }

@@ -44,18 +44,18 @@ impl Engine {
     }
 
     /// The reason why this node places and proposes nothing at all.
-    pub(in crate::engine) fn standstill(&self) -> Option<String> {
-        let outvoted = self.digest_trouble().filter(|_| self.rules.comparison.is_outvoted());
+    pub(in crate::engine) fn halt_reason(&self) -> Option<String> {
+        let outvoted = self.digest_trouble().filter(|_| self.cluster.comparison.is_outvoted());
         self.root_trouble()
-            .or_else(|| self.brought_trouble())
+            .or_else(|| self.adoption_trouble())
             .or_else(|| self.space_trouble())
             .or_else(|| self.version_trouble())
             .or(outvoted)
     }
 
     fn folder_progress(&self) -> FolderProgress {
-        let since = |id: &FileId| Some((self.inbound.todo.since_of(*id)?, Some(*id)));
-        let blocked = if self.standstill().is_some() {
+        let since = |id: &FileId| Some((self.inbound.unplaced.since_of(*id)?, Some(*id)));
+        let blocked = if self.halt_reason().is_some() {
             Some((LogIndex::ZERO, None))
         } else {
             self.inbound.stuck.blocked().iter().filter_map(since).min()
@@ -68,7 +68,7 @@ impl Engine {
         let Some(WaitReason::Blocked(error)) =
             file.and_then(|id| self.inbound.stuck.get(id)).cloned()
         else {
-            let trouble = self.standstill().unwrap_or_default();
+            let trouble = self.halt_reason().unwrap_or_default();
             return Ok(format!("everything on {}: {trouble}", self.name));
         };
         let path = match file {
@@ -86,7 +86,7 @@ impl Engine {
             return Ok(format!("{} has applied the log up to {applied}", self.name));
         }
         let waits = |(id, why): (FileId, &WaitReason)| {
-            let since = self.inbound.todo.since_of(id)?;
+            let since = self.inbound.unplaced.since_of(id)?;
             (since <= index).then_some((id, why.clone()))
         };
         let Some((id, why)) = self.inbound.stuck.iter().find_map(waits) else {
@@ -166,7 +166,7 @@ impl Engine {
     fn answer_owed(&mut self, progress: FolderProgress) -> Result<(), Fatal> {
         for (to, number, index) in self.clients.barriers.waits.take_owed(progress) {
             let response = self.placed_response(progress, index)?;
-            self.tell_peer(to, number, response)?;
+            self.respond_to_peer(to, number, response)?;
         }
         Ok(())
     }
@@ -177,9 +177,9 @@ impl Engine {
         for number in self.clients.barriers.waits.numbers_for(peer) {
             self.clients.barriers.waits.end(number, Answer::Unreachable(name.clone()));
         }
-        self.clients.barriers.whys.skip_peer(peer);
-        self.whys_turn();
-        self.clients.barriers.glances.skip_peer(peer);
+        self.clients.barriers.path_reports.skip_peer(peer);
+        self.path_reports_turn();
+        self.clients.barriers.peer_statuses.skip_peer(peer);
         self.follow_until(Some(peer));
     }
 

@@ -25,7 +25,7 @@ use crate::why::{
 impl Engine {
     /// Accepts a request for a report about a path.
     pub(in crate::engine) fn why(&mut self, request: Request, path: &RelPath) -> Result<(), Fatal> {
-        if self.clients.barriers.whys.len() >= WHYS_MAX {
+        if self.clients.barriers.path_reports.len() >= WHYS_MAX {
             (request.reply)(Answer::Busy);
             return Ok(());
         }
@@ -37,7 +37,7 @@ impl Engine {
             here: self.facts_of(path)?,
             others: Vec::new(),
         };
-        let number = self.clients.barriers.whys.next_number();
+        let number = self.clients.barriers.path_reports.next_number();
         let mut missing = BTreeMap::new();
         for (at, peer) in self.peers().into_iter().enumerate() {
             report.others.push((self.member_name(peer), None));
@@ -46,13 +46,13 @@ impl Engine {
         }
         let until_ms = self.clock.now_ms.saturating_add(OTHERS_MS);
         let pending = PendingReport { request, report, until_ms, missing };
-        self.clients.barriers.whys.insert(number, pending);
+        self.clients.barriers.path_reports.insert(number, pending);
         Ok(())
     }
 
     /// Sends the reports that wait for no other node any more.
-    pub(in crate::engine) fn whys_turn(&mut self) {
-        self.clients.barriers.whys.answer_complete(self.clock.now_ms);
+    pub(in crate::engine) fn path_reports_turn(&mut self) {
+        self.clients.barriers.path_reports.answer_complete(self.clock.now_ms);
     }
 
     fn record_at(&self, path: &RelPath) -> Result<Option<(FileId, Record)>, Fatal> {
@@ -68,7 +68,7 @@ impl Engine {
         let wall_ms = former.first().filter(|row| row.key.index == made).map(|row| row.wall_ms);
         let version = record.version.counters();
         Ok(Some(Agreed {
-            thing: thing(&record),
+            thing: version_summary(&record),
             author: self.author_name(record.author),
             changed: record.changed.get(),
             wall_ms,
@@ -111,7 +111,7 @@ impl Engine {
         let disk = match stat {
             Ok(stat) => {
                 let stands = stands(&stat, self.disk.folder.identity().dev);
-                let as_agreed = self.is_what_is_agreed(row, record.as_ref(), &stat)?;
+                let as_agreed = self.matches_agreed(row, record.as_ref(), &stat)?;
                 if as_agreed { Disk::AsAgreed(stands) } else { Disk::Other(stands) }
             }
             Err(FolderError::Absent(_) | FolderError::NotDirectory(_)) => Disk::Nothing,
@@ -120,7 +120,7 @@ impl Engine {
         Ok(NodeFacts {
             applied: self.index.position().index.get(),
             placed: self.placed_index().get(),
-            version: record.map(|(_, record)| thing(&record)),
+            version: record.map(|(_, record)| version_summary(&record)),
             disk,
             reasons,
         })
@@ -133,7 +133,7 @@ impl Engine {
         }
     }
 
-    fn is_what_is_agreed(
+    fn matches_agreed(
         &mut self,
         row: Option<LocalId>,
         record: Option<&(FileId, Record)>,
@@ -162,7 +162,7 @@ impl Engine {
         if !self.has_scanned() {
             reasons.push(Reason::Starting);
         }
-        if let Some(why) = self.standstill().or_else(|| self.pause_trouble()) {
+        if let Some(why) = self.halt_reason().or_else(|| self.pause_trouble()) {
             reasons.push(Reason::Standstill(why));
         }
     }
@@ -209,7 +209,7 @@ impl Engine {
             reasons.push(Reason::Held(hold));
         }
         let before = reasons.len();
-        if self.deletions.guard.is_fresh(id) {
+        if self.deletions.held.is_fresh(id) {
             reasons.push(Reason::Weighed);
         }
         if self.outbound.flying.contains(&id) {
@@ -265,7 +265,7 @@ impl Engine {
                 let number = error.errno().raw_os_error();
                 reasons.push(Reason::Blocked(error.path().to_string(), number));
             }
-            None if self.inbound.todo.since_of(id).is_some() => reasons.push(Reason::Placing),
+            None if self.inbound.unplaced.since_of(id).is_some() => reasons.push(Reason::Placing),
             None => {}
         }
     }
@@ -301,7 +301,7 @@ impl Engine {
 }
 
 /// A version as reports show it.
-fn thing(record: &Record) -> VersionSummary {
+fn version_summary(record: &Record) -> VersionSummary {
     let index = record.made().get();
     match &record.body {
         Body::File { size, content } => {

@@ -26,65 +26,65 @@ impl Engine {
     }
 
     /// An entry was applied.
-    pub(in crate::engine) fn note_sum(&mut self) {
+    pub(in crate::engine) fn note_digest(&mut self) {
         let state = self.state_digest();
-        self.rules.comparison.note(state);
+        self.cluster.comparison.note(state);
     }
 
     /// A whole state was taken over: what is known of the former one no longer counts.
-    pub(in crate::engine) fn forget_sums(&mut self) -> Result<(), Fatal> {
-        self.rules.comparison = Comparison::default();
+    pub(in crate::engine) fn forget_digests(&mut self) -> Result<(), Fatal> {
+        self.cluster.comparison = Comparison::default();
         self.drop_meta(OUTVOTED_ROW)
     }
 
     /// Reads whether a former run was outvoted: its state is still wrong.
     pub(in crate::engine) fn load_verdict(&mut self) -> Result<(), Fatal> {
         let row = self.meta(OUTVOTED_ROW)?;
-        self.rules.comparison.outvoted = row.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+        self.cluster.comparison.outvoted = row.and_then(|bytes| postcard::from_bytes(&bytes).ok());
         Ok(())
     }
 
     /// Remembers that this node was outvoted, in the same commit as the wrong state. If that state is lost, the
     /// log may lead from an earlier one, which was right, to another result.
     fn outvoted_at(&mut self, position: LogPosition) -> Result<(), Fatal> {
-        if self.rules.comparison.is_outvoted() {
+        if self.cluster.comparison.is_outvoted() {
             return Ok(());
         }
-        self.rules.comparison.outvoted = Some(position);
+        self.cluster.comparison.outvoted = Some(position);
         let bytes = postcard::to_allocvec(&position).map_err(|_| Fatal::Encode)?;
         self.lifecycle.index_changed = true;
         self.set_meta(OUTVOTED_ROW, &bytes)
     }
 
     /// Whether the other nodes do not know this node's position yet.
-    pub(in crate::engine) fn has_sum_to_tell(&self) -> bool {
-        self.is_live() && self.rules.comparison.told != self.index.position()
+    pub(in crate::engine) fn has_digest_to_send(&self) -> bool {
+        self.is_live() && self.cluster.comparison.told != self.index.position()
     }
 
     /// Compares the states that have become comparable, and reports this node's own.
     pub(in crate::engine) fn compare_tick(&mut self) -> Result<(), Fatal> {
         self.compare_heard()?;
-        if !self.has_sum_to_tell() || self.clock.now_ms < self.rules.comparison.next_tell_ms {
+        if !self.has_digest_to_send() || self.clock.now_ms < self.cluster.comparison.next_tell_ms {
             return Ok(());
         }
-        self.rules.comparison.next_tell_ms = self.clock.now_ms + TELL_MS;
+        self.cluster.comparison.next_tell_ms = self.clock.now_ms + TELL_MS;
         let now = self.state_digest();
-        self.rules.comparison.told = now.position;
-        if let Some(milestone) = self.rules.comparison.last_milestone() {
-            self.tell_all(milestone)?;
+        self.cluster.comparison.told = now.position;
+        if let Some(milestone) = self.cluster.comparison.last_milestone() {
+            self.broadcast_digest(milestone)?;
         }
-        self.tell_all(now)
+        self.broadcast_digest(now)
     }
 
-    fn tell_all(&mut self, state: StateDigest) -> Result<(), Fatal> {
+    fn broadcast_digest(&mut self, state: StateDigest) -> Result<(), Fatal> {
         for peer in self.peers() {
-            self.say(peer, &PeerMessage::Sum(state))?;
+            self.send_to_peer(peer, &PeerMessage::Sum(state))?;
         }
         Ok(())
     }
 
     /// A member reported its state.
-    pub(in crate::engine) fn take_sum(
+    pub(in crate::engine) fn take_digest(
         &mut self,
         from: NodeId,
         state: StateDigest,
@@ -93,12 +93,12 @@ impl Engine {
             return Ok(());
         }
         if let Some(mine) = self.state_digest_at(state.position.index) {
-            self.rules.comparison.hear(from, state);
+            self.cluster.comparison.hear(from, state);
             return self.compare_at(mine);
         }
         if state.position.index > self.index.position().index {
             // Compared when this node has applied that entry.
-            self.rules.comparison.hear(from, state);
+            self.cluster.comparison.hear(from, state);
         }
         Ok(())
     }
@@ -108,12 +108,12 @@ impl Engine {
         if now.position.index == index {
             return Some(now);
         }
-        self.rules.comparison.milestone(index)
+        self.cluster.comparison.milestone(index)
     }
 
     /// Compares the states of other members at positions that this node has reached since.
     fn compare_heard(&mut self) -> Result<(), Fatal> {
-        for index in self.rules.comparison.heard_indices() {
+        for index in self.cluster.comparison.heard_indices() {
             if let Some(mine) = self.state_digest_at(index) {
                 self.compare_at(mine)?;
             }
@@ -123,7 +123,7 @@ impl Engine {
 
     fn compare_at(&mut self, mine: StateDigest) -> Result<(), Fatal> {
         let members = self.peers().len() + 1;
-        match self.rules.comparison.compare(mine, members) {
+        match self.cluster.comparison.compare(mine, members) {
             ComparisonResult::Same => Ok(()),
             ComparisonResult::Differs(_) => self.answer_difference(mine),
             ComparisonResult::Outvoted => {
@@ -135,23 +135,23 @@ impl Engine {
 
     /// Sends this node's state to all after a difference, once for each position.
     fn answer_difference(&mut self, mine: StateDigest) -> Result<(), Fatal> {
-        if self.rules.comparison.answered == mine.position {
+        if self.cluster.comparison.answered == mine.position {
             return Ok(());
         }
-        self.rules.comparison.answered = mine.position;
+        self.cluster.comparison.answered = mine.position;
         self.metrics.counters.digest_differences += 1;
         log::error!(
             "event=digests_differ index={} digest={} nodes={:?}",
             mine.position.index,
             mine.digest,
-            self.rules.comparison.differing,
+            self.cluster.comparison.differing,
         );
-        self.tell_all(mine)
+        self.broadcast_digest(mine)
     }
 
     /// The problem that STATUS shows after a difference.
     pub(in crate::engine) fn digest_trouble(&self) -> Option<String> {
-        if let Some(at) = self.rules.comparison.outvoted {
+        if let Some(at) = self.cluster.comparison.outvoted {
             return Some(format!(
                 "this node made something else of the log than the majority, up to index {}: nothing \
                  is placed or proposed here; stop it and start it once with --rejoin",
@@ -159,7 +159,7 @@ impl Engine {
             ));
         }
         let peers = self.peers();
-        let there = self.rules.comparison.differing.iter().filter(|id| peers.contains(id));
+        let there = self.cluster.comparison.differing.iter().filter(|id| peers.contains(id));
         let names: Vec<_> = there.map(|id| self.member_name(*id)).collect();
         (!names.is_empty()).then(|| {
             format!(

@@ -15,20 +15,20 @@ use crate::placed::LocalId;
 impl Engine {
     /// A client looks at the cluster's status, on this node or another one.
     pub(in crate::engine) fn looked_at(&mut self) {
-        self.metrics.spreading.looked_at(self.clock.now_ms);
+        self.metrics.latency.looked_at(self.clock.now_ms);
     }
 
     /// A sighting was taken in; `before` is the last row that had to be proposed before it.
     pub(in crate::engine) fn follow_edit(&mut self, before: Option<LocalId>) {
         if let Some(row) = self.outbound.outbox.last().filter(|row| Some(*row) != before) {
-            self.metrics.spreading.follow(row, self.clock.now_ms);
+            self.metrics.latency.follow(row, self.clock.now_ms);
         }
     }
 
     /// These rows are in the log.
     pub(in crate::engine) fn follow_landed(&mut self, rows: &[LocalId]) -> Result<(), Fatal> {
         let (index, peers) = (self.index.position().index, self.peers());
-        if self.metrics.spreading.landed(rows, index, &peers) {
+        if self.metrics.latency.landed(rows, index, &peers) {
             for peer in peers {
                 self.ask_peer(peer, FOLLOWS, PeerRequest::Placed { index })?;
             }
@@ -38,8 +38,8 @@ impl Engine {
     }
 
     /// Another node answered whether it has placed the edit.
-    pub(in crate::engine) fn follow_told(&mut self, from: NodeId, response: &PeerResponse) {
-        let asked = self.metrics.spreading.landed_index();
+    pub(in crate::engine) fn latency_response(&mut self, from: NodeId, response: &PeerResponse) {
+        let asked = self.metrics.latency.landed_index();
         if matches!(response, PeerResponse::Placed { index } if Some(*index) >= asked) {
             self.follow_until(Some(from));
         }
@@ -47,6 +47,6 @@ impl Engine {
 
     /// Another node has placed the edit or cannot be reached.
     pub(in crate::engine) fn follow_until(&mut self, peer: Option<NodeId>) {
-        self.metrics.spreading.placed_by(peer, self.clock.now_ms);
+        self.metrics.latency.placed_by(peer, self.clock.now_ms);
     }
 }

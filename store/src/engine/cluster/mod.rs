@@ -2,14 +2,13 @@
 //!
 //! Nodes send each other small requests (`peer_requests.rs`, `peer_exchange.rs`). They compare their digests
 //! (`compare.rs`) and clocks (`clocks.rs`), distribute a pause (`pause.rs`), and agree on the version of the rules
-//! (`raising.rs`) and on the removal of old versions (`retention.rs`).
+//! (`upgrade.rs`) and on the removal of old versions (`retention.rs`).
 
 mod clocks;
 mod compare;
 pub(super) mod comparison;
 mod latency;
 pub(super) mod latency_tracker;
-mod later;
 pub(super) mod leader_state;
 mod level_upgrade;
 mod pause;
@@ -20,12 +19,13 @@ pub mod peer_requests;
 mod peer_status;
 pub(super) mod peer_status_cache;
 mod quorum;
-mod raising;
 mod retention;
 pub(super) mod retention_schedule;
 pub(super) mod stall_detector;
 mod stalls;
 mod tick;
+mod unsupported;
+mod upgrade;
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
@@ -42,9 +42,9 @@ use crate::engine::clients::lock_clocks::LockClocks;
 /// The state of the work that the nodes do together.
 #[derive(Debug)]
 pub(super) struct ClusterState {
-    pub(super) raising: LevelUpgrade,
+    pub(super) upgrade: LevelUpgrade,
     /// The first entry that this version does not understand.
-    pub(super) later: Option<UnsupportedEntry>,
+    pub(super) unsupported: Option<UnsupportedEntry>,
     pub(super) retention: RetentionSchedule,
     pub(super) quorum: LeaderState,
     pub(super) lock_clocks: LockClocks,
@@ -55,8 +55,8 @@ impl ClusterState {
     /// `newest` is the highest level that this program knows, `applied` the last entry of the former run.
     pub(super) fn new(newest: Level, applied: LogIndex) -> Self {
         Self {
-            raising: LevelUpgrade::new(newest, applied),
-            later: None,
+            upgrade: LevelUpgrade::new(newest, applied),
+            unsupported: None,
             retention: RetentionSchedule::default(),
             quorum: LeaderState::default(),
             lock_clocks: LockClocks::default(),
@@ -71,6 +71,6 @@ pub(super) struct Metrics {
     pub(super) counters: Counters,
     /// The last applied and the last placed entry, as reported to the log.
     pub(super) reported: (LogIndex, LogIndex),
-    pub(super) overdue: StallDetector,
-    pub(super) spreading: LatencyTracker,
+    pub(super) stalls: StallDetector,
+    pub(super) latency: LatencyTracker,
 }

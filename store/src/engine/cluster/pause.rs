@@ -139,7 +139,7 @@ impl Engine {
             _ => format!("{} h ago", minutes / 60),
         };
         let (here, there) =
-            (self.outbound.outbox.len(), self.inbound.todo.len() + self.inbound.stuck.len());
+            (self.outbound.outbox.len(), self.inbound.unplaced.len() + self.inbound.stuck.len());
         Some(format!(
             "{PAUSED} {since} on {node}: {why}. Nothing is proposed or placed; {here} edits of this folder and {there} changes of \
              others wait. `pickbox resume` on {} ends it there, `pickbox resume --all` everywhere",

@@ -81,7 +81,7 @@ pub fn examples() -> Vec<Vec<u8>> {
 
 /// The response with the status of this node.
 #[must_use]
-pub fn vitals_letter(number: u64, vitals: NodeStatus) -> Vec<u8> {
+pub fn encode_node_status(number: u64, vitals: NodeStatus) -> Vec<u8> {
     let told = PeerResponse::NodeStatus(Box::new(vitals)).bounded();
     let message = PeerMessage::Tell { version: QUESTIONS_VERSION, number, told };
     // Encoding plain values does not fail; the receiver would drop an empty message.

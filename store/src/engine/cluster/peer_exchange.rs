@@ -18,18 +18,18 @@ impl Engine {
         question: PeerRequest,
     ) -> Result<(), Fatal> {
         let version = QUESTIONS_VERSION;
-        self.say(to, &PeerMessage::Ask { version, number, question })
+        self.send_to_peer(to, &PeerMessage::Ask { version, number, question })
     }
 
     /// Sends a response to another node.
-    pub(in crate::engine) fn tell_peer(
+    pub(in crate::engine) fn respond_to_peer(
         &mut self,
         to: NodeId,
         number: u64,
         told: PeerResponse,
     ) -> Result<(), Fatal> {
         let (version, told) = (QUESTIONS_VERSION, told.bounded());
-        self.say(to, &PeerMessage::Tell { version, number, told })
+        self.send_to_peer(to, &PeerMessage::Tell { version, number, told })
     }
 
     /// Answers the request of another node.
@@ -41,7 +41,7 @@ impl Engine {
         question: &PeerRequest,
     ) -> Result<(), Fatal> {
         if version != QUESTIONS_VERSION {
-            return self.tell_peer(from, number, PeerResponse::Unknown);
+            return self.respond_to_peer(from, number, PeerResponse::Unknown);
         }
         let told = match question {
             PeerRequest::Placed { index } => self.placed_for(from, number, *index)?,
@@ -66,7 +66,7 @@ impl Engine {
                 return Ok(());
             }
         };
-        self.tell_peer(from, number, told)
+        self.respond_to_peer(from, number, told)
     }
 
     /// Takes the response of another node.
@@ -83,15 +83,15 @@ impl Engine {
         }
         match told.bounded() {
             PeerResponse::Why(facts) => {
-                self.clients.barriers.whys.take_facts(from, number, *facts);
+                self.clients.barriers.path_reports.take_facts(from, number, *facts);
             }
             PeerResponse::NodeStatus(status) => {
-                self.clients.barriers.glances.take_status(from, status, self.clock.now_ms);
+                self.clients.barriers.peer_statuses.take_status(from, status, self.clock.now_ms);
             }
             PeerResponse::Lacks { contents } => self.lacks_answered(from, number, contents),
             PeerResponse::Ordered { at_ms } => self.clients.pause.known_by(from, at_ms),
             PeerResponse::FolderMode { mode } => self.close_folder_like(mode)?,
-            told if number == FOLLOWS => self.follow_told(from, &told),
+            told if number == FOLLOWS => self.latency_response(from, &told),
             told => {
                 let now_ms = self.clock.now_ms;
                 self.clients.barriers.waits.take_response(from, number, told, now_ms);

@@ -2,7 +2,7 @@
 //! Their answers are reused for a moment, so many clients cost no more than one.
 
 use crate::engine::cluster::peer_requests::PeerRequest;
-use crate::engine::cluster::peer_status_cache::GLANCES_MAX;
+use crate::engine::cluster::peer_status_cache::STATUS_REQUESTS_MAX;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::{Answer, Query, Request};
 use crate::engine::state::Engine;
@@ -15,39 +15,39 @@ impl Engine {
     ) -> Result<(), Fatal> {
         self.looked_at();
         let peers = self.peers();
-        self.clients.barriers.glances.keep_members(&peers);
+        self.clients.barriers.peer_statuses.keep_members(&peers);
         for peer in peers {
-            if self.clients.barriers.glances.ask(peer, self.clock.now_ms) {
+            if self.clients.barriers.peer_statuses.ask(peer, self.clock.now_ms) {
                 self.ask_peer(peer, 0, PeerRequest::NodeStatus)?;
             }
         }
-        self.clients.barriers.glances.push(request);
-        if self.clients.barriers.glances.len() > GLANCES_MAX {
-            return self.answer_glances();
+        self.clients.barriers.peer_statuses.push(request);
+        if self.clients.barriers.peer_statuses.len() > STATUS_REQUESTS_MAX {
+            return self.answer_status_requests();
         }
         Ok(())
     }
 
     /// Answers the waiting clients when the other nodes have answered or are late.
-    pub(in crate::engine) fn glances_turn(&mut self) -> Result<(), Fatal> {
-        if self.clients.barriers.glances.is_complete(self.clock.now_ms) {
-            return self.answer_glances();
+    pub(in crate::engine) fn peer_status_turn(&mut self) -> Result<(), Fatal> {
+        if self.clients.barriers.peer_statuses.is_complete(self.clock.now_ms) {
+            return self.answer_status_requests();
         }
         Ok(())
     }
 
-    fn answer_glances(&mut self) -> Result<(), Fatal> {
+    fn answer_status_requests(&mut self) -> Result<(), Fatal> {
         let mut status = self.store_status()?;
         let (peers, now_ms) = (self.peers(), self.clock.now_ms);
         let others: Vec<_> = peers
             .into_iter()
-            .map(|id| self.clients.barriers.glances.neighbour(id, now_ms))
+            .map(|id| self.clients.barriers.peer_statuses.neighbour(id, now_ms))
             .collect();
         status.alarms.extend(self.clock_alarm(&others));
-        for request in self.clients.barriers.glances.take_waiting() {
+        for request in self.clients.barriers.peer_statuses.take_waiting() {
             match request.query {
                 Query::RaiseLevel => self.raise_level(request, &others),
-                Query::CompareClocks => self.clocks_told(&others),
+                Query::CompareClocks => self.clocks_received(&others),
                 _ => (request.reply)(Answer::Cluster(Box::new(status.clone()), others.clone())),
             }
         }

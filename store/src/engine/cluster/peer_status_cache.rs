@@ -14,7 +14,7 @@ pub(in crate::engine) const ANSWER_MS: u64 = 1_000;
 /// A node that did not answer is asked again after this.
 pub(in crate::engine) const ASK_AGAIN_MS: u64 = 5_000;
 /// Clients that may wait for the other nodes; one more is answered with what is known.
-pub(in crate::engine) const GLANCES_MAX: usize = 64;
+pub(in crate::engine) const STATUS_REQUESTS_MAX: usize = 64;
 
 /// The status of one other node.
 #[derive(Debug, Default)]

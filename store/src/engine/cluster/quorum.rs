@@ -28,16 +28,16 @@ impl InFlight {
 impl Engine {
     /// The log has another leader, or none.
     pub(in crate::engine) fn leader_is(&mut self, leader: Option<NodeId>) {
-        self.rules.quorum.set(leader, self.clock.now_ms);
+        self.cluster.quorum.set(leader, self.clock.now_ms);
     }
 
     pub(in crate::engine) fn knows_leader(&self) -> bool {
-        self.rules.quorum.is_known()
+        self.cluster.quorum.is_known()
     }
 
     /// Whether no leader was known for so long.
     pub(in crate::engine) fn has_no_leader_for(&self, ms: u64) -> bool {
-        !self.knows_leader() && self.rules.quorum.lost_for_ms(self.clock.now_ms) >= ms
+        !self.knows_leader() && self.cluster.quorum.lost_for_ms(self.clock.now_ms) >= ms
     }
 
     fn refuse_unsent_writes(&mut self) {
@@ -68,8 +68,8 @@ impl Engine {
         if self.has_no_leader_for(REFUSED_AFTER_MS) {
             self.refuse_unsent_writes();
         }
-        self.ahead_tick();
-        let lost_for_ms = self.rules.quorum.lost_for_ms(self.clock.now_ms);
+        self.large_transactions_tick();
+        let lost_for_ms = self.cluster.quorum.lost_for_ms(self.clock.now_ms);
         if !self.awaits_quorum() || lost_for_ms < UNKNOWN_AFTER_MS {
             return;
         }

@@ -16,16 +16,16 @@ impl Engine {
     /// If this node leads and the time has come, finds the versions that were displaced too long before `wall_ms`, and
     /// the oldest ones of a list that is too long.
     pub(in crate::engine) fn retention_tick(&mut self, wall_ms: u64) -> Result<(), Fatal> {
-        if !self.rules.quorum.leads
+        if !self.cluster.quorum.leads
             || !self.is_live()
-            || self.clock.now_ms < self.rules.retention.next_ms
+            || self.clock.now_ms < self.cluster.retention.next_ms
         {
             return Ok(());
         }
-        self.rules.retention.next_ms = self.clock.now_ms + PRUNE_EVERY_MS;
+        self.cluster.retention.next_ms = self.clock.now_ms + PRUNE_EVERY_MS;
         let old = wall_ms.saturating_sub(HISTORY_KEPT_MS);
         let is_old = self.index.displaced_ms(0)?.is_some_and(|oldest| oldest < old);
-        let by_age = is_old && self.clock.now_ms < self.rules.retention.trusted_until;
+        let by_age = is_old && self.clock.now_ms < self.cluster.retention.trusted_until;
         if is_old && !by_age {
             self.ask_for_clocks()?;
         }
@@ -42,9 +42,9 @@ impl Engine {
         if let Some(before_ms) = before_ms
             && self.index.displaced_ms(last)?.is_some_and(|ms| ms < before_ms)
         {
-            self.rules.retention.next_ms = self.clock.now_ms + PRUNE_MORE_MS;
+            self.cluster.retention.next_ms = self.clock.now_ms + PRUNE_MORE_MS;
         }
-        self.rules.retention.before_ms = before_ms;
+        self.cluster.retention.before_ms = before_ms;
         Ok(())
     }
 
@@ -59,10 +59,10 @@ impl Engine {
     }
 
     /// The other members have reported their clocks.
-    pub(in crate::engine) fn clocks_told(&mut self, others: &[PeerReport]) {
+    pub(in crate::engine) fn clocks_received(&mut self, others: &[PeerReport]) {
         if self.is_clock_trusted(others) {
-            self.rules.retention.trusted_until = self.clock.now_ms + TRUST_MS;
-            self.rules.retention.next_ms = self.clock.now_ms;
+            self.cluster.retention.trusted_until = self.clock.now_ms + TRUST_MS;
+            self.cluster.retention.next_ms = self.clock.now_ms;
         } else if let Some(alarm) = self.clock_alarm(others) {
             log::warn!("event=nothing_forgotten why=\"{alarm}\"");
         }

@@ -13,30 +13,30 @@ use crate::placed::LocalId;
 
 impl Engine {
     /// Whether the list has to be checked without an event.
-    pub(in crate::engine) fn has_overdue(&self) -> bool {
-        self.metrics.overdue.is_waiting(self.placed_index())
+    pub(in crate::engine) fn has_unfinished_work(&self) -> bool {
+        self.metrics.stalls.is_waiting(self.placed_index())
     }
 
     /// Removes completed work from the list, and fills an empty list.
-    pub(in crate::engine) fn overdue_tick(&mut self) {
-        if self.clock.now_ms < self.metrics.overdue.next_ms {
+    pub(in crate::engine) fn stalls_tick(&mut self) {
+        if self.clock.now_ms < self.metrics.stalls.next_ms {
             return;
         }
-        let mut rows = std::mem::take(&mut self.metrics.overdue.rows);
+        let mut rows = std::mem::take(&mut self.metrics.stalls.rows);
         rows.retain(|id| self.is_undecided(*id));
-        self.metrics.overdue.rows = rows;
-        self.metrics.overdue.next_ms = self.clock.now_ms + SAMPLE_MS;
-        if !self.has_overdue() && self.has_scanned() {
-            self.metrics.overdue.since_ms = self.clock.now_ms;
-            self.metrics.overdue.rows = self.undecided_rows();
-            self.metrics.overdue.applied = self.index.position().index;
+        self.metrics.stalls.rows = rows;
+        self.metrics.stalls.next_ms = self.clock.now_ms + SAMPLE_MS;
+        if !self.has_unfinished_work() && self.has_scanned() {
+            self.metrics.stalls.since_ms = self.clock.now_ms;
+            self.metrics.stalls.rows = self.undecided_rows();
+            self.metrics.stalls.applied = self.index.position().index;
         }
     }
 
     /// The late work that STATUS shows. A file that a program keeps open is not late, since only the program can
     /// close it. Nor is one whose transfer is slow, as under `--bulk-rate`.
     pub(in crate::engine) fn late(&mut self) -> Result<Option<OverdueWork>, Fatal> {
-        let for_ms = self.clock.now_ms.saturating_sub(self.metrics.overdue.since_ms);
+        let for_ms = self.clock.now_ms.saturating_sub(self.metrics.stalls.since_ms);
         if for_ms < LATE_MS {
             return Ok(None);
         }
@@ -44,7 +44,7 @@ impl Engine {
         if !self.has_scanned() {
             return late(WorkKind::Scanning, None);
         }
-        for id in self.metrics.overdue.rows.clone() {
+        for id in self.metrics.stalls.rows.clone() {
             let is_sent =
                 self.contents.offers.contains_key(&id) && self.contents.transfers.is_sending(id);
             if !is_sent && matches!(self.flush_blocker(id)?, FlushBlocker::Undecided) {
@@ -55,8 +55,8 @@ impl Engine {
         let is_received = self.contents.transfers.is_receiving()
             && self.inbound.stuck.waits_only_for_contents()
             && self.may_place();
-        if self.metrics.overdue.applied > self.placed_index() && !is_received {
-            let detail = self.waits_words(self.metrics.overdue.applied)?;
+        if self.metrics.stalls.applied > self.placed_index() && !is_received {
+            let detail = self.waits_words(self.metrics.stalls.applied)?;
             return late(WorkKind::Placing, Some(detail));
         }
         Ok(None)

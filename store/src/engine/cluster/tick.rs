@@ -14,21 +14,21 @@ impl Engine {
         self.count_locks();
         self.compare_tick()?;
         self.retention_tick(self.wall_now_ms())?;
-        self.overdue_tick();
-        self.metrics.spreading.end_late(self.clock.now_ms);
+        self.stalls_tick();
+        self.metrics.latency.end_late(self.clock.now_ms);
         Ok(())
     }
 
     /// The time when the next tick is needed.
     pub(in crate::engine) fn cluster_deadline(&self) -> Option<u64> {
-        let ClusterState { retention, quorum, raising, lock_clocks, .. } = &self.rules;
+        let ClusterState { retention, quorum, upgrade, lock_clocks, .. } = &self.cluster;
         let now_ms = self.clock.now_ms;
-        let waits = self.has_sum_to_tell()
+        let waits = self.has_digest_to_send()
             || self.awaits_quorum()
-            || raising.waits_for_time()
+            || upgrade.waits_for_time()
             || self.clients.pause.waits_for_time();
         let prune = quorum.leads.then(|| retention.next_ms.max(now_ms + TICK_MS));
-        let sample = self.has_overdue().then_some(now_ms + SAMPLE_MS);
+        let sample = self.has_unfinished_work().then_some(now_ms + SAMPLE_MS);
         [self.next_tick(waits), prune, lock_clocks.due_ms(), sample].into_iter().flatten().min()
     }
 }

@@ -49,7 +49,7 @@ impl Engine {
             return Ok(true);
         }
         // Deletions are reported a little later than modes, and after a start much later. The disk already shows them.
-        let is_less = if is_opened { self.is_less_below(id)? } else { Some(false) };
+        let is_less = if is_opened { self.lacks_files_below(id)? } else { Some(false) };
         let is_less = is_less.unwrap_or_else(|| self.clock.now_ms < since_ms + OPENS_MS);
         if is_less {
             self.deletions.emptied.wait_until(self.clock.now_ms + LOOK_AGAIN_MS);
@@ -60,7 +60,7 @@ impl Engine {
 
     /// Whether a file that the log has below a directory is missing or replaced on the disk. `None` if the directory
     /// has too many files to check.
-    fn is_less_below(&mut self, id: LocalId) -> Result<Option<bool>, Fatal> {
+    fn lacks_files_below(&mut self, id: LocalId) -> Result<Option<bool>, Fatal> {
         if let Some(missing) = self.deletions.emptied.missing.get(&id).copied() {
             if self.is_missing(missing)? {
                 return Ok(Some(true));
@@ -96,7 +96,7 @@ impl Engine {
 
     /// Whether the deletion of a file below a directory is held.
     pub(in crate::engine) fn is_above_held(&mut self, id: LocalId) -> Result<bool, Fatal> {
-        let guard = &self.deletions.guard;
+        let guard = &self.deletions.held;
         let known = DeletionCounts { ever: guard.entered(), now: guard.held_count() };
         if self.deletions.emptied.held != known {
             let rows = guard.held().collect();
@@ -108,7 +108,7 @@ impl Engine {
 
     /// Whether a deletion below a directory is in progress, or a missing file there may be one.
     pub(in crate::engine) fn is_above_others(&mut self, id: LocalId) -> Result<bool, Fatal> {
-        let guard = &self.deletions.guard;
+        let guard = &self.deletions.held;
         let known = DeletionCounts {
             ever: guard.entered() + self.deletions.emptied.left(),
             now: guard.fresh_count() + guard.passed().len() + self.deletions.missing.len(),

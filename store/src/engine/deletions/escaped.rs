@@ -38,8 +38,8 @@ impl Engine {
         request: Request,
         choice: &HoldChoice,
     ) -> Result<(), Fatal> {
-        let rows = self.deletions.guard.chosen(choice, &self.name).unwrap_or_default();
-        let (restore, bytes) = self.restore_of(self.deletions.guard.escaped_with(&rows))?;
+        let rows = self.deletions.held.chosen(choice, &self.name).unwrap_or_default();
+        let (restore, bytes) = self.restore_of(self.deletions.held.escaped_with(&rows))?;
         let (answer, escaped) = (self.reject(choice)?, restore.steps.len());
         let (Answer::Decided { count }, 1..) = (answer.clone(), escaped) else {
             (request.reply)(answer);

@@ -96,7 +96,7 @@ impl HeldDeletions {
     }
 
     /// The watcher has reported all deletions that it knows.
-    pub(in crate::engine) fn calm(&mut self) {
+    pub(in crate::engine) fn end_gathering(&mut self) {
         self.gathering = false;
     }
 

@@ -27,16 +27,16 @@ impl Engine {
     pub(in crate::engine) fn vanished_for_good(&mut self, id: LocalId, row: &Placed) {
         match row.hold {
             Some(Hold::Approved) => self.outbound.outbox.insert(id),
-            Some(Hold::Held(note)) => self.deletions.guard.add_held(id, note),
-            None if self.deletions.guard.passed.contains(&id) => self.outbound.outbox.insert(id),
-            None => self.deletions.guard.add_fresh(id, self.clock.now_ms),
+            Some(Hold::Held(note)) => self.deletions.held.add_held(id, note),
+            None if self.deletions.held.passed.contains(&id) => self.outbound.outbox.insert(id),
+            None => self.deletions.held.add_fresh(id, self.clock.now_ms),
         }
     }
 
     /// Stores the inode of a deleted file, because it may turn up elsewhere.
     pub(in crate::engine) fn remember_gone(&mut self, id: LocalId, stat: &Stat) {
-        if stat.btime != Time::default() && self.deletions.guard.gone.len() < GONE_MAX {
-            self.deletions.guard.gone.insert(stat.ino, (id, stat.btime));
+        if stat.btime != Time::default() && self.deletions.held.gone.len() < GONE_MAX {
+            self.deletions.held.gone.insert(stat.ino, (id, stat.btime));
         }
     }
 
@@ -45,10 +45,10 @@ impl Engine {
         &mut self,
         stat: &Stat,
     ) -> Result<Option<(LocalId, Placed)>, Fatal> {
-        let Some((id, btime)) = self.deletions.guard.gone.get(&stat.ino).copied() else {
+        let Some((id, btime)) = self.deletions.held.gone.get(&stat.ino).copied() else {
             return Ok(None);
         };
-        if btime != stat.btime || !self.deletions.guard.fresh.contains(&id) {
+        if btime != stat.btime || !self.deletions.held.fresh.contains(&id) {
             return Ok(None);
         }
         Ok(self
@@ -64,7 +64,7 @@ impl Engine {
         let numbers = names.iter().filter_map(|name| {
             str::from_utf8(name.as_bytes()).ok()?.strip_prefix(NUMBER_FILE)?.parse().ok()
         });
-        self.deletions.guard.last = numbers.max().unwrap_or(0);
+        self.deletions.held.last = numbers.max().unwrap_or(0);
         Ok(())
     }
 
@@ -83,11 +83,11 @@ impl Engine {
 
     /// Holds deletions, and those that passed before but are not proposed yet.
     pub(in crate::engine) fn hold(&mut self, mut rows: BTreeSet<LocalId>) -> Result<(), Fatal> {
-        rows.extend(std::mem::take(&mut self.deletions.guard.passed));
+        rows.extend(std::mem::take(&mut self.deletions.held.passed));
         // If a proposal in flight fails, its deletions are weighed again.
         rows.retain(|id| !self.is_in_flight(*id));
-        let former = self.deletions.guard.last;
-        let note = self.deletions.guard.hold_for(self.clock.now_ms, wall_ms(&self.disk.folder));
+        let former = self.deletions.held.last;
+        let note = self.deletions.held.hold_for(self.clock.now_ms, wall_ms(&self.disk.folder));
         if note.number > former {
             self.remember_number(note.number)?;
         }
@@ -96,12 +96,12 @@ impl Engine {
             let Some(mut row) = self.row(id)? else { continue };
             row.hold = Some(Hold::Held(note));
             self.set_row(id, Some(&row))?;
-            self.deletions.guard.add_held(id, note);
+            self.deletions.held.add_held(id, note);
         }
-        if let Some(held) = self.deletions.guard.holds.get_mut(&note.number) {
-            held.escaped.extend(self.deletions.guard.escaped.take());
+        if let Some(held) = self.deletions.held.holds.get_mut(&note.number) {
+            held.escaped.extend(self.deletions.held.escaped.take());
         }
-        let rows = self.deletions.guard.holds.get(&note.number).map_or(0, |held| held.rows.len());
+        let rows = self.deletions.held.holds.get(&note.number).map_or(0, |held| held.rows.len());
         self.metrics.counters.holds += 1;
         log::error!("event=deletions_held hold={} count={rows}", self.hold_name(note.number));
         Ok(())
@@ -109,7 +109,7 @@ impl Engine {
 
     /// The name of the hold that has a row.
     pub(in crate::engine) fn hold_of(&self, id: LocalId) -> Option<String> {
-        self.deletions.guard.hold_of(id).map(|number| self.hold_name(number))
+        self.deletions.held.hold_of(id).map(|number| self.hold_name(number))
     }
 
     /// The name of a hold for people. It is unique in the cluster and begins with the node that has the hold.
@@ -119,10 +119,10 @@ impl Engine {
 
     /// All holds, the oldest first.
     pub(in crate::engine) fn holds(&mut self) -> Result<Vec<HoldLine>, Fatal> {
-        let numbers: Vec<u32> = self.deletions.guard.holds.keys().copied().collect();
+        let numbers: Vec<u32> = self.deletions.held.holds.keys().copied().collect();
         let mut lines = Vec::new();
         for number in numbers {
-            let Some(held) = self.deletions.guard.holds.get(&number) else { continue };
+            let Some(held) = self.deletions.held.holds.get(&number) else { continue };
             let (since_ms, rows) = (held.since_ms, held.rows.clone());
             let (mut files, mut directories, mut paths) = (0, 0, Vec::new());
             for id in &rows {
@@ -145,9 +145,9 @@ impl Engine {
 
     /// The number of held deletions and some of their paths, for the answer to `flush`.
     pub(in crate::engine) fn held_by_name(&mut self, most: usize) -> Result<PathSample, Fatal> {
-        let rows = self.deletions.guard.holds.values().flat_map(|held| &held.rows).copied();
+        let rows = self.deletions.held.holds.values().flat_map(|held| &held.rows).copied();
         let some: Vec<LocalId> = rows.take(most).collect();
-        let mut held = PathSample { count: self.deletions.guard.held_count(), paths: Vec::new() };
+        let mut held = PathSample { count: self.deletions.held.held_count(), paths: Vec::new() };
         for id in some {
             held.paths.extend(self.path_of_row(id)?);
         }
@@ -156,33 +156,33 @@ impl Engine {
 
     /// Proposes held deletions, as a person decided.
     pub(in crate::engine) fn approve(&mut self, choice: &HoldChoice) -> Result<Answer, Fatal> {
-        let rows = match self.deletions.guard.chosen(choice, &self.name) {
+        let rows = match self.deletions.held.chosen(choice, &self.name) {
             Ok(rows) => rows,
             Err(why) => return Ok(Answer::NoHold(why)),
         };
         let count = rows.len();
         for id in rows {
-            self.deletions.guard.forget(id);
+            self.deletions.held.forget(id);
             let Some(mut row) = self.row(id)? else { continue };
             row.hold = Some(Hold::Approved);
             self.set_row(id, Some(&row))?;
             self.settle(id)?;
         }
-        self.deletions.guard.breaker.forget();
+        self.deletions.held.breaker.forget();
         log::warn!("event=deletions_approved count={count}");
         Ok(Answer::Decided { count })
     }
 
     /// Places the files of held deletions again, as a person decided.
     pub(in crate::engine) fn reject(&mut self, choice: &HoldChoice) -> Result<Answer, Fatal> {
-        let rows = match self.deletions.guard.chosen(choice, &self.name) {
+        let rows = match self.deletions.held.chosen(choice, &self.name) {
             Ok(rows) => rows,
             Err(why) => return Ok(Answer::NoHold(why)),
         };
         let count = rows.len();
         let mut deepest_first = Vec::with_capacity(count);
         for id in rows {
-            self.deletions.guard.forget(id);
+            self.deletions.held.forget(id);
             if let Some(row) = self.row(id)? {
                 deepest_first.push((std::cmp::Reverse(self.depth(&row)?), id));
             }
@@ -192,7 +192,7 @@ impl Engine {
             // A file of the log without a row is placed.
             self.set_row(id, None)?;
         }
-        self.deletions.guard.breaker.forget();
+        self.deletions.held.breaker.forget();
         log::warn!("event=deletions_rejected count={count}");
         Ok(Answer::Decided { count })
     }

@@ -34,7 +34,7 @@ pub(super) const MISSING_MS: u64 = 500;
 #[derive(Debug)]
 pub(super) struct Deletions {
     pub(super) emptied: EmptiedDirectories,
-    pub(super) guard: HeldDeletions,
+    pub(super) held: HeldDeletions,
     pub(super) repositories: Repositories,
     /// Rows whose files left their place, and when they count as deleted.
     pub(super) missing: BTreeMap<LocalId, u64>,
@@ -44,7 +44,7 @@ impl Deletions {
     pub(super) fn new(rule: HoldRule) -> Self {
         Self {
             emptied: EmptiedDirectories::default(),
-            guard: HeldDeletions::by(rule),
+            held: HeldDeletions::by(rule),
             repositories: Repositories::default(),
             missing: BTreeMap::new(),
         }
@@ -59,7 +59,7 @@ impl Deletions {
     /// Whether any deletion waits for time only.
     fn waits_for_time(&self, now_ms: u64) -> bool {
         !self.missing.is_empty()
-            || self.guard.fresh_count() > 0
+            || self.held.fresh_count() > 0
             || self.emptied.waits_for_time(now_ms)
     }
 }

@@ -41,7 +41,7 @@ impl Engine {
             return self.vanished(id);
         }
         self.outbound.outbox.remove(id);
-        self.deletions.guard.forget(id);
+        self.deletions.held.forget(id);
         self.mark_missing(id);
         Ok(())
     }

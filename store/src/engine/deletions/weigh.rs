@@ -38,43 +38,43 @@ impl Engine {
     /// Passes the fresh deletions to the outbox, or holds them if they are too many.
     pub(in crate::engine) fn weigh_deletions(&mut self) -> Result<(), Fatal> {
         if !self.has_scanned()
-            || !self.deletions.guard.is_due(self.clock.now_ms)
+            || !self.deletions.held.is_due(self.clock.now_ms)
             || self.disk.standing == Standing::Gone
             || self.clients.pause.is_on()
-            || self.is_asking()
+            || self.awaits_adoption_decision()
             || self.looks_like_too_many()
         {
             return Ok(());
         }
-        let doubt = self.deletions.guard.doubt.take();
+        let doubt = self.deletions.held.doubt.take();
         let is_new = doubt.is_none();
         if let Some(doubt) = doubt {
             self.read_indexes_again(&doubt.work_trees);
         }
         self.recall_holds()?;
-        let fresh = self.deletions.guard.fresh.clone();
+        let fresh = self.deletions.held.fresh.clone();
         let gone = self.gone_files(&fresh)?;
         let surviving_copies = self.surviving_copies(&gone)?;
         let size = self.folder_size();
-        let mut breaker = self.deletions.guard.breaker.clone();
+        let mut breaker = self.deletions.held.breaker.clone();
         let verdict = breaker.weigh(
-            self.deletions.guard.rule,
+            self.deletions.held.rule,
             size,
             &data_loss::lost(&gone, &surviving_copies),
         );
         if verdict == Verdict::Hold && is_new {
             let (now, work_trees) = (self.clock.now_ms, self.work_trees_of_fresh()?);
-            self.deletions.guard.doubt =
+            self.deletions.held.doubt =
                 Some(DeletionReview { since_ms: now, busy_ms: now, work_trees });
             return Ok(());
         }
-        self.deletions.guard.breaker = breaker;
-        self.deletions.guard.fresh.clear();
-        self.deletions.guard.gone.clear();
+        self.deletions.held.breaker = breaker;
+        self.deletions.held.fresh.clear();
+        self.deletions.held.gone.clear();
         match verdict {
             Verdict::Pass => {
                 for id in fresh {
-                    self.deletions.guard.pass(id);
+                    self.deletions.held.pass(id);
                     self.outbound.outbox.insert(id);
                 }
                 Ok(())
@@ -86,21 +86,21 @@ impl Engine {
     /// Counts the undecided holds of the last run in the window of the breaker. After a restart during an accident,
     /// further deletions belong to it.
     fn recall_holds(&mut self) -> Result<(), Fatal> {
-        if self.deletions.guard.has_recalled {
+        if self.deletions.held.has_recalled {
             return Ok(());
         }
-        let held = self.deletions.guard.recall(self.clock.now_ms, wall_ms(&self.disk.folder));
+        let held = self.deletions.held.recall(self.clock.now_ms, wall_ms(&self.disk.folder));
         let gone = self.gone_files(&held.into_iter().collect())?;
         let ids: Vec<FileId> = gone.iter().map(|gone| gone.id).collect();
         let size = self.folder_size();
         // They are held already, so the verdict does not matter.
-        let _ = self.deletions.guard.breaker.weigh(self.deletions.guard.rule, size, &ids);
+        let _ = self.deletions.held.breaker.weigh(self.deletions.held.rule, size, &ids);
         Ok(())
     }
 
     /// Whether deletions that look like too many have to wait, because files that make up for them may still come.
     fn looks_like_too_many(&mut self) -> bool {
-        let Some(mut doubt) = self.deletions.guard.doubt.take() else { return false };
+        let Some(mut doubt) = self.deletions.held.doubt.take() else { return false };
         let (now, waited_ms) =
             (self.clock.now_ms, self.clock.now_ms.saturating_sub(doubt.since_ms));
         // The outbox does not count: files may wait there because of these deletions.
@@ -111,7 +111,7 @@ impl Engine {
             doubt.busy_ms = now;
         }
         let is_quiet = now.saturating_sub(doubt.busy_ms) >= QUIET_MS;
-        self.deletions.guard.doubt = Some(doubt);
+        self.deletions.held.doubt = Some(doubt);
         is_busy || !is_quiet
     }
 
@@ -143,7 +143,7 @@ impl Engine {
                 if living == count {
                     break;
                 }
-                living += usize::from(self.lives_on(id, content)?);
+                living += usize::from(self.still_has_content(id, content)?);
             }
             surviving_copies.insert(content, living);
         }
@@ -152,7 +152,7 @@ impl Engine {
 
     /// Whether a file of the log still has its content, as far as this node knows: it is unchanged here, or not placed
     /// yet.
-    fn lives_on(&mut self, id: FileId, content: ContentId) -> Result<bool, Fatal> {
+    fn still_has_content(&mut self, id: FileId, content: ContentId) -> Result<bool, Fatal> {
         let Some(local) = self.row_of(id)? else { return Ok(true) };
         let Some(row) = self.row(local)? else { return Ok(true) };
         Ok(row.seen.is_some() && row.content() == Some(content))

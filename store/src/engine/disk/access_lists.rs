@@ -143,7 +143,7 @@ impl Engine {
         let Some(mut row) = self.row(id)? else { return Ok(()) };
         let Some(seen) = row.seen.take() else { return Ok(()) };
         let at = (row.parent, &row.name);
-        let Some(attached) = self.look_at_attached(at, &seen.stat, Some(&seen)) else {
+        let Some(attached) = self.read_attributes(at, &seen.stat, Some(&seen)) else {
             return Ok(());
         };
         // Another file may have the name by now: its list is not for this content. The watcher will report it.

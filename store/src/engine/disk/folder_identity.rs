@@ -35,7 +35,7 @@ pub enum FolderRule {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::engine) struct FolderOptions {
     pub(in crate::engine) folder: FolderRule,
-    pub(in crate::engine) brought: ExistingFilesPolicy,
+    pub(in crate::engine) existing_files: ExistingFilesPolicy,
 }
 
 /// The identity of the root directory, as stored in the index.
@@ -156,13 +156,18 @@ pub(in crate::engine) fn check(
             adoption::note(index, Claim::Former, ExistingFilesPolicy::Merge, wall_time(folder))?;
         }
         Standing::First => {
-            adoption::note(index, Claim::Brought, options.brought, wall_time(folder))?;
+            adoption::note(index, Claim::ExistingFiles, options.existing_files, wall_time(folder))?;
         }
         // By `--accept-folder` the operator has decided already.
         Standing::Anew => {
-            adoption::note(index, Claim::Brought, ExistingFilesPolicy::Merge, wall_time(folder))?;
+            adoption::note(
+                index,
+                Claim::ExistingFiles,
+                ExistingFilesPolicy::Merge,
+                wall_time(folder),
+            )?;
         }
-        Standing::Known | Standing::Gone => adoption::decide(index, options.brought)?,
+        Standing::Known | Standing::Gone => adoption::decide(index, options.existing_files)?,
     }
     let marked = is_marked || is_marked_now(folder, &ours);
     // On an overlay file system, setting the mark copies the directory up and changes its inode.

@@ -6,8 +6,8 @@ use crate::engine::state::Engine;
 
 impl Engine {
     /// Whether this node cannot follow the log: its tree differs from the majority's, or the log needs a later version.
-    pub(in crate::engine) fn is_behind_for_good(&self) -> bool {
-        self.rules.comparison.is_outvoted() || self.rules.later.is_some()
+    pub(in crate::engine) fn cannot_follow_log(&self) -> bool {
+        self.cluster.comparison.is_outvoted() || self.cluster.unsupported.is_some()
     }
 
     /// Whether files of the log may be placed into the folder. A folder that is new to this node is scanned first:
@@ -16,9 +16,11 @@ impl Engine {
         match self.disk.standing {
             Standing::Gone => false,
             _ if self.clients.pause.is_on() => false,
-            _ if self.is_behind_for_good() => false,
+            _ if self.cannot_follow_log() => false,
             _ if self.disk.mode != FolderMode::Settled => false,
-            _ if self.lifecycle.adoption.is_some() => self.has_scanned() && !self.is_asking(),
+            _ if self.lifecycle.adoption.is_some() => {
+                self.has_scanned() && !self.awaits_adoption_decision()
+            }
             _ => self.is_live(),
         }
     }
@@ -50,7 +52,7 @@ impl Engine {
             log::warn!("event=root_back action=\"the folder is walked\"");
             self.disk.standing = Standing::Known;
             // No deletion is weighed before that walk is over.
-            self.deletions.guard.walk_started();
+            self.deletions.held.walk_started();
         }
     }
 

@@ -13,7 +13,7 @@ impl Engine {
         // Each call retries the writes that the disk refused.
         let short = self.disk.space.is_too_little(free)
             || self.write_journal().is_err()
-            || !self.is_noted()
+            || !self.is_journal_written()
             || !self.fits_incoming();
         if short != self.disk.space.is_short() {
             let Room { bytes, files } = free;
@@ -40,7 +40,7 @@ impl Engine {
             bytes: space.map_or(u64::MAX, |space| space.bytes_left()),
             files: space.map_or(u64::MAX, |space| space.files_left()),
         };
-        if !self.disk.state.is_one()
+        if !self.disk.state.shares_file_system()
             && let Ok(of_index) = self.disk.state.dir().and_then(|dir| folder::Space::of(&dir))
         {
             room.bytes = room.bytes.min(of_index.bytes_left());
@@ -49,13 +49,13 @@ impl Engine {
         #[cfg(test)]
         let room = Room {
             bytes: self.disk.space.told.unwrap_or(room.bytes),
-            files: self.disk.space.told_files.unwrap_or(room.files),
+            files: self.disk.space.fake_free_files.unwrap_or(room.files),
         };
         room
     }
 
     /// Whether the engine pauses for want of space, as of the last check.
-    pub(in crate::engine) fn rests(&self) -> bool {
+    pub(in crate::engine) fn waits_for_space(&self) -> bool {
         self.disk.space.is_short()
     }
 
@@ -71,7 +71,7 @@ impl Engine {
 
     /// Whether all notes are written to the journal.
     #[must_use]
-    pub fn is_noted(&self) -> bool {
+    pub fn is_journal_written(&self) -> bool {
         self.journal.buffer.is_empty()
     }
 
@@ -89,7 +89,7 @@ impl Engine {
     }
 
     /// Whether one more line about errors of files may be logged.
-    pub(in crate::engine) fn may_say(&mut self) -> bool {
+    pub(in crate::engine) fn may_log(&mut self) -> bool {
         self.disk.space.log_limiter.may_log(self.clock.now_ms)
     }
 }

@@ -36,7 +36,7 @@ pub(in crate::engine) struct Space {
     #[cfg(test)]
     pub(in crate::engine) told: Option<u64>,
     #[cfg(test)]
-    pub(in crate::engine) told_files: Option<u64>,
+    pub(in crate::engine) fake_free_files: Option<u64>,
     /// Whether a test makes staging refuse small contents.
     #[cfg(test)]
     pub(in crate::engine) refuses: bool,

@@ -113,7 +113,7 @@ impl StateDir {
     }
 
     /// Whether it is on one file system with the folder.
-    pub(in crate::engine) fn is_one(&self) -> bool {
+    pub(in crate::engine) fn shares_file_system(&self) -> bool {
         self.near.is_none()
     }
 

@@ -30,16 +30,16 @@ impl Engine {
     }
 
     pub(in crate::engine) fn apply_entry(&mut self, entry: &Entry) -> Result<(), Fatal> {
-        if self.is_for_later(entry) {
+        if self.needs_newer_version(entry) {
             return Ok(());
         }
         let (begun, level) = (clock::now(), self.index.level());
         let Applied { position, what } = self.index.apply(entry)?;
         self.metrics.counters.applied.record(clock::now().saturating_duration_since(begun));
         self.lifecycle.index_changed = true;
-        self.note_sum();
+        self.note_digest();
         if self.is_live() {
-            self.inbound.todo.begin(position.index);
+            self.inbound.unplaced.begin(position.index);
         }
         self.lifecycle.bytes_since_checkpoint += entry_bytes(entry);
         self.count_applied(entry_bytes(entry));
@@ -189,7 +189,7 @@ impl Engine {
         self.rules_touched(change, touched)?;
         for touch in touched {
             self.keep_unplaced(touch);
-            self.let_go_of(touch)?;
+            self.release_superseded(touch)?;
             // An operation that lost a conflict touches the winner too, with other contents.
             if let Some(after) = &touch.after
                 && let Some(data) = change.ops.get(touch.op).and_then(|op| op.bytes_of(&after.body))
@@ -198,11 +198,11 @@ impl Engine {
             }
             // A file that waits with an older version is placed as the newer one, so it moves to the newer one's place
             // in the queue: a ref of git must not appear before the objects it names.
-            self.inbound.todo.renew(touch.id);
+            self.inbound.unplaced.renew(touch.id);
             self.inbound.stuck.renew(touch.id);
             match self.row_of(touch.id)? {
                 Some(local) => {
-                    if !self.inbound.todo.has_turn(touch.id)
+                    if !self.inbound.unplaced.has_turn(touch.id)
                         && self.inbound.stuck.get(touch.id).is_none()
                     {
                         self.link_is_placed(touch.id);
@@ -210,12 +210,12 @@ impl Engine {
                     self.settle(local)?;
                     self.link_is_turned(touch)?;
                 }
-                None if touch.after.is_some() => self.inbound.todo.insert(touch.id),
+                None if touch.after.is_some() => self.inbound.unplaced.insert(touch.id),
                 None => {
-                    self.inbound.todo.remove(touch.id);
+                    self.inbound.unplaced.remove(touch.id);
                     let left = self.inbound.stuck.remove(touch.id);
-                    self.is_left(left);
-                    self.comes_in(touch.id, None)?;
+                    self.release_unwanted(left);
+                    self.note_content_wait(touch.id, None)?;
                 }
             }
         }

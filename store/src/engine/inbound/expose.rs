@@ -60,7 +60,7 @@ impl Engine {
             return Err(WaitReason::Undecided.into());
         };
         let dir = self.dir_step(parent)?;
-        self.deletions.guard.forget(local);
+        self.deletions.held.forget(local);
         self.expose_new(local, (parent, &dir), id, &record)
     }
 

@@ -59,7 +59,7 @@ impl Engine {
     /// Notes that the log changed a link: this disk has the old one until the link is placed.
     pub(in crate::engine) fn link_is_turned(&mut self, touch: &Touched) -> Result<(), Fatal> {
         let is_link = |record: &Record| matches!(record.body, Body::Symlink { .. });
-        if touch.after.as_ref().is_some_and(is_link) && self.inbound.todo.has_turn(touch.id) {
+        if touch.after.as_ref().is_some_and(is_link) && self.inbound.unplaced.has_turn(touch.id) {
             self.link_waits_in(touch.id, Some(&WaitReason::Later))?;
         }
         Ok(())
@@ -71,7 +71,7 @@ impl Engine {
     }
 
     /// Whether a row in the outbox deletes what a link of the log still leads to.
-    pub(in crate::engine) fn is_led_to(&mut self, id: LocalId) -> Result<bool, Fatal> {
+    pub(in crate::engine) fn deletes_link_target(&mut self, id: LocalId) -> Result<bool, Fatal> {
         if self.inbound.links.out.is_empty() || self.row(id)?.is_none_or(|row| row.seen.is_some()) {
             return Ok(false);
         }
@@ -80,7 +80,7 @@ impl Engine {
     }
 
     /// Whether the log has deleted what a link on this disk still leads to.
-    pub(in crate::engine) fn is_led_to_here(&mut self, id: FileId) -> Result<bool, Fatal> {
+    pub(in crate::engine) fn is_deleted_link_target(&mut self, id: FileId) -> Result<bool, Fatal> {
         if self.inbound.links.coming.is_empty() || self.index.record(id)?.is_some() {
             return Ok(false);
         }

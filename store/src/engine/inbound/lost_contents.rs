@@ -123,8 +123,8 @@ impl Engine {
             || self.is_in_flight(local)
             || self.contents.offers.contains_key(&local)
             || self.deletions.missing.contains_key(&local)
-            || self.deletions.guard.waits(local)
-            || self.deletions.guard.is_held(local)
+            || self.deletions.held.waits(local)
+            || self.deletions.held.is_held(local)
             || self.outbound.refused_rows.contains(&local);
         Ok(row.content() == Some(content) || is_unread || is_open)
     }
@@ -138,7 +138,7 @@ impl Engine {
                 if content_of(Some(&record)) != Some(content) {
                     continue;
                 }
-                let goes_on = self.goes_on_with_older(id)?;
+                let goes_on = self.keep_local_version(id)?;
                 if !goes_on && rounds < LAST_ROUNDS {
                     continue;
                 }
@@ -168,7 +168,7 @@ impl Engine {
     }
 
     /// Makes the version on this disk the next one of its file; false if there is none.
-    fn goes_on_with_older(&mut self, id: FileId) -> Result<bool, Fatal> {
+    fn keep_local_version(&mut self, id: FileId) -> Result<bool, Fatal> {
         let Some(local) = self.row_of(id)? else { return Ok(false) };
         let Some(mut row) = self.row(local)? else { return Ok(false) };
         let (Some(base), Some(record)) = (&mut row.base, self.index.record(id)?) else {

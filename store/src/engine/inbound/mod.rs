@@ -45,7 +45,7 @@ use crate::reconcile::Base;
 /// Files on their way from the log to the folder.
 #[derive(Debug, Default)]
 pub(super) struct Inbound {
-    pub(super) todo: Unplaced,
+    pub(super) unplaced: Unplaced,
     pub(super) stuck: Stuck,
     pub(super) incoming: Incoming,
     /// Rows in quarantine, and since when, in milliseconds of this run.

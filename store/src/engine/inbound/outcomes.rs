@@ -56,7 +56,7 @@ impl Engine {
     pub(super) fn settle_landed(&mut self) -> Result<(), Fatal> {
         let LandedRows { whole: landed, names } = std::mem::take(&mut self.outbound.landed_rows);
         self.clients.barriers.flushes.landed(&landed, self.outbound.last_serial);
-        self.metrics.overdue.landed(&landed);
+        self.metrics.stalls.landed(&landed);
         self.follow_landed(&landed)?;
         for id in landed {
             self.contents.held.remove(&id);
@@ -83,7 +83,7 @@ impl Engine {
             (OperationKind::Delete, _) => {
                 // Another change won over the deletion: the file comes back as if it had never been here.
                 if let Some(base) = row.base.take() {
-                    self.inbound.todo.insert(base.id);
+                    self.inbound.unplaced.insert(base.id);
                 }
             }
             (OperationKind::Content, Outcome::Done(file) | Outcome::Merged(file)) => {
@@ -93,7 +93,7 @@ impl Engine {
                 return self.link_to(id, row, facts, *copy);
             }
             (OperationKind::Content, Outcome::History { winner }) => {
-                self.give_way(&mut row, facts, *winner)?;
+                self.yield_to_winner(&mut row, facts, *winner)?;
             }
             (OperationKind::Content, Outcome::Refused(reason)) => {
                 return self.refused_row(id, &row, *reason);
@@ -117,7 +117,7 @@ impl Engine {
     }
 
     /// The log put the version of a row into history: the file here is replaced by the version that won.
-    fn give_way(
+    fn yield_to_winner(
         &mut self,
         row: &mut Placed,
         facts: &DiskFacts,
@@ -157,7 +157,7 @@ impl Engine {
             }
             return self.set_row(id, Some(&row));
         }
-        if self.is_second_of(id, &row, &record, file)? {
+        if self.is_duplicate_row(id, &row, &record, file)? {
             let view =
                 View { body, attributes: facts.attributes.clone(), place: place_in_log(&record) };
             row.base = Some(Base { id: file, view, version: record.version });
@@ -185,7 +185,7 @@ impl Engine {
         let place = self.place_of_facts(facts)?;
         let view = View { body, attributes: facts.attributes.clone(), place };
         row.base = Some(Base { id: file, view, version: record.version });
-        self.inbound.todo.remove(file);
+        self.inbound.unplaced.remove(file);
         self.set_row(id, Some(&row))?;
         if let Some((other, other_row)) = displaced {
             self.set_row(other, Some(&other_row))?;
@@ -197,7 +197,7 @@ impl Engine {
 
     /// Whether a file became one with another row that stands where the log has the file, while this one is elsewhere:
     /// in a directory that the log has deleted, at whose path it has another directory.
-    fn is_second_of(
+    fn is_duplicate_row(
         &mut self,
         id: LocalId,
         row: &Placed,
@@ -237,18 +237,22 @@ impl Engine {
     }
 
     /// Gives the file of a row that is gone to the new one at its name: replacing a file keeps its identity.
-    pub(in crate::engine) fn inherit(&mut self, heir: LocalId, gone: LocalId) -> Result<(), Fatal> {
+    pub(in crate::engine) fn inherit(
+        &mut self,
+        successor: LocalId,
+        gone: LocalId,
+    ) -> Result<(), Fatal> {
         let Some(mut former) = self.row(gone)? else { return Ok(()) };
         let Some(base) = former.base.take() else { return Ok(()) };
         let file = base.id;
         self.set_row(gone, Some(&former))?;
-        if let Some(mut row) = self.row(heir)? {
+        if let Some(mut row) = self.row(successor)? {
             row.base = Some(base);
-            self.set_row(heir, Some(&row))?;
+            self.set_row(successor, Some(&row))?;
         }
-        self.take_over(gone, heir)?;
-        self.inbound.todo.remove(file);
-        self.settle(heir)
+        self.take_over(gone, successor)?;
+        self.inbound.unplaced.remove(file);
+        self.settle(successor)
     }
 
     /// Moves all rows below a directory into another one, and removes the first.

@@ -44,13 +44,14 @@ impl Engine {
             return Ok(());
         }
         self.place_later(PLACED_PER_TURN_MAX)?;
-        for (count, id) in self.inbound.todo.first(PLACED_PER_TURN_MAX).into_iter().enumerate() {
+        for (count, id) in self.inbound.unplaced.first(PLACED_PER_TURN_MAX).into_iter().enumerate()
+        {
             // The check writes the journal too. A new file does that itself, with its intent.
             let is_checked = count % NEW_FILES_PER_CHECK == 0 || self.row_of(id)?.is_some();
             if is_checked && self.is_short_of_space() {
                 return Ok(());
             }
-            self.inbound.todo.take(id);
+            self.inbound.unplaced.take(id);
             self.try_place(id)?;
         }
         self.flush_journal()
@@ -59,7 +60,7 @@ impl Engine {
     /// Whether files of applied entries must be placed before more entries are applied. Otherwise their contents
     /// outgrow the memory and take a detour over staging.
     pub(in crate::engine) fn has_backlog(&self) -> bool {
-        self.inbound.todo.len() >= PLACED_PER_TURN_MAX
+        self.inbound.unplaced.len() >= PLACED_PER_TURN_MAX
             && self.inbound.incoming.total >= BACKLOG_BYTES
             && self.may_place()
     }
@@ -111,7 +112,7 @@ impl Engine {
             }
             self.try_place(id)?;
             if self.inbound.stuck.get(id) == Some(&WaitReason::Later)
-                && !self.inbound.todo.has_turn(id)
+                && !self.inbound.unplaced.has_turn(id)
             {
                 // All behind it have to wait too.
                 break;
@@ -141,7 +142,7 @@ impl Engine {
     }
 
     fn try_place(&mut self, id: FileId) -> Result<(), Fatal> {
-        if self.inbound.todo.has_turn(id) {
+        if self.inbound.unplaced.has_turn(id) {
             // It changed while it waited, so it is placed after earlier changes.
             return Ok(());
         }
@@ -153,12 +154,12 @@ impl Engine {
             Err(refused @ WaitReason::Blocked(_)) => or_waits(self.place_in_closed(id, refused))?,
             placed => placed,
         };
-        self.comes_in(id, placed.as_ref().err())?;
+        self.note_content_wait(id, placed.as_ref().err())?;
         match placed {
             Ok(()) => {
                 let left = self.inbound.stuck.remove(id);
-                self.is_left(left);
-                self.inbound.todo.done(id);
+                self.release_unwanted(left);
+                self.inbound.unplaced.done(id);
                 self.inbound.incoming.remove(id);
             }
             Err(why) => {
@@ -167,15 +168,15 @@ impl Engine {
                     && self.inbound.stuck.get(id) != Some(&why)
                 {
                     self.metrics.counters.blocked += 1;
-                    if self.may_say() {
+                    if self.may_log() {
                         // The error may name a file in staging. Users need the path in the folder.
                         let path = self.path_of_file(Some(id))?;
                         log::info!("event=blocked path=\"{path}\" error=\"{error}\"");
                     }
                 }
-                self.inbound.todo.waits(id);
+                self.inbound.unplaced.waits(id);
                 let left = self.inbound.stuck.insert(id, why);
-                self.is_left(left);
+                self.release_unwanted(left);
             }
         }
         Ok(())
@@ -190,12 +191,12 @@ impl Engine {
             (None, None) => Ok(()),
             (None, Some(local)) => self.take_away(local),
             (Some(record), None) => self.place_new(id, &record),
-            (Some(record), Some(local)) => self.bring(local, id, &record),
+            (Some(record), Some(local)) => self.update_file(local, id, &record),
         }
     }
 
     /// Brings a file that is on this disk to the agreed version.
-    fn bring(&mut self, local: LocalId, id: FileId, record: &Record) -> Placing<()> {
+    fn update_file(&mut self, local: LocalId, id: FileId, record: &Record) -> Placing<()> {
         if local == LocalId::ROOT {
             return Ok(());
         }
@@ -214,7 +215,7 @@ impl Engine {
         let agreed = self.agreed_of(record);
         match reconcile(Some(&agreed), row.base.as_ref(), actual.as_ref()) {
             Decision::Place(parts) if row.seen.is_some() => {
-                self.bring_parts(local, id, record, parts)
+                self.update_parts(local, id, record, parts)
             }
             Decision::Place(_) => {
                 // It vanished here while it was changed elsewhere: it comes back.
@@ -251,7 +252,7 @@ impl Engine {
         }
     }
 
-    fn bring_parts(
+    fn update_parts(
         &mut self,
         local: LocalId,
         id: FileId,
@@ -293,7 +294,7 @@ impl Engine {
         }
         for id in missing.into_iter().rev() {
             match self.row_of(id)? {
-                Some(local) if self.deletions.guard.is_held(local) => self.revive(local, id)?,
+                Some(local) if self.deletions.held.is_held(local) => self.revive(local, id)?,
                 _ => self.place_file(id)?,
             }
         }
@@ -325,7 +326,7 @@ impl Engine {
                     if row.parent == LocalId::QUARANTINE =>
                 {
                     // The watcher does not list quarantine: the directory goes back into the folder, as a new one.
-                    self.surface(local, row)?;
+                    self.return_to_folder(local, row)?;
                     Ok(())
                 }
                 Err(error @ FolderError::NotEmpty(_)) => {

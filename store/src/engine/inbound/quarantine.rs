@@ -60,7 +60,7 @@ impl Engine {
     pub(in crate::engine) fn keep_in_history(&mut self, name: &Name, content: ContentId) -> bool {
         let kept = self.disk.history.keep(&self.disk.staging, name, content);
         if let Err(error) = &kept
-            && self.may_say()
+            && self.may_log()
         {
             log::warn!("event=history_failed content={content} error=\"{error}\"");
         }
@@ -86,7 +86,7 @@ impl Engine {
         if let Err(error) =
             self.disk.staging.rename_no_replace(name, &self.disk.quarantine, &row.name)
         {
-            if self.may_say() {
+            if self.may_log() {
                 log::warn!("event=quarantine_failed error=\"{error}\"");
             }
             if let Some(seen) = row.seen.filter(|_| !matches!(error, FolderError::Absent(_))) {
@@ -175,7 +175,7 @@ impl Engine {
         {
             // Its content is read after it is back in its place.
             if self.is_overdue(&row) {
-                self.inbound.todo.insert(base.id);
+                self.inbound.unplaced.insert(base.id);
             }
             return Ok(());
         }
@@ -197,7 +197,7 @@ impl Engine {
             return if self.is_overdue(&row) { self.settle_aside(id, &row) } else { Ok(()) };
         }
         if row.base.is_none() && !self.is_seen_known(&row)? {
-            return self.surface(id, row);
+            return self.return_to_folder(id, row);
         }
         if self.is_edit(&row)? {
             self.outbound.outbox.insert(id);
@@ -216,7 +216,7 @@ impl Engine {
 
     /// Whether a file waits for its name but is not queued to be placed. Its record is looked up then.
     fn is_overdue(&self, row: &Placed) -> bool {
-        row.base.as_ref().is_some_and(|base| self.inbound.todo.since_of(base.id).is_none())
+        row.base.as_ref().is_some_and(|base| self.inbound.unplaced.since_of(base.id).is_none())
     }
 
     /// Settles a row that waits for its name, as the one that stands for its file: another row may have done so, and be
@@ -268,7 +268,7 @@ impl Engine {
             _ => self.disk.quarantine.unlink(&row.name),
         };
         if let Err(error) = done {
-            if self.may_say() {
+            if self.may_log() {
                 log::warn!("event=history_failed name=\"{}\" error=\"{error}\"", row.name);
             }
             return Ok(());
@@ -300,7 +300,7 @@ impl Engine {
                 Err(_) => return Ok(()),
             },
             // A program put a pipe where a file was about to be placed.
-            Kind::Special => return self.surface(id, row),
+            Kind::Special => return self.return_to_folder(id, row),
             Kind::Directory => return Ok(()),
         };
         row.seen = Some(self.seen(stat, Some(body), row.seen.as_ref()));
@@ -328,7 +328,7 @@ impl Engine {
             self.set_row(id, Some(&row))?;
             return self.settle(id);
         }
-        self.surface(id, row)
+        self.return_to_folder(id, row)
     }
 
     /// Settles a directory in quarantine. It waits until its name is free, unless another directory stands for its file
@@ -343,7 +343,7 @@ impl Engine {
         }
         let into = match into {
             Some(into) if into != id && self.is_directory(into)? => into,
-            _ => return self.surface(id, row),
+            _ => return self.return_to_folder(id, row),
         };
         let (Ok(from), Ok(to)) = (self.disk.quarantine.open_dir(&row.name), self.dir(into)) else {
             return Ok(());
@@ -417,7 +417,11 @@ impl Engine {
     }
 
     /// Moves a displaced file back into the folder, as a new one under a name of its own.
-    pub(in crate::engine) fn surface(&mut self, id: LocalId, mut row: Placed) -> Result<(), Fatal> {
+    pub(in crate::engine) fn return_to_folder(
+        &mut self,
+        id: LocalId,
+        mut row: Placed,
+    ) -> Result<(), Fatal> {
         let place = row.base.take().map(|base| base.view.place);
         let (parent, name) = match place {
             Some(Place { parent: Some(parent), name }) => {

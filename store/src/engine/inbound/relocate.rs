@@ -42,7 +42,7 @@ impl Engine {
                 Err(WaitReason::Undecided.into())
             };
         };
-        if self.outbound.outbox.contains(other) || self.deletions.guard.waits(other) {
+        if self.outbound.outbox.contains(other) || self.deletions.held.waits(other) {
             return Err(WaitReason::Undecided.into());
         }
         if row.seen.is_none() {
@@ -54,7 +54,7 @@ impl Engine {
             // The log has it at another path: it waits in quarantine until it is placed there.
             let id = base.id;
             self.evict(other, row)?;
-            self.inbound.todo.insert(id);
+            self.inbound.unplaced.insert(id);
             return Ok(None);
         }
         if both_directories {
@@ -118,7 +118,7 @@ impl Engine {
         let parent = self.directory(record.parent)?;
         let to = self.dir_step(parent)?;
         if (parent, &record.name) != (row.parent, &row.name) {
-            if self.is_in_what_has(parent, &record.name, &row)? {
+            if self.is_below_name(parent, &record.name, &row)? {
                 // The directory at the new name cannot go before this file is out of it.
                 self.evict(local, row.clone())?;
             }
@@ -146,7 +146,7 @@ impl Engine {
             if took != Moved::Expected {
                 if row.parent == LocalId::QUARANTINE {
                     // It is another file, of a user. The watcher does not report files in quarantine.
-                    self.surface(local, row)?;
+                    self.return_to_folder(local, row)?;
                 } else {
                     self.ask_examine(row.parent, &row.name)?;
                 }
@@ -165,7 +165,7 @@ impl Engine {
             let same = seen.stat.same_content_hint(&stat);
             let body = seen.body.clone().filter(|_| same);
             // A user may have changed attributes meanwhile. Until now only the change time showed it.
-            let attached = self.look_at_attached((parent, &row.name), &stat, Some(seen));
+            let attached = self.read_attributes((parent, &row.name), &stat, Some(seen));
             *seen = self.seen(stat, body, Some(&seen.clone())).with(attached);
         }
         self.lifecycle.unsynced.insert(local);
@@ -180,7 +180,7 @@ impl Engine {
     }
 
     /// Whether a row is below the directory at a name.
-    pub(super) fn is_in_what_has(
+    pub(super) fn is_below_name(
         &mut self,
         parent: LocalId,
         name: &Name,

@@ -81,7 +81,7 @@ impl Engine {
     }
 
     /// The disk has the agreed version of a file: the content that was kept for it is dropped.
-    pub(in crate::engine) fn is_as_agreed(&mut self, id: FileId, body: Option<&Body>) {
+    pub(in crate::engine) fn drop_kept_content(&mut self, id: FileId, body: Option<&Body>) {
         self.lifecycle.suspects.remove(&id);
         if self.is_in_doubt() {
             return;
@@ -111,7 +111,7 @@ impl Engine {
                 Ok(())
             }
             Err(error) => {
-                if self.may_say() {
+                if self.may_log() {
                     log::warn!("event=stash_failed content={content} error=\"{error}\"");
                 }
                 Err(error)
@@ -337,7 +337,7 @@ impl Engine {
             Ok(_) | Err(FolderError::Exists(_)) => {
                 self.keep_in_history(&name, content);
             }
-            Err(error) if self.may_say() => {
+            Err(error) if self.may_log() => {
                 log::warn!("event=history_failed content={content} error=\"{error}\"");
             }
             Err(_) => {}

@@ -59,7 +59,7 @@ impl Engine {
                 return Ok(version.map(|known| Base { id: there, view, version: known.version }));
             }
         }
-        if self.adopts_former() && self.was_here(row, &view.body)? {
+        if self.adopts_former() && self.was_at_path(row, &view.body)? {
             let version = VersionVector::default();
             return Ok(Some(Base { id: deleted_id(id), view, version }));
         }
@@ -90,7 +90,11 @@ impl Engine {
     }
 
     /// Reads a large file by an offer to no other node.
-    pub(in crate::engine) fn read_alone(&mut self, id: LocalId, row: &Placed) -> Result<(), Fatal> {
+    pub(in crate::engine) fn hash_locally(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+    ) -> Result<(), Fatal> {
         let alone = Quorum { sets: vec![vec![self.me]] };
         if let Some(ticket) = self.offer_to(id, row, Vec::new(), alone)?
             && let Some(adoption) = &mut self.lifecycle.adoption
@@ -101,7 +105,7 @@ impl Engine {
     }
 
     /// Whether a file is read on this node only, not offered.
-    pub(in crate::engine) fn is_read_alone(&self, ticket: Ticket) -> bool {
+    pub(in crate::engine) fn is_hashed_locally(&self, ticket: Ticket) -> bool {
         self.lifecycle.adoption.as_ref().is_some_and(|adoption| adoption.is_reading(ticket))
     }
 
@@ -145,7 +149,7 @@ impl Engine {
 
     /// Whether the log once had this body at the path of a row. The history of the first level has no directories, but
     /// files below them.
-    fn was_here(&mut self, row: &Placed, body: &Body) -> Result<bool, Fatal> {
+    fn was_at_path(&mut self, row: &Placed, body: &Body) -> Result<bool, Fatal> {
         if self.versions_known(row, None)?.iter().any(|known| known.body == *body) {
             return Ok(true);
         }

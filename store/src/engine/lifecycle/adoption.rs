@@ -34,7 +34,7 @@ pub enum ExistingFilesPolicy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) enum Claim {
     /// A user, or unknown: each difference from the log is an edit.
-    Brought,
+    ExistingFiles,
     /// This member, before it was admitted anew.
     Former,
 }

@@ -47,7 +47,7 @@ impl Engine {
 
     /// The last entry up to which all files are placed.
     fn placed_before(&self) -> LogIndex {
-        match self.inbound.todo.since() {
+        match self.inbound.unplaced.since() {
             Some(since) => LogIndex::new(since.get().saturating_sub(1)),
             None => self.index.position().index,
         }
@@ -58,7 +58,7 @@ impl Engine {
     pub(in crate::engine) fn begin_checkpoint(&mut self) -> Result<Option<SyncJob>, Fatal> {
         self.keep_mark();
         if let Err(error) = self.put_incoming_aside() {
-            if self.may_say() {
+            if self.may_log() {
                 log::error!("event=checkpoint_failed error=\"{error}\"");
             }
             return Ok(None);
@@ -67,8 +67,9 @@ impl Engine {
         self.lifecycle.checkpoint.placed = self.placed_before();
         self.lifecycle.checkpoint.settles_cut =
             self.lifecycle.cut.is_some() && self.is_cut_settled()?;
-        self.lifecycle.checkpoint.ends_adoption =
-            self.lifecycle.adoption.is_some() && self.has_adopted() && !self.is_asking();
+        self.lifecycle.checkpoint.ends_adoption = self.lifecycle.adoption.is_some()
+            && self.has_adopted()
+            && !self.awaits_adoption_decision();
         self.lifecycle.bytes_since_checkpoint = 0;
         // A sync that did not end does not count. This happens when the node stops.
         let under_way = std::mem::take(&mut self.lifecycle.checkpoint.syncing);
@@ -163,7 +164,7 @@ impl Engine {
         self.note_flight(flight.as_ref());
         self.outbound.in_flight = flight;
         self.flush_journal()?;
-        if !self.is_noted() {
+        if !self.is_journal_written() {
             // The former journal still has the note about the proposal.
             return Ok(false);
         }

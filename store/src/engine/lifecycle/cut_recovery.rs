@@ -112,10 +112,10 @@ impl Engine {
     pub(in crate::engine) fn suspect(&mut self, row: &Placed) -> Result<Option<FileId>, Fatal> {
         let file = match &row.base {
             Some(base) => Some(base.id),
-            None => self.namesake(row)?,
+            None => self.file_at_same_place(row)?,
         };
         let Some(file) = file else { return Ok(None) };
-        if self.is_nowhere(file)? {
+        if self.is_only_copy_lost(file)? {
             self.lifecycle.suspects.remove(&file);
             return Ok(None);
         }
@@ -132,7 +132,7 @@ impl Engine {
 
     /// Whether a power cut destroyed the only copy of a file, on the only node. Then the damaged file counts as its
     /// next version.
-    fn is_nowhere(&mut self, file: FileId) -> Result<bool, Fatal> {
+    fn is_only_copy_lost(&mut self, file: FileId) -> Result<bool, Fatal> {
         if self.lifecycle.cut.is_none() || !self.peers().is_empty() {
             return Ok(false);
         }
@@ -147,7 +147,7 @@ impl Engine {
     }
 
     /// The file of the log at the place of a file whose row the power cut removed.
-    fn namesake(&mut self, row: &Placed) -> Result<Option<FileId>, Fatal> {
+    fn file_at_same_place(&mut self, row: &Placed) -> Result<Option<FileId>, Fatal> {
         let is_file = row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::File);
         if self.lifecycle.cut.is_none() || !is_file {
             return Ok(None);
@@ -164,7 +164,7 @@ impl Engine {
         }
         let ids: Vec<_> = self.lifecycle.suspects.iter().copied().collect();
         for id in ids {
-            if !self.stands_here(id)? || self.is_asleep(id)? {
+            if !self.exists_on_disk(id)? || self.is_asleep(id)? {
                 self.lifecycle.suspects.remove(&id);
             }
         }
@@ -172,7 +172,7 @@ impl Engine {
     }
 
     /// Whether a file of the log is on this disk, or a file without a base at its name.
-    fn stands_here(&mut self, id: FileId) -> Result<bool, Fatal> {
+    fn exists_on_disk(&mut self, id: FileId) -> Result<bool, Fatal> {
         if self.row_of(id)?.is_some() {
             return Ok(true);
         }
@@ -208,7 +208,7 @@ impl Engine {
             }
         }
         log::info!("event=recovered file={file} name=\"{}\"", row.name);
-        self.inbound.todo.insert(file);
+        self.inbound.unplaced.insert(file);
         Ok(())
     }
 

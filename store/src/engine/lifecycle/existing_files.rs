@@ -17,19 +17,21 @@ use crate::record::Body;
 const NAMES_MAX: u32 = 100;
 
 impl Engine {
-    fn brought_rule(&self) -> ExistingFilesPolicy {
+    fn existing_files_policy(&self) -> ExistingFilesPolicy {
         self.lifecycle.adoption.as_ref().map_or(ExistingFilesPolicy::Merge, Adoption::rule)
     }
 
     /// Whether the folder must stay as it is, because an operator must decide or may have to.
-    pub(in crate::engine) fn is_asking(&self) -> bool {
-        self.brought_rule() == ExistingFilesPolicy::Ask
-            && !(self.has_adopted() && self.lifecycle.strangers.is_empty())
+    pub(in crate::engine) fn awaits_adoption_decision(&self) -> bool {
+        self.existing_files_policy() == ExistingFilesPolicy::Ask
+            && !(self.has_adopted() && self.lifecycle.unknown_files.is_empty())
     }
 
     /// Ends the adoption if no decision is needed.
-    pub(in crate::engine) fn brought_tick(&mut self) {
-        if self.brought_rule() == ExistingFilesPolicy::Ask && !self.is_asking() {
+    pub(in crate::engine) fn adoption_tick(&mut self) {
+        if self.existing_files_policy() == ExistingFilesPolicy::Ask
+            && !self.awaits_adoption_decision()
+        {
             log::info!("event=folder_adopted differing=0");
             if let Some(adoption) = &mut self.lifecycle.adoption {
                 adoption.decide(ExistingFilesPolicy::Merge);
@@ -38,7 +40,7 @@ impl Engine {
     }
 
     /// Handles a file that the log does not have at its place. False if the caller is to treat it as an edit.
-    pub(in crate::engine) fn is_strange(
+    pub(in crate::engine) fn handle_existing_file(
         &mut self,
         id: LocalId,
         row: &Placed,
@@ -48,13 +50,13 @@ impl Engine {
             return Ok(false);
         };
         let is_directory = seen.body.as_ref() == Some(&Body::Directory);
-        match self.brought_rule() {
+        match self.existing_files_policy() {
             ExistingFilesPolicy::Merge => Ok(false),
             // A directory has no content of its own; its files are asked about.
             ExistingFilesPolicy::Ask if is_directory => Ok(false),
             ExistingFilesPolicy::Ask => {
                 self.outbound.outbox.remove(id);
-                self.lifecycle.strangers.insert(id);
+                self.lifecycle.unknown_files.insert(id);
                 Ok(true)
             }
             ExistingFilesPolicy::Discard if self.has_adopted() => Ok(false),
@@ -97,11 +99,11 @@ impl Engine {
     }
 
     /// The line of STATUS when an operator must decide. It has no file names.
-    pub(in crate::engine) fn brought_trouble(&self) -> Option<String> {
-        if !self.is_asking() || self.lifecycle.strangers.is_empty() {
+    pub(in crate::engine) fn adoption_trouble(&self) -> Option<String> {
+        if !self.awaits_adoption_decision() || self.lifecycle.unknown_files.is_empty() {
             return None;
         }
-        let count = self.lifecycle.strangers.len();
+        let count = self.lifecycle.unknown_files.len();
         Some(format!(
             "the folder was not empty when this node joined: {count} files in it differ from the cluster's or \
              are not in it (named under `waiting`). Nothing was changed, nothing is replicated. Start the \

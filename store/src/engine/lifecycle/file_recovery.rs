@@ -28,7 +28,7 @@ impl Engine {
             if text.starts_with("c.") || text.starts_with("t.") {
                 // A file of the content worker, which has verified complete ones.
                 if let Some(content) = content_of_whole(&name) {
-                    self.contents.leftovers.found(content);
+                    self.contents.staging_gc.found(content);
                 }
                 continue;
             }
@@ -110,7 +110,7 @@ impl Engine {
     /// content.
     fn remove_staged(&mut self, name: &Name, content: ContentId, size: u64) -> Result<(), Fatal> {
         if size > INLINE_BYTES_MAX {
-            self.contents.leftovers.found(content);
+            self.contents.staging_gc.found(content);
             match self.disk.staging.rename_no_replace(
                 name,
                 &self.disk.staging,

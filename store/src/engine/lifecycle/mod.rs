@@ -56,7 +56,7 @@ pub(super) struct Lifecycle {
     /// The adoption of existing files, while it is in progress.
     pub(super) adoption: Option<Adoption>,
     /// Existing files that the cluster does not have, until an operator decides about them.
-    pub(super) strangers: BTreeSet<LocalId>,
+    pub(super) unknown_files: BTreeSet<LocalId>,
     /// Files that a power cut may have damaged.
     pub(super) suspects: BTreeSet<FileId>,
     /// Files that may have changed unseen at the end of the last run.

@@ -33,7 +33,7 @@ pub struct EngineOptions {
     /// Which folders are accepted.
     pub folder_rule: FolderRule,
     /// What happens to existing files at a join.
-    pub brought: ExistingFilesPolicy,
+    pub existing_files: ExistingFilesPolicy,
     /// When deletions are held until an operator decides.
     pub holds: HoldRule,
     /// Whether owners are replicated.

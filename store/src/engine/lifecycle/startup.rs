@@ -46,7 +46,8 @@ impl Engine {
     pub fn open(options: EngineOptions, index: Index) -> Result<Self, Fatal> {
         let EngineOptions { cluster, me, state, .. } = &options;
         let owner = FolderOwner { cluster: *cluster, node: *me, former: was_set_aside(state)? };
-        let rules = FolderOptions { folder: options.folder_rule, brought: options.brought };
+        let rules =
+            FolderOptions { folder: options.folder_rule, existing_files: options.existing_files };
         let standing = folder_identity::check(&index, &options.folder, owner, rules)?;
         let mark = owner.mark_on(&options.folder);
         let (journal, former) = JournalFile::open(&state.dir()?)?;
@@ -55,7 +56,7 @@ impl Engine {
         // A folder that founds the cluster, or is merged with it, has the mode that its admin gave it.
         let is_new = standing == Standing::First
             && !owner.former
-            && options.brought != ExistingFilesPolicy::Merge;
+            && options.existing_files != ExistingFilesPolicy::Merge;
         let mut engine = Self::new(options, index, (standing, mark), journal)?;
         if is_new {
             engine.await_folder_mode()?;
@@ -83,7 +84,7 @@ impl Engine {
             outbound: Outbound::default(),
             deletions: Deletions::new(options.holds),
             sightings: Sightings::default(),
-            rules: ClusterState::new(options.newest, index.position().index),
+            cluster: ClusterState::new(options.newest, index.position().index),
             clients: Clients::new(incarnation),
             inbound: Inbound::default(),
             contents: Contents::default(),
@@ -96,7 +97,7 @@ impl Engine {
 
     fn recover_rows(mut self, former: &[Vec<u8>]) -> Result<Self, Fatal> {
         self.detect_power_cut()?;
-        self.part_from_former();
+        self.require_current_protocol();
         let (mut before, mut noted) = (BTreeMap::new(), Vec::new());
         for bytes in former {
             let replayed = replay(bytes);
@@ -118,7 +119,7 @@ impl Engine {
             self.outbound.flying.extend(note.rows.iter().flatten().map(|row| row.id));
             journal::encode(&Note::Flight(self.outbound.former.clone()), &mut self.journal.buffer);
             self.flush_journal()?;
-            if !self.is_noted() {
+            if !self.is_journal_written() {
                 return Err(Fatal::Journal(std::io::ErrorKind::StorageFull.into()));
             }
         }

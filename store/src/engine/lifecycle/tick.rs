@@ -6,7 +6,7 @@ use crate::engine::state::Engine;
 
 impl Engine {
     pub(in crate::engine) fn lifecycle_tick(&mut self) -> Result<(), Fatal> {
-        self.brought_tick();
+        self.adoption_tick();
         self.senders_tick();
         self.receiver_tick()?;
         self.checkpoint_tick()

@@ -86,7 +86,7 @@ impl Engine {
     }
 
     /// Notes whether a file waits for its content.
-    pub(in crate::engine) fn comes_in(
+    pub(in crate::engine) fn note_content_wait(
         &mut self,
         id: FileId,
         waits: Option<&WaitReason>,
@@ -109,7 +109,7 @@ impl Engine {
         &mut self,
         id: FileId,
     ) -> Result<Option<WaitReason>, Fatal> {
-        if self.is_led_to_here(id)? {
+        if self.is_deleted_link_target(id)? {
             return Ok(Some(WaitReason::BehindLargeFile));
         }
         if self.is_link_overdue(id) {
@@ -176,7 +176,8 @@ impl Engine {
     /// The entry that changed a file last, or the one since which its deletion waits. `None` for files from a start or
     /// from another node's whole state: they have no order.
     fn order_of(&mut self, id: FileId) -> Result<Option<LogIndex>, Fatal> {
-        let Some(since) = self.inbound.todo.since_of(id).filter(|since| *since > LogIndex::ZERO)
+        let Some(since) =
+            self.inbound.unplaced.since_of(id).filter(|since| *since > LogIndex::ZERO)
         else {
             return Ok(None);
         };

@@ -29,7 +29,7 @@ impl Engine {
                 self.content_held(ticket, Part { content, size, holders }, stat)?;
             }
             ContentEvent::Staged { .. } => {}
-            ContentEvent::Over(over) => self.contents.leftovers.offered(&over),
+            ContentEvent::Over(over) => self.contents.staging_gc.offered(&over),
             ContentEvent::Refused { ticket, peer, reason } => {
                 self.offer_refused(ticket, peer, reason)?;
                 self.part_is_refused(ticket, peer, reason);
@@ -45,8 +45,8 @@ impl Engine {
                 self.contents.transfers.fetching.remove(&content);
                 self.contents.transfers.fetch_over(content);
                 self.draft_content_came(content);
-                self.contents.leftovers.fetched(content);
-                self.answer_cats(content)?;
+                self.contents.staging_gc.fetched(content);
+                self.answer_content_reads(content)?;
                 self.repair_with(content)?;
                 self.content_came(content)?;
             }
@@ -112,7 +112,7 @@ impl Engine {
 
     fn fetch_failed(&mut self, content: ContentId, reason: FetchFailure) {
         log::debug!("event=fetch_waits content={content} reason={reason:?}");
-        self.fail_cats(content, reason);
+        self.fail_content_reads(content, reason);
         if reason == FetchFailure::Busy {
             self.contents.transfers.fetching.remove(&content);
             return self.contents.transfers.fetch_over(content);
@@ -133,7 +133,7 @@ impl Engine {
             match self.unplaced_size(content)? {
                 None => {}
                 // It came in the log, not by an offer. The worker does not know it, and would fetch it again.
-                Some(..=INLINE_BYTES_MAX) => self.contents.leftovers.stashed(content),
+                Some(..=INLINE_BYTES_MAX) => self.contents.staging_gc.stashed(content),
                 Some(size) => {
                     // The content is here, so the worker answers at once.
                     let (from, form) = (Vec::new(), FetchForm::Staged);
@@ -172,7 +172,7 @@ impl Engine {
 
     /// A version was superseded before this node placed it. If its bytes are in staging, they become history. If they
     /// are on their way, they are not needed any more.
-    pub(in crate::engine) fn let_go_of(&mut self, touch: &Touched) -> Result<(), Fatal> {
+    pub(in crate::engine) fn release_superseded(&mut self, touch: &Touched) -> Result<(), Fatal> {
         let author = touch.before.as_ref().map(|record| record.author);
         let Some((content, author)) = content_of(touch.before.as_ref()).zip(author) else {
             return Ok(());
@@ -219,8 +219,8 @@ impl Engine {
         self.contents.transfers.file_order.offer_over(id);
         self.forget_rules_of(id);
         self.outbound.outbox.remove(id);
-        self.deletions.guard.forget(id);
-        self.lifecycle.strangers.remove(&id);
+        self.deletions.held.forget(id);
+        self.lifecycle.unknown_files.remove(&id);
         self.outbound.data.remove(id);
         self.contents.held.remove(&id);
         self.lifecycle.unsynced.remove(id);

@@ -76,7 +76,7 @@ pub(super) struct Contents {
     pub(super) tickets: BTreeMap<Ticket, LocalId>,
     /// Offers that are not needed any more, but that a proposal without a known outcome names.
     pub(super) undecided_offers: Vec<Ticket>,
-    pub(super) leftovers: StagingGc,
+    pub(super) staging_gc: StagingGc,
     pub(super) next_ticket: u64,
     /// Offered contents that a majority holds.
     pub(super) held: HashMap<LocalId, Held>,

@@ -78,8 +78,8 @@ impl Engine {
         let quorum = self.quorum();
         let peers = self.peers();
         let tickets = self.contents.tickets.keys().copied();
-        let offered: Vec<_> = tickets.filter(|ticket| !self.is_read_alone(*ticket)).collect();
-        for ticket in offered.into_iter().chain(self.tickets_ahead()) {
+        let offered: Vec<_> = tickets.filter(|ticket| !self.is_hashed_locally(*ticket)).collect();
+        for ticket in offered.into_iter().chain(self.transaction_tickets()) {
             let (peers, quorum) = (peers.clone(), quorum.clone());
             let regroup = ContentCommand::Regroup { ticket, peers, quorum };
             self.out.push_back(Outgoing::Content(regroup));
@@ -160,7 +160,7 @@ impl Engine {
         let Some(id) = self.contents.tickets.get(&ticket).copied() else { return Ok(()) };
         let is_new = self.contents.transfers.refuse(id, peer, reason);
         // The peer is asked every few seconds, so only a new reason is logged.
-        if is_new && self.may_say() {
+        if is_new && self.may_log() {
             let name = self.member_name(peer);
             let why = words(reason);
             let path = self.path_of_row(id)?.unwrap_or_default();

@@ -43,7 +43,7 @@ impl Engine {
             return Ok(());
         }
         let idle = self.outbound.outbox.is_empty() && self.outbound.api_writes.is_empty();
-        if idle && self.rules.retention.before_ms.is_none() && !self.has_late_locks() {
+        if idle && self.cluster.retention.before_ms.is_none() && !self.has_late_locks() {
             return Ok(());
         }
         if self.clock.now_ms < self.outbound.next_draft_ms && self.outbound.api_writes.is_empty() {
@@ -55,8 +55,8 @@ impl Engine {
         // comparison with it proves nothing.
         let is_blind = self.disk.standing == Standing::Gone
             || self.clients.pause.is_on()
-            || self.is_behind_for_good()
-            || self.is_asking();
+            || self.cannot_follow_log()
+            || self.awaits_adoption_decision();
         let rows_max = if is_blind { 0 } else { OPS_MAX };
         // Large files that a majority holds go first, since other files may wait for them.
         let large =
@@ -72,7 +72,7 @@ impl Engine {
             if !is_large && self.comes_later(id) {
                 continue;
             }
-            if self.is_being_emptied(id)? || self.is_led_to(id)? {
+            if self.is_being_emptied(id)? || self.deletes_link_target(id)? {
                 self.outbound.outbox.renew(id);
                 waiting += 1;
                 continue;
@@ -97,7 +97,8 @@ impl Engine {
             }
         }
         self.draft_api_writes(&mut draft)?;
-        if let Some(before_wall_ms) = self.rules.retention.before_ms.take_if(|_| draft.has_room(0))
+        if let Some(before_wall_ms) =
+            self.cluster.retention.before_ms.take_if(|_| draft.has_room(0))
         {
             // If the log refuses it, the next check finds the same rows.
             draft.push(Op::PruneHistory { before_wall_ms }, Flight::Forgotten, 0);
@@ -194,7 +195,7 @@ impl Engine {
             match flight {
                 Flight::Row(row) | Flight::Name(row) => rows.push(row.id),
                 Flight::Api(mut write) => {
-                    self.part_again(&mut write);
+                    self.recheck_holders(&mut write);
                     self.outbound.api_bytes += write.bytes();
                     self.outbound.api_writes.push_front(write);
                 }

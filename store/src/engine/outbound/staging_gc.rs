@@ -14,29 +14,29 @@ use crate::contents::EndedOffer;
 use crate::contents::message::OfferId;
 
 /// Most contents in the queue. Further ones from offers stay until the log closes the run of their origin.
-const LEFTOVERS_MAX: usize = 65_536;
+const CANDIDATES_MAX: usize = 65_536;
 
 /// The contents that have to be checked.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct StagingGc {
     /// The queue.
-    waiting: VecDeque<Leftover>,
+    waiting: VecDeque<GcCandidate>,
     /// The contents that the start found in staging.
     found: Vec<ContentId>,
 }
 
 /// A content that may be useless.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Leftover {
+pub(super) struct GcCandidate {
     pub(super) content: ContentId,
-    pub(super) source: LeftoverSource,
+    pub(super) source: StagedBy,
     /// The last entry that may name it.
     pub(super) after: LogIndex,
 }
 
 /// How a content came into staging.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LeftoverSource {
+pub(super) enum StagedBy {
     /// By this offer of a peer, which has ended.
     Offer(NodeId, OfferId),
     Fetched,
@@ -54,22 +54,22 @@ impl StagingGc {
     /// An offer of a peer has ended.
     pub(in crate::engine) fn offered(&mut self, over: &EndedOffer) {
         let EndedOffer { origin, id, content, after } = *over;
-        self.add(Leftover { content, source: LeftoverSource::Offer(origin, id), after });
+        self.add(GcCandidate { content, source: StagedBy::Offer(origin, id), after });
     }
 
     /// A content was fetched for a file.
     pub(in crate::engine) fn fetched(&mut self, content: ContentId) {
-        self.add(Leftover { content, source: LeftoverSource::Fetched, after: LogIndex::ZERO });
+        self.add(GcCandidate { content, source: StagedBy::Fetched, after: LogIndex::ZERO });
     }
 
     /// A content may be on its way, but no file waits for it any more.
     pub(super) fn unwanted(&mut self, content: ContentId) {
-        self.add(Leftover { content, source: LeftoverSource::Unwanted, after: LogIndex::ZERO });
+        self.add(GcCandidate { content, source: StagedBy::Unwanted, after: LogIndex::ZERO });
     }
 
     /// The engine wrote a content from a log entry.
     pub(super) fn stashed(&mut self, content: ContentId) {
-        self.add(Leftover { content, source: LeftoverSource::Stashed, after: LogIndex::ZERO });
+        self.add(GcCandidate { content, source: StagedBy::Stashed, after: LogIndex::ZERO });
     }
 
     /// The start found a content in staging.
@@ -87,14 +87,14 @@ impl StagingGc {
     }
 
     /// Takes the next content out of the queue.
-    pub(super) fn pop(&mut self) -> Option<Leftover> {
+    pub(super) fn pop(&mut self) -> Option<GcCandidate> {
         self.waiting.pop_front()
     }
 
     /// Puts a content at the end of the queue.
-    pub(super) fn add(&mut self, leftover: Leftover) {
-        if self.waiting.len() < LEFTOVERS_MAX {
-            self.waiting.push_back(leftover);
+    pub(super) fn add(&mut self, candidate: GcCandidate) {
+        if self.waiting.len() < CANDIDATES_MAX {
+            self.waiting.push_back(candidate);
         }
     }
 }

@@ -22,7 +22,7 @@ impl Engine {
     }
 
     /// The node stops: its next run reads the files in doubt, and knows the rotten ones.
-    pub(in crate::engine) fn hand_down_doubts(&mut self) -> Result<(), Fatal> {
+    pub(in crate::engine) fn save_doubts(&mut self) -> Result<(), Fatal> {
         for id in std::mem::take(&mut self.scrubs.doubts).into_rows() {
             if !self.scrubs.rotten.contains_key(&id) {
                 self.forget_content(id)?;

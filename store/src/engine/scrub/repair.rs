@@ -134,7 +134,7 @@ impl Engine {
                     && row.seen.is_some_and(|seen| seen.stat.same_content_hint(&file.stat))
             };
             if !self.row(id)?.is_some_and(is_same) {
-                self.is_left(Some(file.content));
+                self.release_unwanted(Some(file.content));
                 continue;
             }
             if self.row_at_rest(&file)?.is_some() && !self.scrubs.doubts.has(id) {

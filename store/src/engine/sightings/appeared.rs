@@ -32,7 +32,7 @@ impl Engine {
         }
         let is_as_known = known.is_some_and(|known| is_unchanged(known, &found.stat));
         if (!is_as_known || hint.has(Hint::ATTRIBUTES))
-            && let Some(attached) = self.look_at_attached((parent, name), &found.stat, known)
+            && let Some(attached) = self.read_attributes((parent, name), &found.stat, known)
         {
             let at = (parent, name);
             let Some(attached) = self.as_looked_at(at, &found.stat, known, attached) else {
@@ -65,7 +65,7 @@ impl Engine {
         hint: Hint,
     ) -> Result<(), Fatal> {
         match (occupant, mover) {
-            (None, None) => self.new_thing(parent, name, found),
+            (None, None) => self.new_entry(parent, name, found),
             (None, Some((id, row))) => self.moved(id, row, parent, name, found),
             // A directory does not become the thing that took its name: it may be found elsewhere, with all its
             // contents. If it is not, that is settled when the new one is proposed. A deleted one is not waited for.
@@ -76,7 +76,7 @@ impl Engine {
                 self.mark_missing(other);
                 match mover {
                     Some((id, row)) => self.moved(id, row, parent, name, found),
-                    None => self.new_thing(parent, name, found),
+                    None => self.new_entry(parent, name, found),
                 }
             }
             (Some((id, row)), mover) => {
@@ -258,7 +258,7 @@ impl Engine {
         let keeps_content = unchanged
             || found.has_only_other_rights(&old, hint)
                 && self.has_scanned()
-                && !self.deletions.guard.is_walking()
+                && !self.deletions.held.is_walking()
                 && !self.lifecycle.racy.has(id, &old);
         let body = found.body.or_else(|| old.body.clone().filter(|_| keeps_content));
         let is_attached = found.attached.as_ref().is_none_or(|found| old.has(found));
@@ -286,7 +286,7 @@ impl Engine {
 
     /// Reads the user attributes and access lists of a file. If another file is there by now, the watcher will report
     /// it.
-    pub(in crate::engine) fn look_at_attached(
+    pub(in crate::engine) fn read_attributes(
         &mut self,
         (parent, name): (LocalId, &Name),
         stat: &Stat,
@@ -306,7 +306,7 @@ impl Engine {
         Some(ReplicatedAttributes { group, ..found.kept })
     }
 
-    fn new_thing(
+    fn new_entry(
         &mut self,
         parent: LocalId,
         name: &Name,

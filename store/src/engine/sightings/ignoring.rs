@@ -64,7 +64,7 @@ pub(in crate::engine) struct IgnoreRules {
     /// Whether `agreed` and `here` must be made anew, because rules or directories changed.
     stale: bool,
     /// Whether `here` must still be sent to the watcher.
-    untold: bool,
+    is_unsent: bool,
     /// Rules edited here that the log does not have yet, by the row of their file.
     edited: BTreeMap<LocalId, Arc<Rules>>,
     /// Directories that the log has deleted and that are kept for the ignored files in them.
@@ -112,8 +112,8 @@ impl IgnoreRules {
     }
 
     /// Notes that the watcher was too busy to take the rules.
-    pub(in crate::engine) fn not_told(&mut self) {
-        self.untold = true;
+    pub(in crate::engine) fn mark_unsent(&mut self) {
+        self.is_unsent = true;
     }
 
     /// Whether rules are in force whose content is not here yet.
@@ -142,7 +142,7 @@ impl IgnoreRules {
 
     /// Whether anything is to be tried again.
     pub(in crate::engine) fn waits_for_time(&self) -> bool {
-        self.untold || self.has_unknown()
+        self.is_unsent || self.has_unknown()
     }
 
     fn former(&self) -> FormerRules {

@@ -17,9 +17,9 @@ impl Engine {
         name: &Name,
     ) -> Result<(), Fatal> {
         if parent != LocalId::QUARANTINE {
-            self.sightings.unanswered.insert(parent, name, self.clock.now_ms);
+            self.sightings.lookups.insert(parent, name, self.clock.now_ms);
         }
-        if self.sightings.unanswered.clear_if_too_many() {
+        if self.sightings.lookups.clear_if_too_many() {
             self.ask_watch(WatchRequest::Rescan(RelPath::root()));
             return Ok(());
         }
@@ -36,7 +36,7 @@ impl Engine {
         parent: LocalId,
         name: &Name,
     ) -> Result<(), Fatal> {
-        if self.sightings.unanswered.may_retry(parent, name, self.clock.now_ms) {
+        if self.sightings.lookups.may_retry(parent, name, self.clock.now_ms) {
             self.ask_examine(parent, name)?;
         }
         Ok(())
@@ -56,12 +56,12 @@ impl Engine {
         before: &Placed,
         now: &Placed,
     ) -> Result<(), Fatal> {
-        if self.sightings.unanswered.is_empty()
+        if self.sightings.lookups.is_empty()
             || (before.parent, &before.name) == (now.parent, &now.name)
         {
             return Ok(());
         }
-        for (parent, name) in std::mem::take(&mut self.sightings.unanswered).into_names() {
+        for (parent, name) in std::mem::take(&mut self.sightings.lookups).into_names() {
             if self.row(parent)?.is_some() || parent == LocalId::ROOT {
                 self.ask_examine(parent, &name)?;
             }

@@ -47,7 +47,7 @@ pub(super) struct PendingLook {
 pub(super) struct Sightings {
     /// Directories whose contents must be listed again, by inode and birth time.
     pub(super) given_up: BTreeSet<(u64, Time)>,
-    pub(super) unanswered: PendingLookups,
+    pub(super) lookups: PendingLookups,
     /// Directories that stand for another directory of the log than before. Their contents are compared before anything
     /// is proposed.
     pub(super) renamed: BTreeSet<LocalId>,

@@ -29,7 +29,7 @@ impl Engine {
         self.sightings.open_for_writing.remove(&path);
         self.saw_index(&path);
         if let Some(known) = known.filter(|_| seen != observation::Seen::ParentGone) {
-            self.sightings.unanswered.remove(known, &name);
+            self.sightings.lookups.remove(known, &name);
         }
         if let observation::Seen::Gone | observation::Seen::ParentGone = seen {
             return self.saw_nothing(known, &path, &seen, hint);

@@ -14,7 +14,7 @@ impl Engine {
     /// Compares the three pictures of one row. If they differ, queues the row to be proposed, or its file to be placed.
     pub(in crate::engine) fn settle(&mut self, id: LocalId) -> Result<(), Fatal> {
         self.sightings.looks.remove(&id);
-        self.lifecycle.strangers.remove(&id);
+        self.lifecycle.unknown_files.remove(&id);
         if self.is_in_flight(id) {
             return Ok(());
         }
@@ -49,16 +49,16 @@ impl Engine {
         let decision = reconcile(agreed.as_ref(), row.base.as_ref(), actual.as_ref());
         self.outbound.outbox.remove(id);
         if decision != Decision::Delete {
-            self.deletions.guard.forget(id);
+            self.deletions.held.forget(id);
         }
         if let (Decision::Nothing | Decision::Adopt, Some(base)) = (&decision, &row.base) {
-            self.is_as_agreed(base.id, actual.as_ref().map(|actual| &actual.body));
+            self.drop_kept_content(base.id, actual.as_ref().map(|actual| &actual.body));
         }
         let is_ahead = matches!(decision, Decision::Create | Decision::Propose(_));
         self.end_idle_offer(id, &row, is_ahead);
         self.link_is_compared(id, is_ahead);
         self.rules_edited(id, &row, is_ahead);
-        if decision == Decision::Create && self.is_strange(id, &row)? {
+        if decision == Decision::Create && self.handle_existing_file(id, &row)? {
             return Ok(());
         }
         self.carry_out(id, row, &decision)
@@ -85,7 +85,7 @@ impl Engine {
             }
             Decision::Place(_) | Decision::Remove => {
                 if let Some(base) = &row.base {
-                    self.inbound.todo.insert(base.id);
+                    self.inbound.unplaced.insert(base.id);
                 }
             }
         }
@@ -108,9 +108,9 @@ impl Engine {
             return Ok(());
         };
         if self.index.record(base.id)?.is_some() {
-            self.inbound.todo.insert(base.id);
+            self.inbound.unplaced.insert(base.id);
         } else if row.seen.as_ref().is_some_and(|seen| seen.stat.size > INLINE_BYTES_MAX) {
-            return self.surface(id, row);
+            return self.return_to_folder(id, row);
         }
         Ok(())
     }
@@ -140,9 +140,9 @@ impl Engine {
                 return self.leave_out(id, LeftOut::LongRules);
             }
             if self.may_be_known(row)? {
-                return self.read_alone(id, row);
+                return self.hash_locally(id, row);
             }
-            if row.base.is_none() && self.is_strange(id, row)? {
+            if row.base.is_none() && self.handle_existing_file(id, row)? {
                 return Ok(());
             }
             if self.sightings.unwritten.is_some_and(|stat| stat.same_to_ctime(&seen.stat)) {

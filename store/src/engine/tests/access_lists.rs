@@ -181,7 +181,7 @@ fn a_list_that_came_after_the_look_gives_no_right_to_what_was_looked_at() {
     setxattr(fleet.hosts[0].path("f"), ACCESS, &list, XattrFlags::empty()).unwrap();
     let engine = fleet.hosts[0].engine();
     let now = engine.disk.folder.root().stat(&name).unwrap();
-    let found = engine.look_at_attached((LocalId::ROOT, &name), &now, None).unwrap();
+    let found = engine.read_attributes((LocalId::ROOT, &name), &now, None).unwrap();
     assert!(found.xattrs.has_lists());
     let of = |engine: &mut Engine, stat| {
         engine.as_looked_at((LocalId::ROOT, &name), stat, None, found.clone())

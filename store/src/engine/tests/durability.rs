@@ -425,7 +425,7 @@ fn forget(fleet: &mut Fleet, at: usize, ahead: [u64; 3]) {
         host.engine().clock.ahead = i64::try_from(ahead_ms).unwrap();
     }
     fleet.pass(at, PRUNE_EVERY_MS);
-    fleet.hosts[at].engine().rules.retention.next_ms = 0;
+    fleet.hosts[at].engine().cluster.retention.next_ms = 0;
     fleet.settle();
     fleet.pass(at, TICK_MS);
     fleet.settle();
@@ -480,7 +480,7 @@ fn more_than_one_entry_forgets_go_at_once() {
     let engine = fleet.hosts[0].engine();
     assert_eq!(usize::try_from(engine.index.history_rows()), Ok(2 * PRUNE_ROWS_MAX));
     engine.clock.ahead = i64::try_from(HISTORY_KEPT_MS + 60_000).unwrap();
-    engine.rules.retention.next_ms = 0;
+    engine.cluster.retention.next_ms = 0;
     for _ in 0..5 {
         fleet.pass(0, PRUNE_MORE_MS);
         fleet.settle();
@@ -500,7 +500,7 @@ fn an_idle_leader_proposes_nothing() {
     let index = engine.index.position().index;
     let wall_ms = engine.wall_now_ms();
     engine.retention_tick(wall_ms + 2 * HISTORY_KEPT_MS).unwrap();
-    assert_eq!(engine.rules.retention.before_ms, None, "looked a moment ago");
+    assert_eq!(engine.cluster.retention.before_ms, None, "looked a moment ago");
     fleet.pass(0, PRUNE_EVERY_MS);
     fleet.settle();
     assert_eq!(fleet.hosts[0].engine().index.position().index, index);
@@ -568,7 +568,10 @@ fn a_version_that_was_fetched_is_read_to_its_end() {
     assert_eq!(cat_all(&mut fleet, 1, &line), content);
     assert!(fleet.told.is_empty(), "nothing is fetched twice: {:?}", fleet.told);
     fleet.pass(1, 61_000);
-    assert!(!fleet.hosts[1].engine().clients.cats.is_active(), "closed after a minute of silence");
+    assert!(
+        !fleet.hosts[1].engine().clients.content_reads.is_active(),
+        "closed after a minute of silence"
+    );
 }
 
 /// What fits into one piece is verified before it is shown; more is verified beside the reading.

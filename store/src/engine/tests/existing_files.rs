@@ -30,7 +30,7 @@ fn fleet(rule: ExistingFilesPolicy) -> Fleet {
     fleet.hosts[2].write("large-differs", &large("b"));
     std::fs::remove_dir_all(fleet.hosts[2].state()).unwrap();
     std::fs::create_dir(fleet.hosts[2].state()).unwrap();
-    fleet.hosts[2].brought = rule;
+    fleet.hosts[2].existing_files = rule;
     fleet.start(2);
     fleet.settle();
     fleet
@@ -67,7 +67,7 @@ fn what_differs_waits_for_a_word() {
         fleet.settle();
     }
     fleet.kill(2);
-    fleet.hosts[2].brought = ExistingFilesPolicy::Merge;
+    fleet.hosts[2].existing_files = ExistingFilesPolicy::Merge;
     fleet.start(2);
     fleet.converge();
     fleet.assert_same();
@@ -125,7 +125,7 @@ fn an_equal_folder_needs_no_word() {
     fleet.settle();
     std::fs::remove_dir_all(fleet.hosts[2].state()).unwrap();
     std::fs::create_dir(fleet.hosts[2].state()).unwrap();
-    fleet.hosts[2].brought = ExistingFilesPolicy::Ask;
+    fleet.hosts[2].existing_files = ExistingFilesPolicy::Ask;
     fleet.start(2);
     fleet.settle();
     assert_eq!(fleet.hosts[2].read("theirs"), "theirs");
@@ -140,7 +140,7 @@ fn an_equal_folder_needs_no_word() {
 fn a_node_that_comes_back_is_not_asked() {
     for way in [Way::Log, Way::State] {
         let mut fleet = Fleet::new(3);
-        fleet.hosts[2].brought = ExistingFilesPolicy::Ask;
+        fleet.hosts[2].existing_files = ExistingFilesPolicy::Ask;
         fleet.hosts[0].write("f", "one");
         fleet.look(0);
         fleet.settle();
@@ -168,7 +168,7 @@ fn a_node_that_is_killed_soon_after_it_joined_is_not_asked() {
     std::fs::create_dir(&folder).unwrap();
     std::fs::remove_dir_all(fleet.hosts[2].state()).unwrap();
     std::fs::create_dir(fleet.hosts[2].state()).unwrap();
-    fleet.hosts[2].brought = ExistingFilesPolicy::Ask;
+    fleet.hosts[2].existing_files = ExistingFilesPolicy::Ask;
     fleet.start(2);
     fleet.settle();
     assert_eq!(fleet.hosts[2].read("edited"), "edited");
@@ -197,11 +197,11 @@ fn what_waits_outside_the_folder_does_not_hold_up_an_adoption() {
     fleet.kill(1);
     std::fs::remove_dir_all(fleet.hosts[1].state()).unwrap();
     std::fs::create_dir(fleet.hosts[1].state()).unwrap();
-    fleet.hosts[1].brought = ExistingFilesPolicy::Ask;
+    fleet.hosts[1].existing_files = ExistingFilesPolicy::Ask;
     fleet.start(1);
     fleet.settle();
     let engine = fleet.hosts[1].engine();
-    assert!(!engine.is_asking() && engine.lifecycle.adoption.is_some());
+    assert!(!engine.awaits_adoption_decision() && engine.lifecycle.adoption.is_some());
     let id = engine.resolve_local(&rel("d")).unwrap().unwrap();
     let below = engine.resolve_local(&rel("d/f")).unwrap().unwrap();
     let row = engine.row(id).unwrap().unwrap();

@@ -17,7 +17,7 @@ use crate::breaker::HoldRule;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::history::HistoryStore;
 use crate::contents::{ContentCommand, ContentEvent, FetchForm, OfferRequest, OfferedFile};
-use crate::engine::cluster::peer_codec::vitals_letter;
+use crate::engine::cluster::peer_codec::encode_node_status;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::whole_name;
 use crate::engine::ports::{Answer, Freshness, Outgoing, Query, Request, WatchRequest};
@@ -56,7 +56,7 @@ pub(super) struct Host {
     /// When its next start holds deletions.
     pub(super) hold_rule: HoldRule,
     /// What becomes of what it brings along.
-    pub(super) brought: ExistingFilesPolicy,
+    pub(super) existing_files: ExistingFilesPolicy,
     /// Its users and groups, if they are not those of this machine.
     pub(super) accounts: Option<Vec<(String, u32)>>,
     /// The newest rules that the program of its next start knows.
@@ -253,7 +253,7 @@ impl Fleet {
                 now_ms: 0,
                 owner_rule: default_rule(),
                 hold_rule: HoldRule::default(),
-                brought: ExistingFilesPolicy::Merge,
+                existing_files: ExistingFilesPolicy::Merge,
                 accounts: None,
                 newest,
             });
@@ -300,7 +300,7 @@ impl Fleet {
             cluster,
             folder_rule,
             holds: host.hold_rule,
-            brought: host.brought,
+            existing_files: host.existing_files,
             owners: host.owner_rule,
             accounts: Accounts::default(),
             newest: host.newest,
@@ -395,7 +395,7 @@ impl Fleet {
 
     /// Takes in what an engine said.
     fn drain(&mut self, at: usize) {
-        if !self.hosts[at].engine().is_noted() {
+        if !self.hosts[at].engine().is_journal_written() {
             return;
         }
         let out: Vec<_> = self.hosts[at].engine().take_outgoing().collect();
@@ -418,7 +418,7 @@ impl Fleet {
                 Outgoing::Log(command) => self.commands.push((at, command)),
                 Outgoing::Sync(_) => {}
                 Outgoing::NodeStatus { to, number, store } => {
-                    self.post(at, to, vitals_letter(number, NodeStatus::of(&store)));
+                    self.post(at, to, encode_node_status(number, NodeStatus::of(&store)));
                 }
             }
         }
@@ -617,7 +617,7 @@ impl Fleet {
         for entry in &entries {
             engine.apply_entry(entry).unwrap();
         }
-        let ids = engine.inbound.todo.first(usize::MAX);
+        let ids = engine.inbound.unplaced.first(usize::MAX);
         ids.into_iter().map(|id| engine.index.path_of(id).unwrap().unwrap()).collect()
     }
 

@@ -293,7 +293,7 @@ fn a_single_deletion_waits_for_nothing_more() {
     let look = fleet.see(1, &rel("top0")).unwrap();
     fleet.sight(1, look);
     fleet.commit(1);
-    assert_eq!(fleet.hosts[1].engine().deletions.guard.fresh_count(), 1);
+    assert_eq!(fleet.hosts[1].engine().deletions.held.fresh_count(), 1);
     let before = fleet.log_len();
     fleet.calm(1);
     fleet.commit(1);

@@ -242,12 +242,12 @@ fn a_node_that_was_outvoted_leaves_its_folder_alone_after_a_restart() {
         fleet.pass(at, 6_000);
     }
     fleet.settle();
-    assert!(fleet.hosts[1].engine().rules.comparison.is_outvoted());
+    assert!(fleet.hosts[1].engine().cluster.comparison.is_outvoted());
     fleet.checkpoint(1);
     fleet.stop(1);
     fleet.start(1);
     while fleet.deliver(1) {}
-    assert!(fleet.hosts[1].engine().rules.comparison.is_outvoted());
+    assert!(fleet.hosts[1].engine().cluster.comparison.is_outvoted());
 }
 
 /// Trap T28: what is left alone because nobody knows whether it is ignored is not in the log.
@@ -763,7 +763,7 @@ fn what_is_asked_for_in_a_directory_is_asked_for_where_that_is() {
     fleet.settle();
     let paths: Vec<_> = fleet.hosts[1].tree().into_keys().collect();
     assert_eq!(paths, ["e", "e/below", "e/below/g", "e/f"]);
-    assert!(fleet.hosts[0].engine().sightings.unanswered.is_empty());
+    assert!(fleet.hosts[0].engine().sightings.lookups.is_empty());
 }
 
 /// A walk lists a directory from which something went, and changed, while nobody watched. Before that is heard of,

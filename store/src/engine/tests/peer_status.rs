@@ -6,7 +6,9 @@ use std::sync::mpsc::Receiver;
 use super::fleet::{Fleet, rel, share};
 use crate::contents::{ContentEvent, TransferProgress};
 use crate::engine::cluster::latency_tracker::{FOLLOW_EVERY_MS, GIVE_UP_MS};
-use crate::engine::cluster::peer_status_cache::{ANSWER_MS, ASK_AGAIN_MS, FRESH_MS, GLANCES_MAX};
+use crate::engine::cluster::peer_status_cache::{
+    ANSWER_MS, ASK_AGAIN_MS, FRESH_MS, STATUS_REQUESTS_MAX,
+};
 use crate::engine::cluster::stall_detector::{LATE_MS, SAMPLE_MS};
 use crate::engine::ports::{Answer, Event, PeerReport, Query, StoreStatus};
 use crate::node_status::{OverdueWork, WorkKind};
@@ -101,7 +103,8 @@ fn who_is_dead_or_silent_does_not_keep_the_answer() {
     glance(&mut fleet);
     assert_eq!(fleet.wire.as_ref().map(VecDeque::len), Some(1), "it is left alone for a while");
     fleet.pass(0, ASK_AGAIN_MS);
-    let asked: Vec<_> = (0..=GLANCES_MAX).map(|_| fleet.ask_only(0, Query::Cluster)).collect();
+    let asked: Vec<_> =
+        (0..=STATUS_REQUESTS_MAX).map(|_| fleet.ask_only(0, Query::Cluster)).collect();
     assert!(asked.iter().all(|answers| answers.try_recv().is_ok()), "no more than so many wait");
 }
 

@@ -126,7 +126,7 @@ fn what_comes_back_finds_a_name_and_a_place() {
     let engine = fleet.hosts[0].engine();
     engine.disk.dirs.clear();
     for (id, row) in rows {
-        engine.surface(id, row).unwrap();
+        engine.return_to_folder(id, row).unwrap();
     }
     let tree = fleet.hosts[0].tree();
     let names: Vec<_> = tree.keys().map(String::as_str).collect();

@@ -62,8 +62,10 @@ fn an_entry_that_made_no_version_names_none() {
     fs::rename(fleet.hosts[0].path("f"), fleet.hosts[0].path("g")).unwrap();
     fleet.walk(0);
     fleet.settle();
-    let brought = fleet.version(1, "g");
-    assert!(brought > second && matches!(fleet.cat(1, "g", brought), Answer::Piece(_)));
+    let existing_files = fleet.version(1, "g");
+    assert!(
+        existing_files > second && matches!(fleet.cat(1, "g", existing_files), Answer::Piece(_))
+    );
 }
 
 /// A version comes back with its mode and time, on every node, by one entry; what was there is in the history.

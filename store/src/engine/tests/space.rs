@@ -37,7 +37,7 @@ fn a_full_disk_is_waited_out() {
 
     fleet.hosts[1].engine().disk.space.told = Some(20 * 1024 * 1024);
     fleet.settle();
-    assert!(fleet.hosts[1].engine().rests(), "not back and forth at the edge");
+    assert!(fleet.hosts[1].engine().waits_for_space(), "not back and forth at the edge");
     fleet.hosts[1].engine().disk.space.told = None;
     fleet.settle();
     fleet.converge();
@@ -50,7 +50,7 @@ fn a_full_disk_is_waited_out() {
 #[test]
 fn a_disk_without_inodes_is_waited_out() {
     let mut fleet = Fleet::new(3);
-    fleet.hosts[1].engine().disk.space.told_files = Some(10);
+    fleet.hosts[1].engine().disk.space.fake_free_files = Some(10);
     shared(&mut fleet, "a");
     assert!(fleet.hosts[1].tree().is_empty());
     let status = fleet.hosts[1].engine().store_status().unwrap();
@@ -59,7 +59,7 @@ fn a_disk_without_inodes_is_waited_out() {
         !fleet.hosts[1].engine().disk.history.trim_requests().is_empty(),
         "old versions make room"
     );
-    fleet.hosts[1].engine().disk.space.told_files = None;
+    fleet.hosts[1].engine().disk.space.fake_free_files = None;
     fleet.settle();
     fleet.converge();
     fleet.assert_same();

@@ -48,7 +48,7 @@ impl Engine {
     fn request_page(&mut self) -> Result<(), Fatal> {
         let Some(receiver) = &mut self.lifecycle.catchup.receiver else { return Ok(()) };
         let (to, request) = receiver.next_request(self.clock.now_ms);
-        self.say(to, &request)
+        self.send_to_peer(to, &request)
     }
 
     pub(in crate::engine) fn receiver_tick(&mut self) -> Result<(), Fatal> {
@@ -128,18 +128,18 @@ impl Engine {
         self.find_rules()?;
         let (at, members) = (self.index.position(), self.index.members().clone());
         // Files of the new state may be as old as the last one that was placed.
-        self.inbound.todo.begin(LogIndex::ZERO);
+        self.inbound.unplaced.begin(LogIndex::ZERO);
         // Files that wait for something may not need it any more.
         let stuck: Vec<_> = self.inbound.stuck.iter().map(|(id, _)| id).collect();
         for id in stuck {
-            self.inbound.todo.insert(id);
+            self.inbound.unplaced.insert(id);
         }
         log::info!("event=state_installed index={}", at.index);
         let runs = self.index.sessions().runs().collect();
-        self.forget_sums()?;
+        self.forget_digests()?;
         self.out.push_back(Outgoing::Log(Command::StateInstalled { at, members, runs }));
         self.forget_changes()?;
-        self.part_from_former();
+        self.require_current_protocol();
         if let Some(mut in_flight) = self.outbound.in_flight.take() {
             // The state does not tell which rows the proposal changed, so each row is compared again. The log repeats
             // the proposal until it is committed or settled, and recognises a duplicate by its serial.

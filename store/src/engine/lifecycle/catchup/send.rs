@@ -48,7 +48,7 @@ impl Engine {
                 if sender.position() == Some(position) {
                     self.send_page(to, &mut sender, cursor)?;
                 } else {
-                    self.say(to, &PeerMessage::Gone { position })?;
+                    self.send_to_peer(to, &PeerMessage::Gone { position })?;
                 }
             }
             None => {}
@@ -81,7 +81,7 @@ impl Engine {
         let Some(snapshot) = &sender.snapshot else { return Ok(()) };
         let page = snapshot.page(&cursor, self.lifecycle.catchup.page_bytes)?;
         sender.is_sent = page.next.is_none();
-        self.say(to, &PeerMessage::Page { next: page.next, bytes: page.bytes })
+        self.send_to_peer(to, &PeerMessage::Page { next: page.next, bytes: page.bytes })
     }
 
     pub(in crate::engine) fn senders_tick(&mut self) {

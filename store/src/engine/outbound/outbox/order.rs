@@ -108,7 +108,7 @@ pub(super) trait Places {
         after: &mut Option<Name>,
     ) -> Result<Option<LocalId>, Fatal>;
     /// Makes a new thing the next version of the one that is gone from its name.
-    fn inherit(&mut self, heir: LocalId, gone: LocalId) -> Result<(), Fatal>;
+    fn inherit(&mut self, successor: LocalId, gone: LocalId) -> Result<(), Fatal>;
     /// Puts a thing into the change. If another one needs its name, its content may follow later.
     fn put(&mut self, id: LocalId, dependency: Option<Dependency>) -> Result<Drafted, Fatal>;
     /// Gives a thing a temporary name until it is put into the change.

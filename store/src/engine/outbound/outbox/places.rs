@@ -51,7 +51,7 @@ impl Engine {
             return Ok(PlannedChange::Stay);
         }
         let kind = kind_of(&base.view.body);
-        if !self.outbound.outbox.contains(id) && !self.deletions.guard.waits(id) {
+        if !self.outbound.outbox.contains(id) && !self.deletions.held.waits(id) {
             self.settle(id)?;
             return Ok(PlannedChange::Unknown);
         }
@@ -194,8 +194,8 @@ impl Places for Drafting<'_> {
         Ok(None)
     }
 
-    fn inherit(&mut self, heir: LocalId, gone: LocalId) -> Result<(), Fatal> {
-        self.engine.inherit(heir, gone)
+    fn inherit(&mut self, successor: LocalId, gone: LocalId) -> Result<(), Fatal> {
+        self.engine.inherit(successor, gone)
     }
 
     fn put(&mut self, id: LocalId, dependency: Option<Dependency>) -> Result<Drafted, Fatal> {

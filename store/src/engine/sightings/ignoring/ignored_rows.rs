@@ -73,7 +73,7 @@ impl Engine {
             IgnoreState::MovedAway => self.vanished(id)?,
             IgnoreState::Dormant => {
                 self.outbound.outbox.remove(id);
-                self.deletions.guard.forget(id);
+                self.deletions.held.forget(id);
                 self.outbound.data.remove(id);
                 self.contents.held.remove(&id);
                 self.deletions.missing.remove(&id);
@@ -131,7 +131,7 @@ impl Engine {
         if self.sightings.ignoring.kept.remove(&id)
             && let Some(base) = self.row(id)?.and_then(|row| row.base)
         {
-            self.inbound.todo.insert(base.id);
+            self.inbound.unplaced.insert(base.id);
         }
         Ok(())
     }

@@ -38,7 +38,7 @@ impl Engine {
         Ok(self.sightings.ignoring.here.by(path, is_dir))
     }
 
-    pub(super) fn tell_watcher(&mut self) {
+    pub(super) fn send_rules_to_watcher(&mut self) {
         let here = self.sightings.ignoring.here.clone();
         self.out.push_back(Outgoing::Watch(WatchRequest::Ignore(here)));
     }
@@ -48,9 +48,9 @@ impl Engine {
         if self.sightings.ignoring.is_empty() {
             return;
         }
-        let is_one =
+        let shares_file_system =
             row.base.as_ref().is_some_and(|base| self.sightings.ignoring.dirs.contains(&base.id));
-        self.sightings.ignoring.stale |= is_one;
+        self.sightings.ignoring.stale |= shares_file_system;
     }
 
     /// Makes the rules by path anew if they are stale, and sends them to the watcher if they changed.
@@ -89,7 +89,7 @@ impl Engine {
         self.sightings.ignoring.here = Arc::new(here);
         self.sightings.ignoring.dirs = dirs;
         if is_news {
-            self.tell_watcher();
+            self.send_rules_to_watcher();
         }
         Ok(())
     }

@@ -81,7 +81,7 @@ impl Engine {
                     }
                     let was = before.is_none_or(|before| before.agreed.by(&at, is_dir).is_some());
                     if was && self.row_of(id)?.is_none() {
-                        self.inbound.todo.insert(id);
+                        self.inbound.unplaced.insert(id);
                     }
                     if is_dir {
                         stack.push((id, at));

@@ -145,8 +145,8 @@ impl Engine {
 
     /// Tries again to send the rules to the watcher, and to get the contents of ignore files that are not here.
     pub(in crate::engine) fn rules_tick(&mut self) -> Result<(), Fatal> {
-        if std::mem::take(&mut self.sightings.ignoring.untold) {
-            self.tell_watcher();
+        if std::mem::take(&mut self.sightings.ignoring.is_unsent) {
+            self.send_rules_to_watcher();
             // It may have walked with the former rules meanwhile.
             self.ask_watch(WatchRequest::Rescan(RelPath::root()));
         }

@@ -195,12 +195,12 @@ impl Places for World {
         Ok(next.map(|(id, _)| id))
     }
 
-    fn inherit(&mut self, heir: LocalId, gone: LocalId) -> Result<(), Fatal> {
-        assert!(!self.disk.contains_key(&gone) && !self.log.contains_key(&heir));
+    fn inherit(&mut self, successor: LocalId, gone: LocalId) -> Result<(), Fatal> {
+        assert!(!self.disk.contains_key(&gone) && !self.log.contains_key(&successor));
         let place = self.log.remove(&gone).unwrap();
-        self.log.insert(heir, place);
+        self.log.insert(successor, place);
         for place in self.log.values_mut().filter(|place| place.0 == gone) {
-            place.0 = heir;
+            place.0 = successor;
         }
         Ok(())
     }

@@ -13,14 +13,16 @@ use crate::engine::state::Engine;
 
 impl Engine {
     /// Whether an entry needs a later version, or comes after one that does.
-    pub(in crate::engine) fn is_for_later(&mut self, entry: &Entry) -> bool {
-        if self.rules.later.is_some() {
+    pub(in crate::engine) fn needs_newer_version(&mut self, entry: &Entry) -> bool {
+        if self.cluster.unsupported.is_some() {
             return true;
         }
         let Content::Proposal(proposal) = &entry.content else { return false };
         let Payload::Data(bytes) = &proposal.payload else { return false };
-        let Some(needed) = payload::needed(bytes, self.rules.raising.newest) else { return false };
-        self.rules.later = Some(UnsupportedEntry { index: entry.index, needed });
+        let Some(needed) = payload::needed(bytes, self.cluster.upgrade.newest) else {
+            return false;
+        };
+        self.cluster.unsupported = Some(UnsupportedEntry { index: entry.index, needed });
         if let Some(trouble) = self.version_trouble() {
             log::error!("event=version_too_old index={} text=\"{trouble}\"", entry.index);
         }
@@ -29,7 +31,7 @@ impl Engine {
 
     /// The problem that STATUS shows after such an entry.
     pub(in crate::engine) fn version_trouble(&self) -> Option<String> {
-        let UnsupportedEntry { index, needed } = self.rules.later?;
+        let UnsupportedEntry { index, needed } = self.cluster.unsupported?;
         Some(format!(
             "entry {index} of the log needs {needed}, this is {VERSION}: nothing is applied, placed or proposed here \
              until that runs; votes and the log go on"

@@ -27,26 +27,26 @@ const TRY_MS: u64 = 1_000;
 impl Engine {
     /// The levels that this node reports to the others.
     pub(in crate::engine) fn rules(&self) -> Rules {
-        Rules { level: self.index.level(), newest: self.rules.raising.newest }
+        Rules { level: self.index.level(), newest: self.cluster.upgrade.newest }
     }
 
     /// Raises the level of a new cluster, without a request, to the newest one that all its members know.
     pub(in crate::engine) fn raise_at_start(&mut self) -> Result<(), Fatal> {
-        if !self.rules.raising.is_founding
+        if !self.cluster.upgrade.is_founding
             || !self.is_live()
-            || self.clock.now_ms < self.rules.raising.next_try_ms
+            || self.clock.now_ms < self.cluster.upgrade.next_try_ms
         {
             return Ok(());
         }
         let Rules { level, newest } = self.rules();
         if newest <= level || self.clock.now_ms >= FOUNDING_MS || !self.is_first_run() {
-            self.rules.raising.is_founding = false;
+            self.cluster.upgrade.is_founding = false;
             return Ok(());
         }
         if !self.knows_leader() {
             return Ok(());
         }
-        self.rules.raising.next_try_ms = self.clock.now_ms + TRY_MS;
+        self.cluster.upgrade.next_try_ms = self.clock.now_ms + TRY_MS;
         let reply = Box::new(|answer| log::debug!("event=level_at_start answer={answer:?}"));
         let request = Request { query: Query::RaiseLevel, freshness: Freshness::Local, reply };
         self.request_cluster_status(request)
@@ -63,12 +63,12 @@ impl Engine {
     pub(in crate::engine) fn level_raised(&mut self) {
         log::info!("event=level_raised level={}", self.index.level());
         self.lifecycle.bytes_since_checkpoint += CHECKPOINT_LOG_BYTES;
-        self.part_from_former();
+        self.require_current_protocol();
     }
 
     /// Ends the connections of the first release once later rules apply: it would skip entries that it does not
     /// know. Later versions stop at such entries by themselves.
-    pub(in crate::engine) fn part_from_former(&mut self) {
+    pub(in crate::engine) fn require_current_protocol(&mut self) {
         if self.index.level() > Level::FIRST {
             self.out.push_back(Outgoing::Log(Command::RequireProtocol(Protocol::V4)));
         }
@@ -81,7 +81,7 @@ impl Engine {
             let vitals = other.vitals.as_ref().filter(|_| !other.silent);
             vitals.filter(|(age_ms, _)| *age_ms <= ANSWER_MS).map(|(_, vitals)| vitals.clone())
         };
-        let mut members = vec![(self.me, Some(self.rules.raising.newest))];
+        let mut members = vec![(self.me, Some(self.cluster.upgrade.newest))];
         let mut versions = vec![(self.me, VERSION.to_owned())];
         for other in others {
             let vitals = told(other);
