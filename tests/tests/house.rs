@@ -421,6 +421,21 @@ mod tests {
         assert!((5..=20).contains(&count), "{count} fields");
     }
 
+    /// A part of the engine offers methods. The number of fields that other parts can reach may only sink.
+    #[test]
+    fn the_parts_of_the_engine_show_no_more_fields() {
+        let is_part = |path: &String| {
+            path.strip_prefix("store/src/engine/").is_some_and(|rest| rest.ends_with("/mod.rs"))
+        };
+        let is_shown = |line: &String| {
+            let field = line.strip_prefix("    pub(super) ").and_then(|rest| rest.split_once(": "));
+            field.is_some_and(|(name, _)| !name.contains(' '))
+        };
+        let parts = production("store").into_iter().filter(is_part);
+        let count = parts.flat_map(|path| code(&read(&path))).filter(is_shown).count();
+        assert!((1..=80).contains(&count), "{count} fields are visible outside their folders");
+    }
+
     /// Source: consensus is a machine: no I/O, no clock, no threads.
     #[test]
     fn consensus_needs_no_std() {

@@ -106,7 +106,7 @@ mod tests {
         ("`FORWARD`: one write", &[("admin/src/limits.rs", "FORWARD_DATA_BYTES_MAX")]),
         (
             "`FORWARD`: all waiting writes",
-            &[("store/src/engine/clients/requests.rs", "API_WAITING_BYTES_MAX")],
+            &[("store/src/engine/outbound/api_queue.rs", "API_WAITING_BYTES_MAX")],
         ),
         (
             "`FORWARD` without a leader",

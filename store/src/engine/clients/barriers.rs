@@ -1,9 +1,8 @@
-//! Requests that wait for the log or for other nodes: flushes, waits, reports and the cluster's status.
+//! Requests that wait for the log or for other nodes: flushes, waits and reports.
 
 use crate::engine::clients::flush_waits::Flushes;
 use crate::engine::clients::path_reports::PathReports;
 use crate::engine::clients::placement_waits::PlacementWaits;
-use crate::engine::cluster::peer_status_cache::PeerStatusCache;
 
 /// All these requests, by kind.
 #[derive(Debug, Default)]
@@ -11,18 +10,12 @@ pub(in crate::engine) struct Barriers {
     pub(in crate::engine) flushes: Flushes,
     pub(in crate::engine) waits: PlacementWaits,
     pub(in crate::engine) path_reports: PathReports,
-    pub(in crate::engine) peer_statuses: PeerStatusCache,
 }
 
 impl Barriers {
     /// Whether time alone may end one of them.
     pub(super) fn is_active(&self) -> bool {
-        let waiting = [
-            self.flushes.len(),
-            self.waits.len(),
-            self.path_reports.len(),
-            self.peer_statuses.len(),
-        ];
+        let waiting = [self.flushes.len(), self.waits.len(), self.path_reports.len()];
         waiting.into_iter().any(|count| count > 0)
     }
 }

@@ -60,8 +60,7 @@ impl Engine {
     }
 
     fn offer_draft(&mut self, file: StagedFile) -> Ticket {
-        self.contents.next_ticket += 1;
-        let ticket = Ticket(self.contents.next_ticket);
+        let ticket = self.contents.new_ticket();
         let (peers, quorum) = (self.peers(), self.quorum());
         let StagedFile { name, stat: expect } = file;
         let request = OfferRequest {
@@ -91,8 +90,7 @@ impl Engine {
 
     /// A majority holds an offered content. Returns whether it belongs to a transaction.
     pub(in crate::engine) fn part_is_held(&mut self, ticket: Ticket, large: &Part) -> bool {
-        let mut queued = self.outbound.api_writes.iter_mut().map(|write| &mut write.large);
-        if let Some(part) = queued.find_map(|large| large.get_mut(&ticket)) {
+        if let Some(part) = self.outbound.api_writes.part_mut(ticket) {
             part.clone_from(large);
             return true;
         }
@@ -252,7 +250,7 @@ impl Engine {
     /// The offers of transactions.
     pub(in crate::engine) fn transaction_tickets(&self) -> Vec<Ticket> {
         let ahead = self.clients.drafts.ahead.iter().flat_map(|ahead| ahead.parts.keys());
-        let queued = self.outbound.api_writes.iter().flat_map(|write| write.large.keys());
+        let queued = self.outbound.api_writes.tickets();
         ahead.chain(queued).copied().collect()
     }
 }

@@ -7,7 +7,7 @@ use crate::op::Op;
 impl Engine {
     /// Updates the clocks of the locks from the applied entries.
     pub(in crate::engine) fn count_locks(&mut self) {
-        let clocks = &mut self.cluster.lock_clocks;
+        let clocks = &mut self.clients.lock_clocks;
         if self.cluster.quorum.leads {
             clocks.update(self.index.locks(), self.clock.now_ms);
         } else {
@@ -17,11 +17,11 @@ impl Engine {
 
     /// Whether a lock has expired and the log does not know it.
     pub(in crate::engine) fn has_late_locks(&self) -> bool {
-        self.cluster.lock_clocks.due_ms().is_some_and(|due_ms| due_ms <= self.clock.now_ms)
+        self.clients.lock_clocks.due_ms().is_some_and(|due_ms| due_ms <= self.clock.now_ms)
     }
 
     /// The operations that end the expired locks.
     pub(in crate::engine) fn end_late_locks(&mut self) -> Vec<Op> {
-        self.cluster.lock_clocks.expire(self.clock.now_ms)
+        self.clients.lock_clocks.expire(self.clock.now_ms)
     }
 }

@@ -16,7 +16,7 @@ mod files;
 mod flush;
 pub(super) mod flush_waits;
 mod large_transactions;
-pub(super) mod lock_clocks;
+mod lock_clocks;
 mod locks;
 pub(super) mod path_reports;
 pub(super) mod pending_restores;
@@ -38,11 +38,11 @@ use pickbox_raft::core::ids::Incarnation;
 use self::barriers::Barriers;
 use self::content_reads::ContentReads;
 use self::draft_files::Drafts;
+use self::lock_clocks::LockClocks;
 use self::read_queue::ReadQueue;
 use self::recent_changes::RecentChanges;
-use crate::engine::cluster::pause_order::Pause;
 
-/// The requests that wait for an answer, and the order to pause.
+/// The requests that wait for an answer, and the clocks of their locks.
 #[derive(Debug)]
 pub(super) struct Clients {
     pub(super) reads: ReadQueue,
@@ -50,7 +50,7 @@ pub(super) struct Clients {
     pub(super) content_reads: ContentReads,
     pub(super) drafts: Drafts,
     pub(super) changes: RecentChanges,
-    pub(super) pause: Pause,
+    lock_clocks: LockClocks,
 }
 
 impl Clients {
@@ -61,7 +61,7 @@ impl Clients {
             content_reads: ContentReads::default(),
             drafts: Drafts::default(),
             changes: RecentChanges::default(),
-            pause: Pause::default(),
+            lock_clocks: LockClocks::default(),
         }
     }
 }

@@ -8,9 +8,6 @@ use crate::engine::state::Engine;
 use crate::files::{FileAnswer, FileRefusal, Source, Step, Transaction};
 use crate::op::Refusal;
 
-/// Bytes of writes that may wait; one more is answered `Busy`.
-const API_WAITING_BYTES_MAX: usize = 8 * 1024 * 1024;
-
 impl Engine {
     /// Accepts a request of a client.
     pub(in crate::engine) fn request(&mut self, request: Request) -> Result<(), Fatal> {
@@ -93,24 +90,23 @@ impl Engine {
             self.end_write(write, Answer::NoQuorum);
             return;
         }
-        if self.outbound.api_bytes + write.bytes() > API_WAITING_BYTES_MAX {
+        if !self.outbound.api_writes.has_room_for(&write) {
             self.end_write(write, Answer::Busy);
             return;
         }
-        self.outbound.api_bytes += write.bytes();
         self.outbound.api_writes.push_back(write);
     }
 
     /// Answers all waiting clients, because the node stops.
     pub(in crate::engine) fn give_up_requests(&mut self) {
         let answer = Answer::Unavailable("the node is stopping".into());
-        for write in self.outbound.api_writes.drain(..) {
+        for write in self.outbound.api_writes.take_all() {
             write.answer(answer.clone());
         }
         self.clients.reads.give_up(&answer);
         self.clients.barriers.flushes.give_up(&answer);
         self.clients.barriers.path_reports.answer_all();
-        self.clients.barriers.peer_statuses.give_up(&answer);
+        self.cluster.peer_statuses.give_up(&answer);
         self.clients.barriers.waits.give_up(&answer);
         self.clients.content_reads.give_up(&answer);
         self.give_up_drafts(&answer);

@@ -10,6 +10,7 @@ impl Engine {
         let (now_ms, applied) = (self.clock.now_ms, self.index.position().index);
         self.clients.content_reads.close_unused(now_ms);
         self.drafts_tick();
+        self.count_locks();
         self.clients.reads.refuse_late(now_ms, applied);
         self.flushes_tick()?;
         self.waits_tick()
@@ -17,8 +18,12 @@ impl Engine {
 
     /// The time when the next tick is needed.
     pub(in crate::engine) fn clients_deadline(&self) -> Option<u64> {
-        let Clients { reads, barriers, content_reads, drafts, changes, .. } = &self.clients;
+        let Clients { reads, barriers, content_reads, drafts, changes, lock_clocks } =
+            &self.clients;
         let waits = content_reads.is_active() || reads.len() > 0 || barriers.is_active();
-        [self.next_tick(waits), drafts.due_ms(), changes.due_ms()].into_iter().flatten().min()
+        [self.next_tick(waits), drafts.due_ms(), changes.due_ms(), lock_clocks.due_ms()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }

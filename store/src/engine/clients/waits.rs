@@ -179,7 +179,7 @@ impl Engine {
         }
         self.clients.barriers.path_reports.skip_peer(peer);
         self.path_reports_turn();
-        self.clients.barriers.peer_statuses.skip_peer(peer);
+        self.cluster.peer_statuses.skip_peer(peer);
         self.follow_until(Some(peer));
     }
 

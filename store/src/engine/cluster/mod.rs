@@ -33,21 +33,23 @@ use self::comparison::Comparison;
 use self::latency_tracker::LatencyTracker;
 use self::leader_state::LeaderState;
 use self::level_upgrade::{LevelUpgrade, UnsupportedEntry};
+use self::pause_order::Pause;
+use self::peer_status_cache::PeerStatusCache;
 use self::retention_schedule::RetentionSchedule;
 use self::stall_detector::StallDetector;
 use crate::agreed::level::Level;
 use crate::counters::Counters;
-use crate::engine::clients::lock_clocks::LockClocks;
 
 /// The state of the work that the nodes do together.
 #[derive(Debug)]
 pub(super) struct ClusterState {
-    pub(super) upgrade: LevelUpgrade,
+    upgrade: LevelUpgrade,
     /// The first entry that this version does not understand.
     pub(super) unsupported: Option<UnsupportedEntry>,
     pub(super) retention: RetentionSchedule,
     pub(super) quorum: LeaderState,
-    pub(super) lock_clocks: LockClocks,
+    pub(super) pause: Pause,
+    pub(super) peer_statuses: PeerStatusCache,
     pub(super) comparison: Comparison,
 }
 
@@ -59,7 +61,8 @@ impl ClusterState {
             unsupported: None,
             retention: RetentionSchedule::default(),
             quorum: LeaderState::default(),
-            lock_clocks: LockClocks::default(),
+            pause: Pause::default(),
+            peer_statuses: PeerStatusCache::default(),
             comparison: Comparison::default(),
         }
     }

@@ -39,8 +39,8 @@ impl Engine {
             let Ok((order, is_for_all)) = postcard::from_bytes::<(Order, bool)>(&bytes) else {
                 continue;
             };
-            if order.at_ms > self.clients.pause.order.at_ms {
-                self.clients.pause =
+            if order.at_ms > self.cluster.pause.order.at_ms {
+                self.cluster.pause =
                     Pause { order, told: is_for_all.then(BTreeSet::new), next_ms: 0 };
             }
         }
@@ -76,9 +76,9 @@ impl Engine {
             why
         });
         // Always later than the former order, even if the clock was set back.
-        let at_ms = self.wall_now_ms().max(self.clients.pause.order.at_ms.saturating_add(1));
+        let at_ms = self.wall_now_ms().max(self.cluster.pause.order.at_ms.saturating_add(1));
         let node = self.name.clone();
-        let Order { node: former, why: reason, .. } = &self.clients.pause.order;
+        let Order { node: former, why: reason, .. } = &self.cluster.pause.order;
         let before = reason.clone().map(|reason| (former.clone(), reason));
         self.take_order(Order { at_ms, node, why }, (scope == Scope::All).then(BTreeSet::new))?;
         self.pause_tick()?;
@@ -94,13 +94,13 @@ impl Engine {
             None => log::warn!("event=resumed by={}", order.node),
         }
         self.store_order(&order, told.is_some())?;
-        self.clients.pause = Pause { order, told, next_ms: 0 };
+        self.cluster.pause = Pause { order, told, next_ms: 0 };
         Ok(())
     }
 
     /// Another node distributes an order.
     pub(in crate::engine) fn ordered(&mut self, order: &Order) -> Result<(), Fatal> {
-        if order.at_ms > self.clients.pause.order.at_ms {
+        if order.at_ms > self.cluster.pause.order.at_ms {
             let mut order = order.clone();
             cut(&mut order.node);
             order.why.iter_mut().for_each(cut);
@@ -111,26 +111,26 @@ impl Engine {
 
     /// Repeats the order to the members that do not know it.
     pub(in crate::engine) fn pause_tick(&mut self) -> Result<(), Fatal> {
-        let Some(told) = &self.clients.pause.told else { return Ok(()) };
-        if self.clock.now_ms < self.clients.pause.next_ms {
+        let Some(told) = &self.cluster.pause.told else { return Ok(()) };
+        if self.clock.now_ms < self.cluster.pause.next_ms {
             return Ok(());
         }
         let silent: Vec<_> = self.peers().into_iter().filter(|peer| !told.contains(peer)).collect();
-        self.clients.pause.next_ms = self.clock.now_ms + TELL_MS;
-        if silent.is_empty() && !self.clients.pause.is_on() {
+        self.cluster.pause.next_ms = self.clock.now_ms + TELL_MS;
+        if silent.is_empty() && !self.cluster.pause.is_on() {
             // All members go on, and later ones join without a pause.
-            self.store_order(&self.clients.pause.order, false)?;
-            self.clients.pause.told = None;
+            self.store_order(&self.cluster.pause.order, false)?;
+            self.cluster.pause.told = None;
         }
         for peer in silent {
-            self.ask_peer(peer, 0, PeerRequest::Order(self.clients.pause.order.clone()))?;
+            self.ask_peer(peer, 0, PeerRequest::Order(self.cluster.pause.order.clone()))?;
         }
         Ok(())
     }
 
     /// The line of STATUS about a pause: its origin, time and reason, and the number of waiting changes.
     pub(in crate::engine) fn pause_trouble(&self) -> Option<String> {
-        let Order { at_ms, node, why } = &self.clients.pause.order;
+        let Order { at_ms, node, why } = &self.cluster.pause.order;
         let why = why.as_ref()?;
         let minutes = self.wall_now_ms().saturating_sub(*at_ms) / 60_000;
         let since = match minutes {

@@ -86,10 +86,10 @@ impl Engine {
                 self.clients.barriers.path_reports.take_facts(from, number, *facts);
             }
             PeerResponse::NodeStatus(status) => {
-                self.clients.barriers.peer_statuses.take_status(from, status, self.clock.now_ms);
+                self.cluster.peer_statuses.take_status(from, status, self.clock.now_ms);
             }
             PeerResponse::Lacks { contents } => self.lacks_answered(from, number, contents),
-            PeerResponse::Ordered { at_ms } => self.clients.pause.known_by(from, at_ms),
+            PeerResponse::Ordered { at_ms } => self.cluster.pause.known_by(from, at_ms),
             PeerResponse::FolderMode { mode } => self.close_folder_like(mode)?,
             told if number == FOLLOWS => self.latency_response(from, &told),
             told => {

@@ -15,14 +15,14 @@ impl Engine {
     ) -> Result<(), Fatal> {
         self.looked_at();
         let peers = self.peers();
-        self.clients.barriers.peer_statuses.keep_members(&peers);
+        self.cluster.peer_statuses.keep_members(&peers);
         for peer in peers {
-            if self.clients.barriers.peer_statuses.ask(peer, self.clock.now_ms) {
+            if self.cluster.peer_statuses.ask(peer, self.clock.now_ms) {
                 self.ask_peer(peer, 0, PeerRequest::NodeStatus)?;
             }
         }
-        self.clients.barriers.peer_statuses.push(request);
-        if self.clients.barriers.peer_statuses.len() > STATUS_REQUESTS_MAX {
+        self.cluster.peer_statuses.push(request);
+        if self.cluster.peer_statuses.len() > STATUS_REQUESTS_MAX {
             return self.answer_status_requests();
         }
         Ok(())
@@ -30,7 +30,7 @@ impl Engine {
 
     /// Answers the waiting clients when the other nodes have answered or are late.
     pub(in crate::engine) fn peer_status_turn(&mut self) -> Result<(), Fatal> {
-        if self.clients.barriers.peer_statuses.is_complete(self.clock.now_ms) {
+        if self.cluster.peer_statuses.is_complete(self.clock.now_ms) {
             return self.answer_status_requests();
         }
         Ok(())
@@ -39,12 +39,10 @@ impl Engine {
     fn answer_status_requests(&mut self) -> Result<(), Fatal> {
         let mut status = self.store_status()?;
         let (peers, now_ms) = (self.peers(), self.clock.now_ms);
-        let others: Vec<_> = peers
-            .into_iter()
-            .map(|id| self.clients.barriers.peer_statuses.neighbour(id, now_ms))
-            .collect();
+        let others: Vec<_> =
+            peers.into_iter().map(|id| self.cluster.peer_statuses.neighbour(id, now_ms)).collect();
         status.alarms.extend(self.clock_alarm(&others));
-        for request in self.clients.barriers.peer_statuses.take_waiting() {
+        for request in self.cluster.peer_statuses.take_waiting() {
             match request.query {
                 Query::RaiseLevel => self.raise_level(request, &others),
                 Query::CompareClocks => self.clocks_received(&others),

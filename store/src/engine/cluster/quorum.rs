@@ -7,7 +7,6 @@
 use pickbox_raft::core::ids::NodeId;
 
 use crate::engine::cluster::leader_state::{REFUSED_AFTER_MS, UNKNOWN_AFTER_MS};
-use crate::engine::outbound::api_write::Sent;
 use crate::engine::outbound::in_flight::{Flight, InFlight};
 use crate::engine::ports::Answer;
 use crate::engine::state::Engine;
@@ -41,12 +40,7 @@ impl Engine {
     }
 
     fn refuse_unsent_writes(&mut self) {
-        let (sent, unsent): (Vec<_>, Vec<_>) = std::mem::take(&mut self.outbound.api_writes)
-            .into_iter()
-            .partition(|write| write.sent != Sent::Never);
-        self.outbound.api_writes.extend(sent);
-        for write in unsent {
-            self.outbound.api_bytes -= write.bytes();
+        for write in self.outbound.api_writes.take_unsent() {
             self.end_write(write, Answer::NoQuorum);
         }
     }
@@ -73,8 +67,7 @@ impl Engine {
         if !self.awaits_quorum() || lost_for_ms < UNKNOWN_AFTER_MS {
             return;
         }
-        for write in std::mem::take(&mut self.outbound.api_writes) {
-            self.outbound.api_bytes -= write.bytes();
+        for write in self.outbound.api_writes.take_all() {
             self.end_write(write, Answer::Unknown);
         }
         if let Some(in_flight) = &mut self.outbound.in_flight {

@@ -11,7 +11,6 @@ impl Engine {
     pub(in crate::engine) fn cluster_tick(&mut self) -> Result<(), Fatal> {
         self.pause_tick()?;
         self.quorum_tick();
-        self.count_locks();
         self.compare_tick()?;
         self.retention_tick(self.wall_now_ms())?;
         self.stalls_tick();
@@ -21,14 +20,15 @@ impl Engine {
 
     /// The time when the next tick is needed.
     pub(in crate::engine) fn cluster_deadline(&self) -> Option<u64> {
-        let ClusterState { retention, quorum, upgrade, lock_clocks, .. } = &self.cluster;
+        let ClusterState { retention, quorum, upgrade, pause, peer_statuses, .. } = &self.cluster;
         let now_ms = self.clock.now_ms;
         let waits = self.has_digest_to_send()
             || self.awaits_quorum()
             || upgrade.waits_for_time()
-            || self.clients.pause.waits_for_time();
+            || pause.waits_for_time()
+            || peer_statuses.len() > 0;
         let prune = quorum.leads.then(|| retention.next_ms.max(now_ms + TICK_MS));
         let sample = self.has_unfinished_work().then_some(now_ms + SAMPLE_MS);
-        [self.next_tick(waits), prune, lock_clocks.due_ms(), sample].into_iter().flatten().min()
+        [self.next_tick(waits), prune, sample].into_iter().flatten().min()
     }
 }

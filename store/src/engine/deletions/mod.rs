@@ -33,9 +33,9 @@ pub(super) const MISSING_MS: u64 = 500;
 /// The state of deletions that are not committed yet.
 #[derive(Debug)]
 pub(super) struct Deletions {
-    pub(super) emptied: EmptiedDirectories,
+    emptied: EmptiedDirectories,
     pub(super) held: HeldDeletions,
-    pub(super) repositories: Repositories,
+    repositories: Repositories,
     /// Rows whose files left their place, and when they count as deleted.
     pub(super) missing: BTreeMap<LocalId, u64>,
 }

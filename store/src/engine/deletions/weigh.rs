@@ -40,7 +40,7 @@ impl Engine {
         if !self.has_scanned()
             || !self.deletions.held.is_due(self.clock.now_ms)
             || self.disk.standing == Standing::Gone
-            || self.clients.pause.is_on()
+            || self.cluster.pause.is_on()
             || self.awaits_adoption_decision()
             || self.looks_like_too_many()
         {

@@ -48,7 +48,7 @@ pub(super) struct DiskState {
     pub(super) dirs: HashMap<LocalId, Arc<Dir>>,
     pub(super) standing: Standing,
     /// The mark on the folder, if the file system keeps one.
-    pub(super) mark: Option<String>,
+    mark: Option<String>,
     pub(super) owners: Owners,
     pub(super) lists_read: AccessListScan,
     mode: FolderMode,

@@ -15,7 +15,7 @@ impl Engine {
     pub(in crate::engine) fn may_place(&self) -> bool {
         match self.disk.standing {
             Standing::Gone => false,
-            _ if self.clients.pause.is_on() => false,
+            _ if self.cluster.pause.is_on() => false,
             _ if self.cannot_follow_log() => false,
             _ if self.disk.mode != FolderMode::Settled => false,
             _ if self.lifecycle.adoption.is_some() => {

@@ -82,8 +82,7 @@ impl Engine {
 
     /// Refuses the writes of clients that are not proposed yet.
     pub(in crate::engine) fn refuse_writes_without_space(&mut self) {
-        for write in std::mem::take(&mut self.outbound.api_writes) {
-            self.outbound.api_bytes -= write.bytes();
+        for write in self.outbound.api_writes.take_all() {
             self.end_write(write, Answer::NoSpace);
         }
     }

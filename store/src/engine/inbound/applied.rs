@@ -139,7 +139,7 @@ impl Engine {
         self.outbound.last_serial = proposal.serial;
         self.settle_undecided_offers();
         let Some(in_flight) = self.outbound.in_flight.take() else { return false };
-        self.outbound.landed = in_flight.flights;
+        self.inbound.landed = in_flight.flights;
         for since in in_flight.since_us {
             self.metrics.counters.committed.record(self.outbound.outbox.waited(since));
         }
@@ -158,7 +158,7 @@ impl Engine {
         };
         let Some(note) = self.outbound.former.take_if(is_it) else { return false };
         let flight = |row: Option<ProposedRow>| row.map_or(Flight::Forgotten, Flight::Row);
-        self.outbound.landed = note.rows.into_iter().map(flight).collect();
+        self.inbound.landed = note.rows.into_iter().map(flight).collect();
         true
     }
 
@@ -184,7 +184,7 @@ impl Engine {
 
     /// Compares all files that a change touched, and keeps the contents that it carried.
     fn touch_all(&mut self, change: &Change, touched: &[Touched]) -> Result<(), Fatal> {
-        let superseded = std::mem::take(&mut self.outbound.landed);
+        let superseded = std::mem::take(&mut self.inbound.landed);
         self.give_back_landed(superseded)?;
         self.rules_touched(change, touched)?;
         for touch in touched {

@@ -4,7 +4,7 @@ use crate::placed::LocalId;
 
 /// Rows of this disk whose changes an entry committed, until they are compared again.
 #[derive(Debug, Default)]
-pub(in crate::engine) struct LandedRows {
+pub(super) struct LandedRows {
     /// The log has all that was seen of them.
     pub(super) whole: Vec<LocalId>,
     /// The log has only their names.

@@ -14,7 +14,7 @@ mod content_search;
 mod displaced;
 mod expose;
 mod incoming;
-pub(super) mod landed_rows;
+mod landed_rows;
 mod links;
 mod lost_contents;
 mod opening;
@@ -35,9 +35,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::content_search::ContentSearch;
 use self::incoming::Incoming;
+use self::landed_rows::LandedRows;
 use self::stuck::Stuck;
 use self::unplaced::Unplaced;
 use self::waiting_links::WaitingLinks;
+use crate::engine::outbound::in_flight::Flight;
 use crate::name::Name;
 use crate::placed::{LocalId, Seen};
 use crate::reconcile::Base;
@@ -51,14 +53,17 @@ pub(super) struct Inbound {
     /// Rows in quarantine, and since when, in milliseconds of this run.
     pub(super) quarantined: BTreeMap<LocalId, u64>,
     /// The last of them that was swept; the next sweep goes on behind it.
-    pub(super) swept: LocalId,
+    swept: LocalId,
     /// Names in quarantine that have lost their rows.
     pub(super) unclaimed: BTreeSet<Name>,
     /// Displaced files in staging that could not be moved to quarantine yet.
     pub(super) stranded: BTreeMap<Name, (Seen, Option<Base>)>,
+    /// The operations of this node's committed proposal, until its entry is applied.
+    landed: Vec<Flight>,
+    landed_rows: LandedRows,
     pub(super) placed_count: u64,
-    pub(super) links: WaitingLinks,
-    pub(super) content_search: ContentSearch,
+    links: WaitingLinks,
+    content_search: ContentSearch,
 }
 
 impl Inbound {

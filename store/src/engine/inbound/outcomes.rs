@@ -28,7 +28,7 @@ impl Engine {
         at: LogPosition,
         outcomes: &[Outcome],
     ) -> Result<(), Fatal> {
-        let landed = std::mem::take(&mut self.outbound.landed);
+        let landed = std::mem::take(&mut self.inbound.landed);
         let (mut rows, mut names) = (Vec::new(), Vec::new());
         for (flight, outcome) in landed.into_iter().zip(outcomes) {
             match flight {
@@ -48,13 +48,13 @@ impl Engine {
                 Flight::Forgotten => {}
             }
         }
-        self.outbound.landed_rows = LandedRows { whole: rows, names };
+        self.inbound.landed_rows = LandedRows { whole: rows, names };
         Ok(())
     }
 
     /// Compares the rows again that the last change was about.
     pub(super) fn settle_landed(&mut self) -> Result<(), Fatal> {
-        let LandedRows { whole: landed, names } = std::mem::take(&mut self.outbound.landed_rows);
+        let LandedRows { whole: landed, names } = std::mem::take(&mut self.inbound.landed_rows);
         self.clients.barriers.flushes.landed(&landed, self.outbound.last_serial);
         self.metrics.stalls.landed(&landed);
         self.follow_landed(&landed)?;
@@ -296,7 +296,6 @@ impl Engine {
                     write.answer(Answer::Unknown);
                 }
                 Flight::Api(write) => {
-                    self.outbound.api_bytes += write.bytes();
                     self.outbound.api_writes.push_back(write);
                 }
             }

@@ -62,7 +62,7 @@ pub(super) struct Lifecycle {
     /// Files that may have changed unseen at the end of the last run.
     pub(super) racy: RacyFiles,
     /// When this run began, if the last one ended by a power cut. An empty file with an older change time is no edit.
-    pub(super) cut_time: Option<Time>,
+    cut_time: Option<Time>,
     /// A power cut whose damage is not repaired yet.
     pub(super) cut: Option<PowerCut>,
     pub(super) recovered: u64,

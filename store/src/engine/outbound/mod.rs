@@ -7,6 +7,7 @@
 //!   a majority holds it. Changes that were made later wait for it (`file_order.rs`).
 //! - A file that nodes change in turn all the time has a budget (`traffic/pace.rs`).
 
+mod api_queue;
 pub(super) mod api_write;
 mod behind_large_files;
 pub(super) mod file_order;
@@ -24,19 +25,18 @@ pub(super) mod transfers;
 pub(super) mod wall_clock;
 mod write_set;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use foldhash::{HashMap, HashSet};
 use pickbox_raft::core::ids::{NodeId, Serial};
 
-use self::api_write::ApiWrite;
-use self::in_flight::{Flight, InFlight};
+use self::api_queue::ApiQueue;
+use self::in_flight::InFlight;
 use self::staging_gc::StagingGc;
 use self::traffic::Traffic;
 use self::transfers::Transfers;
 use crate::content_id::ContentId;
 use crate::contents::Ticket;
-use crate::engine::inbound::landed_rows::LandedRows;
 use crate::engine::queue::{OrderedSet, SmallData};
 use crate::folder::Stat;
 use crate::placed::LocalId;
@@ -55,17 +55,12 @@ pub(super) struct Outbound {
     next_draft_ms: u64,
     /// The proposal that was in flight when the previous run ended, until this run is open.
     pub(super) former: Option<ProposalNote>,
-    /// The operations of a committed proposal, until its entry is applied.
-    pub(super) landed: Vec<Flight>,
-    pub(super) landed_rows: LandedRows,
     pub(super) last_serial: Serial,
     /// The bytes of small files that were read and wait for a proposal.
     pub(super) data: SmallData,
     /// Rows that the log can never take as they are.
     pub(super) refused_rows: HashSet<LocalId>,
-    pub(super) api_writes: VecDeque<ApiWrite>,
-    /// The size of all writes in `api_writes`.
-    pub(super) api_bytes: usize,
+    pub(super) api_writes: ApiQueue,
     pub(super) traffic: Traffic,
 }
 
@@ -77,7 +72,7 @@ pub(super) struct Contents {
     /// Offers that are not needed any more, but that a proposal without a known outcome names.
     pub(super) undecided_offers: Vec<Ticket>,
     pub(super) staging_gc: StagingGc,
-    pub(super) next_ticket: u64,
+    next_ticket: u64,
     /// Offered contents that a majority holds.
     pub(super) held: HashMap<LocalId, Held>,
     pub(super) transfers: Transfers,
@@ -91,10 +86,15 @@ pub(super) struct Held {
 }
 
 impl Contents {
+    /// A number that no offer of this run had.
+    pub(super) fn new_ticket(&mut self) -> Ticket {
+        self.next_ticket += 1;
+        Ticket(self.next_ticket)
+    }
+
     /// Registers an offer of a row, whose file had this `stat`.
     fn add_offer(&mut self, id: LocalId, expect: Stat) -> Ticket {
-        self.next_ticket += 1;
-        let ticket = Ticket(self.next_ticket);
+        let ticket = self.new_ticket();
         self.offers.insert(id, (ticket, expect));
         self.tickets.insert(ticket, id);
         ticket

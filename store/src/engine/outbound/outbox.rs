@@ -8,7 +8,6 @@ mod draft_rows;
 mod order;
 mod places;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use pickbox_raft::api::Command;
@@ -54,7 +53,7 @@ impl Engine {
         // If the folder itself is gone, its missing files are no deletions. If the agreed state is wrong, a
         // comparison with it proves nothing.
         let is_blind = self.disk.standing == Standing::Gone
-            || self.clients.pause.is_on()
+            || self.cluster.pause.is_on()
             || self.cannot_follow_log()
             || self.awaits_adoption_decision();
         let rows_max = if is_blind { 0 } else { OPS_MAX };
@@ -139,10 +138,10 @@ impl Engine {
             // A write that was never proposed can still be refused without doubt.
             return Ok(());
         }
-        let (mut apart, mut later) = (WriteSet::default(), VecDeque::new());
+        let (mut written, mut later) = (WriteSet::default(), Vec::new());
         while let Some(mut write) = self.outbound.api_writes.pop_front() {
             if !self.joins(&write, draft.holders_mut()) {
-                later.push_back(write);
+                later.push(write);
                 continue;
             }
             let bytes = write.bytes();
@@ -150,13 +149,12 @@ impl Engine {
             let rights = self.rights_of(&write)?;
             if !draft.has_room(bytes + rights.len() * RIGHTS_BYTES)
                 || is_second_lock
-                || !apart.take(&write.paths())
+                || !written.take(&write.paths())
             {
-                later.push_back(write);
+                later.push(write);
                 break;
             }
             draft.gives_lock |= write.takes_lock();
-            self.outbound.api_bytes -= bytes;
             self.contents.undecided_offers.extend(write.large.keys());
             write.goes_out();
             let op = write.op();
@@ -165,8 +163,9 @@ impl Engine {
                 draft.push(op, Flight::Forgotten, RIGHTS_BYTES);
             }
         }
-        later.append(&mut self.outbound.api_writes);
-        self.outbound.api_writes = later;
+        for write in later.into_iter().rev() {
+            self.outbound.api_writes.push_front(write);
+        }
         Ok(())
     }
 
@@ -196,7 +195,6 @@ impl Engine {
                 Flight::Row(row) | Flight::Name(row) => rows.push(row.id),
                 Flight::Api(mut write) => {
                     self.recheck_holders(&mut write);
-                    self.outbound.api_bytes += write.bytes();
                     self.outbound.api_writes.push_front(write);
                 }
                 Flight::Forgotten => {}

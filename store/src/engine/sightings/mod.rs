@@ -55,7 +55,7 @@ pub(super) struct Sightings {
     /// that the watcher was too busy for.
     pub(super) looks: BTreeMap<LocalId, PendingLook>,
     /// The large file that is taken in right now, if no program writes to it, or has done so for too long to wait for.
-    pub(super) unwritten: Option<Stat>,
+    unwritten: Option<Stat>,
     pub(super) left_out: AllLeftOut,
     pub(super) open_for_writing: BTreeSet<RelPath>,
     pub(super) ignoring: IgnoreRules,

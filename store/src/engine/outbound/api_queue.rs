@@ -1,0 +1,70 @@
+//! The writes of clients that wait for a proposal.
+
+use std::collections::VecDeque;
+
+use super::api_write::{ApiWrite, Sent};
+use crate::contents::Ticket;
+use crate::engine::clients::pending_transactions::Part;
+
+/// Bytes of writes that may wait; one more is answered `Busy`.
+const API_WAITING_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// The waiting writes in order, and their size.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct ApiQueue {
+    writes: VecDeque<ApiWrite>,
+    bytes: usize,
+}
+
+impl ApiQueue {
+    pub(in crate::engine) fn len(&self) -> usize {
+        self.writes.len()
+    }
+
+    pub(in crate::engine) fn is_empty(&self) -> bool {
+        self.writes.is_empty()
+    }
+
+    /// Whether a new write fits. One that returns from a proposal is queued in any case.
+    pub(in crate::engine) fn has_room_for(&self, write: &ApiWrite) -> bool {
+        self.bytes + write.bytes() <= API_WAITING_BYTES_MAX
+    }
+
+    pub(in crate::engine) fn push_back(&mut self, write: ApiWrite) {
+        self.bytes += write.bytes();
+        self.writes.push_back(write);
+    }
+
+    pub(super) fn push_front(&mut self, write: ApiWrite) {
+        self.bytes += write.bytes();
+        self.writes.push_front(write);
+    }
+
+    pub(super) fn pop_front(&mut self) -> Option<ApiWrite> {
+        self.writes.pop_front().inspect(|write| self.bytes -= write.bytes())
+    }
+
+    pub(in crate::engine) fn take_all(&mut self) -> VecDeque<ApiWrite> {
+        std::mem::take(self).writes
+    }
+
+    /// Takes the writes that were in no proposal, and so can be refused without doubt.
+    pub(in crate::engine) fn take_unsent(&mut self) -> Vec<ApiWrite> {
+        let (unsent, sent): (Vec<_>, Vec<_>) =
+            self.take_all().into_iter().partition(|write| write.sent == Sent::Never);
+        for write in sent {
+            self.push_back(write);
+        }
+        unsent
+    }
+
+    /// The offers of their large contents.
+    pub(in crate::engine) fn tickets(&self) -> impl Iterator<Item = &Ticket> {
+        self.writes.iter().flat_map(|write| write.large.keys())
+    }
+
+    /// The large content of an offer.
+    pub(in crate::engine) fn part_mut(&mut self, ticket: Ticket) -> Option<&mut Part> {
+        self.writes.iter_mut().find_map(|write| write.large.get_mut(&ticket))
+    }
+}
