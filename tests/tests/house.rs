@@ -428,7 +428,9 @@ mod tests {
             path.strip_prefix("store/src/engine/").is_some_and(|rest| rest.ends_with("/mod.rs"))
         };
         let is_shown = |line: &String| {
-            let field = line.strip_prefix("    pub(super) ").and_then(|rest| rest.split_once(": "));
+            let field = line
+                .strip_prefix("    pub(")
+                .and_then(|rest| rest.split_once(") ")?.1.split_once(": "));
             field.is_some_and(|(name, _)| !name.contains(' '))
         };
         let parts = production("store").into_iter().filter(is_part);

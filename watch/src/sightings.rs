@@ -291,6 +291,9 @@ impl Watcher {
 
     fn saw_in(&mut self, dir_ino: u64, place: Place, path: RelPath, seen: Seen, hint: Hint) {
         self.has_reported_gone |= matches!(seen, Seen::Gone | Seen::ParentGone);
+        // The store takes a change of attributes alone as proof that the content is the same.
+        let may_miss_write = hint == Hint::ATTRIBUTES && self.walks.count() > 0;
+        let hint = if may_miss_write { hint.with(Hint::INCOMPLETE) } else { hint };
         let observation = Observation { place, path, dir_ino, seen, hint };
         self.outbox.push_back(Sighting::Saw(observation));
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -193,6 +194,24 @@ fn an_overflow_costs_a_walk_and_nothing_else() {
     assert!(["d/late", "new", "new/deep", "new/deep/f"].iter().all(|p| found.contains(*p)));
     rig.write("new/deep/f", "watched now");
     assert_eq!(rig.seen(0), map(&[("new/deep/f", "watched now")]));
+}
+
+/// The lost events may have told of a write, and the walk for them may be seconds away.
+#[test]
+fn a_chmod_after_lost_events_does_not_vouch_for_the_content() {
+    let mut rig = Rig::new();
+    rig.write("f", "text");
+    rig.pass(0);
+    for (mode, is_complete) in [(0o600, true), (0o640, false)] {
+        if !is_complete {
+            rig.watcher.lost_events();
+        }
+        fs::set_permissions(rig.at("f"), fs::Permissions::from_mode(mode)).unwrap();
+        let looks = rig.pass(20).into_iter().flat_map(Sighting::into_looks);
+        let hints: Vec<Hint> = looks.map(|look| look.hint).collect();
+        assert!(hints[0].has(Hint::ATTRIBUTES));
+        assert_eq!(hints[0] == Hint::ATTRIBUTES, is_complete, "{hints:?}");
+    }
 }
 
 /// trap T1: a walk that is needed again and again runs less and less often.

@@ -36,12 +36,16 @@ pub(crate) struct ReadPass {
 impl ReadPass {
     /// Announces a read of `len` bytes at `offset`, and returns the file for it.
     pub(crate) fn over<'f>(&mut self, file: &'f File, offset: u64, len: usize) -> &'f File {
-        // The question is about bytes that the kernel has not read ahead for this pass. A small file needs no answer.
-        let is_cached = || file.is_cached_at(offset.saturating_add(STEP_BYTES * 2));
-        if offset >= STEP_BYTES && !*self.was_cached.get_or_insert_with(is_cached) {
+        if self.drops_at(offset, |ahead| file.is_cached_at(ahead)) {
             drop_behind(file, offset..offset + u64::try_from(len).unwrap_or_default());
         }
         file
+    }
+
+    /// Asks once, about a byte that the kernel has not read ahead for this pass. A small file needs no answer.
+    fn drops_at(&mut self, offset: u64, is_cached_at: impl FnOnce(u64) -> bool) -> bool {
+        let is_cached = || is_cached_at(offset.saturating_add(2 * STEP_BYTES));
+        offset >= STEP_BYTES && !*self.was_cached.get_or_insert_with(is_cached)
     }
 }
 
@@ -50,6 +54,16 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_file_that_was_in_the_cache_stays_there() {
+        for was_cached in [true, false] {
+            let mut pass = ReadPass::default();
+            assert!(!pass.drops_at(0, |_| unreachable!("a small file")));
+            assert_eq!(pass.drops_at(STEP_BYTES, |_| was_cached), !was_cached);
+            assert_eq!(pass.drops_at(9 * STEP_BYTES, |_| true), !was_cached, "read ahead since");
+        }
+    }
 
     proptest! {
         #[test]

@@ -49,6 +49,8 @@ impl Hint {
     pub const HOT: Self = Self(1 << 9);
     /// A deletion that did not wait for others, because none came shortly before it.
     pub const LONE: Self = Self(1 << 10);
+    /// Other events of the file may be lost: the walk that makes up for them is not over.
+    pub const INCOMPLETE: Self = Self(1 << 11);
 
     /// Whether any of `reasons` is set.
     #[must_use]
@@ -95,6 +97,7 @@ impl std::fmt::Debug for Hint {
             (Self::PAIRED, "paired"),
             (Self::HOT, "hot"),
             (Self::LONE, "lone"),
+            (Self::INCOMPLETE, "incomplete"),
         ];
         f.debug_set()
             .entries(names.iter().filter(|(hint, _)| self.has(*hint)).map(|(_, name)| *name))

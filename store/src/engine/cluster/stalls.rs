@@ -45,8 +45,9 @@ impl Engine {
             return late(WorkKind::Scanning, None);
         }
         for id in self.metrics.stalls.rows.clone() {
-            let is_sent =
-                self.contents.offers.contains_key(&id) && self.contents.transfers.is_sending(id);
+            let is_sent = self.contents.offers.contains_key(&id)
+                && !self.contents.held.contains_key(&id)
+                && self.contents.transfers.is_sending(id);
             if !is_sent && matches!(self.flush_blocker(id)?, FlushBlocker::Undecided) {
                 let detail = format!("{}: {}", self.shown_path(id)?, self.why_undecided(id));
                 return late(WorkKind::Proposing, Some(detail));

@@ -115,10 +115,6 @@ impl HeldDeletions {
         self.walking = true;
     }
 
-    pub(in crate::engine) fn is_walking(&self) -> bool {
-        self.walking
-    }
-
     pub(in crate::engine) fn walk_done(&mut self) {
         self.walking = false;
     }

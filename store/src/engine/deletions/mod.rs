@@ -3,7 +3,8 @@
 //! - `vanish` waits whether the file turns up under another name.
 //! - `weigh` decides whether the recent deletions are too many, by the rule in `store/types/src/breaker.rs`. It is
 //!   called before each proposal.
-//! - `holds` keeps deletions that are too many until a person approves or rejects them.
+//! - `holds` keeps deletions that are too many until a person approves or rejects them. `held_deletions` is their
+//!   state in memory; each row stores its own hold.
 //! - `escaped` restores the first file of a rejected mass deletion, which did not wait.
 //! - `emptied` delays changes of directories above deletions.
 //! - `git` finds deletions that git made itself.

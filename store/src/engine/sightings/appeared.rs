@@ -254,11 +254,9 @@ impl Engine {
         let Some(old) = row.seen.clone() else { return Ok(()) };
         let unchanged = is_unchanged(&old, &found.stat);
         let was_read = found.body.is_some();
-        // A walk may be looking for writes whose events were lost.
         let keeps_content = unchanged
             || found.has_only_other_rights(&old, hint)
                 && self.has_scanned()
-                && !self.deletions.held.is_walking()
                 && !self.lifecycle.racy.has(id, &old);
         let body = found.body.or_else(|| old.body.clone().filter(|_| keeps_content));
         let is_attached = found.attached.as_ref().is_none_or(|found| old.has(found));

@@ -118,7 +118,9 @@ fn a_chmod_does_not_spread_rot_that_is_known() {
 #[test]
 fn a_chmod_does_not_spread_rot_that_no_scrub_has_found() {
     for len in [9, 40_000] {
-        for (hint, spreads) in [(Hint::ATTRIBUTES, false), (Hint::SCANNED, true)] {
+        for (hint, spreads) in
+            [(Hint::ATTRIBUTES, false), (Hint::ATTRIBUTES.with(Hint::INCOMPLETE), true)]
+        {
             let (mut fleet, sound, rotten) = (Fleet::new(2), "s".repeat(len), "r".repeat(len));
             share(&mut fleet, 0, "f", &sound);
             rot(&mut fleet, &rotten);

@@ -124,7 +124,6 @@ fn a_transfer_that_is_cut_goes_on_with_the_page_that_is_missing() {
     finish(&mut fleet);
 }
 
-/// checklist 73, fault 61: a page that came damaged is asked for again.
 /// Equal files share one fetch. A client that waits for the same content needs it in staging.
 #[test]
 fn small_files_of_a_state_are_placed_from_memory() {
@@ -153,6 +152,7 @@ fn small_files_of_a_state_are_placed_from_memory() {
     assert_eq!(forms.collect::<Vec<_>>(), [FetchForm::StagedOrBytes, FetchForm::Staged]);
 }
 
+/// checklist 73, fault 61: a page that came damaged is asked for again.
 #[test]
 fn a_page_that_came_damaged_costs_that_page() {
     let mut fleet = behind(3);
