@@ -256,9 +256,14 @@ impl Machine {
         let now = self.now;
         self.fetches.large_active.remove(&content);
         let Some(fetch) = self.fetches.wanted.get_mut(&content) else { return };
+        // A peer's catalog is as old as its last commit, so it misses a file that was just placed or renamed.
+        let is_certain = reason != FetchFailure::NobodyHasIt || fetch.pause > BACKOFF_MIN;
         fetch.state = FetchState::Pausing { until: now + fetch.pause };
         fetch.pause = (fetch.pause * 2).min(BACKOFF_MAX);
-        if fetch.reported.replace(reason) != Some(reason) && fetch.requester != Requester::Offers {
+        if is_certain
+            && fetch.reported.replace(reason) != Some(reason)
+            && fetch.requester != Requester::Offers
+        {
             self.notify(ContentEvent::FetchFailed { content, reason });
         }
         self.start_queued_fetches();

@@ -96,6 +96,22 @@ fn small_contents_reach_the_engine_as_bytes_once_they_are_verified() {
     assert_eq!(cluster.nodes[&3].worker.machine.deadline(), None, "the fetch is over");
 }
 
+/// Else a scrub right after an edit would call a file lost that every peer has.
+#[test]
+fn a_content_that_peers_find_at_the_second_request_is_not_reported_missing() {
+    for len in [1_000, MIB] {
+        let (mut cluster, data) = (Cluster::new(2), noise(1, len));
+        cluster.settle();
+        cluster.net().bytes = 0;
+        cluster.fetch(2, &data);
+        cluster.settle();
+        assert!(cluster.net().bytes > 0, "the peer was asked");
+        cluster.write(1, "f", &data);
+        cluster.run_until(|cluster| !cluster.nodes[&2].seen.is_empty());
+        assert_eq!(cluster.nodes[&2].seen, [ContentEvent::Fetched(ContentId::of(&data))]);
+    }
+}
+
 /// The index claims that a file has the chunks of another one, and even the checksums agree.
 #[test]
 fn chunks_that_only_seem_equal_end_in_a_whole_transfer() {

@@ -165,7 +165,7 @@ fn rotten_history_is_not_believed_and_is_removed() {
     fs::write(group.join(content.to_string()), rotten).unwrap();
     cluster.settle();
     cluster.fetch(1, &data);
-    cluster.settle();
+    cluster.run_until(|cluster| !cluster.nodes[&1].seen.is_empty());
     let reason = FetchFailure::NobodyHasIt;
     assert_eq!(cluster.nodes[&1].seen, [ContentEvent::FetchFailed { content, reason }]);
     assert!(cluster.staging_names(1).is_empty());
