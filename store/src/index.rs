@@ -16,6 +16,7 @@ mod pages;
 #[doc(hidden)]
 pub mod probe;
 mod read;
+mod record_cursor;
 #[cfg(any(test, feature = "simulated"))]
 mod simulated;
 pub(crate) mod state;

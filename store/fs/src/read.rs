@@ -94,7 +94,13 @@ impl Dir {
 
 /// Reads from offset 0, one byte more than expected, so that growth is noticed.
 fn read_from_start(file: &File, expected: u64) -> std::result::Result<Vec<u8>, Errno> {
-    let capacity = usize::try_from(expected).map_err(|_| Errno::FBIG)?.saturating_add(1);
-    let read = file.read_up_to(capacity);
-    read.map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))
+    let failed = |error| Errno::from_io_error(&error).unwrap_or(Errno::IO);
+    let expected = usize::try_from(expected).map_err(|_| Errno::FBIG)?;
+    let mut bytes = vec![0; expected.saturating_add(1)];
+    // A read that ends where the file should end needs no second one to confirm that.
+    if file.read_at(&mut bytes, 0).map_err(failed)? != expected {
+        return file.read_up_to(bytes.len()).map_err(failed);
+    }
+    bytes.truncate(expected);
+    Ok(bytes)
 }

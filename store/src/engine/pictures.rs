@@ -15,16 +15,13 @@ const PAGE_ROWS: usize = 1024;
 impl Engine {
     /// Compares every record with its row, and every row with its record.
     pub(super) fn compare_all(&mut self) -> Result<(), Fatal> {
-        let mut after = None;
-        loop {
-            let page = self.index.file_ids(after, PAGE_ROWS)?;
-            let Some(last) = page.last() else { break };
-            after = Some(*last);
-            for id in Tables::of(&self.index)?.without_row(&page)? {
-                self.inbound.unplaced.insert(id);
-            }
+        let rows = self.rows_to_settle()?;
+        // If all rows equal records, each another one, and there are no more records, none lacks a row.
+        let records = self.index.record_count()?;
+        if !rows.is_empty() || self.tables()?.row_and_file_counts()? != (records, records) {
+            self.queue_files_without_row()?;
         }
-        for id in self.rows_to_settle()? {
+        for id in rows {
             if let Some(row) = self.row(id)? {
                 self.compare_row(id, &row)?;
             }
@@ -38,6 +35,18 @@ impl Engine {
             }
         }
         Ok(())
+    }
+
+    fn queue_files_without_row(&mut self) -> Result<(), Fatal> {
+        let mut after = None;
+        loop {
+            let page = self.index.file_ids(after, PAGE_ROWS)?;
+            let Some(last) = page.last() else { return Ok(()) };
+            after = Some(*last);
+            for id in Tables::of(&self.index)?.without_row(&page)? {
+                self.inbound.unplaced.insert(id);
+            }
+        }
     }
 
     /// The rows that may differ from their records or have work pending, in order. While files are suspect or being

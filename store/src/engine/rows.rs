@@ -6,7 +6,7 @@ use crate::engine::ports::WatchRequest;
 use crate::engine::row_view::{Actual, Below, agreed_version, without_owner};
 use crate::engine::sightings::left_out::moved_below;
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind};
+use crate::folder::{FolderError, Kind, Stat};
 use crate::history_rows::HistoryFilter;
 use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::op::{Location, Parent};
@@ -43,6 +43,11 @@ impl Engine {
     pub(super) fn row(&mut self, id: LocalId) -> Result<Option<Placed>, Fatal> {
         let row = self.tables()?.get(id)?;
         Ok(row.map(|row| without_owner(row, self.disk.owners.rule)))
+    }
+
+    /// The `stat` that the file of a row had when it was seen last; `None` if it is gone.
+    pub(super) fn seen_stat(&mut self, id: LocalId) -> Result<Option<Stat>, Fatal> {
+        Ok(self.tables()?.shared(id)?.and_then(|row| row.seen.as_ref().map(|seen| seen.stat)))
     }
 
     /// The row at a name, if the name still belongs to it.
@@ -279,8 +284,8 @@ impl Engine {
                 let path = names.iter().rev().fold(RelPath::root(), |path, name| path.join(name));
                 return Ok(Some(path));
             }
-            let Some(row) = tables.get(at)? else { return Ok(None) };
-            names.push(row.name);
+            let Some(row) = tables.shared(at)? else { return Ok(None) };
+            names.push(row.name.clone());
             at = row.parent;
         }
         Ok(None)
@@ -310,7 +315,7 @@ impl Engine {
         if id == LocalId::ROOT {
             return Ok(Some(FileId::ROOT));
         }
-        Ok(self.row(id)?.and_then(|row| row.base).map(|base| base.id))
+        Ok(self.tables()?.shared(id)?.and_then(|row| row.base.as_ref().map(|base| base.id)))
     }
 
     pub(super) fn place_of(&mut self, row: &Placed) -> Result<Place, Fatal> {

@@ -168,7 +168,8 @@ impl Engine {
         }
         macro_rules! take {
             ($receiver:expr, $wrap:expr) => {
-                for item in $receiver.try_iter().take(EVENTS_PER_TURN) {
+                // All at once: a sender that waits for room is woken once, not for each.
+                for item in $receiver.try_iter().take(EVENTS_PER_TURN).collect::<Vec<_>>() {
                     taken = true;
                     self.event($wrap(item))?;
                 }

@@ -50,7 +50,7 @@ fn uneven_among(
     rule: OwnerRule,
 ) -> Result<Vec<LocalId>, IndexError> {
     let Some(tables) = ReadTables::open(reader)? else { return Ok(Vec::new()) };
-    let (record_of, mut uneven) = (reader.records()?, Vec::new());
+    let (mut records, mut uneven) = (reader.records()?, Vec::new());
     // The rows of one directory are close together.
     let mut parent = (LocalId::ROOT, Some(FileId::ROOT));
     for row in tables.rows(numbers)? {
@@ -58,7 +58,7 @@ fn uneven_among(
         if row.parent != parent.0 {
             parent = (row.parent, tables.file_of(row.parent)?);
         }
-        let record = row.base.as_ref().map(|base| record_of(base.id)).transpose()?.flatten();
+        let record = row.base.as_ref().map(|base| records.get(base.id)).transpose()?.flatten();
         if !record.is_some_and(|record| is_even(without_owner(row, rule), parent.1, &record, rule))
         {
             uneven.push(id);

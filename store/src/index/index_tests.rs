@@ -10,6 +10,7 @@ use crate::agreed::level::{self, Level};
 use crate::agreed::payload;
 use crate::agreed::world::*;
 use crate::op::{CHANGE_BYTES_MAX, Change, OPS_MAX, Op, Outcome};
+use crate::record::FileId;
 
 fn member(id: u64) -> Member {
     Member {
@@ -48,6 +49,24 @@ fn repeated_and_stale_proposals_change_nothing() {
     assert!(matches!(stranger.what, EntryResult::Stale { .. }));
     assert_eq!((world.index.digest(), world.listing()), before);
     assert_eq!(world.index.position().index, LogIndex::new(5), "the position moves all the same");
+}
+
+#[test]
+fn a_cursor_finds_records_in_any_order() {
+    let mut world = World::new();
+    let mut ids: Vec<_> =
+        (0..5).map(|at| world.done(1, create(&format!("f{at}"), file("x")))).collect();
+    ids.push(FileId { ordinal: 9, ..ids[2] });
+    ids.push(FileId::ROOT);
+    world.index.commit().unwrap();
+    for first in &ids {
+        for second in &ids {
+            let mut cursor = world.index.reader().records().unwrap();
+            for id in [first, second, &ids[4], &ids[0], &ids[1]] {
+                assert_eq!(cursor.get(*id).unwrap(), world.index.record(*id).unwrap());
+            }
+        }
+    }
 }
 
 #[test]

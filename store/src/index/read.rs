@@ -6,12 +6,13 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use redb::{
-    AccessGuard, Database, ReadTransaction, ReadableDatabase, ReadableTable, StorageError,
-    TableError,
+    AccessGuard, Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata,
+    StorageError, TableError,
 };
 
 use super::Index;
 use super::error::IndexError;
+use super::record_cursor::RecordCursor;
 use super::tables::{self, LIVE};
 use crate::agreed::tree;
 use crate::content_id::ContentId;
@@ -36,6 +37,11 @@ impl Index {
     /// The same for a record that is read only once.
     pub(crate) fn uncached_record(&self, id: FileId) -> Result<Option<Record>, IndexError> {
         tables::record(&self.agreed()?.records, id)
+    }
+
+    /// The number of records.
+    pub(crate) fn record_count(&self) -> Result<u64, IndexError> {
+        Ok(self.agreed()?.records.len()?)
     }
 
     /// Up to `limit` files in the order of their ids, after `after`.
@@ -316,12 +322,25 @@ impl Reader {
         Ok(self.database.begin_read()?)
     }
 
-    /// A function that looks records up, as [`Index::record`].
-    pub(crate) fn records(
+    /// The records, for many lookups in about the order of their ids.
+    pub(crate) fn records(&self) -> Result<RecordCursor, IndexError> {
+        RecordCursor::new(self.begin()?.open_table(LIVE.records)?)
+    }
+
+    /// Up to `limit` rows of the history in the order of their keys, after `after`.
+    pub(crate) fn history(
         &self,
-    ) -> Result<impl Fn(FileId) -> Result<Option<Record>, IndexError>, IndexError> {
-        let records = self.begin()?.open_table(LIVE.records)?;
-        Ok(move |id| tables::record(&records, id))
+        after: Option<HistoryKey>,
+        limit: usize,
+    ) -> Result<Vec<HistoryRow>, IndexError> {
+        let history = match self.begin()?.open_table(LIVE.history) {
+            Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
+            other => other?,
+        };
+        let after = after.map(HistoryKey::to_bytes);
+        let start = after.as_ref().map_or(Bound::Unbounded, |key| Bound::Excluded(key.as_slice()));
+        let rows = history.range::<&[u8]>((start, Bound::Unbounded))?.take(limit);
+        rows.map(|row| tables::decode(row?.1.value(), "a history row")).collect()
     }
 
     /// Up to `limit` files that had this content once, the latest first.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use redb::ReadableTable;
+use redb::{ReadableTable, ReadableTableMetadata};
 
 use super::schema::{
     IdsByFile, IdsByInode, IdsByName, NamelessIds, RowsById, decode, decode_seen_with_base,
@@ -58,6 +58,17 @@ impl<'t> Tables<'t> {
     /// When the database fails.
     pub fn get(&self, id: LocalId) -> Result<Option<Placed>, IndexError> {
         Ok(self.rows.get(&id)?.map(Arc::unwrap_or_clone))
+    }
+
+    /// The same without a copy, for callers that only read.
+    pub(crate) fn shared(&self, id: LocalId) -> Result<Option<Arc<Placed>>, IndexError> {
+        self.rows.get(&id)
+    }
+
+    /// The number of rows, and of the agreed files that they stand for.
+    pub(crate) fn row_and_file_counts(&self) -> Result<(u64, u64), IndexError> {
+        let rows = self.rows.stored(|tables| Ok(tables.rows.len()?))?;
+        Ok((rows, self.files.stored(|tables| Ok(tables.files.len()?))?))
     }
 
     /// The row with this name in `parent`.
@@ -283,7 +294,7 @@ impl<'t> Tables<'t> {
         let Some(other) = self.at(row.parent, &row.name)?.filter(|other| *other != id) else {
             return Ok(None);
         };
-        let stands = self.get(other)?.is_some_and(|other| other.seen.is_some());
+        let stands = self.shared(other)?.is_some_and(|other| other.seen.is_some());
         Ok(stands.then_some(other))
     }
 

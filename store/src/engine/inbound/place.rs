@@ -25,7 +25,7 @@ use crate::record::{Body, FileId, Record};
 /// Files placed before the engine looks at its other inputs again.
 const PLACED_PER_TURN_MAX: usize = 256;
 /// New files placed after one check for space. Each takes at most 1 MiB.
-const NEW_FILES_PER_CHECK: usize = 8;
+const NEW_FILES_PER_CHECK: u64 = 8;
 /// Bytes of small contents in memory from which on files are placed first.
 const BACKLOG_BYTES: usize = 512 * 1024;
 /// Files tried again in one go.
@@ -44,17 +44,21 @@ impl Engine {
             return Ok(());
         }
         self.place_later(PLACED_PER_TURN_MAX)?;
-        for (count, id) in self.inbound.unplaced.first(PLACED_PER_TURN_MAX).into_iter().enumerate()
-        {
-            // The check writes the journal too. A new file does that itself, with its intent.
-            let is_checked = count % NEW_FILES_PER_CHECK == 0 || self.row_of(id)?.is_some();
-            if is_checked && self.is_short_of_space() {
+        for (count, id) in (0..).zip(self.inbound.unplaced.first(PLACED_PER_TURN_MAX)) {
+            if self.lacks_space_for(id, count)? {
                 return Ok(());
             }
             self.inbound.unplaced.take(id);
             self.try_place(id)?;
         }
         self.flush_journal()
+    }
+
+    /// Whether the disk is too full for the file with this number in a series. The check writes the journal too, so
+    /// most new files go without it: they write the journal themselves, with their intent.
+    fn lacks_space_for(&mut self, id: FileId, number: u64) -> Result<bool, Fatal> {
+        let is_checked = number.is_multiple_of(NEW_FILES_PER_CHECK) || self.row_of(id)?.is_some();
+        Ok(if is_checked { self.is_short_of_space() } else { self.waits_for_space() })
     }
 
     /// Whether files of applied entries must be placed before more entries are applied. Otherwise their contents
@@ -82,13 +86,14 @@ impl Engine {
         self.content_came(content)
     }
 
-    /// Places the files that waited for a content that is here now.
+    /// Places the files that waited for a content that is here now. The last row reaches the journal with the next
+    /// intent, or at the end of the turn.
     pub(in crate::engine) fn content_came(&mut self, content: ContentId) -> Result<(), Fatal> {
         if !self.may_place() {
             return Ok(());
         }
         for id in self.inbound.stuck.waiting_for(content) {
-            if self.is_short_of_space() {
+            if self.lacks_space_for(id, self.inbound.placed_count)? {
                 return Ok(());
             }
             self.try_place(id)?;
@@ -101,7 +106,7 @@ impl Engine {
         for id in self.inbound.stuck.next_together(LATER_MAX) {
             self.try_place(id)?;
         }
-        self.flush_journal()
+        Ok(())
     }
 
     /// Places files that waited for an earlier large file, in order.
@@ -275,8 +280,7 @@ impl Engine {
         let (mut missing, mut at) = (Vec::new(), id);
         let top = loop {
             if let Some(local) = self.row_of(at)?
-                && (local == LocalId::ROOT
-                    || self.row(local)?.is_some_and(|row| row.seen.is_some()))
+                && (local == LocalId::ROOT || self.seen_stat(local)?.is_some())
             {
                 break local;
             }

@@ -38,8 +38,7 @@ impl Engine {
 
     /// The inode number of the directory that a row was last seen as.
     fn directory_at(&mut self, row: Option<LocalId>) -> Result<Option<u64>, Fatal> {
-        let row = row.map_or(Ok(None), |id| self.row(id))?;
-        let stat = row.and_then(|row| row.seen).map(|seen| seen.stat);
+        let stat = row.map_or(Ok(None), |id| self.seen_stat(id))?;
         Ok(stat.filter(|stat| stat.kind == Kind::Directory).map(|stat| stat.ino))
     }
 }

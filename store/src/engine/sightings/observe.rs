@@ -254,7 +254,7 @@ impl Engine {
 
     /// Whether a row is known to be no directory.
     pub(in crate::engine) fn is_no_directory(&mut self, id: LocalId) -> Result<bool, Fatal> {
-        let Some(row) = self.row(id)? else { return Ok(false) };
+        let Some(row) = self.tables()?.shared(id)? else { return Ok(false) };
         Ok(match (&row.seen, &row.base) {
             (Some(seen), _) => seen.stat.kind != Kind::Directory,
             // It vanished. A new directory may have its name, which the watcher has not reported yet.
