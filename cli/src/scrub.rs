@@ -88,13 +88,20 @@ fn await_report(target: &Target) -> Result<(String, ScrubReport), CliError> {
 }
 
 fn for_people(node: &str, report: &ScrubReport) -> String {
-    let ScrubReport { files, versions, bytes, skipped, repaired, problems, .. } = report;
+    let ScrubReport { files, versions, bytes, skipped, absent, repaired, problems, .. } = report;
     let mut lines = Vec::new();
     for (word, Findings { count, first }) in [("repaired", repaired), ("PROBLEM", problems)] {
         lines.extend(first.iter().map(|sentence| format!("{word}: {sentence}\n")));
         let more = count.saturating_sub(u64::try_from(first.len()).unwrap_or(u64::MAX));
         lines.extend((more > 0).then(|| format!("{word}: {more} more\n")));
     }
+    lines.extend((*absent > 0).then(|| {
+        format!(
+            "note: {absent} old versions are not on this node: they were overwritten in place or removed here, or it \
+             joined later. \
+             `pickbox restore` asks the other nodes\n"
+        )
+    }));
     let (bytes, repaired, problems) = (bytes_words(*bytes), repaired.count, problems.count);
     lines.concat()
         + &format!(

@@ -7,9 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::content_id::ContentId;
 use crate::folder::Stat;
+use crate::history_rows::HistoryKey;
 use crate::index::{IndexError, Reader};
 use crate::name::RelPath;
 use crate::placed::{LocalId, Placed, ReadTables};
+use crate::record::Body;
 
 /// Most files in one answer.
 const PLACES_MAX: usize = 4;
@@ -42,6 +44,12 @@ pub trait Catalog {
 
     /// A number above those of all rows.
     fn rows_end(&self) -> Result<u64, IndexError>;
+
+    /// The next few versions that the history lists, with their bodies.
+    fn next_versions(
+        &self,
+        after: Option<HistoryKey>,
+    ) -> Result<Vec<(HistoryKey, Body)>, IndexError>;
 }
 
 impl Catalog for Reader {
@@ -80,6 +88,13 @@ impl Catalog for Reader {
 
     fn rows_end(&self) -> Result<u64, IndexError> {
         ReadTables::open(self)?.map_or(Ok(0), |tables| tables.end())
+    }
+
+    fn next_versions(
+        &self,
+        after: Option<HistoryKey>,
+    ) -> Result<Vec<(HistoryKey, Body)>, IndexError> {
+        Ok(self.history(after, PAGE_ROWS)?.into_iter().map(|row| (row.key, row.body)).collect())
     }
 }
 

@@ -1,31 +1,30 @@
-//! Cuts a content into chunks where its bytes say so (`FastCDC`). An edit then changes only the chunks that it touches,
+//! Chunks, and the pages of their lists. A content is cut where its bytes say so (`FastCDC`). An edit then changes only the chunks that it touches,
 //! even if it moves all later bytes.
 //!
 //! The cut points are protocol: a node that cuts elsewhere finds none of its chunks in the lists of the others.
 
 use std::ops::Range;
 
-use fastcdc::v2020::FastCDC;
+use twox_hash::XxHash3_64;
 
 use super::PIECE_BYTES;
-use crate::content_id::ContentId;
 use crate::hasher::Hasher;
 
 /// The shortest chunk, but for the last one of a content.
 pub const CHUNK_BYTES_MIN: usize = 32 * 1024;
 /// The length from which on a cut is likely.
-const CHUNK_BYTES_NORMAL: usize = 64 * 1024;
+pub(super) const CHUNK_BYTES_NORMAL: usize = 64 * 1024;
 /// The longest chunk.
 pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
 /// Chunks in one page of a list.
 pub const PAGE_CHUNKS_MAX: usize = 512;
 /// Bytes of a chunk in a page.
-const RECORD_BYTES: usize = 19;
+const RECORD_BYTES: usize = 15;
 
 const _: () = assert!(CHUNK_BYTES_MAX < PIECE_BYTES && CHUNK_BYTES_MAX < 1 << 24);
 
-/// The first 96 bits of the SHA-256 of a chunk. It only finds candidates: the SHA-256 of the whole content decides.
-pub type ChunkId = [u8; 12];
+/// The first 64 bits of the SHA-256 of a chunk. It only finds candidates: the SHA-256 of the whole content decides.
+pub type ChunkId = [u8; 8];
 
 /// One chunk of a content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +35,8 @@ pub struct Chunk {
     pub len: u32,
     /// Its name.
     pub id: ChunkId,
-    /// Its CRC-32. This tells which chunk is damaged, at a tenth of the cost of a second SHA-256.
+    /// The low 32 bits of its XXH3-64, which tell whether bytes are this chunk at a twentieth of the cost of SHA-256. A
+    /// CRC would miss a record that changed together with its own CRC.
     pub checksum: u32,
 }
 
@@ -48,7 +48,7 @@ impl Chunk {
         hasher.update(bytes);
         let id = hasher.finish().0.first_chunk().copied().unwrap_or_default();
         let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        Self { offset, len, id, checksum: crc32fast::hash(bytes) }
+        Self { offset, len, id, checksum: checksum(bytes) }
     }
 
     /// Where the next one begins.
@@ -62,16 +62,13 @@ impl Chunk {
     }
 
     pub(crate) fn matches(&self, bytes: &[u8]) -> bool {
-        self.matches_parts(&[bytes])
+        checksum(bytes) == self.checksum
     }
+}
 
-    pub(crate) fn matches_parts(&self, parts: &[&[u8]]) -> bool {
-        let mut checksum = crc32fast::Hasher::new();
-        for part in parts {
-            checksum.update(part);
-        }
-        checksum.finalize() == self.checksum
-    }
+fn checksum(bytes: &[u8]) -> u32 {
+    let [low @ .., _, _, _, _] = XxHash3_64::oneshot(bytes).to_le_bytes();
+    u32::from_le_bytes(low)
 }
 
 /// Consecutive chunks as bytes, for peers and for the index.
@@ -112,61 +109,13 @@ pub(crate) fn page_at(chunks: &[Chunk], offset: u64) -> &[Chunk] {
     rest.get(..PAGE_CHUNKS_MAX).unwrap_or(rest)
 }
 
-/// Lists the chunks of a content and hashes it, in one pass.
-#[derive(Debug)]
-pub(crate) struct Chunker {
-    size: u64,
-    chunks: Vec<Chunk>,
-    hasher: Hasher,
-}
-
-impl Chunker {
-    pub(crate) fn new(size: u64) -> Self {
-        Self { size, chunks: Vec::new(), hasher: Hasher::default() }
-    }
-
-    /// Where the next bytes must begin.
-    pub(crate) fn offset(&self) -> u64 {
-        self.chunks.last().map_or(0, Chunk::end)
-    }
-
-    /// Bytes that are in no chunk yet.
-    pub(crate) fn rest(&self) -> u64 {
-        self.size - self.offset()
-    }
-
-    /// Takes the bytes from [`Self::offset`] on: all the rest, or at least [`CHUNK_BYTES_MAX`]. It leaves those whose
-    /// cut may depend on later ones.
-    pub(crate) fn take(&mut self, bytes: &[u8]) {
-        let is_all = u64::try_from(bytes.len()) == Ok(self.rest());
-        let needed = if is_all { 1 } else { CHUNK_BYTES_MAX };
-        let cutter = FastCDC::new(bytes, CHUNK_BYTES_MIN, CHUNK_BYTES_NORMAL, CHUNK_BYTES_MAX);
-        let mut start = 0;
-        while bytes.len() - start >= needed {
-            let (_, end) = cutter.cut(start, bytes.len() - start);
-            let chunk = bytes.get(start..end).unwrap_or_default();
-            self.hasher.update(chunk);
-            self.chunks.push(Chunk::of(self.offset(), chunk));
-            start = end;
-        }
-    }
-
-    /// The chunks so far.
-    pub(crate) fn chunks(&self) -> &[Chunk] {
-        &self.chunks
-    }
-
-    /// The hash of the content, once all of it was taken.
-    pub(crate) fn content(&self) -> Option<ContentId> {
-        (self.rest() == 0).then(|| self.hasher.clone().finish())
-    }
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::content_id::ContentId;
+    use crate::contents::chunker::Chunker;
 
     /// Bytes that neither repeat nor compress.
     pub(crate) fn noise(seed: u64, len: usize) -> Vec<u8> {
@@ -186,10 +135,10 @@ pub(crate) mod tests {
         let mut chunker = Chunker::new(bytes.len().try_into().unwrap());
         while chunker.rest() > 0 {
             let rest = &bytes[chunker.offset().try_into().unwrap()..];
-            chunker.take(&rest[..rest.len().min(read_bytes)]);
+            chunker.take(&rest[..rest.len().min(read_bytes)], |_| Vec::new());
         }
         assert_eq!(chunker.content(), Some(ContentId::of(bytes)));
-        chunker.chunks
+        chunker.chunks().to_vec()
     }
 
     /// If this fails after an update of `fastcdc`, nodes of two versions share no chunks.
@@ -198,8 +147,8 @@ pub(crate) mod tests {
         let chunks = cut(&[noise(1, 600_000), vec![0; 500_001]].concat(), PIECE_BYTES);
         let lengths: Vec<u32> = chunks.iter().map(|chunk| chunk.len).collect();
         assert_eq!(lengths, [44_750, 219_962, 100_125, 69_513, 78_783, 262_144, 262_144, 62_580]);
-        // The SHA-256 and the CRC-32 of "abc" are published.
-        let page = b"\x03\0\0\xba\x78\x16\xbf\x8f\x01\xcf\xea\x41\x41\x40\xde\xc2\x41\x24\x35";
+        // `sha256sum` and `xxhsum -H3` of "abc" are ba7816bf8f01cfea... and 78af5f94892f3950.
+        let page = b"\x03\0\0\xba\x78\x16\xbf\x8f\x01\xcf\xea\x50\x39\x2f\x89";
         assert_eq!(encode_page(&[Chunk::of(0, b"abc")]), page);
     }
 

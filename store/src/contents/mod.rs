@@ -17,7 +17,7 @@
 //!
 //! The modules, beginning with those that do no I/O:
 //!
-//! - [`message`], [`envelope`]: the messages between peers. [`chunks`]: where contents are cut.
+//! - [`message`], [`envelope`]: the messages between peers. [`chunks`], `chunker`: where contents are cut.
 //! - [`machine`]: the protocol, with offers, pulls, fetches, windows and retries. No I/O, no clock.
 //! - [`staging`], [`history`]: the daemon's own files. `live_file`: the files of the user. [`chunk_index`]: which of them
 //!   has a chunk.
@@ -25,6 +25,7 @@
 
 pub use crate::hasher;
 pub mod chunk_index;
+mod chunker;
 pub mod chunks;
 pub mod envelope;
 pub mod history;

@@ -33,6 +33,10 @@ pub struct ScrubReport {
     pub bytes: u64,
     /// Files that had changed, or were open for writing.
     pub skipped: u64,
+    /// Versions that the history lists, and whose bytes this node does not have. That is no fault: it may have joined
+    /// later, or made room. Only [`ScrubKind::Fsck`] counts them.
+    #[serde(default)]
+    pub absent: u64,
     /// What was wrong and is mended.
     pub repaired: Findings,
     /// What is still wrong.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use pickbox_raft_core::ids::{Incarnation, NodeId};
 use pickbox_store::content_id::ContentId;
 use pickbox_store::contents::chunks::{Chunk, encode_page};
-use pickbox_store::contents::machine::{Action, Input, Machine, TICK};
+use pickbox_store::contents::machine::{Action, Input, Machine, TICK, Transit};
 use pickbox_store::contents::message::{
     Dialect, FRAME_BYTES_MAX, Message, OfferId, OfferRefusal, SmallItem, Source, decode, encode,
 };
@@ -37,11 +37,13 @@ pub(super) fn take(bytes: &[u8]) {
         step(&mut machine, input);
     }
     for (number, frame) in parts(rest).enumerate() {
+        let wire_bytes = u64::try_from(frame.len()).unwrap_or_default();
         let Ok((frame, held)) = envelope::open(frame.to_vec()) else { continue };
         let Ok((message, payload)) = decode(&frame) else { continue };
         let payload_bytes = check(&message, payload);
         let from = NodeId::new(2 + u64::from(number % 2 == 1));
-        let actions = step(&mut machine, Input::Message { from, message, payload_bytes, held });
+        let transit = Transit { wire_bytes, held };
+        let actions = step(&mut machine, Input::Message { from, message, payload_bytes, transit });
         judge(&actions, payload.len());
         if ticks >> (number % 8) & 1 == 1 {
             judge(&step(&mut machine, Input::Tick), 0);

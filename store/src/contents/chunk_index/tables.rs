@@ -11,7 +11,7 @@ use crate::content_id::ContentId;
 use crate::contents::chunks::{Chunk, ChunkId, PAGE_CHUNKS_MAX, decode_page, encode_page, page_at};
 
 /// A chunk, and the number of a list that has it.
-pub(crate) type PlaceKey = [u8; 20];
+pub(crate) type PlaceKey = [u8; 16];
 
 /// The content of each list, whole or not.
 const CONTENTS: TableDefinition<'_, u64, [u8; 32]> = TableDefinition::new("contents");
@@ -93,6 +93,12 @@ impl<'t> ChunkTables<'t> {
             places.extend(content.map(|content| (ContentId(content.value()), offset.value())));
         }
         Ok(places)
+    }
+
+    /// The chunks after this one in the newest list that has it, to the end of their page.
+    pub(crate) fn successors(&self, id: ChunkId) -> Result<Vec<Chunk>, Error> {
+        let Some(&(content, offset)) = self.places(id)?.first() else { return Ok(Vec::new()) };
+        Ok(self.page(content, offset)?.into_iter().flatten().skip(1).collect())
     }
 
     /// Up to `limit` lists before the one with this number, the newest first.

@@ -4,6 +4,7 @@
 //! Time is a [`Duration`] since any fixed moment, and never goes back.
 
 mod fetches;
+mod headroom;
 mod meter;
 mod offer;
 mod offers;
@@ -26,7 +27,7 @@ use pickbox_raft::core::ids::{Incarnation, NodeId};
 
 use self::fetches::Fetches;
 use self::offers::Offers;
-pub use self::ports::{Action, Done, Durability, Input, PullFailure, PullKey};
+pub use self::ports::{Action, Done, Durability, Input, PullFailure, PullKey, Transit};
 use self::pulls::Pulls;
 use self::staged::StagedSet;
 use self::window::Window;
@@ -109,9 +110,9 @@ impl Machine {
             Input::Command(command) => self.command(command),
             Input::Up(peer, dialect) => self.up(peer, dialect),
             Input::Down(peer) => self.down(peer),
-            Input::Message { from, message, payload_bytes, held } => {
+            Input::Message { from, message, payload_bytes, transit } => {
                 self.peer(from).last_message = now;
-                self.message(from, message, payload_bytes, held);
+                self.message(from, message, payload_bytes, transit);
             }
             Input::Done(done) => self.done(done),
             Input::Tick => self.tick(),
@@ -127,7 +128,8 @@ impl Machine {
     #[must_use]
     pub fn deadline(&self) -> Option<Duration> {
         let idle = self.offers.is_empty() && self.pulls.is_empty() && self.fetches.is_empty();
-        (!idle).then_some(self.ticked + TICK)
+        let resumes = self.peers.values().filter_map(|peer| peer.window.resumes_at);
+        (!idle).then(|| resumes.fold(self.ticked + TICK, Duration::min))
     }
 
     fn command(&mut self, command: ContentCommand) {
@@ -151,7 +153,7 @@ impl Machine {
         }
     }
 
-    fn message(&mut self, from: NodeId, message: Message, payload_bytes: u64, held: Duration) {
+    fn message(&mut self, from: NodeId, message: Message, payload_bytes: u64, transit: Transit) {
         match message {
             Message::Hello(incarnation) => self.hello(from, incarnation),
             Message::Offer { id, size, content } => self.offered(from, id, size, content),
@@ -172,7 +174,7 @@ impl Machine {
             Message::About { id, path, basis } => self.described(from, id, path, basis),
             Message::Progress { id, present, reused } => self.progressed(from, id, present, reused),
             Message::Piece { source, offset } => {
-                self.piece(from, source, offset, payload_bytes, held);
+                self.piece(from, source, offset, payload_bytes, transit);
             }
             Message::Gone(source) => self.gone(from, source),
             Message::Have { id, content } => self.has(from, id, content),
@@ -203,6 +205,11 @@ impl Machine {
     }
 
     fn tick(&mut self) {
+        // A request that still has to wait notes its time anew.
+        self.peers.values_mut().for_each(|peer| peer.window.resumes_at = None);
+        if self.now < self.ticked + TICK {
+            return self.request_from_all();
+        }
         self.ticked = self.now;
         self.tick_progress();
         self.tick_offers();

@@ -150,8 +150,8 @@ pub enum Input {
         message: Message,
         /// The number of bytes after its header.
         payload_bytes: u64,
-        /// How long it and its request were inside the two nodes, not in the network.
-        held: Duration,
+        /// How it came.
+        transit: Transit,
     },
     /// The result of an action.
     Done(Done),
@@ -285,4 +285,13 @@ pub enum Action {
     Verify(ContentId),
     /// Send an event to the engine.
     Notify(ContentEvent),
+}
+
+/// What the way of a message tells about the link.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Transit {
+    /// Its bytes on the link, perhaps compressed.
+    pub wire_bytes: u64,
+    /// How long it and its request were inside the two nodes, not in the network.
+    pub held: Duration,
 }

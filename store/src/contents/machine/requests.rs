@@ -10,7 +10,7 @@ use pickbox_raft::core::ids::NodeId;
 
 use super::pull::{Pull, PullStage};
 use super::window::Sample;
-use super::{Action, Machine, PullKey};
+use super::{Action, Machine, PullKey, Transit};
 use crate::contents::message::{Dialect, Message, Source};
 
 /// How long a peer may send no piece, or no page, before it is asked again.
@@ -100,6 +100,7 @@ impl Machine {
             let Some(range) = len_max.and_then(|len| pull.request(peer, len, self.now)) else {
                 return;
             };
+            state.window.requested(range.end - range.start, self.now);
             (pull.last_request, self.pulls.requests) = (number, number);
             let len = u32::try_from(range.end - range.start).unwrap_or(u32::MAX);
             let request = Message::Get { source: pull.source, offset: range.start, len };
@@ -107,14 +108,14 @@ impl Machine {
         }
     }
 
-    /// A piece came. Its request and itself spent `held` inside the two nodes.
+    /// A piece came.
     pub(super) fn piece(
         &mut self,
         from: NodeId,
         source: Source,
         offset: u64,
         len: u64,
-        held: Duration,
+        Transit { wire_bytes, held }: Transit,
     ) {
         let (key, now) = (PullKey::of(from, source), self.now);
         let unanswered = self.pulls.unanswered_bytes(from);
@@ -123,7 +124,7 @@ impl Machine {
         let Some(request) = pull.and_then(|pull| pull.receive(from, offset, len)) else { return };
         // If it was held for longer, it answers an earlier request for the same bytes.
         if let Some(delay) = now.checked_sub(request.at + held) {
-            let sample = Sample { len, asked_at: request.at, delay, unanswered };
+            let sample = Sample { len, wire_bytes, asked_at: request.at, delay, unanswered };
             self.peer(from).window.answered(&sample, now);
         }
         // First, so that the peer works while this node writes.

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use super::headroom::Headroom;
 use crate::contents::{PIECE_BYTES_U64, WINDOW_PIECES};
 
 /// The smallest piece. Pieces are multiples of it, so that pages of zeros stay whole.
@@ -22,6 +23,11 @@ const ROUND_MIN: Duration = Duration::from_millis(25);
 /// After this time the link is drained and measured again: the route may have changed.
 const BASE_LIFE: Duration = Duration::from_secs(10);
 
+/// Bytes a millisecond up to which a link gets [`Headroom`]: 200 Mbit/s. On a faster one, busy nodes look like a queue.
+const SLOW_RATE_MAX: u128 = 25_000;
+/// The longest round trip with [`Headroom`]. Beyond it a queue shows too late, and matters less.
+const NEAR_MAX: Duration = Duration::from_millis(100);
+
 /// The window towards one peer.
 #[derive(Debug)]
 pub(super) struct Window {
@@ -36,6 +42,9 @@ pub(super) struct Window {
     round_begun: Duration,
     /// The least delay of the requests that were sent in this round.
     round_delay: Duration,
+    headroom: Headroom,
+    /// When to ask [`Self::admit`] again, if only the time held a request back.
+    pub(super) resumes_at: Option<Duration>,
 }
 
 impl Default for Window {
@@ -55,6 +64,8 @@ impl Window {
             drained_at: None,
             round_begun: Duration::ZERO,
             round_delay: Duration::MAX,
+            headroom: Headroom::default(),
+            resumes_at: None,
         }
     }
 
@@ -74,7 +85,19 @@ impl Window {
             self.base().map_or(0, |base| u64::try_from(base.as_millis()).unwrap_or(u64::MAX));
         let piece =
             (self.bytes / more.clamp(WINDOW_PIECES, PIECES_MAX)).next_multiple_of(PIECE_BYTES_MIN);
-        (unanswered == 0 || unanswered + piece / 2 <= self.bytes).then_some(piece)
+        if unanswered > 0 && unanswered + piece / 2 > self.bytes {
+            return None;
+        }
+        let Some(next) = self.headroom.next_request() else { return Some(piece) };
+        self.resumes_at = (next > now).then_some(next);
+        // A small message waits for the piece that is on the wire.
+        let smallest = self.headroom.inflation().saturating_mul(PIECE_BYTES_MIN);
+        (next <= now).then_some(piece.min(smallest))
+    }
+
+    /// So many of the admitted bytes were requested.
+    pub(super) fn requested(&mut self, len: u64, now: Duration) {
+        self.headroom.requested(len, now);
     }
 
     /// A piece came.
@@ -86,6 +109,13 @@ impl Window {
         *newest = piece.delay.min(*newest);
         let base = self.base().unwrap_or_default();
         let queue_max = QUEUE_DELAY_MAX + base / 4;
+        let is_slow = u128::from(self.bytes) <= SLOW_RATE_MAX * (base + queue_max).as_millis();
+        if is_slow && base <= NEAR_MAX {
+            let was_queued = piece.delay > base + queue_max / 4;
+            self.headroom.answered(piece, was_queued, now);
+        } else {
+            self.headroom = Headroom::default();
+        }
         if piece.delay <= base + queue_max / 2 && 2 * piece.unanswered >= self.bytes {
             self.resize(self.bytes + if self.has_shrunk { piece.len / 8 } else { piece.len });
         }
@@ -109,6 +139,7 @@ impl Window {
     pub(super) fn stalled(&mut self) {
         if self.adapts {
             (self.bytes, self.has_shrunk) = (WINDOW_BYTES_MIN, false);
+            self.headroom = Headroom::default();
         }
     }
 
@@ -126,6 +157,8 @@ impl Window {
 #[derive(Debug)]
 pub(super) struct Sample {
     pub(super) len: u64,
+    /// Its bytes on the link.
+    pub(super) wire_bytes: u64,
     pub(super) asked_at: Duration,
     /// How long request and answer were in the network.
     pub(super) delay: Duration,
@@ -139,42 +172,129 @@ mod tests {
 
     use super::*;
 
-    /// Two minutes over one link: the share of its rate in percent, and the median time in its queue.
-    fn transfer(bytes_per_ms: u64, round_trip: impl Fn(Duration) -> Duration) -> (u64, Duration) {
-        let (mut window, mut now, mut free_at) =
-            (Window::adaptive(), Duration::ZERO, Duration::ZERO);
-        let (mut under_way, mut waits) = (VecDeque::new(), Vec::new());
-        let (mut unanswered, mut received) = (0, 0);
-        while now < Duration::from_mins(2) {
-            while let Some(len) = window.admit(unanswered, now) {
-                waits.push(free_at.saturating_sub(now));
-                free_at = free_at.max(now) + Duration::from_nanos(len * 1_000_000 / bytes_per_ms);
-                under_way.push_back((len, now, free_at + round_trip(now)));
-                unanswered += len;
-            }
-            let (len, asked_at, arrival) = under_way.pop_front().unwrap();
-            now = arrival;
-            let delay = now.saturating_sub(asked_at);
-            window.answered(&Sample { len, asked_at, delay, unanswered }, now);
-            (unanswered, received) = (unanswered - len, received + len);
+    /// A shaper has been idle by then.
+    const START: Duration = Duration::from_secs(1);
+
+    /// A link that transfers share. A shaper lets a `burst` pass at once after a pause; a wire has none.
+    struct Link {
+        bytes_per_ms: u64,
+        burst: u64,
+        transfers: usize,
+        /// How many times smaller pieces get on the link, by the bytes that came before.
+        compression: fn(u64) -> u64,
+    }
+
+    const SLOW: Link = Link { bytes_per_ms: 2_500, burst: 0, transfers: 1, compression: |_| 1 };
+
+    /// What two minutes over a link gave.
+    #[derive(Debug)]
+    struct Outcome {
+        /// Each transfer's share of the link's rate, in percent.
+        shares: Vec<u64>,
+        /// How long small messages wait, sorted. They are sent all the time.
+        waits: Vec<Duration>,
+    }
+
+    impl Link {
+        fn time_of(&self, bytes: u64) -> Duration {
+            Duration::from_nanos(bytes * 1_000_000 / self.bytes_per_ms)
         }
-        waits.sort_unstable();
-        (received / (bytes_per_ms * 1_200), waits[waits.len() / 2])
+
+        fn run(&self, round_trip: impl Fn(Duration) -> Duration) -> Outcome {
+            let mut ends: Vec<_> =
+                (0..self.transfers).map(|_| (Window::adaptive(), 0, 0)).collect();
+            let ([mut now, mut message_at], mut free_at) = ([START; 2], Duration::ZERO);
+            let (mut under_way, mut waits) = (VecDeque::new(), Vec::new());
+            let credit = self.time_of(self.burst);
+            while now < START + Duration::from_mins(2) {
+                for (at, (window, unanswered, received)) in ends.iter_mut().enumerate() {
+                    window.resumes_at = None;
+                    while let Some(len) = window.admit(*unanswered, now) {
+                        window.requested(len, now);
+                        let wire_bytes = len / (self.compression)(*received + *unanswered);
+                        free_at =
+                            free_at.max(now.saturating_sub(credit)) + self.time_of(wire_bytes);
+                        under_way.push_back((
+                            free_at.max(now) + round_trip(now),
+                            at,
+                            len,
+                            wire_bytes,
+                            now,
+                        ));
+                        *unanswered += len;
+                    }
+                }
+                let resumes = ends.iter().filter_map(|(window, ..)| window.resumes_at);
+                now = resumes.chain(under_way.front().map(|piece| piece.0)).min().unwrap().max(now);
+                while message_at < now {
+                    waits.push(free_at.saturating_sub(message_at));
+                    message_at += Duration::from_micros(9_973);
+                }
+                if let Some((_, at, len, wire_bytes, asked_at)) =
+                    under_way.pop_front_if(|it| it.0 <= now)
+                {
+                    let (window, unanswered, received) = &mut ends[at];
+                    let delay = now.saturating_sub(asked_at);
+                    window.answered(
+                        &Sample { len, wire_bytes, asked_at, delay, unanswered: *unanswered },
+                        now,
+                    );
+                    (*unanswered, *received) = (*unanswered - len, *received + len);
+                }
+            }
+            waits.sort_unstable();
+            let shares = ends.iter().map(|(.., received)| received / (self.bytes_per_ms * 1_200));
+            Outcome { shares: shares.collect(), waits }
+        }
+    }
+
+    impl Outcome {
+        fn wait(&self, percent: usize) -> Duration {
+            self.waits[self.waits.len() * percent / 100]
+        }
     }
 
     #[test]
-    fn a_transfer_fills_the_link_but_not_its_queue() {
+    fn a_transfer_nearly_fills_the_link_but_not_its_queue() {
         for (mbit, round_trip_us) in
             [(1, 40_000), (20, 200), (20, 40_000), (20, 400_000), (1_000, 200), (1_000, 10_000)]
         {
             let round_trip = Duration::from_micros(round_trip_us);
-            let (share, wait) = transfer(mbit * 125, |_| round_trip);
-            let one_piece = Duration::from_micros(PIECE_BYTES_MIN * 8 / mbit);
-            assert!(share >= 85, "{mbit} Mbit/s, {round_trip:?}: {share} %");
-            assert!(
-                wait <= QUEUE_DELAY_MAX + round_trip / 4 + one_piece,
-                "{mbit} Mbit/s, {round_trip:?}: {wait:?}"
-            );
+            let link = Link { bytes_per_ms: mbit * 125, ..SLOW };
+            let outcome = link.run(|_| round_trip);
+            let (share, wait) = (outcome.shares[0], outcome.wait(50));
+            let case = format!("{mbit} Mbit/s, {round_trip:?}: {share} %, {wait:?}");
+            assert!(share >= if mbit > 200 { 95 } else { 82 }, "{case}");
+            let queue_max = QUEUE_DELAY_MAX + round_trip / 4;
+            assert!(wait <= queue_max + 2 * link.time_of(PIECE_BYTES_MIN), "{case}");
+        }
+    }
+
+    /// They wait only for the piece that is on the wire, and not at all in a shaper.
+    #[test]
+    fn most_small_messages_meet_no_queue_on_a_slow_link() {
+        for (mbit, round_trip_us) in [(5, 200), (20, 200), (20, 20_000), (20, 80_000), (100, 1_000)]
+        {
+            for (burst, transfers) in [(0, 1), (0, 2), (32 * 1024, 1), (32 * 1024, 2)] {
+                let link = Link { bytes_per_ms: mbit * 125, burst, transfers, ..SLOW };
+                let outcome = link.run(|_| Duration::from_micros(round_trip_us));
+                let (shares, wait) = (&outcome.shares, outcome.wait(66));
+                let case = format!("{mbit} {round_trip_us} {burst}: {shares:?} %, {wait:?}");
+                let pieces = if burst == 0 { u64::try_from(transfers).unwrap() } else { 0 };
+                assert!(wait <= link.time_of(pieces * PIECE_BYTES_MIN), "{case}");
+                assert!(shares.iter().sum::<u64>() >= 85, "{case}");
+                assert!(shares.iter().all(|share| *share >= 10), "{case}");
+            }
+        }
+    }
+
+    /// A disk image: 4 MB of data and 4 MB that shrink to a fortieth, in turns.
+    #[test]
+    fn bytes_that_compress_are_not_spaced_like_those_that_do_not() {
+        let compression = |bytes| if bytes / 4_000_000 % 2 == 0 { 1 } else { 40 };
+        for round_trip in [200, 20_000].map(Duration::from_micros) {
+            let share = Link { compression, ..SLOW }.run(|_| round_trip).shares[0];
+            assert!(share >= 140, "{round_trip:?}: {share} % of 195");
         }
     }
 
@@ -182,7 +302,7 @@ mod tests {
     fn a_longer_route_is_not_taken_for_a_queue_for_ever() {
         let round_trip =
             |now: Duration| Duration::from_millis(if now.as_secs() < 5 { 1 } else { 50 });
-        let (share, _) = transfer(2_500, round_trip);
-        assert!(share >= 70, "{share} %");
+        let share = SLOW.run(round_trip).shares[0];
+        assert!(share >= 65, "{share} %");
     }
 }

@@ -3,11 +3,13 @@
 //! The bytes are hashed in order: as they are written if it is their turn, else read back from the partial file. So the
 //! hash is that of the file, even if a file of the folder changed while it was copied or cloned.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use pickbox_raft::core::ids::NodeId;
 
+use super::repeats::Repeats;
 use super::search::{ChunkSearch, Prefill};
 use crate::content_id::ContentId;
 use crate::contents::PIECE_BYTES_U64;
@@ -23,6 +25,7 @@ pub(super) struct Assembly {
     /// Its list, as far as it is known. Bytes beyond it came without one.
     pub(super) chunks: Vec<Chunk>,
     pub(super) search: ChunkSearch,
+    pub(super) repeats: Repeats,
     /// The first chunk that is not hashed.
     next_chunk: usize,
     /// The bytes that are written but not hashed, by their start: their end, and the peer that sent them.
@@ -40,6 +43,7 @@ impl Assembly {
             partial,
             chunks: Vec::new(),
             search,
+            repeats: Repeats::default(),
             next_chunk: 0,
             unhashed: BTreeMap::new(),
             finish: None,
@@ -72,12 +76,15 @@ impl Assembly {
             self.hashable().filter(|range| range.end > offset && range.end <= end)
         {
             let index = |at: u64| usize::try_from(at.saturating_sub(offset)).unwrap_or_default();
-            let tail = bytes.get(index(range.start)..index(range.end)).unwrap_or_default();
-            // A chunk may have begun in an earlier piece.
-            let mut head =
-                vec![0; usize::try_from(offset.saturating_sub(range.start)).unwrap_or(0)];
-            self.read_back(&mut head, range.start)?;
-            if !self.count(&[&head, tail]) {
+            let mut chunk =
+                Cow::from(bytes.get(index(range.start)..index(range.end)).unwrap_or_default());
+            if range.start < offset {
+                // It began in an earlier piece.
+                let mut head = vec![0; usize::try_from(offset - range.start).unwrap_or(0)];
+                self.read_back(&mut head, range.start)?;
+                chunk = [&head, &*chunk].concat().into();
+            }
+            if !self.count(&chunk) {
                 break;
             }
             self.take_unhashed(range.end);
@@ -111,28 +118,45 @@ impl Assembly {
             let bytes = slice_of(buffer, range.end - range.start);
             self.read_back(bytes, range.start)?;
             let sender = self.take_unhashed(range.end);
-            if !self.count(&[bytes]) {
+            if !self.count(bytes) {
                 return Ok(Some((range, sender)));
             }
         }
         Ok(None)
     }
 
+    /// Whether [`Self::hash`] or [`Self::copy_repeats`] has work.
+    pub(super) fn can_advance(&self) -> bool {
+        self.hashable().is_some() || self.repeats.is_due(self.partial.written())
+    }
+
+    /// Copies repeated chunks whose turn it is, up to two pieces. Returns their bytes.
+    pub(super) fn copy_repeats(&mut self, buffer: &mut [u8]) -> Result<u64, PullFailure> {
+        let mut copied = 0;
+        while copied < 2 * PIECE_BYTES_U64
+            && let Some((chunk, first)) = self.repeats.take_due(self.partial.written())
+        {
+            let bytes = slice_of(buffer, chunk.len.into());
+            self.read_back(bytes, first)?;
+            self.write(chunk.offset, bytes, None)?;
+            copied += u64::from(chunk.len);
+        }
+        Ok(copied)
+    }
+
     fn read_back(&self, bytes: &mut [u8], offset: u64) -> Result<(), PullFailure> {
         self.partial.file().read_exact_at(bytes, offset).map_err(|_| PullFailure::Disk)
     }
 
-    /// Hashes the parts of [`Self::hashable`], unless they are a damaged chunk.
-    fn count(&mut self, parts: &[&[u8]]) -> bool {
+    /// Hashes the bytes of [`Self::hashable`], unless they are a damaged chunk.
+    fn count(&mut self, bytes: &[u8]) -> bool {
         if let Some(chunk) = self.chunks.get(self.next_chunk) {
-            if !chunk.matches_parts(parts) {
+            if !chunk.matches(bytes) {
                 return false;
             }
             self.next_chunk += 1;
         }
-        for part in parts {
-            self.partial.count(part);
-        }
+        self.partial.count(bytes);
         true
     }
 

@@ -6,7 +6,8 @@ use pickbox_raft::core::ids::NodeId;
 
 use super::content_file::ContentFile;
 use crate::content_id::ContentId;
-use crate::contents::chunks::Chunker;
+use crate::contents::chunker::Chunker;
+use crate::contents::chunks::Chunk;
 use crate::contents::live_file::{ReadError, slice_of};
 use crate::contents::message::Source;
 use crate::contents::page_cache::ReadPass;
@@ -30,14 +31,18 @@ impl ChunkReader {
         Self { pass: None, ..Self::new(file) }
     }
 
-    /// Reads one piece. Returns the hash at the end.
-    pub(super) fn step(&mut self, buffer: &mut [u8]) -> Result<Option<ContentId>, ReadError> {
+    /// Reads one piece. Returns the hash at the end. For `successors` see [`Chunker::take`].
+    pub(super) fn step(
+        &mut self,
+        buffer: &mut [u8],
+        successors: impl FnMut(&Chunk) -> Vec<Chunk>,
+    ) -> Result<Option<ContentId>, ReadError> {
         let piece = slice_of(buffer, self.chunker.rest());
         if let Some(pass) = &mut self.pass {
             pass.over(self.file.file(), self.chunker.offset(), piece.len());
         }
         self.file.read(piece, self.chunker.offset())?;
-        self.chunker.take(piece);
+        self.chunker.take(piece, successors);
         Ok(self.chunker.content())
     }
 }

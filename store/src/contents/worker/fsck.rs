@@ -1,10 +1,12 @@
-//! The worker's part of `fsck`, after the scrub: whatever is in the chunk index and in staging has an owner.
+//! The worker's part of `fsck`, after the scrub: whatever is in the chunk index and in staging has an owner, and
+//! old versions have their bytes.
 
 use super::ContentWorker;
 use super::scrubber::FsckStep;
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::staging::{DRAFT_PREFIX, parse_staged};
 use crate::name::Name;
+use crate::record::Body;
 use crate::scrub::ScrubReport;
 
 /// Places of chunks that one step looks at.
@@ -25,6 +27,15 @@ impl ContentWorker {
                     .repaired
                     .add("the chunk index had chunks of no content, and is built anew".to_owned());
             }
+            FsckStep::Versions(after) => match self.parts.catalog.next_versions(after) {
+                Ok(versions) => {
+                    for (_, body) in &versions {
+                        report.absent += u64::from(self.lacks(body));
+                    }
+                    return versions.last().map(|(key, _)| FsckStep::Versions(Some(*key)));
+                }
+                Err(error) => report.problems.add(format!("the index cannot be read: {error}")),
+            },
             FsckStep::Staging => {
                 // The engine lists it too, and reports an error.
                 let entries = self.parts.staging.list().into_iter().flatten().flatten();
@@ -34,6 +45,11 @@ impl ContentWorker {
             }
         }
         None
+    }
+
+    /// Whether a version has bytes that no file of this node holds.
+    fn lacks(&self, body: &Body) -> bool {
+        matches!(*body, Body::File { content, size } if size > 0 && self.open_content(content).is_none())
     }
 
     /// Whether a file in staging has a name of this thread, which does not know it.

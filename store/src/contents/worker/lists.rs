@@ -8,7 +8,8 @@ use super::content_file::{ContentFile, offer_over};
 use super::jobs::ReadJob;
 use super::peer_queues::Outgoing;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::contents::chunks::{Chunk, Chunker, page_at};
+use crate::contents::chunker::Chunker;
+use crate::contents::chunks::{Chunk, page_at};
 use crate::contents::machine::{Done, Input};
 use crate::contents::message::{Message, Source};
 
@@ -88,7 +89,9 @@ impl ContentWorker {
     /// Reads one piece for a list. Returns whether more is to be read.
     pub(super) fn step_list(&mut self, source: Source) -> bool {
         let read = self.with_buffer(|worker, buffer| {
-            Some(worker.lists.readers.get_mut(&source)?.step(buffer))
+            let (reader, index) =
+                (worker.lists.readers.get_mut(&source)?, &mut worker.parts.chunks);
+            Some(reader.step(buffer, |chunk| index.read(|tables| tables.successors(chunk.id))))
         });
         match (read, source) {
             (None, _) => {}

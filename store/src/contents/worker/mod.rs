@@ -13,6 +13,7 @@ mod lists;
 mod pacer;
 mod peer_queues;
 mod receive;
+mod repeats;
 mod scrub;
 mod scrubber;
 mod search;
@@ -42,7 +43,7 @@ use self::upkeep::Upkeep;
 use super::chunk_index::ChunkIndex;
 use super::history::HistoryStore;
 use super::live_file::LiveFile;
-use super::machine::{Done, Input, Machine, PullKey, TICK};
+use super::machine::{Done, Input, Machine, PullKey, TICK, Transit};
 use super::message::{BadFrame, Message, decode};
 use super::remnants::Remnants;
 use super::staging::{Integrity, Partial, Recovered};
@@ -344,10 +345,8 @@ impl ContentWorker {
         }
         self.message_waited = clock::now().saturating_duration_since(arrived);
         let payload_bytes = u64::try_from(payload.len()).unwrap_or(u64::MAX);
-        self.input(
-            Input::Message { from, message, payload_bytes, held: held + self.message_waited },
-            payload,
-        );
+        let transit = Transit { wire_bytes, held: held + self.message_waited };
+        self.input(Input::Message { from, message, payload_bytes, transit }, payload);
         Ok(())
     }
 

@@ -63,7 +63,7 @@ impl ContentWorker {
     pub(super) fn assemble(&mut self) -> bool {
         let now = self.now();
         let has_work = |pull, it: &Assembly| {
-            self.may_search(pull, it, now) || it.hashable().is_some() || it.finish.is_some()
+            self.may_search(pull, it, now) || it.can_advance() || it.finish.is_some()
         };
         let ready = self.assemblies.iter().filter(|(pull, assembly)| has_work(**pull, assembly));
         let mut ready: Vec<_> = ready.map(|(pull, assembly)| (assembly.rest(), *pull)).collect();
@@ -114,13 +114,15 @@ impl ContentWorker {
         let Some(mut assembly) = self.assemblies.remove(&pull) else { return };
         let results = self.with_buffer(|worker, buffer| {
             // Hashing catches up first. Then the chunks that the search copies need not be read back.
-            let may_search =
-                assembly.hashable().is_none() && worker.may_search(pull, &assembly, now);
+            let may_search = !assembly.can_advance() && worker.may_search(pull, &assembly, now);
             let searched =
                 may_search.then(|| worker.search(pull, &mut assembly, buffer)).transpose()?;
+            let found = assembly.copy_repeats(buffer)?;
+            worker.counts.reused += found;
+            let copied = (found > 0).then(|| Done::Searched { pull, found, missing: Vec::new() });
             let damaged =
                 assembly.hash(buffer)?.map(|(range, sender)| Done::Damaged { pull, range, sender });
-            Ok([searched, damaged])
+            Ok([searched, copied, damaged])
         });
         match (&results, assembly.finish) {
             (Err(_), _) => assembly.partial.remove(&self.parts.staging),
@@ -139,7 +141,7 @@ impl ContentWorker {
             (Ok(_), _) => drop(self.assemblies.insert(pull, assembly)),
         }
         let results =
-            results.unwrap_or_else(|reason| [Some(Done::PullFailed { pull, reason }), None]);
+            results.unwrap_or_else(|reason| [Some(Done::PullFailed { pull, reason }), None, None]);
         for done in results.into_iter().flatten() {
             if let (Done::Damaged { .. }, Some(assembly)) = (&done, self.assemblies.get_mut(&pull))
             {
@@ -176,7 +178,7 @@ impl ContentWorker {
             }
             match self.copy_chunk(assembly, &chunk, slice_of(buffer, chunk.len.into()))? {
                 Some(true) => found += u64::from(chunk.len),
-                Some(false) => missing.push(chunk.range()),
+                Some(false) => missing.extend(assembly.repeats.lacks(chunk).then(|| chunk.range())),
                 None => break,
             }
             assembly.search.places.pop_front();
@@ -195,11 +197,9 @@ impl ContentWorker {
     ) -> Result<Option<bool>, PullFailure> {
         let is_in_place = match assembly.search.prefill {
             Prefill::Nothing => false,
-            // The checksum alone would miss a record that changed together with its own CRC.
             Prefill::Remnant => {
                 assembly.partial.file().read_exact_at(bytes, chunk.offset).is_ok()
                     && chunk.matches(bytes)
-                    && Chunk::of(chunk.offset, bytes) == *chunk
             }
             Prefill::Clone(basis) => assembly
                 .search

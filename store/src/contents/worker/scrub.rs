@@ -105,7 +105,8 @@ impl ContentWorker {
         let ScrubPass { steps, reading, drops_cache, confirms, report } = pass;
         if let Some((subject, mut reader)) = reading.take() {
             let before = reader.chunker.offset();
-            let read = self.with_buffer(|_, buffer| reader.step(buffer));
+            // The index gives no hints here: it is checked too.
+            let read = self.with_buffer(|_, buffer| reader.step(buffer, |_| Vec::new()));
             report.bytes += reader.chunker.offset() - before;
             match read {
                 Ok(None) => *reading = Some((subject, reader)),

@@ -9,6 +9,7 @@ use super::pacer::Pacer;
 use crate::content_id::ContentId;
 use crate::contents::chunk_index::PlaceKey;
 use crate::contents::live_file::ReadError;
+use crate::history_rows::HistoryKey;
 use crate::locate::LocalFile;
 use crate::scrub::ScrubReport;
 
@@ -62,10 +63,12 @@ pub(super) enum FsckStep {
     /// The places of chunks after this one belong to lists. The upkeep reaches all lists, but no other places.
     Places(Option<PlaceKey>),
     Staging,
+    /// The bytes of the versions after this one are here.
+    Versions(Option<HistoryKey>),
 }
 
 impl FsckStep {
-    pub(super) const ALL: [Self; 2] = [Self::Places(None), Self::Staging];
+    pub(super) const ALL: [Self; 3] = [Self::Places(None), Self::Staging, Self::Versions(None)];
 }
 
 impl ScrubPass {

@@ -7,7 +7,7 @@ use pickbox_raft::core::ids::{Incarnation, NodeId};
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::machine::{
-    Action, Done, Durability, Input, Machine, PullFailure, PullKey, UNSENT_ENDS_MAX,
+    Action, Done, Durability, Input, Machine, PullFailure, PullKey, Transit, UNSENT_ENDS_MAX,
 };
 use crate::contents::message::{Dialect, Message, SmallItem, Source};
 use crate::contents::{
@@ -482,7 +482,12 @@ impl Net {
         self.nodes.get_mut(&to).unwrap().message_bytes = bytes;
         self.input_with(
             to,
-            Input::Message { from, message, payload_bytes: bytes, held: Duration::ZERO },
+            Input::Message {
+                from,
+                message,
+                payload_bytes: bytes,
+                transit: Transit { wire_bytes: bytes, held: Duration::ZERO },
+            },
             &of,
         );
         true

@@ -10,7 +10,7 @@ use super::rig::{Cluster, MIB};
 use crate::content_id::ContentId;
 use crate::contents::chunk_index::CHUNK_INDEX;
 use crate::contents::chunks::CHUNK_BYTES_MAX;
-use crate::contents::chunks::tests::noise;
+use crate::contents::chunks::tests::{cut, noise};
 use crate::contents::worker::upkeep::UPKEEP_EVERY;
 use crate::contents::{ContentCommand, Ticket};
 
@@ -86,6 +86,29 @@ fn a_fetch_takes_pieces_from_all_that_have_it() {
     cluster.assert_staged(4, &data);
     let sent = [1, 2].map(|id| usize::try_from(cluster.nodes[&id].worker.counts.sent).unwrap());
     assert!(sent.iter().all(|sent| *sent > MIB / 8) && sent[0] + sent[1] < 13 * MIB, "{sent:?}");
+}
+
+#[test]
+fn what_repeats_within_a_new_file_is_sent_once() {
+    let (mut cluster, block) = (Cluster::new(2), noise(1, 2 * MIB));
+    let data = [&block[..], &noise(2, MIB), &block.repeat(5), &vec![0; 3 * MIB]].concat();
+    let sent = cluster.share(1, "f", &data);
+    assert!((3 * MIB..4 * MIB).contains(&sent), "{sent}");
+}
+
+/// A wrong name in the list shows that it was taken over, and not computed.
+#[test]
+fn the_list_of_an_edited_file_takes_unchanged_chunks_from_the_index() {
+    let (mut cluster, former) = (Cluster::new(2), noise(1, 2 * MIB));
+    let mut chunks = cut(&former, MIB);
+    chunks[5].id = [7; 8];
+    cluster.nodes.get_mut(&1).unwrap().worker.add_to_index(ContentId::of(&former), chunks);
+    cluster.write(1, "former", &former);
+    cluster.settle();
+    let edited = [b"x", &former[..]].concat();
+    cluster.share(1, "edited", &edited);
+    let index = &mut cluster.nodes.get_mut(&1).unwrap().worker.parts.chunks;
+    assert_eq!(index.page(ContentId::of(&edited), 0).unwrap()[5].id, [7; 8]);
 }
 
 #[test]

@@ -115,12 +115,9 @@ fn a_content_that_peers_find_at_the_second_request_is_not_reported_missing() {
 /// The index claims that a file has the chunks of another one, and even the checksums agree.
 #[test]
 fn chunks_that_only_seem_equal_end_in_a_whole_transfer() {
-    let with_checksum = |mut bytes: Vec<u8>| {
-        bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
-        bytes.resize(40_000, 0);
-        bytes
-    };
-    let (here, wanted) = (with_checksum(noise(1, 900)), with_checksum(noise(2, 900)));
+    let numbered = |number: u32| [&number.to_le_bytes()[..], &vec![0; 39_996]].concat();
+    // Found by trying all numbers in order.
+    let [here, wanted] = [47_208, 59_618].map(numbered);
     assert!(Chunk::of(0, &wanted).matches(&here));
     for is_offered in [true, false] {
         let mut cluster = Cluster::new(2);

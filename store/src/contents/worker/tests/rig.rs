@@ -25,10 +25,12 @@ use crate::contents::{
     WINDOW_PIECES,
 };
 use crate::folder::{Folder, Stat};
+use crate::history_rows::HistoryKey;
 use crate::index::IndexError;
 use crate::locate::{Catalog, LocalFile};
 use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
+use crate::record::Body;
 
 pub(super) const MIB: usize = 1 << 20;
 
@@ -115,6 +117,10 @@ impl Catalog for FolderCatalog {
 
     fn rows_end(&self) -> Result<u64, IndexError> {
         Ok(1)
+    }
+
+    fn next_versions(&self, _: Option<HistoryKey>) -> Result<Vec<(HistoryKey, Body)>, IndexError> {
+        Ok(Vec::new())
     }
 }
 

@@ -1,0 +1,138 @@
+//! Lists the chunks of a content and hashes it, in one pass.
+//!
+//! Finding a cut and naming a chunk cost more than hashing the content. In an edited or copied file, a known chunk is
+//! mostly followed by the same chunks as before. So those are tried first, by their checksums (as in `RapidCDC`).
+
+use fastcdc::v2020::FastCDC;
+
+use super::chunks::{CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, CHUNK_BYTES_NORMAL, Chunk};
+use crate::content_id::ContentId;
+use crate::hasher::Hasher;
+
+/// A content that is being listed.
+#[derive(Debug)]
+pub(crate) struct Chunker {
+    size: u64,
+    chunks: Vec<Chunk>,
+    hasher: Hasher,
+    /// The chunks that probably come next, in reverse order.
+    expected: Vec<Chunk>,
+}
+
+impl Chunker {
+    pub(crate) fn new(size: u64) -> Self {
+        Self { size, chunks: Vec::new(), hasher: Hasher::default(), expected: Vec::new() }
+    }
+
+    /// Where the next bytes must begin.
+    pub(crate) fn offset(&self) -> u64 {
+        self.chunks.last().map_or(0, Chunk::end)
+    }
+
+    /// Bytes that are in no chunk yet.
+    pub(crate) fn rest(&self) -> u64 {
+        self.size - self.offset()
+    }
+
+    /// Takes the bytes from [`Self::offset`] on: all the rest, or at least [`CHUNK_BYTES_MAX`]. It leaves those whose
+    /// cut may depend on later ones. `successors` tells which chunks follow one in another content, if any.
+    pub(crate) fn take(&mut self, bytes: &[u8], mut successors: impl FnMut(&Chunk) -> Vec<Chunk>) {
+        let is_all = u64::try_from(bytes.len()) == Ok(self.rest());
+        let needed = if is_all { 1 } else { CHUNK_BYTES_MAX };
+        let mut rest = bytes;
+        while rest.len() >= needed {
+            let chunk = self.take_expected(rest).unwrap_or_else(|| {
+                let chunk = Chunk::of(self.offset(), first_chunk(rest));
+                self.expected = successors(&chunk);
+                self.expected.reverse();
+                chunk
+            });
+            let (taken, after) = split_off(&chunk, rest).unwrap_or((rest, &[]));
+            self.hasher.update(taken);
+            self.chunks.push(chunk);
+            rest = after;
+        }
+    }
+
+    /// The expected chunk, if these bytes begin with it. The one after it must follow too, because a cut depends on the
+    /// byte behind it.
+    fn take_expected(&mut self, bytes: &[u8]) -> Option<Chunk> {
+        let (chunk, next) = (self.expected.pop()?, self.expected.last()?);
+        let (first, rest) = split_off(&chunk, bytes)?;
+        let (second, _) = split_off(next, rest)?;
+        let is_it = chunk.matches(first) && next.matches(second);
+        is_it.then(|| Chunk { offset: self.offset(), ..chunk })
+    }
+
+    /// The chunks so far.
+    pub(crate) fn chunks(&self) -> &[Chunk] {
+        &self.chunks
+    }
+
+    /// The hash of the content, once all of it was taken.
+    pub(crate) fn content(&self) -> Option<ContentId> {
+        (self.rest() == 0).then(|| self.hasher.clone().finish())
+    }
+}
+
+/// The bytes up to the first cut.
+fn first_chunk(bytes: &[u8]) -> &[u8] {
+    let cutter = FastCDC::new(bytes, CHUNK_BYTES_MIN, CHUNK_BYTES_NORMAL, CHUNK_BYTES_MAX);
+    let (_, end) = cutter.cut(0, bytes.len());
+    bytes.get(..end).unwrap_or(bytes)
+}
+
+/// As many bytes as a chunk has, and the rest.
+fn split_off<'b>(chunk: &Chunk, bytes: &'b [u8]) -> Option<(&'b [u8], &'b [u8])> {
+    bytes.split_at_checked(usize::try_from(chunk.len).ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::contents::PIECE_BYTES;
+    use crate::contents::chunks::tests::{cut, noise};
+
+    /// Lists bytes with the help of another list. Returns how many chunks had to be cut.
+    fn cut_after(former: &[Chunk], bytes: &[u8]) -> usize {
+        let (mut chunker, mut cuts) = (Chunker::new(bytes.len().try_into().unwrap()), 0);
+        while chunker.rest() > 0 {
+            let rest = &bytes[chunker.offset().try_into().unwrap()..];
+            chunker.take(&rest[..rest.len().min(PIECE_BYTES)], |chunk| {
+                cuts += 1;
+                former.iter().skip_while(|known| known.id != chunk.id).skip(1).copied().collect()
+            });
+        }
+        assert_eq!(chunker.chunks, cut(bytes, usize::MAX));
+        assert_eq!(chunker.content(), Some(ContentId::of(bytes)));
+        cuts
+    }
+
+    #[test]
+    fn only_the_chunks_around_an_edit_are_cut_and_named_anew() {
+        let mut bytes = noise(1, 12 * PIECE_BYTES);
+        let former = cut(&bytes, usize::MAX);
+        bytes.insert(5 * PIECE_BYTES, 7);
+        let cuts = cut_after(&former, &bytes);
+        assert!(former.len() > 120 && cuts <= 10, "{cuts} of {}", former.len());
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(24))]
+
+        /// The edit is next to a cut, where it may move it.
+        #[test]
+        fn a_former_list_changes_no_cut(
+            seed: u64, at in 1..6_usize, shift in -1..=1_isize, removed in 0..3_usize, added in 0..3_usize, ends: bool,
+        ) {
+            let mut bytes = noise(seed, 2 * PIECE_BYTES);
+            let former = cut(&bytes, usize::MAX);
+            let start = usize::try_from(former[at].end()).unwrap().strict_add_signed(shift);
+            let end = if ends { bytes.len() } else { start + removed };
+            bytes.splice(start..end, noise(!seed, added));
+            cut_after(&former, &bytes);
+        }
+    }
+}
