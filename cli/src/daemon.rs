@@ -1,5 +1,6 @@
 //! The daemon: opens the disk, starts a thread for each part, connects them by channels, and ends them in order.
 
+mod heap;
 mod opening;
 mod running;
 mod state_loss;
@@ -48,6 +49,7 @@ const SIGHTINGS_MAX: usize = 256;
 /// # Errors
 /// When it cannot start or go on.
 pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyError> {
+    heap::raise_trim_threshold();
     let notifier = Notifier::from_environment();
     // Before any other thread: those that are born later are confined as this one is.
     let (opened, admin) = open(options, &notifier)?;

@@ -228,11 +228,27 @@ impl Daemon {
     /// `proc_pid_stat(5)`).
     #[must_use]
     pub fn cpu_ticks(&self) -> u64 {
+        self.user_and_kernel_ticks().iter().sum()
+    }
+
+    /// The two parts of [`Self::cpu_ticks`].
+    #[must_use]
+    pub fn user_and_kernel_ticks(&self) -> [u64; 2] {
+        self.stat_fields([14, 15])
+    }
+
+    /// Page faults since its start that needed no disk.
+    #[must_use]
+    pub fn minor_faults(&self) -> u64 {
+        self.stat_fields([10])[0]
+    }
+
+    fn stat_fields<const N: usize>(&self, numbers: [usize; N]) -> [u64; N] {
         let pid = self.pid().expect("it runs");
         let text = fs::read_to_string(format!("/proc/{pid}/stat")).expect("its stat");
         let (_, fields) = text.rsplit_once(')').expect("a name in brackets");
-        let fields = fields.split_ascii_whitespace().skip(14 - 3).take(2);
-        fields.map(|field| field.parse::<u64>().expect("a number")).sum()
+        let fields: Vec<_> = fields.split_ascii_whitespace().collect();
+        numbers.map(|number| fields[number - 3].parse().expect("a number"))
     }
 }
 

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::process::Command;
 
+use pickbox_store::scrub::ScrubReport;
 use pickbox_tests::cluster::{Cluster, SmallDisk, tool_program};
 use rustix::process::geteuid;
 
@@ -59,6 +60,40 @@ fn known_contents_are_not_sent_again() {
             "{text}"
         );
     }
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_transfer_uses_its_memory_again() {
+    let (cluster, data) = (Cluster::start(3), noise(1, 256 * MIB));
+    let faults = || (0..3).map(|node| cluster.daemon(node).minor_faults()).sum::<u64>();
+    let before = faults();
+    cluster.write(0, "f", &data);
+    cluster.await_converged();
+    let faults = usize::try_from(faults() - before).unwrap();
+    assert!(faults < data.len() / 4096 / 3, "{faults} page faults");
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn fsck_counts_the_old_versions_that_a_node_does_not_have() {
+    const FILES: usize = 150;
+    let cluster = Cluster::start(3);
+    for version in ["old", "new"] {
+        (0..FILES).for_each(|at| cluster.write(0, &format!("f{at}"), format!("{version} {at}")));
+        cluster.await_converged();
+    }
+    let absent = |node| {
+        let (code, text) = pickbox(&cluster, node, &["fsck", "--json"]);
+        assert_eq!(code, 0, "{text}");
+        serde_json::from_str::<ScrubReport>(&text).unwrap().absent
+    };
+    assert_eq!(absent(1), 0);
+    for group in fs::read_dir(cluster.daemon(1).state.join("history")).unwrap() {
+        fs::remove_dir_all(group.unwrap().path()).unwrap();
+    }
+    assert_eq!([absent(1), absent(2)], [FILES.try_into().unwrap(), 0]);
+    assert!(pickbox(&cluster, 1, &["fsck"]).1.starts_with("note: 150 old versions"));
 }
 
 #[test]
