@@ -38,6 +38,13 @@ pub fn catch_up(directory: &Path, file_counts: &[usize], mut say: impl FnMut(&st
         let copied = copy(cluster.folder(0), &cluster.root().join("copy"));
         let placed = floor::placing(cluster.root(), count, 1);
         rows.push(Row::times("one thread that only places as many files", placed, copied, "-"));
+        let replaced = floor::replacing(cluster.root(), count);
+        rows.push(Row::times(
+            "the same thread replaces them, and keeps the old ones",
+            replaced,
+            copied,
+            "-",
+        ));
         cluster.terminate(node);
         write_beyond_the_log(&cluster, count, FILE_BYTES - 1);
         rows.extend(measure(&mut cluster, node, count, "coming back"));

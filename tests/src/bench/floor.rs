@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use pickbox_raft::clock;
+use pickbox_store::content_id::ContentId;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::figures::{Sample, number};
 use super::work::{FILE_BYTES, FILES_PER_DIRECTORY, PACE, file_content, write_burst};
@@ -114,11 +116,15 @@ pub(super) fn burst(root: &Path, count: usize) -> f64 {
 
 /// Makes a file that appears whole: it is written elsewhere, gets its mode and time, and is renamed.
 pub(super) fn place(staged: &Path, content: &[u8], to: &Path) -> io::Result<()> {
-    let mut file = File::create_new(staged)?;
+    write_new(staged, content)?;
+    fs::rename(staged, to)
+}
+
+fn write_new(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut file = File::create_new(path)?;
     file.write_all(content)?;
     file.set_permissions(Permissions::from_mode(0o640))?;
-    file.set_modified(UNIX_EPOCH)?;
-    fs::rename(staged, to)
+    file.set_modified(UNIX_EPOCH)
 }
 
 /// The time in which so many threads each [`place`] the files of a burst, as so many receivers do.
@@ -141,6 +147,24 @@ pub(super) fn placing(root: &Path, count: usize, receivers: usize) -> Duration {
             scope.spawn(move || place_all(root).expect("files"));
         }
     });
+    begun.elapsed()
+}
+
+/// The time in which one thread replaces the files that [`placing`] made for one receiver. It exchanges each, reads the
+/// old version, and keeps that under its hash.
+pub(super) fn replacing(root: &Path, count: usize) -> Duration {
+    let root = root.join("floor-placing0");
+    let (staged, history) = (root.join("staged"), root.join("history"));
+    make_all(std::slice::from_ref(&history));
+    sync(&root);
+    let (begun, content) = (clock::now(), file_content(1, FILE_BYTES));
+    for number in 0..count {
+        let path = root.join(format!("{}/{number}", number / FILES_PER_DIRECTORY));
+        write_new(&staged, &content).expect("a file");
+        renameat_with(CWD, &staged, CWD, &path, RenameFlags::EXCHANGE).expect("two files");
+        let old = ContentId::of(&fs::read(&staged).expect("the old version"));
+        fs::rename(&staged, history.join(format!("{old}.{number}"))).expect("a file");
+    }
     begun.elapsed()
 }
 

@@ -25,6 +25,7 @@ mod files;
 mod floor;
 mod growth;
 mod log;
+mod placed_log;
 mod puts;
 mod relay;
 mod scan;

@@ -12,6 +12,7 @@ use super::etcd::{Etcd, EtcdClient};
 use super::figures::{Row, Sample, number};
 use super::floor;
 use super::log::{LogClient, LogCluster};
+use super::placed_log::Followers;
 use super::work::file_content;
 use crate::cluster::{Client, Cluster, Outcome};
 
@@ -57,7 +58,7 @@ pub(super) fn measure(cluster: &Cluster, root: &Path, count: usize, seconds: usi
     let mut syncs = Vec::new();
     let mut floors = Vec::new();
     let log = LogCluster::start(root);
-    let (mut logs, mut log_syncs) = (Vec::new(), Vec::new());
+    let (mut logs, mut log_syncs, mut placed) = (Vec::new(), Vec::new(), Vec::new());
     for round in 0..ROUNDS {
         floors.push(floor::log_sync(root, count));
         let leader = cluster.daemon(cluster.leader()).door();
@@ -83,6 +84,7 @@ pub(super) fn measure(cluster: &Cluster, root: &Path, count: usize, seconds: usi
         log_syncs.push((per(between - before, count), per(after - between, done)));
         logs.push(Side { alone, per_second });
         if let Some(etcd) = &etcd {
+            placed.push(placed_log(&log, root, round, count, seconds));
             let leader = etcd.leader();
             let connect = |_| EtcdClient::connect(leader).expect("etcd");
             let alone = self::alone(&mut connect(0), round, count);
@@ -102,8 +104,20 @@ pub(super) fn measure(cluster: &Cluster, root: &Path, count: usize, seconds: usi
         let etcd = Side::best(theirs);
         rows.extend(beside("FORWARD", &ours, &etcd));
         rows.extend(beside("the log alone", &log, &etcd));
+        rows.extend(beside("the log and bare placing", &Side::best(placed), &etcd));
     }
     rows
+}
+
+fn placed_log(log: &LogCluster, root: &Path, round: usize, count: usize, seconds: usize) -> Side {
+    let root = root.join("floor-puts");
+    std::fs::create_dir_all(&root).expect("a directory");
+    std::thread::scope(|scope| {
+        let followers = Followers::start(scope, &root);
+        let connect = |number| followers.behind(LogClient::new(log.leader()), number);
+        let alone = alone(&mut connect(CLIENTS), round, count);
+        Side { alone, per_second: crowd(connect, round, seconds).0 }
+    })
 }
 
 fn own_rows(what: &str, ours: &Side, floor: &Sample, syncs: &[(f64, f64)]) -> Vec<Row> {

@@ -124,6 +124,7 @@ pub(super) fn burst(cluster: &Cluster, count: usize, floor: f64, placing_us: f64
     cluster.await_converged();
     sync(cluster.root());
     let (cpu_before, written_before) = (cpu_us(cluster), written_kib(cluster.root()));
+    let kernel_before = kernel_us(cluster);
     let begun = clock::now();
     std::thread::scope(|scope| {
         scope.spawn(|| write_burst(&roots[0], count, FILE_BYTES));
@@ -133,6 +134,8 @@ pub(super) fn burst(cluster: &Cluster, count: usize, floor: f64, placing_us: f64
     });
     let rate = number(count) / begun.elapsed().as_secs_f64();
     let cpu = (cpu_us(cluster) - cpu_before) / number(count);
+    let kernel = (kernel_us(cluster) - kernel_before) / number(count);
+    let split = format!("{kernel:.0} us; {:.2}", cpu * rate / 1e6);
     sync(cluster.root());
     let written = written_kib(cluster.root()).zip(written_before).map_or_else(
         || "unknown".to_owned(),
@@ -151,12 +154,18 @@ pub(super) fn burst(cluster: &Cluster, count: usize, floor: f64, placing_us: f64
             "us",
             "<= 350 us",
         ),
+        Row::plain("of that in the kernel; cores that the daemons kept busy", split, "-"),
         Row::plain(
             "its bytes on the disk over its content, with the writer's own",
             written,
             "<= 5 x",
         ),
     ]
+}
+
+fn kernel_us(cluster: &Cluster) -> f64 {
+    let ticks = |node| cluster.daemon(node).user_and_kernel_ticks()[1];
+    number(cluster.running().into_iter().map(ticks).sum::<u64>()) / TICKS_PER_SECOND * 1e6
 }
 
 /// CPU time of all daemons so far.
