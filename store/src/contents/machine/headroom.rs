@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use super::window::Sample;
 
-/// Pieces in a row that must have waited before a queue counts as standing.
-const QUEUED_MIN: u32 = 8;
+/// Pieces in a row after which a queue counts as standing, or as gone.
+const STREAK_MIN: u32 = 8;
 /// The shortest measurement.
 const MEASURED_MIN: Duration = Duration::from_millis(100);
 /// Round trips in the shortest measurement, since pieces come in bunches.
@@ -19,23 +19,25 @@ const MEASURED_TRIPS_MIN: u32 = 4;
 const MEASURED_PIECES_MIN: u32 = 24;
 /// A pause between two pieces that is this much longer than their way shows that the link was idle.
 const IDLE_MIN: Duration = Duration::from_millis(2);
+/// A longer pause between two pieces is a lost packet or a node that stood still.
+const PAUSE_MAX: Duration = Duration::from_millis(50);
 /// The first rate, in percent of the measured one. It grows by one in the time that the measurement took, or in
 /// [`STEP_MAX`].
 const PERCENT_FIRST: u128 = 80;
 const STEP_MAX: Duration = Duration::from_millis(200);
 /// Up to here a queue is what the measurements left, also those of other transfers.
 const PERCENT_DRAINED: u128 = 82;
-/// If this is reached without a queue, the link has got faster, and the spacing ends.
-const PERCENT_MAX: u128 = 115;
-/// Unused time that may be made up for, since a thread wakes up late.
-const CREDIT_MAX: Duration = Duration::from_millis(1);
+/// Here the spacing ends, so a measurement that was too low costs a few seconds at most.
+const PERCENT_MAX: u128 = 102;
+/// Unused time that may be made up for, since the thread also hashes and copies between two requests.
+const CREDIT_MAX: Duration = Duration::from_millis(10);
 
 /// When the next request to one peer may go.
 #[derive(Debug, Default)]
 pub(super) struct Headroom {
     phase: Phase,
-    /// How many of the last pieces waited in a queue.
-    queued: u32,
+    /// Whether the last pieces waited in a queue, and how many in a row did the same.
+    streak: (bool, u32),
     last_arrival: Duration,
     /// The bytes of recent pieces, and on the link. The rate is that of the link, so it holds for any content.
     recent: (u64, u64),
@@ -80,11 +82,13 @@ impl Headroom {
     pub(super) fn answered(&mut self, piece: &Sample, was_queued: bool, now: Duration) {
         let Sample { len, wire_bytes, delay, .. } = *piece;
         self.recent = (self.recent.0 / 2 + len, self.recent.1 / 2 + wire_bytes);
-        let was_idle = now > self.last_arrival + delay + IDLE_MIN;
+        let was_idle = now > self.last_arrival + PAUSE_MAX.min(delay + IDLE_MIN);
         self.last_arrival = now;
-        self.queued = if was_queued { self.queued.saturating_add(1) } else { 0 };
+        let before = if self.streak.0 == was_queued { self.streak.1 } else { 0 };
+        self.streak = (was_queued, before.saturating_add(1));
+        let is_steady = self.streak.1 >= STREAK_MIN;
         self.phase = match self.phase {
-            Phase::Measuring(_) if was_idle => Phase::Free,
+            Phase::Measuring(_) if was_idle || is_steady && !was_queued => Phase::Free,
             Phase::Measuring(Measurement { begun, bytes, pieces, .. }) => {
                 let taken = now.saturating_sub(begun);
                 let measured =
@@ -98,7 +102,7 @@ impl Headroom {
                 }
             }
             Phase::Spacing { measured, .. } if measured.percent_at(now) < PERCENT_DRAINED => return,
-            _ if self.queued >= QUEUED_MIN => {
+            _ if is_steady && was_queued => {
                 Phase::Measuring(Measurement { begun: now, ..Measurement::default() })
             }
             Phase::Spacing { measured, .. } if measured.percent_at(now) > PERCENT_MAX => {

@@ -27,6 +27,8 @@ const BASE_LIFE: Duration = Duration::from_secs(10);
 const SLOW_RATE_MAX: u128 = 25_000;
 /// The longest round trip with [`Headroom`]. Beyond it a queue shows too late, and matters less.
 const NEAR_MAX: Duration = Duration::from_millis(100);
+/// More delay than this beyond the window's own is from other traffic: the link's rate cannot be measured then.
+const OWN_DELAY_MAX: Duration = Duration::from_millis(25);
 
 /// The window towards one peer.
 #[derive(Debug)]
@@ -110,7 +112,7 @@ impl Window {
         let base = self.base().unwrap_or_default();
         let queue_max = QUEUE_DELAY_MAX + base / 4;
         let is_slow = u128::from(self.bytes) <= SLOW_RATE_MAX * (base + queue_max).as_millis();
-        if is_slow && base <= NEAR_MAX {
+        if is_slow && base <= NEAR_MAX && piece.delay <= base + queue_max + OWN_DELAY_MAX {
             let was_queued = piece.delay > base + queue_max / 4;
             self.headroom.answered(piece, was_queued, now);
         } else {
@@ -278,7 +280,7 @@ mod tests {
             for (burst, transfers) in [(0, 1), (0, 2), (32 * 1024, 1), (32 * 1024, 2)] {
                 let link = Link { bytes_per_ms: mbit * 125, burst, transfers, ..SLOW };
                 let outcome = link.run(|_| Duration::from_micros(round_trip_us));
-                let (shares, wait) = (&outcome.shares, outcome.wait(66));
+                let (shares, wait) = (&outcome.shares, outcome.wait(60));
                 let case = format!("{mbit} {round_trip_us} {burst}: {shares:?} %, {wait:?}");
                 let pieces = if burst == 0 { u64::try_from(transfers).unwrap() } else { 0 };
                 assert!(wait <= link.time_of(pieces * PIECE_BYTES_MIN), "{case}");
@@ -295,6 +297,21 @@ mod tests {
         for round_trip in [200, 20_000].map(Duration::from_micros) {
             let share = Link { compression, ..SLOW }.run(|_| round_trip).shares[0];
             assert!(share >= 140, "{round_trip:?}: {share} % of 195");
+        }
+    }
+
+    /// Every five seconds a packet is lost, or other traffic fills the queue for a moment.
+    #[test]
+    fn short_disturbances_cost_little_more_than_they_last() {
+        for base_ms in [1, 20] {
+            for (lasts_ms, more_ms) in [(5, 200), (200, 50), (2_000, 2)] {
+                let round_trip = |now: Duration| {
+                    let is_disturbed = now.as_millis() % 5_003 < lasts_ms;
+                    Duration::from_millis(base_ms + if is_disturbed { more_ms } else { 0 })
+                };
+                let share = SLOW.run(round_trip).shares[0];
+                assert!(share >= 75, "{base_ms} ms, {more_ms} more for {lasts_ms}: {share} %");
+            }
         }
     }
 

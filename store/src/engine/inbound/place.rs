@@ -44,8 +44,8 @@ impl Engine {
             return Ok(());
         }
         self.place_later(PLACED_PER_TURN_MAX)?;
-        for (count, id) in (0..).zip(self.inbound.unplaced.first(PLACED_PER_TURN_MAX)) {
-            if self.lacks_space_for(id, count)? {
+        for id in self.inbound.unplaced.first(PLACED_PER_TURN_MAX) {
+            if self.lacks_space_for(id)? {
                 return Ok(());
             }
             self.inbound.unplaced.take(id);
@@ -54,11 +54,15 @@ impl Engine {
         self.flush_journal()
     }
 
-    /// Whether the disk is too full for the file with this number in a series. The check writes the journal too, so
-    /// most new files go without it: they write the journal themselves, with their intent.
-    fn lacks_space_for(&mut self, id: FileId, number: u64) -> Result<bool, Fatal> {
-        let is_checked = number.is_multiple_of(NEW_FILES_PER_CHECK) || self.row_of(id)?.is_some();
-        Ok(if is_checked { self.is_short_of_space() } else { self.waits_for_space() })
+    /// Whether the disk is too full to place a file. The check writes the journal too, so most new files go without
+    /// it: they write the journal themselves, with their intent.
+    fn lacks_space_for(&mut self, id: FileId) -> Result<bool, Fatal> {
+        self.inbound.unchecked_files += 1;
+        if self.inbound.unchecked_files < NEW_FILES_PER_CHECK && self.row_of(id)?.is_none() {
+            return Ok(self.waits_for_space());
+        }
+        self.inbound.unchecked_files = 0;
+        Ok(self.is_short_of_space())
     }
 
     /// Whether files of applied entries must be placed before more entries are applied. Otherwise their contents
@@ -93,7 +97,7 @@ impl Engine {
             return Ok(());
         }
         for id in self.inbound.stuck.waiting_for(content) {
-            if self.lacks_space_for(id, self.inbound.placed_count)? {
+            if self.lacks_space_for(id)? {
                 return Ok(());
             }
             self.try_place(id)?;
