@@ -116,8 +116,7 @@ function verdictText(report) {
   if (report.is_removed) return 'This node is no member of the cluster any more. Open the page of one that is to see the others.';
   if (report.verdict === 'no-quorum') return 'Nothing can be committed until a majority of the voters is back.';
   if (report.verdict === 'degraded') return 'Changes are accepted, and somebody should look at this:';
-  const behind = Math.max(0, ...report.nodes.map((node) => node.behind ?? 0));
-  if (behind > 0) return 'Changes are on their way.';
+  if (report.nodes.some((node) => node.behind > 0 || node.pending > 0)) return 'Changes are on their way.';
   return 'Every change is in every folder.';
 }
 

@@ -6,14 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use pickbox_tests::cluster::{Browser, Cluster, LOOK_AGAIN, free_pair};
 
+use crate::files::noise;
+
 /// A name that would be a program if it were put into the page as it is.
 const ODD: &str = "<img src=x onerror=document.title='hacked'>.md";
+const HOLD: &str = "--hold-deletes=5,10";
 
-fn cluster() -> (Cluster, u16) {
+fn cluster(flag: &str) -> (Cluster, u16) {
     let (port, _) = free_pair();
-    let flags = [format!("--dashboard-port={port}"), "--hold-deletes=5,10".to_owned()];
-    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    (Cluster::start_with(3, &flags), port)
+    (Cluster::start_with(3, &[&format!("--dashboard-port={port}"), flag]), port)
 }
 
 /// Has two nodes change a file at once until one of them loses.
@@ -31,12 +32,25 @@ pub(crate) fn quarrel(cluster: &Cluster, path: &str) {
     }
 }
 
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_file_that_is_being_sent_is_shown_and_not_called_arrived() {
+    let (cluster, port) = cluster("--bulk-rate=64K");
+    let browser = Browser::start(&[]);
+    browser.open(&format!("http://localhost:{port}/"));
+    let verdict = "document.querySelector('#verdict-text').textContent";
+    browser.await_that(&format!("{verdict} === 'Every change is in every folder.'"));
+    cluster.write(0, ODD, noise(1, 16 << 20));
+    browser.await_that("document.querySelector('#transfers td')?.textContent.startsWith('<img ')");
+    browser.await_that(&format!("{verdict} === 'Changes are on their way.'"));
+}
+
 /// One page tells how all nodes are while they come and go, also the one that serves it: another one takes the
 /// port, and the page finds it by itself.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_dashboard_goes_on_when_its_node_dies() {
-    let (mut cluster, port) = cluster();
+    let (mut cluster, port) = cluster(HOLD);
     for number in 0..20 {
         cluster.write(0, &format!("f{number}"), "content");
     }
@@ -177,7 +191,7 @@ const FRAMES: &str = "
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_hostile_page_gets_nothing() {
-    let (cluster, port) = cluster();
+    let (cluster, port) = cluster(HOLD);
     cluster.write(0, "secret", "content");
     cluster.await_converged();
     let browser = Browser::start(&["--host-resolver-rules=MAP evil.example 127.0.0.1"]);
