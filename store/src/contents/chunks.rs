@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
 use super::PIECE_BYTES;
@@ -100,6 +101,35 @@ pub fn decode_page(mut offset: u64, page: &[u8]) -> Option<Vec<Chunk>> {
         offset = offset.checked_add(u64::from(len))?;
     }
     Some(chunks)
+}
+
+/// Stands for a page that the receiver probably has in the list of another content, at any offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PageSummary {
+    /// Where its first chunk begins.
+    pub offset: u64,
+    /// The name of that chunk.
+    pub first: ChunkId,
+    /// The number of its chunks, at most [`PAGE_CHUNKS_MAX`].
+    pub count: u16,
+    /// The encoded page, named like a chunk.
+    pub digest: ChunkId,
+}
+
+impl PageSummary {
+    /// The summary of a page; `None` if it is empty.
+    #[must_use]
+    pub fn of(page: &[Chunk]) -> Option<Self> {
+        let (first, count) = (page.first()?, u16::try_from(page.len()).ok()?);
+        let digest = Chunk::of(0, &encode_page(page)).id;
+        Some(Self { offset: first.offset, first: first.id, count, digest })
+    }
+
+    /// The page, if it consists of these chunks of another list.
+    pub(crate) fn expand(&self, chunks: &[Chunk]) -> Option<Vec<Chunk>> {
+        let page = decode_page(self.offset, &encode_page(chunks))?;
+        (Self::of(&page)? == *self).then_some(page)
+    }
 }
 
 /// At most a page of the chunks from `offset` on; none if no chunk begins there.

@@ -6,7 +6,7 @@
 use pickbox_raft::core::ids::{Incarnation, Index};
 use serde::{Deserialize, Serialize};
 
-use super::chunks::{Chunk, decode_page};
+use super::chunks::{Chunk, PAGE_CHUNKS_MAX, PageSummary, decode_page};
 use super::{PIECE_BYTES, SMALL_BATCH_BYTES, SMALL_BATCH_COUNT, Ticket};
 use crate::content_id::ContentId;
 use crate::name::RelPath;
@@ -186,6 +186,29 @@ pub enum Message {
         /// Those of them that it found on its own disk.
         reused: u64,
     },
+    /// Answers [`Self::GetChunks`] in the place of a long page.
+    Summary {
+        /// What is listed.
+        source: Source,
+        /// The page.
+        page: PageSummary,
+    },
+    /// As [`Self::GetChunks`], after a summary that matched no list here.
+    GetEachChunk {
+        /// What to list.
+        source: Source,
+        /// Where the first chunk begins.
+        offset: u64,
+    },
+}
+
+/// How a page of a list may be sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PageForm {
+    /// As [`Message::Summary`], if it is long.
+    Summary,
+    /// As [`Message::Chunks`].
+    EachChunk,
 }
 
 /// Why a frame cannot be read.
@@ -246,6 +269,9 @@ fn check(message: &Message, payload: &[u8]) -> Result<(), BadFrame> {
         }
         Message::Chunks { offset, end, .. } => decode_page(*offset, payload)
             .is_some_and(|page| page.last().map(Chunk::end) == Some(*end)),
+        Message::Summary { page, .. } => {
+            payload.is_empty() && usize::from(page.count) <= PAGE_CHUNKS_MAX
+        }
         _ => payload.is_empty(),
     };
     ok.then_some(()).ok_or(BadFrame::Payload)

@@ -8,7 +8,8 @@
 //! **Fetches.** A node that lacks a content which the log names *fetches* it by its SHA-256 from any node that has it:
 //! in staging, in history, or as a live file.
 //!
-//! **Chunks.** In both cases the receiver first asks for the list of the content's chunks. It copies those that any file
+//! **Chunks.** In both cases the receiver first asks for the list of the content's chunks, of which long pages come as
+//! summaries that it can complete from its own lists. It copies those that any file
 //! or old version on its disk has, and requests only the rest. Lists and their index are hints: a content gets its name
 //! from the SHA-256 of all its bytes.
 //!

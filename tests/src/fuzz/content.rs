@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pickbox_raft_core::ids::{Incarnation, NodeId};
 use pickbox_store::content_id::ContentId;
-use pickbox_store::contents::chunks::{Chunk, encode_page};
+use pickbox_store::contents::chunks::{Chunk, PageSummary, encode_page};
 use pickbox_store::contents::machine::{Action, Input, Machine, TICK, Transit};
 use pickbox_store::contents::message::{
     Dialect, FRAME_BYTES_MAX, Message, OfferId, OfferRefusal, SmallItem, Source, decode, encode,
@@ -105,6 +105,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
     let batch = 1;
     let small = SmallItem { content: id("small"), len: 5 };
     let page = encode_page(&[Chunk::of(0, b"bytes")]);
+    let summary = PageSummary { offset: 0, first: [1; 8], count: 64, digest: [2; 8] };
     let messages = [
         (Message::Hello(Incarnation::new(7)), &b""[..]),
         (Message::Offer { id: offer, size: 70_000, content: None }, b""),
@@ -124,6 +125,8 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         (Message::Bad(id("has")), b""),
         (Message::GetChunks { source: Source::Content(id("has")), offset: 0 }, b""),
         (Message::Chunks { source: large, offset: 0, end: 5 }, &page),
+        (Message::Summary { source: large, page: summary }, b""),
+        (Message::GetEachChunk { source: Source::Content(id("has")), offset: 0 }, b""),
         (Message::About { id: offer, path: RelPath::root(), basis: Some(id("has")) }, b""),
         (Message::Progress { id: offer, present: 9, reused: 1 }, b""),
     ];

@@ -8,7 +8,9 @@ use std::ops::Bound;
 use redb::{Error, ReadableTable, Table, TableDefinition, WriteTransaction};
 
 use crate::content_id::ContentId;
-use crate::contents::chunks::{Chunk, ChunkId, PAGE_CHUNKS_MAX, decode_page, encode_page, page_at};
+use crate::contents::chunks::{
+    Chunk, ChunkId, PAGE_CHUNKS_MAX, PageSummary, decode_page, encode_page, page_at,
+};
 
 /// A chunk, and the number of a list that has it.
 pub(crate) type PlaceKey = [u8; 16];
@@ -99,6 +101,21 @@ impl<'t> ChunkTables<'t> {
     pub(crate) fn successors(&self, id: ChunkId) -> Result<Vec<Chunk>, Error> {
         let Some(&(content, offset)) = self.places(id)?.first() else { return Ok(Vec::new()) };
         Ok(self.page(content, offset)?.into_iter().flatten().skip(1).collect())
+    }
+
+    /// The page of a summary, if a list has its chunks in a row. They may lie on two pages there.
+    pub(crate) fn expand(&self, summary: &PageSummary) -> Result<Option<Vec<Chunk>>, Error> {
+        for (content, offset) in self.places(summary.first)? {
+            let mut chunks = self.page(content, offset)?.unwrap_or_default();
+            if let Some(last) = chunks.last().filter(|_| chunks.len() < summary.count.into()) {
+                chunks.extend(self.page(content, last.end())?.unwrap_or_default());
+            }
+            chunks.truncate(summary.count.into());
+            if let Some(page) = summary.expand(&chunks) {
+                return Ok(Some(page));
+            }
+        }
+        Ok(None)
     }
 
     /// Up to `limit` lists before the one with this number, the newest first.

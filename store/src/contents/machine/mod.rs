@@ -31,7 +31,7 @@ pub use self::ports::{Action, Done, Durability, Input, PullFailure, PullKey, Tra
 use self::pulls::Pulls;
 use self::staged::StagedSet;
 use self::window::Window;
-use super::message::{Dialect, Message};
+use super::message::{Dialect, Message, PageForm, Source};
 use super::{ContentCommand, ContentEvent, EndedOffer};
 use crate::content_id::ContentId;
 
@@ -168,8 +168,12 @@ impl Machine {
                 self.asked(from, source, Action::Answer { to: from, source, offset, len });
             }
             Message::GetChunks { source, offset } => {
-                self.asked(from, source, Action::AnswerChunks { to: from, source, offset });
+                self.asked_for_page(from, source, offset, PageForm::Summary);
             }
+            Message::GetEachChunk { source, offset } => {
+                self.asked_for_page(from, source, offset, PageForm::EachChunk);
+            }
+            Message::Summary { source, page } => self.not_expanded(from, source, page.offset),
             Message::Chunks { source, offset, end } => self.listed(from, source, offset..end),
             Message::About { id, path, basis } => self.described(from, id, path, basis),
             Message::Progress { id, present, reused } => self.progressed(from, id, present, reused),
@@ -185,6 +189,10 @@ impl Machine {
             Message::Small { batch, items, gone } => self.small(from, batch, &items, &gone),
             Message::Bad(content) => self.act(Action::Verify(content)),
         }
+    }
+
+    fn asked_for_page(&mut self, to: NodeId, source: Source, offset: u64, form: PageForm) {
+        self.asked(to, source, Action::AnswerChunks { to, source, offset, form });
     }
 
     fn done(&mut self, done: Done) {

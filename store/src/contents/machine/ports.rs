@@ -6,7 +6,7 @@ use std::time::Duration;
 use pickbox_raft::core::ids::NodeId;
 
 use crate::content_id::ContentId;
-use crate::contents::message::{Dialect, Message, OfferId, OfferRefusal, Source};
+use crate::contents::message::{Dialect, Message, OfferId, OfferRefusal, PageForm, Source};
 use crate::contents::{ContentCommand, ContentEvent, OfferedFile, Ticket};
 use crate::folder::Stat;
 use crate::name::Name;
@@ -183,6 +183,8 @@ pub enum Action {
         source: Source,
         /// Where the page begins.
         offset: u64,
+        /// How it may be sent.
+        form: PageForm,
     },
     /// Read and send small contents.
     AnswerSmall {

@@ -34,6 +34,15 @@ impl Machine {
         }
     }
 
+    /// The summary of a page came, and matched no list here. The worker turns the others into pages.
+    pub(super) fn not_expanded(&mut self, from: NodeId, source: Source, offset: u64) {
+        let pull = self.pulls.all.get(&PullKey::of(from, source));
+        if pull.is_some_and(|pull| pull.awaits_list() && (pull.from, pull.listed) == (from, offset))
+        {
+            self.send(from, Message::GetEachChunk { source, offset });
+        }
+    }
+
     /// A page of the list came, for these bytes.
     pub(super) fn listed(&mut self, from: NodeId, source: Source, range: Range<u64>) {
         let key = PullKey::of(from, source);

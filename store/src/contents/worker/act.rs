@@ -26,7 +26,9 @@ impl ContentWorker {
             Action::Answer { to, source, offset, len } => {
                 self.send(to, Outgoing::Piece { source, offset, len, waited: self.message_waited });
             }
-            Action::AnswerChunks { to, source, offset } => self.answer_chunks(to, source, offset),
+            Action::AnswerChunks { to, source, offset, form } => {
+                self.answer_chunks(to, source, offset, form);
+            }
             Action::AnswerSmall { to, batch, contents } => {
                 self.send(to, Outgoing::Small { batch, contents });
             }

@@ -9,7 +9,7 @@ use crate::content_id::ContentId;
 use crate::contents::chunker::Chunker;
 use crate::contents::chunks::Chunk;
 use crate::contents::live_file::{ReadError, slice_of};
-use crate::contents::message::Source;
+use crate::contents::message::{PageForm, Source};
 use crate::contents::page_cache::ReadPass;
 
 /// A file that is being cut and hashed.
@@ -54,7 +54,7 @@ pub(super) struct ChunkLists {
     /// Contents that are listed because a later version of them is arriving.
     pub(super) bases: BTreeSet<Source>,
     /// The offsets of the pages that peers wait for.
-    pub(super) awaited: BTreeMap<Source, BTreeMap<NodeId, u64>>,
+    pub(super) awaited: BTreeMap<Source, BTreeMap<NodeId, (u64, PageForm)>>,
 }
 
 impl ChunkLists {

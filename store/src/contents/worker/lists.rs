@@ -9,12 +9,16 @@ use super::jobs::ReadJob;
 use super::peer_queues::Outgoing;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::chunker::Chunker;
-use crate::contents::chunks::{Chunk, page_at};
+use crate::contents::chunks::{Chunk, PageSummary, encode_page, page_at};
 use crate::contents::machine::{Done, Input};
-use crate::contents::message::{Message, Source};
+use crate::contents::message::{Message, PageForm, Source};
 
 /// Chunks for which a page waits, unless it is the last one.
 const PAGE_CHUNKS_MIN: usize = 64;
+/// From this offset on a page waits for four times as many: the peer has enough to do, and each page costs messages.
+const LONG_PAGES_FROM: u64 = 32 * 1024 * 1024;
+/// Chunks from which on a page is worth a summary. One that matches no list costs a round trip.
+const SUMMARY_CHUNKS_MIN: usize = 64;
 /// Contents that are listed at a time, besides the offers. Peers ask again for others.
 const LISTINGS_MAX: usize = 32;
 
@@ -52,38 +56,57 @@ impl ContentWorker {
     }
 
     /// A peer asks for a page.
-    pub(super) fn answer_chunks(&mut self, to: NodeId, source: Source, offset: u64) {
+    pub(super) fn answer_chunks(
+        &mut self,
+        to: NodeId,
+        source: Source,
+        offset: u64,
+        form: PageForm,
+    ) {
         if !self.lists.readers.contains_key(&source) {
             let Source::Content(content) = source else {
-                return self.send_page(to, source, Vec::new());
+                return self.send_page(to, source, Vec::new(), form);
             };
             let Some(file) = self.open_content(content) else {
-                return self.send_page(to, source, Vec::new());
+                return self.send_page(to, source, Vec::new(), form);
             };
             match self.parts.chunks.page(content, offset) {
-                Some(page) => return self.send_page(to, source, page),
+                Some(page) => return self.send_page(to, source, page, form),
                 None if self.has_room_for_list() => self.begin_list(source, file),
                 None => return,
             }
         }
-        self.lists.awaited.entry(source).or_default().insert(to, offset);
+        self.lists.awaited.entry(source).or_default().insert(to, (offset, form));
         self.send_awaited_pages(source);
     }
 
     fn send_awaited_pages(&mut self, source: Source) {
-        for (peer, offset) in self.lists.awaited.remove(&source).unwrap_or_default() {
+        for (peer, (offset, form)) in self.lists.awaited.remove(&source).unwrap_or_default() {
             let chunker = self.lists.readers.get(&source).map(|reader| &reader.chunker);
             let page = page_at(chunker.map(Chunker::chunks).unwrap_or_default(), offset);
-            if page.len() < PAGE_CHUNKS_MIN && chunker.is_some_and(|chunker| chunker.rest() > 0) {
-                self.lists.awaited.entry(source).or_default().insert(peer, offset);
+            let wanted = PAGE_CHUNKS_MIN * if offset < LONG_PAGES_FROM { 1 } else { 4 };
+            if page.len() < wanted && chunker.is_some_and(|chunker| chunker.rest() > 0) {
+                self.lists.awaited.entry(source).or_default().insert(peer, (offset, form));
             } else {
-                self.send_page(peer, source, page.to_vec());
+                self.send_page(peer, source, page.to_vec(), form);
             }
         }
     }
 
-    fn send_page(&mut self, to: NodeId, source: Source, page: Vec<Chunk>) {
-        self.send(to, Outgoing::Page { source, page });
+    fn send_page(&mut self, to: NodeId, source: Source, page: Vec<Chunk>, form: PageForm) {
+        let is_summed = form == PageForm::Summary && page.len() >= SUMMARY_CHUNKS_MIN;
+        match is_summed.then(|| PageSummary::of(&page)).flatten() {
+            Some(page) => self.send(to, Outgoing::Plain(Message::Summary { source, page })),
+            None => self.send(to, Outgoing::Page { source, page }),
+        }
+    }
+
+    /// The page for which a message stands, and its bytes: if it is a summary that matches a list of this node.
+    pub(super) fn expand(&mut self, message: &Message) -> Option<(Message, Vec<u8>)> {
+        let Message::Summary { source, page: summary } = *message else { return None };
+        let page = self.parts.chunks.read(|tables| tables.expand(&summary))?;
+        let end = page.last()?.end();
+        Some((Message::Chunks { source, offset: summary.offset, end }, encode_page(&page)))
     }
 
     /// Reads one piece for a list. Returns whether more is to be read.

@@ -343,6 +343,11 @@ impl ContentWorker {
             let now = self.now();
             self.pacers.requested.charge(wire_bytes, (self.parts.rate_limit)(), now);
         }
+        let expanded = self.expand(&message);
+        let (message, payload) = match &expanded {
+            Some((page, bytes)) => (page.clone(), bytes.as_slice()),
+            None => (message, payload),
+        };
         self.message_waited = clock::now().saturating_duration_since(arrived);
         let payload_bytes = u64::try_from(payload.len()).unwrap_or(u64::MAX);
         let transit = Transit { wire_bytes, held: held + self.message_waited };

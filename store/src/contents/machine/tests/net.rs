@@ -366,7 +366,7 @@ impl Net {
             Action::Answer { to, source, offset, len } => {
                 self.answer(id, to, source, offset, Some(u64::from(len)));
             }
-            Action::AnswerChunks { to, source, offset } => {
+            Action::AnswerChunks { to, source, offset, .. } => {
                 self.answer(id, to, source, offset, None);
             }
             Action::CopySpare(ticket) => {

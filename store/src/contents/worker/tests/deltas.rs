@@ -96,6 +96,21 @@ fn what_repeats_within_a_new_file_is_sent_once() {
     assert!((3 * MIB..4 * MIB).contains(&sent), "{sent}");
 }
 
+/// The list alone has 11 kB. The summaries of its pages begin in the middle of those in the index.
+#[test]
+fn a_list_that_the_receiver_has_most_of_is_not_sent_again() {
+    let (mut cluster, data) = (Cluster::new(2), noise(1, 64 * MIB));
+    cluster.share(1, "f", &data);
+    let start = usize::try_from(cut(&data[..MIB], MIB)[3].offset).unwrap();
+    let sent = cluster.share(1, "tail", &data[start..]);
+    assert!(sent < 1_500, "{sent}");
+    let mut edited = data;
+    edited[2 * MIB] ^= 1;
+    let chunk = cut(&edited[..3 * MIB], MIB).into_iter().find(|chunk| chunk.end() > 2 << 20);
+    let sent = cluster.share(1, "edited", &edited) - usize::try_from(chunk.unwrap().len).unwrap();
+    assert!(sent < 3_000, "{sent}");
+}
+
 /// A wrong name in the list shows that it was taken over, and not computed.
 #[test]
 fn the_list_of_an_edited_file_takes_unchanged_chunks_from_the_index() {
