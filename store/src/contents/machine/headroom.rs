@@ -35,7 +35,7 @@ const CREDIT_MAX: Duration = Duration::from_millis(10);
 /// When the next request to one peer may go.
 #[derive(Debug, Default)]
 pub(super) struct Headroom {
-    phase: Phase,
+    phase: HeadroomPhase,
     /// Whether the last pieces waited in a queue, and how many in a row did the same.
     streak: (bool, u32),
     last_arrival: Duration,
@@ -44,7 +44,7 @@ pub(super) struct Headroom {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-enum Phase {
+enum HeadroomPhase {
     /// Only the window limits.
     #[default]
     Free,
@@ -88,25 +88,31 @@ impl Headroom {
         self.streak = (was_queued, before.saturating_add(1));
         let is_steady = self.streak.1 >= STREAK_MIN;
         self.phase = match self.phase {
-            Phase::Measuring(_) if was_idle || is_steady && !was_queued => Phase::Free,
-            Phase::Measuring(Measurement { begun, bytes, pieces, .. }) => {
+            HeadroomPhase::Measuring(_) if was_idle || is_steady && !was_queued => {
+                HeadroomPhase::Free
+            }
+            HeadroomPhase::Measuring(Measurement { begun, bytes, pieces, .. }) => {
                 let taken = now.saturating_sub(begun);
                 let measured =
                     Measurement { begun, taken, bytes: bytes + wire_bytes, pieces: pieces + 1 };
                 if taken < MEASURED_MIN.max(delay * MEASURED_TRIPS_MIN)
                     || measured.pieces < MEASURED_PIECES_MIN
                 {
-                    Phase::Measuring(measured)
+                    HeadroomPhase::Measuring(measured)
                 } else {
-                    Phase::Spacing { measured, next: now }
+                    HeadroomPhase::Spacing { measured, next: now }
                 }
             }
-            Phase::Spacing { measured, .. } if measured.percent_at(now) < PERCENT_DRAINED => return,
-            _ if is_steady && was_queued => {
-                Phase::Measuring(Measurement { begun: now, ..Measurement::default() })
+            HeadroomPhase::Spacing { measured, .. }
+                if measured.percent_at(now) < PERCENT_DRAINED =>
+            {
+                return;
             }
-            Phase::Spacing { measured, .. } if measured.percent_at(now) > PERCENT_MAX => {
-                Phase::Free
+            _ if is_steady && was_queued => {
+                HeadroomPhase::Measuring(Measurement { begun: now, ..Measurement::default() })
+            }
+            HeadroomPhase::Spacing { measured, .. } if measured.percent_at(now) > PERCENT_MAX => {
+                HeadroomPhase::Free
             }
             phase => phase,
         };
@@ -115,8 +121,8 @@ impl Headroom {
     /// The time of the next request, while requests are spaced out.
     pub(super) fn next_request(&self) -> Option<Duration> {
         match self.phase {
-            Phase::Spacing { next, .. } => Some(next),
-            Phase::Free | Phase::Measuring(_) => None,
+            HeadroomPhase::Spacing { next, .. } => Some(next),
+            HeadroomPhase::Free | HeadroomPhase::Measuring(_) => None,
         }
     }
 
@@ -127,7 +133,7 @@ impl Headroom {
 
     /// So many bytes were requested.
     pub(super) fn requested(&mut self, len: u64, now: Duration) {
-        if let Phase::Spacing { measured, next } = &mut self.phase {
+        if let HeadroomPhase::Spacing { measured, next } = &mut self.phase {
             let wire_bytes = len.saturating_mul(self.recent.1) / self.recent.0.max(1);
             *next = (*next).max(now.saturating_sub(CREDIT_MAX)) + measured.time_of(wire_bytes, now);
         }
