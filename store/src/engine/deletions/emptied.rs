@@ -45,7 +45,8 @@ impl Engine {
         let since_ms = self.outbound.outbox.since_ms(id).unwrap_or_default();
         let (shown, agreed) = (seen.attributes(), &base.view.attributes);
         let is_opened = shown.mode & !agreed.mode & OTHERS != 0 || shown.owner != agreed.owner;
-        if self.is_above_held(id)? {
+        // While large files below hold it back, each of them would cause another look at all its files.
+        if self.is_above_held(id)? || is_opened && self.waits_for_offer(id)? {
             return Ok(true);
         }
         // Deletions are reported a little later than modes, and after a start much later. The disk already shows them.

@@ -1,6 +1,9 @@
 //! What a file costs, in counts that do not depend on the machine.
 
-use super::fleet::Fleet;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
+use super::fleet::{Fleet, rel, share};
 use crate::contents::ContentCommand;
 
 /// The writer's node and a receiver read and write each key of placed about once. No table is opened for it: the
@@ -44,5 +47,27 @@ fn contents_from_the_log_are_not_fetched_again() {
     let fetches =
         fleet.told.iter().filter(|(_, told)| matches!(told, ContentCommand::Fetch { .. }));
     assert_eq!(fetches.count(), 0);
-    assert_eq!(std::fs::read_dir(fleet.hosts[1].state().join("staging")).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(fleet.hosts[1].state().join("staging")).unwrap().count(), 0);
+}
+
+/// `cp -a` opens a directory last. A look at its files would find the missing one, and ask the watcher about it.
+#[test]
+fn an_opened_directory_is_not_searched_while_it_waits_for_large_files() {
+    let mut fleet = Fleet::new(2);
+    let directory = fleet.hosts[0].path("d");
+    fs::create_dir(&directory).unwrap();
+    fs::set_permissions(&directory, Permissions::from_mode(0o700)).unwrap();
+    share(&mut fleet, 0, "d/secret", "for the owner");
+    fleet.has_slow_offers = true;
+    fleet.hosts[0].write("d/large", &"l".repeat(40_000));
+    fleet.look(0);
+    fleet.settle();
+    fs::remove_file(directory.join("secret")).unwrap();
+    fs::set_permissions(&directory, Permissions::from_mode(0o755)).unwrap();
+    let opened = fleet.see(0, &rel("d")).unwrap();
+    fleet.sight(0, opened);
+    assert_eq!(fleet.asked(0), []);
+    fleet.finish_offers(0);
+    fleet.converge();
+    fleet.assert_same();
 }
