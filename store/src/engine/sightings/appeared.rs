@@ -255,7 +255,7 @@ impl Engine {
         let unchanged = is_unchanged(&old, &found.stat);
         let was_read = found.body.is_some();
         let keeps_content = unchanged
-            || found.has_only_other_rights(&old, hint)
+            || found.has_only_new_attributes(&old, hint)
                 && self.has_scanned()
                 && !self.lifecycle.racy.has(id, &old);
         let body = found.body.or_else(|| old.body.clone().filter(|_| keeps_content));

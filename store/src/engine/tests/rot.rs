@@ -1,7 +1,7 @@
 //! Files whose bytes change on the disk while size and times do not.
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use super::fleet::{Fleet, rel, share};
 use crate::content_id::ContentId;
@@ -117,22 +117,25 @@ fn a_chmod_does_not_spread_rot_that_is_known() {
 /// Without the event of the `chmod` alone, a program may have written the file and restored its time.
 #[test]
 fn a_chmod_does_not_spread_rot_that_no_scrub_has_found() {
-    for len in [9, 40_000] {
+    for (len, keeps_mode) in [(9, false), (9, true), (40_000, false), (40_000, true)] {
         for (hint, spreads) in
             [(Hint::ATTRIBUTES, false), (Hint::ATTRIBUTES.with(Hint::INCOMPLETE), true)]
         {
             let (mut fleet, sound, rotten) = (Fleet::new(2), "s".repeat(len), "r".repeat(len));
             share(&mut fleet, 0, "f", &sound);
             rot(&mut fleet, &rotten);
-            fs::set_permissions(fleet.hosts[1].path("f"), Permissions::from_mode(0o700)).unwrap();
+            let path = fleet.hosts[1].path("f");
+            let before = path.metadata().unwrap();
+            let mode = if keeps_mode { before.mode() & 0o777 } else { 0o700 };
+            let ctime = |metadata: &fs::Metadata| (metadata.ctime(), metadata.ctime_nsec());
+            while ctime(&path.metadata().unwrap()) == ctime(&before) {
+                fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+            }
             let Some(Sighting::Saw(saw)) = fleet.see(1, &rel("f")) else { panic!("it is there") };
             let seen = Seen::StatOnly(*saw.seen.stat().unwrap());
             fleet.sight(1, Sighting::Saw(Observation { hint, seen, ..saw }));
             fleet.settle();
-            assert_eq!(
-                fleet.hosts[0].path("f").metadata().unwrap().permissions().mode() & 0o777,
-                0o700
-            );
+            assert_eq!(fleet.hosts[0].path("f").metadata().unwrap().mode() & 0o777, mode);
             assert!(fleet.hosts[0].read("f") == if spreads { rotten } else { sound }, "{hint:?}");
         }
     }
