@@ -128,8 +128,14 @@ impl Engine {
         let Some(incarnation) = session.and_then(|session| session.closed.last().copied()) else {
             return Ok(());
         };
+        // While a start reads the log, small contents pile up in staging. Its own opening entry looks at them, once.
+        let leaves_small = origin != self.me && !self.is_live();
         for name in names_in(&self.disk.staging)? {
             let Some(content) = content_of_whole(&name) else { continue };
+            let is_small = |stat: Stat| stat.size <= INLINE_BYTES_MAX;
+            if leaves_small && self.disk.staging.stat(&name).is_ok_and(is_small) {
+                continue;
+            }
             match self.unplaced_size(content)? {
                 None => {}
                 // It came in the log, not by an offer. The worker does not know it, and would fetch it again.
