@@ -97,9 +97,8 @@ fn for_people(node: &str, report: &ScrubReport) -> String {
     }
     lines.extend((*absent > 0).then(|| {
         format!(
-            "note: {absent} old versions are not on this node: they were overwritten in place or removed here, or it \
-             joined later. \
-             `pickbox restore` asks the other nodes\n"
+            "note: this node lacks {absent} of the old versions: overwritten in place, removed here, or older than \
+             the node. `pickbox restore` asks the other nodes\n"
         )
     }));
     let (bytes, repaired, problems) = (bytes_words(*bytes), repaired.count, problems.count);
