@@ -32,6 +32,7 @@
 //! Read the table in `types/src/reconcile.rs`, then `engine/mod.rs`, then the rules for conflicts in `agreed.rs`.
 
 pub mod agreed;
+mod compression;
 pub mod contents;
 pub mod engine;
 pub mod index;

@@ -1,12 +1,22 @@
 //! How a change is encoded in a log entry.
 
+use std::borrow::Cow;
+
 use super::level::{self, Edition, Level, Version};
+use crate::compression::{compress, inflate};
 use crate::op::{CHANGE_BYTES_MAX, Change, OPS_MAX};
 
 /// The first byte of a payload at the first level.
 pub const PAYLOAD_FORMAT: u8 = 4;
 /// The first byte at later levels. The program version that can apply the change follows, in three bytes.
 pub const VERSIONED_FORMAT: u8 = 5;
+/// As [`VERSIONED_FORMAT`], with the length of the change after the version, and the change compressed.
+pub const COMPRESSED_FORMAT: u8 = 6;
+
+/// The format and the version.
+const VERSIONED_HEAD_BYTES: usize = 4;
+/// Shorter payloads are not compressed: most single edits would wait longer for it than it saves.
+const COMPRESSED_BYTES_MIN: usize = 16 * 1024;
 
 /// No format has a higher number: bytes that begin so are not a change, for any version.
 const FORMAT_MAX: u8 = 0x7f;
@@ -41,7 +51,31 @@ pub fn encode(change: &Change, level: Level) -> Result<Vec<u8>, TooLarge> {
     if bytes.len() > CHANGE_BYTES_MAX || change.ops.len() > OPS_MAX {
         return Err(TooLarge);
     }
-    Ok(bytes)
+    Ok(compressed(&bytes).unwrap_or(bytes))
+}
+
+/// The compressed form of a payload, if its level has one and it pays.
+fn compressed(bytes: &[u8]) -> Option<Vec<u8>> {
+    let [VERSIONED_FORMAT, major, minor, patch, body @ ..] = bytes else { return None };
+    if body.len() < COMPRESSED_BYTES_MIN {
+        return None;
+    }
+    let len = u32::try_from(body.len()).ok()?.to_le_bytes();
+    Some([[COMPRESSED_FORMAT, *major, *minor, *patch].as_slice(), &len, &compress(body)?].concat())
+}
+
+/// The declared length and the compressed bytes, of what follows the version. `None` for more than a change may have.
+fn declared(body: &[u8]) -> Option<(usize, &[u8])> {
+    let (len, packed) = body.split_first_chunk()?;
+    let len = usize::try_from(u32::from_le_bytes(*len)).ok()?;
+    (len <= CHANGE_BYTES_MAX - VERSIONED_HEAD_BYTES).then_some((len, packed))
+}
+
+/// About how long a payload is without compression.
+#[must_use]
+pub fn inflated_len(bytes: &[u8]) -> usize {
+    let [COMPRESSED_FORMAT, _, _, _, body @ ..] = bytes else { return bytes.len() };
+    declared(body).map_or(bytes.len(), |(len, _)| len)
 }
 
 /// The program version that a payload needs.
@@ -66,7 +100,7 @@ pub fn needed(bytes: &[u8], newest: Level) -> Option<Needed> {
         _ => None,
     };
     let known = level::edition(newest).map(|edition| edition.since);
-    let is_known = *format == VERSIONED_FORMAT && version.is_some() && version <= known;
+    let is_known = *format <= COMPRESSED_FORMAT && version.is_some() && version <= known;
     (!is_known).then_some(Needed(version))
 }
 
@@ -77,13 +111,19 @@ pub fn decode(bytes: &[u8]) -> Option<Change> {
         return None;
     }
     let (version, body) = match bytes {
-        [PAYLOAD_FORMAT, body @ ..] => (None, body),
+        [PAYLOAD_FORMAT, body @ ..] => (None, Cow::Borrowed(body)),
         [VERSIONED_FORMAT, major, minor, patch, body @ ..] => {
-            (Some(Version(*major, *minor, *patch)), body)
+            (Some(Version(*major, *minor, *patch)), Cow::Borrowed(body))
+        }
+        [COMPRESSED_FORMAT, major, minor, patch, body @ ..] => {
+            let (len, packed) = declared(body)?;
+            let mut body = vec![0; len];
+            inflate(packed, &mut body).then_some(())?;
+            (Some(Version(*major, *minor, *patch)), Cow::Owned(body))
         }
         _ => return None,
     };
-    let (change, rest) = postcard::take_from_bytes::<Change>(body).ok()?;
+    let (change, rest) = postcard::take_from_bytes::<Change>(&body).ok()?;
     // An operation that the stated version does not have is invalid for it, and so for all later versions.
     let has = |level: Level| {
         level == Level::FIRST
@@ -96,7 +136,8 @@ pub fn decode(bytes: &[u8]) -> Option<Change> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agreed::world::{at, attributes, file, rel, remove, transact};
+    use crate::agreed::world::{at, attributes, create, file, rel, remove, transact};
+    use crate::contents::chunks::tests::noise;
     use crate::files::{Check, Expect, Step, Transaction};
     use crate::name::{Name, RelPath};
     use crate::op::{Keep, Location, Op, Parent};
@@ -137,6 +178,50 @@ mod tests {
         let byte = |pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
         assert_eq!(bytes, pairs.iter().map(|pair| byte(pair)).collect::<Vec<u8>>());
         assert_eq!(decode(&bytes), Some(change));
+    }
+
+    fn of_one_file(text: &str) -> Change {
+        Change { wall_ms: 1, ops: vec![create("f", file(text))] }
+    }
+
+    #[test]
+    fn long_changes_are_compressed_from_the_second_level_on() {
+        let long = of_one_file(&"text ".repeat(4_000));
+        let mut noisy = long.clone();
+        let Op::Create { new, .. } = &mut noisy.ops[0] else { panic!("it creates") };
+        new.inline = Some(noise(1, 20_000));
+        for (change, level, format) in [
+            (&long, Level::FIRST, PAYLOAD_FORMAT),
+            (&long, Level::LISTS, COMPRESSED_FORMAT),
+            (&noisy, Level::LISTS, VERSIONED_FORMAT),
+            (&of_one_file(&"text ".repeat(1_000)), Level::LISTS, VERSIONED_FORMAT),
+        ] {
+            let bytes = encode(change, level).unwrap();
+            assert_eq!((bytes[0], bytes.len() < 200), (format, format == COMPRESSED_FORMAT));
+            assert_eq!((decode(&bytes).as_ref(), needed(&bytes, level)), (Some(change), None));
+            assert!(inflated_len(&bytes).abs_diff(encode(change, Level::FIRST).unwrap().len()) < 4);
+        }
+    }
+
+    /// docs/format.md. The frame is written by hand, after RFC 8878: its header, and one raw block.
+    #[test]
+    fn a_compressed_change_must_have_its_declared_length() {
+        let frame = [0x28, 0xb5, 0x2f, 0xfd, 0x20, 4, 0x21, 0, 0, 1, 1, 6, 1];
+        let declaring = |len: u32| [&[6, 0, 2, 0][..], &len.to_le_bytes(), &frame].concat();
+        let ops = vec![Op::PruneHistory { before_wall_ms: 1 }];
+        assert_eq!(decode(&declaring(4)), Some(Change { wall_ms: 1, ops }));
+        for len in [0, 3, 5, u32::MAX] {
+            assert_eq!(decode(&declaring(len)), None, "{len}");
+        }
+        assert!(needed(&declaring(4), Level::FIRST).is_some());
+    }
+
+    #[test]
+    fn compression_lets_no_change_exceed_the_limit() {
+        let change = of_one_file(&"x".repeat(CHANGE_BYTES_MAX));
+        assert_eq!(encode(&change, Level::LISTS), Err(TooLarge));
+        let bytes = postcard::to_extend(&change, vec![VERSIONED_FORMAT, 0, 2, 0]).unwrap();
+        assert_eq!(decode(&compressed(&bytes).unwrap()), None);
     }
 
     /// The bytes that stand where a name or path should; the first of each are good ones.

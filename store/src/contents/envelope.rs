@@ -4,20 +4,16 @@
 use std::time::Duration;
 
 use super::message::{BadFrame, FRAME_BYTES_MAX, VERSION};
+use crate::compression::{compress, inflate};
 
 /// The first byte of an envelope, in the place of the frame's version.
 const TAG: u8 = 2;
-/// The fastest of zstd's ordinary levels: it keeps up with a gigabit link.
-const LEVEL: i32 = 1;
-/// Bytes from the middle of a frame that are compressed on trial.
-const SAMPLE_BYTES: usize = 8 * 1024;
 
 /// Puts a frame into an envelope. `held` is asked last: how long the request has been on this node.
 pub fn seal(mut frame: Vec<u8>, held: impl FnOnce() -> Duration) -> Vec<u8> {
     let body = frame.get(1..).unwrap_or_default();
-    let sample = body.chunks(SAMPLE_BYTES).nth(body.len() / SAMPLE_BYTES / 2).unwrap_or_default();
     let mut inflated_len = 0;
-    if let Some(packed) = compressed(sample).and_then(|_| compressed(body)) {
+    if let Some(packed) = compress(body) {
         inflated_len = u32::try_from(body.len()).unwrap_or(u32::MAX);
         frame.splice(1.., packed);
     }
@@ -28,12 +24,6 @@ pub fn seal(mut frame: Vec<u8>, held: impl FnOnce() -> Duration) -> Vec<u8> {
     frame.extend(inflated_len.to_le_bytes());
     frame.extend(u32::try_from(held().as_micros()).unwrap_or(u32::MAX).to_le_bytes());
     frame
-}
-
-/// The bytes compressed, if that saves a tenth.
-fn compressed(bytes: &[u8]) -> Option<Vec<u8>> {
-    let packed = zstd::bulk::compress(bytes, LEVEL).ok()?;
-    (packed.len() < bytes.len() - bytes.len() / 10).then_some(packed)
 }
 
 /// The frame in an envelope, and how long its request was on the other node. A bare frame is returned as it is.
@@ -57,8 +47,7 @@ pub fn open(mut bytes: Vec<u8>) -> Result<(Vec<u8>, Duration), BadFrame> {
         Ok(len @ ..FRAME_BYTES_MAX) => {
             let mut frame = vec![VERSION; 1 + len];
             let room = frame.get_mut(1..).unwrap_or_default();
-            let inflated = zstd::bulk::decompress_to_buffer(body, room).ok();
-            if inflated == Some(len) { Ok((frame, held)) } else { Err(BadFrame::Payload) }
+            if inflate(body, room) { Ok((frame, held)) } else { Err(BadFrame::Payload) }
         }
         _ => Err(BadFrame::TooLong),
     }

@@ -18,6 +18,7 @@ mod clients;
 mod clock;
 mod cluster;
 mod deletions;
+mod deliveries;
 mod disk;
 #[cfg(any(test, feature = "simulated"))]
 mod dump;

@@ -8,6 +8,7 @@ use pickbox_raft::api::{Delivery, Role};
 
 use crate::engine::clock::TICK_MS;
 use crate::engine::cluster::peer_codec;
+use crate::engine::deliveries::Deliveries;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::Outbound;
 use crate::engine::ports::{Answer, Channels, Event, Outgoing, Reached, Taken};
@@ -43,7 +44,7 @@ impl Engine {
     fn run_until_stop(&mut self, channels: &Channels) -> Result<(), Fatal> {
         let start = pickbox_raft::clock::now();
         self.ask_to_open();
-        let mut woken_by = None;
+        let (mut woken_by, mut deliveries) = (None, Deliveries::default());
         loop {
             let now = start.elapsed();
             self.set_time(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
@@ -55,7 +56,7 @@ impl Engine {
             {
                 self.event(event)?;
             }
-            let taken = self.take_events(channels)? || was_woken;
+            let taken = self.take_events(channels, &mut deliveries)? || was_woken;
             if channels.stop.try_recv().is_ok() {
                 return Ok(());
             }
@@ -63,8 +64,11 @@ impl Engine {
             self.send_outgoing(channels)?;
             if self.waits_for_space() {
                 Self::rest(channels);
-            } else if !(taken || self.has_work()) {
+            } else if !(taken || self.has_work() || deliveries.has_rest()) {
                 match self.wait(channels) {
+                    ControlFlow::Continue(Some(Event::Log(delivery))) => {
+                        woken_by = deliveries.next(|| Some(delivery)).map(Event::Log);
+                    }
                     ControlFlow::Continue(event) => woken_by = event,
                     ControlFlow::Break(()) => return Ok(()),
                 }
@@ -154,7 +158,11 @@ impl Engine {
         self.out.drain(..)
     }
 
-    fn take_events(&mut self, channels: &Channels) -> Result<bool, Fatal> {
+    fn take_events(
+        &mut self,
+        channels: &Channels,
+        deliveries: &mut Deliveries,
+    ) -> Result<bool, Fatal> {
         // An event that waits for space must not be overtaken, so only the next turn ends a rest.
         let (mut taken, rested) = (false, self.waits_for_space());
         // While the disk is full, only clients are served. The log keeps its entries until there is space.
@@ -162,7 +170,9 @@ impl Engine {
             if rested || self.is_short_of_space() || self.has_backlog() {
                 break;
             }
-            let Ok(delivery) = channels.deliveries.try_recv() else { break };
+            let Some(delivery) = deliveries.next(|| channels.deliveries.try_recv().ok()) else {
+                break;
+            };
             taken = true;
             self.event(Event::Log(delivery))?;
         }

@@ -88,5 +88,9 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
     let pairs = all.windows(2).map(|two| [&[2][..], &two.concat()].concat());
     let none = [&[0][..], &super::framed(b"none"), all.first().map_or(&[][..], Vec::as_slice)];
     let twice = [&[0b1101_0101][..], &all.concat()].concat();
-    alone.chain(pairs).chain([none.concat(), twice]).collect()
+    // So long that it is compressed.
+    let ops = (0..3_000).map(|_| Op::PruneHistory { before_wall_ms: u64::MAX }).collect();
+    let long = payload::encode(&Change { wall_ms: 5000, ops }, Level::LISTS).unwrap_or_default();
+    let compressed = [&[0], super::framed(&long).as_slice()].concat();
+    alone.chain(pairs).chain([none.concat(), twice, compressed]).collect()
 }

@@ -93,7 +93,11 @@ fn fsck_counts_the_old_versions_that_a_node_does_not_have() {
         fs::remove_dir_all(group.unwrap().path()).unwrap();
     }
     assert_eq!([absent(1), absent(2)], [FILES.try_into().unwrap(), 0]);
-    assert!(pickbox(&cluster, 1, &["fsck"]).1.starts_with("note: this node lacks 150 of the old versions"));
+    assert!(
+        pickbox(&cluster, 1, &["fsck"])
+            .1
+            .starts_with("note: this node lacks 150 of the old versions")
+    );
 }
 
 #[test]

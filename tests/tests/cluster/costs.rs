@@ -5,6 +5,8 @@ use std::path::Path;
 
 use pickbox_tests::cluster::{Cluster, Place};
 
+use crate::files::noise;
+
 /// More than a checkpoint syncs one by one.
 const FILES: u64 = 1_010;
 const FILE_BYTES: u64 = 4096;
@@ -54,7 +56,7 @@ fn a_file_of_a_burst_takes_few_calls_messages_and_bytes() {
     let keys = ["log_last", "wal_bytes", "bytes_sent"];
     let before = keys.map(|key| counter(&cluster, key));
     for number in 0..FILES {
-        let content = format!("{number:8}").repeat(usize::try_from(FILE_BYTES / 8).unwrap());
+        let content = noise(number, usize::try_from(FILE_BYTES).unwrap());
         cluster.write(0, &format!("f{number}"), content);
     }
     cluster.await_that("all files are seen", |_| calls(&traces, "llistxattr") >= FILES);
@@ -76,4 +78,28 @@ fn a_file_of_a_burst_takes_few_calls_messages_and_bytes() {
     assert!(logged <= 2 * FILES * FILE_BYTES * 11 / 10, "{logged} bytes in two logs");
     // From a follower, an entry travels to the leader and back.
     assert!(sent <= 2 * FILES * FILE_BYTES * 11 / 10, "{sent} bytes sent");
+}
+
+/// The node that was away gets all entries in one delivery, and more contents in it than its memory takes.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn small_texts_are_compressed_in_the_log_and_on_the_wire() {
+    let mut cluster = Cluster::start(3);
+    cluster.await_converged();
+    cluster.terminate(2);
+    assert!(cluster.ask(0, "PAUSE").unwrap().starts_with("OK"));
+    let mut written = 0;
+    for number in 0..FILES {
+        let text = format!("this is file {number:4}\n").repeat(1_500);
+        written += u64::try_from(text.len()).unwrap();
+        cluster.write(0, &format!("f{number}"), text);
+    }
+    assert!(cluster.ask(0, "RESUME").unwrap().starts_with("OK"));
+    cluster.await_converged();
+    cluster.daemon_mut(2).start();
+    cluster.await_converged();
+    for key in ["wal_bytes", "bytes_sent"] {
+        let bytes = cluster.counter_sum(key);
+        assert!(bytes < written / 10, "{key}: {bytes} for {written}");
+    }
 }

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use pickbox_tests::cluster::{Cluster, SmallDisk};
 
+use crate::files::noise;
+
 /// MiB of a disk.
 const SIZE: u64 = 192;
 
@@ -48,7 +50,7 @@ fn a_full_disk_stops_placing_and_nothing_else() {
             break;
         }
         assert!(number < 4_000, "the log of node3 never was full");
-        cluster.write(0, &format!("more{number}"), vec![b'x'; 30 << 10]);
+        cluster.write(0, &format!("more{number}"), noise(number, 30 << 10));
     }
 
     disk.empty();

@@ -3,9 +3,10 @@
 use pickbox_raft::api::Command;
 use pickbox_raft::clock;
 use pickbox_raft::core::ids::{Incarnation, NodeId, Serial};
-use pickbox_raft::core::log::{Content, Entry, Payload, Proposal};
+use pickbox_raft::core::log::{Content, Entry, Proposal};
 
 use crate::agreed::{Effects, Touched};
+use crate::engine::deliveries::{inflated_bytes, stored_bytes};
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::in_flight::{Flight, InFlight, payload_crc};
 use crate::engine::outbound::transfers::content_of;
@@ -41,8 +42,8 @@ impl Engine {
         if self.is_live() {
             self.inbound.unplaced.begin(position.index);
         }
-        self.lifecycle.bytes_since_checkpoint += entry_bytes(entry);
-        self.count_applied(entry_bytes(entry));
+        self.lifecycle.bytes_since_checkpoint += inflated_bytes(entry);
+        self.count_applied(stored_bytes(entry));
         if self.index.level() > level {
             self.level_raised();
         }
@@ -232,15 +233,4 @@ impl Engine {
             self.keep_bytes(content, &data);
         }
     }
-}
-
-fn entry_bytes(entry: &Entry) -> u64 {
-    let payload = match &entry.content {
-        Content::Proposal(proposal) => match &proposal.payload {
-            Payload::Data(bytes) => bytes.len(),
-            Payload::Open { .. } => 0,
-        },
-        _ => 0,
-    };
-    u64::try_from(payload).unwrap_or(u64::MAX).saturating_add(64)
 }
