@@ -65,18 +65,30 @@ fn write_beyond_the_log(cluster: &Cluster, count: usize, size: usize) {
     });
 }
 
-fn measure(cluster: &mut Cluster, node: usize, count: usize, what: &str) -> [Row; 2] {
+fn measure(cluster: &mut Cluster, node: usize, count: usize, what: &str) -> [Row; 3] {
     let copied = copy(cluster.folder(0), &cluster.root().join(what));
-    let begun = clock::now();
+    let ticks = |cluster: &Cluster| -> u64 {
+        cluster.running().into_iter().map(|node| cluster.daemon(node).cpu_ticks()).sum()
+    };
+    let (begun, ticks_before) = (clock::now(), ticks(cluster));
     cluster.daemon_mut(node).start();
     await_rest(cluster);
     let (taken, daemon) = (begun.elapsed(), cluster.daemon(node));
     let cpu_us = number(daemon.cpu_ticks()) / TICKS_PER_SECOND * 1e6 / number(count);
     let cost = format!("{cpu_us:.0} us, {} MiB", daemon.memory_kb("VmHWM") / 1024);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let spread = number(ticks(cluster) - ticks_before) / TICKS_PER_SECOND / number(cores);
     cluster.await_converged();
     [
         Row::times(&format!("{what}, {count} files"), taken, copied, "the same a file"),
         Row::plain("its CPU time a file, and peak memory", cost, "-"),
+        // No number of threads could do the same work faster.
+        Row::times(
+            "CPU time of all nodes, over all cores",
+            Duration::from_secs_f64(spread),
+            copied,
+            "-",
+        ),
     ]
 }
 

@@ -8,6 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use pickbox_raft::clock;
+use pickbox_store::content_id::INLINE_BYTES_MAX;
 use pickbox_store::hasher::Hasher;
 
 use super::catch_up::await_rest;
@@ -51,8 +52,34 @@ pub fn transfers(directory: &Path, mib: usize, mut say: impl FnMut(&str)) -> Vec
         work::memory(&cluster, "VmHWM"),
         "< 64 MiB",
     ));
+    say("small files");
+    // The same tree on both sides of the size up to which a content travels in the log.
+    for (name, size) in [("in-log", INLINE_BYTES_MAX), ("in-chunks", INLINE_BYTES_MAX + 1)] {
+        edit(
+            &cluster,
+            &format!(
+                "mkdir {name}; head -c {} /dev/urandom | split -a4 -b{size} - {name}/",
+                3_000 * size
+            ),
+        );
+        rows.push(copied(
+            &cluster,
+            &format!("3,000 files of {size} bytes are copied"),
+            &format!("cp -a {name} {name}.2"),
+        ));
+    }
+    edit(&cluster, "cp -a /usr/include include");
+    rows.push(copied(&cluster, "a copy of /usr/include is copied", "cp -a include include.2"));
     cluster.await_converged();
     rows
+}
+
+/// The time from the begin of a copy until all nodes are at rest, and the bytes that they sent.
+fn copied(cluster: &Cluster, what: &str, script: &str) -> Row {
+    floor::sync(cluster.root());
+    let begun = clock::now();
+    let (_, sent) = edit(cluster, script);
+    Row::plain(what, format!("{:.2} s, {sent}", begun.elapsed().as_secs_f64()), "-")
 }
 
 /// Runs a script in the first folder.
