@@ -20,6 +20,7 @@
 pub(crate) mod conflict;
 mod content;
 mod create;
+pub(crate) mod directory_cache;
 pub mod level;
 mod moves;
 mod namespace;

@@ -33,8 +33,8 @@ use pickbox_raft::core::ids::{Index as LogIndex, LogPosition};
 use pickbox_raft::core::members::Members;
 use redb::{Database, Durability, ReadableTable, WriteTransaction};
 
+use crate::agreed::directory_cache::DirectoryCache;
 use crate::agreed::level::Level;
-use crate::agreed::tree::AncestryCache;
 use crate::digest::Digest;
 use crate::locks::Locks;
 use crate::placed::schema::PlacedCache;
@@ -68,7 +68,7 @@ pub struct Index {
     txn: Option<OpenTransaction>,
     database: Arc<Database>,
     state: State,
-    ancestry_cache: AncestryCache,
+    directories: DirectoryCache,
     /// Records that were read or changed lately; `None` for a file that does not exist.
     record_cache: RefCell<Recent<FileId, Option<Box<Record>>>>,
     placed_cache: PlacedCache,
@@ -125,7 +125,7 @@ impl Index {
             txn: Some(OpenTransaction::new(txn)?),
             database: Arc::new(database),
             state,
-            ancestry_cache: AncestryCache::default(),
+            directories: DirectoryCache::default(),
             record_cache: RefCell::default(),
             placed_cache: PlacedCache::default(),
             changes: 0,

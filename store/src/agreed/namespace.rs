@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use super::directory_cache::DirectoryCache;
 use super::level::{self, Level};
-use super::tree::{Ancestry, AncestryCache, PathEntry, children, find, is_repository};
+use super::tree::{Ancestry, PathEntry, children, find, is_repository};
 use super::{ChangeContext, Effects, Stop, Touched};
 use crate::history_rows::{
     BY_TIME, HistoryFilter, HistoryKey, HistoryRow, PRUNE_ROWS_MAX, Reason, keys_of,
@@ -35,7 +36,7 @@ pub(super) struct PendingMove {
 pub(crate) struct Namespace<'a, 't> {
     tables: &'a mut Tables<'t>,
     state: &'a mut State,
-    ancestry_cache: &'a mut AncestryCache,
+    pub(super) directories: &'a mut DirectoryCache,
     pub(super) context: ChangeContext,
     pub(super) effects: Effects,
     pub(super) waiting: Vec<PendingMove>,
@@ -48,12 +49,12 @@ impl<'a, 't> Namespace<'a, 't> {
     pub(crate) fn new(
         tables: &'a mut Tables<'t>,
         state: &'a mut State,
-        ancestry_cache: &'a mut AncestryCache,
+        directories: &'a mut DirectoryCache,
         context: ChangeContext,
     ) -> Self {
         let (effects, waiting) = (Effects::default(), Vec::new());
         let minted = level::edition(context.level).map_or(0, |edition| edition.ordinal);
-        Self { tables, state, ancestry_cache, context, effects, waiting, op: 0, minted }
+        Self { tables, state, directories, context, effects, waiting, op: 0, minted }
     }
 
     /// Applies all operations in order.
@@ -112,7 +113,7 @@ impl<'a, 't> Namespace<'a, 't> {
     }
 
     pub(super) fn is_directory(&self, id: FileId) -> Result<bool, IndexError> {
-        if id == FileId::ROOT || self.ancestry_cache.knows(id) {
+        if id == FileId::ROOT || self.directories.knows(id) {
             return Ok(true);
         }
         Ok(self.record(id)?.is_some_and(|record| record.body == Body::Directory))
@@ -124,7 +125,7 @@ impl<'a, 't> Namespace<'a, 't> {
 
     /// A directory with all directories above it.
     pub(super) fn above(&mut self, directory: FileId) -> Result<Arc<Ancestry>, IndexError> {
-        self.ancestry_cache.above(&self.tables.records, directory)
+        self.directories.above(&self.tables.records, directory)
     }
 
     /// Whether a directory belongs to a git repository, where no conflict copies may be made. At the first level that
@@ -182,7 +183,7 @@ impl<'a, 't> Namespace<'a, 't> {
         after: Option<Record>,
     ) -> Result<(), IndexError> {
         if before.as_ref().is_some_and(|before| before.body == Body::Directory) {
-            self.ancestry_cache.forget();
+            self.directories.forget();
         }
         let touched = self.touched(id, before, after)?;
         let (before, after) = (touched.before.as_ref(), touched.after.as_ref());
@@ -246,7 +247,7 @@ impl<'a, 't> Namespace<'a, 't> {
         for row in self.effects.displaced.drain(displaced..) {
             erase_history(self.tables, self.state, &row)?;
         }
-        self.ancestry_cache.forget();
+        self.directories.forget();
         Ok(())
     }
 

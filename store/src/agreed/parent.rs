@@ -10,7 +10,7 @@ use crate::record::{Attributes, Body, FileId, Record, VersionVector};
 
 /// What to do if a file or symlink stands where a directory is needed.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Blocked {
+enum Blocked {
     /// Refuse: the client gets an error, and still has its content.
     Refuse,
     /// Make the directory beside it, under a conflict name: the content is in a folder already, and must go somewhere.
@@ -64,8 +64,20 @@ impl Namespace<'_, '_> {
         }
     }
 
+    /// The directory at a path that a client names.
+    pub(super) fn plan_for_client(&mut self, path: &RelPath) -> Result<ParentPlan, Stop> {
+        if let Some(id) = self.directories.at(path) {
+            return Ok(ParentPlan::there(id));
+        }
+        let plan = self.plan_path(path, Blocked::Refuse)?;
+        if plan.is_there() {
+            self.directories.insert(path, plan.top);
+        }
+        Ok(plan)
+    }
+
     /// The directory at a path.
-    pub(super) fn plan_path(&self, path: &RelPath, blocked: Blocked) -> Result<ParentPlan, Stop> {
+    fn plan_path(&self, path: &RelPath, blocked: Blocked) -> Result<ParentPlan, Stop> {
         let mut plan = ParentPlan::there(FileId::ROOT);
         for name in path.names() {
             self.descend(&mut plan, name, blocked)?;

@@ -6,7 +6,6 @@
 
 use super::content::{check, with_kept_attributes};
 use super::namespace::Namespace;
-use super::parent::Blocked;
 use super::recreated::new_attributes;
 use super::{Stop, refuse};
 use crate::files::{Check, Expect, FileRefusal, Step, Transaction};
@@ -63,7 +62,7 @@ impl Namespace<'_, '_> {
     fn put(&mut self, path: &RelPath, new: &Incoming) -> Result<(), Stop> {
         check(new, PUT_BYTES_MAX)?;
         let (parent, name) = split(path)?;
-        let plan = self.plan_path(&parent, Blocked::Refuse)?;
+        let plan = self.plan_for_client(&parent)?;
         self.check_path(&plan, &name)?;
         let there = if plan.is_there() { self.child(plan.top, &name)? } else { None };
         if let Some(id) = there {
@@ -95,7 +94,7 @@ impl Namespace<'_, '_> {
     }
 
     fn make_directory(&mut self, path: &RelPath) -> Result<(), Stop> {
-        let mut plan = self.plan_path(path, Blocked::Refuse)?;
+        let mut plan = self.plan_for_client(path)?;
         // The directory that was asked for is new. Missing ones above it get their former access rights.
         if let Some(name) = plan.missing.pop() {
             let parent = self.make(plan)?;
@@ -107,7 +106,7 @@ impl Namespace<'_, '_> {
 
     fn remove(&mut self, path: &RelPath) -> Result<(), Stop> {
         let (parent, name) = split(path)?;
-        let plan = self.plan_path(&parent, Blocked::Refuse)?;
+        let plan = self.plan_for_client(&parent)?;
         let there = if plan.is_there() { self.child(plan.top, &name)? } else { None };
         match there {
             Some(id) => self.clear(id),

@@ -1,7 +1,6 @@
 //! Walks the tree of directories, on the tables of any transaction.
 
 use std::ops::Bound;
-use std::sync::Arc;
 
 use pickbox_raft::core::ids::Index;
 use redb::ReadableTable;
@@ -45,6 +44,11 @@ impl Ancestry {
     /// The ids, from the lowest up.
     pub(crate) fn ids(&self) -> impl Iterator<Item = FileId> {
         self.all.iter().map(|(id, _)| *id)
+    }
+
+    /// The number of names in its path.
+    pub(crate) fn depth(&self) -> usize {
+        self.all.len()
     }
 
     /// Whether any of the names is `.git`.
@@ -151,38 +155,6 @@ pub(crate) fn find(
         found = found.below(id, row);
     }
     Ok(Some(found))
-}
-
-/// The last directory asked for, with all directories above it: successive changes are often in one directory.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct AncestryCache(Option<(FileId, Arc<Ancestry>)>);
-
-impl AncestryCache {
-    /// This directory with all directories above it.
-    pub(crate) fn above(
-        &mut self,
-        records: &impl ReadableTable<u128, &'static [u8]>,
-        directory: FileId,
-    ) -> Result<Arc<Ancestry>, IndexError> {
-        if let Some((known, ancestry)) = &self.0
-            && *known == directory
-        {
-            return Ok(Arc::clone(ancestry));
-        }
-        let ancestry = Arc::new(Ancestry::of(records, directory)?);
-        self.0 = Some((directory, Arc::clone(&ancestry)));
-        Ok(ancestry)
-    }
-
-    /// Whether this is the last directory asked for: then it exists.
-    pub(crate) fn knows(&self, directory: FileId) -> bool {
-        self.0.as_ref().is_some_and(|(known, _)| *known == directory)
-    }
-
-    /// Call this when a directory is moved, removed or replaced by something else.
-    pub(crate) fn forget(&mut self) {
-        self.0 = None;
-    }
 }
 
 /// Up to `limit` entries of a directory, by name, after `after`.

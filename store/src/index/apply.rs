@@ -131,8 +131,7 @@ impl Index {
             wall_ms: change.wall_ms,
         };
         let effects = self.txn.as_mut().ok_or(NO_TRANSACTION)?.change_agreed(|tables| {
-            Namespace::new(tables, &mut self.state, &mut self.ancestry_cache, context)
-                .change(change)
+            Namespace::new(tables, &mut self.state, &mut self.directories, context).change(change)
         })?;
         for touched in &effects.touched {
             self.record_cache.get_mut().insert(touched.id, touched.after.clone().map(Box::new));

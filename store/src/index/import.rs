@@ -173,7 +173,7 @@ impl Index {
         tables::rename_tables(&txn, &INCOMING, &LIVE)?;
         self.txn = Some(OpenTransaction::new(txn)?);
         self.state = head;
-        self.ancestry_cache.forget();
+        self.directories.forget();
         self.record_cache.take();
         Ok(self.checkpoint()?)
     }

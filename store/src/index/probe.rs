@@ -13,7 +13,7 @@ impl Index {
         self.close_tables()?.abort()?;
         let txn = self.database.begin_write()?;
         self.state = read_state(&txn)?;
-        self.ancestry_cache.forget();
+        self.directories.forget();
         self.record_cache.take();
         self.changes = 0;
         self.txn = Some(OpenTransaction::new(txn)?);
