@@ -320,7 +320,7 @@ impl FileHandle {
     /// For a new file. The access time is set too, since some FUSE file systems ignore a single
     /// time.
     pub(super) fn set_mtime(&self, mtime: Time) -> Result<()> {
-        rustix::fs::futimens(&self.0, &times(mtime, rustix::fs::UTIME_NOW))
+        rustix::fs::futimens(&self.0, &times(mtime))
     }
 
     pub(super) fn set_mode_pinned(&self, mode: u16) -> Result<()> {
@@ -333,12 +333,7 @@ impl FileHandle {
     }
 
     pub(super) fn set_mtime_pinned(&self, mtime: Time) -> Result<()> {
-        rustix::fs::utimensat(
-            CWD,
-            self.proc_path(),
-            &times(mtime, rustix::fs::UTIME_OMIT),
-            AtFlags::empty(),
-        )
+        rustix::fs::utimensat(CWD, self.proc_path(), &times(mtime), AtFlags::empty())
     }
 
     /// `None` leaves the user or group as it is.
@@ -448,8 +443,10 @@ fn bits(mode: u16) -> Mode {
     Mode::from_bits_truncate(mode.into())
 }
 
-fn times(mtime: Time, atime_nanos: i64) -> Timestamps {
-    let last_access = Timespec { tv_sec: 0, tv_nsec: atime_nanos };
+/// The access time is set too. For the modification time alone, inotify reports `IN_MODIFY`, as for a write
+/// (`fsnotify_change` in include/linux/fsnotify.h). The file would be read, and rot in it would count as an edit.
+fn times(mtime: Time) -> Timestamps {
+    let last_access = Timespec { tv_sec: 0, tv_nsec: rustix::fs::UTIME_NOW };
     let last_modification = Timespec { tv_sec: mtime.secs, tv_nsec: mtime.nanos.into() };
     Timestamps { last_access, last_modification }
 }
