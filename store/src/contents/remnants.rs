@@ -1,9 +1,11 @@
-//! Partial files of transfers that were cut off. The next transfer of the same size takes one over, and keeps the
-//! chunks in it that are right.
+//! Files of transfers that were cut off, or whose source changed. A transfer that finds its own chunks in one takes it
+//! over, and keeps those that are right. So a file that changes faster than it travels still arrives.
 
 use std::time::Duration;
 
 use super::PULLS_ACTIVE_MAX;
+use super::chunks::Chunk;
+use super::live_file::slice_of;
 use super::machine::PullKey;
 use crate::folder::{Dir, FolderError, Stat};
 use crate::name::Name;
@@ -11,9 +13,15 @@ use crate::name::Name;
 /// How their names in staging begin.
 const PREFIX: &str = "t.rest.";
 /// A smaller file is not worth keeping.
-const REMNANT_BYTES_MIN: u64 = 8 * 1024 * 1024;
-/// How long one waits for a transfer.
-const REMNANT_LIFE: Duration = Duration::from_mins(10);
+const REMNANT_BYTES_MIN: u64 = 1024 * 1024;
+/// How long one waits for the same content.
+pub(super) const RESUME_WAIT: Duration = Duration::from_mins(10);
+/// How long one waits for the next version of its file.
+pub(super) const SUCCESSOR_WAIT: Duration = Duration::from_secs(10);
+/// A transfer looks only into those that are at most so many times larger or smaller.
+const SIZE_FACTOR_MAX: u64 = 4;
+/// The chunks that it looks for. Bytes come from the front, and any of them may have changed.
+const PROBES: [usize; 6] = [0, 1, 3, 7, 23, 63];
 
 /// Renames a partial file to a remnant, or removes it if it is small.
 pub(super) fn set_aside(dir: &Dir, partial: &Name) -> Result<Option<(Name, u64)>, FolderError> {
@@ -46,19 +54,25 @@ impl Remnants {
         let mut remnants = Self::default();
         let names = dir.list().into_iter().flatten().flatten().map(|entry| entry.name);
         for name in names.filter(|name| name.as_bytes().starts_with(PREFIX.as_bytes())) {
-            remnants.keep(dir, &name, None, Duration::ZERO);
+            remnants.keep(dir, &name, None, RESUME_WAIT);
         }
         remnants
     }
 
-    /// Keeps a partial file if it is large, and removes it otherwise.
-    pub(super) fn keep(&mut self, dir: &Dir, partial: &Name, pull: Option<PullKey>, now: Duration) {
-        if let Some(oldest) = self.0.first().filter(|_| self.0.len() >= PULLS_ACTIVE_MAX) {
-            self.expire(dir, oldest.expires);
-        }
+    /// Keeps a file until `expires` if it is large, and removes it otherwise.
+    pub(super) fn keep(
+        &mut self,
+        dir: &Dir,
+        partial: &Name,
+        pull: Option<PullKey>,
+        expires: Duration,
+    ) {
         match set_aside(dir, partial) {
             Ok(Some((name, size))) => {
-                self.0.push(Remnant { name, size, expires: now + REMNANT_LIFE, pull });
+                if let Some(first) = self.deadline().filter(|_| self.0.len() >= PULLS_ACTIVE_MAX) {
+                    self.expire(dir, first);
+                }
+                self.0.push(Remnant { name, size, expires, pull });
             }
             Ok(None) => {}
             Err(error) => log::warn!("cannot remove a partial content: {error}"),
@@ -69,6 +83,42 @@ impl Remnants {
     pub(super) fn take(&mut self, size: u64) -> Option<Name> {
         let at = self.0.iter().rposition(|remnant| remnant.size == size)?;
         Some(self.0.remove(at).name)
+    }
+
+    /// Gives up the newest one that has some of the first chunks of a content, in their places.
+    pub(super) fn take_with(
+        &mut self,
+        dir: &Dir,
+        size: u64,
+        chunks: &[Chunk],
+        buffer: &mut [u8],
+    ) -> Option<Name> {
+        let mut has_some = |name: &Name| {
+            let Ok(file) = dir.open_ours(name) else { return false };
+            PROBES.iter().filter_map(|at| chunks.get(*at)).any(|chunk| {
+                let bytes = slice_of(buffer, chunk.len.into());
+                // Zeros are wherever nothing has arrived.
+                file.read_exact_at(bytes, chunk.offset).is_ok()
+                    && chunk.matches(bytes)
+                    && bytes.iter().any(|byte| *byte != 0)
+            })
+        };
+        let is_near = |other: u64| other.max(size) / SIZE_FACTOR_MAX <= other.min(size);
+        let at =
+            self.0.iter().rposition(|remnant| is_near(remnant.size) && has_some(&remnant.name))?;
+        Some(self.0.remove(at).name)
+    }
+
+    /// When the next one expires.
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.0.iter().map(|remnant| remnant.expires).min()
+    }
+
+    /// What a pull left waits no longer than this.
+    pub(super) fn shorten(&mut self, pull: PullKey, expires: Duration) {
+        for remnant in self.0.iter_mut().filter(|remnant| remnant.pull == Some(pull)) {
+            remnant.expires = remnant.expires.min(expires);
+        }
     }
 
     pub(super) fn has(&self, name: &Name) -> bool {

@@ -200,6 +200,20 @@ impl Partial {
         Ok(Self { name, file, size, written: 0, flushed: 0, hasher: Hasher::default() })
     }
 
+    /// Takes over a remnant of any size, and reserves the space that it lacks.
+    pub(crate) fn resume(
+        dir: &Dir,
+        key: PullKey,
+        remnant: &Name,
+        size: u64,
+    ) -> Result<Self, PullFailure> {
+        let partial = Self::take(dir, key, remnant, size)?;
+        let sized =
+            partial.file.resize(size).map_err(errno_failure).and_then(|()| partial.reserve());
+        sized.inspect_err(|_| partial.remove(dir))?;
+        Ok(partial)
+    }
+
     /// Bytes written and hashed, from the start.
     pub(crate) fn written(&self) -> u64 {
         self.written

@@ -68,9 +68,9 @@ impl Found {
             });
             for ours in ["staging", "quarantine"] {
                 each_file(&daemon.state.join(ours), &mut |path, _| {
-                    // Staged contents, `c.SHA256`, are let go of by entries of the log.
+                    // Staged contents, `c.SHA256`, are let go of by entries of the log, remnants by time.
                     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-                    if !name.starts_with("c.") {
+                    if !name.starts_with("c.") && !name.starts_with("t.rest.") {
                         found.left.push(path);
                     }
                 });

@@ -335,14 +335,15 @@ impl Machine {
         }
     }
 
-    /// It is no longer wanted.
-    pub(super) fn cancel_fetch(&mut self, content: ContentId) {
-        if self.fetches.wanted.remove(&content).is_some() {
+    /// It is no longer wanted. Returns whether it was.
+    pub(super) fn cancel_fetch(&mut self, content: ContentId) -> bool {
+        let was_wanted = self.fetches.wanted.remove(&content).is_some();
+        if was_wanted {
             self.fetches.large_active.remove(&content);
-            self.stop_pulling(content);
-            self.act(Action::Abandon(PullKey::Content(content)));
+            self.supersede(PullKey::Content(content));
             self.start_queued_fetches();
         }
+        was_wanted
     }
 
     /// Requests as many small contents from a peer as fit in one answer, unless it owes an answer.

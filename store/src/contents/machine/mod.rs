@@ -52,6 +52,8 @@ struct PeerState {
     window: Window,
     /// When its last piece came.
     last_piece: Duration,
+    /// Until when offers do not wait for it, once another peer has them.
+    slow_until: Duration,
     /// Its run, once it said so.
     incarnation: Option<Incarnation>,
     /// When its last message came.
@@ -144,7 +146,7 @@ impl Machine {
             }
             ContentCommand::Release(content) => self.release(content),
             ContentCommand::Adopted { content, author } => self.adopted(content, author),
-            ContentCommand::Forget { origin, id } => self.dropped(origin, id),
+            ContentCommand::Forget { origin, id } => self.forget_offer(origin, id),
             ContentCommand::Close { origin, incarnation } => self.close(origin, incarnation),
             ContentCommand::Verify(content) => self.act(Action::Verify(content)),
             ContentCommand::Basis(content) => self.act(Action::Index(content)),

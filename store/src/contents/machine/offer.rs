@@ -10,6 +10,9 @@ use crate::content_id::ContentId;
 use crate::contents::{OfferRequest, OfferedFile};
 use crate::folder::Stat;
 
+/// The least time that a peer gets after another one has all.
+const LEAD_MIN: Duration = Duration::from_secs(2);
+
 /// One offered file.
 #[derive(Debug)]
 pub(super) struct Offer {
@@ -27,6 +30,8 @@ pub(super) struct Offer {
     pub(super) state: OfferState,
     /// When it was opened.
     pub(super) since: Duration,
+    /// When the first peer had all of it.
+    pub(super) first_whole: Option<Duration>,
     /// When a peer last requested bytes of it.
     pub(super) last_request: Duration,
     /// How far the peers are that have said so.
@@ -84,6 +89,7 @@ impl Offer {
             was_held: false,
             state: OfferState::Wanted,
             since: now,
+            first_whole: None,
             last_request: now,
         }
     }
@@ -111,6 +117,13 @@ impl Offer {
         };
         self.progress.get(&peer).is_some_and(is_slow)
             && self.peers.values().any(|copy| matches!(copy, PeerCopy::Whole(_)))
+    }
+
+    /// Whether the peers that lack it have taken twice as long as the first that has it. They may report no progress at
+    /// all: their link is busy with other files.
+    pub(super) fn is_overdue(&self, now: Duration) -> bool {
+        let due = |first: Duration| first + first.saturating_sub(self.since).max(LEAD_MIN);
+        self.first_whole.is_some_and(|first| now > due(first))
     }
 
     /// Whether so many nodes cannot hold it that no majority is left.

@@ -19,6 +19,8 @@ use crate::transfers::Direction;
 
 /// The pause after a peer refused an offer, or after this node's own copy failed.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
+/// How long a peer that was overdue with one offer is not waited for with others.
+const SLOW_FOR: Duration = Duration::from_secs(10);
 
 /// All offers of this run.
 #[derive(Debug, Default)]
@@ -30,6 +32,11 @@ pub(super) struct Offers {
 impl Offers {
     pub(super) fn is_empty(&self) -> bool {
         self.active.is_empty() && self.queue.is_empty()
+    }
+
+    /// Whether offers wait for an open one to close.
+    pub(super) fn has_queue(&self) -> bool {
+        !self.queue.is_empty()
     }
 }
 
@@ -112,6 +119,7 @@ impl Machine {
         let until = self.now + REFUSED_PAUSE;
         if let Some(copy) = offer.peers.get_mut(&from) {
             *copy = if late { PeerCopy::Refused { until } } else { PeerCopy::Whole(content) };
+            offer.first_whole.get_or_insert(self.now);
         }
         if late {
             // The file changed after a majority held it: these bytes are not a version.
@@ -252,7 +260,7 @@ impl Machine {
         match offer.own {
             OwnCopy::Making => self.abandon(PullKey::Own(ticket)),
             OwnCopy::Copy(content) if offer.was_held && offer.lacking().next().is_some() => {
-                self.retire(content, PullKey::Own(ticket));
+                self.unref_with(content, PullKey::Own(ticket), Action::Retire(content));
             }
             OwnCopy::Copy(content) => self.unref(content, PullKey::Own(ticket)),
             _ => {}
@@ -362,6 +370,14 @@ impl Machine {
         }
     }
 
+    /// Whether a peer that lacks an offered content is worth waiting for.
+    pub(super) fn keeps_up(&self, peer: NodeId, offer: &Offer) -> bool {
+        let is_slow = self.peers.get(&peer).is_some_and(|peer| self.now < peer.slow_until);
+        self.is_awake(peer, offer.since)
+            && !offer.is_far_behind(peer)
+            && !(is_slow && offer.first_whole.is_some())
+    }
+
     /// Makes this node's own copy if the reachable peers are a majority only together with this node.
     fn check_own_copy(&mut self, ticket: Ticket) {
         let Some(offer) = self.offers.active.get(&ticket) else { return };
@@ -377,9 +393,7 @@ impl Machine {
         let quorum = &offer.request.quorum;
         let reachable = |node: NodeId| match offer.peers.get(&node) {
             Some(PeerCopy::Whole(_)) => true,
-            Some(PeerCopy::Nothing) => {
-                self.is_awake(node, offer.since) && !offer.is_far_behind(node)
-            }
+            Some(PeerCopy::Nothing) => self.keeps_up(node, offer),
             Some(PeerCopy::Refused { .. }) | None => false,
         };
         if offer.size.is_none()
@@ -413,6 +427,14 @@ impl Machine {
         for (ticket, offer) in &mut self.offers.active {
             for progress in offer.progress.values_mut() {
                 progress.meter.read(progress.present, now);
+            }
+            let overdue = offer
+                .lacking()
+                .filter(|(_, copy)| *copy == PeerCopy::Nothing && offer.is_overdue(now));
+            for (peer, _) in overdue {
+                if let Some(peer) = self.peers.get_mut(&peer).filter(|peer| peer.up) {
+                    peer.slow_until = now + SLOW_FOR;
+                }
             }
             let due =
                 |copy: &PeerCopy| matches!(copy, PeerCopy::Refused { until } if *until <= now);

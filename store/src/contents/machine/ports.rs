@@ -252,6 +252,11 @@ pub enum Action {
     Abandon(PullKey),
     /// End a pull whose content will probably be wanted again. A large partial file is kept for that.
     Suspend(PullKey),
+    /// End a pull whose content is not wanted any more. A large partial file is kept for a moment: the next version of
+    /// the file probably has the same chunks.
+    Supersede(PullKey),
+    /// The same for a whole content in staging.
+    SupersedeStaged(ContentId),
     /// Copy a content from another file of this node, if there is one.
     Local {
         /// The content.

@@ -171,12 +171,32 @@ impl Machine {
         }
     }
 
-    /// The offer is void.
+    /// The offer is void, mostly because its file has changed.
     pub(super) fn dropped(&mut self, from: NodeId, id: OfferId) {
         let key = PullKey::Offer { origin: from, id };
-        self.abandon(key);
+        self.supersede(key);
+        if let Some(content) = self.staged.content_of(key) {
+            self.unref_with(content, key, Action::SupersedeStaged(content));
+        }
+    }
+
+    /// The offer is over, and no file needs its content.
+    pub(super) fn forget_offer(&mut self, from: NodeId, id: OfferId) {
+        let key = PullKey::Offer { origin: from, id };
+        self.supersede(key);
         if let Some(content) = self.staged.content_of(key) {
             self.unref(content, key);
+        }
+    }
+
+    /// The log named a content, and no file has it any more: its offers would only take the link from others. An offer
+    /// that is not committed yet comes again.
+    pub(super) fn decline_offers(&mut self, content: ContentId) {
+        for key in self.pulls.keys_where(|pull| pull.sealed == Some(content)) {
+            if let PullKey::Offer { origin, id } = key {
+                self.supersede(key);
+                self.send(origin, Message::Failed { id, reason: OfferRefusal::Busy });
+            }
         }
     }
 
@@ -204,9 +224,14 @@ impl Machine {
         self.end_pull(key, Action::Suspend(key));
     }
 
+    /// The same, for the next version of its file.
+    pub(super) fn supersede(&mut self, key: PullKey) {
+        self.end_pull(key, Action::Supersede(key));
+    }
+
     fn end_pull(&mut self, key: PullKey, action: Action) {
         // Also without a pull: there may be this node's own copy, or a remnant.
-        if self.pulls.all.contains_key(&key) || action == Action::Abandon(key) {
+        if self.pulls.all.contains_key(&key) || action != Action::Suspend(key) {
             self.act(action);
         }
         let Some(pull) = self.pulls.all.remove(&key) else { return };

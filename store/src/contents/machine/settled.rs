@@ -38,11 +38,7 @@ impl Machine {
         let Some(offer) = self.offers.active.get(&ticket) else { return };
         let is_idle = self.now.saturating_sub(offer.last_request) > SETTLED_IDLE;
         let is_pulling = |(peer, copy)| copy == PeerCopy::Nothing && self.is_up(peer);
-        let lags = |(peer, copy)| {
-            !is_pulling((peer, copy))
-                || !self.is_awake(peer, offer.since)
-                || offer.is_far_behind(peer)
-        };
+        let lags = |(peer, copy)| !is_pulling((peer, copy)) || !self.keeps_up(peer, offer);
         if offer.lacking().any(lags) {
             match offer.own {
                 OwnCopy::Nothing | OwnCopy::Synced if offer.may_spare => {
@@ -52,7 +48,9 @@ impl Machine {
                 _ => {}
             }
         }
-        if is_idle || !offer.lacking().any(is_pulling) {
+        // Slow peers must not keep other files from being offered. They fetch what the log names.
+        let is_in_the_way = self.offers.has_queue() && offer.lacking().all(lags);
+        if is_idle || is_in_the_way || !offer.lacking().any(is_pulling) {
             self.end_settled(ticket);
         }
     }

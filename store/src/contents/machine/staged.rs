@@ -197,16 +197,18 @@ impl Machine {
         self.remove_if_idle(content);
     }
 
-    /// As [`Self::unref`], but a content that nobody needs here goes to the history.
-    pub(super) fn retire(&mut self, content: ContentId, key: PullKey) {
+    /// As [`Self::unref`], but `disposal` takes a content that nobody needs here.
+    pub(super) fn unref_with(&mut self, content: ContentId, key: PullKey, disposal: Action) {
         self.staged.end(content, key);
-        self.dispose_if_idle(content, Action::Retire(content));
+        self.dispose_if_idle(content, disposal);
         self.unref(content, key);
     }
 
     /// The engine no longer wants it.
     pub(super) fn release(&mut self, content: ContentId) {
-        self.cancel_fetch(content);
+        if self.cancel_fetch(content) && !self.staged.is_needed(content) {
+            self.decline_offers(content);
+        }
         if let Some(staged) = self.staged.contents.get_mut(&content) {
             staged.claimed = Claim::Nobody;
         }

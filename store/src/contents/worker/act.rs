@@ -50,6 +50,8 @@ impl ContentWorker {
                 self.assemblies.get_mut(&pull)?.finish = Some((expect, durability));
             }
             Action::Suspend(pull) => self.suspend(pull),
+            Action::Supersede(pull) => self.supersede(pull),
+            Action::SupersedeStaged(content) => self.supersede_staged(content),
             Action::Abandon(pull) => self.abandon(pull),
             Action::Local { content, size } => return self.local(content, size),
             Action::StoreSmall { content, offset, len } => {
@@ -144,15 +146,18 @@ impl ContentWorker {
         None
     }
 
-    /// Creates a partial file. If the disk is full, remnants and the history make room for the next attempt.
+    /// Creates a partial file. If the disk is full, the remnants go, and the history makes room for the next attempt.
     pub(super) fn create_partial(
         &mut self,
         pull: PullKey,
         size: u64,
     ) -> Result<Partial, PullFailure> {
-        let partial = Partial::create(&self.parts.staging, pull, size);
-        if let Err(PullFailure::NoSpace) = partial {
+        let mut partial = Partial::create(&self.parts.staging, pull, size);
+        if let (Err(PullFailure::NoSpace), Some(_)) = (&partial, self.remnants.deadline()) {
             self.remnants.expire(&self.parts.staging, Duration::MAX);
+            partial = Partial::create(&self.parts.staging, pull, size);
+        }
+        if let Err(PullFailure::NoSpace) = partial {
             self.parts.history.make_room(size.saturating_add(LEFT_BYTES));
         }
         partial
@@ -179,8 +184,12 @@ impl ContentWorker {
     }
 
     pub(super) fn abandon(&mut self, key: PullKey) {
-        self.jobs.retain(|job| !job.is_copy_of(key));
         self.remnants.remove_of(&self.parts.staging, key);
+        self.remove_partials(key);
+    }
+
+    pub(super) fn remove_partials(&mut self, key: PullKey) {
+        self.jobs.retain(|job| !job.is_copy_of(key));
         let pulled = self.assemblies.remove(&key).map(|assembly| assembly.partial);
         if let Some(partial) = self.partials.remove(&key).or(pulled) {
             partial.remove(&self.parts.staging);

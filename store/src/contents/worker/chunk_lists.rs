@@ -63,6 +63,17 @@ impl ChunkLists {
         readers.map(|reader| reader.chunker.offset() + reader.chunker.rest())
     }
 
+    /// Whether a file of this node is being read for an offer, and may equal a content with this size and these first
+    /// chunks. A script that runs on all nodes causes that.
+    pub(super) fn is_listing_offer_like(&self, size: u64, chunks: &[Chunk]) -> bool {
+        self.readers.iter().any(|(source, ChunkReader { chunker, .. })| {
+            matches!(source, Source::Offer(_))
+                && chunker.rest() > 0
+                && chunker.offset() + chunker.rest() == size
+                && chunker.chunks().first().is_none_or(|first| Some(first) == chunks.first())
+        })
+    }
+
     /// The file of an offer with this content. The catalog has it only once it is committed.
     pub(super) fn offered(&self, content: ContentId) -> Option<ContentFile> {
         self.readers.values().find_map(|reader| match &reader.file {

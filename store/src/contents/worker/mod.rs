@@ -416,7 +416,7 @@ impl ContentWorker {
         ];
         let with_events = with_events.into_iter().filter(|_| !self.has_event_backlog());
         with_events
-            .chain([self.machine.deadline(), self.send_deadline()])
+            .chain([self.machine.deadline(), self.send_deadline(), self.remnants.deadline()])
             .flatten()
             .fold(self.upkeep.due, Duration::min)
     }

@@ -8,11 +8,14 @@ use super::ContentWorker;
 use super::assembly::Assembly;
 use super::jobs::{FinishSource, Finishing};
 use super::search::{ChunkLookup, ChunkSearch, Prefill};
+use crate::content_id::ContentId;
 use crate::contents::PIECE_BYTES_U64;
 use crate::contents::chunks::{Chunk, PAGE_CHUNKS_MAX};
 use crate::contents::live_file::slice_of;
 use crate::contents::machine::{Done, Input, PullFailure, PullKey};
-use crate::contents::staging::Partial;
+use crate::contents::remnants::{RESUME_WAIT, SUCCESSOR_WAIT};
+use crate::contents::staging::{Partial, fits, staged_name};
+use crate::folder::free_bytes;
 
 /// A search waits for the list of a content that is at most so many times larger: that may be its former version.
 const BASIS_FACTOR_MAX: u64 = 4;
@@ -20,10 +23,12 @@ const BASIS_FACTOR_MAX: u64 = 4;
 const CLONED_BYTES_MIN: u64 = 256 * 1024;
 
 impl ContentWorker {
-    /// Creates the partial file of a pull, or takes over a remnant.
+    /// Creates the partial file of a pull. Only its list tells which remnant fits; without room for both, the size must.
     pub(super) fn begin(&mut self, pull: PullKey, size: u64) -> Option<Done> {
         let mut search = ChunkSearch::default();
-        let remnant = self.remnants.take(size);
+        let is_tight = self.remnants.deadline().is_some()
+            && !fits(size, free_bytes(&self.parts.staging).unwrap_or(u64::MAX));
+        let remnant = if is_tight { self.remnants.take(size) } else { None };
         search.prefill = if remnant.is_some() { Prefill::Remnant } else { Prefill::Nothing };
         let partial = match remnant {
             Some(name) => Partial::take(&self.parts.staging, pull, &name, size),
@@ -48,14 +53,51 @@ impl ContentWorker {
     }
 
     pub(super) fn suspend(&mut self, pull: PullKey) {
-        if self.assemblies.get(&pull).is_some_and(|assembly| !assembly.is_empty())
-            && let Some(assembly) = self.assemblies.remove(&pull)
-        {
-            let now = self.now();
-            self.remnants.keep(&self.parts.staging, assembly.partial.name(), Some(pull), now);
-        } else {
+        if !self.leave_remnant(pull, self.now() + RESUME_WAIT) {
             self.abandon(pull);
         }
+    }
+
+    pub(super) fn supersede(&mut self, pull: PullKey) {
+        let expires = self.now() + SUCCESSOR_WAIT;
+        self.remnants.shorten(pull, expires);
+        if !self.leave_remnant(pull, expires) {
+            self.remove_partials(pull);
+        }
+    }
+
+    pub(super) fn supersede_staged(&mut self, content: ContentId) {
+        let (staging, expires) = (&self.parts.staging, self.now() + SUCCESSOR_WAIT);
+        if let Some(name) = staged_name(content).filter(|name| staging.stat(name).is_ok()) {
+            self.remnants.keep(staging, &name, None, expires);
+        }
+    }
+
+    /// Ends a pull, and keeps what has arrived. False if that is nothing.
+    fn leave_remnant(&mut self, pull: PullKey, expires: Duration) -> bool {
+        let mut begun = self.assemblies.extract_if(pull..=pull, |_, assembly| !assembly.is_empty());
+        let mut whole = self.finishing.extract_if(.., |finishing| finishing.key == pull);
+        let partial =
+            begun.next().map(|(_, it)| it.partial).or_else(|| whole.next().map(|it| it.partial));
+        let Some(partial) = partial else { return false };
+        self.remnants.keep(&self.parts.staging, partial.name(), Some(pull), expires);
+        true
+    }
+
+    /// Replaces the empty file of a pull with a remnant that has some of its chunks.
+    fn resume(
+        &mut self,
+        pull: PullKey,
+        assembly: &mut Assembly,
+        buffer: &mut [u8],
+    ) -> Result<(), PullFailure> {
+        let (staging, size) = (&self.parts.staging, assembly.partial.size());
+        if let Some(remnant) = self.remnants.take_with(staging, size, &assembly.chunks, buffer) {
+            assembly.partial.remove(staging);
+            assembly.partial = Partial::resume(staging, pull, &remnant, size)?;
+            assembly.search.prefill = Prefill::Remnant;
+        }
+        Ok(())
     }
 
     /// Does a step for the pulls that have work, for about two pieces in all. Usually the shortest comes first.
@@ -93,19 +135,20 @@ impl ContentWorker {
         search.next_chunk < chunks.len()
             && search.paused_until.is_none_or(|end| end <= now)
             && (search.next_chunk > 0 || !self.awaits_donor(pull, assembly))
+            && !self.lists.is_listing_offer_like(assembly.partial.size(), chunks)
     }
 
     /// Whether a content that probably has the chunks of a pull will be in the index soon: its former version, or a
-    /// copy that the same peer is sending.
+    /// similar one that the same peer is sending.
     fn awaits_donor(&self, pull: PullKey, assembly: &Assembly) -> bool {
-        let (size, first) = (assembly.partial.size(), assembly.chunks.first());
+        let size = assembly.partial.size();
         let begun = self.assemblies.iter().filter(|(_, other)| other.search.next_chunk > 0);
         let begun = begun.map(|(key, other)| (*key, &other.partial, &other.chunks));
         let whole = self.finishing.iter().map(|other| (other.key, &other.partial, &other.chunks));
         let mut listed = self.lists.basis_sizes().chain(self.parts.chunks.unwritten_sizes());
         listed.any(|other| other / BASIS_FACTOR_MAX <= size)
             || begun.chain(whole).any(|(key, partial, chunks)| {
-                (partial.size(), chunks.first()) == (size, first)
+                are_similar((partial.size(), chunks), (size, &assembly.chunks))
                     && matches!((key, pull), (PullKey::Offer { origin, .. }, PullKey::Offer { origin: own, .. }) if origin == own)
             })
     }
@@ -158,6 +201,9 @@ impl ContentWorker {
         assembly: &mut Assembly,
         buffer: &mut [u8],
     ) -> Result<Done, PullFailure> {
+        if assembly.search.next_chunk == 0 && assembly.is_empty() {
+            self.resume(pull, assembly, buffer)?;
+        }
         if assembly.search.places.is_empty() {
             let page =
                 assembly.chunks.iter().skip(assembly.search.next_chunk).take(PAGE_CHUNKS_MAX);
@@ -227,4 +273,12 @@ impl ContentWorker {
         }
         assembly.write(chunk.offset, bytes, None).map(|()| Some(true))
     }
+}
+
+/// Whether two contents, given by size and first chunks, probably have most chunks in common. Their heads may differ.
+fn are_similar((size, chunks): (u64, &[Chunk]), (other_size, others): (u64, &[Chunk])) -> bool {
+    let is_near = size.max(other_size) / 2 <= size.min(other_size);
+    (size, chunks.first()) == (other_size, others.first())
+        || is_near
+            && chunks.get(2).is_some_and(|third| others.iter().take(4).any(|it| it.id == third.id))
 }

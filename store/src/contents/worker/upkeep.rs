@@ -39,12 +39,14 @@ impl ContentWorker {
 
     /// Does a round if it is due.
     pub(super) fn keep_up(&mut self, now: Duration) {
+        self.remnants.expire(&self.parts.staging, now);
         if now < self.upkeep.due {
             return;
         }
         self.upkeep.due = now + UPKEEP_EVERY;
-        let has_room = fits(0, free_bytes(&self.parts.staging).unwrap_or(u64::MAX));
-        self.remnants.expire(&self.parts.staging, if has_room { now } else { Duration::MAX });
+        if !fits(0, free_bytes(&self.parts.staging).unwrap_or(u64::MAX)) {
+            self.remnants.expire(&self.parts.staging, Duration::MAX);
+        }
         // An open file keeps its blocks when it is deleted.
         self.served.clear();
         let doubtful = std::mem::take(&mut self.upkeep.doubtful);

@@ -171,7 +171,7 @@ impl Node {
                     Done::Stored { pull, content, size }
                 });
             }
-            Action::Abandon(pull) | Action::Suspend(pull) => {
+            Action::Abandon(pull) | Action::Suspend(pull) | Action::Supersede(pull) => {
                 node.partials.remove(&pull);
                 node.finishing.retain(|done| !matches!(done, Done::Stored { pull: p, .. } | Done::PullFailed { pull: p, .. } if *p == pull));
             }
@@ -208,7 +208,9 @@ impl Node {
                 staged.1 = Durability::Synced;
                 return Some(Done::Synced(content));
             }
-            Action::Remove(content) | Action::Retire(content) => {
+            Action::Remove(content)
+            | Action::Retire(content)
+            | Action::SupersedeStaged(content) => {
                 node.staging.remove(&content);
             }
             other => panic!("{other:?}"),
@@ -387,6 +389,7 @@ impl Net {
             | Action::Search { .. }
             | Action::Write { .. }
             | Action::Suspend(_)
+            | Action::Supersede(_)
             | Action::Finish { .. }
             | Action::Abandon(_) => return node.act_on_partial(action, of),
             Action::Local { .. }
@@ -394,6 +397,7 @@ impl Net {
             | Action::PassSmall { .. }
             | Action::SyncStaged(_)
             | Action::Retire(_)
+            | Action::SupersedeStaged(_)
             | Action::Remove(_) => return node.act_on_staging(action),
             Action::Verify(_) | Action::Index(_) => {}
             Action::Notify(event) => {

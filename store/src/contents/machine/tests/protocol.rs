@@ -5,8 +5,8 @@ use std::time::Duration;
 use pickbox_raft::core::ids::Index;
 
 use super::net::{Dice, Live, Net, SMALL, content, large, node, path};
-use crate::contents::machine::{Done, Durability, Input};
-use crate::contents::message::OfferRefusal;
+use crate::contents::machine::{Done, Durability, Input, Transit};
+use crate::contents::message::{Message, OfferRefusal};
 use crate::contents::{
     ContentCommand, ContentEvent, EndedOffer, FETCHES_MAX, FetchFailure, FetchForm,
     OFFERS_ACTIVE_MAX, PIECE_BYTES_U64, Quorum, Ticket,
@@ -113,6 +113,45 @@ fn a_silent_peer_is_replaced_by_an_own_copy() {
         net.pass(Duration::from_millis(500));
     }
     assert_eq!(net.held(1, 1).unwrap().1, vec![node(1), node(2)]);
+}
+
+/// The third node answers, but its link is busy: it neither finishes a pull nor tells how far it is.
+#[test]
+fn a_slow_peer_holds_up_no_offer() {
+    let mut net = Net::connected(3);
+    let count = u64::try_from(5 * OFFERS_ACTIVE_MAX).unwrap();
+    (1..=count).for_each(|ticket| net.offer(1, ticket, large(ticket, 1)));
+    let mut ended = 0;
+    for _ in 0..16 {
+        while net.deliver(node(1), node(2), false)
+            || net.deliver(node(2), node(1), false)
+            || net.work(node(1))
+            || net.work(node(2))
+        {}
+        while net.held(1, ended + 1).is_some() {
+            ended += 1;
+            net.command(1, settled(ended));
+        }
+        let (message, transit) = (Message::Bad(content(0)), Transit::default());
+        net.input(node(1), Input::Message { from: node(3), message, payload_bytes: 0, transit });
+        net.pass(Duration::from_millis(500));
+    }
+    assert_eq!(ended, count);
+}
+
+#[test]
+fn an_offer_is_declined_once_no_file_has_its_content() {
+    let mut net = Net::connected(2);
+    net.offer(1, 1, large(7, 9));
+    while net.work(node(1)) {}
+    while net.deliver(node(1), node(2), false) {}
+    net.command(2, fetch(7, large(7, 9).size));
+    net.command(2, ContentCommand::Release(content(7)));
+    net.settle();
+    assert_eq!(net.piece_bytes, 0);
+    // This one was not committed, so it comes again.
+    net.run(10 * SECOND);
+    assert!(net.held(1, 1).is_some());
 }
 
 #[test]

@@ -194,3 +194,24 @@ fn lists_are_collected_when_their_contents_are_gone_and_not_before() {
     let index = &mut cluster.nodes.get_mut(&2).unwrap().worker.parts.chunks;
     assert_eq!(contents.map(|content| index.has(content)), [true, true, false, true]);
 }
+
+#[test]
+fn a_new_file_that_both_nodes_offer_is_not_sent() {
+    let (mut cluster, data) = (Cluster::new(2), noise(1, 24 * MIB));
+    cluster.write_and_offer(1, "f", &data);
+    cluster.write_and_offer(2, "f", &data);
+    cluster.run_until(|it| it.held(1).is_some() && it.held(2).is_some());
+    assert!(cluster.net().bytes < MIB, "{}", cluster.net().bytes);
+}
+
+#[test]
+fn new_files_that_differ_in_their_heads_share_the_rest() {
+    let (mut cluster, data) = (Cluster::new(2), noise(1, 8 * MIB));
+    let files = ["a", "bb", "ccc"].map(|head| (head, [head.as_bytes(), &data].concat()));
+    for (name, bytes) in &files {
+        cluster.write_and_offer(1, name, bytes);
+    }
+    cluster.settle();
+    files.iter().for_each(|(_, bytes)| cluster.assert_staged(2, bytes));
+    assert!(cluster.net().bytes < 9 * MIB, "{}", cluster.net().bytes);
+}

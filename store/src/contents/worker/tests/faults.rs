@@ -4,11 +4,14 @@ use std::fs;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use pickbox_raft::core::ids::Index;
+
 use super::rig::{Cluster, MIB};
 use crate::content_id::ContentId;
 use crate::contents::chunks::tests::{cut, noise};
 use crate::contents::chunks::{CHUNK_BYTES_MAX, Chunk};
 use crate::contents::message::{Message, decode};
+use crate::contents::remnants::SUCCESSOR_WAIT;
 use crate::contents::{ContentCommand, ContentEvent, FetchForm, envelope};
 
 /// Whether a frame has a piece or a page.
@@ -207,6 +210,44 @@ fn a_fetch_goes_on_where_the_offer_of_a_dead_node_stopped() {
     cluster.assert_staged(2, &data);
     assert!(cluster.nodes[&3].worker.counts.sent < 13 << 20);
     assert_eq!(cluster.staging_names(2).len(), 1);
+}
+
+#[test]
+fn a_file_that_grows_on_its_way_keeps_what_has_arrived() {
+    let (mut cluster, mut data) = (Cluster::new(2), noise(1, 24 * MIB));
+    // The last time, all of it has arrived.
+    for arrived in [8, 16, 24] {
+        let ticket = cluster.write_and_offer(1, "f", &data);
+        cluster.run_until(|cluster| cluster.nodes[&2].worker.counts.received >= arrived << 20);
+        data.extend(b"a line");
+        cluster.write(1, "f", &data);
+        cluster.command(1, ContentCommand::End { ticket, after: Index::ZERO });
+        cluster.settle();
+    }
+    cluster.share(1, "f", &data);
+    assert!(cluster.nodes[&2].worker.counts.received < 26 << 20);
+    cluster.pass(SUCCESSOR_WAIT);
+    assert!(cluster.staging_names(2).len() <= 1, "{:?}", cluster.staging_names(2));
+}
+
+#[test]
+fn a_remnant_waits_for_its_own_content_but_not_long_for_a_deleted_file() {
+    let (mut cluster, data) = (Cluster::new(2), noise(1, 24 * MIB));
+    cluster.write_and_offer(1, "f", &data);
+    cluster.run_until(|cluster| cluster.nodes[&2].worker.counts.received > 12 << 20);
+    cluster.kill(1);
+    cluster.start(1);
+    cluster.share(1, "of the same size", &noise(2, 24 * MIB));
+    assert!(cluster.share(1, "f", &data) < 13 * MIB);
+
+    let before = cluster.nodes[&2].worker.counts.received;
+    let ticket = cluster.write_and_offer(1, "g", &noise(3, 24 * MIB));
+    cluster.run_until(|cluster| cluster.nodes[&2].worker.counts.received > before + (4 << 20));
+    cluster.command(1, ContentCommand::End { ticket, after: Index::ZERO });
+    cluster.settle();
+    assert_eq!(cluster.staging_names(2).len(), 1);
+    cluster.pass(SUCCESSOR_WAIT);
+    assert!(cluster.staging_names(2).is_empty());
 }
 
 /// After a power cut, a partial file may have any bytes.

@@ -11,6 +11,7 @@ use super::rig::{Cluster, bytes, name, node};
 use crate::content_id::ContentId;
 use crate::contents::history::{HistoryObject, HistorySize, HistoryStore, Stored};
 use crate::contents::machine::PullKey;
+use crate::contents::remnants::SUCCESSOR_WAIT;
 use crate::contents::staging::{Integrity, Partial, recover, staged_name};
 use crate::contents::{
     ContentCommand, ContentEvent, FetchFailure, OfferedFile, PIECE_BYTES, Ticket,
@@ -71,6 +72,7 @@ fn a_file_written_to_on_its_way_is_reported_and_leaves_nothing() {
     cluster.write(1, "big", &bytes(2, 20 * PIECE_BYTES));
     cluster.settle();
     assert_eq!(cluster.nodes[&1].seen, [ContentEvent::Changed(Ticket(1))]);
+    cluster.pass(SUCCESSOR_WAIT);
     for id in 1..=3 {
         assert!(cluster.staging_names(id).is_empty(), "on {id}");
     }
