@@ -1,8 +1,9 @@
 //! Large files between real daemons: what travels, how it is shown, and rot on a real disk.
 
-use std::fs::{self, File};
+use std::fs::{self, File, FileTimes};
 use std::os::unix::fs::FileExt;
 use std::process::Command;
+use std::time::UNIX_EPOCH;
 
 use pickbox_store::scrub::ScrubReport;
 use pickbox_tests::cluster::{Cluster, SmallDisk, tool_program};
@@ -60,6 +61,26 @@ fn known_contents_are_not_sent_again() {
             "{text}"
         );
     }
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_restore_sends_no_large_version() {
+    let cluster = Cluster::start(3);
+    let paths: Vec<_> = (0..70).map(|number| (number, format!("d/{number}"))).collect();
+    fs::create_dir(cluster.path(0, "d")).unwrap();
+    for (number, path) in &paths {
+        cluster.write(0, path, noise(*number, 100_000));
+    }
+    cluster.await_converged();
+    fs::remove_dir_all(cluster.path(0, "d")).unwrap();
+    let before = sent_mib(&cluster);
+    let (code, text) = pickbox(&cluster, 1, &["restore", "d"]);
+    assert_eq!(code, 0, "{text}");
+    for (number, path) in &paths {
+        cluster.await_content(path, noise(*number, 100_000));
+    }
+    assert!(sent_mib(&cluster) - before < 2);
 }
 
 #[test]
@@ -169,6 +190,15 @@ fn rot_on_the_device_is_repaired_and_does_not_spread() {
     for (path, _) in &files {
         disk.rot(&cluster.path(2, path));
     }
+    // The damaged node sets the new time, and must not take that for a write.
+    for (path, _) in &files {
+        let times = FileTimes::new().set_accessed(UNIX_EPOCH).set_modified(UNIX_EPOCH);
+        File::open(cluster.path(0, path)).unwrap().set_times(times).unwrap();
+        cluster.await_that("the time is set", |it| {
+            it.path(2, path).metadata().unwrap().modified().unwrap() == UNIX_EPOCH
+        });
+    }
+    assert!(cluster.ask(2, "FLUSH").unwrap().starts_with("OK"));
     let (code, text) = pickbox(&cluster, 2, &["scrub"]);
     assert!(code == 0 && text.contains("repaired: large") && text.contains("2 repaired"), "{text}");
     for (path, data) in &files {

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use pickbox_admin::node::VersionReport;
+use pickbox_store::content_id::INLINE_BYTES_MAX;
 use pickbox_store::engine::{VERSIONS_AHEAD_MAX, VERSIONS_BACK_MAX};
 use pickbox_store::files::{Index, Source, Step};
 use pickbox_store::name::RelPath;
@@ -16,9 +17,17 @@ const BESIDE_PATH_BYTES: usize = 384;
 /// Most large files of one change. This is below the limit, since a node also counts small files with large
 /// attributes.
 const AHEAD_MAX: usize = VERSIONS_AHEAD_MAX - 16;
+
 /// Splits a plan into changes. Each has directories first, then small files with their contents, and some
 /// larger ones whose contents go ahead of it.
 pub(super) fn changes(plan: &Plan) -> Vec<Vec<Step>> {
+    // A content in a change is sent although all nodes have it. That is worth it only to get by with one change.
+    let fewest = split(plan, u64::MAX);
+    if fewest.len() > 1 { split(plan, INLINE_BYTES_MAX) } else { fewest }
+}
+
+/// The same, where only contents up to `inline_max` bytes go into a change.
+fn split(plan: &Plan, inline_max: u64) -> Vec<Vec<Step>> {
     let is_directory = |(_, line): &(&RelPath, &VersionReport)| selection::is_directory(line);
     let (mut directories, mut files): (VecDeque<_>, VecDeque<_>) =
         plan.back.iter().partition(is_directory);
@@ -26,7 +35,7 @@ pub(super) fn changes(plan: &Plan) -> Vec<Vec<Step>> {
     let mut changes = Vec::new();
     while !directories.is_empty() || !files.is_empty() {
         let (mut steps, mut bytes) = (Vec::new(), 0);
-        fill(&mut steps, &mut directories, &mut bytes);
+        fill(&mut steps, &mut directories, &mut bytes, u64::MAX);
         let made = steps.len();
         // Taking files from both ends needs the fewest changes.
         while directories.is_empty()
@@ -38,7 +47,7 @@ pub(super) fn changes(plan: &Plan) -> Vec<Vec<Step>> {
         }
         let ahead = steps.len() - made;
         if directories.is_empty() {
-            fill(&mut steps, &mut files, &mut bytes);
+            fill(&mut steps, &mut files, &mut bytes, inline_max);
         }
         // The node puts the contents of the first files into the entry.
         if let Some(files) = steps.get_mut(made..) {
@@ -54,9 +63,11 @@ fn fill(
     steps: &mut Vec<Step>,
     waiting: &mut VecDeque<(&RelPath, &VersionReport)>,
     bytes: &mut usize,
+    size_max: u64,
 ) {
     while steps.len() < VERSIONS_BACK_MAX
         && let Some((path, line)) = waiting.front()
+        && line.size.unwrap_or(0) <= size_max
     {
         let size = line.size.and_then(|size| usize::try_from(size).ok()).unwrap_or(0);
         *bytes += frame_bytes(path, line) + size;
@@ -119,6 +130,8 @@ mod tests {
         assert_eq!(count(vec![1000; 700]), 1);
         assert_eq!(count([vec![1 << 40; 32], vec![10_000; 90]].concat()), 1);
         assert_eq!(count(vec![1 << 40; 33]), 2);
+        assert_eq!(count(vec![40_000; 50]), 1);
+        assert_eq!(count(vec![40_000; 3 * AHEAD_MAX]), 3, "none of them in a change");
         assert_eq!(count(vec![0; 2001]), 2);
         assert_eq!(count(vec![20_000; 800]), 10);
     }

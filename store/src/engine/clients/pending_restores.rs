@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use pickbox_raft::core::ids::Index as LogIndex;
 
+use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::OFFERS_ACTIVE_MAX;
 use crate::engine::clients::pending_transactions::FileContent;
+use crate::engine::outbound::transfers::large_content;
 use crate::engine::ports::{Answer, Request};
 use crate::files::Transaction;
 use crate::name::RelPath;
@@ -38,6 +40,8 @@ pub(in crate::engine) struct PendingRestore {
     pub(super) next: usize,
     /// Bytes that still fit into the entry.
     pub(super) room: u64,
+    /// The largest version that goes into the entry.
+    inline_max: u64,
     pub(super) filling: usize,
     pub(super) drafts: (Sender<FilledDraft>, Receiver<FilledDraft>),
     pub(super) lost: Vec<(RelPath, LogIndex)>,
@@ -79,7 +83,14 @@ impl PendingRestore {
         paths: BTreeSet<RelPath>,
         room: u64,
     ) -> Self {
+        // Other nodes take a large version from their own disks. Only too many of those go into the entry.
+        let is_large = |content: &&RestoredContent| {
+            matches!(content, RestoredContent::Version(_, _, new) if large_content(&new.body).is_some())
+                || matches!(content, RestoredContent::Here(FileContent::Large(..)))
+        };
+        let may_offer_all = contents.iter().filter(is_large).count() <= VERSIONS_AHEAD_MAX;
         Self {
+            inline_max: if may_offer_all { INLINE_BYTES_MAX } else { room },
             request,
             asked,
             contents,
@@ -91,6 +102,11 @@ impl PendingRestore {
             lost: Vec::new(),
             why: String::new(),
         }
+    }
+
+    /// The size up to which the next version goes into the entry.
+    pub(super) fn room_for_one(&self) -> u64 {
+        self.room.min(self.inline_max)
     }
 
     /// The content at this position is complete.

@@ -160,7 +160,7 @@ impl Engine {
             restore.set(position, FileContent::Here(new));
             return Ok(());
         };
-        if size <= restore.room
+        if size <= restore.room_for_one()
             && let Some(data) = self.whole_piece(content, size)?
         {
             let new = Incoming { inline: Some(data), ..new.clone() };
@@ -200,7 +200,7 @@ impl Engine {
             other => return Err(other),
         };
         let refused = |why| Answer::File(FileAnswer::Not(why));
-        let content = match self.take_draft(draft, restore.room).map_err(refused)? {
+        let content = match self.take_draft(draft, restore.room_for_one()).map_err(refused)? {
             DraftContent::Bytes(data) => {
                 restore.room -= u64::try_from(data.len()).unwrap_or(0).min(restore.room);
                 FileContent::Here(Incoming { inline: Some(data), ..new.clone() })
