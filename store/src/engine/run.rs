@@ -131,6 +131,7 @@ impl Engine {
             // Only a full disk is waited for. Other errors of the disk end the node.
             return self.flush_journal();
         }
+        self.end_adoption_policy();
         self.raise_at_start()?;
         self.answer_applied_reads()?;
         self.ask_for_reads();

@@ -153,7 +153,12 @@ pub(in crate::engine) fn check(
     };
     match standing {
         Standing::First if owner.former || mark == RootMark::Former => {
-            adoption::note(index, Claim::Former, ExistingFilesPolicy::Merge, wall_time(folder))?;
+            // A node that is admitted anew by itself keeps its edits, whatever flag it first joined with.
+            let rule = match options.existing_files {
+                ExistingFilesPolicy::Discard if !owner.former => ExistingFilesPolicy::Discard,
+                _ => ExistingFilesPolicy::Merge,
+            };
+            adoption::note(index, Claim::Former, rule, wall_time(folder))?;
         }
         Standing::First => {
             adoption::note(index, Claim::ExistingFiles, options.existing_files, wall_time(folder))?;

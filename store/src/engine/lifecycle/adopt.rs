@@ -2,8 +2,8 @@
 //! anew.
 //!
 //! An existing file that equals the agreed version is adopted in place, without a proposal or a transfer; only its mode
-//! and time may change. In a *former* folder, a file that equals an old version was placed by the log, so it is no
-//! edit: the agreed version replaces it, and its bytes go to the history. All other files are edits: they are proposed
+//! and time may change. In a *former* folder, a file that equals an old version, or one that was renamed since, was
+//! placed by the log. It is no edit: the agreed version replaces it, and its bytes go to the history. All other files are edits: they are proposed
 //! as new files, or as conflict copies if their name is taken. Missing files do not count as deleted.
 //!
 //! A large file that may be a known version is read on this node before it is offered to others.
@@ -21,7 +21,7 @@ use crate::record::{Body, FileId, VersionVector};
 impl Engine {
     /// Whether all existing files of the folder have been compared with the log.
     pub(in crate::engine) fn has_adopted(&self) -> bool {
-        let reading = self.lifecycle.adoption.as_ref().is_some_and(Adoption::is_reading_any);
+        let reading = self.lifecycle.adoption.is_some() && !self.lifecycle.reading.is_empty();
         // Files outside the folder return only when placing continues.
         let is_looked_at =
             self.has_scanned() && self.sightings.looks.values().all(|look| look.is_away);
@@ -55,11 +55,16 @@ impl Engine {
             let whole = record.body != Body::Directory && view.body != Body::Directory;
             if whole && self.adopts_former() {
                 let versions = self.versions_known(row, Some(there))?;
-                let version = versions.into_iter().find(|known| known.body == view.body);
-                return Ok(version.map(|known| Base { id: there, view, version: known.version }));
+                let known = versions.into_iter().find(|known| known.body == view.body);
+                let is_renamed = known.is_none() && self.was_renamed(&view)?;
+                let version =
+                    known.map(|known| known.version).or(is_renamed.then(VersionVector::default));
+                return Ok(version.map(|version| Base { id: there, view, version }));
             }
         }
-        if self.adopts_former() && self.was_at_path(row, &view.body)? {
+        if self.adopts_former()
+            && (self.was_at_path(row, &view.body)? || self.was_renamed(&view)?)
+        {
             let version = VersionVector::default();
             return Ok(Some(Base { id: deleted_id(id), view, version }));
         }
@@ -72,21 +77,13 @@ impl Engine {
         if !self.is_old(seen) {
             return Ok(false);
         }
-        let size_of = |body: &Body| match body {
-            Body::File { size, .. } => Some(*size),
-            Body::Directory | Body::Symlink { .. } => None,
-        };
-        let place = Place { parent: self.file_of(row.parent)?, name: row.name.clone() };
-        let there = self.unclaimed_at(&place)?;
-        if let Some(there) = there
-            && let Some(record) = self.index.record(there)?
-            && size_of(&record.body) == Some(seen.stat.size)
-        {
+        if self.adopts_former() {
             return Ok(true);
         }
-        let known =
-            if self.adopts_former() { self.versions_known(row, there)? } else { Vec::new() };
-        Ok(known.iter().any(|known| size_of(&known.body) == Some(seen.stat.size)))
+        let place = Place { parent: self.file_of(row.parent)?, name: row.name.clone() };
+        let Some(there) = self.unclaimed_at(&place)? else { return Ok(false) };
+        let body = self.index.record(there)?.map(|record| record.body);
+        Ok(matches!(body, Some(Body::File { size, .. }) if size == seen.stat.size))
     }
 
     /// Reads a large file by an offer to no other node.
@@ -96,22 +93,19 @@ impl Engine {
         row: &Placed,
     ) -> Result<(), Fatal> {
         let alone = Quorum { sets: vec![vec![self.me]] };
-        if let Some(ticket) = self.offer_to(id, row, Vec::new(), alone)?
-            && let Some(adoption) = &mut self.lifecycle.adoption
-        {
-            adoption.begin_reading(ticket);
-        }
+        let ticket = self.offer_to(id, row, Vec::new(), alone)?;
+        self.lifecycle.reading.extend(ticket);
         Ok(())
     }
 
     /// Whether a file is read on this node only, not offered.
     pub(in crate::engine) fn is_hashed_locally(&self, ticket: Ticket) -> bool {
-        self.lifecycle.adoption.as_ref().is_some_and(|adoption| adoption.is_reading(ticket))
+        self.lifecycle.reading.contains(&ticket)
     }
 
     /// The reading of a file ended or failed. False if the file was not being read.
     pub(in crate::engine) fn end_reading(&mut self, ticket: Ticket) -> bool {
-        self.lifecycle.adoption.as_mut().is_some_and(|adoption| adoption.end_reading(ticket))
+        self.lifecycle.reading.remove(&ticket)
     }
 
     /// The file that the log has at a place, if no row stands for it yet.

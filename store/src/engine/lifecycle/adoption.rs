@@ -1,13 +1,11 @@
 //! The adoption of existing files: its record in the index, and its progress in this run.
 
-use std::collections::HashSet;
-
 use pickbox_raft::core::ids::Index as LogIndex;
 use serde::{Deserialize, Serialize};
 
-use crate::contents::Ticket;
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
+use crate::folder::Stat;
 use crate::index::Index;
 use crate::placed::{LocalId, Seen};
 use crate::record::FileId;
@@ -53,8 +51,6 @@ struct AdoptionNote {
 #[derive(Debug)]
 pub(in crate::engine) struct Adoption {
     note: AdoptionNote,
-    /// Files that are read on this node only.
-    reading: HashSet<Ticket>,
 }
 
 /// Stores that the existing files are to be adopted; durable with the next checkpoint.
@@ -70,9 +66,7 @@ pub(in crate::engine) fn note(
 /// Stores the decision about an adoption that waits for one.
 pub(in crate::engine) fn decide(index: &Index, rule: ExistingFilesPolicy) -> Result<(), Fatal> {
     match under_way(index)? {
-        Some(Adoption { note, .. })
-            if note.rule == ExistingFilesPolicy::Ask && note.rule != rule =>
-        {
+        Some(Adoption { note }) if note.rule == ExistingFilesPolicy::Ask && note.rule != rule => {
             write_note(index, AdoptionNote { rule, ..note })
         }
         _ => Ok(()),
@@ -88,7 +82,7 @@ fn write_note(index: &Index, note: AdoptionNote) -> Result<(), Fatal> {
 pub(super) fn under_way(index: &Index) -> Result<Option<Adoption>, Fatal> {
     let bytes = meta_of(index, ADOPTING_ROW)?;
     let note = bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok());
-    Ok(note.map(|note| Adoption { note, reading: HashSet::new() }))
+    Ok(note.map(|note| Adoption { note }))
 }
 
 impl Adoption {
@@ -111,22 +105,10 @@ impl Adoption {
         seen.stat.ctime < self.note.since
     }
 
-    pub(super) fn begin_reading(&mut self, ticket: Ticket) {
-        self.reading.insert(ticket);
-    }
-
-    pub(super) fn is_reading(&self, ticket: Ticket) -> bool {
-        self.reading.contains(&ticket)
-    }
-
-    /// Whether any file is still being read.
-    pub(super) fn is_reading_any(&self) -> bool {
-        !self.reading.is_empty()
-    }
-
-    /// The reading of a file ended. False if the file was not being read.
-    pub(super) fn end_reading(&mut self, ticket: Ticket) -> bool {
-        self.reading.remove(&ticket)
+    /// Whether a file was there before the adoption, which may have set its mode and time since.
+    pub(super) fn was_there(&self, stat: &Stat) -> bool {
+        let born = if stat.btime == Time::default() { stat.ctime } else { stat.btime };
+        born < self.note.since
     }
 }
 

@@ -27,15 +27,18 @@ impl Engine {
             && !(self.has_adopted() && self.lifecycle.unknown_files.is_empty())
     }
 
-    /// Ends the adoption if no decision is needed.
-    pub(in crate::engine) fn adoption_tick(&mut self) {
-        if self.existing_files_policy() == ExistingFilesPolicy::Ask
-            && !self.awaits_adoption_decision()
-        {
-            log::info!("event=folder_adopted differing=0");
-            if let Some(adoption) = &mut self.lifecycle.adoption {
-                adoption.decide(ExistingFilesPolicy::Merge);
+    /// Ends asking and discarding once nothing is left for them. Old files that turn up later were moved in by a user.
+    /// This must not happen between the reading of the last file and its comparison.
+    pub(in crate::engine) fn end_adoption_policy(&mut self) {
+        match self.existing_files_policy() {
+            ExistingFilesPolicy::Ask if !self.awaits_adoption_decision() => {
+                log::info!("event=folder_adopted differing=0");
             }
+            ExistingFilesPolicy::Discard if self.has_adopted() => {}
+            _ => return,
+        }
+        if let Some(adoption) = &mut self.lifecycle.adoption {
+            adoption.decide(ExistingFilesPolicy::Merge);
         }
     }
 
@@ -59,7 +62,6 @@ impl Engine {
                 self.lifecycle.unknown_files.insert(id);
                 Ok(true)
             }
-            ExistingFilesPolicy::Discard if self.has_adopted() => Ok(false),
             ExistingFilesPolicy::Discard => self.discard(id, row),
         }
     }

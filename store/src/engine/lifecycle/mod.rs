@@ -22,10 +22,11 @@ pub(super) mod options;
 pub(super) mod power_cut;
 mod racy;
 mod racy_files;
+mod renamed;
 mod startup;
 mod tick;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use self::adoption::Adoption;
 use self::catchup::StateTransfer;
@@ -33,6 +34,7 @@ use self::checkpoint_state::{CheckpointState, Unsynced};
 use self::journal_file::JournalFile;
 use self::power_cut::PowerCut;
 use self::racy_files::RacyFiles;
+use crate::contents::Ticket;
 use crate::placed::LocalId;
 use crate::record::FileId;
 use crate::time::Time;
@@ -55,6 +57,8 @@ pub(super) struct Lifecycle {
     pub(super) phase: StartPhase,
     /// The adoption of existing files, while it is in progress.
     pub(super) adoption: Option<Adoption>,
+    /// Offers to no other node: their files are only read.
+    reading: HashSet<Ticket>,
     /// Existing files that the cluster does not have, until an operator decides about them.
     pub(super) unknown_files: BTreeSet<LocalId>,
     /// Files that a power cut may have damaged.

@@ -50,6 +50,10 @@ impl Engine {
             seen.body = None;
         }
         self.set_row(id, Some(&row))?;
+        if row.base.is_some() {
+            // It is nearly always as it was. For an offer, all other nodes would make a copy of it.
+            return self.hash_locally(id, &row);
+        }
         self.settle(id)
     }
 }

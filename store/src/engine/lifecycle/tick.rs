@@ -6,7 +6,6 @@ use crate::engine::state::Engine;
 
 impl Engine {
     pub(in crate::engine) fn lifecycle_tick(&mut self) -> Result<(), Fatal> {
-        self.adoption_tick();
         self.senders_tick();
         self.receiver_tick()?;
         self.checkpoint_tick()

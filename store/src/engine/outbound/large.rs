@@ -94,7 +94,15 @@ impl Engine {
             return self.settle(id);
         }
         let Part { content, size, holders } = large;
-        let body = Some(Body::File { size, content });
+        let body = Body::File { size, content };
+        if self.is_hashed_locally(ticket)
+            && row.base.as_ref().is_some_and(|base| base.view.body != body)
+        {
+            // An edit after all. It goes the usual way, which begins with the check for writers.
+            self.drop_offer(ticket);
+            return self.settle(id);
+        }
+        let body = Some(body);
         row.seen = Some(self.seen(stat, body, row.seen.as_ref()));
         self.set_row(id, Some(&row))?;
         if self.end_reading(ticket) {

@@ -2,6 +2,7 @@
 
 use super::fleet::{Fleet, Way, rel, share};
 use crate::engine::ExistingFilesPolicy;
+use crate::folder::Folder;
 
 /// Three nodes; node 3 has just been let in, over a folder of its own: one file as the cluster has
 /// it, one that differs, one that is only there, one of each large.
@@ -34,6 +35,52 @@ fn fleet(rule: ExistingFilesPolicy) -> Fleet {
     fleet.start(2);
     fleet.settle();
     fleet
+}
+
+#[test]
+fn the_file_that_is_read_last_is_discarded_too() {
+    let mut fleet = Fleet::new(2);
+    fleet.kill(1);
+    fleet.hosts[0].write("large", &"c".repeat(40_000));
+    fleet.look(0);
+    fleet.settle();
+    for directory in [fleet.hosts[1].path(""), fleet.hosts[1].state()] {
+        std::fs::remove_dir_all(&directory).unwrap();
+        std::fs::create_dir(directory).unwrap();
+    }
+    fleet.hosts[1].write("large", &"b".repeat(40_000));
+    (fleet.hosts[1].existing_files, fleet.has_slow_offers) = (ExistingFilesPolicy::Discard, true);
+    fleet.start(1);
+    fleet.settle();
+    fleet.finish_offers(1);
+    fleet.converge();
+    assert_eq!(fleet.hosts[0].tree().len(), 1, "no conflict copy");
+    assert!(fleet.hosts[1].state().join("discarded/large").exists());
+}
+
+/// `cp -a` of another node's folder copies its mark, so it counts as a former folder.
+#[test]
+fn the_flag_discards_from_a_former_folder_too_but_not_at_a_readmission() {
+    for is_readmitted in [false, true] {
+        let mut fleet = Fleet::new(3);
+        share(&mut fleet, 0, "shared", "text");
+        fleet.kill(2);
+        fleet.hosts[2].write("local", "only here");
+        fleet.hosts[2].existing_files = ExistingFilesPolicy::Discard;
+        if is_readmitted {
+            fleet.readmit(2, Way::Log);
+        } else {
+            let mark = fleet.hosts[0].engine().disk.folder.root().mark().unwrap();
+            Folder::open(&fleet.hosts[2].path("")).unwrap().root().set_mark(&mark).unwrap();
+            std::fs::remove_dir_all(fleet.hosts[2].state()).unwrap();
+            std::fs::create_dir(fleet.hosts[2].state()).unwrap();
+            fleet.start(2);
+        }
+        fleet.converge();
+        fleet.assert_same();
+        assert_eq!(fleet.hosts[0].path("local").exists(), is_readmitted);
+        assert_eq!(fleet.hosts[2].state().join("discarded/local").exists(), !is_readmitted);
+    }
 }
 
 /// Trap T19, fault 73: without a word nothing is changed here, nothing proposed, and STATUS says

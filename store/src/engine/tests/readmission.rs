@@ -198,6 +198,45 @@ fn what_was_deleted_meanwhile_goes_unless_it_was_edited() {
     }
 }
 
+/// What the cluster renamed meanwhile does not come back under its old name. Copies that a user made stay.
+#[test]
+fn what_was_renamed_meanwhile_goes_and_copies_stay() {
+    for way in WAYS {
+        let mut fleet = Fleet::new(3);
+        fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+        let rename = |fleet: &mut Fleet, from: &str, to: &str| {
+            fs::rename(fleet.hosts[0].path(from), fleet.hosts[0].path(to)).unwrap();
+            fleet.look(0);
+            fleet.settle_others(1);
+        };
+        for path in ["secret", "log", "d/f", "d/edited", "new", "never"] {
+            share(&mut fleet, 0, path, path);
+        }
+        share(&mut fleet, 0, "big", &"large ".repeat(20_000));
+        rename(&mut fleet, "new", "moved-before");
+        fleet.converge();
+        fleet.kill(1);
+        for (from, to) in [("secret", "hidden"), ("log", "log.1"), ("big", "big.1"), ("d", "e")] {
+            rename(&mut fleet, from, to);
+        }
+        fleet.hosts[0].write("log", "the next one");
+        fleet.hosts[0].write("e/edited", "newer");
+        fleet.look(0);
+        fleet.settle_others(1);
+        let (original, copy) = (fleet.hosts[1].path("moved-before"), fleet.hosts[1].path("copy"));
+        fs::copy(&original, &copy).unwrap();
+        let mtime = original.metadata().unwrap().modified().unwrap();
+        fs::File::open(copy).unwrap().set_modified(mtime).unwrap();
+        fs::rename(fleet.hosts[1].path("never"), fleet.hosts[1].path("mine")).unwrap();
+        fleet.readmit(1, way);
+        finish(&mut fleet);
+        let names: Vec<_> = fleet.hosts[2].tree().into_keys().collect();
+        let wanted = "big.1 copy d e e/edited e/f hidden log log.1 mine moved-before never";
+        assert_eq!(names.join(" "), wanted, "{way:?}");
+        assert_eq!(fleet.hosts[1].read("log"), "the next one");
+    }
+}
+
 /// What is made after the node came back is an edit, also if it equals something that was deleted.
 #[test]
 fn what_is_restored_by_hand_afterwards_stays() {

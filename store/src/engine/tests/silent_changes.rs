@@ -4,6 +4,7 @@ use std::fs::File;
 use std::time::{Duration, SystemTime};
 
 use super::fleet::{Fleet, rel, share};
+use crate::contents::ContentCommand;
 use crate::engine::ports::WatchRequest;
 use crate::placed::LocalId;
 
@@ -61,6 +62,23 @@ fn only_what_changed_at_the_end_of_the_former_run_is_read_again() {
     fleet.settle();
     fleet.walk(0);
     assert_eq!(fleet.asked(0), []);
+}
+
+#[test]
+fn a_large_file_that_is_read_again_at_the_start_is_offered_to_nobody() {
+    let mut fleet = Fleet::new(2);
+    share(&mut fleet, 0, "large", &"a".repeat(40_000));
+    fleet.stop(0);
+    fleet.told.clear();
+    fleet.start(0);
+    while fleet.deliver(0) {}
+    fleet.walk(0);
+    fleet.settle();
+    let peers = fleet.told.iter().filter_map(|(_, told)| match told {
+        ContentCommand::Offer(offer) => Some(offer.peers.len()),
+        _ => None,
+    });
+    assert_eq!(peers.collect::<Vec<_>>(), [0]);
 }
 
 /// Source: fault 41. Times that lie hide no edit: the change time, which nobody can set, tells.
