@@ -83,6 +83,7 @@ fn rate(word: &str) -> Result<Option<NonZeroU64>, String> {
         word.split_at(word.find(|char| !matches!(char, '0'..='9' | '.')).unwrap_or(word.len()));
     let unit = unit.trim_start().trim_end_matches("/s");
     let unit_bytes: u64 = match unit.to_ascii_lowercase().as_str() {
+        "" if word.is_empty() => return Err("a rate is missing".to_owned()),
         "" => return Err(format!("'{word}' has no unit")),
         "k" | "ki" | "kib" => 1 << 10,
         "m" | "mi" | "mib" => 1 << 20,

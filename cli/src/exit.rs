@@ -142,6 +142,9 @@ impl fmt::Display for CliError {
             Self::Refused { code, text } if code == "starting" => {
                 write!(f, "The node does not take part yet: {text}.")
             }
+            Self::Refused { code, text } if code == "timed-out" => {
+                write!(f, "The time is over: {} ({code}).", in_words_of_the_tool(text))
+            }
             Self::Refused { code, text } => {
                 write!(f, "The node refused: {} ({code}).", in_words_of_the_tool(text))
             }
