@@ -71,6 +71,8 @@ fn a_restore_sends_no_large_version() {
     fs::create_dir(cluster.path(0, "d")).unwrap();
     for (number, path) in &paths {
         cluster.write(0, path, noise(*number, 100_000));
+        // The node where a file is deleted has no history of it.
+        cluster.write(0, &format!("copy{number}"), noise(*number, 100_000));
     }
     cluster.await_converged();
     fs::remove_dir_all(cluster.path(0, "d")).unwrap();

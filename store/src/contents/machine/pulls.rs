@@ -190,9 +190,10 @@ impl Machine {
     }
 
     /// The log named a content, and no file has it any more: its offers would only take the link from others. An offer
-    /// that is not committed yet comes again.
+    /// of a live file comes again if it is not committed yet. A refusal would end a client's write, which has no path.
     pub(super) fn decline_offers(&mut self, content: ContentId) {
-        for key in self.pulls.keys_where(|pull| pull.sealed == Some(content)) {
+        for key in self.pulls.keys_where(|pull| pull.sealed == Some(content) && pull.path.is_some())
+        {
             if let PullKey::Offer { origin, id } = key {
                 self.supersede(key);
                 self.send(origin, Message::Failed { id, reason: OfferRefusal::Busy });

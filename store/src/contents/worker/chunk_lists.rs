@@ -70,7 +70,7 @@ impl ChunkLists {
             matches!(source, Source::Offer(_))
                 && chunker.rest() > 0
                 && chunker.offset() + chunker.rest() == size
-                && chunker.chunks().first().is_none_or(|first| Some(first) == chunks.first())
+                && chunker.chunks().first().is_some_and(|first| Some(first) == chunks.first())
         })
     }
 

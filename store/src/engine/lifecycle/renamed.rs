@@ -1,58 +1,61 @@
 //! Recognises files of a former folder that the cluster has renamed since.
 //!
-//! The log keeps no former names. But a rename keeps content and modification time, and leaves nothing at the old name.
-//! So a file with both, whose twin in the log has moved and is not in this folder, is that twin under its old name.
+//! The log keeps no former names. But a rename keeps content and modification time. So a file with both is its *twin* in
+//! the log under an old name, if the twin has moved and this folder shows no sign of that move. In doubt the file is an
+//! edit. If the guess is wrong, a user's rename is undone; the content stays in the folder.
 
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::history_rows::HistoryFilter;
-use crate::name::{DEPTH_MAX, RelPath};
+use crate::folder::Stat;
+use crate::name::DEPTH_MAX;
 use crate::reconcile::View;
 use crate::record::{Body, FileId};
 
-/// Files and old versions with the same content that are looked at.
+/// Files with the same content that are looked at.
 const TWINS_MAX: usize = 64;
 
 impl Engine {
-    /// Whether the log has this file at another path, or had it in another directory.
+    /// Whether the log has this file at another path, by a rename that this folder has missed.
     pub(super) fn was_renamed(&mut self, view: &View) -> Result<bool, Fatal> {
-        let Body::File { content, size } = view.body else { return Ok(false) };
-        let (mtime, mut paths) = (view.attributes.mtime, Vec::new());
+        let Body::File { content, .. } = view.body else { return Ok(false) };
+        let mtime = view.attributes.mtime;
         for id in self.index.holders_of_content(content, TWINS_MAX)? {
-            let record = self.index.record(id)?;
-            if record.is_some_and(|record| record.attributes.mtime == mtime)
-                && self.has_moved(id)?
-            {
-                paths.extend(self.index.path_of(id)?);
+            let Some(twin) = self.index.record(id)?.filter(|it| it.attributes.mtime == mtime)
+            else {
+                continue;
+            };
+            // The twin itself, or an edit of it, makes this file a copy. An older one is about to be rotated away.
+            if self.existing_at_path_of(id)?.is_some_and(|there| there.mtime >= mtime) {
+                continue;
             }
-        }
-        // Under another name, an old version may be a backup that a user made before an edit.
-        let is_namesake =
-            |path: &RelPath| path.split().is_some_and(|(_, name)| name == view.place.name);
-        let old = self.index.newest_history(&HistoryFilter::Content(content), TWINS_MAX)?;
-        let old = old.into_iter().filter(|row| row.attributes.mtime == mtime);
-        paths.extend(old.map(|row| row.path).filter(is_namesake));
-        // If the twin was here too, this is a copy.
-        let Some(adoption) = &self.lifecycle.adoption else { return Ok(false) };
-        let was_here = |path: &RelPath| {
-            let Some((parent, name)) = path.split() else { return false };
-            let stat = self.disk.folder.dir(&parent).and_then(|dir| dir.stat(&name));
-            stat.is_ok_and(|stat| {
-                (stat.size, stat.mtime) == (size, mtime) && adoption.was_there(&stat)
-            })
-        };
-        Ok(paths.iter().any(|path| !was_here(path)))
-    }
-
-    /// Whether a file of the log, or a directory above it, got its name later than it was made.
-    fn has_moved(&mut self, mut id: FileId) -> Result<bool, Fatal> {
-        for _ in 0..DEPTH_MAX {
-            let Some(record) = self.index.record(id)? else { break };
-            if record.named > id.index {
+            if twin.named > id.index
+                || twin.name == view.place.name && self.has_missed_move_above(twin.parent)?
+            {
                 return Ok(true);
             }
-            id = record.parent;
         }
         Ok(false)
+    }
+
+    /// Whether this directory of the log, or one above it, has moved to a path that the folder did not have.
+    fn has_missed_move_above(&mut self, mut id: FileId) -> Result<bool, Fatal> {
+        for _ in 0..DEPTH_MAX {
+            let Some(directory) = self.index.record(id)? else { break };
+            if directory.named > id.index && self.existing_at_path_of(id)?.is_none() {
+                return Ok(true);
+            }
+            id = directory.parent;
+        }
+        Ok(false)
+    }
+
+    /// What the folder had at the path of a file of the log before the adoption.
+    fn existing_at_path_of(&mut self, id: FileId) -> Result<Option<Stat>, Fatal> {
+        let Some((parent, name)) = self.index.path_of(id)?.and_then(|path| path.split()) else {
+            return Ok(None);
+        };
+        let stat = self.disk.folder.dir(&parent).and_then(|dir| dir.stat(&name)).ok();
+        let adoption = self.lifecycle.adoption.as_ref();
+        Ok(stat.filter(|stat| adoption.is_some_and(|adoption| adoption.was_there(stat))))
     }
 }

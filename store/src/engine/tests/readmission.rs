@@ -198,42 +198,71 @@ fn what_was_deleted_meanwhile_goes_unless_it_was_edited() {
     }
 }
 
-/// What the cluster renamed meanwhile does not come back under its old name. Copies that a user made stay.
+fn rename_on_first(fleet: &mut Fleet, from: &str, to: &str) {
+    fs::rename(fleet.hosts[0].path(from), fleet.hosts[0].path(to)).unwrap();
+    fleet.look(0);
+    fleet.settle_others(1);
+}
+
+fn names(fleet: &Fleet) -> String {
+    fleet.hosts[2].tree().into_keys().collect::<Vec<_>>().join(" ")
+}
+
 #[test]
-fn what_was_renamed_meanwhile_goes_and_copies_stay() {
+fn what_the_cluster_renamed_meanwhile_does_not_come_back() {
     for way in WAYS {
         let mut fleet = Fleet::new(3);
         fs::create_dir(fleet.hosts[0].path("d")).unwrap();
-        let rename = |fleet: &mut Fleet, from: &str, to: &str| {
-            fs::rename(fleet.hosts[0].path(from), fleet.hosts[0].path(to)).unwrap();
-            fleet.look(0);
-            fleet.settle_others(1);
-        };
-        for path in ["secret", "log", "d/f", "d/edited", "new", "never"] {
+        for path in ["secret", "log", "d/f"] {
             share(&mut fleet, 0, path, path);
         }
         share(&mut fleet, 0, "big", &"large ".repeat(20_000));
-        rename(&mut fleet, "new", "moved-before");
-        fleet.converge();
         fleet.kill(1);
         for (from, to) in [("secret", "hidden"), ("log", "log.1"), ("big", "big.1"), ("d", "e")] {
-            rename(&mut fleet, from, to);
+            rename_on_first(&mut fleet, from, to);
         }
         fleet.hosts[0].write("log", "the next one");
-        fleet.hosts[0].write("e/edited", "newer");
         fleet.look(0);
         fleet.settle_others(1);
-        let (original, copy) = (fleet.hosts[1].path("moved-before"), fleet.hosts[1].path("copy"));
-        fs::copy(&original, &copy).unwrap();
-        let mtime = original.metadata().unwrap().modified().unwrap();
-        fs::File::open(copy).unwrap().set_modified(mtime).unwrap();
-        fs::rename(fleet.hosts[1].path("never"), fleet.hosts[1].path("mine")).unwrap();
         fleet.readmit(1, way);
         finish(&mut fleet);
-        let names: Vec<_> = fleet.hosts[2].tree().into_keys().collect();
-        let wanted = "big.1 copy d e e/edited e/f hidden log log.1 mine moved-before never";
-        assert_eq!(names.join(" "), wanted, "{way:?}");
+        assert_eq!(names(&fleet), "big.1 d e e/f hidden log log.1", "{way:?}");
         assert_eq!(fleet.hosts[1].read("log"), "the next one");
+    }
+}
+
+/// Files and directories that were renamed long ago, and a deleted file, have the same contents and times.
+#[test]
+fn what_a_user_copied_or_renamed_meanwhile_stays() {
+    let mut fleet = Fleet::new(3);
+    for directory in ["old", "other"] {
+        fs::create_dir(fleet.hosts[0].path(directory)).unwrap();
+    }
+    for path in ["a", "b", "old/f", "gone"] {
+        share(&mut fleet, 0, path, path);
+    }
+    for (from, to) in [("a", "kept"), ("b", "edited"), ("old", "d")] {
+        rename_on_first(&mut fleet, from, to);
+    }
+    fleet.converge();
+    fleet.kill(1);
+    let host = &fleet.hosts[1];
+    for (from, to) in [("kept", "kept.bak"), ("edited", "edited.bak"), ("gone", "other/gone")] {
+        fs::copy(host.path(from), host.path(to)).unwrap();
+        let mtime = host.path(from).metadata().unwrap().modified().unwrap();
+        fs::File::open(host.path(to)).unwrap().set_modified(mtime).unwrap();
+    }
+    host.write("edited", "after its backup");
+    fs::rename(host.path("d/f"), host.path("other/f")).unwrap();
+    for host in &fleet.hosts[..2] {
+        fs::remove_file(host.path("gone")).unwrap();
+    }
+    fleet.look(0);
+    fleet.settle_others(1);
+    fleet.readmit(1, Way::Log);
+    finish(&mut fleet);
+    for path in ["kept.bak", "edited.bak", "other/gone", "other/f"] {
+        assert!(fleet.hosts[2].path(path).exists(), "{path}: {}", names(&fleet));
     }
 }
 

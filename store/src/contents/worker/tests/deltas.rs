@@ -212,6 +212,8 @@ fn new_files_that_differ_in_their_heads_share_the_rest() {
         cluster.write_and_offer(1, name, bytes);
     }
     cluster.settle();
-    files.iter().for_each(|(_, bytes)| cluster.assert_staged(2, bytes));
+    for (_, bytes) in &files {
+        cluster.assert_staged(2, bytes);
+    }
     assert!(cluster.net().bytes < 9 * MIB, "{}", cluster.net().bytes);
 }
