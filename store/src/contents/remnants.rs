@@ -121,6 +121,13 @@ impl Remnants {
         }
     }
 
+    /// The same for all of this size.
+    pub(super) fn shorten_sized(&mut self, size: u64, expires: Duration) {
+        for remnant in self.0.iter_mut().filter(|remnant| remnant.size == size) {
+            remnant.expires = remnant.expires.min(expires);
+        }
+    }
+
     pub(super) fn has(&self, name: &Name) -> bool {
         self.0.iter().any(|remnant| remnant.name == *name)
     }

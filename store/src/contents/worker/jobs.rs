@@ -8,6 +8,7 @@ use crate::contents::chunks::Chunk;
 use crate::contents::live_file::{ReadError, read_exact, slice_of};
 use crate::contents::machine::{Done, Durability, Input, PullFailure, PullKey};
 use crate::contents::message::Source;
+use crate::contents::remnants::SUCCESSOR_WAIT;
 use crate::contents::staging::{Partial, failure, remove_staged};
 
 /// A long read.
@@ -180,6 +181,10 @@ impl ContentWorker {
         }
         let size = partial.size();
         let content = partial.publish(staging)?;
+        if self.assemblies.is_empty() {
+            // Most likely they were for copies of this content, which need no transfer now.
+            self.remnants.shorten_sized(size, self.now() + SUCCESSOR_WAIT);
+        }
         if chunks.last().is_some_and(|last| last.end() == size) {
             self.add_to_index(content, chunks);
         } else if origin == FinishSource::ThisNode && expect.is_some() {

@@ -262,8 +262,10 @@ fn a_remnant_is_verified_and_goes_if_nothing_needs_it() {
     )
     .unwrap();
     fs::write(staging.join("t.1.1.2"), vec![0; 9 * MIB]).unwrap();
+    fs::write(staging.join("t.1.1.3"), vec![0; 8 * MIB]).unwrap();
     cluster.start(2);
     assert!(cluster.share(1, "f", &data) < 3 * MIB);
+    cluster.pass(SUCCESSOR_WAIT);
     assert_eq!(cluster.staging_names(2).len(), 1);
     cluster.pass(Duration::from_mins(10));
     assert!(cluster.staging_names(2).is_empty());
