@@ -135,6 +135,7 @@ impl Engine {
         if old_seen.stat.kind == Kind::Directory {
             return self.put_for_directory(local, new, (&dir, &staged), record);
         }
+        let written = self.was_written(local, &row, &dir);
         if let Err(error) = self.disk.staging.exchange(&staged.name, &dir, &row.name) {
             return self.not_exposed(&staged, error, row.parent, &row.name);
         }
@@ -150,7 +151,7 @@ impl Engine {
             view: View { place: was.unwrap_or(old_base.view.place), ..old_base.view },
             ..old_base
         };
-        self.retire(&displaced, &out, Some(base))?;
+        self.retire(&displaced, &out, Some(base), written)?;
         Ok(())
     }
 

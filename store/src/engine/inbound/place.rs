@@ -353,6 +353,7 @@ impl Engine {
         }
         // The name says which file it was, in case this process ends before it is put into history.
         let out = displaced_name(&row);
+        let written = self.was_written(local, &row, &dir);
         if let Err(error) = dir.rename_no_replace(&row.name, &self.disk.staging, &out) {
             return self.examine_and_wait(error, row.parent, &row.name);
         }
@@ -364,7 +365,7 @@ impl Engine {
         let body = seen.body.clone().filter(|_| seen.stat.same_content_hint(&stat));
         let seen = Seen { body: None, ..seen };
         let seen = self.seen(stat, body, Some(&seen));
-        self.retire(&out, &seen, row.base)?;
+        self.retire(&out, &seen, row.base, written)?;
         Ok(())
     }
 

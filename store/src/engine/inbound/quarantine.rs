@@ -15,6 +15,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::{
     Writers, evicted, former_name, is_closed_with, verifies, writers,
 };
+use crate::engine::scrub::displaced_rot::Written;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Kind, Stat};
 use crate::name::{NAME_BYTES_MAX, Name};
@@ -35,6 +36,7 @@ impl Engine {
         name: &Name,
         seen: &Seen,
         base: Option<Base>,
+        written: Written,
     ) -> Result<(), Fatal> {
         match (seen.stat.kind, &seen.body) {
             (Kind::Symlink, Some(_)) => {
@@ -50,6 +52,7 @@ impl Engine {
             {
                 return Ok(());
             }
+            _ if written == Written::No && self.keep_rotten(name, seen) => return Ok(()),
             // If the disk refuses it as history, it waits in quarantine.
             _ => {}
         }

@@ -12,6 +12,7 @@ use crate::contents::staging::hash_file;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::{content_of_whole, whole_name};
+use crate::engine::scrub::displaced_rot::Written;
 use crate::engine::state::Engine;
 use crate::folder::{FolderError, Kind, Stat, UNFINISHED_FILE};
 use crate::name::Name;
@@ -100,10 +101,10 @@ impl Engine {
         let is_known = body.as_ref().map_or(Ok(false), |body| self.is_content_known(body))?;
         if expected || base.is_none() && (is_ours || is_known) {
             let seen = self.seen(stat, body, None);
-            return self.retire(name, &seen, None);
+            return self.retire(name, &seen, None, Written::Maybe);
         }
         let seen = self.seen(stat, None, None);
-        self.retire(name, &seen, base)
+        self.retire(name, &seen, base, Written::Maybe)
     }
 
     /// Removes a staged file. A large one may be the copy of this node that the log counts, so it is kept as a received

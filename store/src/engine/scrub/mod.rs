@@ -4,6 +4,7 @@
 //! [`order`] has the scrubs that an admin orders, and the engine's part of `fsck`.
 
 mod checks;
+pub(super) mod displaced_rot;
 mod doubts;
 mod order;
 mod repair;

@@ -14,7 +14,7 @@ use crate::placed::{LocalId, Placed};
 use crate::record::Body;
 
 /// After this time, the event of any write that shares a file's change time has come.
-const EVENTS_SETTLED_SECS: i64 = 60;
+pub(super) const EVENTS_SETTLED_SECS: i64 = 60;
 
 /// The row of the engine's table with the rotten files that wait.
 const ROTTEN_ROW: &str = "rotten";

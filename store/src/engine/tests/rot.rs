@@ -140,3 +140,47 @@ fn a_chmod_does_not_spread_rot_that_no_scrub_has_found() {
         }
     }
 }
+
+#[test]
+fn rot_does_not_beat_a_deletion_or_an_edit_elsewhere() {
+    for is_deleted in [true, false] {
+        let mut fleet = Fleet::new(2);
+        share(&mut fleet, 0, "f", "sound");
+        fleet.converge();
+        // So that the two times of the file differ, with any clock.
+        let file = fs::File::open(fleet.hosts[0].path("f")).unwrap();
+        file.set_modified(std::time::UNIX_EPOCH).unwrap();
+        fleet.look(0);
+        fleet.settle();
+        rot(&mut fleet, "round");
+        if is_deleted {
+            fs::remove_file(fleet.hosts[0].path("f")).unwrap();
+        } else {
+            fleet.hosts[0].write("f", "the next version");
+        }
+        fleet.look(0);
+        fleet.settle();
+        fleet.converge();
+        fleet.assert_same();
+        assert_eq!(fleet.hosts[0].tree().len(), usize::from(!is_deleted));
+        assert!(fleet.hosts[1].engine().disk.history.has(ContentId::of(b"round")));
+    }
+}
+
+#[test]
+fn an_unseen_edit_that_keeps_size_and_time_beats_a_deletion() {
+    let mut fleet = Fleet::new(2);
+    share(&mut fleet, 0, "f", "first");
+    let path = fleet.hosts[1].path("f");
+    let before = path.metadata().unwrap();
+    let ctime = |metadata: &fs::Metadata| (metadata.ctime(), metadata.ctime_nsec());
+    while ctime(&path.metadata().unwrap()) == ctime(&before) {
+        fleet.hosts[1].write("f", "other");
+    }
+    fs::File::open(&path).unwrap().set_modified(before.modified().unwrap()).unwrap();
+    fs::remove_file(fleet.hosts[0].path("f")).unwrap();
+    fleet.look(0);
+    fleet.settle();
+    fleet.converge();
+    assert_eq!(fleet.hosts[0].read("f"), "other");
+}

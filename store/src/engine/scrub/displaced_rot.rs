@@ -1,0 +1,56 @@
+//! Rot in a small file that shows only when a change of another node takes the file out of the folder.
+//!
+//! Other bytes in a displaced file usually are an edit that raced with the change. If nothing can have written them,
+//! they must not bring a deleted file back, or make a conflict copy.
+
+use super::repair::EVENTS_SETTLED_SECS;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::engine::outbound::wall_clock::wall_time;
+use crate::engine::state::Engine;
+use crate::folder::{Dir, Kind};
+use crate::lease::Lease;
+use crate::name::Name;
+use crate::placed::{LocalId, Placed, Seen};
+use crate::record::Body;
+
+/// Whether a program may have written a file since its content was known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum Written {
+    No,
+    Maybe,
+}
+
+impl Engine {
+    /// Call this right before the file of a row leaves the folder: the rename changes its ctime.
+    pub(in crate::engine) fn was_written(&self, id: LocalId, row: &Placed, dir: &Dir) -> Written {
+        let Some(seen @ Seen { stat, .. }) = &row.seen else { return Written::Maybe };
+        // A write sets both times. If they were equal before, one within the same tick leaves no trace (trap T18).
+        let would_show = stat.mtime != stat.ctime
+            || wall_time(&self.disk.folder).secs.saturating_sub(stat.ctime.secs)
+                > EVENTS_SETTLED_SECS;
+        let is_untouched = stat.kind == Kind::File
+            && stat.size <= INLINE_BYTES_MAX
+            && would_show
+            && self.has_scanned()
+            && !self.lifecycle.racy.has(id, seen)
+            && dir.stat(&row.name).is_ok_and(|now| now.same_to_ctime(stat));
+        if is_untouched { Written::No } else { Written::Maybe }
+    }
+
+    /// Moves a displaced file that was not written to the history, under the hash of the bytes that it has. False if it
+    /// has the expected ones, or a program got to it after all.
+    pub(in crate::engine) fn keep_rotten(&mut self, name: &Name, seen: &Seen) -> bool {
+        let Some(Body::File { content, .. }) = seen.body else { return false };
+        let staging = &self.disk.staging;
+        let closed = staging.open_read(name).ok().filter(|file| file.lease() == Lease::Idle);
+        let read =
+            closed.and_then(|file| staging.read_small_from(name, &file, INLINE_BYTES_MAX).ok());
+        let Some((stat, Some(bytes))) = read else { return false };
+        let found = ContentId::of(&bytes);
+        if found == content || !stat.same_content_hint(&seen.stat) {
+            return false;
+        }
+        log::error!("event=rotten_old_version expected={content} found={found}");
+        self.keep_in_history(name, found)
+    }
+}
