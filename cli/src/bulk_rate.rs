@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn a_mistake_is_named() {
         for (text, cause) in [
-            ("", "no unit"),
+            ("", "a rate is missing"),
             ("500", "no unit"),
             ("2Mb", "bits or bytes"),
             ("fast", "no rate"),
