@@ -5,7 +5,6 @@
 use std::sync::Arc;
 
 use foldhash::HashMap;
-use redb::ReadableTable;
 
 use super::tree::Ancestry;
 use crate::index::IndexError;
@@ -24,16 +23,16 @@ pub(crate) struct DirectoryCache {
 }
 
 impl DirectoryCache {
-    /// This directory with all directories above it.
+    /// This directory with all directories above it. `walk` finds them in the tables.
     pub(crate) fn above(
         &mut self,
-        records: &impl ReadableTable<u128, &'static [u8]>,
         directory: FileId,
+        walk: impl FnOnce() -> Result<Ancestry, IndexError>,
     ) -> Result<Arc<Ancestry>, IndexError> {
         if let Some(ancestry) = self.ancestries.get(&directory) {
             return Ok(Arc::clone(ancestry));
         }
-        let ancestry = Arc::new(Ancestry::of(records, directory)?);
+        let ancestry = Arc::new(walk()?);
         self.make_room(ancestry.depth());
         self.ancestries.insert(directory, Arc::clone(&ancestry));
         Ok(ancestry)

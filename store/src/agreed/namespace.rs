@@ -125,7 +125,7 @@ impl<'a, 't> Namespace<'a, 't> {
 
     /// A directory with all directories above it.
     pub(super) fn above(&mut self, directory: FileId) -> Result<Arc<Ancestry>, IndexError> {
-        self.directories.above(&self.tables.records, directory)
+        self.directories.above(directory, || Ancestry::of(&self.tables.records, directory))
     }
 
     /// Whether a directory belongs to a git repository, where no conflict copies may be made. At the first level that
