@@ -15,6 +15,13 @@ pub(super) enum Writers {
     Unknown,
 }
 
+/// Whether a program may have written a file since its content was known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum Written {
+    No,
+    Maybe,
+}
+
 pub(super) fn writers(dir: &Dir, name: &Name) -> Writers {
     match dir.open_read(name).map(|file| file.lease()) {
         Ok(Lease::Busy) => Writers::Some,

@@ -11,7 +11,7 @@
 mod applied;
 mod attributes;
 mod content_search;
-mod displaced;
+pub(super) mod displaced;
 mod expose;
 mod incoming;
 mod landed_rows;

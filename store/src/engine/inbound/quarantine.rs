@@ -13,9 +13,8 @@ use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::{
-    Writers, evicted, former_name, is_closed_with, verifies, writers,
+    Writers, Written, evicted, former_name, is_closed_with, verifies, writers,
 };
-use crate::engine::scrub::displaced_rot::Written;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Kind, Stat};
 use crate::name::{NAME_BYTES_MAX, Name};

@@ -3,8 +3,9 @@
 //! Other bytes in a displaced file usually are an edit that raced with the change. If nothing can have written them,
 //! they must not bring a deleted file back, or make a conflict copy.
 
-use super::repair::EVENTS_SETTLED_SECS;
+use super::EVENTS_SETTLED_SECS;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::engine::inbound::displaced::Written;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, Kind};
@@ -12,13 +13,6 @@ use crate::lease::Lease;
 use crate::name::Name;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::record::Body;
-
-/// Whether a program may have written a file since its content was known.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::engine) enum Written {
-    No,
-    Maybe,
-}
 
 impl Engine {
     /// Call this right before the file of a row leaves the folder: the rename changes its ctime.

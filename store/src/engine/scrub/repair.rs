@@ -1,7 +1,7 @@
 //! Replaces a rotten file. Nothing is touched before its content is in staging, so a file of which no node has a sound
 //! copy stays as it is. The rotten bytes go to the history.
 
-use super::ROTTEN_MAX;
+use super::{EVENTS_SETTLED_SECS, ROTTEN_MAX};
 use crate::content_id::ContentId;
 use crate::contents::ContentCommand;
 use crate::engine::fatal::Fatal;
@@ -12,9 +12,6 @@ use crate::locate::LocalFile;
 use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
 use crate::record::Body;
-
-/// After this time, the event of any write that shares a file's change time has come.
-pub(super) const EVENTS_SETTLED_SECS: i64 = 60;
 
 /// The row of the engine's table with the rotten files that wait.
 const ROTTEN_ROW: &str = "rotten";
