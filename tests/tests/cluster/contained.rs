@@ -153,7 +153,7 @@ fn nobody_reads_the_state_directory() {
     cluster.daemon_mut(1).launcher = open.map(str::to_owned).to_vec();
     cluster.restart(1);
     cluster.await_members();
-    // Something for staging, for history, and for quarantine as long as it is held open.
+    // Something for history, and for quarantine as long as it is held open.
     cluster.write(0, "f", "one");
     cluster.write(0, "large", noise(1, 300_000));
     cluster.await_content("large", noise(1, 300_000));
@@ -166,6 +166,10 @@ fn nobody_reads_the_state_directory() {
         cluster.await_content("large", noise(round, 300_000));
     }
     let state = cluster.daemon(1).state.clone();
+    // A new version shows before the old one has left staging.
+    cluster.await_that("staging is at rest", |_| {
+        fs::read_dir(state.join("staging")).unwrap().next().is_none()
+    });
     let (mut kinds, mut files) = (BTreeMap::<String, usize>::new(), 0);
     for path in everything(&state) {
         let meta = path.symlink_metadata().unwrap();
