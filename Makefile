@@ -132,7 +132,7 @@ bench: build ## figures beside the floor of this disk, some minutes; each bench 
 bench-scan: build ## the start over a million files: FILES=1000000 DIRS=100000; needs 5 GB and a quarter of an hour
 	$(BENCH) scan
 
-bench-catch-up: build ## a node joins and comes back, with 1,000, 10,000 and 100,000 files; needs 5 GB and ten minutes
+bench-catch-up: build ## a node joins and comes back, with FILES=100000 and a tenth of them; needs 5 GB and ten minutes
 	$(BENCH) catch-up
 
 bench-growth: build ## the cost of a file while three folders grow: FILES=1000000; needs 16 GB and ten minutes

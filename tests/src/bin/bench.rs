@@ -36,7 +36,10 @@ fn measure(directory: &Path) -> Vec<Row> {
     match env::args().nth(1).as_deref() {
         None => run(directory, Plan::from_environment(), say),
         Some("scan") => scan(directory, ScanPlan::from_environment(), say),
-        Some("catch-up") => catch_up(directory, &[1_000, 10_000, 100_000], say),
+        Some("catch-up") => {
+            let most = env_number("FILES", 100_000);
+            catch_up(directory, &[most / 10, most], say)
+        }
         Some("growth") => growth(directory, env_number("FILES", 1_000_000), say),
         Some("nodes") => many_nodes(directory, env_number("NODES", 20), env_number("OPS", 60)),
         Some("transfers") => transfers(directory, env_number("BIG_MIB", 1024), say),
