@@ -147,6 +147,7 @@ mod tests {
         std::fs::create_dir(home.path().join("history")).unwrap();
         let open = |path: &std::path::Path| Folder::open(path).unwrap().dir(&RelPath::root());
         let history = HistoryStore::open(open(&home.path().join("history")).unwrap()).unwrap();
+        let history = history.unlimited();
         let content = ContentId::of(b"old");
         let displace = || {
             std::fs::write(home.path().join("f"), b"old").unwrap();

@@ -14,6 +14,7 @@ use super::staging::hash_file;
 use crate::content_id::ContentId;
 use crate::folder::{Dir, File, FolderError, Kind, Properties, Space, Stat};
 use crate::name::Name;
+use crate::owner::Ids;
 use crate::time::Time;
 
 /// History may use a tenth of the bytes of the file system, and of its inodes.
@@ -30,7 +31,12 @@ const BLOCK_BYTES: u64 = 4096;
 #[derive(Debug)]
 pub struct HistoryStore {
     dir: Dir,
+    /// The owner of the directory, who gets the objects.
+    owner: Ids,
     usage: Mutex<Usage>,
+    /// The disk that a test pretends to have.
+    #[cfg(test)]
+    space: Option<Space>,
     /// Signals that the history is too large: the listener must call [`HistoryStore::trim`].
     trim_requests: (Sender<()>, Receiver<()>),
 }
@@ -139,7 +145,14 @@ impl HistoryStore {
     pub fn open(dir: Dir) -> Result<Self, FolderError> {
         let usage =
             Mutex::new(Usage { held: HistorySize::default(), limit: HistorySize::ALL, wanted: 0 });
-        let store = Self { dir, usage, trim_requests: bounded(1) };
+        let store = Self {
+            owner: dir.stat_self()?.ids(),
+            dir,
+            usage,
+            #[cfg(test)]
+            space: None,
+            trim_requests: bounded(1),
+        };
         let mut held = HistorySize::default();
         store.each_group(|_, objects| {
             for object in &objects {
@@ -199,9 +212,20 @@ impl HistoryStore {
     /// # Errors
     /// When the entry is gone, or the disk refuses.
     pub fn keep(&self, from: &Dir, name: &Name, content: ContentId) -> Result<Stored, FolderError> {
-        let stat = from.stat(name)?;
+        self.keep_open(from, name, from.open_read(name).ok().as_ref(), content)
+    }
+
+    /// As [`Self::keep`], with the open file if it may be read.
+    pub(crate) fn keep_open(
+        &self,
+        from: &Dir,
+        name: &Name,
+        file: Option<&File>,
+        content: ContentId,
+    ) -> Result<Stored, FolderError> {
+        let stat = file.and_then(|file| file.stat().ok()).map_or_else(|| from.stat(name), Ok)?;
         let size = stat.size;
-        self.take_ownership(from, name, &stat);
+        self.take_ownership((from, name), file, &stat);
         let (dir, object) = self.place(content)?;
         match from.rename_no_replace(name, &dir, &object) {
             Ok(()) => {
@@ -224,19 +248,19 @@ impl HistoryStore {
     /// counts in no user's quota, and stays closed if the directory is copied. A file with a second hard link is left
     /// as it is, since that link is not ours. If the daemon may not change the file, that is no error: the directory is
     /// closed as well.
-    fn take_ownership(&self, from: &Dir, name: &Name, stat: &Stat) {
+    fn take_ownership(&self, (from, name): (&Dir, &Name), file: Option<&File>, stat: &Stat) {
         if stat.kind != Kind::File || stat.nlink > 1 {
             return;
         }
-        let owner = self.dir.stat_self().ok().map(|dir| dir.ids());
+        let owner = Some(self.owner);
         let wanted = Properties { mtime: stat.mtime, owner, ..Properties::OURS };
         if (stat.mode, Some(stat.ids())) == (wanted.mode, owner) {
             return;
         }
         // By name it takes a detour over /proc, but needs no right to read.
-        let set = match from.open_read(name) {
-            Ok(file) => file.set_properties(*stat, wanted),
-            Err(_) => {
+        let set = match file {
+            Some(file) => file.set_properties(*stat, wanted),
+            None => {
                 from.set_properties(name, stat, wanted).map(drop).map_err(|error| error.errno())
             }
         };
@@ -256,7 +280,7 @@ impl HistoryStore {
     #[cfg(test)]
     pub(crate) fn unlimited(self) -> Self {
         self.usage().limit = HistorySize::ALL;
-        self
+        Self { space: Some(Space { total: 0, free: 0, total_files: 0, free_files: 0 }), ..self }
     }
 
     /// The entries of the group for hashes that begin with this byte: objects, or names that are none.
@@ -336,6 +360,8 @@ impl HistoryStore {
             (usage.held, std::mem::take(&mut usage.wanted))
         };
         let space = Space::of(&self.dir)?;
+        #[cfg(test)]
+        let space = self.space.unwrap_or(space);
         // If removing all objects would not suffice for `wanted`, none is removed for it.
         let helps = space.free.saturating_add(held.bytes) >= wanted;
         let limit = share(&space, held, if helps { wanted } else { 0 });

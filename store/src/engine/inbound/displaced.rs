@@ -1,7 +1,7 @@
 //! Files in quarantine: their names there, and whether they are complete and free of writers.
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::folder::Dir;
+use crate::folder::{Dir, File};
 use crate::lease::Lease;
 use crate::name::Name;
 use crate::placed::{LocalId, Placed};
@@ -40,12 +40,16 @@ pub(super) fn verifies(dir: &Dir, name: &Name, content: ContentId, size: u64) ->
     matches!(read, Ok((_, Some(data))) if ContentId::of(&data) == content)
 }
 
-/// Whether a file has no [`writers`] and [`verifies`]. It is opened once for both.
-pub(super) fn is_closed_with(dir: &Dir, name: &Name, content: ContentId, size: u64) -> bool {
+/// Whether an open file has no [`writers`] and [`verifies`].
+pub(super) fn is_closed_with(
+    (dir, name): (&Dir, &Name),
+    file: &File,
+    content: ContentId,
+    size: u64,
+) -> bool {
     let is_large = size > INLINE_BYTES_MAX;
-    let Ok(file) = dir.open_read(name) else { return is_large };
     let is_it = || {
-        let read = dir.read_small_from(name, &file, INLINE_BYTES_MAX);
+        let read = dir.read_small_from(name, file, INLINE_BYTES_MAX);
         matches!(read, Ok((_, Some(data))) if ContentId::of(&data) == content)
     };
     file.lease() == Lease::Idle && (is_large || is_it())

@@ -10,6 +10,7 @@
 
 use crate::agreed::conflict::{CONFLICT_TRIES_MAX, conflict_name};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::contents::history::Stored;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::{
@@ -46,8 +47,7 @@ impl Engine {
                 return Ok(());
             }
             (Kind::File, Some(Body::File { content, size }))
-                if is_closed_with(&self.disk.staging, name, *content, *size)
-                    && self.keep_in_history(name, *content) =>
+                if self.keep_if_closed(name, *content, *size) =>
             {
                 return Ok(());
             }
@@ -61,7 +61,24 @@ impl Engine {
     /// Moves a file from staging to history; false if the disk refuses.
     pub(in crate::engine) fn keep_in_history(&mut self, name: &Name, content: ContentId) -> bool {
         let kept = self.disk.history.keep(&self.disk.staging, name, content);
-        if let Err(error) = &kept
+        self.is_kept(content, &kept)
+    }
+
+    /// The same if it has this content and no writer. It is opened once for all of that.
+    fn keep_if_closed(&mut self, name: &Name, content: ContentId, size: u64) -> bool {
+        let staging = &self.disk.staging;
+        let Ok(file) = staging.open_read(name) else {
+            return size > INLINE_BYTES_MAX && self.keep_in_history(name, content);
+        };
+        if !is_closed_with((staging, name), &file, content, size) {
+            return false;
+        }
+        let kept = self.disk.history.keep_open(staging, name, Some(&file), content);
+        self.is_kept(content, &kept)
+    }
+
+    fn is_kept(&mut self, content: ContentId, kept: &Result<Stored, FolderError>) -> bool {
+        if let Err(error) = kept
             && self.may_log()
         {
             log::warn!("event=history_failed content={content} error=\"{error}\"");

@@ -191,13 +191,12 @@ impl Engine {
         let Some((content, author)) = content_of(touch.before.as_ref()).zip(author) else {
             return Ok(());
         };
-        if content_of(touch.after.as_ref()) == Some(content) {
+        if content_of(touch.after.as_ref()) == Some(content) || self.is_placed(touch.id, content)? {
             return Ok(());
         }
         let staged = whole_name(content);
         let is_here = self.disk.staging.stat(&staged).is_ok();
         if !is_here && !self.contents.transfers.fetching.contains(&content)
-            || self.is_placed(touch.id, content)?
             || !self.index.holders_of_content(content, 1)?.is_empty()
         {
             return Ok(());

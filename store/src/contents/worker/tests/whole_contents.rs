@@ -236,7 +236,7 @@ fn the_same_content_twice_leaves_one_synced_copy() {
 fn history_takes_the_inode_and_drops_the_oldest_first() {
     let cluster = Cluster::new(1);
     let dir = cluster.open(1, "history").dir(&RelPath::root()).unwrap();
-    let history = HistoryStore::open(dir).unwrap();
+    let history = HistoryStore::open(dir).unwrap().unlimited();
     let folder = cluster.open(1, "folder").dir(&RelPath::root()).unwrap();
     let contents: Vec<ContentId> = (0..4_u64)
         .map(|n| {
