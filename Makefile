@@ -135,7 +135,7 @@ bench-scan: build ## the start over a million files: FILES=1000000 DIRS=100000; 
 bench-catch-up: build ## a node joins and comes back, with FILES=100000 and a tenth of them; needs 5 GB and ten minutes
 	$(BENCH) catch-up
 
-bench-growth: build ## the cost of a file while three folders grow: FILES=1000000; needs 16 GB and ten minutes
+bench-growth: build ## the cost of a file while three folders grow: FILES=1000000; needs 20 GB and ten minutes
 	$(BENCH) growth
 
 bench-transfers: build ## edits, copies and rotations of large files: BIG_MIB=1024; needs 18 GB

@@ -3,6 +3,7 @@
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -127,24 +128,26 @@ fn write_new(path: &Path, content: &[u8]) -> io::Result<()> {
     file.set_modified(UNIX_EPOCH)
 }
 
+/// [`place`]s the files with these numbers in directories of a hundred.
+pub(super) fn place_files(root: &Path, numbers: Range<usize>, size: usize) -> io::Result<()> {
+    let (staged, content) = (root.join("staged"), file_content(0, size));
+    for number in numbers {
+        let directory = root.join((number / FILES_PER_DIRECTORY).to_string());
+        if number % FILES_PER_DIRECTORY == 0 {
+            fs::create_dir_all(&directory)?;
+        }
+        place(&staged, &content, &directory.join(number.to_string()))?;
+    }
+    Ok(())
+}
+
 /// The time in which so many threads each [`place`] the files of a burst, as so many receivers do.
 pub(super) fn placing(root: &Path, count: usize, receivers: usize) -> Duration {
-    let place_all = |root: PathBuf| -> io::Result<()> {
-        let (staged, content) = (root.join("staged"), file_content(0, FILE_BYTES));
-        for number in 0..count {
-            let directory = root.join((number / FILES_PER_DIRECTORY).to_string());
-            if number % FILES_PER_DIRECTORY == 0 {
-                fs::create_dir_all(&directory)?;
-            }
-            place(&staged, &content, &directory.join(number.to_string()))?;
-        }
-        Ok(())
-    };
     let begun = clock::now();
     std::thread::scope(|scope| {
         for receiver in 0..receivers {
             let root = root.join(format!("floor-placing{receiver}"));
-            scope.spawn(move || place_all(root).expect("files"));
+            scope.spawn(move || place_files(&root, 0..count, FILE_BYTES).expect("files"));
         }
     });
     begun.elapsed()
