@@ -120,7 +120,7 @@ impl Engine {
         content: ContentId,
     ) -> Result<VersionSource, Fatal> {
         for id in self.index.holders_of_content(content, HOLDERS_MAX)? {
-            if let Some(bytes) = self.inbound.incoming.get(id, content).map(<[u8]>::to_vec) {
+            if let Some(bytes) = self.inbound.incoming.get(id, content) {
                 let written = self.clients.drafts.write(draft, 0, &bytes, self.clock.now_ms);
                 return Ok(match written {
                     Ok(_) => VersionSource::Shared,

@@ -1,14 +1,17 @@
 //! Small contents that came inside log entries or from peers, and are not placed yet.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::engine::inbound::spool::Spool;
 use crate::record::FileId;
 
 /// Most bytes kept in memory.
 const INCOMING_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Small contents in memory until their files are placed, up to a bound; the rest is written to staging.
+/// Small contents in memory until their files are placed, up to a bound. The rest is written to the spool during
+/// a start, and to staging otherwise.
 ///
 /// Contents that staging refuses stay here beyond the bound, and the engine takes no more entries until they are
 /// written: the log is the only other place that has them, and it is about to be cut.
@@ -16,6 +19,7 @@ const INCOMING_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub(in crate::engine) struct Incoming {
     bytes: BTreeMap<FileId, (ContentId, Vec<u8>)>,
     pub(in crate::engine) total: usize,
+    pub(super) spool: Spool,
     /// Contents that went to staging after a power cut, and may turn out not to be needed.
     in_doubt: HashSet<ContentId>,
 }
@@ -41,16 +45,31 @@ impl Incoming {
         if let Some((_, data)) = self.bytes.remove(&id) {
             self.total -= data.len();
         }
+        self.spool.remove(id);
     }
 
-    pub(in crate::engine) fn get(&self, id: FileId, content: ContentId) -> Option<&[u8]> {
+    pub(in crate::engine) fn has(&self, id: FileId, content: ContentId) -> bool {
+        self.in_memory(id, content).is_some() || self.spool.has(id, content)
+    }
+
+    pub(in crate::engine) fn get(&self, id: FileId, content: ContentId) -> Option<Cow<'_, [u8]>> {
+        let spooled = || self.spool.read(id, content).map(Cow::Owned);
+        self.in_memory(id, content).map(Cow::Borrowed).or_else(spooled)
+    }
+
+    fn in_memory(&self, id: FileId, content: ContentId) -> Option<&[u8]> {
         let (found, data) = self.bytes.get(&id)?;
         (*found == content).then_some(data.as_slice())
     }
 
     /// Takes out the bytes of a file if they are this content.
     pub(in crate::engine) fn take(&mut self, id: FileId, content: ContentId) -> Option<Vec<u8>> {
-        self.get(id, content)?;
+        if self.spool.has(id, content) {
+            let data = self.spool.read(id, content);
+            self.spool.remove(id);
+            return data;
+        }
+        self.in_memory(id, content)?;
         let (_, data) = self.bytes.remove(&id)?;
         self.total -= data.len();
         Some(data)
@@ -71,12 +90,14 @@ impl Incoming {
         !self.in_doubt.is_empty()
     }
 
-    /// The files whose contents are in memory.
+    /// The files whose contents are here.
     pub(in crate::engine) fn files(&self) -> impl Iterator<Item = FileId> {
-        self.bytes.keys().copied()
+        self.bytes.keys().copied().chain(self.spool.iter().map(|(id, _)| id))
     }
 
+    /// The first content in memory, or else in the spool.
     pub(in crate::engine) fn first(&self) -> Option<(FileId, ContentId)> {
-        self.bytes.iter().next().map(|(id, (content, _))| (*id, *content))
+        let in_memory = self.bytes.iter().map(|(id, (content, _))| (*id, *content));
+        in_memory.chain(self.spool.iter()).next()
     }
 }

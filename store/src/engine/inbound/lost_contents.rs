@@ -104,7 +104,7 @@ impl Engine {
         }
         let files = self.index.holders_of_content(content, FILES_MAX)?;
         for id in &files {
-            if self.inbound.incoming.get(*id, content).is_some() || self.may_have(*id, content)? {
+            if self.inbound.incoming.has(*id, content) || self.may_have(*id, content)? {
                 return Ok(true);
             }
         }

@@ -22,6 +22,7 @@ mod outcomes;
 mod place;
 mod quarantine;
 mod relocate;
+mod spool;
 mod stage;
 pub(super) mod staged;
 pub(super) mod stuck;

@@ -2,7 +2,7 @@
 
 use pickbox_raft::core::ids::NodeId;
 
-use crate::content_id::ContentId;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::{ContentCommand, FetchForm};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::{Staged, staged_file_name, whole_name};
@@ -17,6 +17,8 @@ use crate::xattr::Xattrs;
 /// The right of a directory's owner to write to it. A daemon that is not root needs it to rename the directory,
 /// because `..` in it changes.
 const OWNER_WRITES: u16 = 0o200;
+/// Contents that move from the spool to staging in one tick.
+const UNSPOOLED_MAX: usize = 512;
 
 impl Engine {
     /// Keeps a content that came inside a log entry until its file is placed.
@@ -35,7 +37,14 @@ impl Engine {
             return Ok(());
         }
         self.inbound.incoming.remove(id);
-        if self.inbound.incoming.has_room_for(data) || self.stash(*content, data).is_err() {
+        let has_room = self.inbound.incoming.has_room_for(data);
+        if !has_room && !in_doubt && !self.is_live() {
+            let spool = &mut self.inbound.incoming.spool;
+            if spool.insert((id, *content), data, || self.disk.state.dir()).is_ok() {
+                return Ok(());
+            }
+        }
+        if has_room || self.stash(*content, data).is_err() {
             self.inbound.incoming.insert(id, *content, data.to_vec());
         } else if in_doubt {
             self.inbound.incoming.insert_in_doubt(*content);
@@ -54,11 +63,25 @@ impl Engine {
         Ok(())
     }
 
+    /// Whether a checkpoint has to wait for the spool, which it would write to staging all at once. Contents whose
+    /// files are not about to be placed go there now, some at a time.
+    pub(in crate::engine) fn drains_spool(&mut self) -> bool {
+        let next: Vec<_> = self.inbound.incoming.spool.iter().take(UNSPOOLED_MAX).collect();
+        if self.may_place() && next.iter().any(|(id, _)| self.inbound.unplaced.has_turn(*id)) {
+            return true;
+        }
+        // If the disk refuses, the checkpoint reports it.
+        !next.is_empty() && next.into_iter().all(|(id, it)| self.stash_incoming(id, it).is_ok())
+    }
+
     fn stash_incoming(&mut self, id: FileId, content: ContentId) -> Result<(), FolderError> {
         let Some(data) = self.inbound.incoming.take(id, content) else { return Ok(()) };
         let stashed = self.stash(content, &data);
         if stashed.is_err() {
             self.inbound.incoming.insert(id, content, data);
+        } else if u64::try_from(data.len()).is_ok_and(|len| len <= INLINE_BYTES_MAX) {
+            // The file may turn out not to need it.
+            self.contents.staging_gc.stashed(content);
         }
         stashed
     }
@@ -127,7 +150,8 @@ impl Engine {
         let Some(bytes) = self.inbound.incoming.get(id, content) else {
             return self.stage_any(id, record);
         };
-        let written = self.disk.staging.write_unnamed(NewFile { bytes, properties, xattrs });
+        let written =
+            self.disk.staging.write_unnamed(NewFile { bytes: &bytes, properties, xattrs });
         written.map(|(name, stat)| Staged::new(name, stat)).map_err(WaitReason::Blocked)
     }
 
@@ -244,7 +268,7 @@ impl Engine {
         let properties = self.properties(&record.attributes);
         let xattrs = &record.attributes.xattrs;
         if let Some(bytes) = self.inbound.incoming.get(id, content) {
-            return self.write_staged(name, NewFile { bytes, properties, xattrs });
+            return self.write_staged(name, NewFile { bytes: &bytes, properties, xattrs });
         }
         if size == 0 {
             return self.write_staged(name, NewFile { bytes: &[], properties, xattrs });

@@ -1,12 +1,12 @@
 //! Checkpoints: make the index and the files durable, then let the log drop the entries before.
 //!
 //! 1. Files that disk and log agreed on since the last checkpoint are synced on another thread: placed files, and edits
-//!    of this node that were committed, because the log may be the only durable copy of them.
+//!    of this node that were committed, because the log may be the only durable copy of them. Files that come
+//!    meanwhile are synced next, the last few on this thread.
 //! 2. The index is committed durably and a new journal begins.
 //! 3. The log may drop the entries before.
 //!
-//! The position that counts is the one at which the sync began. Files that were placed during the sync are in the index
-//! but perhaps not on the disk, so they are checked after a power cut (see `cut_recovery`).
+//! Files that are placed later are perhaps not on the disk, so they are checked after a power cut (see `cut_recovery`).
 
 use pickbox_raft::core::ids::{Index as LogIndex, LogPosition};
 
@@ -26,7 +26,7 @@ impl Engine {
     }
 
     pub(in crate::engine) fn checkpoint_tick(&mut self) -> Result<(), Fatal> {
-        if !self.wants_checkpoint() {
+        if !self.wants_checkpoint() || self.drains_spool() {
             return Ok(());
         }
         // While a power cut is open, edits that are made while the daemon is down would count as damage.
@@ -35,12 +35,18 @@ impl Engine {
             && self.is_cut_settled()?;
         let (bytes, now_ms) = (self.lifecycle.bytes_since_checkpoint, self.clock.now_ms);
         if settled || self.lifecycle.checkpoint.is_due(bytes, now_ms) {
-            if let Some(job) = self.begin_checkpoint()? {
-                self.out.push_back(Outgoing::Sync(job));
-            } else {
-                (self.lifecycle.checkpoint.failed, self.lifecycle.checkpoint.last_ms) =
-                    (true, self.clock.now_ms);
-            }
+            self.start_sync()?;
+        }
+        Ok(())
+    }
+
+    fn start_sync(&mut self) -> Result<(), Fatal> {
+        if let Some(job) = self.begin_checkpoint()? {
+            self.out.push_back(Outgoing::Sync(job));
+        } else {
+            (self.lifecycle.checkpoint.failed, self.lifecycle.checkpoint.last_ms) =
+                (true, self.clock.now_ms);
+            self.lifecycle.bytes_since_checkpoint = self.lifecycle.bytes_since_checkpoint.max(1);
         }
         Ok(())
     }
@@ -121,6 +127,17 @@ impl Engine {
             self.lifecycle.unsynced.extend(synced);
             self.lifecycle.bytes_since_checkpoint = self.lifecycle.bytes_since_checkpoint.max(1);
             return Ok(());
+        }
+        if self.index.position() == position {
+            self.lifecycle.checkpoint.rounds = 0;
+        } else {
+            // The file system was synced a moment ago, so another sync of all is quicker than one for each file.
+            if synced.whole && !self.lifecycle.unsynced.is_few() {
+                self.lifecycle.unsynced.insert_all();
+            }
+            if self.lifecycle.checkpoint.takes_round(&self.lifecycle.unsynced) {
+                return self.start_sync();
+            }
         }
         let Some(position) = self.catch_up_sync(position)? else { return Ok(()) };
         if !self.seal(position)? {

@@ -11,6 +11,10 @@ use crate::syncer::FILES_MAX;
 pub(in crate::engine) const CHECKPOINT_LOG_BYTES: u64 = 64 * 1024 * 1024;
 /// A checkpoint is due after this time if there was any change.
 const CHECKPOINT_AGE_MS: u64 = 60_000;
+/// Files that the engine syncs itself, one by one, at the end of a checkpoint. All edits wait meanwhile.
+const FEW_FILES: usize = 16;
+/// How often more files than that go back to the syncer. Under steady load each round is shorter than the one before.
+const ROUNDS_MAX: u8 = 3;
 
 /// Rows whose files must be synced before a checkpoint lets the log drop the entries that contain them.
 #[derive(Debug, Default)]
@@ -43,6 +47,10 @@ impl Unsynced {
         self.rows.remove(&id);
     }
 
+    pub(super) fn is_few(&self) -> bool {
+        !self.whole && self.rows.len() <= FEW_FILES
+    }
+
     pub(super) fn extend(&mut self, other: Self) {
         if other.whole {
             self.insert_all();
@@ -60,6 +68,8 @@ pub(in crate::engine) struct CheckpointState {
     pub(super) syncing: Unsynced,
     /// The applied position when the sync began; `None` if no checkpoint is in progress.
     pub(super) running: Option<LogPosition>,
+    /// How often the syncer got the files that were placed during its last job.
+    pub(super) rounds: u8,
     /// All entries up to here were placed when the sync began. Files of later entries are not part of it.
     pub(super) placed: LogIndex,
     /// Whether the last checkpoint failed: then the next one waits for its time.
@@ -75,6 +85,13 @@ pub(in crate::engine) struct CheckpointState {
 }
 
 impl CheckpointState {
+    /// Whether the syncer gets one more round for the files that were placed during the last one.
+    pub(super) fn takes_round(&mut self, rest: &Unsynced) -> bool {
+        let goes_on = !rest.is_few() && self.rounds < ROUNDS_MAX;
+        self.rounds = if goes_on { self.rounds + 1 } else { 0 };
+        goes_on
+    }
+
     /// Whether a checkpoint is due after `bytes` of entries.
     pub(super) fn is_due(&self, bytes: u64, now_ms: u64) -> bool {
         let is_old = now_ms.saturating_sub(self.last_ms) >= CHECKPOINT_AGE_MS;

@@ -140,7 +140,7 @@ impl Engine {
             return Ok(false);
         };
         let is_at_hand = size == 0
-            || self.inbound.incoming.get(file, content).is_some()
+            || self.inbound.incoming.has(file, content)
             || self.disk.staging.stat(&whole_name(content)).is_ok()
             || self.disk.history.open_object(content).is_some();
         Ok(!is_at_hand)

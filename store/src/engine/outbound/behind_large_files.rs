@@ -167,7 +167,7 @@ impl Engine {
         let Some(record) = self.index.record(id)? else { return Ok(false) };
         let Body::File { content, size } = record.body else { return Ok(false) };
         let is_here = size == 0
-            || self.inbound.incoming.get(id, content).is_some()
+            || self.inbound.incoming.has(id, content)
             || self.is_placed(id, content)?
             || self.disk.staging.stat(&whole_name(content)).is_ok();
         Ok(!is_here)

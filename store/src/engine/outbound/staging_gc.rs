@@ -68,7 +68,7 @@ impl StagingGc {
     }
 
     /// The engine wrote a content from a log entry.
-    pub(super) fn stashed(&mut self, content: ContentId) {
+    pub(in crate::engine) fn stashed(&mut self, content: ContentId) {
         self.add(GcCandidate { content, source: StagedBy::Stashed, after: LogIndex::ZERO });
     }
 

@@ -5,6 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::fleet::{Fleet, rel, share};
 use crate::contents::ContentCommand;
+use crate::engine::disk::folder_identity::Standing;
+use crate::engine::ports::Outgoing;
+use crate::syncer::{SyncDone, SyncJob};
 
 /// The writer's node and a receiver read and write each key of placed about once. No table is opened for it: the
 /// database would refuse that, since they stay open.
@@ -28,26 +31,79 @@ fn a_new_file_needs_few_accesses_to_the_database() {
     }
 }
 
-/// A node that comes back reads more contents from the log than its memory takes. The rest waits in staging.
-#[test]
-fn contents_from_the_log_are_not_fetched_again() {
+fn text(number: usize) -> String {
+    format!("{number:8}").repeat(4096)
+}
+
+/// Host 1 is down, and the log has more contents for it than its memory takes.
+fn far_behind() -> Fleet {
     let mut fleet = Fleet::new(2);
     fleet.stop(1);
-    let text = |number: usize| format!("{number:8}").repeat(4096);
     for number in 0..280 {
         fleet.hosts[0].write(&format!("f{number:03}"), &text(number));
     }
-    // This one it has already, so its content is never taken from staging.
-    fleet.hosts[1].write("f279", &text(279));
     fleet.look(0);
     fleet.settle();
-    fleet.start(1);
+    fleet
+}
+
+fn staged_count(fleet: &Fleet) -> usize {
+    fs::read_dir(fleet.hosts[1].state().join("staging")).unwrap().count()
+}
+
+fn assert_nothing_fetched(mut fleet: Fleet) {
     fleet.converge();
     fleet.assert_same();
     let fetches =
         fleet.told.iter().filter(|(_, told)| matches!(told, ContentCommand::Fetch { .. }));
-    assert_eq!(fetches.count(), 0);
-    assert_eq!(fs::read_dir(fleet.hosts[1].state().join("staging")).unwrap().count(), 0);
+    assert_eq!((fetches.count(), staged_count(&fleet)), (0, 0));
+}
+
+#[test]
+fn contents_from_the_log_are_not_fetched_again() {
+    let mut fleet = far_behind();
+    // This one it has already, so its content is never placed.
+    fleet.hosts[1].write("f279", &text(279));
+    fleet.start(1);
+    assert_nothing_fetched(fleet);
+}
+
+/// The spool does not outlive a run, so the log may only be cut once staging has its contents.
+#[test]
+fn contents_from_the_log_get_files_of_their_own_only_for_a_checkpoint() {
+    let mut fleet = far_behind();
+    fleet.start(1);
+    fleet.hosts[1].engine().disk.standing = Standing::Gone;
+    while fleet.hosts[1].engine().index.resolve(&rel("f279")).unwrap().is_none() {
+        fleet.deliver(1);
+    }
+    assert_eq!(staged_count(&fleet), 0);
+    let engine = fleet.hosts[1].engine();
+    assert_eq!(engine.begin_checkpoint().unwrap(), Some(SyncJob::All));
+    assert_eq!(staged_count(&fleet), 280);
+    fleet.stop(1);
+    fleet.start(1);
+    assert_nothing_fetched(fleet);
+}
+
+/// Under steady load a checkpoint neither makes edits wait for a long sync, nor goes on for ever.
+#[test]
+fn the_syncer_gets_the_files_that_came_during_its_sync() {
+    let mut fleet = Fleet::new(2);
+    fleet.hosts[1].engine().begin_checkpoint().unwrap();
+    let jobs = [0, 1, 2, 3].map(|round| {
+        for number in 0..20 {
+            fleet.hosts[0].write(&format!("f{round}.{number}"), "text");
+        }
+        fleet.look(0);
+        fleet.settle();
+        let engine = fleet.hosts[1].engine();
+        engine.synced(&SyncDone { failed: None }).unwrap();
+        let is_sealed = engine.lifecycle.checkpoint.floor == engine.index.position();
+        let jobs = engine.take_outgoing().filter(|it| matches!(it, Outgoing::Sync(_)));
+        (jobs.count(), is_sealed)
+    });
+    assert_eq!(jobs, [(1, false), (1, false), (1, false), (0, true)]);
 }
 
 /// `cp -a` opens a directory last. A look at its files would find the missing one, and ask the watcher about it.

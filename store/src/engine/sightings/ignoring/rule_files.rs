@@ -120,7 +120,7 @@ impl Engine {
             return Ok(Some(text.to_vec()));
         }
         if let Some(bytes) = self.inbound.incoming.get(id, content) {
-            return Ok(Some(bytes.to_vec()));
+            return Ok(Some(bytes.into_owned()));
         }
         let is_it = |bytes: &Vec<u8>| ContentId::of(bytes) == content;
         let whole = whole_name(content);
