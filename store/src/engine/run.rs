@@ -19,8 +19,8 @@ use crate::observation::{Seen, Sighting};
 
 /// Events of one channel that are taken before those of the others.
 const EVENTS_PER_TURN: usize = 64;
-/// Files that entries may place before clients and edits of this node get their turn.
-const PLACED_PER_TURN: u64 = 128;
+/// Files that entries may place, move or remove before clients and edits of this node get their turn.
+const TRIED_PER_TURN: u64 = 128;
 /// Rows that may wait for a proposal before sightings have to wait with the watcher.
 const OUTBOX_MAX: usize = 16 * 1024;
 /// Rows in one proposal from which on it counts as a part of a burst.
@@ -169,9 +169,9 @@ impl Engine {
         // An event that waits for space must not be overtaken, so only the next turn ends a rest.
         let (mut taken, rested) = (false, self.waits_for_space());
         // While the disk is full, only clients are served. The log keeps its entries until there is space.
-        let placed_max = self.inbound.placed_count + PLACED_PER_TURN;
+        let tried_max = self.inbound.tried_count + TRIED_PER_TURN;
         for _ in 0..EVENTS_PER_TURN {
-            let has_had_turn = self.inbound.placed_count >= placed_max || self.has_backlog();
+            let has_had_turn = self.inbound.tried_count >= tried_max || self.has_backlog();
             if rested || self.is_short_of_space() || has_had_turn {
                 break;
             }
@@ -201,7 +201,7 @@ impl Engine {
         take!(channels.synced, Event::Synced);
         take!(channels.peers, |(from, bytes)| Event::Peer(from, bytes));
         if self.takes_sightings() {
-            // All that the channel holds: edits of users wait behind the sightings of a walk or a burst.
+            // All that the channel holds: each placed file has an echo, and edits of users wait behind the echoes.
             for _ in 0..channels.sightings.len() {
                 if self.is_ahead_of_burst() {
                     break;

@@ -63,6 +63,8 @@ pub(super) struct Inbound {
     landed: Vec<Flight>,
     landed_rows: LandedRows,
     pub(super) placed_count: u64,
+    /// Attempts to bring a file to what the log says.
+    pub(super) tried_count: u64,
     /// New files that were tried since placing last checked for space.
     unchecked_files: u64,
     links: WaitingLinks,

@@ -155,6 +155,7 @@ impl Engine {
             // It changed while it waited, so it is placed after earlier changes.
             return Ok(());
         }
+        self.inbound.tried_count += 1;
         let placed = match self.waits_for_content(id)? {
             Some(reason) => Err(reason),
             None => or_waits(self.place_file(id))?,

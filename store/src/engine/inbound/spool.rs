@@ -1,50 +1,62 @@
-//! A scratch file for small contents that wait until a start has read the log.
+//! Scratch files for small contents that wait until a start has read the log.
 //!
-//! Nothing is placed until then. A file of its own for each content would cost as much as placing it. The spool has no
-//! name and is never synced: the log keeps its entries until the spool is empty.
+//! Nothing is placed until then. A file of its own for each content would cost as much as placing it. The spool's
+//! segments have no names and are never synced: the log keeps its entries until the spool is empty.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Weak};
 
 use crate::content_id::ContentId;
 use crate::folder::{Dir, File, FolderError};
 use crate::name::Name;
 use crate::record::FileId;
 
-/// Its name in the state directory, for the moment in which it has one.
-const SPOOL: &str = "spool.tmp";
+/// The name of a segment in the state directory, for the moment in which it has one.
+const SEGMENT: &str = "spool.tmp";
+/// A segment's space is given back with its last content, so the disk needs room for only one more than the files.
+const SEGMENT_BYTES: u64 = if cfg!(test) { 8 } else { 16 * 1024 * 1024 };
+/// Each segment takes a descriptor.
+const SEGMENTS_MAX: usize = 256;
 
-/// Where a content lies in the spool.
-#[derive(Clone, Copy, Debug)]
+/// Where a content lies.
+#[derive(Debug)]
 struct Extent {
     content: ContentId,
+    segment: Arc<File>,
     offset: u64,
     len: usize,
 }
 
-/// Contents by the file that waits for them. Its space is given back when the last one is removed.
+/// Contents by the file that waits for them.
 #[derive(Debug, Default)]
 pub(super) struct Spool {
-    file: Option<File>,
-    end: u64,
     extents: BTreeMap<FileId, Extent>,
+    /// The segment that is appended to, and its length.
+    last: (Weak<File>, u64),
+    segment_count: usize,
 }
 
 impl Spool {
-    /// Appends the content of a file. `dir` is asked for where the spool is made.
+    /// Appends the content of a file. `dir` is asked for where a new segment is made.
     pub(super) fn insert(
         &mut self,
         (id, content): (FileId, ContentId),
         data: &[u8],
         dir: impl FnOnce() -> Result<Dir, FolderError>,
     ) -> io::Result<()> {
-        let file = match &mut self.file {
-            Some(file) => file,
-            none => none.insert(dir().and_then(|dir| unnamed(&dir)).map_err(io::Error::other)?),
+        let (segment, offset) = match self.last.0.upgrade() {
+            Some(segment) if self.last.1 < SEGMENT_BYTES => (segment, self.last.1),
+            _ if self.segment_count >= SEGMENTS_MAX => return Err(ErrorKind::QuotaExceeded.into()),
+            _ => {
+                self.segment_count += 1;
+                (Arc::new(dir().and_then(|dir| unnamed(&dir)).map_err(io::Error::other)?), 0)
+            }
         };
-        file.write_all_at(data, self.end)?;
-        self.extents.insert(id, Extent { content, offset: self.end, len: data.len() });
-        self.end += u64::try_from(data.len()).map_err(io::Error::other)?;
+        segment.write_all_at(data, offset)?;
+        let end = offset + u64::try_from(data.len()).map_err(io::Error::other)?;
+        self.last = (Arc::downgrade(&segment), end);
+        self.extents.insert(id, Extent { content, segment, offset, len: data.len() });
         Ok(())
     }
 
@@ -52,22 +64,16 @@ impl Spool {
         self.extents.get(&id).is_some_and(|extent| extent.content == content)
     }
 
-    /// The bytes of a file, if they are this content. What the disk has damaged is fetched from other nodes.
+    /// The bytes of a file, if they are this content and the disk has not damaged them.
     pub(super) fn read(&self, id: FileId, content: ContentId) -> Option<Vec<u8>> {
         let extent = self.extents.get(&id).filter(|extent| extent.content == content)?;
         let mut data = vec![0; extent.len];
-        let read = self.file.as_ref()?.read_exact_at(&mut data, extent.offset);
-        if read.is_err() || ContentId::of(&data) != content {
-            log::warn!("event=spool_damaged content={content}");
-            return None;
-        }
-        Some(data)
+        extent.segment.read_exact_at(&mut data, extent.offset).ok()?;
+        (ContentId::of(&data) == content).then_some(data)
     }
 
     pub(super) fn remove(&mut self, id: FileId) {
-        if self.extents.remove(&id).is_some() && self.extents.is_empty() {
-            *self = Self::default();
-        }
+        self.extents.remove(&id);
     }
 
     /// The files that have contents here.
@@ -77,7 +83,7 @@ impl Spool {
 }
 
 fn unnamed(dir: &Dir) -> Result<File, FolderError> {
-    let name = Name::made(SPOOL.to_owned());
+    let name = Name::made(SEGMENT.to_owned());
     let file = match dir.create_new(&name) {
         Err(FolderError::Exists(_)) => dir.unlink(&name).and_then(|()| dir.create_new(&name)),
         other => other,
@@ -95,22 +101,23 @@ mod tests {
     #[test]
     fn contents_come_back_whole_or_not_at_all() {
         let home = tempfile::tempdir().unwrap();
-        std::fs::write(home.path().join(SPOOL), "left by a kill").unwrap();
+        std::fs::write(home.path().join(SEGMENT), "left by a kill").unwrap();
         let mut spool = Spool::default();
-        let texts = [(1, b"first"), (2, b"other")]
+        let texts = [(1, b"first"), (2, b"other"), (3, b"third")]
             .map(|(ordinal, text)| (FileId { ordinal, ..FileId::ROOT }, ContentId::of(text), text));
         for (id, content, text) in texts {
             let dir = || Folder::open(home.path())?.dir(&RelPath::root());
             spool.insert((id, content), text, dir).unwrap();
         }
         assert_eq!(std::fs::read_dir(home.path()).unwrap().count(), 0);
-        let [(first, its_content, _), (other, content, text)] = texts;
+        let [(first, its_content, _), (other, content, text), (third, ..)] = texts;
         assert_eq!(spool.read(first, content), None, "the file waits for another content");
-        spool.file.as_ref().unwrap().write_all_at(b"F", 0).unwrap();
+        spool.extents[&first].segment.write_all_at(b"F", 0).unwrap();
         assert_eq!(spool.read(first, its_content), None, "damaged");
+        let segments = [first, third].map(|id| Arc::downgrade(&spool.extents[&id].segment));
         spool.remove(first);
         assert_eq!(spool.read(other, content).unwrap(), text);
         spool.remove(other);
-        assert!(spool.file.is_none());
+        assert_eq!(segments.map(|it| it.strong_count()), [0, 1], "space is given back early");
     }
 }

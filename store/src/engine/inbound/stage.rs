@@ -1,6 +1,7 @@
 //! Makes new versions in staging, beside the folder, and keeps small contents until then.
 
 use pickbox_raft::core::ids::NodeId;
+use rustix::io::Errno;
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::{ContentCommand, FetchForm};
@@ -10,7 +11,7 @@ use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Kind, NewFile, Properties, Stat};
-use crate::name::Name;
+use crate::name::{Name, RelPath};
 use crate::record::{Body, FileId, Record};
 use crate::xattr::Xattrs;
 
@@ -75,15 +76,16 @@ impl Engine {
     }
 
     fn stash_incoming(&mut self, id: FileId, content: ContentId) -> Result<(), FolderError> {
-        let Some(data) = self.inbound.incoming.take(id, content) else { return Ok(()) };
-        let stashed = self.stash(content, &data);
-        if stashed.is_err() {
-            self.inbound.incoming.insert(id, content, data);
-        } else if u64::try_from(data.len()).is_ok_and(|len| len <= INLINE_BYTES_MAX) {
+        // If the spool is damaged, the log is needed until the content has come from another node.
+        let damaged = || FolderError::Other { path: RelPath::root(), errno: Errno::IO };
+        let data = self.inbound.incoming.get(id, content).ok_or_else(damaged)?.into_owned();
+        self.stash(content, &data)?;
+        self.inbound.incoming.remove(id);
+        if u64::try_from(data.len()).is_ok_and(|len| len <= INLINE_BYTES_MAX) {
             // The file may turn out not to need it.
             self.contents.staging_gc.stashed(content);
         }
-        stashed
+        Ok(())
     }
 
     /// Whether the small contents in memory are within their bound, once the disk took what is beyond it.

@@ -35,6 +35,7 @@ impl Engine {
             && self.is_cut_settled()?;
         let (bytes, now_ms) = (self.lifecycle.bytes_since_checkpoint, self.clock.now_ms);
         if settled || self.lifecycle.checkpoint.is_due(bytes, now_ms) {
+            self.lifecycle.checkpoint.rounds = 0;
             self.start_sync()?;
         }
         Ok(())
@@ -128,14 +129,12 @@ impl Engine {
             self.lifecycle.bytes_since_checkpoint = self.lifecycle.bytes_since_checkpoint.max(1);
             return Ok(());
         }
-        if self.index.position() == position {
-            self.lifecycle.checkpoint.rounds = 0;
-        } else {
+        if self.index.position() != position && !self.lifecycle.unsynced.is_few() {
             // The file system was synced a moment ago, so another sync of all is quicker than one for each file.
-            if synced.whole && !self.lifecycle.unsynced.is_few() {
+            if synced.whole {
                 self.lifecycle.unsynced.insert_all();
             }
-            if self.lifecycle.checkpoint.takes_round(&self.lifecycle.unsynced) {
+            if self.lifecycle.checkpoint.takes_round() {
                 return self.start_sync();
             }
         }

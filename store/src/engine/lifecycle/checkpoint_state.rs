@@ -68,7 +68,7 @@ pub(in crate::engine) struct CheckpointState {
     pub(super) syncing: Unsynced,
     /// The applied position when the sync began; `None` if no checkpoint is in progress.
     pub(super) running: Option<LogPosition>,
-    /// How often the syncer got the files that were placed during its last job.
+    /// How often many files were placed during a sync of this checkpoint.
     pub(super) rounds: u8,
     /// All entries up to here were placed when the sync began. Files of later entries are not part of it.
     pub(super) placed: LogIndex,
@@ -86,10 +86,9 @@ pub(in crate::engine) struct CheckpointState {
 
 impl CheckpointState {
     /// Whether the syncer gets one more round for the files that were placed during the last one.
-    pub(super) fn takes_round(&mut self, rest: &Unsynced) -> bool {
-        let goes_on = !rest.is_few() && self.rounds < ROUNDS_MAX;
-        self.rounds = if goes_on { self.rounds + 1 } else { 0 };
-        goes_on
+    pub(super) fn takes_round(&mut self) -> bool {
+        self.rounds = self.rounds.saturating_add(1);
+        self.rounds <= ROUNDS_MAX
     }
 
     /// Whether a checkpoint is due after `bytes` of entries.
