@@ -169,9 +169,9 @@ impl Engine {
         // An event that waits for space must not be overtaken, so only the next turn ends a rest.
         let (mut taken, rested) = (false, self.waits_for_space());
         // While the disk is full, only clients are served. The log keeps its entries until there is space.
-        let tried_max = self.inbound.tried_count + TRIED_PER_TURN;
+        let tried_max = self.inbound.tried_count() + TRIED_PER_TURN;
         for _ in 0..EVENTS_PER_TURN {
-            let has_had_turn = self.inbound.tried_count >= tried_max || self.has_backlog();
+            let has_had_turn = self.inbound.tried_count() >= tried_max || self.has_backlog();
             if rested || self.is_short_of_space() || has_had_turn {
                 break;
             }

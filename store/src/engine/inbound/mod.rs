@@ -63,8 +63,7 @@ pub(super) struct Inbound {
     landed: Vec<Flight>,
     landed_rows: LandedRows,
     pub(super) placed_count: u64,
-    /// Attempts to bring a file to what the log says.
-    pub(super) tried_count: u64,
+    tried_count: u64,
     /// New files that were tried since placing last checked for space.
     unchecked_files: u64,
     links: WaitingLinks,
@@ -72,6 +71,11 @@ pub(super) struct Inbound {
 }
 
 impl Inbound {
+    /// Attempts to bring a file to what the log says, so far.
+    pub(super) fn tried_count(&self) -> u64 {
+        self.tried_count
+    }
+
     /// Files outside the folder that wait for a row.
     pub(super) fn rowless_count(&self) -> usize {
         self.unclaimed.len() + self.stranded.len()
