@@ -23,6 +23,17 @@ const CALLS_MAX: [(&str, u64); 7] = [
     ("fdatasync", 1),
 ];
 
+/// The same for files that are replaced. Each also gets a name in staging, and its old version is read and kept.
+const REPLACING_CALLS_MAX: [(&str, u64); 7] = [
+    ("renameat2", 31),
+    ("openat2", 69),
+    ("pwrite64", 38),
+    ("pread64", 19),
+    ("fchownat", 1),
+    ("statx", 154),
+    ("fdatasync", 1),
+];
+
 /// How often all threads made a call so far.
 fn calls(traces: &Path, call: &str) -> u64 {
     let (files, start) = (fs::read_dir(traces).unwrap().flatten(), format!("{call}("));
@@ -50,29 +61,35 @@ fn a_file_of_a_burst_takes_few_calls_messages_and_bytes() {
     let launcher = launcher.map(str::to_owned).to_vec();
     let cluster = Cluster::start_in(Place { logs: root.clone(), root, launcher }, 2);
     cluster.await_converged();
+    assert_burst_costs(&cluster, &traces, 0, CALLS_MAX);
+    assert_burst_costs(&cluster, &traces, FILES, REPLACING_CALLS_MAX);
+}
 
+/// Writes all files with the contents from `seed` on.
+fn assert_burst_costs(cluster: &Cluster, traces: &Path, seed: u64, calls_max: [(&str, u64); 7]) {
     // During a pause, so that the size of the batches does not depend on who is faster.
     assert!(cluster.ask(0, "PAUSE").unwrap().starts_with("OK"));
     let keys = ["log_last", "wal_bytes", "bytes_sent"];
-    let before = keys.map(|key| counter(&cluster, key));
+    let before = keys.map(|key| counter(cluster, key));
+    let looks = calls(traces, "llistxattr");
+    let content = |number| noise(seed + number, usize::try_from(FILE_BYTES).unwrap());
     for number in 0..FILES {
-        let content = noise(number, usize::try_from(FILE_BYTES).unwrap());
-        cluster.write(0, &format!("f{number}"), content);
+        cluster.write(0, &format!("f{number}"), content(number));
     }
-    cluster.await_that("all files are seen", |_| calls(&traces, "llistxattr") >= FILES);
-    let calls_before = CALLS_MAX.map(|(call, _)| calls(&traces, call));
+    cluster.await_that("all files are seen", |_| calls(traces, "llistxattr") >= looks + FILES);
+    let calls_before = calls_max.map(|(call, _)| calls(traces, call));
     assert!(cluster.ask(0, "RESUME").unwrap().starts_with("OK"));
     cluster.await_that("the last file is placed", |it| {
-        it.path(1, &format!("f{}", FILES - 1)).exists()
+        fs::read(it.path(1, &format!("f{}", FILES - 1))).ok() == Some(content(FILES - 1))
     });
     cluster.await_converged();
 
-    for ((call, most), before) in CALLS_MAX.into_iter().zip(calls_before) {
-        let count = calls(&traces, call) - before;
+    for ((call, most), before) in calls_max.into_iter().zip(calls_before) {
+        let count = calls(traces, call) - before;
         println!("{call}: {count}");
         assert!(count <= most * FILES / 10, "{call}: {count} for {FILES} files");
     }
-    let [entries, logged, sent] = [0, 1, 2].map(|at| counter(&cluster, keys[at]) - before[at]);
+    let [entries, logged, sent] = [0, 1, 2].map(|at| counter(cluster, keys[at]) - before[at]);
     // Each entry is three messages and one sync a node.
     assert!(entries <= 2 * FILES / 100, "{entries} entries in two logs");
     assert!(logged <= 2 * FILES * FILE_BYTES * 11 / 10, "{logged} bytes in two logs");
