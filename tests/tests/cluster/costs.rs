@@ -86,7 +86,6 @@ fn assert_burst_costs(cluster: &Cluster, traces: &Path, seed: u64, calls_max: [(
 
     for ((call, most), before) in calls_max.into_iter().zip(calls_before) {
         let count = calls(traces, call) - before;
-        println!("{call}: {count}");
         assert!(count <= most * FILES / 10, "{call}: {count} for {FILES} files");
     }
     let [entries, logged, sent] = [0, 1, 2].map(|at| counter(cluster, keys[at]) - before[at]);
