@@ -8,6 +8,7 @@ use crate::record::Record;
 
 /// The actual state of a row's file or directory: the third picture.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "it is never stored, and nearly always `Known`")]
 pub(super) enum Actual {
     /// It is not on the disk.
     Gone,

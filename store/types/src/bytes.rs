@@ -2,7 +2,6 @@
 //! is the same: a length and the bytes.
 
 use std::fmt;
-use std::sync::Arc;
 
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserializer, Serializer};
@@ -23,26 +22,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(de: D) -> Result<Vec<u8>, D::Error
     de.deserialize_byte_buf(Bytes)
 }
 
-/// Decodes a text with one allocation; serde's own way to an `Arc<str>` takes two.
-pub(crate) fn shared_text<'de, D: Deserializer<'de>>(de: D) -> Result<Arc<str>, D::Error> {
-    de.deserialize_str(SharedText)
-}
-
-struct SharedText;
-
-impl Visitor<'_> for SharedText {
-    type Value = Arc<str>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a text")
-    }
-
-    fn visit_str<E: Error>(self, text: &str) -> Result<Arc<str>, E> {
-        Ok(text.into())
-    }
-}
-
-struct Bytes;
+pub(crate) struct Bytes;
 
 impl<'de> Visitor<'de> for Bytes {
     type Value = Vec<u8>;

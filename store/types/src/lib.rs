@@ -52,6 +52,7 @@ pub mod record;
 pub mod requests;
 pub mod scrub;
 pub mod sessions;
+mod short_bytes;
 pub mod stat;
 pub mod status;
 pub mod time;

@@ -1,10 +1,11 @@
 //! Names and paths: raw bytes as Linux has them, checked when they are made or decoded.
 
 use std::fmt::{self, Display as _};
-use std::sync::Arc;
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::short_bytes::ShortBytes;
 
 /// Longest name of one directory entry in bytes (`NAME_MAX`, limits.h).
 pub const NAME_BYTES_MAX: usize = 255;
@@ -59,9 +60,9 @@ fn write_shown(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     Ok(())
 }
 
-/// The name of one directory entry: 1-255 bytes, no slash, no zero byte, not `.` or `..`. Clones share the bytes.
+/// The name of one directory entry: 1-255 bytes, no slash, no zero byte, not `.` or `..`. Clones are cheap.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Name(Arc<[u8]>);
+pub struct Name(ShortBytes);
 
 impl Name {
     /// Checks bytes.
@@ -98,11 +99,12 @@ impl Name {
     pub fn made(text: String) -> Self {
         let bytes = text.into_bytes();
         assert!(check_name(&bytes).is_ok(), "a name of our own making is a name");
-        Self(bytes.into())
+        Self(bytes.as_slice().into())
     }
 
     /// The raw bytes.
     #[must_use]
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -127,7 +129,9 @@ impl Serialize for Name {
 
 impl<'de> Deserialize<'de> for Name {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Self::new(crate::bytes::deserialize(deserializer)?).map_err(D::Error::custom)
+        let bytes = ShortBytes::deserialize(deserializer)?;
+        check_name(&bytes).map_err(D::Error::custom)?;
+        Ok(Self(bytes))
     }
 }
 

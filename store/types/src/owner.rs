@@ -5,9 +5,10 @@
 //! (`pickbox_fs::Accounts`), never when it compares or applies.
 
 use std::fmt;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+
+use crate::short_bytes::ShortBytes;
 
 /// Longest name of a user or group in bytes (`LOGIN_NAME_MAX`, limits.h).
 pub const ACCOUNT_NAME_BYTES_MAX: usize = 256;
@@ -20,15 +21,14 @@ const NO_ID: u32 = u32::MAX;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "RawAccount")]
 pub struct Account {
-    /// Empty if the host of the change had no name for the number. Shared, since every row has it.
-    name: Arc<str>,
+    /// UTF-8; empty if the host of the change had no name for the number.
+    name: ShortBytes,
     id: u32,
 }
 
 #[derive(Deserialize)]
 struct RawAccount {
-    #[serde(deserialize_with = "crate::bytes::shared_text")]
-    name: Arc<str>,
+    name: ShortBytes,
     id: u32,
 }
 
@@ -44,19 +44,22 @@ impl Account {
     /// has characters that `passwd(5)` cannot hold, or if the number belongs to no account.
     #[must_use]
     pub fn new(name: String, id: u32) -> Option<Self> {
-        Self::checked(name.into(), id)
+        Self::checked(name.into_bytes().as_slice().into(), id)
     }
 
-    fn checked(name: Arc<str>, id: u32) -> Option<Self> {
-        let bad = |byte: u8| matches!(byte, 0 | b'\n' | b':');
-        let sound = id != NO_ID && name.len() <= ACCOUNT_NAME_BYTES_MAX && !name.bytes().any(bad);
+    fn checked(name: ShortBytes, id: u32) -> Option<Self> {
+        let bad = |byte: &u8| matches!(byte, 0 | b'\n' | b':');
+        let sound = id != NO_ID
+            && name.len() <= ACCOUNT_NAME_BYTES_MAX
+            && !name.iter().any(bad)
+            && (name.is_ascii() || str::from_utf8(&name).is_ok());
         sound.then_some(Self { name, id })
     }
 
     /// The name; empty if the host of the change had none.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.name
+        str::from_utf8(&self.name).unwrap_or_default()
     }
 
     /// The number on the host of the change.
@@ -68,7 +71,7 @@ impl Account {
 
 impl fmt::Display for Account {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}({})", self.name.escape_debug(), self.id)
+        write!(f, "{}({})", self.name().escape_debug(), self.id)
     }
 }
 
@@ -140,6 +143,8 @@ mod tests {
             assert!(!decoded(name, id), "{name:?} {id}");
         }
         assert!(!decoded(&"x".repeat(257), 1), "a name that is too long");
+        assert!(decoded("jürgen", 1));
+        assert!(postcard::from_bytes::<Account>(&[1, 0xfc, 1]).is_err(), "a name is UTF-8");
         let bytes = [&[2, 0xff, 0xfe][..], &[1]].concat();
         assert!(postcard::from_bytes::<Account>(&bytes).is_err(), "no text");
     }
