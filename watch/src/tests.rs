@@ -759,6 +759,28 @@ fn what_cannot_be_listed_is_named() {
     assert_eq!(watcher.outbox.pop_front(), Some(Sighting::Unlisted { dir, errno }));
 }
 
+#[test]
+fn a_directory_that_shows_only_names_cannot_be_listed() {
+    let mut rig = Rig::new();
+    rig.mkdir("d");
+    rig.write("d/f", "text");
+    let set_mode =
+        |rig: &Rig, mode| fs::set_permissions(rig.at("d"), fs::Permissions::from_mode(mode));
+    set_mode(&rig, 0o400).unwrap();
+    // Capabilities belong to a thread (capabilities(7)). Without them the mode binds root too.
+    let unprivileged = || {
+        let mut sets = rustix::thread::capabilities(None).unwrap();
+        sets.effective = rustix::thread::CapabilitySet::empty();
+        rustix::thread::set_capabilities(None, sets).unwrap();
+        rig.pass(0)
+    };
+    let sightings = std::thread::scope(|scope| scope.spawn(unprivileged).join().unwrap());
+    set_mode(&rig, 0o700).unwrap();
+    let (dir, errno) = (RelPath::new("d").unwrap(), rustix::io::Errno::ACCESS);
+    assert!(sightings.contains(&Sighting::Unlisted { dir, errno }), "{sightings:?}");
+    assert!(!sightings.iter().any(|it| matches!(it, Sighting::Listed { .. })), "{sightings:?}");
+}
+
 /// Runs one ignored test of this program in a user namespace with its own inotify limit. This needs
 /// no privileges and affects no other program. False if the host forbids such namespaces.
 fn in_a_namespace(limit: &str, test: &str) -> bool {

@@ -4,7 +4,6 @@
 
 use std::collections::VecDeque;
 use std::io::IoSliceMut;
-use std::mem::MaybeUninit;
 use std::num::NonZeroU64;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::Path;
@@ -112,7 +111,8 @@ pub(super) struct FileHandle(OwnedFd);
 #[derive(Debug)]
 pub(super) struct Entries {
     fd: OwnedFd,
-    buffer: Vec<MaybeUninit<u8>>,
+    /// Empty: the kernel fills its capacity.
+    buffer: Vec<u8>,
 }
 
 /// Opening, and reading metadata.
@@ -167,10 +167,11 @@ impl FileHandle {
         rustix::fs::readlinkat(&self.0, name, Vec::new()).map(std::ffi::CString::into_bytes)
     }
 
-    /// Starts a listing with its own offset.
+    /// Starts a listing with its own offset. The directory is opened anew: Btrfs does not list
+    /// entries that are newer than the opening, and a watch may have been set since the first one.
     pub(super) fn entries(&self) -> Result<Entries> {
         let fd = rustix::fs::openat(&self.0, c".", OPEN_DIRECTORY, Mode::empty())?;
-        Ok(Entries { fd, buffer: vec![MaybeUninit::uninit(); PAGE_BYTES] })
+        Ok(Entries { fd, buffer: Vec::with_capacity(PAGE_BYTES) })
     }
 
     /// A path for exactly this inode, for calls that only take a path.
@@ -238,7 +239,7 @@ impl Entries {
     /// skipped because their names are not valid.
     pub(super) fn fill(&mut self, page: &mut VecDeque<ListedEntry>) -> Result<u64> {
         let mut skipped = 0;
-        let mut raw = RawDir::new(&self.fd, &mut self.buffer);
+        let mut raw = RawDir::new(&self.fd, self.buffer.spare_capacity_mut());
         while let Some(entry) = raw.next() {
             let entry = entry?;
             let bytes = entry.file_name().to_bytes();

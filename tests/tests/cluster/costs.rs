@@ -1,7 +1,7 @@
 //! What a small file costs in real daemons, in counts that do not depend on the machine.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use pickbox_tests::cluster::{Cluster, Place};
 
@@ -46,6 +46,51 @@ fn counter(cluster: &Cluster, key: &str) -> u64 {
     (0..cluster.count()).map(|node| cluster.status(node).unwrap().counters[key]).sum()
 }
 
+/// A cluster under strace in `root`, and the directory of its traces.
+fn traced(root: &Path, nodes: usize) -> (Cluster, PathBuf) {
+    let (root, traces) = (root.to_owned(), root.join("traces"));
+    fs::create_dir(&traces).unwrap();
+    let output = traces.join("trace").display().to_string();
+    let launcher = ["strace", "-D", "-ff", "-qq", "-s", "0", "-o", &output];
+    let launcher = launcher.map(str::to_owned).to_vec();
+    let cluster = Cluster::start_in(Place { logs: root.clone(), root, launcher }, nodes);
+    cluster.await_converged();
+    (cluster, traces)
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_restart_takes_few_calls_for_a_directory() {
+    const DIRECTORIES: u64 = 1_000;
+    /// For ten directories. Each is opened for its watch and for its listing, and looked at from above, from within, and for its rules.
+    const CALLS_MAX: [(&str, u64); 5] = [
+        ("openat2", 13),
+        ("openat", 15),
+        ("statx", 36),
+        ("getdents64", 21),
+        ("inotify_add_watch", 11),
+    ];
+    if !rustix::process::geteuid().is_root() {
+        println!("skipped: only root may trace a daemon");
+        return;
+    }
+    let temp = tempfile::Builder::new().prefix("pickbox-test-").tempdir().unwrap();
+    let (mut cluster, traces) = traced(temp.path(), 1);
+    // No files: those that changed just before a stop are read again.
+    for number in 0..DIRECTORIES {
+        fs::create_dir(cluster.path(0, &format!("d{number}"))).unwrap();
+    }
+    cluster.await_converged();
+    cluster.terminate(0);
+    let before = CALLS_MAX.map(|(call, _)| calls(&traces, call));
+    cluster.daemon_mut(0).start();
+    cluster.await_agreement();
+    for ((call, most), before) in CALLS_MAX.into_iter().zip(before) {
+        let count = calls(&traces, call) - before;
+        assert!(count <= most * DIRECTORIES / 10, "{call}: {count} for {DIRECTORIES} directories");
+    }
+}
+
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_file_of_a_burst_takes_few_calls_messages_and_bytes() {
@@ -54,13 +99,7 @@ fn a_file_of_a_burst_takes_few_calls_messages_and_bytes() {
         return;
     }
     let temp = tempfile::Builder::new().prefix("pickbox-test-").tempdir().unwrap();
-    let (root, traces) = (temp.path().to_owned(), temp.path().join("traces"));
-    fs::create_dir(&traces).unwrap();
-    let output = traces.join("trace").display().to_string();
-    let launcher = ["strace", "-D", "-ff", "-qq", "-s", "0", "-o", &output];
-    let launcher = launcher.map(str::to_owned).to_vec();
-    let cluster = Cluster::start_in(Place { logs: root.clone(), root, launcher }, 2);
-    cluster.await_converged();
+    let (cluster, traces) = traced(temp.path(), 2);
     assert_burst_costs(&cluster, &traces, 0, CALLS_MAX);
     assert_burst_costs(&cluster, &traces, FILES, REPLACING_CALLS_MAX);
 }
