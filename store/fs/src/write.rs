@@ -55,6 +55,17 @@ impl Dir {
         opened.map(|handle| File { handle }).map_err(|errno| self.error(name, errno))
     }
 
+    /// As [`Self::create_new`] for a name of the daemon's own: a file that a crash left there is deleted.
+    ///
+    /// # Errors
+    /// `NoSpace`, `Blocked`.
+    pub fn create_anew(&self, name: &Name) -> Result<File> {
+        match self.create_new(name) {
+            Err(FolderError::Exists(_)) => self.unlink(name).and_then(|()| self.create_new(name)),
+            other => other,
+        }
+    }
+
     /// Opens one of the daemon's own files for reading and writing.
     ///
     /// # Errors
@@ -86,10 +97,7 @@ impl Dir {
     /// `NoSpace`, `Blocked`.
     pub fn write_unnamed(&self, new: NewFile<'_>) -> Result<(Name, Stat)> {
         let half = Name::made(UNFINISHED_FILE.to_owned());
-        let file = match self.create_new(&half) {
-            Err(FolderError::Exists(_)) => self.unlink(&half).and_then(|()| self.create_new(&half)),
-            other => other,
-        }?;
+        let file = self.create_anew(&half)?;
         let stat = file
             .write_all_at(new.bytes, 0)
             .map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))

@@ -84,10 +84,7 @@ impl Spool {
 
 fn unnamed(dir: &Dir) -> Result<File, FolderError> {
     let name = Name::made(SEGMENT.to_owned());
-    let file = match dir.create_new(&name) {
-        Err(FolderError::Exists(_)) => dir.unlink(&name).and_then(|()| dir.create_new(&name)),
-        other => other,
-    }?;
+    let file = dir.create_anew(&name)?;
     dir.unlink(&name)?;
     Ok(file)
 }
