@@ -10,13 +10,13 @@
 mod apply;
 pub(crate) mod cache;
 mod check;
+pub(crate) mod cursor;
 pub(crate) mod error;
 mod import;
 mod pages;
 #[doc(hidden)]
 pub mod probe;
 mod read;
-mod record_cursor;
 #[cfg(any(test, feature = "simulated"))]
 mod simulated;
 pub(crate) mod state;
@@ -47,6 +47,7 @@ pub use error::IndexError;
 pub use import::{ImportError, Importer, Received};
 pub use pages::{Cursor, PAGE_BYTES_MAX, Page, Snapshot};
 pub use read::Reader;
+pub(crate) use read::RecordLookup;
 pub use state::Counts;
 
 use cache::Recent;

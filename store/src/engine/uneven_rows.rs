@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::thread;
 
 use crate::engine::row_view::{agreed_version, without_owner};
-use crate::index::{IndexError, Reader};
+use crate::index::{IndexError, Reader, RecordLookup};
 use crate::owner::OwnerRule;
 use crate::placed::{LocalId, Placed, ReadTables};
 use crate::reconcile::{Decision, Place, View, reconcile};
@@ -50,7 +50,16 @@ fn uneven_among(
     rule: OwnerRule,
 ) -> Result<Vec<LocalId>, IndexError> {
     let Some(tables) = ReadTables::open(reader)? else { return Ok(Vec::new()) };
-    let (mut records, mut uneven) = (reader.records()?, Vec::new());
+    reader.with_records(|record_of| compare(&tables, record_of, numbers, rule))
+}
+
+fn compare(
+    tables: &ReadTables,
+    record_of: &mut RecordLookup<'_>,
+    numbers: Range<u64>,
+    rule: OwnerRule,
+) -> Result<Vec<LocalId>, IndexError> {
+    let mut uneven = Vec::new();
     // The rows of one directory are close together.
     let mut parent = (LocalId::ROOT, Some(FileId::ROOT));
     for row in tables.rows(numbers)? {
@@ -58,7 +67,7 @@ fn uneven_among(
         if row.parent != parent.0 {
             parent = (row.parent, tables.file_of(row.parent)?);
         }
-        let record = row.base.as_ref().map(|base| records.get(base.id)).transpose()?.flatten();
+        let record = row.base.as_ref().map(|base| record_of(base.id)).transpose()?.flatten();
         if !record.is_some_and(|record| is_even(without_owner(row, rule), parent.1, &record, rule))
         {
             uneven.push(id);

@@ -8,8 +8,10 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::Hash;
+use std::ops::Bound;
 
 use foldhash::HashMap;
+use redb::ReadableTable;
 
 use super::error::IndexError;
 use crate::placed::stored::{OpenPlaced, StoredTables};
@@ -25,25 +27,35 @@ pub(crate) trait Schema {
 
     fn read(tables: &StoredTables<'_>, key: &Self::Key) -> Result<Option<Self::Value>, IndexError>;
 
-    /// Stores a value, or removes it for `None`.
-    fn write(
-        tables: &mut StoredTables<'_>,
-        key: &Self::Key,
-        value: Option<&Self::Value>,
-    ) -> Result<(), IndexError>;
+    /// Stores changes, which are in the order of their keys.
+    fn write(tables: &mut StoredTables<'_>, changes: &Changes<'_, Self>) -> Result<(), IndexError>;
 }
 
-/// Inserts a value, or removes it for `None`.
-pub(crate) fn store<K: redb::Key, V: redb::Value>(
+/// Keys with their new values; `None` removes a key.
+pub(crate) type Changes<'c, S> = [(<S as Schema>::Key, Option<&'c <S as Schema>::Value>)];
+
+/// Inserts values, or removes them for `None`. The keys must ascend. Those beyond the end of the table, as new files
+/// have them, are appended by a cursor, which builds each page once.
+pub(crate) fn store<'c, K: redb::Key, V: redb::Value>(
     table: &mut redb::Table<'_, K, V>,
-    key: K::SelfType<'_>,
-    value: Option<V::SelfType<'_>>,
+    changes: impl Iterator<Item = (K::SelfType<'c>, Option<V::SelfType<'c>>)>,
 ) -> Result<(), IndexError> {
-    match value {
-        Some(value) => table.insert(key, value)?,
-        None => table.remove(key)?,
+    let last = table.last()?.map(|(key, _)| K::as_bytes(&key.value()).as_ref().to_vec());
+    let is_within = |key: &K::SelfType<'c>| {
+        last.as_ref().is_some_and(|last| K::compare(K::as_bytes(key).as_ref(), last).is_le())
     };
-    Ok(())
+    let mut changes = changes.peekable();
+    while let Some((key, value)) = changes.next_if(|(key, _)| is_within(key)) {
+        match value {
+            Some(value) => table.insert(key, value)?,
+            None => table.remove(key)?,
+        };
+    }
+    let mut end = table.upper_bound_mut(Bound::<K::SelfType<'c>>::Unbounded)?;
+    for (key, value) in changes.filter_map(|(key, value)| Some((key, value?))) {
+        end.insert_before(key, value)?;
+    }
+    Ok(end.close()?)
 }
 
 /// The values of recently used keys. When the young generation is full, it becomes the old one, and the old one is
@@ -152,14 +164,16 @@ impl<S: Schema> CachedTable<'_, S> {
     /// Writes the changed values to the transaction, in the order of their keys.
     pub(crate) fn write_back(&self) -> Result<(), IndexError> {
         let recent = self.cache.recent.borrow();
+        let mut changes = Vec::new();
         for key in self.cache.dirty.take() {
             let value = recent.get(&key).ok_or(IndexError::Corrupt("a changed row was dropped"))?;
             self.cache.accesses.update(|count| count + 1);
-            self.tables
-                .borrow_mut()
-                .with_dependent_mut(|_, tables| S::write(tables, &key, value.as_ref()))?;
+            changes.push((key, value.as_ref()));
         }
-        Ok(())
+        if changes.is_empty() {
+            return Ok(());
+        }
+        self.tables.borrow_mut().with_dependent_mut(|_, tables| S::write(tables, &changes))
     }
 
     fn remember(&self, key: S::Key, value: Option<S::Value>) -> Result<(), IndexError> {

@@ -61,10 +61,12 @@ fn a_cursor_finds_records_in_any_order() {
     world.index.commit().unwrap();
     for first in &ids {
         for second in &ids {
-            let mut cursor = world.index.reader().records().unwrap();
-            for id in [first, second, &ids[4], &ids[0], &ids[1]] {
-                assert_eq!(cursor.get(*id).unwrap(), world.index.record(*id).unwrap());
-            }
+            let asked = [*first, *second, ids[4], ids[0], ids[1]];
+            let found = world
+                .index
+                .reader()
+                .with_records(|record_of| Ok(asked.map(|id| record_of(id).unwrap())));
+            assert_eq!(found.unwrap(), asked.map(|id| world.index.record(id).unwrap()));
         }
     }
 }

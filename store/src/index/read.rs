@@ -11,14 +11,17 @@ use redb::{
 };
 
 use super::Index;
+use super::cursor::TableCursor;
 use super::error::IndexError;
-use super::record_cursor::RecordCursor;
 use super::tables::{self, LIVE};
 use crate::agreed::tree;
 use crate::content_id::ContentId;
 use crate::history_rows::{BY_TIME, HistoryFilter, HistoryKey, HistoryRow};
 use crate::name::{Name, RelPath};
 use crate::record::{FileId, Record};
+
+/// Finds the record of a file.
+pub(crate) type RecordLookup<'t> = dyn FnMut(FileId) -> Result<Option<Record>, IndexError> + 't;
 
 impl Index {
     /// The record of a file. The folder itself ([`FileId::ROOT`]) has none.
@@ -322,9 +325,19 @@ impl Reader {
         Ok(self.database.begin_read()?)
     }
 
-    /// The records, for many lookups in about the order of their ids.
-    pub(crate) fn records(&self) -> Result<RecordCursor, IndexError> {
-        RecordCursor::new(self.begin()?.open_table(LIVE.records)?)
+    /// Gives `read` a way to look up many records, in about the order of their ids.
+    pub(crate) fn with_records<T>(
+        &self,
+        read: impl FnOnce(&mut RecordLookup<'_>) -> Result<T, IndexError>,
+    ) -> Result<T, IndexError> {
+        let records = self.begin()?.open_table(LIVE.records)?;
+        let mut cursor = TableCursor::new(&records);
+        read(&mut |id| {
+            cursor
+                .get(&id.to_number())?
+                .map(|row| tables::decode(row.value(), "a record"))
+                .transpose()
+        })
     }
 
     /// Up to `limit` rows of the history in the order of their keys, after `after`.

@@ -7,7 +7,7 @@ use redb::ReadableTable;
 
 use super::stored::{OpenPlaced, StoredTables};
 use super::{LocalId, Placed, Seen};
-use crate::index::cache::{Schema, TableCache, store};
+use crate::index::cache::{Changes, Schema, TableCache, store};
 use crate::index::error::IndexError;
 use crate::name::Name;
 use crate::record::FileId;
@@ -67,15 +67,15 @@ impl Schema for RowsById {
         tables.rows.get(id.0)?.map(|bytes| decode(bytes.value()).map(Arc::new)).transpose()
     }
 
-    fn write(
-        tables: &mut StoredTables<'_>,
-        id: &LocalId,
-        row: Option<&Self::Value>,
-    ) -> Result<(), IndexError> {
-        let bytes = row.map(|row| postcard::to_extend(row, Vec::with_capacity(ROW_BYTES)));
-        let bytes = bytes.transpose();
-        let bytes = bytes.map_err(|_| IndexError::Corrupt("a row that cannot be encoded"))?;
-        store(&mut tables.rows, id.0, bytes.as_deref())
+    fn write(tables: &mut StoredTables<'_>, changes: &Changes<'_, Self>) -> Result<(), IndexError> {
+        let encode = |row: &Placed| {
+            postcard::to_extend(row, Vec::with_capacity(ROW_BYTES))
+                .map_err(|_| IndexError::Corrupt("a row that cannot be encoded"))
+        };
+        let rows =
+            changes.iter().map(|(id, row)| Ok((id.0, row.map(|row| encode(row)).transpose()?)));
+        let rows = rows.collect::<Result<Vec<_>, IndexError>>()?;
+        store(&mut tables.rows, rows.iter().map(|(id, bytes)| (*id, bytes.as_deref())))
     }
 }
 
@@ -96,12 +96,11 @@ impl Schema for IdsByName {
         Ok(tables.names.get((parent.0, name.as_bytes()))?.map(|id| LocalId(id.value())))
     }
 
-    fn write(
-        tables: &mut StoredTables<'_>,
-        (parent, name): &Self::Key,
-        id: Option<&LocalId>,
-    ) -> Result<(), IndexError> {
-        store(&mut tables.names, (parent.0, name.as_bytes()), id.map(|id| id.0))
+    fn write(tables: &mut StoredTables<'_>, changes: &Changes<'_, Self>) -> Result<(), IndexError> {
+        let names = changes
+            .iter()
+            .map(|((parent, name), id)| ((parent.0, name.as_bytes()), id.map(|id| id.0)));
+        store(&mut tables.names, names)
     }
 }
 
@@ -116,12 +115,10 @@ impl Schema for IdsByFile {
         Ok(tables.files.get(file.to_bytes().as_slice())?.map(|id| LocalId(id.value())))
     }
 
-    fn write(
-        tables: &mut StoredTables<'_>,
-        file: &FileId,
-        id: Option<&LocalId>,
-    ) -> Result<(), IndexError> {
-        store(&mut tables.files, file.to_bytes().as_slice(), id.map(|id| id.0))
+    fn write(tables: &mut StoredTables<'_>, changes: &Changes<'_, Self>) -> Result<(), IndexError> {
+        let files: Vec<_> =
+            changes.iter().map(|(file, id)| (file.to_bytes(), id.map(|id| id.0))).collect();
+        store(&mut tables.files, files.iter().map(|(file, id)| (file.as_slice(), *id)))
     }
 }
 
@@ -136,12 +133,8 @@ impl Schema for IdsByInode {
         Ok(tables.inodes.get(ino)?.map(|id| LocalId(id.value())))
     }
 
-    fn write(
-        tables: &mut StoredTables<'_>,
-        ino: &u64,
-        id: Option<&LocalId>,
-    ) -> Result<(), IndexError> {
-        store(&mut tables.inodes, *ino, id.map(|id| id.0))
+    fn write(tables: &mut StoredTables<'_>, changes: &Changes<'_, Self>) -> Result<(), IndexError> {
+        store(&mut tables.inodes, changes.iter().map(|(ino, id)| (*ino, id.map(|id| id.0))))
     }
 }
 
@@ -156,11 +149,7 @@ impl Schema for NamelessIds {
         Ok(tables.nameless.get(id.0)?.map(drop))
     }
 
-    fn write(
-        tables: &mut StoredTables<'_>,
-        id: &LocalId,
-        present: Option<&()>,
-    ) -> Result<(), IndexError> {
-        store(&mut tables.nameless, id.0, present.copied())
+    fn write(tables: &mut StoredTables<'_>, changes: &Changes<'_, Self>) -> Result<(), IndexError> {
+        store(&mut tables.nameless, changes.iter().map(|(id, present)| (id.0, present.copied())))
     }
 }

@@ -11,7 +11,8 @@ use super::schema::{
 };
 use super::stored::{FILES, ROWS};
 use super::{LocalId, Placed, Seen};
-use crate::index::cache::{CachedTable, Schema};
+use crate::index::cache::CachedTable;
+use crate::index::cursor::TableCursor;
 use crate::index::{Index, IndexError, Reader};
 use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::record::FileId;
@@ -79,24 +80,45 @@ impl<'t> Tables<'t> {
         self.names.get(&(parent, name.clone()))
     }
 
-    /// What was last seen at this name in `parent`, if the log knows the file. It is read past the cache: a walk reads
-    /// each row once, and would only push the rows of current edits out of it.
+    /// Keeps those `entries` of `parent` for which `is_known` does not hold, sorted by name. It is asked about names
+    /// whose files the log knows, with what was last seen there. The rows are read past the cache: a walk reads each
+    /// once, and would only push the rows of current edits out of it.
     ///
     /// # Errors
     /// When the database fails.
-    pub fn seen_with_base(
+    pub fn without_known<T>(
         &self,
         parent: LocalId,
-        name: &Name,
-    ) -> Result<Option<(LocalId, Seen)>, IndexError> {
-        let key = (parent, name.clone());
-        let Some(id) = self.names.stored(|tables| IdsByName::read(tables, &key))? else {
-            return Ok(None);
-        };
-        self.rows.stored(|tables| {
-            let Some(bytes) = tables.rows.get(id.0)? else { return Ok(None) };
-            Ok(decode_seen_with_base(bytes.value())?.map(|seen| (id, seen)))
-        })
+        mut entries: Vec<(Name, T)>,
+        is_known: impl Fn(LocalId, &Seen, &(Name, T)) -> bool,
+    ) -> Result<Vec<(Name, T)>, IndexError> {
+        // Each table is read in its own order: the rows of a directory are close together in both.
+        entries.sort_unstable_by(|(left, _), (right, _)| left.cmp(right));
+        let mut by_id = self.names.stored(|tables| {
+            let (mut names, mut by_id) = (TableCursor::new(&tables.names), Vec::new());
+            for (at, entry) in entries.iter().enumerate() {
+                let id = names.get(&(parent.0, entry.0.as_bytes()))?;
+                by_id.extend(id.map(|id| (LocalId(id.value()), at, entry)));
+            }
+            Ok(by_id)
+        })?;
+        by_id.sort_unstable_by_key(|(id, ..)| *id);
+        let mut known = self.rows.stored(|tables| {
+            let (mut rows, mut known) = (TableCursor::new(&tables.rows), Vec::new());
+            for (id, at, entry) in by_id {
+                if let Some(bytes) = rows.get(&id.0)?
+                    && let Some(seen) = decode_seen_with_base(bytes.value())?
+                    && is_known(id, &seen, entry)
+                {
+                    known.push(at);
+                }
+            }
+            Ok(known)
+        })?;
+        known.sort_unstable();
+        let unknown =
+            entries.into_iter().enumerate().filter(|(at, _)| known.binary_search(at).is_err());
+        Ok(unknown.map(|(_, entry)| entry).collect())
     }
 
     /// Those of these agreed files, which are in ascending order, that no row stands for.

@@ -163,20 +163,10 @@ impl Engine {
         }
         self.passed_by(directory);
         let Some(parent) = self.directory_seen(known)? else { return self.look_above(directory) };
-        let mut changed = Vec::new();
-        {
-            let tables = Tables::of(&self.index)?;
-            for (name, stat) in looks {
-                let known = tables.seen_with_base(parent, &name)?;
-                let is_even = known.is_some_and(|(id, seen)| {
-                    self.stands_as_agreed(id, &seen, &stat)
-                        && !self.is_known_trouble(directory, &name)
-                });
-                if !is_even {
-                    changed.push((name, stat));
-                }
-            }
-        }
+        let changed =
+            Tables::of(&self.index)?.without_known(parent, looks, |id, seen, (name, stat)| {
+                self.stands_as_agreed(id, seen, stat) && !self.is_known_trouble(directory, name)
+            })?;
         for (name, stat) in changed {
             self.observe(Observation::from_walk((directory, ino), &name, stat))?;
         }

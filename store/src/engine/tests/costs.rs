@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use super::fleet::{Fleet, rel, share};
 use crate::contents::ContentCommand;
 use crate::engine::disk::folder_identity::Standing;
-use crate::engine::ports::Outgoing;
+use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::syncer::{SyncDone, SyncJob};
 
 /// The writer's node and a receiver read and write each key of placed about once. No table is opened for it: the
@@ -29,6 +29,23 @@ fn a_new_file_needs_few_accesses_to_the_database() {
     for (before, after) in before.into_iter().zip(accesses(&mut fleet)) {
         assert!(after - before <= 10 * FILES, "{} accesses", after - before);
     }
+}
+
+/// The rows are not in the order of their names, and a directory lies between the files.
+#[test]
+fn a_walk_asks_only_about_the_files_that_changed() {
+    let mut fleet = Fleet::new(1);
+    fs::create_dir(fleet.hosts[0].path("e")).unwrap();
+    for name in ["h", "b", "f", "d", "g", "a"] {
+        share(&mut fleet, 0, name, "text");
+    }
+    for name in ["b", "c", "g", "z"] {
+        fleet.hosts[0].write(name, "another text");
+    }
+    fleet.walk(0);
+    assert_eq!(fleet.asked(0), ["b", "c", "g", "z"].map(|name| WatchRequest::Examine(rel(name))));
+    fleet.converge();
+    fleet.assert_same();
 }
 
 fn text(number: usize) -> String {
@@ -84,6 +101,25 @@ fn contents_from_the_log_get_files_of_their_own_only_for_a_checkpoint() {
     fleet.stop(1);
     fleet.start(1);
     assert_nothing_fetched(fleet);
+}
+
+#[test]
+fn the_log_is_not_cut_while_the_spool_is_damaged() {
+    let mut fleet = far_behind();
+    fleet.start(1);
+    fleet.hosts[1].engine().disk.standing = Standing::Gone;
+    while fleet.deliver(1) {}
+    let state = fleet.hosts[1].state().canonicalize().unwrap();
+    let is_segment = |open: &fs::DirEntry| {
+        fs::read_link(open.path()).is_ok_and(|it| it == state.join("spool.tmp (deleted)"))
+    };
+    let segment = fs::read_dir("/proc/self/fd").unwrap().flatten().find(is_segment).unwrap();
+    fs::write(segment.path(), text(999)).unwrap();
+    assert_eq!(fleet.hosts[1].engine().begin_checkpoint().unwrap(), None);
+    fleet.kill(1);
+    fleet.start(1);
+    fleet.converge();
+    fleet.assert_same();
 }
 
 /// Under steady load a checkpoint neither makes edits wait for a long sync, nor goes on for ever.
