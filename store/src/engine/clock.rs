@@ -7,6 +7,8 @@ pub(super) const TICK_MS: u64 = 100;
 #[derive(Debug, Default)]
 pub(super) struct Clock {
     pub(super) now_ms: u64,
+    /// The same in microseconds.
+    pub(super) now_us: u64,
     pub(super) next_tick_ms: u64,
     /// How many milliseconds a test has this node's clock ahead.
     #[cfg(test)]

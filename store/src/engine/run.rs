@@ -49,8 +49,7 @@ impl Engine {
         let (mut woken_by, mut deliveries) = (None, Deliveries::default());
         loop {
             let now = start.elapsed();
-            self.set_time(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
-            self.outbound.outbox.set_time(u64::try_from(now.as_micros()).unwrap_or(u64::MAX));
+            self.set_time_us(u64::try_from(now.as_micros()).unwrap_or(u64::MAX));
             // The disk may have filled up during the wait. Then the event waits too.
             let was_woken = woken_by.is_some();
             if let Some(event) = woken_by
@@ -67,7 +66,10 @@ impl Engine {
             if self.waits_for_space() {
                 Self::rest(channels);
             } else if !(taken || self.has_work() || deliveries.has_rest()) {
-                match self.wait(channels) {
+                // The engine's clock stands at the beginning of the turn.
+                let sleep =
+                    self.longest_sleep().saturating_sub(start.elapsed().saturating_sub(now));
+                match self.wait(channels, sleep) {
                     ControlFlow::Continue(Some(Event::Log(delivery))) => {
                         woken_by = deliveries.next(|| Some(delivery)).map(Event::Log);
                     }
@@ -79,9 +81,9 @@ impl Engine {
     }
 
     /// Whether the next turn has work even without an event.
-    fn has_work(&self) -> bool {
+    pub(super) fn has_work(&self) -> bool {
         let has_to_place = !self.inbound.unplaced.is_empty() && self.may_place();
-        has_to_place
+        has_to_place && self.series_holds_us().is_none()
             || self.has_pages_to_send()
             || self.clients.drafts.has_to_copy()
             || self.has_restore_work()
@@ -90,8 +92,12 @@ impl Engine {
 
     /// Sets the current time, in milliseconds of this run.
     pub fn set_time(&mut self, now_ms: u64) {
-        self.clock.now_ms = now_ms;
-        self.outbound.outbox.set_time(now_ms.saturating_mul(1_000));
+        self.set_time_us(now_ms.saturating_mul(1_000));
+    }
+
+    fn set_time_us(&mut self, now_us: u64) {
+        (self.clock.now_ms, self.clock.now_us) = (now_us / 1_000, now_us);
+        self.outbound.outbox.set_time(now_us);
     }
 
     /// Takes one event. [`Self::turn`] does the work that follows from it.
@@ -240,17 +246,10 @@ impl Engine {
 
     /// Sleeps until the next event or deadline; breaks at the stop. It receives the event, because a wait for
     /// readiness alone spins and yields first, on a core that the other threads of the edit need.
-    fn wait(&self, channels: &Channels) -> ControlFlow<(), Option<Event>> {
+    fn wait(&self, channels: &Channels, sleep: Duration) -> ControlFlow<(), Option<Event>> {
         let (no_sightings, is_ahead) = (never(), self.is_ahead_of_burst());
         let sightings =
             if self.takes_sightings() && !is_ahead { &channels.sightings } else { &no_sightings };
-        // Work that is due earlier is done at the next tick.
-        let due_ms = self.deadline().into_iter().chain(self.next_tick(is_ahead)).min();
-        let sleep = due_ms.map_or(Duration::MAX, |due_ms| {
-            Duration::from_millis(
-                due_ms.max(self.clock.next_tick_ms).saturating_sub(self.clock.now_ms),
-            )
-        });
         ControlFlow::Continue(select_biased! {
             recv(channels.stop) -> stop => match stop {
                 Ok(()) => return ControlFlow::Break(()),
@@ -264,6 +263,19 @@ impl Engine {
             recv(sightings) -> sighting => sighting.ok().map(Event::Sighting),
             default(sleep) => None,
         })
+    }
+
+    /// The time until there is work without an event.
+    pub(super) fn longest_sleep(&self) -> Duration {
+        // Work that is due earlier is done at the next tick.
+        let due_ms =
+            self.deadline().into_iter().chain(self.next_tick(self.is_ahead_of_burst())).min();
+        let sleep = due_ms.map_or(Duration::MAX, |due_ms| {
+            Duration::from_millis(
+                due_ms.max(self.clock.next_tick_ms).saturating_sub(self.clock.now_ms),
+            )
+        });
+        sleep.min(self.series_holds_us().map_or(Duration::MAX, Duration::from_micros))
     }
 
     fn send_outgoing(&mut self, channels: &Channels) -> Result<(), Fatal> {

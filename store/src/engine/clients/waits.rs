@@ -43,6 +43,11 @@ impl Engine {
         Ok(())
     }
 
+    /// Whether a client or another node waits for entries to stand in this folder.
+    pub(in crate::engine) fn is_folder_awaited(&self) -> bool {
+        self.clients.barriers.waits.len() > 0
+    }
+
     /// The reason why this node places and proposes nothing at all.
     pub(in crate::engine) fn halt_reason(&self) -> Option<String> {
         let outvoted = self.digest_trouble().filter(|_| self.cluster.comparison.is_outvoted());
@@ -107,7 +112,7 @@ impl Engine {
 
     /// Answers the waits that are over.
     pub(in crate::engine) fn waits_turn(&mut self) -> Result<(), Fatal> {
-        if self.clients.barriers.waits.len() == 0 {
+        if !self.is_folder_awaited() {
             return Ok(());
         }
         let progress = self.folder_progress();

@@ -63,6 +63,7 @@ impl Engine {
                     self.link_outcomes(position, &outcomes)?;
                     self.note_flight(None);
                 }
+                self.follow_series(&change, origin == self.me);
                 self.count_bytes(&change);
                 self.note_changes(position.index, origin, &touched);
                 if self.is_live() {

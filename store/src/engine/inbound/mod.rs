@@ -3,7 +3,7 @@
 //! - `applied` applies entries to the agreed tree, `outcomes` links rows of this disk to what the log made of their
 //!   changes. Files that changed are queued in [`unplaced`].
 //! - `place` takes them from there, in log order. `stage` makes the new file beside the folder; `expose`, `relocate`
-//!   and `attributes` bring the folder to it.
+//!   and `attributes` bring the folder to it. The files of a `series` of writes by clients are taken a few at a time.
 //! - A file that cannot be placed yet waits in [`stuck`], with its [`wait_reason`].
 //! - An old version that came out of the folder goes to history, by way of `quarantine` if a program may still write to
 //!   it. `unclaimed` sees to it that none stays outside without a row.
@@ -22,6 +22,7 @@ mod outcomes;
 mod place;
 mod quarantine;
 mod relocate;
+mod series;
 mod spool;
 mod stage;
 pub(super) mod staged;
@@ -37,6 +38,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::content_search::ContentSearch;
 use self::incoming::Incoming;
 use self::landed_rows::LandedRows;
+use self::series::Series;
 use self::stuck::Stuck;
 use self::unplaced::Unplaced;
 use self::waiting_links::WaitingLinks;
@@ -66,6 +68,7 @@ pub(super) struct Inbound {
     tried_count: u64,
     /// New files that were tried since placing last checked for space.
     unchecked_files: u64,
+    series: Series,
     links: WaitingLinks,
     content_search: ContentSearch,
 }

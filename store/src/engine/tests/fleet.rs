@@ -462,7 +462,7 @@ impl Fleet {
     fn turn(&mut self, at: usize) {
         if self.hosts[at].is_up() {
             let now = self.hosts[at].now_ms;
-            self.hosts[at].engine().clock.now_ms = now;
+            self.hosts[at].engine().set_time(now);
             self.hosts[at].engine().turn().unwrap();
             self.drain(at);
         }

@@ -41,6 +41,7 @@ mod replication;
 mod restore;
 mod roots;
 mod rot;
+mod series;
 mod silent_changes;
 mod space;
 mod state_transfer;
