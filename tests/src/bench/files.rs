@@ -31,9 +31,13 @@ struct Side {
 }
 
 impl Side {
-    /// Writes each key once, then reads each.
-    fn take(count: usize, mut put: impl FnMut(&str, &[u8]), mut get: impl FnMut(&str)) -> Self {
-        let keys: Vec<String> = (0..count).map(|key| format!("files/{key}")).collect();
+    /// Writes each key once, then reads each. The keys are new in each round: an equal content would make no file.
+    fn take(
+        (round, count): (usize, usize),
+        mut put: impl FnMut(&str, &[u8]),
+        mut get: impl FnMut(&str),
+    ) -> Self {
+        let keys: Vec<String> = (0..count).map(|key| format!("files/{round}/{key}")).collect();
         let time = |begun: Instant| begun.elapsed();
         let put = |(number, key): (usize, &String)| {
             let value = file_content(number, VALUE_BYTES);
@@ -68,13 +72,13 @@ pub(super) fn measure(cluster: &Cluster, root: &Path, count: usize, seconds: usi
     std::fs::create_dir(&root).expect("the bench directory");
     let etcd = Etcd::start(&root);
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-    for _ in 0..ROUNDS {
-        ours.push(our_round(cluster, count));
+    for round in 0..ROUNDS {
+        ours.push(our_round(cluster, round, count));
         if let Some(etcd) = &etcd {
             let connect = || EtcdClient::connect(etcd.leader()).expect("etcd");
             let (mut writer, mut reader) = (connect(), connect());
             let put = |key: &str, value: &[u8]| writer.put(key, value);
-            theirs.push(Side::take(count, put, |key| reader.get(key)));
+            theirs.push(Side::take((round, count), put, |key| reader.get(key)));
         }
     }
     let (puts, gets) = best(ours);
@@ -118,7 +122,7 @@ fn crowds(cluster: &Cluster, etcd: &Etcd, root: &Path, seconds: usize) -> [Row; 
     ]
 }
 
-fn our_round(cluster: &Cluster, count: usize) -> Side {
+fn our_round(cluster: &Cluster, round: usize, count: usize) -> Side {
     let leader = cluster.daemon(cluster.leader()).admin_address();
     let connect = || Client::new(vec![leader.into()]);
     let (mut writer, mut reader) = (connect(), connect());
@@ -131,7 +135,7 @@ fn our_round(cluster: &Cluster, count: usize) -> Side {
         reader.get(&path(key), Freshness::Fresh, &mut data, &mut |_, _| {}).expect("a get");
         assert_eq!(data.len(), VALUE_BYTES, "{key}");
     };
-    Side::take(count, put, get)
+    Side::take((round, count), put, get)
 }
 
 fn rows(what: &str, ours: &Sample, etcd: Option<&Sample>) -> Vec<Row> {
