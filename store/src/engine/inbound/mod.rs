@@ -13,6 +13,7 @@ mod attributes;
 mod content_search;
 pub(super) mod displaced;
 mod expose;
+mod gather;
 mod incoming;
 mod landed_rows;
 mod links;

@@ -4,10 +4,6 @@
 //! file would wake the watcher for its echo. So such files are placed a few at a time, as the log syncs several entries
 //! at a time. Edits in folders, the first writes after a calm, and files that somebody waits for are never held.
 
-use crate::engine::fatal::Fatal;
-use crate::engine::state::Engine;
-use crate::op::{Change, Op};
-
 /// Entries within this time of each other belong to one series. It is also the longest time that a file is held.
 const HOLD_US: u64 = 4_000;
 /// The node of the clients holds their files only for so long if none of them sends another write. A script that looks
@@ -15,8 +11,6 @@ const HOLD_US: u64 = 4_000;
 const NEXT_WRITE_US: u64 = 500;
 /// Entries of a series whose files are not held.
 const FREE_ENTRIES: u32 = 16;
-/// So many files are placed at once: more would save nothing.
-const HELD_FILES_MAX: usize = 64;
 
 /// The current series of entries that have nothing but writes of clients. Times are microseconds of this run.
 #[derive(Debug, Default)]
@@ -30,7 +24,8 @@ pub(super) struct Series {
 }
 
 impl Series {
-    fn extend(&mut self, now_us: u64, is_own: bool) {
+    /// Counts an entry that was applied now.
+    pub(super) fn extend(&mut self, now_us: u64, is_own: bool) {
         if now_us > self.last_us + HOLD_US {
             *self = Self::default();
         }
@@ -41,41 +36,21 @@ impl Series {
         }
     }
 
+    /// Whether there are files that were held and are not placed yet.
+    pub(super) fn has_held(&self) -> bool {
+        self.held_us.is_some()
+    }
+
     /// The held files are placed now. The series goes on.
     pub(super) fn release(&mut self) {
         (self.held_us, self.own_us) = (None, None);
     }
 
     /// Until when files are held. `has_next`: a client of this node has sent the next write.
-    fn due_us(&self, has_next: bool) -> Option<u64> {
+    pub(super) fn due_us(&self, has_next: bool) -> Option<u64> {
         let latest = self.held_us? + HOLD_US;
         let paused_us = self.own_us.filter(|_| !has_next);
         Some(paused_us.map_or(latest, |paused_us| latest.min(paused_us + NEXT_WRITE_US)))
-    }
-}
-
-impl Engine {
-    /// Counts a change that was applied, or ends the series with it.
-    pub(super) fn follow_series(&mut self, change: &Change, is_own: bool) {
-        if change.ops.iter().all(|op| matches!(op, Op::Transact(_) | Op::Lock(_))) {
-            self.inbound.series.extend(self.clock.now_us, is_own);
-        } else {
-            self.inbound.series = Series::default();
-        }
-    }
-
-    /// Places the files that are held, because the node stops.
-    pub(in crate::engine) fn end_series(&mut self) -> Result<(), Fatal> {
-        let was_held = std::mem::take(&mut self.inbound.series).held_us.is_some();
-        if was_held && !self.is_short_of_space() { self.place_all() } else { Ok(()) }
-    }
-
-    /// The microseconds for which the unplaced files are still held; `None` if they are not.
-    pub(in crate::engine) fn series_holds_us(&self) -> Option<u64> {
-        let has_next = self.outbound.in_flight.is_some() || !self.outbound.api_writes.is_empty();
-        let left = self.inbound.series.due_us(has_next)?.checked_sub(self.clock.now_us)?;
-        let may_wait = (1..HELD_FILES_MAX).contains(&self.inbound.unplaced.len());
-        (left > 0 && may_wait && !self.is_folder_awaited()).then_some(left)
     }
 }
 
