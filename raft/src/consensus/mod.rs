@@ -36,6 +36,7 @@ use crate::trace::{Before, Tracer};
 
 mod apply_channel;
 mod audit;
+mod commit_notices;
 mod handle;
 pub(crate) mod membership_requests;
 mod metrics;
@@ -46,6 +47,7 @@ mod request_handling;
 
 use apply_channel::ApplyChannel;
 use audit::Audit;
+use commit_notices::CommitNotices;
 pub use handle::{Closed, Handle};
 use membership_requests::{MembershipRequests, Outcome, RequestedAction, Requester};
 use metrics::Metrics;
@@ -113,6 +115,7 @@ pub struct Consensus {
     output: Output,
     incoming: Vec<TransportEvent>,
     outstanding: Outstanding,
+    notices: CommitNotices,
     requests: MembershipRequests,
     rejections: Rejections,
     tracer: Option<Tracer>,
@@ -158,6 +161,7 @@ impl Consensus {
             output: Output::default(),
             incoming: Vec::new(),
             outstanding: Outstanding::default(),
+            notices: CommitNotices::default(),
             requests: MembershipRequests::default(),
             rejections: Rejections::default(),
             tracer: parts.tracer,
@@ -246,6 +250,7 @@ impl Consensus {
         let others = [self.transport.deadline(), self.requests.deadline(), self.stop_by]
             .into_iter()
             .flatten()
+            .chain(self.notices.deadline())
             .chain(self.outstanding.deadline().filter(|_| self.core.leader().is_some()))
             .map(until);
         others.chain(stall).chain([core]).min()
@@ -427,7 +432,7 @@ impl Consensus {
 
     /// Carries out the core's output.
     fn carry_out_output(&mut self) -> Result<(), Stop> {
-        let output = std::mem::take(&mut self.output);
+        let mut output = std::mem::take(&mut self.output);
         match output.fatal {
             Some(fatal @ Fatal::LogLost { .. }) => return Err(self.lost(in_words(fatal))),
             Some(fatal) => return Err(Stop::Fatal(in_words(fatal))),
@@ -445,6 +450,7 @@ impl Consensus {
             self.rejections.keep(members);
         }
         self.audit.follow(&output.committed);
+        let messages = self.notices.sift(&mut output, clock::now());
         if !output.log_ops.is_empty() {
             self.log.order(Job::Write { io: output.io, ops: output.log_ops });
         }
@@ -452,7 +458,7 @@ impl Consensus {
             self.log.order(Job::Read(read));
         }
         self.log.pump().map_err(|_| Stop::Disk("the log writer has ended".to_owned()))?;
-        for message in &output.messages {
+        for message in &messages {
             self.send(message);
         }
         if let Some(Handover { to, reason }) = output.handover {
