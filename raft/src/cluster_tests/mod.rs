@@ -23,7 +23,7 @@ use rig::{NodeDirs, TestNode, leader, voters};
 mod hang;
 mod identity;
 mod measure;
-mod rig;
+pub(crate) mod rig;
 
 /// checklist 15: a single voter leads at once and commits alone.
 #[test]

@@ -105,27 +105,39 @@ pub(crate) fn join_at(node: &TestNode) -> Start {
     Start::Join { seeds: vec![seed], token: None, cluster: ClusterId::default() }
 }
 
+/// Opens the log of a node, without threads.
+pub(crate) fn open_node(
+    directory: &Path,
+    name: &str,
+    start: Start,
+    port: u16,
+) -> (Parts<RealDisk>, KeyRing) {
+    let listener = TcpListener::bind(("127.0.0.1", port)).expect("loopback");
+    let address = listener.local_addr().expect("bound");
+    let disk = RealDisk::open(directory).expect("a state directory");
+    let keys = KeyRing::load_or_create(&disk).expect("a key");
+    let parts = open(Options {
+        disk,
+        listener,
+        keys: keys.clone(),
+        name: name.to_owned(),
+        address: address.to_string(),
+        start,
+        applied: LogPosition::default(),
+        installed: None,
+        runs: crate::net::Runs::new(),
+        trace: None,
+        cancelled: &AtomicBool::new(false),
+    })
+    .expect("it opens");
+    (parts, keys)
+}
+
 impl TestNode {
     /// Starts a node on a directory; waits for the cluster when it joins one.
     pub(crate) fn start(directory: &Path, name: &str, start: Start, port: u16) -> Self {
-        let listener = TcpListener::bind(("127.0.0.1", port)).expect("loopback");
-        let address = listener.local_addr().expect("bound");
-        let disk = RealDisk::open(directory).expect("a state directory");
-        let keys = KeyRing::load_or_create(&disk).expect("a key");
-        let parts = open(Options {
-            disk,
-            listener,
-            keys: keys.clone(),
-            name: name.to_owned(),
-            address: address.to_string(),
-            start,
-            applied: LogPosition::default(),
-            installed: None,
-            runs: crate::net::Runs::new(),
-            trace: None,
-            cancelled: &AtomicBool::new(false),
-        })
-        .expect("it opens");
+        let (parts, keys) = open_node(directory, name, start, port);
+        let address = parts.me.address.parse().expect("an address");
         Self::run(parts, keys, address)
     }
 

@@ -22,6 +22,8 @@ const FREE_PROPOSALS: u32 = 16;
 const PROMPT: Duration = Duration::from_micros(500);
 /// How long a notice waits for an append: the shortest time that a poll can wait.
 const HOLD: Duration = Duration::from_millis(1);
+/// Largest append that a notice rides on. A larger one would delay it on a slow link.
+const CARRIER_BYTES_MAX: u64 = 16 * 1024;
 
 /// The leader's notices that wait for an append.
 #[derive(Debug, Default)]
@@ -64,7 +66,7 @@ impl CommitNotices {
                     self.held.insert(message.to, (message, due));
                     continue;
                 }
-                Body::Commit { .. } | Body::Append { .. } | Body::Heartbeat { .. } => {}
+                _ if replaces_notice(&message.body) => {}
                 _ => sent.extend(earlier.map(|(notice, _)| notice)),
             }
             sent.push(message);
@@ -91,6 +93,16 @@ impl CommitNotices {
         self.streak.is_some_and(|Streak { origin, length, is_prompt }| {
             is_prompt && length > FREE_PROPOSALS && origin != peer
         })
+    }
+}
+
+/// Whether a message tells the commit index about as fast as a notice.
+fn replaces_notice(body: &Body) -> bool {
+    match body {
+        Body::Append { entries, .. } => {
+            entries.iter().map(|entry| entry.bytes()).sum::<u64>() <= CARRIER_BYTES_MAX
+        }
+        _ => matches!(body, Body::Commit { .. } | Body::Heartbeat { .. }),
     }
 }
 

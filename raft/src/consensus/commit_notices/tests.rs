@@ -5,10 +5,21 @@ use pickbox_raft_core::log::{Payload, Proposal};
 use proptest::prelude::*;
 
 use super::*;
-use crate::clock;
+use crate::cluster_tests::rig::open_node;
+use crate::{Start, clock};
 
 const LEADER: u64 = 1;
 const PEERS: [u64; 2] = [2, 3];
+
+fn proposal(origin: u64, data: Vec<u8>) -> Content {
+    Content::Proposal(Proposal {
+        origin: NodeId::new(origin),
+        incarnation: Incarnation::new(1),
+        serial: Serial::new(1),
+        holders: None,
+        payload: Payload::Data(data),
+    })
+}
 
 /// The output of a leader with two followers, and what they hear of it.
 struct Leader {
@@ -33,17 +44,6 @@ impl Leader {
         }
     }
 
-    fn entry(&self, origin: u64) -> Arc<Entry> {
-        let content = Content::Proposal(Proposal {
-            origin: NodeId::new(origin),
-            incarnation: Incarnation::new(1),
-            serial: Serial::new(1),
-            holders: None,
-            payload: Payload::Data(Vec::new()),
-        });
-        Arc::new(Entry { index: self.last, term: Term::new(1), content })
-    }
-
     /// Sifts the output together with this message to each peer.
     fn send(&mut self, mut output: Output, body: Option<&Body>) {
         let (from, term) = (NodeId::new(LEADER), Term::new(1));
@@ -58,10 +58,16 @@ impl Leader {
         }
     }
 
-    /// A proposal is appended and committed.
     fn write(&mut self, origin: u64) {
+        self.append_and_commit(proposal(origin, Vec::new()));
+    }
+
+    fn append_and_commit(&mut self, content: Content) {
+        // Each turn of the thread also has output without entries.
+        self.send(Output::default(), None);
         self.last = self.last.next();
-        let (entries, previous) = (vec![self.entry(origin)], LogPosition::default());
+        let entry = Entry { index: self.last, term: Term::new(1), content };
+        let (entries, previous) = (vec![Arc::new(entry)], LogPosition::default());
         let log_ops = vec![LogOp::Append(entries.clone())];
         let append = Body::Append { previous, commit: self.commit, entries: entries.clone() };
         self.send(Output { log_ops, ..Output::default() }, Some(&append));
@@ -128,6 +134,44 @@ fn no_other_message_overtakes_a_notice() {
     let answer = Body::ReadIndexReply { id: ReadId::new(1), index: Some(leader.commit) };
     leader.send(Output::default(), Some(&answer));
     assert_eq!((leader.uninformed(), leader.notices.deadline()), (Vec::new(), None));
+}
+
+#[test]
+fn the_commit_of_an_entry_of_raft_itself_is_told_at_once() {
+    let mut leader = Leader::after_writes(100, LEADER, PROMPT);
+    leader.append_and_commit(Content::Noop);
+    assert!(leader.uninformed().is_empty());
+}
+
+#[test]
+fn a_notice_goes_before_a_large_append() {
+    let mut leader = Leader::after_writes(100, LEADER, PROMPT);
+    let before = leader.notice_count;
+    leader.append_and_commit(proposal(LEADER, vec![0; 32 * 1024]));
+    assert_eq!(leader.notice_count - before, 2);
+}
+
+/// A follower that lags gets one notice for each of its acknowledgements, with no append between them.
+#[test]
+fn a_newer_notice_is_due_when_the_first_was() {
+    let mut leader = Leader::after_writes(100, LEADER, PROMPT);
+    let due = leader.notices.deadline();
+    leader.wait(HOLD / 2);
+    leader.send(Output::default(), Some(&Body::Commit { commit: leader.commit }));
+    assert_eq!(leader.notices.deadline(), due);
+}
+
+#[test]
+fn the_consensus_thread_wakes_for_a_held_notice() {
+    let home = tempfile::tempdir().unwrap();
+    let (parts, _) = open_node(&home.path().join("n1"), "n1", Start::Bootstrap, 0);
+    let mut consensus = parts.consensus;
+    // Until it leads and has nothing to do. Its log writer does not run, so nothing follows.
+    while consensus.timeout() <= Some(HOLD) {
+        consensus.turn().unwrap();
+    }
+    consensus.notices = Leader::after_writes(100, LEADER, Duration::ZERO).notices;
+    assert!(consensus.timeout().is_some_and(|timeout| timeout <= HOLD));
 }
 
 proptest! {
