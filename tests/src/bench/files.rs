@@ -31,7 +31,7 @@ struct Side {
 }
 
 impl Side {
-    /// Writes each key once, then reads each. The keys are new in each round: an equal content would make no file.
+    /// Writes each key of a round once, then reads each.
     fn take(
         (round, count): (usize, usize),
         mut put: impl FnMut(&str, &[u8]),
@@ -71,10 +71,13 @@ pub(super) fn measure(cluster: &Cluster, root: &Path, count: usize, seconds: usi
     let root = root.join("beside-files");
     std::fs::create_dir(&root).expect("the bench directory");
     let etcd = Etcd::start(&root);
-    let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+    let (mut ours, mut repeated, mut theirs) = (Vec::new(), Vec::new(), Vec::new());
     for round in 0..ROUNDS {
         ours.push(our_round(cluster, round, count));
+        // Equal bytes take the whole way through port, journal, log and index, but the file only gets a new time.
+        repeated.push(our_round(cluster, round, count));
         if let Some(etcd) = &etcd {
+            floor::sync(&root);
             let connect = || EtcdClient::connect(etcd.leader()).expect("etcd");
             let (mut writer, mut reader) = (connect(), connect());
             let put = |key: &str, value: &[u8]| writer.put(key, value);
@@ -84,8 +87,9 @@ pub(super) fn measure(cluster: &Cluster, root: &Path, count: usize, seconds: usi
     let (puts, gets) = best(ours);
     let beside = (!theirs.is_empty()).then(|| best(theirs));
     let (etcd_puts, etcd_gets) = beside.unzip();
-    let mut rows = rows("PUT of 1 KiB", &puts, etcd_puts.as_ref());
-    rows.extend(self::rows("OPEN, READ, CLOSE of 1 KiB", &gets, etcd_gets.as_ref()));
+    let mut rows = rows("PUT of 1 KiB", &puts, etcd_puts.as_ref(), "<= 0.6 x etcd");
+    rows.extend(self::rows("PUT that makes no file", &best(repeated).0, etcd_puts.as_ref(), "-"));
+    rows.extend(self::rows("OPEN, READ, CLOSE of 1 KiB", &gets, etcd_gets.as_ref(), "-"));
     rows.extend(etcd.into_iter().flat_map(|etcd| crowds(cluster, &etcd, &root, seconds)));
     rows
 }
@@ -104,6 +108,7 @@ fn crowds(cluster: &Cluster, etcd: &Etcd, root: &Path, seconds: usize) -> [Row; 
         let leader = cluster.daemon(cluster.leader()).admin_address();
         ours = ours.max(crowd(|_| Client::new(vec![leader.into()]), round, seconds).0);
         await_rest(cluster);
+        floor::sync(root);
         let leader = etcd.leader();
         theirs =
             theirs.max(crowd(|_| EtcdClient::connect(leader).expect("etcd"), round, seconds).0);
@@ -123,6 +128,7 @@ fn crowds(cluster: &Cluster, etcd: &Etcd, root: &Path, seconds: usize) -> [Row; 
 }
 
 fn our_round(cluster: &Cluster, round: usize, count: usize) -> Side {
+    floor::sync(cluster.root());
     let leader = cluster.daemon(cluster.leader()).admin_address();
     let connect = || Client::new(vec![leader.into()]);
     let (mut writer, mut reader) = (connect(), connect());
@@ -138,15 +144,15 @@ fn our_round(cluster: &Cluster, round: usize, count: usize) -> Side {
     Side::take((round, count), put, get)
 }
 
-fn rows(what: &str, ours: &Sample, etcd: Option<&Sample>) -> Vec<Row> {
-    let row = |percent: usize| {
+fn rows(what: &str, ours: &Sample, etcd: Option<&Sample>, target: &'static str) -> Vec<Row> {
+    let row = |percent: usize, target| {
         let measured = ours.percentile(percent);
         let Some(etcd) = etcd else {
             let measured = format!("{:.2} ms", measured.as_secs_f64() * 1e3);
             return Row::plain(&format!("{what}: p{percent}"), measured, "-");
         };
         let what = format!("{what} beside etcd (its figure, not a floor): p{percent}");
-        Row::times(&what, measured, etcd.percentile(percent), "-")
+        Row::times(&what, measured, etcd.percentile(percent), target)
     };
-    vec![row(50), row(99)]
+    vec![row(50, target), row(99, "-")]
 }

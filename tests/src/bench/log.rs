@@ -27,6 +27,8 @@ const CHECKPOINT_EVERY: u64 = 500;
 
 /// A value and who waits for it.
 type Wish = (Vec<u8>, Sender<()>);
+/// Takes the committed values of other nodes.
+type OnForeign = Box<dyn Fn(&[u8]) + Send>;
 
 /// One client of the leader.
 pub(super) struct LogClient {
@@ -61,13 +63,17 @@ struct LogNode {
 
 impl LogCluster {
     pub(super) fn start(root: &Path) -> Self {
-        let first = LogNode::start(&root.join("log1"), "log1", Start::Bootstrap);
+        Self::start_with(root, |_| Box::new(|_| ()))
+    }
+
+    pub(super) fn start_with(root: &Path, on_foreign: impl Fn(usize) -> OnForeign) -> Self {
+        let first = LogNode::start(&root.join("log1"), "log1", Start::Bootstrap, on_foreign(0));
         let seed = Seed { address: first.address.to_string(), key: None };
         let mut nodes = vec![first];
         for name in ["log2", "log3"] {
             let seeds = vec![seed.clone()];
             let join = Start::Join { seeds, token: None, cluster: ClusterId::default() };
-            nodes.push(LogNode::start(&root.join(name), name, join));
+            nodes.push(LogNode::start(&root.join(name), name, join, on_foreign(nodes.len())));
         }
         let cluster = Self { nodes };
         while cluster.voters() < 3 {
@@ -86,7 +92,12 @@ impl LogCluster {
 
     /// Where the leader, which is the founder, takes values.
     pub(super) fn leader(&self) -> Sender<Wish> {
-        self.nodes[0].wishes.clone()
+        self.wishes(0)
+    }
+
+    /// Where a node takes values.
+    pub(super) fn wishes(&self, node: usize) -> Sender<Wish> {
+        self.nodes[node].wishes.clone()
     }
 
     /// Syncs of all logs so far.
@@ -113,7 +124,7 @@ impl Drop for LogCluster {
 }
 
 impl LogNode {
-    fn start(directory: &Path, name: &str, start: Start) -> Self {
+    fn start(directory: &Path, name: &str, start: Start, on_foreign: OnForeign) -> Self {
         let listener = listen(SocketAddr::from(([127, 0, 0, 1], 0))).expect("loopback");
         let address = listener.local_addr().expect("bound");
         let disk = RealDisk::open(directory).expect("a state directory");
@@ -133,7 +144,7 @@ impl LogNode {
         let Parts { consensus, log_writer, gate, bulk, handle, deliveries, me, .. } =
             parts.expect("it opens");
         let (wishes, wanted) = unbounded();
-        let room = Room::new(me, handle.clone());
+        let room = Room::new(me, handle.clone(), on_foreign);
         let threads = vec![
             thread("consensus", move || drop(consensus.run())),
             thread("log-writer", move || log_writer.run()),
@@ -145,7 +156,7 @@ impl LogNode {
     }
 }
 
-fn thread(name: &str, body: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
+pub(super) fn thread(name: &str, body: impl FnOnce() + Send + 'static) -> JoinHandle<()> {
     std::thread::Builder::new().name(name.to_owned()).spawn(body).expect("a thread")
 }
 
@@ -157,12 +168,19 @@ struct Room {
     /// Who waits for the proposal that is under way, if one is.
     under_way: Option<Vec<Sender<()>>>,
     gathered: Vec<Wish>,
+    on_foreign: OnForeign,
 }
 
 impl Room {
-    fn new(me: LocalNode, handle: Handle) -> Self {
-        let mut room =
-            Self { me, handle, serial: Serial::ZERO, under_way: None, gathered: Vec::new() };
+    fn new(me: LocalNode, handle: Handle, on_foreign: OnForeign) -> Self {
+        let mut room = Self {
+            me,
+            handle,
+            serial: Serial::ZERO,
+            under_way: None,
+            gathered: Vec::new(),
+            on_foreign,
+        };
         let name = room.me.name.clone();
         room.propose(Payload::Open { name }, Vec::new());
         room
@@ -195,6 +213,9 @@ impl Room {
     fn apply(&mut self, content: &Content) {
         let Content::Proposal(proposal) = content else { return };
         let ours = proposal.origin == self.me.node && proposal.incarnation == self.me.incarnation;
+        if !ours && let Payload::Data(data) = &proposal.payload {
+            (self.on_foreign)(data);
+        }
         if !ours || proposal.serial != self.serial {
             return;
         }

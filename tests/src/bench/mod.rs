@@ -30,6 +30,7 @@ mod puts;
 mod relay;
 mod scan;
 mod transfers;
+mod watched_log;
 mod work;
 
 use std::fs;
@@ -98,13 +99,12 @@ pub fn run(directory: &Path, plan: Plan, mut say: impl FnMut(&str)) -> Vec<Row> 
     if plan.parts == Parts::All {
         rows.extend(folder(directory, plan, &mut say));
     }
-    {
-        let cluster = start(directory, "commands", 3);
-        say("FORWARD: the floor, one client, many; etcd in turn");
-        rows.extend(puts::measure(&cluster, directory, plan.put_count, plan.crowd_s));
-        say("the file API: one client; etcd in turn");
-        rows.extend(files::measure(&cluster, directory, plan.put_count, plan.crowd_s));
-    }
+    // Each has a new cluster, as it has a new etcd.
+    say("FORWARD: the floor, one client, many; etcd in turn");
+    let (count, seconds) = (plan.put_count, plan.crowd_s);
+    rows.extend(puts::measure(&start(directory, "commands", 3), directory, count, seconds));
+    say("the file API: one client; etcd in turn");
+    rows.extend(files::measure(&start(directory, "files", 3), directory, count, seconds));
     rows
 }
 
@@ -126,6 +126,9 @@ fn folder(directory: &Path, plan: Plan, say: &mut impl FnMut(&str)) -> Vec<Row> 
     let relayed = relay::latency(directory, plan.edit_count.min(60)).percentile(50);
     let what = "latency p50 of threads that only hand the edit on";
     rows.push(Row::times(what, relayed, edit_floor.percentile(50), "-"));
+    let logged = watched_log::latency(directory, plan.edit_count.min(60)).percentile(50);
+    let what = "latency p50 of the log with bare watching and placing";
+    rows.push(Row::times(what, logged, edit_floor.percentile(50), "-"));
     say("burst: the floor, then files");
     let best = floor::burst(directory, plan.file_count);
     let placing = floor::placing(directory, plan.file_count, 2);

@@ -12,7 +12,7 @@ use super::etcd::{Etcd, EtcdClient};
 use super::figures::{Row, Sample, number};
 use super::floor;
 use super::log::{LogClient, LogCluster};
-use super::placed_log::Followers;
+use super::placed_log::Placers;
 use super::work::file_content;
 use crate::cluster::{Client, Cluster, Outcome};
 
@@ -60,6 +60,7 @@ pub(super) fn measure(cluster: &Cluster, root: &Path, count: usize, seconds: usi
     let log = LogCluster::start(root);
     let (mut logs, mut log_syncs, mut placed) = (Vec::new(), Vec::new(), Vec::new());
     for round in 0..ROUNDS {
+        floor::sync(root);
         floors.push(floor::log_sync(root, count));
         let leader = cluster.daemon(cluster.leader()).door();
         let before = cluster.counter_sum("wal_syncs");
@@ -76,6 +77,7 @@ pub(super) fn measure(cluster: &Cluster, root: &Path, count: usize, seconds: usi
             let rests = |node| cluster.status(node).is_some_and(|report| report.pending == 0);
             cluster.running().into_iter().all(rests)
         });
+        floor::sync(root);
         let before = log.wal_syncs();
         let alone = self::alone(&mut LogClient::new(log.leader()), round, count);
         let between = log.wal_syncs();
@@ -85,6 +87,7 @@ pub(super) fn measure(cluster: &Cluster, root: &Path, count: usize, seconds: usi
         logs.push(Side { alone, per_second });
         if let Some(etcd) = &etcd {
             placed.push(placed_log(&log, root, round, count, seconds));
+            floor::sync(root);
             let leader = etcd.leader();
             let connect = |_| EtcdClient::connect(leader).expect("etcd");
             let alone = self::alone(&mut connect(0), round, count);
@@ -113,8 +116,8 @@ fn placed_log(log: &LogCluster, root: &Path, round: usize, count: usize, seconds
     let root = root.join("floor-puts");
     std::fs::create_dir_all(&root).expect("a directory");
     std::thread::scope(|scope| {
-        let followers = Followers::start(scope, &root);
-        let connect = |number| followers.behind(LogClient::new(log.leader()), number);
+        let placers = Placers::start(scope, &root);
+        let connect = |_| placers.behind(LogClient::new(log.leader()));
         let alone = alone(&mut connect(CLIENTS), round, count);
         Side { alone, per_second: crowd(connect, round, seconds).0 }
     })

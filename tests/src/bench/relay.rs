@@ -7,7 +7,7 @@
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread::Scope;
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use pickbox_raft::clock;
 use super::figures::Sample;
 use super::floor::{EDIT_BYTES, append, place, prepared_log};
 use super::work::{PACE, file_content};
+use crate::cluster::PATIENCE;
 
 /// The times from before a file is written until both followers show it.
 pub(super) fn latency(root: &Path, count: usize) -> Sample {
@@ -30,19 +31,23 @@ pub(super) fn latency(root: &Path, count: usize) -> Sample {
     std::thread::scope(|scope| {
         let links = followers.each_ref().map(|folder| follower(scope, folder, count));
         leader(scope, origin, links, count);
-        let edits = (0..count).map(|number| {
-            std::thread::sleep(PACE);
-            let (name, begun) = (number.to_string(), clock::now());
-            fs::write(origin.join(&name), file_content(number, EDIT_BYTES)).expect("a file");
-            for folder in followers {
-                while fs::read(folder.join(&name)).is_err() {
-                    std::thread::sleep(Duration::from_micros(100));
-                }
-            }
-            begun.elapsed()
-        });
-        Sample::new(edits.collect())
+        let others = followers.each_ref().map(PathBuf::as_path);
+        Sample::new((0..count).map(|number| timed_edit(number, origin, others)).collect())
     })
+}
+
+/// After a pause, writes a file in one folder and waits until the others have it.
+pub(super) fn timed_edit(number: usize, origin: &Path, others: [&Path; 2]) -> Duration {
+    std::thread::sleep(PACE);
+    let (name, begun) = (number.to_string(), clock::now());
+    fs::write(origin.join(&name), file_content(number, EDIT_BYTES)).expect("a file");
+    for folder in others {
+        while fs::read(folder.join(&name)).is_err() {
+            assert!(begun.elapsed() < PATIENCE, "edit {number} does not arrive");
+            std::thread::sleep(Duration::from_micros(100));
+        }
+    }
+    begun.elapsed()
 }
 
 /// Starts a thread that does one step for each edit.
