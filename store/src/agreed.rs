@@ -19,6 +19,7 @@
 //!   for a new entry has the same access rights as before.
 
 pub(crate) mod backups;
+mod changes;
 pub(crate) mod conflict;
 pub(crate) mod conflict_name;
 mod content;
@@ -66,7 +67,7 @@ pub(crate) struct ChangeContext {
     pub(crate) epoch: u32,
     /// The rules by which the change is applied.
     pub(crate) level: Level,
-    /// The origin's wall clock.
+    /// The time of the entry: the origin's wall clock, corrected for small differences from [`Level::RULES`] on.
     pub(crate) wall_ms: u64,
 }
 
@@ -104,6 +105,8 @@ pub struct Effects {
     pub pruned: Vec<HistoryRow>,
     /// Directories whose modification time changed, each with the former one.
     pub timed: Vec<(FileId, Time)>,
+    /// The number of rows of the exact past that were written or pruned.
+    pub past_rows: usize,
 }
 
 /// Why an operation ended early.
@@ -132,6 +135,8 @@ pub(crate) fn refuse<T>(refusal: Refusal) -> Result<T, Stop> {
 mod later_levels;
 #[cfg(test)]
 mod namespace_tests;
+#[cfg(test)]
+mod past_tests;
 #[cfg(test)]
 mod properties;
 #[cfg(test)]

@@ -9,11 +9,15 @@
 
 mod apply;
 pub(crate) mod cache;
+pub(crate) mod change_rows;
 mod check;
 pub(crate) mod cursor;
 pub(crate) mod error;
 mod import;
 mod pages;
+mod past;
+mod past_pins;
+mod past_tree;
 #[doc(hidden)]
 pub mod probe;
 mod read;
@@ -47,6 +51,7 @@ pub use check::{Sums, recompute};
 pub use error::IndexError;
 pub use import::{ImportError, Importer, Received};
 pub use pages::{Cursor, PAGE_BYTES_MAX, Page, Snapshot};
+pub use past_tree::StateAt;
 pub use read::Reader;
 pub(crate) use read::RecordLookup;
 pub use state::Counts;
@@ -285,7 +290,7 @@ fn open_verified(path: &Path) -> Result<Database, IndexError> {
 
 /// Bytes of a record on average, with its placed row.
 const RECORD_BYTES: u64 = 1024;
-/// Bytes of a history row on average.
+/// Bytes of a row of the history or of the exact past on average.
 const HISTORY_ROW_BYTES: u64 = 512;
 /// A file is compacted if it is larger than this plus twice its rows.
 const SLACK_BYTES: u64 = 32 * 1024 * 1024;
@@ -294,7 +299,8 @@ const SLACK_BYTES: u64 = 32 * 1024 * 1024;
 /// to the disk.
 fn is_wasteful(len: u64, state: &State) -> bool {
     let records = state.counts.records().saturating_mul(RECORD_BYTES);
-    let history = state.history_rows.saturating_mul(HISTORY_ROW_BYTES);
+    let history =
+        state.history_rows.saturating_add(state.past.rows).saturating_mul(HISTORY_ROW_BYTES);
     len > SLACK_BYTES.saturating_add(records.saturating_add(history).saturating_mul(2))
 }
 

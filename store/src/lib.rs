@@ -46,6 +46,7 @@ pub use pickbox_fs as folder;
 pub use pickbox_fs::lease;
 pub use pickbox_types::{
     access_list, breaker, bytes, content_id, counters, data_loss, digest, files, git_index, hasher,
-    history_rows, ignored, locks, name, node_status, observation, op, owner, pattern, reconcile,
-    record, reftable, requests, rules, scrub, sessions, status, time, transfers, why, xattr,
+    history_rows, ignored, locks, name, node_status, observation, op, owner, past, pattern,
+    reconcile, record, reftable, requests, rules, scrub, sessions, snapshots, status, time,
+    transfers, why, xattr,
 };

@@ -16,6 +16,8 @@
 //! | `WATCH [path] [from N]` | `OK {"upto":N}`, then lines of JSON without end, each a [`WatchLine`] |
 //! | `LOCAL` before `OPEN`, `STAT`, `LIST` or `HISTORY` | the same from this node's own state, at once; it may be old |
 //!
+//! [`past`] has the requests about the exact past.
+//!
 //! **Reads** return what the log has, not what programs wrote to this folder a moment ago: `FLUSH` first for
 //! that. A majority confirms that the answer is current. `OPEN` fixes a version, and every `READ` returns the
 //! bytes of that version, whatever happens to the file. Every answer names a log index as of which it holds, so
@@ -34,6 +36,7 @@
 
 pub mod client;
 mod parse;
+pub mod past;
 mod refused;
 mod report;
 mod session;
@@ -46,6 +49,7 @@ use std::time::Duration;
 use pickbox_types::files::{Check, Expect, Index, Step, Transaction};
 use pickbox_types::history_rows::HistoryKey;
 use pickbox_types::name::{Name, RelPath};
+use pickbox_types::past::PastQuery;
 use pickbox_types::requests::Freshness;
 
 use crate::protocol::arguments::parse_number;
@@ -227,6 +231,13 @@ pub enum FileCommand {
         /// Only changes of later entries are reported; `None`: from now on.
         after: Option<Index>,
     },
+    /// `MOMENT`, `TREE`, `CHANGES`, `CONTENT` or `SNAPSHOT`.
+    Past {
+        /// The request.
+        query: PastQuery,
+        /// Whether a majority must confirm the answer.
+        freshness: Freshness,
+    },
 }
 
 impl FileCommand {
@@ -248,6 +259,7 @@ impl FileCommand {
             Self::Lock { .. } => "LOCK",
             Self::Unlock { .. } => "UNLOCK",
             Self::Watch { .. } => "WATCH",
+            Self::Past { query, .. } => past::word(query),
         }
     }
 
@@ -277,6 +289,7 @@ impl FileCommand {
             | Self::Transact(_)
             | Self::Lock { .. }
             | Self::Unlock { .. } => true,
+            Self::Past { query, .. } => query.is_change(),
         }
     }
 }
@@ -333,6 +346,7 @@ impl fmt::Display for FileCommand {
         if let Self::Open { freshness: Freshness::Local, .. }
         | Self::Stat { freshness: Freshness::Local, .. }
         | Self::List { freshness: Freshness::Local, .. }
+        | Self::Past { freshness: Freshness::Local, .. }
         | Self::History { freshness: Freshness::Local, .. } = self
         {
             f.write_str("LOCAL ")?;
@@ -373,6 +387,7 @@ impl fmt::Display for FileCommand {
                 renew.iter().try_for_each(|token| write!(f, " renew {token}"))
             }
             Self::Unlock { path, token } => write!(f, " {} {token}", word(path)),
+            Self::Past { query, .. } => past::arguments(query, f),
             Self::Watch { below, after } => {
                 write!(f, " {}", word(below))?;
                 after.iter().try_for_each(|index| write!(f, " from {index}"))

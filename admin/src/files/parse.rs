@@ -7,7 +7,7 @@ use pickbox_types::name::RelPath;
 use pickbox_types::requests::Freshness;
 
 use super::words::Words;
-use super::{FileCommand, Mode, TOKENS_MAX, Terms, parse_key, parse_mode, txn};
+use super::{FileCommand, Mode, TOKENS_MAX, Terms, parse_key, parse_mode, past, txn};
 use crate::protocol::arguments::parse_number;
 use crate::protocol::refusal::{Refusal, bad};
 
@@ -17,6 +17,11 @@ pub(crate) fn parse(
     rest: &[u8],
     freshness: Freshness,
 ) -> Option<Result<FileCommand, Refusal>> {
+    match past::parse(word, rest) {
+        Some(Ok(query)) if query.is_change() && freshness == Freshness::Local => return None,
+        Some(query) => return Some(query.map(|query| FileCommand::Past { query, freshness })),
+        None => {}
+    }
     let parse = match word.to_ascii_uppercase().as_slice() {
         b"OPEN" => return Some(parse_open(rest, freshness)),
         b"STAT" => return Some(parse_stat(rest, freshness)),

@@ -5,6 +5,8 @@ use pickbox_types::name::RelPath;
 use pickbox_types::op::Refusal as Cannot;
 
 use crate::protocol::refusal::{Code, Refusal};
+use pickbox_types::past::PastRefusal;
+use pickbox_types::snapshots::SnapshotRefusal;
 
 /// The refusal as a client sees it.
 pub(super) fn refused(why: FileRefusal) -> Refusal {
@@ -36,6 +38,7 @@ pub(super) fn refused(why: FileRefusal) -> Refusal {
                 .to_owned(),
         ),
         FileRefusal::Cannot(path, why) => return cannot(&path, why),
+        FileRefusal::Past(why) => (past_code(&why), why.to_string()),
         FileRefusal::Compacted(index) => (
             Code::Compacted,
             format!(
@@ -57,6 +60,18 @@ pub(super) fn refused(why: FileRefusal) -> Refusal {
         ),
     };
     Refusal::new(code, text)
+}
+
+fn past_code(why: &PastRefusal) -> Code {
+    match why {
+        PastRefusal::NeedsUpgrade => Code::Blocked,
+        PastRefusal::TooEarly(..) => Code::Compacted,
+        PastRefusal::TooLate(_) | PastRefusal::Snapshot(SnapshotRefusal::Unknown(_)) => {
+            Code::NotFound
+        }
+        PastRefusal::Snapshot(SnapshotRefusal::Taken(_)) => Code::Taken,
+        PastRefusal::Snapshot(SnapshotRefusal::TooMany) => Code::TooMany,
+    }
 }
 
 fn cannot(path: &RelPath, why: Cannot) -> Refusal {

@@ -12,6 +12,7 @@ use pickbox_types::files::{
 use pickbox_types::name::RelPath;
 use pickbox_types::record::Body;
 
+use super::past::{ChangesReport, SnapshotList, TreeReport};
 use super::refused::refused;
 use super::report::watch_lines;
 use super::{
@@ -21,6 +22,7 @@ use super::{
 use crate::protocol::answer;
 use crate::protocol::node::{Freshness, Lookup, Reply, Request};
 use crate::protocol::refusal::{Code, Refusal};
+use pickbox_types::past::{CONTENT_PIECE_BYTES, PastAnswer, PastQuery};
 
 /// What to do next.
 #[derive(Debug, PartialEq, Eq)]
@@ -78,6 +80,7 @@ enum Task {
     Stat,
     List,
     History,
+    Past,
     /// A change with its contents, or with this draft.
     Change(Option<DraftId>),
     Lock,
@@ -198,6 +201,7 @@ impl FileSession {
             FileCommand::History { below, before, freshness } => {
                 self.ask(Task::History, FileQuery::History { below, before }, freshness)
             }
+            FileCommand::Past { query, freshness } => self.ask_past(query, freshness),
             FileCommand::Put { path, length, terms, mode } => {
                 self.put(Put { path, length, terms, mode })
             }
@@ -296,6 +300,7 @@ impl FileSession {
                 next: next.map(key_words),
                 back_to_ms,
             }),
+            (Task::Past, Reply::File(FileAnswer::Past(answer))) => send_past(answer),
             (Task::Change(_), Reply::File(FileAnswer::Done(index))) => send_index(index),
             (Task::Lock, Reply::File(FileAnswer::Locked { token })) => {
                 send(format_args!("OK token {token}"))
@@ -372,6 +377,17 @@ impl FileSession {
 
     fn ask_fresh(&mut self, task: Task, query: FileQuery) -> Next {
         self.ask(task, query, Freshness::Fresh)
+    }
+
+    fn ask_past(&mut self, query: PastQuery, freshness: Freshness) -> Next {
+        if let PastQuery::Content { .. } = query {
+            // A hash names the same bytes at all times, so no majority is needed.
+            self.task = Some(Task::Read { length: CONTENT_PIECE_BYTES });
+            let request = Request::File(FileQuery::Past(query), Freshness::Local);
+            return Next::Ask { request, answer_bytes: CONTENT_PIECE_BYTES };
+        }
+        let task = if query.is_change() { Task::Change(None) } else { Task::Past };
+        self.ask(task, FileQuery::Past(query), freshness)
     }
 
     fn change(&mut self, transaction: Transaction) -> Next {
@@ -539,6 +555,15 @@ fn send_json(value: &impl serde::Serialize) -> Next {
     match answer::json(value) {
         Ok(text) => send(format_args!("OK {text}")),
         Err(refusal) => send_refusal(&refusal),
+    }
+}
+
+fn send_past(answer: PastAnswer) -> Next {
+    match answer {
+        PastAnswer::Moment(moment) => send_json(&moment),
+        PastAnswer::Tree(page) => send_json(&TreeReport::from(page)),
+        PastAnswer::Changes(page) => send_json(&ChangesReport::from(page)),
+        PastAnswer::Snapshots(set) => send_json(&SnapshotList::from(set)),
     }
 }
 

@@ -187,8 +187,10 @@ fn parse_local(rest: &[u8]) -> Result<AdminCommand, Refusal> {
         return command.map(AdminCommand::File);
     }
     let usage = || {
-        Err(bad("LOCAL must be followed by LOG, CAT, FIND, CONFLICTS, STAT, LIST, HISTORY or \
-             OPEN path r"))
+        Err(bad(
+            "LOCAL must be followed by LOG, CAT, FIND, CONFLICTS, STAT, LIST, HISTORY, MOMENT, \
+             TREE, CHANGES, SNAPSHOT LIST or OPEN path r",
+        ))
     };
     let look = parse_look(word, rest).unwrap_or_else(usage)?;
     Ok(AdminCommand::Ask(Request::Read(look, Freshness::Local), Form::Json))

@@ -169,7 +169,7 @@ mod tests {
     ];
 
     /// Every command, with who may: a letter for each of [`CALLERS`] in their order, `-` for no.
-    const TABLE: [(&str, &str); 61] = [
+    const TABLE: [(&str, &str); 67] = [
         ("STATUS", "omtsgu-"),
         ("STATUS json", "omtsgu-"),
         ("MEMBERS", "omtsgu-"),
@@ -198,6 +198,12 @@ mod tests {
         ("FSCK", "omt----"),
         ("LOG a", "omt----"),
         ("HISTORY a", "omt----"),
+        ("MOMENT", "omt----"),
+        ("TREE a 1 all", "omt----"),
+        ("CHANGES a", "omt----"),
+        ("CONTENT e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855 0 0", "omt----"),
+        ("SNAPSHOT LIST", "omt----"),
+        ("SNAPSHOT DELETE a", "omt----"),
         ("CAT a@1", "omt----"),
         ("FIND e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855", "omt----"),
         ("LOCAL LOG a", "omt----"),

@@ -95,6 +95,11 @@ pub(crate) fn bytes_to_json(bytes: &[u8]) -> String {
 /// # Errors
 /// On an incomplete escape and on bytes that are no path.
 pub fn from_json(text: &str) -> Result<RelPath, PathTextError> {
+    Ok(RelPath::new(bytes_from_json(text)?)?)
+}
+
+/// Parses other bytes in a JSON string.
+pub(crate) fn bytes_from_json(text: &str) -> Result<Vec<u8>, PathTextError> {
     let mut parts = text.as_bytes().split(|&byte| byte == 0);
     let mut bytes = parts.next().unwrap_or_default().to_vec();
     for part in parts {
@@ -102,7 +107,7 @@ pub fn from_json(text: &str) -> Result<RelPath, PathTextError> {
         bytes.push(hex_byte(digits).ok_or(PathTextError::Escape)?);
         bytes.extend_from_slice(plain);
     }
-    Ok(RelPath::new(bytes)?)
+    Ok(bytes)
 }
 
 /// The byte that two hex digits stand for.

@@ -1,6 +1,7 @@
 //! Files as the node behind the server has them: in memory, but by the rules.
 #![allow(clippy::indexing_slicing, reason = "tests")]
 
+use pickbox_types::past::PastRefusal;
 use std::collections::BTreeMap;
 
 use pickbox_admin::Reply;
@@ -63,6 +64,7 @@ impl FakeFiles {
                 let entries = all.iter().take(3).map(entry).collect();
                 FileAnswer::Listing { at, entries, more: all.len() > 3 }
             }
+            FileQuery::Past(_) => FileAnswer::Not(FileRefusal::Past(PastRefusal::NeedsUpgrade)),
             FileQuery::History { .. } => {
                 FileAnswer::History { at, versions: Vec::new(), next: None, back_to_ms: None }
             }

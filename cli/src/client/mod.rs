@@ -4,6 +4,7 @@
 
 pub(crate) mod ask;
 mod folders;
+pub(crate) mod moment;
 mod node_client;
 mod path_word;
 mod reading;

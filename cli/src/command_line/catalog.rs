@@ -3,7 +3,10 @@
 /// The commands of `pickbox` as `pickbox --help` lists them.
 pub(super) const GROUPS: [(&str, &[&str]); 7] = [
     ("Check the cluster", &["status", "top", "why", "transfers", "flush", "wait"]),
-    ("Look at the history and undo changes", &["log", "cat", "restore", "find-content", "watch"]),
+    (
+        "Look at the history and undo changes",
+        &["log", "cat", "restore", "snapshot", "find-content", "watch"],
+    ),
     ("Decide conflicts and mass deletions", &["conflicts", "resolve", "held", "approve", "reject"]),
     (
         "Read and write files through the cluster",
@@ -34,7 +37,7 @@ const WITHOUT_NODE: [&str; 8] =
     ["setup", "doctor", "recover", "cluster", "script", "node", "completions", "manual"];
 
 /// An example for each command. It contains the command's words.
-const EXAMPLES: [&str; 63] = [
+const EXAMPLES: &[&str] = &[
     "pickbox status --folder www",
     "pickbox top --interval 5s",
     "pickbox why /srv/www/index.html",
@@ -44,6 +47,10 @@ const EXAMPLES: [&str; 63] = [
     "pickbox log /srv/www/index.html",
     "pickbox cat index.html@31 > /tmp/index.html",
     "pickbox restore /srv/www/blog --at 'yesterday 10:00' --dry-run",
+    "pickbox snapshot create before-upgrade",
+    "pickbox snapshot list",
+    "pickbox snapshot delete before-upgrade",
+    "pickbox snapshot schedule --hourly 24 --daily 14",
     "pickbox find-content \"$(sha256sum < logo.png | cut -c1-64)\"",
     "pickbox watch /srv/www/uploads",
     "pickbox conflicts --folder www",
@@ -106,7 +113,7 @@ pub(super) fn example(path: &str) -> Option<&'static str> {
         let first = example.find("pickbox").and_then(|at| example.get(at..)).unwrap_or_default();
         first.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
     };
-    EXAMPLES.into_iter().find(is_about)
+    EXAMPLES.iter().copied().find(is_about)
 }
 
 /// Whether a command takes one of the shared flags.

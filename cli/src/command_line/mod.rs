@@ -36,6 +36,7 @@ use crate::commands::resolve::ResolveArguments;
 use crate::commands::rules::RuleArguments;
 use crate::commands::scrub::{FsckArguments, ScrubArguments};
 use crate::commands::setup::SetupArguments;
+use crate::commands::snapshot::SnapshotArguments;
 use crate::commands::status::StatusArguments;
 use crate::commands::token::TokenArguments;
 use crate::commands::top::TopArguments;
@@ -65,6 +66,7 @@ pub(crate) enum ToolCommand {
     Log(LogArguments),
     Cat(CatArguments),
     Restore(RestoreArguments),
+    Snapshot(SnapshotArguments),
     Find(FindArguments),
     Get(GetArguments),
     Put(PutArguments),

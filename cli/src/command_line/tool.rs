@@ -15,7 +15,7 @@ use crate::commands::cluster::script;
 use crate::commands::files;
 use crate::commands::{
     barriers, cluster, conflicts, doctor, holds, member, pause, recover, resolve, rules, scrub,
-    setup, status, token, top, transfers, upgrade, versions, why,
+    setup, snapshot, status, token, top, transfers, upgrade, versions, why,
 };
 use crate::daemon::{accounts, start};
 use crate::exit::CliError;
@@ -100,6 +100,7 @@ fn dispatch(
         ToolCommand::Log(it) => versions::log(&it, shared),
         ToolCommand::Cat(it) => versions::cat(&it, shared),
         ToolCommand::Restore(it) => files::restore(&it, shared),
+        ToolCommand::Snapshot(it) => snapshot::run(&it, shared),
         ToolCommand::Find(it) => versions::find(&it, shared),
         ToolCommand::Get(it) => files::get(&it, shared),
         ToolCommand::Put(it) => files::put(&it, shared),

@@ -11,7 +11,7 @@ use crate::client::{Session, SharedFlags};
 use crate::commands::transfers::with_progress;
 use crate::exit::{CliError, Exit};
 use crate::text::duration::seconds;
-use crate::text::output::show;
+use crate::text::output::{harmless, say, show};
 
 /// The default timeout in seconds.
 const TIMEOUT_SECONDS: u64 = 30;
@@ -56,6 +56,19 @@ pub(crate) fn flush(arguments: &FlushArguments, shared: &SharedFlags) -> Result<
     let line = format!("FLUSH timeout {timeout}");
     let answer = await_answer(Session::open(shared, &[])?.target(), &line, *timeout)?;
     show_index(&answer, shared.json)
+}
+
+/// Lets the cluster take this host's latest changes before a command works on the committed state. Changes that cannot be
+/// committed soon do not stop the command: it warns, and `without` says what that means.
+pub(crate) fn flush_first(session: &Session, without: &str) -> Result<(), CliError> {
+    let line = format!("FLUSH timeout {TIMEOUT_SECONDS}");
+    match ok_of(&await_answer(session.target(), &line, TIMEOUT_SECONDS)?) {
+        Err(CliError::Refused { code, text }) if code == "partial" || code == "timed-out" => {
+            say(format_args!("pickbox: warning: {without}: {}", harmless(&text)));
+            Ok(())
+        }
+        other => other.map(drop),
+    }
 }
 
 pub(crate) fn wait(arguments: &WaitArguments, shared: &SharedFlags) -> Result<Exit, CliError> {

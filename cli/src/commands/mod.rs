@@ -14,6 +14,7 @@ pub(crate) mod resolve;
 pub(crate) mod rules;
 pub(crate) mod scrub;
 pub(crate) mod setup;
+pub(crate) mod snapshot;
 pub(crate) mod status;
 pub(crate) mod token;
 pub(crate) mod top;

@@ -35,8 +35,8 @@ pub(super) struct PendingMove {
 /// The agreed tables while one change is applied.
 #[derive(Debug)]
 pub(crate) struct Namespace<'a, 't> {
-    tables: &'a mut Tables<'t>,
-    state: &'a mut State,
+    pub(super) tables: &'a mut Tables<'t>,
+    pub(super) state: &'a mut State,
     pub(super) directories: &'a mut DirectoryCache,
     pub(super) context: ChangeContext,
     pub(super) effects: Effects,
@@ -78,6 +78,7 @@ impl<'a, 't> Namespace<'a, 't> {
         }
         self.retry_moves()?;
         self.time_directories_of_clients(change)?;
+        self.record_changes()?;
         Ok(self.effects)
     }
 
@@ -98,8 +99,12 @@ impl<'a, 't> Namespace<'a, 't> {
             Op::DirectoryTime { directory, mtime } => {
                 Ok(self.set_directory_time(*directory, *mtime)?)
             }
+            Op::Snapshot(change) => self.change_snapshots(change),
+            Op::PruneChanges { before_wall_ms, rows_max } => {
+                Ok(self.prune_changes(*before_wall_ms, *rows_max)?)
+            }
             Op::Raise(to) => {
-                self.state.raise(*to, self.context.index);
+                self.state.raise(*to, self.context.index, self.context.wall_ms);
                 Ok(Outcome::Raised)
             }
         }

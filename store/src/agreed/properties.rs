@@ -22,7 +22,7 @@ use crate::rules::RuleChange;
 
 /// A random step. Its small numbers are looked up in the world as it is at that time.
 #[derive(Clone, Debug)]
-struct RandomStep {
+pub(super) struct RandomStep {
     node: u64,
     acts: Vec<Act>,
 }
@@ -71,14 +71,14 @@ fn act() -> impl Strategy<Value = Act> {
     ]
 }
 
-fn steps() -> impl Strategy<Value = Vec<RandomStep>> {
+pub(super) fn steps() -> impl Strategy<Value = Vec<RandomStep>> {
     let step = (1..4_u64, prop::collection::vec(act(), 1..5));
     prop::collection::vec(step.prop_map(|(node, acts)| RandomStep { node, acts }), 1..40)
 }
 
 /// A world that remembers former ids and versions: lagging nodes know only those.
-struct Past {
-    world: World,
+pub(super) struct Past {
+    pub(super) world: World,
     ids: Vec<FileId>,
     versions: Vec<(FileId, VersionVector)>,
     /// Accepted contents. They must be findable.
@@ -91,7 +91,7 @@ const NAMES: [&str; 5] = ["a", "b", "c", "d", ".git"];
 const CONTENTS: [&str; 6] = ["", "one", "two", "three", "four", "five"];
 
 impl Past {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let (taken, pruned) = (BTreeSet::new(), BTreeSet::new());
         Self { world: World::new(), ids: Vec::new(), versions: Vec::new(), taken, pruned }
     }
@@ -177,7 +177,7 @@ impl Past {
         }
     }
 
-    fn step(&mut self, step: &RandomStep) -> Effects {
+    pub(super) fn step(&mut self, step: &RandomStep) -> Effects {
         let ops: Vec<Op> = step.acts.iter().map(|act| self.op(act)).collect();
         let EntryResult::Change { effects, .. } = self.world.change(step.node, ops.clone()).what
         else {
@@ -340,7 +340,7 @@ fn check_followed(folder: &Followed, index: &Index) {
     assert_eq!(&all.collect::<Followed>(), folder);
 }
 
-fn exported(index: &mut Index) -> Vec<Vec<u8>> {
+pub(super) fn exported(index: &mut Index) -> Vec<Vec<u8>> {
     let snapshot = index.snapshot().unwrap();
     let (mut cursor, mut pages) = (Some(Cursor::default()), Vec::new());
     while let Some(from) = cursor {
@@ -351,7 +351,7 @@ fn exported(index: &mut Index) -> Vec<Vec<u8>> {
     pages
 }
 
-fn imported(pages: &[Vec<u8>]) -> Index {
+pub(super) fn imported(pages: &[Vec<u8>]) -> Index {
     let mut index = Index::in_memory().unwrap();
     let mut importer = index.import_start().unwrap();
     for page in pages {
@@ -371,7 +371,7 @@ fn replay(index: &mut Index, log: &[Entry]) -> Vec<Digest> {
 }
 
 /// So many cases, or `PROPTEST_CASES` if that is set.
-fn cases(count: u32) -> ProptestConfig {
+pub(super) fn cases(count: u32) -> ProptestConfig {
     let asked = std::env::var("PROPTEST_CASES").is_ok();
     let config = ProptestConfig { max_shrink_iters: 2000, ..ProptestConfig::default() };
     if asked { config } else { ProptestConfig { cases: count, ..config } }

@@ -36,6 +36,11 @@ impl Ancestry {
         Ok(Self { all: names, last_move })
     }
 
+    /// An ancestry that is good only for its path, from these ids and names, the lowest first.
+    pub(crate) fn from_names(all: Vec<(FileId, Name)>) -> Self {
+        Self { all, last_move: Index::ZERO }
+    }
+
     /// Whether `id` is the file itself or above it.
     pub(crate) fn contains_file(&self, id: FileId) -> bool {
         self.all.iter().any(|(above, _)| *above == id)

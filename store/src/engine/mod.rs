@@ -31,6 +31,7 @@ mod inbound;
 mod invariants;
 mod lifecycle;
 mod outbound;
+mod past;
 mod peer_message;
 mod peers;
 mod pending;

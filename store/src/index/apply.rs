@@ -128,7 +128,7 @@ impl Index {
             index: entry.index,
             epoch: self.state.epoch,
             level: self.state.level,
-            wall_ms: change.wall_ms,
+            wall_ms: self.past().map_or(change.wall_ms, |past| past.time_of_entry(change.wall_ms)),
         };
         let effects = self.txn.as_mut().ok_or(NO_TRANSACTION)?.change_agreed(|tables| {
             Namespace::new(tables, &mut self.state, &mut self.directories, context).change(change)
@@ -139,7 +139,9 @@ impl Index {
         for (id, _) in &effects.timed {
             self.record_cache.get_mut().remove(id);
         }
-        self.changes += effects.timed.len();
+        // A touched record and its row of the past count as one change.
+        self.changes +=
+            effects.timed.len() + effects.past_rows.saturating_sub(effects.touched.len());
         self.changes += effects.touched.len() + effects.displaced.len() + effects.pruned.len();
         Ok(effects)
     }

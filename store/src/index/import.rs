@@ -4,10 +4,12 @@
 //! all pages are there and the sums are right, the collected tables replace the live ones in one durable transaction.
 
 use std::fmt;
+use std::sync::Arc;
 
 use pickbox_raft::core::ids::LogPosition;
 use redb::{ReadableTable, ReadableTableMetadata};
 
+use super::change_rows::write_change;
 use super::error::IndexError;
 use super::pages::{PAGE_BYTES_MAX, PAGE_FORMAT, PAGE_HEAD_BYTES, PAGE_MAGIC, PageInfo, Row};
 use super::state::State;
@@ -18,6 +20,7 @@ use super::{CHANGES_PER_COMMIT, Index};
 use crate::agreed::level::Level;
 use crate::agreed::{write_history, write_row};
 use crate::history_rows::HistoryRow;
+use crate::past::ChangeRow;
 use crate::record::{FileId, Record};
 
 /// Why a page or a state was refused: fetch it again, perhaps from another node.
@@ -204,10 +207,17 @@ impl Importer {
     }
 
     fn take(&mut self, tables: &mut Tables<'_>, row: &Row<'_>) -> Result<(), ImportError> {
-        let (Row::State(bytes) | Row::Record(_, bytes) | Row::History(bytes)) = *row;
+        let (Row::State(bytes) | Row::Record(_, bytes) | Row::History(bytes) | Row::Change(bytes)) =
+            *row;
         validate::check_length(bytes)?;
         match (*row, &self.head) {
-            (Row::State(bytes), None) => self.head = Some(parse_head(bytes)?),
+            (Row::State(bytes), None) => {
+                let head = parse_head(bytes)?;
+                // These two decide how a change is counted and which keys it gets.
+                (self.sum.past.horizon, self.sum.snapshots) =
+                    (head.past.horizon, Arc::clone(&head.snapshots));
+                self.head = Some(head);
+            }
             (Row::Record(id, bytes), Some(head)) => {
                 let record: Record = parse(bytes, "a record")?;
                 validate::check_record(head, id, &record)?;
@@ -217,6 +227,14 @@ impl Importer {
                 let row: HistoryRow = parse(bytes, "a history row")?;
                 validate::check_history(head, &row)?;
                 self.take_history(tables, &row)?;
+            }
+            (Row::Change(bytes), Some(head)) => {
+                let row: ChangeRow = parse(bytes, "a change")?;
+                validate::check_change(head, &row)?;
+                if tables.changes.get(row.head.key.to_bytes().as_slice())?.is_some() {
+                    return Err(ImportError::Damaged("duplicate change"));
+                }
+                write_change(tables, &mut self.sum, &row)?;
             }
             _ => {
                 return Err(ImportError::Damaged(
@@ -304,7 +322,8 @@ fn adds_up(tables: &Tables<'_>, head: &State, sum: &State) -> Result<(), ImportE
     if head.digest != sum.digest {
         return Err(ImportError::Mismatch("the root digest"));
     }
-    if head.counts != sum.counts || head.history_rows != sum.history_rows {
+    let rows = |state: &State| (state.history_rows, state.past.rows, state.past.recent_rows);
+    if head.counts != sum.counts || rows(head) != rows(sum) {
         return Err(ImportError::Mismatch("the number of rows"));
     }
     assert!(tables.records.len()? == sum.counts.records(), "what was written is there");

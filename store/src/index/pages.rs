@@ -4,10 +4,10 @@
 //! one, and each says where the next one begins. So a transfer can continue after a lost connection, as long as the
 //! snapshot lives.
 
-use std::ops::Bound;
+use std::ops::{Bound, ControlFlow};
 
 use pickbox_raft::core::ids::LogPosition;
-use redb::{ReadTransaction, ReadableDatabase};
+use redb::{ReadTransaction, ReadableDatabase, TableDefinition};
 use serde::{Deserialize, Serialize};
 
 use super::error::IndexError;
@@ -23,8 +23,8 @@ pub(crate) const PAGE_MAGIC: [u8; 4] = *b"PBNP";
 pub(crate) const PAGE_FORMAT: u16 = 3;
 /// Length of the magic bytes, the format and the checksum.
 pub(crate) const PAGE_HEAD_BYTES: usize = 10;
-/// Maximum size of a row: a name, a path or link, and two dozen version vectors, with room to spare.
-pub(crate) const ROW_BYTES_MAX: usize = 128 * 1024;
+/// Maximum size of a row. The largest is the state row with its locks, rules and snapshots.
+pub(crate) const ROW_BYTES_MAX: usize = 256 * 1024;
 
 const _: () = assert!(PAGE_HEAD_BYTES + ROW_BYTES_MAX < PAGE_BYTES_MAX / 2);
 
@@ -53,6 +53,8 @@ enum PagePosition {
     Record(Option<FileId>),
     /// The history row with this key; `None`: the first history row is next.
     History(Option<[u8; 12]>),
+    /// The same for the rows of the exact past. A state that former versions can read has none.
+    Change(Option<[u8; 12]>),
 }
 
 /// Some rows of the state, with a checksum.
@@ -70,6 +72,7 @@ pub(crate) enum Row<'a> {
     State(#[serde(borrow)] &'a [u8]),
     Record(FileId, #[serde(borrow)] &'a [u8]),
     History(#[serde(borrow)] &'a [u8]),
+    Change(#[serde(borrow)] &'a [u8]),
 }
 
 /// The head of a page.
@@ -141,7 +144,17 @@ impl Snapshot {
         match after {
             PagePosition::Start => self.fill_state(builder),
             PagePosition::Record(id) => self.fill_records(id, builder),
-            PagePosition::History(key) => self.fill_history(key, builder),
+            PagePosition::History(key) => {
+                match self.fill_rows(LIVE.history, key, |row| Row::History(row), builder)? {
+                    ControlFlow::Break(last) => Ok(Some(PagePosition::History(last))),
+                    // Not by way of a cursor, which a former version could not decode.
+                    ControlFlow::Continue(()) => self.fill(PagePosition::Change(None), builder),
+                }
+            }
+            PagePosition::Change(key) => {
+                let filled = self.fill_rows(LIVE.changes, key, |row| Row::Change(row), builder)?;
+                Ok(filled.break_value().map(PagePosition::Change))
+            }
         }
     }
 
@@ -173,23 +186,26 @@ impl Snapshot {
         Ok(Some(PagePosition::History(None)))
     }
 
-    fn fill_history(
+    /// Adds the rows of a table after `last`. Breaks with the last key if the page is full before the table ends.
+    fn fill_rows(
         &self,
+        table: TableDefinition<'static, &'static [u8], &'static [u8]>,
         mut last: Option<[u8; 12]>,
+        wrap: fn(&[u8]) -> Row<'_>,
         builder: &mut PageBuilder,
-    ) -> Result<Option<PagePosition>, IndexError> {
-        let table = self.txn.open_table(LIVE.history)?;
+    ) -> Result<ControlFlow<Option<[u8; 12]>>, IndexError> {
+        let table = self.txn.open_table(table)?;
         let start = last.as_ref().map_or(Bound::Unbounded, |key| Bound::Excluded(key.as_slice()));
         for row in table.range::<&[u8]>((start, Bound::Unbounded))? {
             if !builder.has_room() {
-                return Ok(Some(PagePosition::History(last)));
+                return Ok(ControlFlow::Break(last));
             }
             let (key, row) = row?;
-            builder.push(&Row::History(row.value()))?;
+            builder.push(&wrap(row.value()))?;
             let key = key.value().try_into();
             last = Some(key.map_err(|_| IndexError::Corrupt("a history key"))?);
         }
-        Ok(None)
+        Ok(ControlFlow::Continue(()))
     }
 }
 

@@ -11,15 +11,17 @@ use super::tables::{decode, encode};
 use crate::agreed::level::{self, EDITIONS, Level};
 use crate::digest::Digest;
 use crate::locks::Locks;
+use crate::past::PastExtent;
 use crate::record::{Body, Record};
 use crate::rules::RuleSet;
 use crate::sessions::Sessions;
+use crate::snapshots::SnapshotSet;
 
 /// The format of the rows until an entry first raises the level. The first release has it.
 const FIRST_FORMAT: u16 = 8;
 /// The first format whose state row says which entry raised the level.
 const SINCE_FORMAT: u16 = 9;
-/// The first format whose state row has the rules by pattern.
+/// The first format whose state row has the rules by pattern, the extent of the exact past and the snapshots.
 const RULES_FORMAT: u16 = 10;
 
 /// The number of records by kind.
@@ -102,6 +104,12 @@ pub(crate) struct State {
     /// The rules by pattern. A change replaces them as a whole.
     #[serde(skip)]
     pub(crate) rules: Arc<RuleSet>,
+    /// How far the exact past reaches.
+    #[serde(skip)]
+    pub(crate) past: PastExtent,
+    /// The snapshots. A change replaces them as a whole.
+    #[serde(skip)]
+    pub(crate) snapshots: Arc<SnapshotSet>,
 }
 
 impl Default for State {
@@ -119,14 +127,19 @@ impl Default for State {
             locks: Locks::default(),
             raised: Index::ZERO,
             rules: Arc::default(),
+            past: PastExtent::default(),
+            snapshots: Arc::default(),
         }
     }
 }
 
 impl State {
     /// Raises the level, if `to` is higher and known.
-    pub(crate) fn raise(&mut self, to: Level, at: Index) {
+    pub(crate) fn raise(&mut self, to: Level, at: Index, wall_ms: u64) {
         if let Some(edition) = level::edition(to).filter(|_| to > self.level) {
+            if self.level < Level::RULES && to >= Level::RULES {
+                self.past = PastExtent::beginning_at(at, wall_ms);
+            }
             (self.level, self.format, self.raised) = (to, edition.index, at);
         }
     }
@@ -138,7 +151,7 @@ impl State {
             row.extend(encode(&self.raised)?);
         }
         if self.format >= RULES_FORMAT {
-            row.extend(encode(self.rules.as_ref())?);
+            row.extend(encode(&(self.rules.as_ref(), self.past, self.snapshots.as_ref()))?);
         }
         Ok(row)
     }
@@ -157,7 +170,8 @@ impl State {
             return Err(IndexError::Level { found: state.level });
         }
         if format >= RULES_FORMAT {
-            let (raised, rules) = decode(rest, WHAT)?;
+            let (raised, rules, past, snapshots) = decode(rest, WHAT)?;
+            (state.past, state.snapshots) = (past, Arc::new(snapshots));
             (state.raised, state.rules) = (raised, Arc::new(rules));
         } else if format >= SINCE_FORMAT {
             state.raised = decode(rest, WHAT)?;

@@ -30,6 +30,8 @@ pub(crate) struct TableNames {
     pub(crate) copies: TableDefinition<'static, u128, ()>,
     pub(crate) history: TableDefinition<'static, &'static [u8], &'static [u8]>,
     pub(crate) history_keys: TableDefinition<'static, &'static [u8], ()>,
+    pub(crate) changes: TableDefinition<'static, &'static [u8], &'static [u8]>,
+    pub(crate) change_keys: TableDefinition<'static, &'static [u8], ()>,
 }
 
 /// The live tables.
@@ -40,6 +42,8 @@ pub(crate) const LIVE: TableNames = TableNames {
     copies: TableDefinition::new("agreed.copies"),
     history: TableDefinition::new("agreed.history"),
     history_keys: TableDefinition::new("agreed.history_keys"),
+    changes: TableDefinition::new("agreed.changes"),
+    change_keys: TableDefinition::new("agreed.change_keys"),
 };
 
 /// The tables that collect a state from another node before it goes live.
@@ -50,6 +54,8 @@ pub(crate) const INCOMING: TableNames = TableNames {
     copies: TableDefinition::new("incoming.copies"),
     history: TableDefinition::new("incoming.history"),
     history_keys: TableDefinition::new("incoming.history_keys"),
+    changes: TableDefinition::new("incoming.changes"),
+    change_keys: TableDefinition::new("incoming.change_keys"),
 };
 
 /// One set of tables, open for writing.
@@ -62,6 +68,9 @@ pub(crate) struct Tables<'t> {
     pub(crate) copies: Table<'t, u128, ()>,
     pub(crate) history: Table<'t, &'static [u8], &'static [u8]>,
     pub(crate) history_keys: Table<'t, &'static [u8], ()>,
+    /// The rows of the exact past; see [`super::change_rows`].
+    pub(crate) changes: Table<'t, &'static [u8], &'static [u8]>,
+    pub(crate) change_keys: Table<'t, &'static [u8], ()>,
 }
 
 impl<'t> Tables<'t> {
@@ -73,6 +82,8 @@ impl<'t> Tables<'t> {
             copies: txn.open_table(set.copies)?,
             history: txn.open_table(set.history)?,
             history_keys: txn.open_table(set.history_keys)?,
+            changes: txn.open_table(set.changes)?,
+            change_keys: txn.open_table(set.change_keys)?,
         })
     }
 }
@@ -106,6 +117,8 @@ pub(crate) fn drop_tables(txn: &WriteTransaction, set: &TableNames) -> Result<()
     txn.delete_table(set.copies)?;
     txn.delete_table(set.history)?;
     txn.delete_table(set.history_keys)?;
+    txn.delete_table(set.changes)?;
+    txn.delete_table(set.change_keys)?;
     Ok(())
 }
 
@@ -121,6 +134,8 @@ pub(crate) fn rename_tables(
     txn.rename_table(from.copies, to.copies)?;
     txn.rename_table(from.history, to.history)?;
     txn.rename_table(from.history_keys, to.history_keys)?;
+    txn.rename_table(from.changes, to.changes)?;
+    txn.rename_table(from.change_keys, to.change_keys)?;
     Ok(())
 }
 

@@ -16,6 +16,7 @@ use super::tables::{self, Tables};
 use crate::agreed::level::Level;
 use crate::agreed::{LOSING_LINES_MAX, is_normalized};
 use crate::history_rows::HistoryRow;
+use crate::past::ChangeRow;
 use crate::record::{Body, FileId, Record};
 
 /// What a page adds to a row: its kind, its id and its length.
@@ -36,6 +37,8 @@ pub(super) fn check_head(head: &State) -> Result<(), ImportError> {
     require(head.epoch == epoch, "the epoch")?;
     require(head.sessions.are_sound(&head.members), "the runs")?;
     require(head.rules.fits(), "the rules")?;
+    require(head.snapshots.is_sound(position.index), "the snapshots")?;
+    require(head.past.exact_since() <= position.index, "the extent of the past")?;
     require(head.locks.are_sound(position.index), "the locks")
 }
 
@@ -64,6 +67,17 @@ pub(super) fn check_history(head: &State, row: &HistoryRow) -> Result<(), Import
     let may_be = row.body != Body::Directory || head.level >= Level::LISTS;
     require(may_be, "a directory has a file version")?;
     require(is_normalized(&row.body, &row.attributes, head.level), "a link, a mode or a time")
+}
+
+/// Refuses a row of the past that no entry up to the position of the state can make.
+pub(super) fn check_change(head: &State, row: &ChangeRow) -> Result<(), ImportError> {
+    require(head.level >= Level::RULES, "a change at a level that records none")?;
+    require(row.head.key.index <= head.position.index, "a change newer than the state")?;
+    for state in row.before.iter().chain(&row.after) {
+        let is_sound = is_normalized(&state.body, &state.attributes, head.level);
+        require(is_sound, "a link, a mode or a time")?;
+    }
+    Ok(())
 }
 
 fn require(sound: bool, what: &'static str) -> Result<(), ImportError> {

@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::history_rows::{HistoryKey, Reason};
 use crate::name::{Name, RelPath};
 use crate::op::Refusal;
+use crate::past::{PastAnswer, PastQuery, PastRefusal};
 use crate::record::Body;
 use crate::time::Time;
 
@@ -101,6 +102,8 @@ pub enum FileQuery {
         /// Only versions that were displaced before this one: the `next` of the previous page.
         before: Option<HistoryKey>,
     },
+    /// A request about the exact past or its snapshots.
+    Past(PastQuery),
 }
 
 impl FileQuery {
@@ -334,6 +337,8 @@ pub enum FileAnswer {
     },
     /// The request was refused.
     Not(FileRefusal),
+    /// To [`FileQuery::Past`].
+    Past(PastAnswer),
 }
 
 /// A file, directory or symlink at a path.
@@ -444,4 +449,6 @@ pub enum FileRefusal {
     NoDraft,
     /// There are too many drafts, or too much in them or in a [`Transaction`].
     TooMuch,
+    /// The request about the past cannot be answered.
+    Past(PastRefusal),
 }

@@ -16,6 +16,7 @@ use crate::locks::LockOp;
 use crate::name::{Name, PATH_BYTES_MAX, RelPath};
 use crate::record::{Attributes, Body, FileId, VersionVector};
 use crate::rules::{RuleChange, RuleRefusal};
+use crate::snapshots::SnapshotChange;
 use crate::time::Time;
 
 /// Most bytes of one encoded change.
@@ -232,6 +233,15 @@ pub enum Op {
     },
     /// Says more about the next operation of the change.
     Note(Note),
+    /// Creates, deletes or schedules snapshots.
+    Snapshot(SnapshotChange),
+    /// Shortens the exact past by at most `PRUNE_ROWS_MAX` rows; proposed by the leader.
+    PruneChanges {
+        /// The oldest changes are removed while they are from before this time,
+        before_wall_ms: u64,
+        /// or while there are more than this many.
+        rows_max: u64,
+    },
 }
 
 /// What the origin of an operation knows, and the log cannot find out.
@@ -256,6 +266,8 @@ impl Op {
             Self::KeepIgnored { .. }
             | Self::Rule(_)
             | Self::Note(_)
+            | Self::Snapshot(_)
+            | Self::PruneChanges { .. }
             | Self::CreateApart { .. }
             | Self::DirectoryTime { .. } => Level::RULES,
             Self::Attributes { attributes, .. } => attributes.xattrs.level(),
@@ -368,6 +380,8 @@ pub enum Outcome {
     Not(FileRefusal),
     /// The rules by pattern were changed, or not for this reason.
     Rules(Result<(), RuleRefusal>),
+    /// The snapshots were changed. A new one has this index.
+    SnapshotsChanged(Index),
 }
 
 /// Why an operation is not possible.

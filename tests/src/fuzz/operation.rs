@@ -76,6 +76,8 @@ fn check(change: &Change) {
             | Op::Resolve { .. }
             | Op::Note(_)
             | Op::Rule(_)
+            | Op::Snapshot(_)
+            | Op::PruneChanges { .. }
             | Op::Raise(_) => {}
         }
     }

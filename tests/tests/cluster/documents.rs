@@ -20,9 +20,10 @@ use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Network, Shell, tool_program};
 
 /// Pages with commands, from the top of the repository.
-const PAGES: [&str; 10] = [
+const PAGES: [&str; 11] = [
     "README.md",
     "docs/backups.md",
+    "docs/history.md",
     "docs/installing.md",
     "docs/large-files.md",
     "docs/moving.md",

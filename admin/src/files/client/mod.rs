@@ -7,6 +7,7 @@
 //! any other change gets no answer, the client returns [`FileError::Unknown`]: the change may have been made.
 
 mod error;
+mod past;
 mod watching;
 
 use std::io::{self, Read, Write};
@@ -27,6 +28,7 @@ use crate::protocol::node::{Freshness, VERSIONS_BACK, names_versions};
 use crate::server::access::AUTHENTICATED;
 
 pub use error::FileError;
+pub use past::Walk;
 pub use watching::Watch;
 
 /// How long one answer may take: longer than the node's own timeout.
@@ -326,6 +328,11 @@ impl Client {
     pub fn read(&mut self, handle: u64, offset: u64, most: usize) -> Result<Vec<u8>, FileError> {
         let command = FileCommand::Read { handle, offset, length: wide(most) };
         let answer = self.exchange(&command, &[])?;
+        self.bytes_after(&answer, most)
+    }
+
+    /// Reads the raw bytes that an answer announces.
+    fn bytes_after(&mut self, answer: &str, most: usize) -> Result<Vec<u8>, FileError> {
         let count = answer.parse().ok().filter(|count| *count <= most);
         let count = count.ok_or_else(|| FileError::Answer(answer.chars().take(80).collect()))?;
         let bytes = self.wire.as_mut().map(|wire| wire.bytes(count));

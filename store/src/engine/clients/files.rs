@@ -42,6 +42,7 @@ impl Engine {
             | FileQuery::List { .. }
             | FileQuery::Draft { .. }
             | FileQuery::History { .. }
+            | FileQuery::Past(_)
             | FileQuery::Changes { after: None, .. } => self.read(request),
             // Another node may have made the named versions a moment ago.
             FileQuery::Transact(asked) if asked.contents().any(|it| it.version().is_some()) => {
@@ -94,6 +95,7 @@ impl Engine {
                 FileAnswer::Entry { at, entry: found.map(|found| self.file_entry(&found)) }
             }
             FileQuery::List { path, after } => self.list(path, after.as_ref())?,
+            FileQuery::History { below, before } => self.displaced_below(below, *before)?,
             // The entry from which a client follows changes. No other query gets here.
             _ => FileAnswer::Changes { upto: at, changes: Vec::new() },
         })

@@ -15,6 +15,7 @@ use crate::engine::gates::Activity;
 use crate::engine::ports::{Answer, Freshness, Outgoing, Query, Request};
 use crate::engine::state::Engine;
 use crate::files::FileQuery;
+use crate::past::{PastQuery, TreeQuery};
 
 impl Engine {
     /// Accepts a read.
@@ -38,7 +39,10 @@ impl Engine {
     fn is_decided(&self, query: &Query) -> bool {
         let (Query::Cat { index, .. }
         | Query::Version { index, .. }
-        | Query::File(FileQuery::Draft { from: Some((_, index)), .. })) = query
+        | Query::File(
+            FileQuery::Draft { from: Some((_, index)), .. }
+            | FileQuery::Past(PastQuery::Tree(TreeQuery { index, .. })),
+        )) = query
         else {
             return matches!(query, Query::File(FileQuery::Draft { from: None, .. }));
         };
@@ -134,10 +138,10 @@ impl Engine {
                 let asked = asked.clone();
                 return self.bring_back(request, asked);
             }
-            Query::File(FileQuery::History { below, before }) => {
-                let answer = self.displaced_below(below, *before)?;
-                (request.reply)(Answer::File(answer));
-                return Ok(());
+
+            Query::File(FileQuery::Past(query)) => {
+                let query = query.clone();
+                return self.past_request(request, query);
             }
             Query::File(query) => {
                 let answer = self.read_file(query)?;

@@ -9,7 +9,9 @@ use crate::engine::ports::{Availability, ChangeKind, VersionLine};
 use crate::engine::state::Engine;
 use crate::files::{Entry, FileAnswer, NoVersion, PastVersion};
 use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow, Reason};
+use crate::index::StateAt;
 use crate::name::RelPath;
+use crate::past::FileState;
 use crate::record::{Body, Record};
 
 /// Most versions in a list.
@@ -172,10 +174,23 @@ impl Engine {
         if let Some(row) = by_it.max_by_key(|row| row.key) {
             return Ok(Some(FileVersion::of_row(row.clone())));
         }
+        // The rows above have the paths at which versions ended, which need not be those at `index`.
+        if made != Some(index)
+            && let Some(exact) = self.exact_entry(path, index)?
+        {
+            let FileState { body, attributes, made, .. } = exact.state;
+            return Ok(Some(FileVersion { body, attributes, made }));
+        }
         if let Some(record) = current.filter(|_| made.is_some_and(|made| made <= index)) {
             return Ok(Some(FileVersion::of_record(record)));
         }
         Ok(rows.into_iter().find(|row| row.was_current_at(index)).map(FileVersion::of_row))
+    }
+
+    /// What the exact past has at a path, if it reaches back to that index.
+    fn exact_entry(&self, path: &RelPath, index: LogIndex) -> Result<Option<StateAt>, Fatal> {
+        let is_exact = self.index.past().is_some() && self.index.check_exact(index).is_ok();
+        Ok(if is_exact { self.index.entry_at(path, index)? } else { None })
     }
 
     /// The version of a path that entry `index` made, or brought to that path.
@@ -198,6 +213,10 @@ impl Engine {
     /// Whether clients know the version of a path by this entry though another one made its content: this
     /// entry renamed the file to the path, or wrote the same bytes again.
     fn is_current_since(&self, path: &RelPath, index: LogIndex) -> Result<bool, Fatal> {
+        let exact = self.exact_entry(path, index)?;
+        if exact.is_some_and(|exact| exact.version() == index || exact.state.changed == index) {
+            return Ok(true);
+        }
         let found = self.index.find(path)?;
         Ok(found.is_some_and(|found| {
             found.since == index || found.record.is_some_and(|record| record.changed == index)

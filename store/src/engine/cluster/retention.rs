@@ -25,12 +25,17 @@ impl Engine {
         self.cluster.retention.next_ms = self.clock.now_ms + PRUNE_EVERY_MS;
         let old = wall_ms.saturating_sub(HISTORY_KEPT_MS);
         let is_old = self.index.displaced_ms(0)?.is_some_and(|oldest| oldest < old);
-        let by_age = is_old && self.clock.now_ms < self.cluster.retention.trusted_until;
-        if is_old && !by_age {
+        let is_trusted = self.clock.now_ms < self.cluster.retention.trusted_until;
+        let by_age = is_old && is_trusted;
+        if !is_trusted && (is_old || self.index.oldest_change_ms()?.is_some_and(|ms| ms < old)) {
             self.ask_for_clocks()?;
         }
         let total = folder::Space::of(&self.disk.staging).ok().map(|space| space.total);
         let rows_max = rows_max(total.filter(|total| *total > 0));
+        self.take_due_snapshots(wall_ms);
+        if self.prune_changes(if is_trusted { old } else { 0 }, rows_max)? {
+            self.cluster.retention.next_ms = self.clock.now_ms + PRUNE_MORE_MS;
+        }
         let too_many = self.index.history_rows().saturating_sub(rows_max);
         let last = PRUNE_ROWS_MAX - 1;
         let too_many = usize::try_from(too_many).unwrap_or(last).min(PRUNE_ROWS_MAX);

@@ -61,6 +61,9 @@ impl Engine {
                 if outcomes.contains(&Outcome::Rules(Ok(()))) {
                     self.rules_changed()?;
                 }
+                if outcomes.iter().any(|outcome| matches!(outcome, Outcome::SnapshotsChanged(_))) {
+                    self.snapshots_changed();
+                }
                 if origin == self.me {
                     self.claim_large(&change, &outcomes);
                 }

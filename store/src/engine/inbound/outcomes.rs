@@ -354,6 +354,7 @@ fn api_answer(index: Index, outcome: &Outcome) -> Answer {
         Outcome::Changed => Answer::Changed,
         Outcome::Transacted => Answer::File(FileAnswer::Done(index)),
         Outcome::Locked { token } => Answer::File(FileAnswer::Locked { token: *token }),
+        Outcome::SnapshotsChanged(at) => Answer::File(FileAnswer::Done(*at)),
         Outcome::Rules(Err(refusal)) => Answer::RuleRefused(*refusal),
         Outcome::Not(refusal) => Answer::File(FileAnswer::Not(refusal.clone())),
         _ => Answer::Committed(index),

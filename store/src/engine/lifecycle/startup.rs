@@ -138,6 +138,7 @@ impl Engine {
         self.load_directory_times()?;
         self.load_rules()?;
         self.rules_changed()?;
+        self.snapshots_changed();
         self.load_changes()?;
         self.load_verdict()?;
         self.recover_staging(&before)?;

@@ -9,6 +9,7 @@ use crate::files::Step;
 use crate::locks::LockOp;
 use crate::name::RelPath;
 use crate::op::{self, Op};
+use crate::snapshots::SNAPSHOT_NAME_BYTES_MAX;
 
 /// A client's write, from its arrival to its answer.
 pub(in crate::engine) struct ApiWrite {
@@ -51,6 +52,7 @@ impl ApiWrite {
             Op::Transact(transaction) => transaction.bytes(op::Incoming::bytes),
             Op::Lock(asked) => asked.path().map_or(0, |path| path.as_bytes().len()),
             Op::Rule(change) => change.pattern().as_str().len(),
+            Op::Snapshot(_) => SNAPSHOT_NAME_BYTES_MAX,
             Op::Resolve { .. } | Op::Delete { .. } => VERSIONS_BYTES,
             _ => 0,
         }

@@ -1,0 +1,161 @@
+//! The client's requests about the exact past and its snapshots.
+
+use std::io::Write;
+
+use pickbox_raft::clock;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::Index;
+use pickbox_types::hasher::Hasher;
+use pickbox_types::name::RelPath;
+use pickbox_types::past::{
+    At, CONTENT_PIECE_BYTES, ChangePage, ChangeQuery, Depth, Moment, PastEntry, PastQuery,
+    TreePage, TreeQuery,
+};
+use pickbox_types::requests::Freshness;
+use pickbox_types::snapshots::SnapshotChange;
+
+use super::{Client, FileError, PAUSE, parse, wide};
+use crate::files::FileCommand;
+use crate::files::past::{ChangesReport, SnapshotList, TreeReport};
+
+fn invalid(what: &str) -> FileError {
+    FileError::Answer(format!("an invalid {what}"))
+}
+
+/// A listing of a tree of the past, page by page.
+#[derive(Clone, Debug)]
+pub struct Walk {
+    next: Option<TreeQuery>,
+}
+
+impl Walk {
+    /// A listing of the directory at `path` as it was just after entry `index`. Nothing is asked yet.
+    #[must_use]
+    pub fn new(path: &RelPath, index: Index, depth: Depth) -> Self {
+        Self { next: Some(TreeQuery { path: path.clone(), index, depth, after: None }) }
+    }
+
+    /// The next entries, with their paths from the top of the folder; `None` at the end. A directory comes before its
+    /// entries, and those are ordered by the bytes of their names.
+    ///
+    /// # Errors
+    /// See [`Client::moment`]. `not-found` or `not-a-directory` if the path was no directory then.
+    pub fn next_page(
+        &mut self,
+        client: &mut Client,
+    ) -> Result<Option<Vec<(RelPath, PastEntry)>>, FileError> {
+        while let Some(query) = &self.next {
+            let TreePage { entries, next } = client.tree(query)?;
+            self.next = next.map(|next| TreeQuery { after: Some(next), ..query.clone() });
+            if !entries.is_empty() {
+                return Ok(Some(entries));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl Client {
+    fn ask_past(&mut self, query: PastQuery, freshness: Freshness) -> Result<String, FileError> {
+        self.ask(&FileCommand::Past { query, freshness }, &[])
+    }
+
+    /// Finds a moment of the exact past.
+    ///
+    /// # Errors
+    /// See [`FileError`]. The code is `compacted` for a moment before the exact past, `blocked` while the cluster
+    /// records none, and `unknown-command` if the node is older than 0.3.0.
+    pub fn moment(&mut self, at: &At, freshness: Freshness) -> Result<Moment, FileError> {
+        parse(&self.ask_past(PastQuery::Moment(at.clone()), freshness)?)
+    }
+
+    /// What was at a path just after an entry. The folder itself has no entry.
+    ///
+    /// # Errors
+    /// See [`Client::moment`].
+    pub fn entry_at(
+        &mut self,
+        path: &RelPath,
+        index: Index,
+    ) -> Result<Option<PastEntry>, FileError> {
+        let query = TreeQuery { path: path.clone(), index, depth: Depth::Zero, after: None };
+        Ok(self.tree(&query)?.entries.pop().map(|(_, entry)| entry))
+    }
+
+    /// A node that has applied the index answers without asking the majority.
+    fn tree(&mut self, query: &TreeQuery) -> Result<TreePage, FileError> {
+        let answer = self.ask_past(PastQuery::Tree(query.clone()), Freshness::Fresh)?;
+        parse::<TreeReport>(&answer)?.page().ok_or_else(|| invalid("entry"))
+    }
+
+    /// A page of changes. For the next one, set [`ChangeQuery::after`] to its `next`.
+    ///
+    /// # Errors
+    /// See [`Client::moment`].
+    pub fn changes(
+        &mut self,
+        query: &ChangeQuery,
+        freshness: Freshness,
+    ) -> Result<ChangePage, FileError> {
+        let answer = self.ask_past(PastQuery::Changes(query.clone()), freshness)?;
+        parse::<ChangesReport>(&answer)?.page().ok_or_else(|| invalid("change"))
+    }
+
+    /// Writes a content to `out`, from whichever node has it, and verifies its SHA-256.
+    ///
+    /// # Errors
+    /// See [`FileError`]; then `out` may have part of the content. The code is `gone` if no reachable node has it.
+    pub fn content(
+        &mut self,
+        size: u64,
+        content: ContentId,
+        out: &mut dyn Write,
+    ) -> Result<(), FileError> {
+        let (mut offset, mut hasher) = (0_u64, Hasher::default());
+        while offset < size {
+            let data = self.content_piece(PastQuery::Content { content, size, offset })?;
+            if data.is_empty() {
+                let text = format!("the data ended after {offset} of {size} bytes");
+                return Err(FileError::Damaged(text));
+            }
+            hasher.update(&data);
+            out.write_all(&data).map_err(FileError::Local)?;
+            offset = offset.saturating_add(wide(data.len()));
+        }
+        match hasher.finish() {
+            actual if actual == content => Ok(()),
+            actual => Err(FileError::Damaged(format!(
+                "the version has the SHA-256 {content}, but the received data has {actual}"
+            ))),
+        }
+    }
+
+    fn content_piece(&mut self, query: PastQuery) -> Result<Vec<u8>, FileError> {
+        let command = FileCommand::Past { query, freshness: Freshness::Local };
+        let end = clock::now() + self.patience;
+        loop {
+            let answer = self.ask(&command, &[])?;
+            match self.bytes_after(&answer, CONTENT_PIECE_BYTES) {
+                Err(FileError::Unreachable(_)) if clock::now() < end => std::thread::sleep(PAUSE),
+                other => return other,
+            }
+        }
+    }
+
+    /// The snapshots and their schedule.
+    ///
+    /// # Errors
+    /// See [`Client::moment`].
+    pub fn snapshots(&mut self, freshness: Freshness) -> Result<SnapshotList, FileError> {
+        parse(&self.ask_past(PastQuery::Snapshots, freshness)?)
+    }
+
+    /// Creates, deletes or schedules snapshots. Returns the index that a new one has.
+    ///
+    /// # Errors
+    /// See [`Client::moment`].
+    pub fn change_snapshots(&mut self, change: SnapshotChange) -> Result<Index, FileError> {
+        let query = PastQuery::ChangeSnapshots(change);
+        self.change(&FileCommand::Past { query, freshness: Freshness::Fresh }, &[])
+    }
+}

@@ -1,0 +1,287 @@
+//! The JSON of answers about the past. It has everything that the log knows of a file, so a client gets it back whole.
+
+use base64::Engine;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::Index;
+use pickbox_types::name::RelPath;
+use pickbox_types::owner::{Account, Owner};
+use pickbox_types::past::{ChangePage, PastChange, PastEntry, TreePage};
+use pickbox_types::record::{Attributes, Body, FileId};
+use pickbox_types::snapshots::{NamedSnapshot, Schedule, SnapshotSet};
+use pickbox_types::time::Time;
+use pickbox_types::xattr::Xattrs;
+use serde::{Deserialize, Serialize};
+
+use crate::files::{key_words, parse_key};
+use crate::protocol::forward::BASE64;
+use crate::protocol::holds::ReportedPath;
+use crate::text::path_text;
+
+/// The owner of a file, with the names and numbers of the host that set it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnerReport {
+    /// The name of the user; empty if that host had none.
+    pub user: String,
+    /// The number of the user.
+    pub uid: u32,
+    /// The name of the group; empty if that host had none.
+    pub group: String,
+    /// The number of the group.
+    pub gid: u32,
+}
+
+/// A [`PastEntry`] in JSON. The fields that `STAT` has too mean the same.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StateReport {
+    id: String,
+    parent: String,
+    version: u64,
+    kind: String,
+    size: Option<u64>,
+    sha256: Option<String>,
+    target: Option<String>,
+    mode: String,
+    mtime: Option<i64>,
+    mtime_ns: Option<u32>,
+    owner: Option<OwnerReport>,
+    /// Names and values in base64.
+    xattrs: Vec<(String, String)>,
+    node_id: String,
+}
+
+impl From<PastEntry> for StateReport {
+    fn from(entry: PastEntry) -> Self {
+        let Attributes { mode, mtime, owner, xattrs } = entry.attributes;
+        let mtime = (entry.body != Body::Directory).then_some(mtime);
+        let kind = entry.body.kind().to_owned();
+        let (size, sha256, target) = match entry.body {
+            Body::File { size, content } => (Some(size), Some(content.to_string()), None),
+            Body::Directory => (None, None, None),
+            Body::Symlink { target } => (None, None, Some(path_text::bytes_to_json(&target))),
+        };
+        let owner = owner.map(|Owner { user, group }| OwnerReport {
+            user: user.name().to_owned(),
+            uid: user.id(),
+            group: group.name().to_owned(),
+            gid: group.id(),
+        });
+        let xattrs = xattrs.iter().map(|it| (BASE64.encode(it.name()), BASE64.encode(it.value())));
+        Self {
+            id: entry.id.to_string(),
+            parent: entry.parent.to_string(),
+            version: entry.version.get(),
+            kind,
+            size,
+            sha256,
+            target,
+            mode: format!("{mode:04o}"),
+            mtime: mtime.map(|mtime| mtime.secs),
+            mtime_ns: mtime.map(|mtime| mtime.nanos),
+            owner,
+            xattrs: xattrs.collect(),
+            node_id: entry.author,
+        }
+    }
+}
+
+impl StateReport {
+    /// The entry; `None` if a field is invalid.
+    fn entry(self) -> Option<PastEntry> {
+        let body = match self.kind.as_str() {
+            "file" => {
+                Body::File { size: self.size?, content: ContentId::parse_hex(&self.sha256?)? }
+            }
+            "directory" => Body::Directory,
+            "symlink" => Body::Symlink { target: path_text::bytes_from_json(&self.target?).ok()? },
+            _ => return None,
+        };
+        let owner = match self.owner {
+            Some(OwnerReport { user, uid, group, gid }) => {
+                Some(Owner { user: Account::new(user, uid)?, group: Account::new(group, gid)? })
+            }
+            None => None,
+        };
+        let mut xattrs = Xattrs::default();
+        for (name, value) in self.xattrs {
+            xattrs.push(BASE64.decode(name).ok()?, BASE64.decode(value).ok()?).ok()?;
+        }
+        let mtime = Time { secs: self.mtime.unwrap_or(0), nanos: self.mtime_ns.unwrap_or(0) };
+        let mode = u16::from_str_radix(&self.mode, 8).ok()?;
+        Some(PastEntry {
+            id: file_id(&self.id)?,
+            parent: file_id(&self.parent)?,
+            body,
+            attributes: Attributes { mode, mtime, owner, xattrs },
+            version: Index::new(self.version),
+            author: self.node_id,
+        })
+    }
+}
+
+fn file_id(text: &str) -> Option<FileId> {
+    let (epoch, rest) = text.split_once('.')?;
+    let key = parse_key(rest)?;
+    Some(FileId { epoch: epoch.parse().ok()?, index: key.index, ordinal: key.ordinal })
+}
+
+/// Converts a value that may be missing; `None` if it is there and invalid.
+#[expect(clippy::option_option, reason = "the outer one is the failure, for the question mark")]
+fn optional<T, U>(value: Option<T>, convert: impl FnOnce(T) -> Option<U>) -> Option<Option<U>> {
+    value.map_or(Some(None), |value| convert(value).map(Some))
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct PlacedReport {
+    #[serde(with = "path_text::json")]
+    path: RelPath,
+    entry: StateReport,
+}
+
+/// The answer to `TREE`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::files) struct TreeReport {
+    entries: Vec<PlacedReport>,
+    next: Option<ReportedPath>,
+}
+
+impl From<TreePage> for TreeReport {
+    fn from(page: TreePage) -> Self {
+        let placed = |(path, entry): (_, PastEntry)| PlacedReport { path, entry: entry.into() };
+        let entries = page.entries.into_iter().map(placed).collect();
+        Self { entries, next: page.next.map(ReportedPath) }
+    }
+}
+
+impl TreeReport {
+    /// The page; `None` if a field is invalid.
+    pub(in crate::files) fn page(self) -> Option<TreePage> {
+        let entries = self.entries.into_iter().map(|it| Some((it.path, it.entry.entry()?)));
+        let next = self.next.map(|ReportedPath(path)| path);
+        Some(TreePage { entries: entries.collect::<Option<_>>()?, next })
+    }
+}
+
+/// A [`PastChange`] in JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeReport {
+    index: u64,
+    key: String,
+    node_id: String,
+    wall_ms: u64,
+    #[serde(with = "path_text::json")]
+    path: RelPath,
+    from: Option<ReportedPath>,
+    before: Option<StateReport>,
+    after: Option<StateReport>,
+}
+
+impl From<PastChange> for ChangeReport {
+    fn from(change: PastChange) -> Self {
+        Self {
+            index: change.key.index.get(),
+            key: key_words(change.key),
+            node_id: change.node,
+            wall_ms: change.wall_ms,
+            path: change.path,
+            from: change.from.map(ReportedPath),
+            before: change.before.map(Into::into),
+            after: change.after.map(Into::into),
+        }
+    }
+}
+
+impl ChangeReport {
+    fn change(self) -> Option<PastChange> {
+        Some(PastChange {
+            key: parse_key(&self.key)?,
+            node: self.node_id,
+            wall_ms: self.wall_ms,
+            path: self.path,
+            from: self.from.map(|ReportedPath(path)| path),
+            before: optional(self.before, StateReport::entry)?,
+            after: optional(self.after, StateReport::entry)?,
+        })
+    }
+}
+
+/// The answer to `CHANGES`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::files) struct ChangesReport {
+    index: Index,
+    exact_since: Index,
+    changes: Vec<ChangeReport>,
+    next: Option<String>,
+}
+
+impl From<ChangePage> for ChangesReport {
+    fn from(ChangePage { index, exact_since, changes, next }: ChangePage) -> Self {
+        let changes = changes.into_iter().map(Into::into).collect();
+        Self { index, exact_since, changes, next: next.map(key_words) }
+    }
+}
+
+impl ChangesReport {
+    /// The page; `None` if a field is invalid.
+    pub(in crate::files) fn page(self) -> Option<ChangePage> {
+        let Self { index, exact_since, changes, next } = self;
+        let changes = changes.into_iter().map(ChangeReport::change).collect::<Option<_>>()?;
+        let next = optional(next, |next| parse_key(&next))?;
+        Some(ChangePage { index, exact_since, changes, next })
+    }
+}
+
+/// The answer to `SNAPSHOT LIST`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotList {
+    /// The snapshots, the oldest first.
+    pub snapshots: Vec<NamedSnapshot>,
+    /// Their schedule.
+    pub schedule: Schedule,
+}
+
+impl From<SnapshotSet> for SnapshotList {
+    fn from(set: SnapshotSet) -> Self {
+        Self { snapshots: set.all().to_vec(), schedule: set.schedule() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pickbox_types::access_list::{AccessList, Lists, Principal};
+
+    use super::*;
+
+    #[test]
+    fn an_entry_comes_back_whole() {
+        let mut xattrs = Xattrs::default();
+        xattrs.push(b"caf\xe9".to_vec(), vec![0, 255]).unwrap();
+        let users = vec![(Principal::Name("alice".to_owned()), 6)];
+        let access = Some(AccessList { mask: Some(6), users, ..AccessList::default() });
+        let (xattrs, _) = xattrs.with_lists(&Lists { access, default: None });
+        let account = |name: &str, id| Account::new(name.to_owned(), id).unwrap();
+        let owner = Some(Owner { user: account("www", 33), group: account("", 9) });
+        let mtime = Time { secs: -5, nanos: 7 };
+        let entry = |body| PastEntry {
+            id: FileId { epoch: 1, index: Index::new(2), ordinal: 3 },
+            parent: FileId::ROOT,
+            body,
+            attributes: Attributes {
+                mode: 0o2750,
+                mtime,
+                owner: owner.clone(),
+                xattrs: xattrs.clone(),
+            },
+            version: Index::new(4),
+            author: "web2".to_owned(),
+        };
+        let bodies = [
+            Body::File { size: 1, content: ContentId::of(b"x") },
+            Body::Symlink { target: b"../\xff//a".to_vec() },
+        ];
+        let path = RelPath::new(b"a/\xfe".as_slice()).unwrap();
+        let entries = bodies.map(|body| (path.clone(), entry(body))).to_vec();
+        let page = TreePage { entries, next: Some(path) };
+        let text = serde_json::to_string(&TreeReport::from(page.clone())).unwrap();
+        assert_eq!(serde_json::from_str::<TreeReport>(&text).unwrap().page(), Some(page));
+    }
+}

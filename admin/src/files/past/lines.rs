@@ -1,0 +1,212 @@
+//! The request lines about the past: parsing them, and writing them.
+
+use std::fmt;
+
+use pickbox_types::content_id::ContentId;
+use pickbox_types::past::{At, ChangeOrder, ChangeQuery, Depth, PastQuery, TreeQuery};
+use pickbox_types::snapshots::{SnapshotChange, SnapshotName};
+
+use crate::files::words::{self, Words};
+use crate::files::{key_words, parse_key};
+use crate::protocol::refusal::{Refusal, bad};
+
+const DEPTHS: [(Depth, &str); 3] =
+    [(Depth::Zero, "self"), (Depth::One, "entries"), (Depth::All, "all")];
+
+/// Parses the arguments of a request; `None` if `word` is not about the past.
+pub(in crate::files) fn parse(word: &[u8], rest: &[u8]) -> Option<Result<PastQuery, Refusal>> {
+    let parse = match word.to_ascii_uppercase().as_slice() {
+        b"MOMENT" => parse_moment,
+        b"TREE" => parse_tree,
+        b"CHANGES" => parse_changes,
+        b"CONTENT" => parse_content,
+        b"SNAPSHOT" => parse_snapshot,
+        _ => return None,
+    };
+    Some(Words::of(rest).and_then(parse))
+}
+
+fn text(words: &mut Words, usage: &str) -> Result<String, Refusal> {
+    let text = words.next().and_then(|word| String::from_utf8(word).ok());
+    text.filter(|text| !text.is_empty()).ok_or_else(|| bad(usage))
+}
+
+fn snapshot_name(words: &mut Words, usage: &str) -> Result<SnapshotName, Refusal> {
+    text(words, usage)?.try_into().map_err(bad)
+}
+
+fn parse_moment(mut words: Words) -> Result<PastQuery, Refusal> {
+    const USAGE: &str = "usage: MOMENT [index N|time MILLISECONDS|snapshot NAME]";
+    let at = match words.keyword().as_deref() {
+        None => At::Now,
+        Some(b"index") => At::Index(words.index("index")?),
+        Some(b"time") => At::Time(words.number("time")?),
+        Some(b"snapshot") => At::Snapshot(snapshot_name(&mut words, USAGE)?),
+        Some(_) => return Err(bad(USAGE)),
+    };
+    words.end(USAGE).map(|()| PastQuery::Moment(at))
+}
+
+fn parse_tree(mut words: Words) -> Result<PastQuery, Refusal> {
+    const USAGE: &str =
+        "usage: TREE path INDEX self|entries|all [after PATH]; use . for the top of the folder";
+    let (path, index) = (words.place()?, words.index("index")?);
+    let depth = words.keyword().unwrap_or_default();
+    let (depth, _) =
+        DEPTHS.into_iter().find(|(_, word)| word.as_bytes() == depth).ok_or_else(|| bad(USAGE))?;
+    let after = match words.keyword().as_deref() {
+        None => None,
+        Some(b"after") => Some(words.path()?),
+        Some(_) => return Err(bad(USAGE)),
+    };
+    if after.as_ref().is_some_and(|after| !after.is_within(&path)) {
+        return Err(bad("after: expected the \"next\" field of the previous page"));
+    }
+    words.end(USAGE).map(|()| PastQuery::Tree(TreeQuery { path, index, depth, after }))
+}
+
+fn parse_changes(mut words: Words) -> Result<PastQuery, Refusal> {
+    const USAGE: &str = "usage: CHANGES path [node NAME] [since INDEX] [until INDEX] [newest-first] \
+                         [after KEY]; use . for the top of the folder";
+    let mut query = ChangeQuery { path: words.place()?, ..ChangeQuery::default() };
+    while let Some(word) = words.keyword() {
+        match word.as_slice() {
+            b"node" => query.node = Some(text(&mut words, USAGE)?),
+            b"since" => query.since = Some(words.index("since")?),
+            b"until" => query.until = Some(words.index("until")?),
+            b"newest-first" => query.order = ChangeOrder::NewestFirst,
+            b"after" => {
+                query.after = Some(parse_key(&text(&mut words, USAGE)?).ok_or_else(|| bad(USAGE))?);
+            }
+            _ => return Err(bad(USAGE)),
+        }
+    }
+    Ok(PastQuery::Changes(query))
+}
+
+fn parse_content(mut words: Words) -> Result<PastQuery, Refusal> {
+    const USAGE: &str = "usage: CONTENT sha256 size offset";
+    let content = ContentId::parse_hex(&text(&mut words, USAGE)?).ok_or_else(|| bad(USAGE))?;
+    let (size, offset) = (words.number("size")?, words.number("offset")?);
+    words.end(USAGE).map(|()| PastQuery::Content { content, size, offset })
+}
+
+fn parse_snapshot(mut words: Words) -> Result<PastQuery, Refusal> {
+    const USAGE: &str = "usage: SNAPSHOT LIST, SNAPSHOT CREATE name [copy], SNAPSHOT DELETE name, or \
+                         SNAPSHOT SCHEDULE [hourly N] [daily N]";
+    let change = match words.keyword().as_deref() {
+        Some(b"list") => return words.end(USAGE).map(|()| PastQuery::Snapshots),
+        Some(b"create") => {
+            let name = snapshot_name(&mut words, USAGE)?;
+            match words.keyword().as_deref() {
+                flag @ (None | Some(b"copy")) => {
+                    SnapshotChange::Create { name, is_copied: flag.is_some() }
+                }
+                Some(_) => return Err(bad(USAGE)),
+            }
+        }
+        Some(b"delete") => SnapshotChange::Delete(snapshot_name(&mut words, USAGE)?),
+        Some(b"schedule") => {
+            let (mut hourly, mut daily) = (None, None);
+            while let Some(word) = words.keyword() {
+                // A larger number is refused when it is applied, like any that exceeds the limit.
+                let count = Some(u16::try_from(words.number("count")?).unwrap_or(u16::MAX));
+                match word.as_slice() {
+                    b"hourly" => hourly = count,
+                    b"daily" => daily = count,
+                    _ => return Err(bad(USAGE)),
+                }
+            }
+            SnapshotChange::Schedule { hourly, daily }
+        }
+        _ => return Err(bad(USAGE)),
+    };
+    words.end(USAGE).map(|()| PastQuery::ChangeSnapshots(change))
+}
+
+/// The first word of a request.
+pub(in crate::files) fn word(query: &PastQuery) -> &'static str {
+    match query {
+        PastQuery::Moment(_) => "MOMENT",
+        PastQuery::Tree(_) => "TREE",
+        PastQuery::Changes(_) => "CHANGES",
+        PastQuery::Content { .. } => "CONTENT",
+        PastQuery::Snapshots | PastQuery::ChangeSnapshots(_) => "SNAPSHOT",
+    }
+}
+
+/// Writes what follows the first word.
+pub(in crate::files) fn arguments(query: &PastQuery, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match query {
+        PastQuery::Moment(At::Now) => Ok(()),
+        PastQuery::Moment(At::Index(index)) => write!(f, " index {index}"),
+        PastQuery::Moment(At::Time(wall_ms)) => write!(f, " time {wall_ms}"),
+        PastQuery::Moment(At::Snapshot(name)) => write!(f, " snapshot {name}"),
+        PastQuery::Tree(TreeQuery { path, index, depth, after }) => {
+            let depth = DEPTHS.iter().find(|(it, _)| it == depth).map_or("", |(_, word)| word);
+            write!(f, " {} {index} {depth}", words::word(path))?;
+            option(f, "after", after.as_ref().map(words::word))
+        }
+        PastQuery::Changes(ChangeQuery { path, node, since, until, order, after }) => {
+            write!(f, " {}", words::word(path))?;
+            let escaped = |node: &String| node.as_bytes().escape_ascii().to_string();
+            option(f, "node", node.as_ref().map(|node| escaped(node).replace(' ', "\\x20")))?;
+            option(f, "since", *since)?;
+            option(f, "until", *until)?;
+            f.write_str(if *order == ChangeOrder::NewestFirst { " newest-first" } else { "" })?;
+            option(f, "after", after.map(key_words))
+        }
+        PastQuery::Content { content, size, offset } => write!(f, " {content} {size} {offset}"),
+        PastQuery::Snapshots => f.write_str(" LIST"),
+        PastQuery::ChangeSnapshots(SnapshotChange::Create { name, is_copied }) => {
+            write!(f, " CREATE {name}{}", if *is_copied { " copy" } else { "" })
+        }
+        PastQuery::ChangeSnapshots(SnapshotChange::Delete(name)) => write!(f, " DELETE {name}"),
+        PastQuery::ChangeSnapshots(SnapshotChange::Schedule { hourly, daily }) => {
+            f.write_str(" SCHEDULE")?;
+            option(f, "hourly", *hourly)?;
+            option(f, "daily", *daily)
+        }
+    }
+}
+
+fn option(f: &mut fmt::Formatter<'_>, word: &str, value: Option<impl fmt::Display>) -> fmt::Result {
+    value.map_or(Ok(()), |value| write!(f, " {word} {value}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use pickbox_types::requests::Freshness;
+
+    use crate::files::parse;
+
+    fn again(line: &str) -> Option<String> {
+        let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
+        let parsed = parse(word.as_bytes(), rest.as_bytes(), Freshness::Fresh)?;
+        parsed.ok().map(|command| command.to_string())
+    }
+
+    #[test]
+    fn requests_are_written_as_they_are_read() {
+        let content = format!("CONTENT {} 9 0", "ab".repeat(32));
+        for line in [
+            "MOMENT",
+            "MOMENT index 7",
+            "MOMENT time 1700000000000",
+            "MOMENT snapshot before-upgrade",
+            "TREE . 7 all",
+            r"TREE a\x20b 7 entries after a\x20b/c",
+            r"CHANGES a node web\x202 since 1 until 9 newest-first after 5.2",
+            &content,
+            "SNAPSHOT LIST",
+            "SNAPSHOT CREATE a copy",
+            "SNAPSHOT DELETE a",
+            "SNAPSHOT SCHEDULE hourly 24 daily 0",
+        ] {
+            assert_eq!(again(line).as_deref(), Some(line));
+        }
+        for line in ["MOMENT 7", "TREE a 7", "TREE a 7 all after b", "SNAPSHOT CREATE 12"] {
+            assert_eq!(again(line), None, "{line}");
+        }
+    }
+}

@@ -1,0 +1,16 @@
+//! Requests about the exact past and its snapshots. `docs/protocol.md` describes them.
+//!
+//! | request | answer |
+//! |---|---|
+//! | `MOMENT [index N\|time MS\|snapshot NAME]` | the index of a moment |
+//! | `TREE path N self\|entries\|all [after PATH]` | a page of the tree at index N |
+//! | `CHANGES path [node NAME] [since N] [until N] [newest-first] [after KEY]` | a page of changes |
+//! | `CONTENT sha256 size offset` | `OK n`, a newline and n bytes |
+//! | `SNAPSHOT LIST`, `CREATE name [copy]`, `DELETE name`, `SCHEDULE [hourly N] [daily N]` | the list, or `OK index N` |
+
+mod json;
+mod lines;
+
+pub use json::{ChangeReport, OwnerReport, SnapshotList, StateReport};
+pub(super) use json::{ChangesReport, TreeReport};
+pub(super) use lines::{arguments, parse, word};

@@ -1,0 +1,173 @@
+//! `pickbox snapshot`: creates, lists, deletes and schedules snapshots.
+
+use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::files::past::SnapshotList;
+use pickbox_admin::node::Freshness;
+use pickbox_store::snapshots::{NamedSnapshot, Schedule, SnapshotChange, SnapshotName};
+use serde::Serialize;
+
+use crate::client::ask::Output;
+use crate::client::{Session, SharedFlags};
+use crate::commands::barriers::flush_first;
+use crate::exit::{CliError, Exit};
+use crate::text::output::{show_json, show_text, table};
+use crate::text::time_text;
+
+/// Create, list, delete or schedule snapshots. A snapshot is a name for the present state of the folder. The cluster
+/// keeps that state until you delete the snapshot. Other commands take it as --at @NAME.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "snapshot")]
+pub(crate) struct SnapshotArguments {
+    #[argh(subcommand)]
+    action: SnapshotAction,
+}
+
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand)]
+enum SnapshotAction {
+    Create(CreateSnapshot),
+    List(ListSnapshots),
+    Delete(DeleteSnapshot),
+    Schedule(ScheduleSnapshots),
+}
+
+/// Take a snapshot of the whole folder. It takes no time and no space at first, and grows as files change.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "create")]
+struct CreateSnapshot {
+    /// a name of letters, digits and . _ - : +
+    #[argh(positional, from_str_fn(name))]
+    name: SnapshotName,
+}
+
+/// List the snapshots, the oldest first, and their schedule.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "list")]
+struct ListSnapshots {}
+
+/// Delete a snapshot. Old versions that only this snapshot kept can then be removed from the history.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "delete")]
+struct DeleteSnapshot {
+    /// the name of the snapshot
+    #[argh(positional, from_str_fn(name))]
+    name: SnapshotName,
+}
+
+/// Take snapshots automatically, and keep the newest of them. Without flags, show the schedule.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "schedule")]
+struct ScheduleSnapshots {
+    /// take a snapshot every hour and keep this many; 0 takes no more, and keeps those that exist
+    #[argh(option, arg_name = "count")]
+    hourly: Option<u16>,
+
+    /// take a snapshot every day at midnight UTC and keep this many; 0 takes no more, and keeps those that exist
+    #[argh(option, arg_name = "count")]
+    daily: Option<u16>,
+}
+
+/// A name, also as `--at` takes it.
+fn name(text: &str) -> Result<SnapshotName, String> {
+    Ok(text.strip_prefix('@').unwrap_or(text).parse()?)
+}
+
+/// The result of `create` and `delete`, for programs.
+#[derive(Serialize)]
+struct SnapshotChanged<'a> {
+    name: &'a SnapshotName,
+    index: u64,
+}
+
+pub(crate) fn run(arguments: &SnapshotArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
+    let session = Session::open(shared, &[])?;
+    match &arguments.action {
+        SnapshotAction::Create(it) => create(&session, it, shared.output()),
+        SnapshotAction::List(_) => list(&session, shared.output()),
+        SnapshotAction::Delete(it) => delete(&session, &it.name, shared.output()),
+        SnapshotAction::Schedule(it) => schedule(&session, it, shared.output()),
+    }
+}
+
+fn change(session: &Session, change: SnapshotChange) -> Result<u64, CliError> {
+    Ok(session.client()?.ask(|client| client.change_snapshots(change))?.get())
+}
+
+fn fetch(session: &Session) -> Result<SnapshotList, CliError> {
+    session.client()?.ask(|client| client.snapshots(Freshness::Fresh))
+}
+
+fn create(session: &Session, arguments: &CreateSnapshot, output: Output) -> Result<Exit, CliError> {
+    let name = &arguments.name;
+    flush_first(session, "the snapshot lacks some changes of this host")?;
+    let index = change(session, SnapshotChange::Create { name: name.clone(), is_copied: false })?;
+    match output {
+        Output::Json => show_json(&SnapshotChanged { name, index })?,
+        Output::People => show_text(&format!(
+            "{}: created the snapshot @{name} at index {index}\n",
+            session.folder_name()
+        ))?,
+    }
+    Ok(Exit::Ok)
+}
+
+fn delete(session: &Session, name: &SnapshotName, output: Output) -> Result<Exit, CliError> {
+    let index = change(session, SnapshotChange::Delete(name.clone()))?;
+    match output {
+        Output::Json => show_json(&SnapshotChanged { name, index })?,
+        Output::People => {
+            show_text(&format!("{}: deleted the snapshot @{name}\n", session.folder_name()))?;
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+fn schedule(
+    session: &Session,
+    &ScheduleSnapshots { hourly, daily }: &ScheduleSnapshots,
+    output: Output,
+) -> Result<Exit, CliError> {
+    if hourly.or(daily).is_some() {
+        change(session, SnapshotChange::Schedule { hourly, daily })?;
+    }
+    let schedule = fetch(session)?.schedule;
+    match output {
+        Output::Json => show_json(&schedule)?,
+        Output::People => {
+            show_text(&format!("{}: {}\n", session.folder_name(), schedule_words(schedule)))?;
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+fn schedule_words(schedule: Schedule) -> String {
+    let kept = match (schedule.hourly, schedule.daily) {
+        (0, 0) => return "no snapshots are scheduled".to_owned(),
+        (hourly, 0) => format!("{hourly} hourly"),
+        (0, daily) => format!("{daily} daily"),
+        (hourly, daily) => format!("{hourly} hourly and {daily} daily"),
+    };
+    format!("the schedule keeps the last {kept} snapshots")
+}
+
+fn list(session: &Session, output: Output) -> Result<Exit, CliError> {
+    let list = fetch(session)?;
+    match output {
+        Output::Json => show_json(&list)?,
+        Output::People if list.snapshots.is_empty() => show_text("no snapshots\n")?,
+        Output::People => {
+            let head = ["NAME", "TIME", "INDEX", "KIND"].map(str::to_owned).to_vec();
+            let rows = [head].into_iter().chain(list.snapshots.iter().map(row));
+            show_text(&table(&rows.collect::<Vec<_>>()))?;
+        }
+    }
+    if matches!(output, Output::People) && list.schedule != Schedule::default() {
+        show_text(&format!("{}\n", schedule_words(list.schedule)))?;
+    }
+    Ok(Exit::Ok)
+}
+
+fn row(snapshot: &NamedSnapshot) -> Vec<String> {
+    let NamedSnapshot { name, index, wall_ms, kind, .. } = snapshot;
+    vec![name.to_string(), time_text::local(*wall_ms), index.to_string(), kind.to_string()]
+}

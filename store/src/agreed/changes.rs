@@ -1,0 +1,165 @@
+//! Records what each entry changed, from [`Level::RULES`] on, and removes the records that are no longer wanted.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pickbox_raft::core::ids::Index;
+
+use super::level::Level;
+use super::namespace::Namespace;
+use super::tree::Ancestry;
+use super::{Stop, Touched};
+use crate::files::FileRefusal;
+use crate::history_rows::{HistoryKey, PRUNE_ROWS_MAX};
+use crate::index::IndexError;
+use crate::index::change_rows::{self, erase_change, write_change};
+use crate::name::RelPath;
+use crate::op::Outcome;
+use crate::past::{ChangeHead, ChangeRow, PastRefusal};
+use crate::record::{Body, FileId, Record};
+use crate::snapshots::{SnapshotChange, SnapshotTime};
+
+/// The first and the last effect of an entry on each file, in the order of the first.
+fn net_effects(touched: &[Touched]) -> Vec<(&Touched, &Touched)> {
+    let mut net: Vec<(&Touched, &Touched)> = Vec::with_capacity(touched.len());
+    let mut positions = BTreeMap::new();
+    for touch in touched {
+        let position = *positions.entry(touch.id).or_insert(net.len());
+        match net.get_mut(position) {
+            Some((_, last)) => *last = touch,
+            None => net.push((touch, touch)),
+        }
+    }
+    net
+}
+
+fn moves_directory(touch: &Touched) -> bool {
+    touch.from.is_some() && touch.before.as_ref().is_some_and(|it| it.body == Body::Directory)
+}
+
+impl Namespace<'_, '_> {
+    /// Writes a row for each file that the entry has changed.
+    pub(super) fn record_changes(&mut self) -> Result<(), IndexError> {
+        if self.context.level < Level::RULES {
+            return Ok(());
+        }
+        let touched = std::mem::take(&mut self.effects.touched);
+        let net = net_effects(&touched);
+        // An effect has the paths of its own moment, which differ from those before and after the entry then.
+        let former: Option<BTreeMap<_, _>> = touched.iter().any(moves_directory).then(|| {
+            net.iter().filter_map(|(first, _)| Some((first.id, first.before.as_ref()?))).collect()
+        });
+        let mut ordinal = 0;
+        for (first, last) in net {
+            let (old, new) = self.paths(first, last, former.as_ref())?;
+            let Some(path) = new.or_else(|| old.clone()) else { continue };
+            let head = ChangeHead {
+                key: HistoryKey { index: self.context.index, ordinal },
+                node: self.context.origin_name.clone(),
+                wall_ms: self.context.wall_ms,
+                from: old.filter(|old| *old != path),
+                path,
+            };
+            let (before, after) = (first.before.clone(), last.after.clone());
+            let (before, after) = (before.map(Into::into), after.map(Into::into));
+            let row = ChangeRow { head, file: first.id, before, after };
+            write_change(self.tables, self.state, &row)?;
+            self.state.past.newest_ms = self.context.wall_ms;
+            ordinal += 1;
+        }
+        self.effects.past_rows += usize::try_from(ordinal).unwrap_or_default();
+        self.effects.touched = touched;
+        Ok(())
+    }
+
+    /// The paths of a file before and after the entry. `former` has the records from before the entry if it moved a
+    /// directory.
+    fn paths(
+        &mut self,
+        first: &Touched,
+        last: &Touched,
+        former: Option<&BTreeMap<FileId, &Record>>,
+    ) -> Result<(Option<RelPath>, Option<RelPath>), IndexError> {
+        let old = match (&first.before, first.from.as_ref().or(first.path.as_ref()), former) {
+            (None, ..) => None,
+            (Some(_), Some(path), None) => Some(path.clone()),
+            (Some(before), ..) => Some(self.path_before_entry(before, former)?),
+        };
+        let new = match (&last.after, &last.path, former) {
+            (None, ..) => None,
+            (Some(_), Some(path), None) => Some(path.clone()),
+            (Some(after), ..) => Some(self.above(after.parent)?.path_below(&after.name)),
+        };
+        Ok((old, new))
+    }
+
+    fn path_before_entry(
+        &self,
+        record: &Record,
+        former: Option<&BTreeMap<FileId, &Record>>,
+    ) -> Result<RelPath, IndexError> {
+        let (mut names, mut parent) = (vec![(FileId::ROOT, record.name.clone())], record.parent);
+        while parent != FileId::ROOT {
+            let above = match former.and_then(|former| former.get(&parent)) {
+                Some(above) => (*above).clone(),
+                // Without `former`, only a path that is too long gets here, and its directory may be gone.
+                None => match self.record(parent)? {
+                    Some(above) => above,
+                    None => break,
+                },
+            };
+            names.push((parent, above.name));
+            parent = above.parent;
+        }
+        Ok(Ancestry::from_names(names).path_end())
+    }
+
+    /// A new snapshot has the tree as it was before this entry.
+    pub(super) fn change_snapshots(&mut self, change: &SnapshotChange) -> Result<Outcome, Stop> {
+        let refused = |why| Stop::Not(FileRefusal::Past(why));
+        if self.context.level < Level::RULES {
+            return Err(refused(PastRefusal::NeedsUpgrade));
+        }
+        let index = Index::new(self.context.index.get().saturating_sub(1));
+        let (wall_ms, changed_ms) = (self.context.wall_ms, self.state.past.newest_ms);
+        let set = self.state.snapshots.changed(change, SnapshotTime { index, wall_ms, changed_ms });
+        let set = set.map_err(|why| refused(PastRefusal::Snapshot(why)))?;
+        let deleted = self.state.snapshots.all().iter().find(|old| set.named(&old.name).is_none());
+        let past = &mut self.state.past;
+        if let Some(oldest) = deleted.filter(|oldest| oldest.index < past.horizon.index) {
+            let from = HistoryKey { index: oldest.index, ordinal: u32::MAX };
+            past.revisit = Some(past.revisit.map_or(from, |other| other.min(from)));
+        }
+        self.state.snapshots = Arc::new(set);
+        Ok(Outcome::SnapshotsChanged(index))
+    }
+
+    /// Removes at most [`PRUNE_ROWS_MAX`] rows that no snapshot needs: those that a deleted snapshot kept, and then the
+    /// oldest, while they are from before `before_wall_ms` or there are more than `rows_max`.
+    pub(super) fn prune_changes(
+        &mut self,
+        before_wall_ms: u64,
+        rows_max: u64,
+    ) -> Result<Outcome, IndexError> {
+        let start = self.state.past.revisit.take().unwrap_or(self.state.past.horizon);
+        let rows = change_rows::after(&self.tables.changes, start, PRUNE_ROWS_MAX)?;
+        let mut removed = 0;
+        for row in rows {
+            let (past, ChangeHead { key, wall_ms, .. }) = (&mut self.state.past, &row.head);
+            past.revisit = Some(*key).filter(|key| *key < past.horizon);
+            if *key > past.horizon {
+                if *wall_ms >= before_wall_ms && past.recent_rows <= rows_max {
+                    break;
+                }
+                (past.horizon, past.exact_since_ms) = (*key, *wall_ms);
+                past.recent_rows = past.recent_rows.saturating_sub(1);
+            }
+            if !row.is_in(&self.state.snapshots) {
+                erase_change(self.tables, self.state, &row)?;
+                removed += 1;
+            }
+            self.effects.past_rows += 1;
+        }
+        Ok(if removed == 0 { Outcome::Nothing } else { Outcome::Pruned(removed) })
+    }
+}

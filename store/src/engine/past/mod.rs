@@ -1,0 +1,7 @@
+//! The exact past and its snapshots: the requests of clients, and the leader's upkeep.
+//!
+//! The rows are agreed state (`agreed/changes.rs`), and `index/past*.rs` reads them.
+
+mod reading;
+mod snapshots;
+mod upkeep;

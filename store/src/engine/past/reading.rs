@@ -1,0 +1,144 @@
+//! Answers requests about the past from the index.
+
+use std::ops::ControlFlow;
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use crate::engine::fatal::Fatal;
+use crate::engine::ports::{Answer, Request};
+use crate::engine::state::Engine;
+use crate::files::{FileAnswer, FileRefusal, LISTING_MAX};
+use crate::index::StateAt;
+use crate::name::RelPath;
+use crate::op::Refusal;
+use crate::past::{
+    ChangeHead, ChangePage, ChangeQuery, ChangeRow, Depth, FileState, PastAnswer, PastChange,
+    PastEntry, PastQuery, PastRefusal, TreePage, TreeQuery,
+};
+use crate::record::{Body, FileId};
+
+/// A page ends when its JSON may have this size. An answer has at most 1 MiB.
+const PAGE_BYTES: usize = 768 * 1024;
+/// The JSON of an entry without its parts of variable length, rounded up.
+const ENTRY_BYTES: usize = 512;
+/// One byte of a name becomes at most so many in JSON.
+const ESCAPED_BYTES: usize = 8;
+
+/// What is left of a page.
+#[derive(Debug, Default)]
+struct PageRoom {
+    items: usize,
+    bytes: usize,
+}
+
+impl PageRoom {
+    fn count_path(&mut self, path: &RelPath) {
+        self.bytes += path.as_bytes().len() * ESCAPED_BYTES;
+    }
+
+    fn count_state(&mut self, state: &FileState) {
+        let target = if let Body::Symlink { target } = &state.body { target.len() } else { 0 };
+        self.bytes += ENTRY_BYTES + (target + state.attributes.bytes()) * ESCAPED_BYTES;
+    }
+
+    /// Ends an item, and tells whether the page is full.
+    fn end_item(&mut self) -> ControlFlow<()> {
+        self.items += 1;
+        if self.items < LISTING_MAX && self.bytes < PAGE_BYTES {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    }
+}
+
+impl Engine {
+    /// Answers a request about the past, after the entries that it may name were applied.
+    pub(in crate::engine) fn past_request(
+        &mut self,
+        request: Request,
+        query: PastQuery,
+    ) -> Result<(), Fatal> {
+        let answer = match query {
+            PastQuery::Moment(at) => {
+                self.index.moment(&at)?.map(PastAnswer::Moment).map_err(FileRefusal::Past)
+            }
+            PastQuery::Tree(query) => self.tree_page(&query)?.map(PastAnswer::Tree),
+            PastQuery::Changes(query) => self.change_page(&query)?.map(PastAnswer::Changes),
+            PastQuery::Content { content, size, offset } => {
+                return self.cat(as_bytes(request), Some(Body::File { size, content }), offset);
+            }
+            PastQuery::Snapshots => Ok(PastAnswer::Snapshots(self.index.snapshots().clone())),
+            PastQuery::ChangeSnapshots(change) => {
+                self.change_snapshots(request, change);
+                return Ok(());
+            }
+        };
+        (request.reply)(Answer::File(answer.map_or_else(FileAnswer::Not, FileAnswer::Past)));
+        Ok(())
+    }
+
+    fn tree_page(&self, query: &TreeQuery) -> Result<Result<TreePage, FileRefusal>, Fatal> {
+        if let Err(refusal) = self.index.check_exact(query.index) {
+            return Ok(Err(FileRefusal::Past(refusal)));
+        }
+        let entry = |found: StateAt| self.past_entry(found.id, found.version(), found.state);
+        let top = self.index.entry_at(&query.path, query.index)?;
+        if query.depth == Depth::Zero {
+            let entries = top.map(|top| (query.path.clone(), entry(top))).into_iter().collect();
+            return Ok(Ok(TreePage { entries, next: None }));
+        }
+        if top.is_none() && !query.path.is_root() {
+            return Ok(Err(FileRefusal::NotFound(query.path.clone())));
+        }
+        if top.as_ref().is_some_and(|top| top.state.body != Body::Directory) {
+            return Ok(Err(FileRefusal::Cannot(query.path.clone(), Refusal::NotADirectory)));
+        }
+        let (mut entries, mut room) = (Vec::new(), PageRoom::default());
+        let next = self.index.walk_past(query, top.as_ref(), |path, found| {
+            room.count_path(&path);
+            room.count_state(&found.state);
+            entries.push((path, entry(found)));
+            room.end_item()
+        })?;
+        Ok(Ok(TreePage { entries, next }))
+    }
+
+    fn change_page(&self, query: &ChangeQuery) -> Result<Result<ChangePage, FileRefusal>, Fatal> {
+        let Some(past) = self.index.past() else {
+            return Ok(Err(FileRefusal::Past(PastRefusal::NeedsUpgrade)));
+        };
+        let (mut changes, mut room) = (Vec::new(), PageRoom::default());
+        let next =
+            self.index.search_changes(query, |ChangeRow { head, file, before, after }| {
+                let ChangeHead { key, node, wall_ms, path, from } = head;
+                from.iter().chain([&path]).for_each(|path| room.count_path(path));
+                let mut entry = |state: FileState| {
+                    room.count_state(&state);
+                    self.past_entry(file, state.made.max(state.named), state)
+                };
+                let (before, after) = (before.map(&mut entry), after.map(&mut entry));
+                changes.push(PastChange { key, node, wall_ms, path, from, before, after });
+                room.end_item()
+            })?;
+        let (index, exact_since) = (self.index.position().index, past.exact_since());
+        Ok(Ok(ChangePage { index, exact_since, changes, next }))
+    }
+
+    fn past_entry(&self, id: FileId, version: LogIndex, state: FileState) -> PastEntry {
+        let FileState { parent, body, attributes, author, .. } = state;
+        PastEntry { id, parent, body, attributes, version, author: self.author_name(author) }
+    }
+}
+
+/// Makes a request take a piece of a version as plain bytes.
+fn as_bytes(request: Request) -> Request {
+    let client = request.reply;
+    let reply = move |answer| {
+        client(match answer {
+            Answer::Piece(piece) => Answer::File(FileAnswer::Bytes(piece.data)),
+            other => other,
+        });
+    };
+    Request { reply: Box::new(reply), ..request }
+}

@@ -1,0 +1,27 @@
+//! Changes of the snapshots (`pickbox snapshot`), and their effect on this node.
+
+use crate::engine::outbound::api_write::ApiWrite;
+use crate::engine::ports::{Answer, Request};
+use crate::engine::state::Engine;
+use crate::files::{FileAnswer, FileRefusal};
+use crate::op::Op;
+use crate::past::PastRefusal;
+use crate::snapshots::SnapshotChange;
+
+impl Engine {
+    /// Proposes a change of the snapshots.
+    pub(super) fn change_snapshots(&mut self, request: Request, change: SnapshotChange) {
+        if self.index.past().is_some() {
+            self.take_write(ApiWrite::new(request, Op::Snapshot(change)));
+        } else {
+            // The entry would stop every member that runs a former version.
+            let refusal = FileRefusal::Past(PastRefusal::NeedsUpgrade);
+            (request.reply)(Answer::File(FileAnswer::Not(refusal)));
+        }
+    }
+
+    /// Called at the start, after a state was taken over, and after each entry that changed the snapshots.
+    pub(in crate::engine) fn snapshots_changed(&mut self) {
+        log::debug!("event=snapshots count={}", self.index.snapshots().all().len());
+    }
+}

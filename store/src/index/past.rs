@@ -1,0 +1,171 @@
+//! Queries of the exact past: its moments and its changes. `past_tree` has its trees, and `past_pins` its contents.
+
+use std::ops::{Bound, ControlFlow};
+
+use pickbox_raft::core::ids::Index as LogIndex;
+use redb::ReadableTable;
+
+use super::Index;
+use super::change_rows::{self, BY_TIME, end_of, row_key, time_prefix};
+use super::error::IndexError;
+use super::tables;
+use crate::agreed::level::Level;
+use crate::history_rows::HistoryKey;
+use crate::past::{
+    At, ChangeHead, ChangeOrder, ChangeQuery, ChangeRow, Moment, PastExtent, PastRefusal,
+};
+use crate::snapshots::{SnapshotRefusal, SnapshotSet};
+
+/// Most rows that one search looks at, so that it delays edits by a few milliseconds at most.
+const LOOKED_MAX: usize = 8_000;
+
+/// The key that sorts after all rows of an entry.
+fn end_of_entry(index: LogIndex) -> HistoryKey {
+    HistoryKey { index, ordinal: u32::MAX }
+}
+
+fn head_of(row: &[u8]) -> Result<ChangeHead, IndexError> {
+    let head = postcard::take_from_bytes(row).map(|(head, _)| head);
+    head.map_err(|_| IndexError::Corrupt("a change"))
+}
+
+impl Index {
+    /// How far the exact past reaches; `None` until the cluster has the level that records it.
+    #[must_use]
+    pub fn past(&self) -> Option<&PastExtent> {
+        (self.state.level >= Level::RULES).then_some(&self.state.past)
+    }
+
+    /// The snapshots.
+    #[must_use]
+    pub fn snapshots(&self) -> &SnapshotSet {
+        &self.state.snapshots
+    }
+
+    /// Checks that the tree at an index is known.
+    ///
+    /// # Errors
+    /// With the reason why it is not.
+    pub fn check_exact(&self, index: LogIndex) -> Result<(), PastRefusal> {
+        let newest = self.position().index;
+        if index >= newest {
+            return if index == newest { Ok(()) } else { Err(PastRefusal::TooLate(newest)) };
+        }
+        let past = self.past().ok_or(PastRefusal::NeedsUpgrade)?;
+        if index >= past.exact_since() || self.snapshots().has_one_in(index..index.next()) {
+            return Ok(());
+        }
+        Err(PastRefusal::TooEarly(past.exact_since(), past.exact_since_ms))
+    }
+
+    /// Finds a moment.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn moment(&self, at: &At) -> Result<Result<Moment, PastRefusal>, IndexError> {
+        let index = match (at, self.past()) {
+            (At::Now, _) => Ok(self.position().index),
+            (At::Index(index), _) => self.check_exact(*index).map(|()| *index),
+            (_, None) => Err(PastRefusal::NeedsUpgrade),
+            (At::Time(wall_ms), Some(past)) => self.index_at(past, *wall_ms)?,
+            (At::Snapshot(name), Some(_)) => {
+                let unknown = || PastRefusal::Snapshot(SnapshotRefusal::Unknown(name.clone()));
+                self.snapshots().named(name).map(|snapshot| snapshot.index).ok_or_else(unknown)
+            }
+        };
+        let index = match index {
+            Ok(index) => index,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        let (exact_since, exact_since_ms) = self
+            .past()
+            .map_or((self.position().index, 0), |past| (past.exact_since(), past.exact_since_ms));
+        Ok(Ok(Moment { index, wall_ms: self.time_of(index)?, exact_since, exact_since_ms }))
+    }
+
+    /// The entry with the latest time that is not after `wall_ms`. Entries from a clock that was far off sort far away,
+    /// and so do not disturb the search.
+    fn index_at(
+        &self,
+        past: &PastExtent,
+        wall_ms: u64,
+    ) -> Result<Result<LogIndex, PastRefusal>, IndexError> {
+        let end = end_of(&time_prefix(wall_ms));
+        let last = self.agreed()?.change_keys.range::<&[u8]>(BY_TIME..end.as_slice())?.next_back();
+        let last = last.map(|row| row_key(row?.0.value())).transpose()?;
+        Ok(match last.map(|key| key.index).filter(|index| *index >= past.exact_since()) {
+            Some(index) => Ok(index),
+            None if wall_ms >= past.exact_since_ms => Ok(past.exact_since()),
+            None => Err(PastRefusal::TooEarly(past.exact_since(), past.exact_since_ms)),
+        })
+    }
+
+    /// The time of the last change up to an index at which the tree is exact.
+    fn time_of(&self, index: LogIndex) -> Result<u64, IndexError> {
+        let past = &self.state.past;
+        if let [snapshot, ..] = self.snapshots().within(index..index.next()) {
+            return Ok(snapshot.changed_ms);
+        }
+        if index <= past.exact_since() {
+            return Ok(past.exact_since_ms);
+        }
+        let (start, end) = (past.horizon.to_bytes(), end_of_entry(index).to_bytes());
+        let range = (Bound::Excluded(start.as_slice()), Bound::Included(end.as_slice()));
+        match self.agreed()?.changes.range::<&[u8]>(range)?.next_back() {
+            Some(row) => Ok(head_of(row?.1.value())?.wall_ms),
+            None => Ok(past.exact_since_ms),
+        }
+    }
+
+    /// The time of the oldest change of the exact past.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn oldest_change_ms(&self) -> Result<Option<u64>, IndexError> {
+        let oldest = change_rows::after(&self.agreed()?.changes, self.state.past.horizon, 1)?;
+        Ok(oldest.first().map(|row| row.head.wall_ms))
+    }
+
+    /// Gives the changes that a query selects to `take`, until that breaks or enough rows were looked at. Returns the
+    /// key after which to go on, or `None` at the end.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn search_changes(
+        &self,
+        query: &ChangeQuery,
+        mut take: impl FnMut(ChangeRow) -> ControlFlow<()>,
+    ) -> Result<Option<HistoryKey>, IndexError> {
+        let since = query.since.unwrap_or_default().max(self.state.past.exact_since());
+        let until = query.until.unwrap_or(self.position().index);
+        let (mut start, mut end) = (end_of_entry(since), end_of_entry(until));
+        match (query.after, query.order) {
+            (Some(key), ChangeOrder::OldestFirst) => start = start.max(key),
+            (Some(key), ChangeOrder::NewestFirst) => end = end.min(key),
+            (None, _) => {}
+        }
+        if start >= end {
+            return Ok(None);
+        }
+        let (start, end) = (start.to_bytes(), end.to_bytes());
+        let range = (Bound::Excluded(start.as_slice()), Bound::Excluded(end.as_slice()));
+        let mut rows = self.agreed()?.changes.range::<&[u8]>(range)?;
+        let mut last = None;
+        for _ in 0..LOOKED_MAX {
+            let row = match query.order {
+                ChangeOrder::OldestFirst => rows.next(),
+                ChangeOrder::NewestFirst => rows.next_back(),
+            };
+            let Some((_, bytes)) = row.transpose()? else { return Ok(None) };
+            let head = head_of(bytes.value())?;
+            last = Some(head.key);
+            if head.concerns(&query.path) && query.node.as_ref().is_none_or(|it| *it == head.node) {
+                let row: ChangeRow = tables::decode(bytes.value(), "a change")?;
+                if row.is_visible() && take(row).is_break() {
+                    break;
+                }
+            }
+        }
+        Ok(last)
+    }
+}
