@@ -143,10 +143,10 @@ impl Namespace<'_, '_> {
     ) -> Result<Outcome, IndexError> {
         let start = self.state.past.revisit.take().unwrap_or(self.state.past.horizon);
         let rows = change_rows::after(&self.tables.changes, start, PRUNE_ROWS_MAX)?;
-        let mut removed = 0;
+        let (mut removed, is_all) = (0, rows.len() < PRUNE_ROWS_MAX);
         for row in rows {
             let (past, ChangeHead { key, wall_ms, .. }) = (&mut self.state.past, &row.head);
-            past.revisit = Some(*key).filter(|key| *key < past.horizon);
+            past.revisit = Some(*key).filter(|key| *key < past.horizon && !is_all);
             if *key > past.horizon {
                 if *wall_ms >= before_wall_ms && past.recent_rows <= rows_max {
                     break;

@@ -5,11 +5,13 @@ use std::fs;
 use crate::cluster::Cluster;
 
 const SET_RULE: [&str; 4] = ["rule", "set", "/hidden", "conflicts=hidden"];
+const CREATE_SNAPSHOT: [&str; 3] = ["snapshot", "create", "upgraded"];
 
 /// All nodes run this version, but the cluster has the level of a release.
 pub(super) fn is_as_released(cluster: &Cluster) {
     cluster.assert_prints(0, &SET_RULE, 1, &["pickbox finish-upgrade"]);
     cluster.assert_prints(0, &["rule", "list"], 0, &["no rules"]);
+    cluster.assert_prints(0, &CREATE_SNAPSHOT, 1, &["pickbox finish-upgrade"]);
     assert_eq!(copy_of_a_script(cluster, "released"), ["a.php.conflict-node2-N"]);
 }
 
@@ -18,6 +20,22 @@ pub(super) fn is_new(cluster: &Cluster) {
     cluster.assert_prints(0, &SET_RULE, 0, &[]);
     assert_eq!(copy_of_a_script(cluster, "new"), ["a.php.conflict-node2-N.php"]);
     assert_eq!(copy_of_a_script(cluster, "hidden"), [".a.php.conflict-node2-N.php"]);
+    takes_back_files_of_the_release(cluster);
+}
+
+/// Files that the release stored are part of the exact past, which begins with the upgrade.
+fn takes_back_files_of_the_release(cluster: &Cluster) {
+    let (path, moved) = ("before0/0", "before0/moved");
+    let content = cluster.read(0, path).expect("a file of the release");
+    cluster.assert_prints(0, &CREATE_SNAPSHOT, 0, &[]);
+    fs::rename(cluster.path(0, path), cluster.path(0, moved)).expect("a rename");
+    cluster.await_content(moved, &content);
+    cluster.write(0, moved, "spoilt");
+    cluster.await_content(moved, "spoilt");
+    cluster.assert_prints(1, &["ls", "--at", "@1"], 1, &["the exact past, which begins at index"]);
+    cluster.assert_prints(1, &["restore", "before0", "--at", "@upgraded", "--exact"], 0, &[]);
+    cluster.await_content(path, &content);
+    cluster.await_gone(moved);
 }
 
 fn copy_of_a_script(cluster: &Cluster, directory: &str) -> Vec<String> {

@@ -56,6 +56,7 @@ mod rules;
 mod sandbox;
 mod secrets;
 mod smoke;
+mod snapshots;
 mod standpoint;
 mod starting;
 mod storm;

@@ -2,7 +2,6 @@
 
 use std::io::Write;
 
-use pickbox_raft::clock;
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::Index;
 use pickbox_types::hasher::Hasher;
@@ -14,7 +13,7 @@ use pickbox_types::past::{
 use pickbox_types::requests::Freshness;
 use pickbox_types::snapshots::SnapshotChange;
 
-use super::{Client, FileError, PAUSE, parse, wide};
+use super::{Client, FileError, parse, wide};
 use crate::files::FileCommand;
 use crate::files::past::{ChangesReport, SnapshotList, TreeReport};
 
@@ -113,7 +112,9 @@ impl Client {
     ) -> Result<(), FileError> {
         let (mut offset, mut hasher) = (0_u64, Hasher::default());
         while offset < size {
-            let data = self.content_piece(PastQuery::Content { content, size, offset })?;
+            let answer =
+                self.ask_past(PastQuery::Content { content, size, offset }, Freshness::Local)?;
+            let data = self.bytes_after(&answer, CONTENT_PIECE_BYTES)?;
             if data.is_empty() {
                 let text = format!("the data ended after {offset} of {size} bytes");
                 return Err(FileError::Damaged(text));
@@ -127,18 +128,6 @@ impl Client {
             actual => Err(FileError::Damaged(format!(
                 "the version has the SHA-256 {content}, but the received data has {actual}"
             ))),
-        }
-    }
-
-    fn content_piece(&mut self, query: PastQuery) -> Result<Vec<u8>, FileError> {
-        let command = FileCommand::Past { query, freshness: Freshness::Local };
-        let end = clock::now() + self.patience;
-        loop {
-            let answer = self.ask(&command, &[])?;
-            match self.bytes_after(&answer, CONTENT_PIECE_BYTES) {
-                Err(FileError::Unreachable(_)) if clock::now() < end => std::thread::sleep(PAUSE),
-                other => return other,
-            }
         }
     }
 

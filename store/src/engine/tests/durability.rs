@@ -508,14 +508,14 @@ fn versions(fleet: &mut Fleet, at: usize, path: &str) -> Vec<VersionLine> {
     lines
 }
 
-fn lead(fleet: &mut Fleet, at: usize) {
+pub(super) fn lead(fleet: &mut Fleet, at: usize) {
     let change =
         RoleChange { role: Role::Leader, term: Term::new(1), leader: Some(NodeId::new(1)) };
     fleet.give(at, Event::Log(Delivery::Role(change)));
 }
 
 /// Has a host look for what is to be forgotten, with the clocks of these hosts so far ahead.
-fn forget(fleet: &mut Fleet, at: usize, ahead: [u64; 3]) {
+pub(super) fn forget(fleet: &mut Fleet, at: usize, ahead: [u64; 3]) {
     for (host, ahead_ms) in fleet.hosts.iter_mut().zip(ahead) {
         host.engine().clock.ahead = i64::try_from(ahead_ms).unwrap();
     }

@@ -37,6 +37,7 @@ mod nowhere;
 mod offers;
 mod owners;
 mod partitions;
+mod past;
 mod peer_status;
 mod pending_work;
 mod placing_order;
