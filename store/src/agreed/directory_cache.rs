@@ -14,6 +14,12 @@ use crate::record::FileId;
 /// Names in all paths and ancestries, from which on everything is forgotten.
 const NAMES_MAX: usize = 4_096;
 
+#[cfg(test)]
+thread_local! {
+    /// How often this thread has read an ancestry from the tables.
+    pub(crate) static WALKS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
+
 /// Directories by id and by path.
 #[derive(Debug, Default)]
 pub(crate) struct DirectoryCache {
@@ -32,10 +38,17 @@ impl DirectoryCache {
         if let Some(ancestry) = self.ancestries.get(&directory) {
             return Ok(Arc::clone(ancestry));
         }
-        let ancestry = Arc::new(walk()?);
+        #[cfg(test)]
+        WALKS.set(WALKS.get() + 1);
+        Ok(self.remember(directory, walk()?))
+    }
+
+    /// Remembers a directory with all directories above it.
+    pub(crate) fn remember(&mut self, directory: FileId, ancestry: Ancestry) -> Arc<Ancestry> {
+        let ancestry = Arc::new(ancestry);
         self.make_room(ancestry.depth());
         self.ancestries.insert(directory, Arc::clone(&ancestry));
-        Ok(ancestry)
+        ancestry
     }
 
     /// Whether this directory is remembered: then it exists.

@@ -138,7 +138,10 @@ impl Namespace<'_, '_> {
         let (mut top, rights) = (plan.top, self.former_attributes(&plan)?);
         for (name, attributes) in plan.missing.into_iter().zip(rights) {
             let directory = self.fresh(top, name, Body::Directory, attributes);
-            top = self.insert(directory)?;
+            let above = self.above(top)?;
+            top = self.insert(directory.clone())?;
+            // Otherwise each directory of a deep path would read all those above it.
+            self.directories.remember(top, above.below(top, &directory));
         }
         Ok(top)
     }

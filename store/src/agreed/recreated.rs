@@ -53,7 +53,7 @@ impl Namespace<'_, '_> {
             Some(name) => self.above(plan.top)?.path_below(name),
             None => RelPath::root(),
         };
-        Ok(names.fold(first, |path, name| path.join(name)))
+        Ok(first.join_all(names))
     }
 
     /// The attributes of the directory at a path, or of the last one that was there.

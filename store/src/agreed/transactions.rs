@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use pickbox_raft::core::ids::Index as LogIndex;
 use proptest::prelude::*;
 
+use super::directory_cache::WALKS;
 use super::world::*;
 use crate::files::{Check, Expect, FileRefusal, Step, Transaction};
 use crate::history_rows::HistoryFilter;
@@ -32,6 +33,15 @@ fn version(world: &World, path: &str) -> LogIndex {
 fn checked(path: &str, expect: Expect, steps: Vec<Step<Incoming>>) -> Op {
     let checks = vec![Check { path: rel(path), expect }];
     Op::Transact(Transaction { checks, steps, tokens: Vec::new() })
+}
+
+#[test]
+fn a_deep_path_is_made_without_a_walk_up_from_each_directory() {
+    let (mut world, path) = (World::new(), format!("{}f", "a/".repeat(2_040)));
+    let walks = WALKS.get();
+    assert_eq!(world.outcome(1, put(&path, file("deep"))), Outcome::Transacted);
+    assert!(WALKS.get() - walks <= 2, "{} walks", WALKS.get() - walks);
+    assert_eq!(world.index.path_of(world.resolve(&path)).unwrap(), Some(rel(&path)));
 }
 
 #[test]

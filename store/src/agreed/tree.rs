@@ -10,10 +10,13 @@ use crate::index::tables::{PlaceKey, child, record};
 use crate::name::{Name, PATH_BYTES_MAX, RelPath};
 use crate::record::{Body, FileId, Record};
 
-/// A file and all directories above it, the file first.
+/// A file and all directories above it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ancestry {
-    all: Vec<(FileId, Name)>,
+    /// From the top down.
+    ids: Vec<FileId>,
+    /// The whole path, even if it is too long.
+    path: RelPath,
     /// The newest entry that renamed or moved any of them.
     last_move: Index,
 }
@@ -33,54 +36,57 @@ impl Ancestry {
             let depth = u64::try_from(names.len()).unwrap_or(u64::MAX);
             assert!(depth <= count, "directories form a tree: no walk up is longer than all");
         }
-        Ok(Self { all: names, last_move })
+        Ok(Self { last_move, ..Self::from_names(names) })
+    }
+
+    /// The ancestry of an entry of this directory.
+    pub(crate) fn below(&self, id: FileId, record: &Record) -> Self {
+        Self {
+            ids: [self.ids.as_slice(), &[id]].concat(),
+            path: self.path.join(&record.name),
+            last_move: self.last_move.max(record.named),
+        }
     }
 
     /// An ancestry that is good only for its path, from these ids and names, the lowest first.
     pub(crate) fn from_names(all: Vec<(FileId, Name)>) -> Self {
-        Self { all, last_move: Index::ZERO }
+        let (ids, names): (_, Vec<_>) = all.into_iter().rev().unzip();
+        Self { ids, path: RelPath::root().join_all(names), last_move: Index::ZERO }
     }
 
     /// Whether `id` is the file itself or above it.
     pub(crate) fn contains_file(&self, id: FileId) -> bool {
-        self.all.iter().any(|(above, _)| *above == id)
+        self.ids.contains(&id)
     }
 
     /// The ids, from the lowest up.
     pub(crate) fn ids(&self) -> impl Iterator<Item = FileId> {
-        self.all.iter().map(|(id, _)| *id)
+        self.ids.iter().rev().copied()
     }
 
     /// The number of names in its path.
     pub(crate) fn depth(&self) -> usize {
-        self.all.len()
+        self.ids.len()
     }
 
     /// Whether any of the names is `.git`.
     pub(crate) fn is_git(&self) -> bool {
-        self.all.iter().any(|(_, name)| name.as_bytes() == b".git")
+        self.path.as_bytes().split(|byte| *byte == b'/').any(|name| name == b".git")
     }
 
     /// Length of the path in bytes.
     pub(crate) fn path_bytes(&self) -> usize {
-        let names: usize = self.all.iter().map(|(_, name)| name.as_bytes().len() + 1).sum();
-        names.saturating_sub(1)
+        self.path.as_bytes().len()
     }
 
     /// The path of an entry of this directory, or as much of its lower end as fits.
     pub(crate) fn path_below(&self, name: &Name) -> RelPath {
-        self.with(name).path_end()
+        lower_end(self.path.join(name))
     }
 
     /// The path of an entry of this directory, unless it is too long.
     pub(crate) fn child_path(&self, name: &Name) -> Option<RelPath> {
-        self.with(name).path()
-    }
-
-    fn with(&self, name: &Name) -> Self {
-        let entry = (FileId::ROOT, name.clone());
-        let all = [entry].into_iter().chain(self.all.iter().cloned()).collect();
-        Self { all, last_move: self.last_move }
+        Some(self.path.join(name)).filter(|path| path.as_bytes().len() <= PATH_BYTES_MAX)
     }
 
     /// The entry since which the path of `record`, in this directory, holds just this.
@@ -95,14 +101,21 @@ impl Ancestry {
 
     /// The path, or as much of its lower end as fits.
     pub(crate) fn path_end(&self) -> RelPath {
-        let mut bytes = 0;
-        let fits = self.all.iter().take_while(|(_, name)| {
-            bytes += name.as_bytes().len() + 1;
-            bytes <= PATH_BYTES_MAX + 1
-        });
-        let names: Vec<&Name> = fits.map(|(_, name)| name).collect();
-        names.iter().rev().fold(RelPath::root(), |path, name| path.join(name))
+        lower_end(self.path.clone())
     }
+}
+
+/// As many of the last names of a path as fit into one.
+fn lower_end(path: RelPath) -> RelPath {
+    let mut bytes = path.as_bytes().len();
+    if bytes <= PATH_BYTES_MAX {
+        return path;
+    }
+    RelPath::root().join_all(path.names().skip_while(|name| {
+        let is_too_long = bytes > PATH_BYTES_MAX;
+        bytes = bytes.saturating_sub(name.as_bytes().len() + 1);
+        is_too_long
+    }))
 }
 
 /// The file, directory or symlink at a path.

@@ -450,6 +450,6 @@ impl ReadTables {
             parent = above.parent;
             names.push(above.name);
         }
-        Ok(Some(names.iter().rev().fold(RelPath::root(), |path, name| path.join(name))))
+        Ok(Some(RelPath::root().join_all(names.iter().rev())))
     }
 }

@@ -1,5 +1,6 @@
 //! Names and paths: raw bytes as Linux has them, checked when they are made or decoded.
 
+use std::borrow::Borrow;
 use std::fmt::{self, Display as _};
 
 use serde::de::Error as _;
@@ -224,6 +225,18 @@ impl RelPath {
         Self(bytes)
     }
 
+    /// The path that these names lead to from this directory.
+    #[must_use]
+    pub fn join_all(mut self, names: impl IntoIterator<Item = impl Borrow<Name>>) -> Self {
+        for name in names {
+            if !self.is_root() {
+                self.0.push(b'/');
+            }
+            self.0.extend_from_slice(name.borrow().as_bytes());
+        }
+        self
+    }
+
     /// The directory that holds this entry, and its name there; `None` for the folder itself.
     #[must_use]
     pub fn split(&self) -> Option<(Self, Name)> {
@@ -252,7 +265,7 @@ impl RelPath {
     pub fn rebased(&self, from: &Self, to: &Self) -> Option<Self> {
         let rest = self.0.strip_prefix(from.0.as_slice()).filter(|_| self.is_within(from))?;
         let parts = rest.split(|&byte| byte == b'/').filter(|part| !part.is_empty());
-        Some(parts.fold(to.clone(), |path, part| path.join(&Name(part.into()))))
+        Some(to.clone().join_all(parts.map(|part| Name(part.into()))))
     }
 
     /// Whether this is `other` or lies below it.

@@ -185,6 +185,6 @@ impl Engine {
             names.push(row.name);
             at = row.parent;
         }
-        Ok(names.iter().rev().fold(top, |path, name| path.join(name)))
+        Ok(top.join_all(names.iter().rev()))
     }
 }

@@ -161,9 +161,7 @@ impl RowReader<'_> {
         let (mut names, mut at) = (Vec::new(), id);
         for _ in 0..DEPTH_MAX {
             if at == LocalId::ROOT {
-                return Ok(Some(
-                    names.iter().rev().fold(RelPath::root(), |path, name| path.join(name)),
-                ));
+                return Ok(Some(RelPath::root().join_all(names.iter().rev())));
             }
             let Some(row) = tables.shared(at)? else { return Ok(None) };
             names.push(row.name.clone());
