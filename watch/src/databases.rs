@@ -6,7 +6,7 @@ use pickbox_types::name::Name;
 use pickbox_types::observation::{Hint, Place, Seen};
 use pickbox_types::sqlite::has_database_size;
 
-use crate::examine::{Patience, examine_entry};
+use crate::examine::{Evidence, Patience, examine_entry};
 use crate::watcher::Watcher;
 
 impl Watcher {
@@ -15,7 +15,7 @@ impl Watcher {
         &self,
         (place, dir, name): (Place, &Dir, &Name),
         hint: Hint,
-        patience: Patience,
+        patience: (Patience, Evidence),
     ) -> Seen {
         if !self.reports_open_databases || place != Place::Folder {
             return examine_entry(dir, name, hint, patience);
@@ -29,7 +29,7 @@ impl Watcher {
                     && self.may_be_hot(dir, name)
                     && is_complete_database(dir, name) =>
             {
-                examine_entry(dir, name, hint, Patience::None)
+                examine_entry(dir, name, hint, (Patience::None, Evidence::Lacking))
             }
             seen => seen,
         }

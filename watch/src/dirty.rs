@@ -91,6 +91,8 @@ pub(crate) struct Mark {
     created: Option<Instant>,
     /// The last write that was not followed by a close.
     pub(crate) unclosed: Option<Instant>,
+    /// Whether the last that its writers did was to close it.
+    pub(crate) is_closed: bool,
     /// The name did not exist before this mark and was never reported, so its deletion need not be
     /// reported either.
     born: bool,
@@ -341,6 +343,7 @@ impl Marks {
             first: now,
             created: None,
             unclosed: None,
+            is_closed: false,
             born: what == NameEvent::Created,
             busy_since: None,
             unread_since: None,
@@ -362,6 +365,9 @@ impl Marks {
     fn merge(&mut self, mark: &mut Mark, what: NameEvent, now: Instant) {
         let order = self.next_id();
         let at_once = Wait::Until(now, order);
+        if !matches!(what, NameEvent::Attributes | NameEvent::Found(_)) {
+            mark.is_closed = what == NameEvent::Closed;
+        }
         match what {
             NameEvent::Created => {
                 mark.hint = mark.hint.with(Hint::CREATED);

@@ -15,6 +15,8 @@ use crate::watcher::{WatchError, Watcher};
 
 /// Most reads before other work; this covers more than the default queue of 16384 events.
 const READS_MAX: u32 = 64;
+/// Events from which on no more are read ahead.
+const READ_AHEAD_MAX: usize = 4_096;
 
 /// Whether the kernel's queue is empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +33,9 @@ impl Watcher {
     /// returns.
     pub(crate) fn drain(&mut self, now: Instant) -> Result<Drained, WatchError> {
         self.reached.take();
+        for event in std::mem::take(&mut self.read_ahead) {
+            self.apply(event, now);
+        }
         for _ in 0..READS_MAX {
             match self.source.read() {
                 Ok(events) => events.into_iter().for_each(|event| self.apply(event, now)),
@@ -42,6 +47,20 @@ impl Watcher {
             }
         }
         Ok(Drained::More)
+    }
+
+    /// Whether a write to this name has happened since the last [`Self::drain`], which will apply it.
+    pub(crate) fn has_unread_write(&mut self, key: &Key) -> bool {
+        while self.read_ahead.len() < READ_AHEAD_MAX
+            && let Ok(events) = self.source.read()
+        {
+            self.read_ahead.extend(events);
+        }
+        self.read_ahead.iter().any(|event| {
+            event.mask.contains(EventMask::MODIFY)
+                && event.name.as_ref() == Some(&key.name)
+                && self.wds.owner(event.wd) == Some(key.dir)
+        })
     }
 
     fn apply(&mut self, event: InotifyEvent, now: Instant) {

@@ -1,7 +1,8 @@
 //! Examines one path: its metadata, and the content of a small file.
 
-use pickbox_fs::File;
+use std::time::Duration;
 
+use pickbox_fs::File;
 use pickbox_fs::lease::Lease;
 use pickbox_fs::{Dir, Folder, FolderError, Kind, READ_TRIES_MAX, Stat};
 use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
@@ -19,6 +20,20 @@ pub(crate) enum Patience {
     /// Read it in any case: it has waited long enough.
     None,
 }
+
+/// What inotify has told about the writers of a file. Without fanotify, a lease is taken only for what is left in doubt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Evidence {
+    /// Nothing: the file was found or renamed, or it was written some time ago and not closed.
+    Lacking,
+    /// No write without a close. That counts for a file that has changed within [`WATCHED`].
+    NoWrite,
+    /// A close, or a write a moment ago.
+    Event,
+}
+
+/// A file that changed so recently did so while its directory was watched, or was found in a new one.
+const WATCHED: Duration = Duration::from_secs(1);
 
 /// Examines `path`. Also returns the inode number of its directory, or 0 if unknown. Reads the
 /// content only if `hint` requires it.
@@ -38,11 +53,16 @@ pub(crate) fn examine(
         Err(error) => return (0, Seen::Unreadable(error.errno())),
     };
     let ino = dir.stat_self().map_or(0, |stat| stat.ino);
-    (ino, examine_entry(&dir, &name, hint, patience))
+    (ino, examine_entry(&dir, &name, hint, (patience, Evidence::Lacking)))
 }
 
 /// Examines an entry of an open directory.
-pub(crate) fn examine_entry(dir: &Dir, name: &Name, hint: Hint, patience: Patience) -> Seen {
+pub(crate) fn examine_entry(
+    dir: &Dir,
+    name: &Name,
+    hint: Hint,
+    patience: (Patience, Evidence),
+) -> Seen {
     let mut last = None;
     for _ in 0..READ_TRIES_MAX {
         let seen = dir.stat(name).and_then(|stat| {
@@ -72,7 +92,7 @@ fn look(
     name: &Name,
     stat: Stat,
     hint: Hint,
-    patience: Patience,
+    patience: (Patience, Evidence),
 ) -> Result<Seen, FolderError> {
     match stat.kind {
         Kind::Directory => Ok(Seen::Directory(stat)),
@@ -84,7 +104,7 @@ fn look(
         Kind::File if !hint.wants_content() && !hint.has(Hint::CREATED) => Ok(Seen::StatOnly(stat)),
         Kind::File => {
             let file = dir.open_read(name)?;
-            if is_busy(&file, patience) {
+            if is_busy(dir, &file, patience) {
                 return Ok(Seen::Busy(stat));
             }
             if !hint.wants_content() {
@@ -93,26 +113,41 @@ fn look(
             let seen = read(dir, name, &file)?;
             // A program that opened it after the first check may have truncated it and not written
             // yet.
-            Ok(if was_opened(&file, &seen, patience) { Seen::Busy(stat) } else { seen })
+            Ok(if was_opened(dir, &file, &seen, patience) { Seen::Busy(stat) } else { seen })
         }
     }
 }
 
-fn is_busy(file: &File, patience: Patience) -> bool {
-    match (patience, file.lease()) {
-        (Patience::None, _) | (_, Lease::Idle) | (Patience::Wait, Lease::Unknown) => false,
-        (_, Lease::Busy) | (Patience::WaitIfUnknown, Lease::Unknown) => true,
+fn is_busy(dir: &Dir, file: &File, (patience, evidence): (Patience, Evidence)) -> bool {
+    if patience == Patience::None {
+        return false;
+    }
+    let is_recent = |stat: &Stat| {
+        let secs = u64::try_from(stat.ctime.secs).unwrap_or_default();
+        dir.wall().saturating_sub(Duration::new(secs, stat.ctime.nanos)) < WATCHED
+    };
+    // The event of a truncation comes when its blocks are freed, which may be long after the file is empty.
+    let is_evident = |stat: Stat| {
+        stat.size > 0
+            && (evidence == Evidence::Event || evidence == Evidence::NoWrite && is_recent(&stat))
+    };
+    let without_fanotify =
+        || if file.stat().is_ok_and(is_evident) { Lease::Unknown } else { file.lease() };
+    match file.writers().unwrap_or_else(without_fanotify) {
+        Lease::Idle => false,
+        Lease::Busy => true,
+        Lease::Unknown => patience == Patience::WaitIfUnknown,
     }
 }
 
 /// Whether a program opened the file for writing while it was read: it is still open, or has
 /// changed. Its close will bring another event.
-fn was_opened(file: &File, seen: &Seen, patience: Patience) -> bool {
-    if patience == Patience::None {
+fn was_opened(dir: &Dir, file: &File, seen: &Seen, patience: (Patience, Evidence)) -> bool {
+    if patience.0 == Patience::None {
         return false;
     }
     let is_as_read = |now: Stat| seen.stat().is_some_and(|read| read.same_to_ctime(&now));
-    is_busy(file, patience) || !file.stat().is_ok_and(is_as_read)
+    is_busy(dir, file, patience) || !file.stat().is_ok_and(is_as_read)
 }
 
 fn read(dir: &Dir, name: &Name, file: &File) -> Result<Seen, FolderError> {

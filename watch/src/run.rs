@@ -403,6 +403,7 @@ impl Watcher {
             return false;
         }
         self.fresh.has_work()
+            || !self.read_ahead.is_empty()
             || self.walks.has_work() && self.dirty.owed_count() < crate::walk::WALK_MARKS_MAX
     }
 }

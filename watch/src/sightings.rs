@@ -11,7 +11,7 @@ use pickbox_types::time::Time;
 use rustix::io::Errno;
 
 use crate::dirty::{Mark, NameEvent};
-use crate::examine::{Patience, examine, examine_entry};
+use crate::examine::{Evidence, Patience, examine, examine_entry};
 use crate::hot::HotPolicy;
 use crate::reach::Unreached;
 use crate::tree::{DirId, Key};
@@ -151,12 +151,7 @@ impl Watcher {
             hint if hint.has(Hint::CREATED) => hint.with(Hint::WROTE),
             hint => hint,
         };
-        let unclosed = mark.unclosed.is_some_and(|last| {
-            now < last + UNKNOWN_QUIET
-                || now < last + UNKNOWN_QUIET_SKIPPED && !self.may_be_hot(dir, &mark.key.name)
-        });
-        let patience = if unclosed { Patience::WaitIfUnknown } else { Patience::Wait };
-        let seen = self.examine_marked((place, dir, &mark.key.name), hint, patience);
+        let seen = self.examine_closed(&mark, (place, dir), hint, now);
         if let Some(stat) = seen.stat().filter(|stat| stat.kind != Kind::Directory) {
             self.tell_found(stat.ctime, now);
         }
@@ -195,6 +190,41 @@ impl Watcher {
                 }
             }
             seen => self.done(&mark, place, dir.path(), seen),
+        }
+    }
+
+    /// Examines the name of a mark. A file that a program is writing is [`Seen::Busy`].
+    fn examine_closed(
+        &mut self,
+        mark: &Mark,
+        (place, dir): (Place, &Dir),
+        hint: Hint,
+        now: Instant,
+    ) -> Seen {
+        let is_writing = mark.unclosed.is_some_and(|last| now < last + UNKNOWN_QUIET);
+        let awaits_close = mark.unclosed.is_some_and(|last| {
+            now < last + UNKNOWN_QUIET_SKIPPED && !self.may_be_hot(dir, &mark.key.name)
+        });
+        let patience =
+            if is_writing || awaits_close { Patience::WaitIfUnknown } else { Patience::Wait };
+        let evidence = if mark.is_closed || is_writing {
+            Evidence::Event
+        } else if mark.hint == Hint::ASKED && self.unwatched.is_empty() {
+            Evidence::NoWrite
+        } else {
+            Evidence::Lacking
+        };
+        match self.examine_marked((place, dir, &mark.key.name), hint, (patience, evidence)) {
+            // The next writer may have begun since the events were read.
+            Seen::Small { stat, .. } | Seen::Large(stat)
+                if evidence != Evidence::Lacking
+                    && !is_writing
+                    && pickbox_fs::writers::has_failed()
+                    && self.has_unread_write(&mark.key) =>
+            {
+                Seen::Busy(stat)
+            }
+            seen => seen,
         }
     }
 
@@ -284,7 +314,7 @@ impl Watcher {
             return self.dirty.keep_hot(mark, stat, now);
         }
         let (path, hint) = (dir.path().join(&mark.key.name), mark.hint.with(Hint::HOT));
-        let seen = examine_entry(dir, &mark.key.name, hint, Patience::None);
+        let seen = examine_entry(dir, &mark.key.name, hint, (Patience::None, Evidence::Lacking));
         let (Seen::Small { stat, .. } | Seen::Large(stat)) = &seen else {
             // The file changes all the time, or it is gone and its event will follow.
             return self.dirty.defer(mark, now);

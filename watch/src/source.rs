@@ -22,6 +22,7 @@ pub(crate) const SIMULATED_EVENTS_MAX: usize = 64;
 const SIMULATED_WATCHES_MAX: usize = 1 << 20;
 
 /// An event, copied from the kernel's buffer.
+#[derive(Debug)]
 pub(crate) struct InotifyEvent {
     pub(crate) wd: i32,
     pub(crate) mask: EventMask,

@@ -1011,3 +1011,44 @@ fn rules_are_told_first() {
     rig.mv("../outside/d", "d");
     assert_eq!(first_file(rig.pass(0)), "d/.pickboxignore", "appeared");
 }
+
+/// Source: vsftpd opens with `O_NONBLOCK` for each append, and a lease answers that with `EAGAIN`.
+#[test]
+fn without_fanotify_no_open_of_a_file_that_keeps_being_appended_to_fails() {
+    use rustix::fs::{Mode, OFlags};
+    pickbox_fs::writers::refuse_fanotify();
+    let mut rig = Rig::with(|folder| fs::write(folder.join("f"), "x").unwrap());
+    let (path, flags) = (rig.at("f"), OFlags::WRONLY | OFlags::APPEND | OFlags::NONBLOCK);
+    let append = || {
+        let opened = rustix::fs::open(&path, flags, Mode::empty());
+        opened.map(|fd| File::from(fd).write_all(b"x").unwrap())
+    };
+    let failures = std::thread::scope(|scope| {
+        let client = scope.spawn(|| (0..30_000).filter(|_| append().is_err()).count());
+        while !client.is_finished() {
+            rig.pass(0);
+        }
+        client.join().unwrap()
+    });
+    assert_eq!(failures, 0);
+}
+
+/// trap T6
+#[test]
+fn without_fanotify_a_file_is_not_read_while_its_next_writer_has_it() {
+    pickbox_fs::writers::refuse_fanotify();
+    let mut rig = Rig::new();
+    rig.write("f", "first");
+    rig.watcher.drain(rig.now).unwrap();
+    let mut writer = File::create(rig.at("f")).unwrap();
+    writer.write_all(b"half").unwrap();
+    assert!(rig.watcher.hand_on(rig.now) && rig.watcher.outbox.is_empty());
+    for ms in [20, 1_000] {
+        assert!(rig.looks(ms).is_empty(), "{ms}");
+    }
+    drop(writer);
+    let looks = rig.looks(0);
+    assert!(
+        matches!(&looks[..], [Observation { seen: Seen::Small { data, .. }, .. }] if data == b"half")
+    );
+}

@@ -21,7 +21,7 @@ use crate::lone_deletion::LoneDeletion;
 use crate::moves::Moves;
 use crate::notices::Notices;
 use crate::old_paths::OldPaths;
-use crate::source::{AddError, EventSource};
+use crate::source::{AddError, EventSource, InotifyEvent};
 use crate::tree::{DirId, Key, Tree};
 use crate::unreadable::Unreadable;
 use crate::walk::Walks;
@@ -157,6 +157,8 @@ pub(crate) struct Root {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts about the watcher")]
 pub(crate) struct Watcher {
     pub(crate) source: EventSource,
+    /// Events that were read from the source and are not applied yet.
+    pub(crate) read_ahead: Vec<InotifyEvent>,
     /// The folder first, then the directories beside it.
     pub(crate) roots: Vec<Root>,
     pub(crate) tree: Tree,
@@ -211,6 +213,7 @@ impl Watcher {
         })?;
         let mut watcher = Self {
             source,
+            read_ahead: Vec::new(),
             roots: Vec::new(),
             tree: Tree::default(),
             wds: WatchDescriptors::default(),

@@ -250,6 +250,10 @@ impl FileHandle {
         matches!(self, Self::Kernel(handle) if handle.meets_lock(request, bytes))
     }
 
+    pub(super) fn writers(&self) -> Option<Lease> {
+        either!(self, handle => handle.writers())
+    }
+
     pub(super) fn lease(&self) -> Lease {
         either!(self, handle => handle.lease())
     }

@@ -165,7 +165,14 @@ impl File {
         self.handle.clone_from(&source.handle).is_ok()
     }
 
-    /// Whether a program has it open for writing. It must have been opened for reading.
+    /// Whether a program has it open for writing; `None` if only a lease could tell.
+    #[must_use]
+    pub fn writers(&self) -> Option<Lease> {
+        self.handle.writers()
+    }
+
+    /// As [`Self::writers`], but takes a lease if necessary, which can make an `open` with `O_NONBLOCK` fail. It must
+    /// have been opened for reading.
     #[must_use]
     pub fn lease(&self) -> Lease {
         self.handle.lease()

@@ -458,8 +458,12 @@ impl FileHandle {
         lease::meets_lock(&self.0, request, bytes)
     }
 
+    pub(super) fn writers(&self) -> Option<Lease> {
+        writers::open_for_writing(&self.0)
+    }
+
     pub(super) fn lease(&self) -> Lease {
-        if let Some(found) = writers::open_for_writing(&self.0) {
+        if let Some(found) = self.writers() {
             return found;
         }
         match lease::open_for_writing(&self.0) {

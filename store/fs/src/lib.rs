@@ -54,7 +54,7 @@ mod stat;
 #[cfg(test)]
 mod tests;
 mod write;
-mod writers;
+pub mod writers;
 mod xattrs;
 
 use std::path::{Path, PathBuf};

@@ -25,18 +25,42 @@ const REPORT_FID: InitFlags = InitFlags::from_bits_retain(0x200);
 static PROBE: LazyLock<Option<Mutex<Probe>>> =
     LazyLock::new(|| Probe::tested().inspect_err(log_fallback).ok().map(Mutex::new));
 
+/// Complete once fanotify could not tell.
+static FALLBACK: Once = Once::new();
+
+#[cfg(any(test, feature = "simulated"))]
+thread_local! {
+    static IS_REFUSED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
+/// Makes this thread work as if the kernel refused fanotify.
+#[cfg(any(test, feature = "simulated"))]
+pub fn refuse_fanotify() {
+    IS_REFUSED.set(true);
+}
+
+/// Whether fanotify could not tell for some file.
+#[must_use]
+pub fn has_failed() -> bool {
+    FALLBACK.is_completed()
+}
+
 /// Checks whether a program has this regular file open for writing. `None` if fanotify cannot tell.
 pub(super) fn open_for_writing(file: impl AsFd) -> Option<Lease> {
+    #[cfg(any(test, feature = "simulated"))]
+    if IS_REFUSED.get() {
+        log_fallback(&Errno::EPERM);
+        return None;
+    }
     let mut probe = PROBE.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner);
     probe.check(file.as_fd()).inspect_err(log_fallback).ok()
 }
 
 fn log_fallback(error: &impl Display) {
-    static LOGGED: Once = Once::new();
-    LOGGED.call_once(|| {
+    FALLBACK.call_once(|| {
         log::info!(
             "event=writers_by_lease error=\"{error}\" note=\"fanotify cannot be used, so leases detect open \
-             files; a program that opens a file with O_NONBLOCK at that moment gets EAGAIN. To avoid this, use \
+             files where events do not; a program that opens a file with O_NONBLOCK at that moment gets EAGAIN. To avoid this, use \
              a current kernel and allow the system calls fanotify_init and fanotify_mark\""
         );
     });

@@ -368,6 +368,11 @@ impl SimulatedHandle {
         volume.store(self.at.id, &bytes, 0)
     }
 
+    #[expect(clippy::unnecessary_wraps, reason = "as for the kernel's files")]
+    pub(crate) fn writers(&self) -> Option<Lease> {
+        Some(self.lease())
+    }
+
     pub(crate) fn lease(&self) -> Lease {
         match self.call("fcntl", b"") {
             Ok(volume) if !volume.has_leases => Lease::Unknown,

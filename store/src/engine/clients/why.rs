@@ -248,7 +248,9 @@ impl Engine {
     fn is_open(&self, path: &RelPath) -> bool {
         let Some((parent, name)) = path.split() else { return false };
         let file = self.disk.folder.dir(&parent).and_then(|dir| dir.open_read(&name));
-        file.is_ok_and(|file| file.lease() == Lease::Busy)
+        let writers = file.ok().and_then(|file| file.writers());
+        writers
+            .map_or_else(|| self.sightings.open_for_writing.contains(path), |it| it == Lease::Busy)
     }
 
     fn conflict_reasons(&self, record: &Record, reasons: &mut Vec<Reason>) -> Result<(), Fatal> {

@@ -201,7 +201,7 @@ impl Engine {
         }
         let is_open = || {
             let file = self.disk.folder.dir(&directory).and_then(|dir| dir.open_read(&name));
-            match file.map(|file| file.lease()) {
+            match file.map(|file| file.writers().unwrap_or(Lease::Unknown)) {
                 Ok(Lease::Busy) => true,
                 Ok(Lease::Unknown) => flushed.open_count > flushed.open.len(),
                 Ok(Lease::Idle) | Err(_) => false,
