@@ -138,9 +138,8 @@ pub enum CopyEffort {
     /// Not at all. The copy fails if they change too much meanwhile.
     Unnoticed,
     /// Checkpoints are put off. With a rollback journal the next transaction waits, if that is possible without a lock.
+    /// If it is not, the copy begins anew after each commit for a while.
     Delaying,
-    /// If it is not, the database is locked as by a reader. A writer without a busy timeout gets an error.
-    Locking,
 }
 
 /// A large file to be copied to the other nodes.

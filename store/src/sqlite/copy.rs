@@ -22,6 +22,10 @@ use crate::name::Name;
 const TRIES_PER_STEP: u32 = 256;
 /// Such attempts for one copy.
 const TRIES_MAX: u32 = 8 * TRIES_PER_STEP;
+/// How often one copy of a database with a rollback journal begins anew,
+const RESTARTS_MAX: u64 = 256;
+/// and how many bytes may be read in vain for that.
+const RESTARTED_BYTES_MAX: u64 = 256 << 20;
 /// Pieces in one step while writers wait for the copy.
 const URGENT_PIECES: u32 = 64;
 
@@ -80,6 +84,7 @@ pub(crate) struct DatabaseCopy {
     /// The shared-memory file, once it is locked.
     locked_index: Option<File>,
     tries: u32,
+    restarts_left: u64,
     beginning: Option<Beginning>,
     phase: CopyPhase,
 }
@@ -95,6 +100,9 @@ impl DatabaseCopy {
         let needs_gate = effort != CopyEffort::Unnoticed && !database.header.uses_wal;
         let gate =
             needs_gate.then(|| JournalGate::new(staging, spare, &dir, &database.name)).flatten();
+        let size = database.file.stat().ok().filter(|_| needs_gate).map(|stat| stat.size);
+        let restarts = size.and_then(|size| RESTARTED_BYTES_MAX.checked_div(size));
+        let restarts_left = restarts.map_or(0, |restarts| restarts.min(RESTARTS_MAX));
         let phase = CopyPhase::Pages { copied: 0 };
         Self {
             dir,
@@ -104,6 +112,7 @@ impl DatabaseCopy {
             gate,
             locked_index: None,
             tries: 0,
+            restarts_left,
             beginning: None,
             phase,
         }
@@ -113,11 +122,12 @@ impl DatabaseCopy {
     /// metadata that the database had when the copy began.
     pub(crate) fn step(&mut self, buffer: &mut [u8]) -> Result<Option<Stat>, CopyFailure> {
         match self.advance(buffer) {
-            // The gate did not help: the journal is in memory, or belongs to another user.
+            // No gate holds the writer up. A lock would make it fail, so the copy has to fit between two commits.
             Err(CopyFailure::Source(ReadError::Changed))
-                if self.effort == CopyEffort::Locking && self.gate.is_some() =>
+                if self.restarts_left > 0 && self.tries < TRIES_MAX =>
             {
-                (self.gate, self.tries, self.phase) = (None, 0, CopyPhase::Pages { copied: 0 });
+                self.restarts_left -= 1;
+                self.phase = CopyPhase::Pages { copied: 0 };
                 Ok(None)
             }
             result => result,
@@ -152,13 +162,7 @@ impl DatabaseCopy {
 
     /// Looks for a moment at which the copy can begin.
     fn begin(&mut self) -> Result<Option<Beginning>, CopyFailure> {
-        let can_hold = self.gate.is_some() || self.database.header.uses_wal;
-        let only_looks = match self.effort {
-            CopyEffort::Unnoticed => true,
-            CopyEffort::Delaying if !can_hold => true,
-            CopyEffort::Delaying | CopyEffort::Locking => self.database.needs_rollback(&self.dir),
-        };
-        if only_looks {
+        if self.effort == CopyEffort::Unnoticed || self.database.needs_rollback(&self.dir) {
             return self.look()?.map(Some).ok_or(CHANGED);
         }
         for _ in 0..TRIES_PER_STEP {
@@ -172,14 +176,12 @@ impl DatabaseCopy {
         if self.tries < TRIES_MAX { Ok(None) } else { Err(CHANGED) }
     }
 
-    /// Keeps programs from changing the database file, as far as the effort allows. Returns whether that worked.
+    /// Keeps programs from changing the database file, as far as none can fail by that. Returns false if that has to be
+    /// tried again.
     fn hold_still(&mut self) -> bool {
         let file = &self.database.file;
         if !self.database.header.uses_wal {
-            return match &mut self.gate {
-                Some(gate) => gate.close(&self.dir),
-                None => self.effort == CopyEffort::Locking && file.try_read_lock(SHARED_LOCK),
-            };
+            return self.gate.as_mut().is_none_or(|gate| gate.close(&self.dir));
         }
         // These are the locks of a reader. Writers go on appending to the log.
         if !file.try_read_lock(SHARED_LOCK) {
@@ -359,6 +361,31 @@ mod tests {
         let reset = example_wal(2, &[(3, 8, 4)]);
         assert_eq!(copied(&wal, |dir| fs::write(dir.join("db-wal"), reset).unwrap()), None);
         assert_eq!(copied(&wal, |dir| fs::remove_file(dir.join("db-wal")).unwrap()), None);
+    }
+
+    /// As with `journal_mode=MEMORY`: the writer passes the gate, and has no busy timeout.
+    #[test]
+    fn a_writer_without_a_journal_meets_no_lock_and_the_copy_has_its_last_commit() {
+        let temporary = tempfile::tempdir().unwrap();
+        let commit = |number: u8| {
+            let mut bytes = example_database(&[number; 300]);
+            (bytes[18], bytes[19], bytes[27]) = (1, 1, number);
+            fs::write(temporary.path().join("db"), &bytes).unwrap();
+            bytes
+        };
+        let mut last = commit(0);
+        let folder = Folder::open(temporary.path()).unwrap();
+        let (dir, name) = (folder.root(), |text: &str| Name::new(text).unwrap());
+        let source = (dir.reopen().unwrap(), OpenDatabase::open(dir, &name("db")).unwrap());
+        let target = dir.create_new(&name("copy")).unwrap();
+        let mut copy =
+            DatabaseCopy::new(source, target, CopyEffort::Delaying, (dir, name("spare")));
+        let (writer, mut commits) = (dir.open_read(&name("db")).unwrap(), 1..=20);
+        while copy.step(&mut [0; 1_024]).unwrap().is_none() {
+            assert!(!writer.is_locked(SHARED_LOCK));
+            last = commits.next().map_or(last, commit);
+        }
+        assert!(commits.is_empty() && fs::read(temporary.path().join("copy")).unwrap() == last);
     }
 
     #[test]

@@ -138,6 +138,7 @@ impl Engine {
         let halts = self.gates().halts().filter(|halt| halt.is_alarm());
         let mut alarms: Vec<String> = halts.map(|halt| self.halt_line(halt)).collect();
         alarms.extend(self.progress_alarm());
+        alarms.extend(self.database_alarm());
         alarms.extend(self.rot_alarm());
         alarms.extend(holds.iter().map(alarm));
         alarms

@@ -89,6 +89,11 @@ impl Databases {
         self.all.get(&id).is_some_and(|copies| copies.pace.is_stuck())
     }
 
+    /// The databases of which no copy has succeeded for too long.
+    fn overdue(&self, now_ms: u64) -> impl Iterator<Item = LocalId> + '_ {
+        self.all.iter().filter(move |(_, copies)| copies.pace.is_overdue(now_ms)).map(|(id, _)| *id)
+    }
+
     /// Whether it was copied a short time ago. Later changes of other files do not wait for such a database.
     pub(super) fn keeps_changing(&self, id: LocalId, now_ms: u64) -> bool {
         self.all.get(&id).is_some_and(|copies| copies.pace.is_recent(now_ms))

@@ -18,8 +18,8 @@ const RETRY_MS_MAX: u64 = 2_000;
 const UNNOTICED_FAILURES_MAX: u64 = 2;
 /// Failures in a row after which the database is reported as locked.
 const STUCK_FAILURES: u64 = 10;
-/// How long attempts fail before a lock is taken that can make a writer fail.
-const LOCK_AFTER_MS: u64 = 15_000;
+/// How long attempts fail before that raises an alarm: the age that copies should not exceed.
+const OVERDUE_MS: u64 = 30_000;
 
 /// The next step for a database that has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,8 +53,7 @@ impl CopyPace {
         self.began_ms = Some(now_ms);
         CopyPlan::Copy(match self.failures {
             None | Some((..UNNOTICED_FAILURES_MAX, _)) => CopyEffort::Unnoticed,
-            Some((_, since_ms)) if now_ms < since_ms + LOCK_AFTER_MS => CopyEffort::Delaying,
-            Some(_) => CopyEffort::Locking,
+            Some(_) => CopyEffort::Delaying,
         })
     }
 
@@ -78,6 +77,11 @@ impl CopyPace {
 
     pub(super) fn is_stuck(&self) -> bool {
         self.failures.is_some_and(|(count, _)| count >= STUCK_FAILURES)
+    }
+
+    pub(super) fn is_overdue(&self, now_ms: u64) -> bool {
+        self.is_stuck()
+            && self.failures.is_some_and(|(_, since_ms)| now_ms >= since_ms + OVERDUE_MS)
     }
 
     pub(super) fn is_recent(&self, now_ms: u64) -> bool {
@@ -109,10 +113,21 @@ mod tests {
     }
 
     #[test]
-    fn writers_are_delayed_soon_and_locked_out_late_but_within_half_a_minute() {
+    fn writers_are_delayed_soon() {
         assert_eq!(versions(4_096, CopyEffort::Delaying)[0], 500);
-        let locked = versions(1_000_000_000, CopyEffort::Locking);
-        assert!(locked[0] >= LOCK_AFTER_MS && locked[1] - locked[0] < 30_000, "{locked:?}");
+    }
+
+    #[test]
+    fn a_database_is_overdue_from_half_a_minute_of_failures_until_the_next_version() {
+        let mut pace = CopyPace::default();
+        let overdue_ms = (0..60_000).step_by(100).find(|now_ms| {
+            pace.plan(*now_ms);
+            pace.is_overdue(*now_ms)
+        });
+        assert_eq!(overdue_ms, Some(OVERDUE_MS));
+        assert!((40_000..60_000).any(|now_ms| matches!(pace.plan(now_ms), CopyPlan::Copy(_))));
+        pace.succeeded(4_096, 60_000);
+        assert!(!pace.is_overdue(60_000));
     }
 
     #[test]

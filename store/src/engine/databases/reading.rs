@@ -218,6 +218,21 @@ impl Engine {
         }
     }
 
+    /// The alarm about databases whose copies grow old. Any user of the host may read alarms, so it names no file.
+    pub(in crate::engine) fn database_alarm(&self) -> Option<String> {
+        let overdue = self.databases.overdue(self.clock.now_ms);
+        let count = overdue.filter(|id| self.pending.reason(*id).is_some()).count();
+        let databases = if count == 1 { "database" } else { "databases" };
+        (count > 0).then(|| {
+            format!(
+                "{count} SQLite {databases} on {} could not be copied for over 30 s, so other nodes \
+                 have old data; `pickbox status` there names the files. If a program commits without \
+                 a pause, switch to WAL mode with `PRAGMA journal_mode=WAL`",
+                self.name
+            )
+        })
+    }
+
     /// Removes what earlier copies left beside a database.
     fn tidy_database(&mut self, id: LocalId, row: &Placed) {
         if self.databases.all.get(&id).is_some_and(|copies| !copies.pace.is_attempting())

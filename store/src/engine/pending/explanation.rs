@@ -182,8 +182,9 @@ impl Explanation {
             Some(Obstacle::LockedDatabase) => {
                 Self::new(code, "is an SQLite database that cannot be copied consistently now")
                     .action(
-                        "end its long transaction or exclusive locking mode; if its program has \
-                         crashed, run any query on it; or free space for a copy",
+                        "switch it to WAL mode if it is written without a pause; end its long \
+                         transaction or exclusive locking mode; if its program has crashed, \
+                         run any query on it; or free space for a copy",
                     )
                     .open()
             }

@@ -10,6 +10,7 @@ mod compare;
 mod conflicts;
 mod costs;
 mod crashes;
+mod databases;
 mod deletion_limits;
 mod dependencies;
 mod deployments;
