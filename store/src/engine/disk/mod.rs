@@ -20,6 +20,7 @@ mod root;
 mod shortage;
 mod space;
 pub(super) mod state_dir;
+pub(super) mod state_file;
 pub(super) mod swapped;
 mod tick;
 mod unnamed_rows;

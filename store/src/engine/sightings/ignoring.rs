@@ -28,10 +28,11 @@
 //!
 //! - `departures` pins the files that lose their rule by a move, `rule_deletions` those that lose it by a deletion.
 //!   A pin ignores one name on this host (`pins`, `pin_upkeep`).
-//! - `homecoming` moves them into the directory that replaces theirs.
+//! - `homecoming` moves them into the directory that replaces theirs. On the host that replaced it, they get `copies`.
 //! - `leftovers` removes the files that may go with their directory.
 
 mod changes;
+mod copies;
 mod departed;
 mod departures;
 mod edited;

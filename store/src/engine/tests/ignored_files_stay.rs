@@ -1,6 +1,7 @@
 //! An ignored file stays on its host and in its place, whatever happens to the directories above it.
 
 use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::os::unix::net::UnixListener;
 
 use rustix::fs::{CWD, FileType, Mode, mknodat};
@@ -142,9 +143,37 @@ fn an_ignored_file_stays_at_its_path_when_a_directory_above_is_replaced() {
         let mut fleet = site(rules);
         run(&mut fleet, pace, steps);
         assert_eq!(secrets(&mut fleet, 1), [KEY], "{steps:?} {pace:?} {rules:?}");
-        assert_eq!(secrets(&mut fleet, 0), [""; 0], "{steps:?} {pace:?} {rules:?}");
+        // On the first host, the user has deleted the file unless the daemon saw both directories.
+        let is_copied = steps != replace && pace != Pace::WriterStopped;
+        let own = if is_copied { &[KEY][..] } else { &[] };
+        assert_eq!(secrets(&mut fleet, 0), own, "{steps:?} {pace:?} {rules:?}");
         assert_eq!(top_names(&fleet, 1), ["site"], "{steps:?} {pace:?} {rules:?}");
-        assert_eq!(fleet.hosts[0].path("site/config").exists(), steps != bare);
+        assert_eq!(fleet.hosts[0].path("site/config").exists(), steps != bare || is_copied);
+    }
+}
+
+/// The old directory stays complete, so that going back to it loses nothing.
+#[test]
+fn the_host_that_replaces_a_directory_gets_copies_of_its_ignored_files() {
+    for pace in PACES {
+        let mut fleet = site((TOP_RULES, "/site/config/key\n/site/data/\n/site/big\n"));
+        give_keys(&mut fleet, "site/data/deep/db");
+        let host = &fleet.hosts[0];
+        fs::set_permissions(host.path(KEY), fs::Permissions::from_mode(0o640)).unwrap();
+        symlink("deep/db", host.path("site/data/link")).unwrap();
+        fs::File::create(host.path("site/big")).unwrap().set_len(17 << 20).unwrap();
+        run(&mut fleet, pace, &["put new/index", "mv site old", "mv new site"]);
+        let both = ["old/config/key", "old/data/deep/db", KEY, "site/data/deep/db"];
+        assert_eq!(secrets(&mut fleet, 0), both, "{pace:?}");
+        assert_eq!(secrets(&mut fleet, 1), both[2..], "{pace:?}");
+        let tree = fleet.hosts[0].tree();
+        for path in ["config/key", "data", "data/link"] {
+            assert_eq!(tree[&format!("site/{path}")], tree[&format!("old/{path}")], "{pace:?}");
+        }
+        assert!(!tree.contains_key("site/big"));
+        fs::remove_file(fleet.hosts[0].path("old/big")).unwrap();
+        run(&mut fleet, pace, &["rm site", "mv old site"]);
+        assert_eq!([0, 1].map(|at| secrets(&mut fleet, at)), [&both[2..]; 2], "{pace:?}");
     }
 }
 

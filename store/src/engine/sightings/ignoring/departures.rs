@@ -19,7 +19,7 @@ use crate::time::Time;
 /// Who gave a directory its new path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum MovedBy {
-    /// A user of this host, who can see where the ignored files went.
+    /// A user of this host.
     User,
     /// This node, following the log.
     Log,
@@ -117,7 +117,7 @@ impl Engine {
         while let Some(next) = search.stack.pop() {
             self.search_subdirectory(&mut search, &next)?;
         }
-        if by == MovedBy::Log {
+        if by == MovedBy::Log || search.to.as_ref() != Some(&former.path) {
             let is_kept = |(below, kind): &(RelPath, Kind)| {
                 let path = joined(&former.path, below);
                 let policy = self.index.rules().policy(path.as_bytes(), *kind == Kind::Directory);
@@ -125,7 +125,9 @@ impl Engine {
             };
             let entries =
                 search.found.into_iter().filter(is_kept).map(|(below, _)| below).collect();
-            let home = Home { directory: key, path: former.path, entries, since_ms: now_ms };
+            let (path, is_own) = (former.path, by == MovedBy::User);
+            let home =
+                Home { directory: key, path, entries, is_own, replaced_ms: None, since_ms: now_ms };
             self.sightings.ignoring.pins.moved(home, search.to.as_ref());
         }
         self.check_pins_soon();
@@ -235,5 +237,5 @@ impl Engine {
 
 /// A path below a directory.
 pub(super) fn joined(directory: &RelPath, below: &RelPath) -> RelPath {
-    below.names().fold(directory.clone(), |path, name| path.join(&name))
+    directory.clone().join_all(below.names())
 }

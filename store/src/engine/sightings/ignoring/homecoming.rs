@@ -2,6 +2,9 @@
 //!
 //! After `mv site site.old; mv site.new site` on another host, this host's `site/.env` has moved to `site.old` with its
 //! directory. It goes back as soon as the log has another directory at `site`. No ignored file is overwritten by that.
+//!
+//! On the host that made the swap, the file is copied instead. Its user may keep `site.old` as a backup, and delete the
+//! new directory to go back to it, or run a script that copies from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +13,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::lifecycle::adoption::deleted_id;
+use crate::engine::sightings::ignoring::copies;
 use crate::engine::sightings::ignoring::departures::joined;
 use crate::engine::sightings::ignoring::pins::{DirectoryKey, Home, Pin, known_rule};
 use crate::engine::state::Engine;
@@ -20,6 +24,9 @@ use crate::record::{Body, Record};
 
 /// More rows than any directory has below it.
 const ROWS_MAX: usize = 1 << 30;
+
+/// How long a script has to move an ignored directory into the new one by itself. `mv` would not replace a copy.
+const SCRIPT_MS: u64 = 500;
 
 /// An ignored file or directory on its way back.
 #[derive(Debug)]
@@ -55,7 +62,11 @@ impl Engine {
                 if let Some((source, target)) = self.replacement(at)?
                     && let Some(home) = self.sightings.ignoring.pins.homes().get(at).cloned()
                 {
-                    has_moved |= self.bring_home(&home, source, target)?;
+                    if home.is_own {
+                        self.copy_home(&home, source, target)?;
+                    } else {
+                        has_moved |= self.bring_home(&home, source, target)?;
+                    }
                 }
             }
             self.sightings.ignoring.has_new_directory = has_moved;
@@ -139,12 +150,89 @@ impl Engine {
         Ok(!done.is_empty())
     }
 
+    /// Copies the entries of a home that a user of this host left, unless the user has given the new directory others.
+    fn copy_home(&mut self, home: &Home, source: LocalId, target: LocalId) -> Result<(), Fatal> {
+        let now_ms = self.clock.now_ms;
+        let replaced_ms = home.replaced_ms.unwrap_or(now_ms);
+        let mut done = BTreeSet::new();
+        for entry in &home.entries {
+            let Ok(found) = or_waits(self.find_entry((source, target), entry))? else { continue };
+            if let Prospect::Ready(transfer) = found {
+                let stat = self.dir(transfer.from).and_then(|dir| dir.stat(&transfer.name));
+                let due_ms = replaced_ms + SCRIPT_MS;
+                if now_ms < due_ms && stat.is_ok_and(|stat| stat.kind == Kind::Directory) {
+                    let check_ms = &mut self.sightings.ignoring.check_ms;
+                    *check_ms = Some(check_ms.map_or(due_ms, |at_ms| at_ms.min(due_ms)));
+                    continue;
+                }
+                if or_waits(self.copy_back(&transfer))?.is_err() {
+                    continue;
+                }
+            }
+            done.insert(entry);
+        }
+        self.sightings.ignoring.pins.retain_homes(|it| {
+            if (it.directory, &it.path) == (home.directory, &home.path) {
+                it.replaced_ms = Some(replaced_ms);
+                it.entries.retain(|entry| !done.contains(entry));
+            }
+            true
+        });
+        Ok(())
+    }
+
+    fn copy_back(&mut self, Homecoming { name, from, to, .. }: &Homecoming) -> Placing<()> {
+        let (source, target) = (self.dir_step(*from)?, self.dir_step(*to)?);
+        if target.stat(name).is_ok() || self.row_at(*to, name)?.is_some() {
+            return Ok(());
+        }
+        if let Some((directory, name, pin)) = self.pin_for_target(name, *from, *to)? {
+            self.sightings.ignoring.pins.insert(directory, name, pin);
+            self.sightings.ignoring.stale = true;
+            self.save_pins();
+            if self.sightings.ignoring.pins.is_unsaved() {
+                return Err(WaitReason::Undecided.into());
+            }
+        }
+        let mut names = vec![name.clone()];
+        names.extend(self.side_files_to_follow((*from, &source), name)?);
+        let path = target.path().join(name);
+        match copies::copy(names, (&source, &target), &self.disk.staging) {
+            Ok(()) => {
+                if self.may_log() {
+                    log::info!("event=ignored_copied_back path=\"{path}\"");
+                }
+            }
+            Err(why) => {
+                log::warn!("event=ignored_not_copied_back path=\"{path}\" reason=\"{why}\"");
+            }
+        }
+        Ok(())
+    }
+
     /// Finds an entry, makes its directory in the target, and frees its name there.
     fn prepare_transfer(
         &mut self,
-        (source, target): (LocalId, LocalId),
+        directories: (LocalId, LocalId),
         entry: &RelPath,
         opposite: &BTreeSet<RelPath>,
+    ) -> Placing<Prospect> {
+        let Prospect::Ready(found) = self.find_entry(directories, entry)? else {
+            return Ok(Prospect::Void);
+        };
+        let is_taken = self.dir_step(found.to)?.stat(&found.name).is_ok();
+        let is_exchange = is_taken && opposite.contains(entry);
+        if is_taken && !is_exchange && !self.remove_replica(found.to, &found.name)? {
+            return Ok(Prospect::Taken);
+        }
+        Ok(Prospect::Ready(Homecoming { is_exchange, ..found }))
+    }
+
+    /// Finds an entry, and makes its directory in the target.
+    fn find_entry(
+        &mut self,
+        (source, target): (LocalId, LocalId),
+        entry: &RelPath,
     ) -> Placing<Prospect> {
         let Some((between, name)) = entry.split() else { return Ok(Prospect::Void) };
         let (mut from, mut models) = (source, Vec::new());
@@ -162,12 +250,7 @@ impl Engine {
         for model in &models {
             to = self.directory_like(to, model)?;
         }
-        let is_taken = self.dir_step(to)?.stat(&name).is_ok();
-        let is_exchange = is_taken && opposite.contains(entry);
-        if is_taken && !is_exchange && !self.remove_replica(to, &name)? {
-            return Ok(Prospect::Taken);
-        }
-        Ok(Prospect::Ready(Homecoming { entry: entry.clone(), name, from, to, is_exchange }))
+        Ok(Prospect::Ready(Homecoming { entry: entry.clone(), name, from, to, is_exchange: false }))
     }
 
     /// The directory with the name of `model` in `parent`. If the log has none, it is made with the same permissions,

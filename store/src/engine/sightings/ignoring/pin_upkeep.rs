@@ -4,19 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::agreed::level::Level;
+use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::RuleChange;
 use crate::engine::sightings::ignoring::pins::{
-    DirectoryKey, HOME_MS, PinnedPaths, Pins, RuleEdit, known_rule,
+    DirectoryKey, HOME_MS, PinnedPaths, RuleEdit, known_rule,
 };
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError};
+use crate::folder::FolderError;
 use crate::name::Name;
 use crate::placed::LocalId;
 
 /// The file in the state directory. The index would not do: a kill loses its latest changes, but not the rows.
 const PINS_FILE: &str = "ignored";
-const NEW_PINS_FILE: &str = "ignored.new";
 /// The time between two checks, and how long a pinned name may be free: editors save by renaming the old file.
 const CHECK_MS: u64 = 2_000;
 /// Pins that `status` names.
@@ -29,14 +29,7 @@ impl Engine {
     }
 
     pub(super) fn load_pins(&mut self) -> Result<(), Fatal> {
-        let state = self.disk.state.dir()?;
-        let file = match state.open_read(&Name::made(PINS_FILE.into())) {
-            Err(FolderError::Absent(_)) => return Ok(()),
-            other => other?,
-        };
-        let size = file.stat().ok().and_then(|stat| usize::try_from(stat.size).ok());
-        let bytes = size.and_then(|size| file.read_up_to(size).ok());
-        match bytes.and_then(|bytes| Pins::decode(&bytes)) {
+        match state_file::load(&self.disk.state.dir()?, PINS_FILE)? {
             Some(pins) => self.sightings.ignoring.pins = pins,
             None => log::error!("event=pins_damaged file={PINS_FILE}"),
         }
@@ -51,8 +44,8 @@ impl Engine {
         if !pins.is_unsaved() {
             return;
         }
-        let Some(bytes) = pins.encode() else { return };
-        match self.disk.state.dir().map_err(Into::into).and_then(|dir| replace(&dir, &bytes)) {
+        let save = |dir| state_file::save(&dir, PINS_FILE, pins, Survives::PowerCut);
+        match self.disk.state.dir().map_err(Into::into).and_then(save) {
             Ok(()) => self.sightings.ignoring.pins.mark_saved(),
             Err(error) => {
                 self.check_pins_soon();
@@ -226,20 +219,4 @@ impl Engine {
         }
         lines
     }
-}
-
-/// Replaces the file of the pins in one step, durably.
-fn replace(state: &Dir, bytes: &[u8]) -> Result<(), Box<dyn std::error::Error>> {
-    let (new, name) = (Name::made(NEW_PINS_FILE.into()), Name::made(PINS_FILE.into()));
-    let file = state.create_anew(&new)?;
-    file.write_all_at(bytes, 0)?;
-    file.sync_data()?;
-    match state.rename_no_replace(&new, state, &name) {
-        Err(FolderError::Exists(_)) => {
-            state.exchange(&new, state, &name)?;
-            state.unlink(&new)?;
-        }
-        other => other?,
-    }
-    Ok(state.sync()?)
 }

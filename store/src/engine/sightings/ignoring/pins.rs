@@ -1,7 +1,7 @@
 //! What this host remembers about ignored files whose directories were moved or deleted.
 //!
 //! A *pin* keeps a name in a directory ignored although no rule matches it any more. A *home* is the former path of a
-//! directory that another node moved: if another directory gets that path, the ignored files go back there.
+//! directory that was moved: if another directory gets that path, the ignored files go back there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -112,13 +112,18 @@ impl Pin {
     }
 }
 
-/// The former path of a directory that another node moved.
+/// The former path of a directory that was moved.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Home {
     pub(super) directory: DirectoryKey,
     pub(super) path: RelPath,
     /// The ignored files and directories that moved with it, relative to it.
     pub(super) entries: Vec<RelPath>,
+    /// Whether a user of this host moved it.
+    pub(super) is_own: bool,
+    /// Since when another directory has the path.
+    #[serde(skip)]
+    pub(super) replaced_ms: Option<u64>,
     /// When it moved. After a start, the time begins again.
     #[serde(skip)]
     pub(super) since_ms: u64,
@@ -146,19 +151,6 @@ pub(super) struct Pins {
 }
 
 impl Pins {
-    /// The bytes of the file in the state directory (docs/format.md).
-    pub(super) fn encode(&self) -> Option<Vec<u8>> {
-        let body = postcard::to_allocvec(self).ok()?;
-        Some([crc32fast::hash(&body).to_le_bytes().as_slice(), &body].concat())
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (sum, body) = bytes.split_first_chunk()?;
-        postcard::from_bytes(body)
-            .ok()
-            .filter(|_| u32::from_le_bytes(*sum) == crc32fast::hash(body))
-    }
-
     pub(super) fn is_unsaved(&self) -> bool {
         self.is_unsaved
     }
@@ -222,7 +214,7 @@ impl Pins {
         &self.homes
     }
 
-    /// Notes that another node moved a directory to `to`. A directory that is back at its home has no new one.
+    /// Notes that a directory was moved to `to`. A directory that is back at its home has no new one.
     pub(super) fn moved(&mut self, home: Home, to: Option<&RelPath>) {
         let is_back = |old: &Home| old.directory == home.directory && Some(&old.path) == to;
         if self.homes.iter().any(is_back) {
@@ -248,6 +240,7 @@ impl Pins {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::disk::state_file::{decode, encode};
 
     fn rel(path: &str) -> RelPath {
         RelPath::new(path.as_bytes()).unwrap()
@@ -289,16 +282,23 @@ mod tests {
             (Pins::default(), DirectoryKey { ino: 7, btime: Time::default() });
         pins.insert(directory, Name::new("key").unwrap(), pin("site/key", ".pickboxignore"));
         pins.moved(
-            Home { directory, path: rel("site"), entries: vec![rel("key")], since_ms: 0 },
+            Home {
+                directory,
+                path: rel("site"),
+                entries: vec![rel("key")],
+                is_own: true,
+                replaced_ms: None,
+                since_ms: 0,
+            },
             None,
         );
         pins.mark_saved();
-        let bytes = pins.encode().unwrap();
-        assert_eq!(Pins::decode(&bytes), Some(pins));
+        let bytes = encode(&pins).unwrap();
+        assert_eq!(decode(&bytes), Some(pins));
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();
             damaged[at] ^= 1;
-            assert_eq!((Pins::decode(&damaged), Pins::decode(&bytes[..at])), (None, None));
+            assert_eq!((decode::<Pins>(&damaged), decode::<Pins>(&bytes[..at])), (None, None));
         }
     }
 }

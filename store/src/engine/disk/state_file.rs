@@ -1,0 +1,65 @@
+//! Small files of the state directory that are replaced as a whole: a CRC-32, then a value in postcard's encoding.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::folder::{Dir, FolderError};
+use crate::name::Name;
+
+/// What a new version of a file has to survive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum Survives {
+    Kill,
+    PowerCut,
+}
+
+/// The bytes of a file with this value.
+pub(in crate::engine) fn encode(value: &impl Serialize) -> Option<Vec<u8>> {
+    let body = postcard::to_allocvec(value).ok()?;
+    Some([crc32fast::hash(&body).to_le_bytes().as_slice(), &body].concat())
+}
+
+/// The value in such bytes; `None` if they are damaged.
+pub(in crate::engine) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    let (sum, body) = bytes.split_first_chunk()?;
+    postcard::from_bytes(body).ok().filter(|_| u32::from_le_bytes(*sum) == crc32fast::hash(body))
+}
+
+/// The value in a file: the default if there is no such file, and `None` if it is damaged.
+pub(in crate::engine) fn load<T: DeserializeOwned + Default>(
+    state: &Dir,
+    name: &str,
+) -> Result<Option<T>, FolderError> {
+    let file = match state.open_read(&Name::made(name.into())) {
+        Err(FolderError::Absent(_)) => return Ok(Some(T::default())),
+        other => other?,
+    };
+    let size = file.stat().ok().and_then(|stat| usize::try_from(stat.size).ok());
+    Ok(size.and_then(|size| decode(&file.read_up_to(size).ok()?)))
+}
+
+/// Replaces a file in one step.
+pub(in crate::engine) fn save(
+    state: &Dir,
+    name: &str,
+    value: &impl Serialize,
+    survives: Survives,
+) -> Result<(), Box<dyn std::error::Error>> {
+    let (new, name) = (Name::made(format!("{name}.new")), Name::made(name.into()));
+    let file = state.create_anew(&new)?;
+    file.write_all_at(&encode(value).ok_or("it cannot be encoded")?, 0)?;
+    if survives == Survives::PowerCut {
+        file.sync_data()?;
+    }
+    match state.rename_no_replace(&new, state, &name) {
+        Err(FolderError::Exists(_)) => {
+            state.exchange(&new, state, &name)?;
+            state.unlink(&new)?;
+        }
+        other => other?,
+    }
+    if survives == Survives::PowerCut {
+        state.sync()?;
+    }
+    Ok(())
+}
