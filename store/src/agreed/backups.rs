@@ -3,25 +3,23 @@
 //! An edit follows its file when another host renames that. But `sed -i.bak`, `patch -b` and many editors rename a
 //! file only to keep its old content, and write a new one at its name. An edit that followed would be hidden in the
 //! backup. So it stays at the name, in either order of the two changes, and is in conflict with the new file there.
+//! If the new file comes later, or a whole directory was replaced, the edit follows and a node asks for a copy of it.
 
 use super::Stop;
 use super::level::Level;
 use super::namespace::Namespace;
-use crate::name::Name;
-use crate::op::{Location, Note, Parent};
-use crate::record::{Body, FileId, Record};
+use super::parent::ParentPlan;
+use super::tree::PathEntry;
+use crate::name::{Name, RelPath};
+use crate::op::{Incoming, Location, Note, Outcome, Parent};
+use crate::record::{Body, FileId, Record, VersionVector};
 
 /// Endings of backups, besides `~`. Digits or further endings may follow.
 const ENDINGS: [&[u8]; 6] = [b"bak", b"backup", b"old", b"orig", b"sav", b"save"];
 
 /// Whether the names alone show that a rename makes a backup. The new file may follow much later, or never.
 pub(crate) fn makes_backup(from: &Name, to: &Name) -> bool {
-    // As in `app.log.1` or `app.conf-20250101`.
-    let is_numbered = matches!(
-        to.as_bytes().strip_prefix(from.as_bytes()),
-        Some([b'.' | b'-' | b'_', b'0'..=b'9', ..])
-    );
-    is_numbered || is_backup(to) && !is_backup(from)
+    is_backup(to) && !is_backup(from)
 }
 
 fn is_backup(name: &Name) -> bool {
@@ -59,6 +57,53 @@ impl Namespace<'_, '_> {
         })
     }
 
+    /// Copies the content of a renamed file to its former path. `copied` is the version of an earlier such copy.
+    pub(super) fn copy_edit(
+        &mut self,
+        id: FileId,
+        path: &RelPath,
+        copied: &VersionVector,
+    ) -> Result<Outcome, Stop> {
+        let record = self.record(id)?.filter(|record| record.body != Body::Directory);
+        let place = path.split().filter(|_| self.context.level >= Level::RULES);
+        let Some((record, (directory, name))) = record.zip(place) else {
+            return Ok(Outcome::Nothing);
+        };
+        let Some(parent) = self.entry_at(&directory)?.filter(PathEntry::is_directory) else {
+            return Ok(Outcome::Nothing);
+        };
+        let Record { body, attributes, version, author, .. } = record;
+        let new = Incoming { body, attributes, inline: None };
+        let copy = Record { version, author, ..self.fresh_from(parent.id, name, &new) };
+        let Some(there) = self.child(parent.id, &copy.name)? else {
+            if !makes_backup(&copy.name, &record.name) {
+                return Ok(Outcome::Nothing);
+            }
+            self.check_path(&ParentPlan::there(parent.id), &copy.name)?;
+            return Ok(Outcome::Done(self.insert(copy)?));
+        };
+        let successor = self.referenced(there)?;
+        if there == id || successor.body == Body::Directory {
+            return Ok(Outcome::Nothing);
+        }
+        if successor.body == copy.body {
+            return Ok(Outcome::Merged(there));
+        }
+        if let Some(line) = successor.losing.iter().find(|line| line.version == *copied)
+            && author == self.context.origin
+            && !self.is_directory(line.copy)?
+        {
+            self.continue_line(there, line.copy, &new, &copy.version)?;
+            return Ok(Outcome::Conflict { copy: line.copy });
+        }
+        // The copy is named after the node that made the edit.
+        let editor = self.name_of(author);
+        let origin = std::mem::replace(&mut self.context.origin_name, editor);
+        let outcome = self.keep_loser(there, copy);
+        self.context.origin_name = origin;
+        outcome
+    }
+
     /// Whether the current move is to make a backup of a content that the file does not have any more.
     pub(super) fn would_hide_edit(&self, record: &Record) -> bool {
         matches!((self.note, &record.body),
@@ -69,7 +114,27 @@ impl Namespace<'_, '_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agreed::world::name;
+    use crate::agreed::world::{World, create, file, name, rel, rename, replace};
+    use crate::op::Op;
+
+    #[test]
+    fn an_edit_that_goes_on_has_one_copy_at_its_former_path() {
+        let mut world = World::new();
+        world.outcome(1, Op::Raise(Level::RULES));
+        let id = world.done(2, create("f", file("edit")));
+        let copy_edit = |copied| Op::CopyEdit { id, path: rel("f"), copied };
+        world.done(1, rename(id, "g"));
+        assert_eq!(world.outcome(2, copy_edit(VersionVector::default())), Outcome::Nothing);
+        let successor = world.done(1, create("f", file("new")));
+        let copy = world.conflict(1, copy_edit(VersionVector::default()));
+        assert_eq!(world.conflict(2, copy_edit(VersionVector::default())), copy);
+        let copied = world.version(id);
+        world.done(2, replace(id, &copied, "g", file("more")));
+        assert_eq!(world.conflict(2, copy_edit(copied)), copy);
+        let copy = world.record(copy);
+        assert_eq!((copy.body, copy.conflict_of), (file("more").body, Some(successor)));
+        assert_eq!(world.paths().len(), 3);
+    }
 
     #[test]
     fn backups_are_known_by_their_endings() {
@@ -79,7 +144,6 @@ mod tests {
             assert!(makes_backup(&name("a.conf"), &name(to)), "{to}");
             assert!(!makes_backup(&name(to), &name("b.bak")), "{to} is one already");
         }
-        assert!(makes_backup(&name("a.conf"), &name("a.conf.20250101")));
         for to in ["b.conf", "old.conf", "a.bakery", "a.conf.disabled"] {
             assert!(!makes_backup(&name("a.conf"), &name(to)), "{to}");
         }

@@ -87,7 +87,7 @@ impl Namespace<'_, '_> {
     }
 
     /// Applies the next edit of a losing line to its copy.
-    fn continue_line(
+    pub(super) fn continue_line(
         &mut self,
         winner: FileId,
         copy: FileId,

@@ -18,6 +18,7 @@ use crate::op::{Change, Note, Op, Outcome, Refusal};
 use crate::record::{Body, FileId, Record};
 use crate::rules::{RuleChange, RuleRefusal, RuleSet};
 
+use pickbox_raft::core::ids::NodeId;
 use redb::ReadableTable;
 
 /// A move whose name was taken. It is tried again at the end of the change.
@@ -95,6 +96,7 @@ impl<'a, 't> Namespace<'a, 't> {
             Op::Lock(asked) => self.lock(asked),
             Op::Rule(change) => Ok(Outcome::Rules(self.change_rules(change))),
             Op::KeepIgnored { .. } | Op::Note(_) => Ok(Outcome::Nothing),
+            Op::CopyEdit { id, path, copied } => self.copy_edit(*id, path, copied),
             Op::CreateApart { at, new } => self.create_apart(at, new),
             Op::DirectoryTime { directory, mtime } => {
                 Ok(self.set_directory_time(*directory, *mtime)?)
@@ -275,6 +277,11 @@ impl<'a, 't> Namespace<'a, 't> {
         }
         self.state.rules = Arc::new(self.state.rules.changed(change)?);
         Ok(())
+    }
+
+    /// The name of a node, as it appears in the names of conflict copies.
+    pub(super) fn name_of(&self, node: NodeId) -> String {
+        self.state.sessions.name_of(node, &self.state.members)
     }
 
     /// The rules by pattern.

@@ -161,6 +161,7 @@ impl Engine {
         self.restores_turn()?;
         self.folder_check_turn()?;
         self.answer_change_polls();
+        self.save_carried();
         self.flush_journal()?;
         self.report_progress();
         self.flushes_turn()?;

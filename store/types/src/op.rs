@@ -242,6 +242,16 @@ pub enum Op {
         /// or while there are more than this many.
         rows_max: u64,
     },
+    /// Copies the current version of a file to the path at which it was made, and from which a rename took it. It is a
+    /// conflict copy of the file that has this path now.
+    CopyEdit {
+        /// The renamed file.
+        id: FileId,
+        /// Its former path.
+        path: RelPath,
+        /// The version that was copied before, if the edit goes on. That copy is replaced.
+        copied: VersionVector,
+    },
 }
 
 /// What the origin of an operation knows, and the log cannot find out.
@@ -269,6 +279,7 @@ impl Op {
             | Self::Snapshot(_)
             | Self::PruneChanges { .. }
             | Self::CreateApart { .. }
+            | Self::CopyEdit { .. }
             | Self::DirectoryTime { .. } => Level::RULES,
             Self::Attributes { attributes, .. } => attributes.xattrs.level(),
             _ => {

@@ -71,7 +71,9 @@ impl Engine {
                 if mine {
                     self.link_outcomes(position, &outcomes)?;
                     self.note_flight(None);
+                    self.find_carried_edits(&change, &outcomes, &touched)?;
                 }
+                self.carried_touched(&touched);
                 self.directory_times_applied(&timed, origin == self.me)?;
                 self.follow_series(&change, origin == self.me);
                 self.count_bytes(&change);

@@ -1,18 +1,60 @@
-//! Keeps edits of this disk out of the backups that other hosts make, and theirs out of the backups of this disk. The
-//! log decides ([`crate::agreed::backups`]); for that it must get each edit with the name at which it was made.
+//! Keeps edits from being hidden in backups.
+//!
+//! An edit is *carried* if a rename of its file, or of a directory above, did not know of it. If another file has or
+//! gets the path at which it was made, it is in conflict with that file ([`crate::agreed::backups`]). The log sees this
+//! by itself only if the file was renamed and its successor is there already. Otherwise the host that came second
+//! notices it, remembers the path, and asks for the conflict copy when there is a successor:
+//!
+//! | first | second | noticed by the host that |
+//! |---|---|---|
+//! | rename | edit | edited: the edit is older than the rename on its disk, or the file was open then |
+//! | edit | rename | renamed: the edit had not arrived on its disk |
 
+use crate::agreed::Touched;
 use crate::agreed::backups::makes_backup;
 use crate::agreed::level::Level;
+use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
-use crate::engine::inbound::wait_reason::{Placing, WaitReason};
+use crate::engine::inbound::carried_edits::{CarriedEdits, Departure};
+use crate::engine::row_view::place_in_log;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
-use crate::op::Note;
+use crate::folder::{Dir, Kind};
+use crate::lease::Lease;
+use crate::name::{DEPTH_MAX, Name, PATH_BYTES_MAX, RelPath};
+use crate::op::{Change, Location, Note, Op, Outcome, Parent};
 use crate::placed::{LocalId, Placed};
 use crate::reconcile::{Base, Place};
-use crate::record::{Body, Record};
+use crate::record::{Body, FileId, Record};
+
+/// The file in the state directory. Like the rows, it outlasts a kill.
+const CARRIED_FILE: &str = "carried";
 
 impl Engine {
+    pub(in crate::engine) fn load_carried(&mut self) -> Result<(), Fatal> {
+        match state_file::load::<CarriedEdits>(&self.disk.state.dir()?, CARRIED_FILE)? {
+            Some(carried) => self.inbound.carried = carried.resumed(),
+            None => log::warn!("event=carried_damaged file={CARRIED_FILE}"),
+        }
+        Ok(())
+    }
+
+    /// Writes the carried edits if they changed. After a failure, the next turn tries again.
+    pub(in crate::engine) fn save_carried(&mut self) {
+        let carried = &self.inbound.carried;
+        if !carried.is_unsaved {
+            return;
+        }
+        let save = |dir| state_file::save(&dir, CARRIED_FILE, carried, Survives::Kill);
+        match self.disk.state.dir().map_err(Into::into).and_then(save) {
+            Ok(()) => self.inbound.carried.is_unsaved = false,
+            Err(error) => {
+                if self.may_log() {
+                    log::warn!("event=carried_not_saved error=\"{error}\"");
+                }
+            }
+        }
+    }
+
     /// The note for the rename of a row, if that makes a backup.
     pub(in crate::engine) fn backup_note(
         &mut self,
@@ -34,40 +76,273 @@ impl Engine {
         Ok((is_replaced || makes_backup(name, &row.name)).then_some(Note::Backup(*content)))
     }
 
-    /// Waits if the log has made a backup of a file, and the file has an edit here that is not sent yet.
-    pub(super) fn await_edit_before_backup(
+    /// The place at which the edit of a file was made, if this disk has followed a rename since.
+    pub(in crate::engine) fn place_of_edit(&self, id: FileId) -> Result<Option<Location>, Fatal> {
+        let Some(path) = self.inbound.carried.unfinished_at(id) else { return Ok(None) };
+        let Some((directory, name)) = path.split() else { return Ok(None) };
+        let parent = self.directory_in_log(&directory)?;
+        Ok(parent.map(|parent| Location { parent: Parent::Id(parent), name, path: path.clone() }))
+    }
+
+    fn directory_in_log(&self, path: &RelPath) -> Result<Option<FileId>, Fatal> {
+        let Some(id) = self.index.resolve(path)? else { return Ok(None) };
+        Ok(self.index.record(id)?.is_none_or(|it| it.body == Body::Directory).then_some(id))
+    }
+
+    /// This disk has followed a rename: the file of `row` is at `name` in `dir` now. Call this before the row changes.
+    pub(super) fn rename_followed(
         &mut self,
-        id: LocalId,
         row: &Placed,
-        record: &Record,
-    ) -> Placing<()> {
-        let (Some(seen), Some(base)) = (&row.seen, &row.base) else { return Ok(()) };
-        let Place { parent: Some(parent), name } = &base.view.place else { return Ok(()) };
-        if self.index.level() < Level::RULES
-            || seen.stat.kind != Kind::File
-            || row.parent == LocalId::QUARANTINE
-            || record.conflict_of.is_some()
-            || self.pending.is_refused(id)
-        {
+        (dir, name): (&Dir, &Name),
+    ) -> Result<(), Fatal> {
+        let Some(base) = row.base.as_ref().filter(|_| self.index.level() >= Level::RULES) else {
+            return Ok(());
+        };
+        let Some(from) = self.path_of_row(row.parent)?.map(|above| above.join(&row.name)) else {
+            return Ok(());
+        };
+        // A conflict copy is listed already.
+        if self.index.record(base.id)?.is_none_or(|record| record.conflict_of.is_some()) {
             return Ok(());
         }
-        let is_replaced = self.index.lookup(*parent, name)?.is_some_and(|there| there != base.id);
-        if !is_replaced && !makes_backup(name, &record.name) {
-            return Ok(());
+        let mut edited = Vec::new();
+        if base.view.body == Body::Directory {
+            let open = self.sightings.open_for_writing.range(&from..);
+            let alike = open.take_while(|path| path.as_bytes().starts_with(from.as_bytes()));
+            for path in alike.filter(|path| path.is_within(&from)) {
+                let file = self.resolve_local(path)?.map_or(Ok(None), |id| self.file_of(id))?;
+                edited.extend(file.map(|file| (file, path.clone())));
+            }
+            if let Ok(stat) = dir.stat_self() {
+                self.inbound.carried.followed(stat.ctime, Departure { directory: base.id, from });
+            }
+        } else if self.is_being_edited(row, (dir, name), &from) {
+            edited.push((base.id, from));
         }
-        // A file that stays open or cannot be read would keep the name for ever.
-        let directory = self.path_of_row(row.parent)?;
-        if directory.is_none_or(|directory| self.is_known_trouble(&directory, &row.name)) {
-            return Ok(());
-        }
-        if seen.body.as_ref() != Some(&base.view.body) {
-            return Err(WaitReason::Undecided.into());
-        }
-        let now = self.dir_step(row.parent)?.stat(&row.name);
-        if now.is_ok_and(|now| !now.same_content_hint(&seen.stat)) {
-            self.ask_while_waiting(row.parent, &row.name)?;
-            return Err(WaitReason::Undecided.into());
+        for (file, path) in edited {
+            self.inbound.carried.begun(file, path, self.clock.now_ms);
         }
         Ok(())
+    }
+
+    /// Whether the file of a row is open for writing, or differs from its base. The watcher knows it by `path`.
+    fn is_being_edited(&self, row: &Placed, (dir, name): (&Dir, &Name), path: &RelPath) -> bool {
+        let Some((seen, base)) = row.seen.as_ref().zip(row.base.as_ref()) else { return false };
+        let writers = dir.open_read(name).ok().and_then(|file| file.writers());
+        // In this order: a program may write and close in between.
+        writers
+            .map_or_else(|| self.sightings.open_for_writing.contains(path), |it| it == Lease::Busy)
+            || seen.body.as_ref() != Some(&base.view.body)
+            || dir.stat(name).is_ok_and(|now| !now.same_content_hint(&seen.stat))
+    }
+
+    /// Ends the unfinished edits whose files are closed and in the log.
+    pub(super) fn check_unfinished_edits(&mut self) -> Result<(), Fatal> {
+        for file in self.inbound.carried.take_check(self.clock.now_ms) {
+            let row = self.row_of(file)?.map_or(Ok(None), |id| self.row(id))?;
+            let goes_on = match row {
+                Some(row) => {
+                    let path = self.path_of_row(row.parent)?.unwrap_or_default().join(&row.name);
+                    let dir = self.dir(row.parent);
+                    dir.is_ok_and(|dir| self.is_being_edited(&row, (&dir, &row.name), &path))
+                }
+                None => false,
+            };
+            if !goes_on {
+                self.inbound.carried.finished(file);
+            }
+        }
+        Ok(())
+    }
+
+    /// The log's version of a file takes the place of the one that `row` was based on. If a user of this host renamed a
+    /// directory above it after that version was made, the user has not seen it.
+    pub(super) fn edit_arrived(&mut self, row: &Placed) -> Result<(), Fatal> {
+        let Some(base) = row.base.as_ref().filter(|_| self.index.level() >= Level::RULES) else {
+            return Ok(());
+        };
+        let Some(record) = self.index.record(base.id)?.filter(|it| it.body != base.view.body)
+        else {
+            return Ok(());
+        };
+        let renames = self.inbound.carried.moved_here_after(record.made());
+        let mut path = self.path_before(base.id, renames)?;
+        let is_unsent = |row: &Placed, base: &Base| Ok(self.place_of(row)? != base.view.place);
+        if path.is_none()
+            && self.pending.active_count() > 0
+            && self.any_above(row.parent, is_unsent)?
+        {
+            path = self.index.path_of(base.id)?;
+        }
+        if let Some(path) = path {
+            self.inbound.carried.committed(base.id, path, record.made());
+        }
+        Ok(())
+    }
+
+    /// Finds the carried edits in an entry of this node, after its rows were linked.
+    pub(super) fn find_carried_edits(
+        &mut self,
+        change: &Change,
+        outcomes: &[Outcome],
+        touched: &[Touched],
+    ) -> Result<(), Fatal> {
+        if self.index.level() < Level::RULES {
+            return Ok(());
+        }
+        for touch in touched {
+            match (change.ops.get(touch.op), outcomes.get(touch.op)) {
+                (Some(Op::Move { id, .. }), _) if *id == touch.id => {
+                    self.own_rename_applied(touch)?;
+                }
+                (Some(Op::Replace { id, at, .. }), Some(Outcome::Done(_))) if *id == touch.id => {
+                    self.own_edit_applied(touch, &at.path)?;
+                }
+                _ => {}
+            }
+        }
+        for (op, outcome) in change.ops.iter().zip(outcomes) {
+            match (op, outcome) {
+                (Op::CopyEdit { id, .. }, Outcome::Nothing) => self.inbound.carried.postpone(*id),
+                (Op::CopyEdit { id, .. }, _) => {
+                    let version = self.index.record(*id)?.map(|record| record.version);
+                    self.inbound.carried.settled(*id, version);
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn own_rename_applied(&mut self, touch: &Touched) -> Result<(), Fatal> {
+        let (Some(from), Some(record)) = (touch.from.clone(), self.index.record(touch.id)?) else {
+            return Ok(());
+        };
+        if record.body == Body::Directory {
+            let departure = Departure { directory: touch.id, from };
+            self.inbound.carried.moved_here(self.index.position().index, departure);
+        } else if let Some(local) = self.row_of(touch.id)?
+            && self
+                .row(local)?
+                .and_then(|row| row.base)
+                .is_some_and(|it| it.view.body != record.body)
+        {
+            self.inbound.carried.committed(touch.id, from, record.made());
+        }
+        Ok(())
+    }
+
+    fn own_edit_applied(&mut self, touch: &Touched, at: &RelPath) -> Result<(), Fatal> {
+        let Some(local) = self.row_of(touch.id)? else { return Ok(()) };
+        let mut path = self.inbound.carried.unfinished_at(touch.id).cloned();
+        if let (None, Some(stat)) = (&path, self.seen_stat(local)?) {
+            // The rename of a directory leaves the change times of its files alone.
+            path = self.path_before(touch.id, self.inbound.carried.followed_since(stat.ctime))?;
+        }
+        let is_behind = |_: &Placed, base: &Base| {
+            let record = self.index.record(base.id)?.filter(|it| it.conflict_of.is_none());
+            Ok(record.is_some_and(|record| place_in_log(&record) != base.view.place))
+        };
+        if path.is_none()
+            && touch.path.as_ref() != Some(at)
+            && self.path_of_row(local)?.is_some()
+            && self.any_above(local, is_behind)?
+        {
+            path = Some(at.clone());
+        }
+        if let Some(path) = path {
+            self.inbound.carried.committed(touch.id, path, self.index.position().index);
+        }
+        Ok(())
+    }
+
+    /// The path of a file before the oldest of these renames that moved it. The newest comes first.
+    fn path_before<'a>(
+        &self,
+        id: FileId,
+        renames: impl Iterator<Item = &'a Departure>,
+    ) -> Result<Option<RelPath>, Fatal> {
+        let mut renames = renames.peekable();
+        if renames.peek().is_none() {
+            return Ok(None);
+        }
+        let (mut above, mut at) = (Vec::new(), id);
+        while let Some(record) = self.index.record(at)? {
+            at = record.parent;
+            above.push(at);
+        }
+        let Some(oldest) = renames.filter(|it| above.contains(&it.directory)).last() else {
+            return Ok(None);
+        };
+        let paths = self.index.path_of(id)?.zip(self.index.path_of(oldest.directory)?);
+        Ok(paths.and_then(|(file, directory)| file.rebased(&directory, &oldest.from)))
+    }
+
+    /// Whether a row, or one above it, has a base and passes a test.
+    fn any_above(
+        &self,
+        mut at: LocalId,
+        test: impl Fn(&Placed, &Base) -> Result<bool, Fatal>,
+    ) -> Result<bool, Fatal> {
+        for _ in 0..DEPTH_MAX {
+            let Some(row) = self.tables()?.shared(at)?.filter(|_| at != LocalId::ROOT) else {
+                break;
+            };
+            if row.base.as_ref().map_or(Ok(false), |base| test(&row, base))? {
+                return Ok(true);
+            }
+            at = row.parent;
+        }
+        Ok(false)
+    }
+
+    /// Has the carried edits checked whose files or former paths an entry changed.
+    pub(super) fn carried_touched(&mut self, touched: &[Touched]) {
+        for touch in touched {
+            let is_new = touch.before.is_none() || touch.from.is_some();
+            self.inbound.carried.touched(touch.id, touch.path.as_ref().filter(|_| is_new));
+        }
+    }
+
+    /// The operations for the carried edits that need a copy now, each with the length of its path.
+    pub(in crate::engine) fn copies_of_edits(&mut self) -> Result<Vec<(Op, usize)>, Fatal> {
+        let mut ops = Vec::new();
+        for id in self.inbound.carried.due() {
+            let edit = self.inbound.carried.get(id).cloned();
+            let current = edit.zip(self.index.record(id)?).filter(|(edit, record)| {
+                edit.made == Some(record.made())
+                    && edit.path.checked().is_ok_and(|path| path.len() <= PATH_BYTES_MAX)
+                    && record.conflict_of.is_none()
+            });
+            match current {
+                Some((edit, record)) if self.has_successor((id, &record), &edit.path)? => {
+                    let bytes = edit.path.as_bytes().len();
+                    ops.push((Op::CopyEdit { id, path: edit.path, copied: edit.copied }, bytes));
+                }
+                Some((edit, _)) if !self.is_at(id, &edit.path)? => {
+                    self.inbound.carried.postpone(id);
+                }
+                // It was edited at its new path, deleted, or renamed back.
+                _ => self.inbound.carried.settled(id, None),
+            }
+        }
+        Ok(ops)
+    }
+
+    /// Whether another file has the former path of a file, or the file's name shows that it is a backup.
+    fn has_successor(
+        &self,
+        (id, record): (FileId, &Record),
+        path: &RelPath,
+    ) -> Result<bool, Fatal> {
+        Ok(match self.index.resolve(path)? {
+            Some(there) => there != id && self.directory_in_log(path)?.is_none(),
+            None => path.split().is_some_and(|(_, name)| makes_backup(&name, &record.name)),
+        })
+    }
+
+    /// Whether a file has this path both in the log and on this disk.
+    fn is_at(&self, id: FileId, path: &RelPath) -> Result<bool, Fatal> {
+        Ok(self.index.resolve(path)? == Some(id) && self.path_of_file(Some(id))? == *path)
     }
 }

@@ -11,6 +11,7 @@
 mod applied;
 mod attributes;
 mod backups;
+mod carried_edits;
 mod content_search;
 pub(super) mod displaced;
 mod displaced_hashes;
@@ -42,6 +43,7 @@ mod waiting_links;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::carried_edits::CarriedEdits;
 use self::content_search::ContentSearch;
 use self::displaced_hashes::DisplacedHashes;
 use self::incoming::Incoming;
@@ -56,7 +58,6 @@ use crate::engine::outbound::in_flight::Flight;
 use crate::name::Name;
 use crate::placed::{LocalId, Seen};
 use crate::reconcile::Base;
-use crate::record::FileId;
 
 /// Files on their way from the log to the folder.
 #[derive(Debug, Default)]
@@ -68,9 +69,7 @@ pub(super) struct Inbound {
     /// The last row in quarantine that was swept; the next sweep goes on behind it.
     swept: LocalId,
     hashes: DisplacedHashes,
-    /// Displaced edits that went back into the folder and are not in the log yet: the file of which each is an edit,
-    /// and the name that it got.
-    pub(super) late_edits: BTreeMap<LocalId, (FileId, Name)>,
+    pub(super) carried: CarriedEdits,
     /// Names in quarantine that have lost their rows.
     pub(super) unclaimed: BTreeSet<Name>,
     /// Displaced files in staging that could not be moved to quarantine yet.

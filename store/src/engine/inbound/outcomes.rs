@@ -94,6 +94,7 @@ impl Engine {
             (OperationKind::Delete, _) | (OperationKind::Move, Outcome::Kept(_)) => {
                 // Another change won over the deletion, or over the rename to a backup: the file comes back as if it
                 // had never been here. The backup is a new file.
+                self.edit_arrived(&row)?;
                 if let Some(base) = row.base.take() {
                     self.inbound.unplaced.insert(base.id);
                 }
@@ -163,7 +164,9 @@ impl Engine {
         facts: &DiskFacts,
         file: FileId,
     ) -> Result<(), Fatal> {
-        self.inbound.late_edits.remove(&id);
+        if let Some(seen) = row.seen.as_ref().filter(|_| row.base.is_none()) {
+            self.inbound.carried.forget_late(&seen.stat);
+        }
         let (Some(record), Some(body)) = (self.index.record(file)?, facts.body.clone()) else {
             row.base = None;
             return self.set_row(id, Some(&row));

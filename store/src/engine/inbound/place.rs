@@ -268,10 +268,12 @@ impl Engine {
         let agreed = self.agreed_of(record);
         match reconcile(Some(&agreed), row.base.as_ref(), actual.as_ref()) {
             Decision::Place(parts) if row.seen.is_some() => {
-                self.update_parts(local, id, record, parts)
+                self.update_parts(local, id, record, parts)?;
+                Ok(self.edit_arrived(&row)?)
             }
             Decision::Place(_) => {
                 // It vanished here while it was changed elsewhere: it comes back.
+                self.edit_arrived(&row)?;
                 self.set_row(local, None)?;
                 self.place_new(id, record)
             }

@@ -495,6 +495,13 @@ impl Engine {
                 Err(_) => return Ok(()),
             },
         };
+        if let Some((file, seen)) = file.zip(row.seen.as_ref())
+            && seen.stat.kind == Kind::File
+            && self.index.level() >= Level::RULES
+        {
+            self.inbound.carried.came_late(&seen.stat, file);
+            self.save_carried();
+        }
         let name = match self.move_beside((&self.disk.quarantine, &row.name), (parent, &dir), &name)
         {
             Ok(name) => name,
@@ -506,18 +513,16 @@ impl Engine {
             self.set_row(id, None)?;
             return self.ask_examine(parent, &name);
         }
-        if let Some(file) =
-            file.filter(|_| row.seen.as_ref().is_some_and(|it| it.stat.kind == Kind::File))
-        {
-            self.inbound.late_edits.insert(id, (file, name.clone()));
-        }
         self.handed_over(Some((id, row)), parent, &name)
     }
 
     /// The note for a new file, if it is a displaced edit that went back into the folder: its conflict is to be listed.
-    pub(in crate::engine) fn late_edit_note(&self, id: LocalId, row: &Placed) -> Option<Note> {
-        let (file, name) = self.inbound.late_edits.get(&id)?;
-        (*name == row.name && self.index.level() >= Level::RULES).then_some(Note::CopyOf(*file))
+    pub(in crate::engine) fn late_edit_note(&self, row: &Placed) -> Option<Note> {
+        let file = self.inbound.carried.late_edit_of(&row.seen.as_ref()?.stat)?;
+        // A user who has renamed it has dealt with it.
+        String::from_utf8_lossy(row.name.as_bytes())
+            .contains(".conflict-")
+            .then_some(Note::CopyOf(file))
     }
 
     /// Moves a file to a free name like that of a conflict copy of `stood`. Returns the name.

@@ -52,8 +52,7 @@ impl Engine {
             self.set_row(other, None)?;
             return Ok(None);
         }
-        if let Some(record) = self.index.record(base.id)? {
-            self.await_edit_before_backup(other, &row, &record)?;
+        if self.index.record(base.id)?.is_some() {
             // The log has it at another path: it waits in quarantine until it is placed there.
             let id = base.id;
             self.evict(other, row)?;
@@ -115,6 +114,9 @@ impl Engine {
             self.ask_examine(parent, &old)?;
             return Err(WaitReason::Undecided.into());
         }
+        if let Ok(quarantine) = self.dir(LocalId::QUARANTINE) {
+            self.rename_followed(&before, (&quarantine, &row.name))?;
+        }
         self.set_row(local, Some(&row))?;
         // If another row comes to stand for its file, only the sweep takes it out of quarantine again.
         self.pending.quarantine(local);
@@ -128,7 +130,6 @@ impl Engine {
         let to = self.dir_step(parent)?;
         row = self.swap_in(local, parent, record)?.unwrap_or(row);
         if (parent, &record.name) != (row.parent, &row.name) {
-            self.await_edit_before_backup(local, &row, record)?;
             if record.body == Body::Directory && self.rows().is_within(parent, local)? {
                 return Err(WaitReason::DirectoryFirst.into());
             }
@@ -181,6 +182,7 @@ impl Engine {
             if let Some(database) = database {
                 database.moved_to(&to, &record.name);
             }
+            self.rename_followed(&row, (&to, &record.name))?;
             self.pending.release(local);
             row = moved;
         }

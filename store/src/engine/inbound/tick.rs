@@ -9,11 +9,13 @@ impl Engine {
         self.retry_stuck()?;
         self.search_contents()?;
         self.claim_files()?;
+        self.check_unfinished_edits()?;
         self.sweep_quarantine()
     }
 
     /// When the next [`Self::inbound_tick`] is due, in milliseconds of this run.
     pub(in crate::engine) fn inbound_deadline(&self) -> Option<u64> {
         self.next_tick(!self.inbound.stuck.is_empty() || self.inbound.rowless_count() > 0)
+            .or(self.inbound.carried.check_ms())
     }
 }

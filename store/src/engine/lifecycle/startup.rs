@@ -137,6 +137,7 @@ impl Engine {
         self.load_hold_number()?;
         self.load_directory_times()?;
         self.load_rules()?;
+        self.load_carried()?;
         self.rules_changed()?;
         self.snapshots_changed();
         self.load_changes()?;

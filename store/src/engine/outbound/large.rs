@@ -248,7 +248,6 @@ impl Engine {
         self.outbound.data.remove(id);
         self.lifecycle.unsynced.remove(id);
         self.disk.unnamed.remove(id);
-        self.inbound.late_edits.remove(&id);
         self.forget_long_lists(id);
     }
 }

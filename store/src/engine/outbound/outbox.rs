@@ -45,7 +45,8 @@ impl Engine {
         }
         let idle = self.pending.queued_count() == 0
             && self.outbound.api_writes.is_empty()
-            && !self.has_directory_times_to_send();
+            && !self.has_directory_times_to_send()
+            && !self.inbound.carried.has_due();
         if idle && self.cluster.retention.before_ms.is_none() && !self.has_late_locks() {
             return Ok(());
         }
@@ -56,6 +57,11 @@ impl Engine {
         if self.may(Activity::Propose) {
             self.draft_rows(&mut draft)?;
             self.draft_directory_times(&mut draft)?;
+            for (op, bytes) in self.copies_of_edits()? {
+                if draft.has_room(bytes) {
+                    draft.push(op, Flight::Forgotten, bytes);
+                }
+            }
         }
         if draft.has_room(0) {
             // If the log refuses one of these, its lock is late again.

@@ -226,7 +226,7 @@ impl Engine {
     }
 
     /// Whether a file could not be read, or was open for writing, when it was seen last.
-    pub(in crate::engine) fn is_known_trouble(&self, directory: &RelPath, name: &Name) -> bool {
+    fn is_known_trouble(&self, directory: &RelPath, name: &Name) -> bool {
         if self.sightings.left_out.is_empty() && self.sightings.open_for_writing.is_empty() {
             return false;
         }

@@ -1,6 +1,8 @@
 //! No edit loses without a listed conflict: not in a backup, and not beside a large file. A `touch` is no edit.
 
 use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, SystemTime};
 
 use super::fleet::{Fleet, rel, share};
@@ -111,6 +113,134 @@ fn an_edit_follows_a_rename_unless_that_makes_a_backup() {
         let fleet = rename_and_edit(order, "g", None, 1);
         assert_eq!((fleet.hosts[2].read("g").as_str(), fleet.hosts[2].tree().len()), ("edit", 1));
     }
+}
+
+/// `mv f f-prev; cp new f`, and the new file reaches the log after both the rename and the edit.
+#[test]
+fn an_edit_is_in_conflict_with_a_file_that_takes_its_path_later() {
+    for (order, times) in ORDERS.into_iter().zip([1, 12_000, 12_000, 1]) {
+        let mut fleet = rename_and_edit(order, "f-prev", None, times);
+        assert_eq!(fleet.listed(), [""; 0], "{order:?}");
+        for at in 0..2 {
+            fleet.kill(at);
+            fleet.start(at);
+        }
+        share(&mut fleet, 0, "f", "new");
+        fleet.converge();
+        fleet.assert_same();
+        assert!(fleet.listed() == ["edit".repeat(times), "new".into()], "{order:?}");
+        let names = fleet.hosts[2].tree().into_keys();
+        assert_eq!(names.filter(|name| name.starts_with("f.conflict-node2-")).count(), 1);
+    }
+}
+
+#[test]
+fn an_edit_at_the_new_path_ends_the_claim_to_the_old_one() {
+    for order in ORDERS {
+        let mut fleet = rename_and_edit(order, "g", None, 1);
+        share(&mut fleet, 1, "g", "goes on");
+        share(&mut fleet, 0, "f", "unrelated");
+        fleet.converge();
+        assert_eq!(fleet.listed(), [""; 0], "{order:?}");
+    }
+}
+
+/// A site with two files, and its next release.
+fn two_sites() -> Fleet {
+    let mut fleet = Fleet::with_notes();
+    for site in ["site", "new"] {
+        fs::create_dir_all(fleet.hosts[0].path(&format!("{site}/etc"))).unwrap();
+        for file in ["index", "etc/f"] {
+            fleet.hosts[0].write(&format!("{site}/{file}"), site);
+        }
+    }
+    fleet.converge();
+    fleet
+}
+
+/// Renames on the first host, and tells its engine as the watcher does.
+fn rename(fleet: &mut Fleet, from: &str, to: &str) {
+    fs::rename(fleet.hosts[0].path(from), fleet.hosts[0].path(to)).unwrap();
+    if fleet.hosts[0].is_up() {
+        let moved = fleet.see_moved(0, &rel(to)).unwrap();
+        fleet.tell(0, moved);
+    }
+}
+
+#[test]
+fn an_edit_in_a_directory_that_is_replaced_is_in_conflict_with_the_new_file() {
+    for (first, way) in ORDERS {
+        for is_replaced in [true, false] {
+            let mut fleet = two_sites();
+            fleet.apart(first, way, |fleet, at| {
+                if at == 1 {
+                    return fleet.hosts[1].write("site/etc/f", "edit");
+                }
+                rename(fleet, "site", "site.bak");
+                rename(fleet, "new", if is_replaced { "site" } else { "other" });
+            });
+            let sides = if is_replaced { &["edit", "new"][..] } else { &[] };
+            assert_eq!(fleet.listed(), sides, "{first} {way:?} {:?}", fleet.hosts[2].tree());
+            assert!(is_replaced || fleet.hosts[2].read("site.bak/etc/f") == "edit");
+        }
+    }
+}
+
+#[test]
+fn edits_before_and_after_the_replacement_of_a_directory_are_no_conflicts() {
+    let mut fleet = two_sites();
+    share(&mut fleet, 1, "site/etc/f", "before");
+    rename(&mut fleet, "site", "site.bak");
+    rename(&mut fleet, "new", "site");
+    fleet.hosts[0].write("site.bak/index", "by the host that renamed");
+    fleet.converge();
+    // The kernel's clock for files may not have advanced since this host followed the rename.
+    let changed = |path| fs::metadata(path).map(|it| (it.ctime(), it.ctime_nsec())).unwrap();
+    let host = &fleet.hosts[1];
+    while changed(host.path("site.bak/etc/f")) <= changed(host.path("")) {
+        host.write("site.bak/etc/f", "after");
+    }
+    fleet.converge();
+    fleet.assert_same();
+    assert_eq!(
+        (fleet.listed().len(), fleet.hosts[2].read("site.bak/etc/f").as_str()),
+        (0, "after")
+    );
+}
+
+/// The program writes only after its host has followed the rename, and the daemon was restarted.
+#[test]
+fn what_is_written_to_a_file_that_was_open_at_its_rename_is_in_conflict_with_its_successor() {
+    let mut fleet = Fleet::with_notes();
+    share(&mut fleet, 0, "f", "old");
+    let mut open = File::options().append(true).open(fleet.hosts[1].path("f")).unwrap();
+    rename(&mut fleet, "f", "f.2024");
+    share(&mut fleet, 0, "f", "new");
+    assert_eq!(fleet.hosts[1].read("f"), "new");
+    fleet.kill(1);
+    fleet.start(1);
+    open.write_all(b" edit").unwrap();
+    drop(open);
+    fleet.converge();
+    fleet.assert_same();
+    assert_eq!(fleet.listed(), ["new", "old edit"]);
+    assert_eq!(fleet.hosts[2].read("f.2024"), "old");
+}
+
+#[test]
+fn a_late_edit_of_a_large_file_is_listed_also_after_a_restart() {
+    let (mut fleet, edit) = (Fleet::with_notes(), "edit".repeat(20_000));
+    share(&mut fleet, 0, "f", &"old".repeat(20_000));
+    fleet.hosts[1].write("f", &edit);
+    fleet.hosts[0].write("f", "new");
+    fleet.look(0);
+    fleet.commit(0);
+    while fleet.deliver(1) {}
+    assert_eq!(fleet.hosts[1].tree().len(), 2, "the edit is back in the folder");
+    fleet.kill(1);
+    fleet.start(1);
+    fleet.converge();
+    assert!(fleet.listed() == [edit.as_str(), "new"], "{:?}", fleet.hosts[2].tree().keys());
 }
 
 /// Host 1 changes a large file unnoticed, just before a new version of host 0 replaces it.

@@ -250,7 +250,7 @@ impl Engine {
             return Ok(Drafted::Full);
         }
         self.outbound.traffic.pace.went(&at.path, self.clock.now_ms);
-        draft.note(note.or_else(|| self.late_edit_note(id, row)));
+        draft.note(note.or_else(|| self.late_edit_note(row)));
         let op = if how == NewDirectory::Apart {
             Op::CreateApart { at, new }
         } else {
@@ -297,7 +297,9 @@ impl Engine {
                 Ok(noted) => noted,
                 Err(blocker) => return Ok(Drafted::Blocked(blocker)),
             };
-            bytes += new.bytes();
+            let former = self.place_of_edit(base.id)?.filter(|_| parts.place == Part::Keep);
+            bytes += new.bytes() + former.as_ref().map_or(0, |at| at.path.as_bytes().len());
+            let at = former.unwrap_or(at);
             let keep = Keep::same(&base.view.attributes, &new.attributes);
             let version = base.version.clone();
             let op = Op::Replace { id: base.id, base: version, at, new, keep };

@@ -1,0 +1,212 @@
+//! What this node remembers about edits that a rename took away from the path at which they were made.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use pickbox_raft::core::ids::Index as LogIndex;
+use serde::{Deserialize, Serialize};
+
+use crate::folder::Stat;
+use crate::name::RelPath;
+use crate::record::{FileId, VersionVector};
+use crate::time::Time;
+
+/// The most edits: those of two full log entries.
+const EDITS_MAX: usize = 8_192;
+/// The most renames of directories of each kind, and the most late edits. The oldest is forgotten.
+const RECENT_MAX: usize = 1_024;
+/// The time between two checks of the files with unfinished edits.
+const CHECK_MS: u64 = 1_000;
+
+/// An edit of a file that another host renamed without knowing of it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct CarriedEdit {
+    /// The path at which it was made.
+    pub(super) path: RelPath,
+    /// The log entry that has it, while it may need a copy.
+    pub(super) made: Option<LogIndex>,
+    /// The version that was copied last.
+    pub(super) copied: VersionVector,
+    /// Whether more of it may come from this disk: it is not sent yet, or its program has the file open.
+    is_unfinished: bool,
+}
+
+/// A directory that left a path.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Departure {
+    pub(super) directory: FileId,
+    pub(super) from: RelPath,
+}
+
+/// The carried edits, and the renames by which further ones are recognised.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(in crate::engine) struct CarriedEdits {
+    edits: BTreeMap<FileId, CarriedEdit>,
+    /// Renames that this disk followed, with the file system's time of that.
+    followed: VecDeque<(Time, Departure)>,
+    /// Renames by users of this host, with their log entries.
+    own: VecDeque<(LogIndex, Departure)>,
+    /// Displaced edits that went back into the folder, by inode and birth time, with the file that each is an edit of.
+    late: VecDeque<((u64, Time), FileId)>,
+    /// The edits that may need a copy now.
+    #[serde(skip)]
+    due: BTreeSet<FileId>,
+    #[serde(skip)]
+    check_ms: Option<u64>,
+    #[serde(skip)]
+    pub(super) is_unsaved: bool,
+}
+
+fn push_recent<T>(recent: &mut VecDeque<T>, new: T) {
+    if recent.len() >= RECENT_MAX {
+        recent.pop_front();
+    }
+    recent.push_back(new);
+}
+
+impl CarriedEdits {
+    /// After a start, everything is checked.
+    pub(super) fn resumed(mut self) -> Self {
+        self.due = self.edits.keys().copied().collect();
+        self.check_ms = self.edits.values().any(|edit| edit.is_unfinished).then_some(0);
+        self
+    }
+
+    pub(super) fn get(&self, id: FileId) -> Option<&CarriedEdit> {
+        self.edits.get(&id)
+    }
+
+    /// The path at which an edit is being made that the log does not have in full.
+    pub(super) fn unfinished_at(&self, id: FileId) -> Option<&RelPath> {
+        self.get(id).filter(|edit| edit.is_unfinished).map(|edit| &edit.path)
+    }
+
+    /// The edit of a file. An unfinished one keeps its first path.
+    fn entry(&mut self, id: FileId, path: RelPath) -> &mut CarriedEdit {
+        if self.edits.len() >= EDITS_MAX && !self.edits.contains_key(&id) {
+            self.edits.pop_first();
+        }
+        if self.unfinished_at(id).is_none() {
+            self.edits.remove(&id);
+        }
+        self.is_unsaved = true;
+        let copied = VersionVector::default();
+        self.edits.entry(id).or_insert(CarriedEdit {
+            path,
+            made: None,
+            copied,
+            is_unfinished: false,
+        })
+    }
+
+    /// Notes that the log has an edit that was made at `path`.
+    pub(super) fn committed(&mut self, id: FileId, path: RelPath, made: LogIndex) {
+        self.entry(id, path).made = Some(made);
+        self.due.insert(id);
+    }
+
+    /// Notes that the next versions of a file from this disk were made at `path`.
+    pub(super) fn begun(&mut self, id: FileId, path: RelPath, now_ms: u64) {
+        self.entry(id, path).is_unfinished = true;
+        self.check_ms.get_or_insert(now_ms + CHECK_MS);
+    }
+
+    /// Notes that no more of an edit will come.
+    pub(super) fn finished(&mut self, id: FileId) {
+        self.change(id, |edit| edit.is_unfinished = false);
+    }
+
+    /// Notes that the version in the log needs no copy any more, and whether it got one.
+    pub(super) fn settled(&mut self, id: FileId, copied: Option<VersionVector>) {
+        self.due.remove(&id);
+        self.change(id, |edit| {
+            edit.made = None;
+            if let Some(copied) = copied {
+                edit.copied = copied;
+            }
+        });
+    }
+
+    fn change(&mut self, id: FileId, change: impl FnOnce(&mut CarriedEdit)) {
+        let Some(edit) = self.edits.get_mut(&id) else { return };
+        change(edit);
+        if edit.made.is_none() && !edit.is_unfinished {
+            self.edits.remove(&id);
+        }
+        self.is_unsaved = true;
+    }
+
+    /// Notes that an entry changed a file, and the path that it got by that.
+    pub(super) fn touched(&mut self, id: FileId, new_path: Option<&RelPath>) {
+        self.due.extend(self.edits.contains_key(&id).then_some(id));
+        if let Some(path) = new_path {
+            let below = self.edits.iter().filter(|(_, edit)| edit.path.is_within(path));
+            self.due.extend(below.map(|(id, _)| *id));
+        }
+    }
+
+    pub(in crate::engine) fn has_due(&self) -> bool {
+        !self.due.is_empty()
+    }
+
+    pub(super) fn due(&self) -> Vec<FileId> {
+        self.due.iter().copied().collect()
+    }
+
+    /// Leaves an edit alone until its file or its path changes.
+    pub(super) fn postpone(&mut self, id: FileId) {
+        self.due.remove(&id);
+    }
+
+    /// When the unfinished edits are checked next.
+    pub(super) fn check_ms(&self) -> Option<u64> {
+        self.check_ms
+    }
+
+    /// The files with unfinished edits, if it is time to check them.
+    pub(super) fn take_check(&mut self, now_ms: u64) -> Vec<FileId> {
+        if self.check_ms.is_none_or(|due_ms| now_ms < due_ms) {
+            return Vec::new();
+        }
+        let unfinished = self.edits.iter().filter(|(_, edit)| edit.is_unfinished);
+        let ids: Vec<_> = unfinished.map(|(id, _)| *id).collect();
+        self.check_ms = (!ids.is_empty()).then_some(now_ms + CHECK_MS);
+        ids
+    }
+
+    pub(super) fn followed(&mut self, at: Time, departure: Departure) {
+        push_recent(&mut self.followed, (at, departure));
+        self.is_unsaved = true;
+    }
+
+    pub(super) fn moved_here(&mut self, at: LogIndex, departure: Departure) {
+        push_recent(&mut self.own, (at, departure));
+        self.is_unsaved = true;
+    }
+
+    /// The renames that this disk has followed since a time, the newest first.
+    pub(super) fn followed_since(&self, time: Time) -> impl Iterator<Item = &Departure> {
+        self.followed.iter().rev().take_while(move |(at, _)| *at >= time).map(|(_, it)| it)
+    }
+
+    /// The renames of this host after a log entry, the newest first.
+    pub(super) fn moved_here_after(&self, entry: LogIndex) -> impl Iterator<Item = &Departure> {
+        self.own.iter().rev().take_while(move |(at, _)| *at > entry).map(|(_, it)| it)
+    }
+
+    /// Notes that the file with this metadata is a late edit of another one.
+    pub(super) fn came_late(&mut self, stat: &Stat, of: FileId) {
+        self.forget_late(stat);
+        push_recent(&mut self.late, ((stat.ino, stat.btime), of));
+        self.is_unsaved = true;
+    }
+
+    /// The file of which this one is a late edit.
+    pub(super) fn late_edit_of(&self, stat: &Stat) -> Option<FileId> {
+        self.late.iter().find(|(inode, _)| *inode == (stat.ino, stat.btime)).map(|(_, of)| *of)
+    }
+
+    pub(super) fn forget_late(&mut self, stat: &Stat) {
+        self.is_unsaved |= self.late_edit_of(stat).is_some();
+        self.late.retain(|(inode, _)| *inode != (stat.ino, stat.btime));
+    }
+}
