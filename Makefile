@@ -4,7 +4,7 @@
 SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim model fuzz crash hammer bank \
-  linearize lone planted bench bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts \
+  linearize lone recorder planted bench bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts \
   test-package dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
@@ -119,6 +119,9 @@ lone: $(BUILT) ## compare one writer's changes with the same changes in a plain 
 	$(TESTED) CASES=$(CASES) KILLS=$(KILLS) \
 	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) cargo run -q $(OPTIMISED) -p pickbox-tests --bin lone
 
+recorder: $(BUILT) ## compare exports of the past on four nodes with a plain directory (CALLS=10000 INDICES=1000 SEED=1)
+	$(TESTED) SEED=$(or $(SEED),1) cargo run -q -p pickbox-tests --bin recorder
+
 test-upgrade: $(BUILT) ## upgrade a cluster of each release node by node, and go back (FROM=COMMIT RUNS=1 SEED=1)
 	set -e; FORMER=; for commit in $(FROM); do FORMER+=$${FORMER:+:}$$(scripts/build-release $$commit); done; \
 	  NEXT=$(if $(filter 1,$(NEXT_LEVEL)),$$(scripts/build-next)); export FORMER NEXT; \
@@ -156,6 +159,9 @@ bench-growth: build ## measure the cost of a file while three folders grow (FILE
 
 bench-transfers: build ## measure edits, copies and rotations of large files (BIG_MIB=1024); needs 18 GB
 	$(BENCH) transfers
+
+bench-past: build ## measure snapshots, listing the past and export with many files (FILES=1000000); needs 10 GB and 10 minutes
+	PICKBOX=$(abspath $(BIN)/pickbox) && export PICKBOX && $(BENCH) past
 
 bench-nodes: build ## measure an edit in a cluster of many nodes (NODES=20)
 	$(BENCH) nodes

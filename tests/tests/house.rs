@@ -181,6 +181,10 @@ mod tests {
                     "cli/src/commands/files/local.rs",
                     "the tool: the file that is put, or that is got",
                 ),
+                (
+                    "cli/src/commands/past/export/directory.rs",
+                    "the tool: makes the directory of an export",
+                ),
                 ("cli/src/daemon/logging.rs", "the metadata of a log record, not of a file"),
                 ("cli/src/client/folders.rs", "the tool: finds the folder that contains a path"),
                 ("cli/src/client/path_word.rs", "the tool: where a path on its command line leads"),
@@ -244,6 +248,7 @@ mod tests {
                     "cli/src/commands/doctor/attributes.rs",
                     "the tool: reads the folder as a daemon would",
                 ),
+                ("cli/src/commands/past/export/", "the tool: reads the folder, and writes a copy"),
             ],
         },
         Door {
@@ -354,6 +359,10 @@ mod tests {
                 (
                     "cli/src/commands/transfers.rs",
                     "the tool: shows progress beside a request that waits",
+                ),
+                (
+                    "cli/src/commands/past/export/copier.rs",
+                    "the tool: lists and reads while it writes",
                 ),
             ],
         },

@@ -6,8 +6,10 @@ use pickbox_admin::client::Target;
 use pickbox_admin::files::client::{Client, FileError};
 use pickbox_admin::node::{Freshness, VersionReport};
 use pickbox_store::name::RelPath;
+use pickbox_store::past::ChangeQuery;
 
 use crate::client::ask::{ask_ok, parse, path_argument, read_prefix};
+use crate::client::reading::Access;
 use crate::exit::CliError;
 
 /// How long a node that has answered once may be gone or without a leader.
@@ -61,8 +63,30 @@ impl NodeClient {
         parse(&ask_ok(&self.target, &line)?)
     }
 
+    /// Whether the part of the exact past that a command reads has a path. It may have left no other trace, since a
+    /// rename displaces no version.
+    pub(crate) fn knew(&mut self, path: &RelPath, access: Access) -> Result<bool, CliError> {
+        let freshness = match access {
+            Access::ReadAt(index, _) => {
+                return Ok(self.ask(|it| it.entry_at(path, index))?.is_some());
+            }
+            Access::ReadChanges(freshness) => freshness,
+            _ => return Ok(false),
+        };
+        let mut query = ChangeQuery { path: path.clone(), ..ChangeQuery::default() };
+        while let Some(page) = found(self.ask(|client| client.changes(&query, freshness)))? {
+            let mut paths = page.changes.iter().flat_map(|it| it.from.iter().chain([&it.path]));
+            let is_known = paths.any(|it| it.is_within(path));
+            if is_known || page.next.is_none() {
+                return Ok(is_known);
+            }
+            query.after = page.next;
+        }
+        Ok(false)
+    }
+
     /// Whether a path is in the folder or in its history.
-    pub(super) fn knows(&mut self, path: &RelPath, freshness: Freshness) -> Result<bool, CliError> {
+    pub(crate) fn knows(&mut self, path: &RelPath, freshness: Freshness) -> Result<bool, CliError> {
         if path.is_root() || found(self.kind_at(path, freshness))?.is_some_and(|it| it.1.is_some())
         {
             return Ok(true);
@@ -86,7 +110,7 @@ impl NodeClient {
 
 /// `None` if the node has nothing there, or is too old to keep that kind of record.
 fn found<T>(answer: Result<T, CliError>) -> Result<Option<T>, CliError> {
-    const NOTHING: [&str; 3] = ["not-found", "not-a-directory", "unknown-command"];
+    const NOTHING: [&str; 4] = ["not-found", "not-a-directory", "unknown-command", "blocked"];
     match answer {
         Err(CliError::Refused { code, .. }) if NOTHING.contains(&code.as_str()) => Ok(None),
         other => other.map(Some),

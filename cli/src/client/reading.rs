@@ -2,12 +2,17 @@
 //! mean it, and from the working directory, as a shell does.
 
 use pickbox_admin::node::Freshness;
+use pickbox_store::files::Index;
 
 /// What a command does with a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     /// It only reads.
     Read(Freshness),
+    /// It reads the tree at this index.
+    ReadAt(Index, Freshness),
+    /// It reads the changes of the path.
+    ReadChanges(Freshness),
     /// It changes something.
     Change,
     /// It moves there a file that was named from the working directory. No older script can mean that.
@@ -18,7 +23,9 @@ impl Access {
     /// How current the knowledge must be of which names exist.
     pub(super) fn freshness(self) -> Freshness {
         match self {
-            Self::Read(freshness) => freshness,
+            Self::Read(freshness) | Self::ReadAt(_, freshness) | Self::ReadChanges(freshness) => {
+                freshness
+            }
             Self::Change | Self::MoveFromHere => Freshness::Fresh,
         }
     }
@@ -44,10 +51,10 @@ pub(super) enum PathChoice {
 
 pub(super) fn choose(existing: Existing, access: Access) -> PathChoice {
     match (existing.from_top, existing.from_here, access) {
-        (true, true, Access::Read(_)) => PathChoice::FromTopWithNote,
         (true, true, Access::Change) | (true, _, Access::MoveFromHere) => PathChoice::Ambiguous,
         (false, true, _) | (false, _, Access::MoveFromHere) => PathChoice::FromHere,
-        (_, false, Access::Read(_) | Access::Change) => PathChoice::FromTop,
+        (true, true, _) => PathChoice::FromTopWithNote,
+        (_, false, _) => PathChoice::FromTop,
     }
 }
 

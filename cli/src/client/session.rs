@@ -165,7 +165,8 @@ impl Session {
         let mut exists = |path: &RelPath| -> Result<bool, CliError> {
             let on_disk = self.folder().map(|folder| folder.join(as_path(path)).symlink_metadata());
             Ok(on_disk.is_some_and(|found| found.is_ok())
-                || node.knows(path, access.freshness())?)
+                || node.knows(path, access.freshness())?
+                || node.knew(path, access)?)
         };
         let existing = Existing { from_top: exists(&top)?, from_here: exists(&here)? };
         let [at_top, at_here] = [&top, &here].map(|path| shell_word(self.name(path)));

@@ -5,7 +5,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 7] = [
     ("Check the cluster", &["status", "top", "why", "transfers", "flush", "wait"]),
     (
         "Look at the history and undo changes",
-        &["log", "cat", "restore", "snapshot", "find-content", "watch"],
+        &["log", "diff", "export", "cat", "restore", "snapshot", "find-content", "watch"],
     ),
     ("Decide conflicts and mass deletions", &["conflicts", "resolve", "held", "approve", "reject"]),
     (
@@ -44,7 +44,9 @@ const EXAMPLES: &[&str] = &[
     "pickbox transfers",
     "pickbox flush && pickbox wait --all",
     "pickbox wait --all --timeout 2m",
-    "pickbox log /srv/www/index.html",
+    "pickbox log /srv/www --node web2 --since 2h",
+    "pickbox diff /srv/www/blog --at @before-upgrade",
+    "pickbox export /srv/www/blog --at 10:00 > blog.tar",
     "pickbox cat index.html@31 > /tmp/index.html",
     "pickbox restore /srv/www/blog --at 'yesterday 10:00' --dry-run",
     "pickbox snapshot create before-upgrade",

@@ -7,7 +7,7 @@ use crate::command_line::{help, suggest};
 use crate::exit::CliError;
 
 /// Advice for a word that a command does not take, where the most similar word would mislead.
-const ADVICE: [(&str, &[&str], &str); 7] = [
+const ADVICE: [(&str, &[&str], &str); 6] = [
     (
         "pickbox",
         &["start", "stop", "restart"],
@@ -26,7 +26,6 @@ const ADVICE: [(&str, &[&str], &str); 7] = [
         &["--to"],
         "A restore works in place. To copy an old version elsewhere, run `pickbox cat PATH@INDEX > FILE`.",
     ),
-    ("pickbox log", &["--node"], "The column NODE shows the host that made each change."),
     ("pickbox wait", &["all"], "Did you mean --all?"),
     (
         "pickbox pause",

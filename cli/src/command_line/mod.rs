@@ -30,6 +30,7 @@ use crate::commands::files::{
 };
 use crate::commands::holds::{ApproveArguments, HeldArguments, RejectArguments};
 use crate::commands::member::MemberArguments;
+use crate::commands::past::{DiffArguments, ExportArguments, LogArguments};
 use crate::commands::pause::{PauseArguments, ResumeArguments};
 use crate::commands::recover::RecoverArguments;
 use crate::commands::resolve::ResolveArguments;
@@ -42,7 +43,7 @@ use crate::commands::token::TokenArguments;
 use crate::commands::top::TopArguments;
 use crate::commands::transfers::TransfersArguments;
 use crate::commands::upgrade::FinishUpgradeArguments;
-use crate::commands::versions::{CatArguments, FindArguments, LogArguments};
+use crate::commands::versions::{CatArguments, FindArguments};
 use crate::commands::why::WhyArguments;
 use crate::settings::options::DaemonArguments;
 
@@ -64,6 +65,8 @@ pub(crate) enum ToolCommand {
     Status(StatusArguments),
     Top(TopArguments),
     Log(LogArguments),
+    Diff(DiffArguments),
+    Export(ExportArguments),
     Cat(CatArguments),
     Restore(RestoreArguments),
     Snapshot(SnapshotArguments),

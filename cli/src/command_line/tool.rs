@@ -12,11 +12,11 @@ use crate::command_line::scan::{SortedLine, find_command};
 use crate::command_line::{Tool, ToolCommand, commands};
 use crate::command_line::{completions, manual};
 use crate::commands::cluster::script;
-use crate::commands::files;
 use crate::commands::{
     barriers, cluster, conflicts, doctor, holds, member, pause, recover, resolve, rules, scrub,
     setup, snapshot, status, token, top, transfers, upgrade, versions, why,
 };
+use crate::commands::{files, past};
 use crate::daemon::{accounts, start};
 use crate::exit::CliError;
 use crate::text::output;
@@ -97,7 +97,9 @@ fn dispatch(
         ToolCommand::Node(_) => Err(CliError::Usage("Run `pickbox node start`.".to_owned())),
         ToolCommand::Status(_) => status::status(shared),
         ToolCommand::Top(it) => top::top(&it, shared),
-        ToolCommand::Log(it) => versions::log(&it, shared),
+        ToolCommand::Log(it) => past::log(&it, shared),
+        ToolCommand::Diff(it) => past::diff(&it, shared),
+        ToolCommand::Export(it) => past::export(&it, shared),
         ToolCommand::Cat(it) => versions::cat(&it, shared),
         ToolCommand::Restore(it) => files::restore(&it, shared),
         ToolCommand::Snapshot(it) => snapshot::run(&it, shared),

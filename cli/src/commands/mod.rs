@@ -8,6 +8,7 @@ pub(crate) mod files;
 pub(crate) mod holds;
 pub(crate) mod member;
 pub(crate) mod open_files;
+pub(crate) mod past;
 pub(crate) mod pause;
 pub(crate) mod recover;
 pub(crate) mod resolve;

@@ -1,4 +1,4 @@
-//! `pickbox log`, `cat` and `find-content`: the versions of files.
+//! `pickbox cat` and `find-content`: the versions of files.
 
 use argh::{ArgsInfo, FromArgs};
 use base64::Engine;
@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use crate::client::ask::{Output, ask_ok, freshness, one_line, parse, read_prefix};
 use crate::client::{Access, Session, SharedFlags};
-use crate::commands::files::{self, Times};
+use crate::commands::files::Times;
 use crate::exit::{CliError, Exit};
 use crate::text::output::{say, show, show_json, table};
 use crate::text::time_text;
@@ -19,21 +19,9 @@ use std::collections::HashSet;
 
 /// How often a piece is requested while its content is being fetched: ten minutes in all.
 const PIECE_TRIES: u32 = 20;
-
-/// List the versions of a file, or the changes in a directory. The newest come first. VERSION is PATH@INDEX,
-/// where the index is the sequence number of the change; pass it to `pickbox cat` or `pickbox restore`. STATE is
-/// current, kept (this node has the content in its history) or not here (another node may have it).
-#[derive(Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "log")]
-pub(crate) struct LogArguments {
-    /// a file or directory in the folder (default: the working directory, or else the whole folder)
-    #[argh(positional)]
-    path: Option<String>,
-
-    /// use this node's own state, which may be out of date; works even if most nodes are offline
-    #[argh(switch)]
-    local: bool,
-}
+/// The columns of a list of versions.
+pub(super) const VERSION_HEAD: [&str; 7] =
+    ["VERSION", "CHANGE", "NODE", "SIZE", "STATE", "TIME", "SHA256"];
 
 /// Print an earlier version of a file. The output is complete only if the exit code is 0. With --json, it prints
 /// pieces as lines with the fields size, sha256, offset and data (base64).
@@ -66,44 +54,6 @@ pub(crate) struct FindArguments {
     local: bool,
 }
 
-pub(crate) fn log(arguments: &LogArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let (word, freshness) = (arguments.path.as_deref(), freshness(arguments.local));
-    let session = Session::open(shared, word.as_slice())?;
-    let path =
-        word.map_or_else(|| Ok(session.here()), |it| session.path(it, Access::Read(freshness)))?;
-    let mut node = session.client()?;
-    let is_file = |versions: &[VersionReport]| match versions.first() {
-        // Older nodes do not report the kind.
-        Some(newest) if newest.kind.is_empty() => {
-            newest.size.is_some() || newest.change == "delete"
-        }
-        Some(newest) => newest.kind != "directory",
-        None => false,
-    };
-    let own = if path.is_root() { Ok(Vec::new()) } else { node.versions(&path, freshness) };
-    let versions = match own {
-        Ok(versions) if is_file(&versions) => Ok(versions),
-        // It is a directory, or it is gone.
-        own => match files::directory_log(&mut node, &path, freshness) {
-            Ok(Some(versions)) => Ok(versions),
-            // A node of 0.1.0 has no history of directories.
-            Err(CliError::Refused { code, .. }) if code == "unknown-command" && !path.is_root() => {
-                own
-            }
-            Ok(None) => own,
-            Err(error) => Err(error),
-        },
-    };
-    let versions = versions.map_err(|error| match error {
-        CliError::Refused { code, .. } if code == "not-found" => {
-            let text = format!("{} does not exist, and is not in the history", session.name(&path));
-            CliError::Refused { code, text }
-        }
-        other => other,
-    })?;
-    show_versions(&versions, shared.output())
-}
-
 pub(crate) fn find(arguments: &FindArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let line =
         format!("{}FIND {}", read_prefix(freshness(arguments.local)), one_line(&arguments.sha256));
@@ -117,42 +67,46 @@ fn show_versions(versions: &[VersionReport], output: Output) -> Result<Exit, Cli
         Output::People => show(version_table(versions).as_bytes())?,
     }
     if versions.last().is_some_and(|oldest| oldest.has_older) {
-        say(format_args!(
-            "pickbox: there are older versions too; only the newest {} are listed.",
-            versions.len()
-        ));
+        say_older(versions.len());
     }
     Ok(if versions.is_empty() { Exit::Failed } else { Exit::Ok })
 }
 
+/// Says that a list of so many versions is not complete.
+pub(super) fn say_older(count: usize) {
+    say(format_args!("pickbox: there are older versions too; only the newest {count} are listed."));
+}
+
 fn version_table(versions: &[VersionReport]) -> String {
-    let head = ["VERSION", "CHANGE", "NODE", "SIZE", "STATE", "TIME", "SHA256"];
-    let mut rows = vec![head.map(str::to_owned).to_vec()];
-    for (version, time) in versions.iter().zip(shown_times(versions)) {
-        let size = version.size.map_or("-".to_owned(), |size| size.to_string());
-        let state = match version.state {
-            VersionState::Current => "current",
-            VersionState::Kept => "kept",
-            // A deletion is a line of its own, and has no bytes.
-            VersionState::Gone if version.change == "delete" => "-",
-            VersionState::Gone => "not here",
-        };
-        rows.push(vec![
-            format!("{}@{}", version.path, version.index),
-            version.change.clone(),
-            version.node_id.clone(),
-            size,
-            state.to_owned(),
-            time,
-            version.sha256.clone().unwrap_or_else(|| "-".to_owned()),
-        ]);
-    }
+    let mut rows = vec![VERSION_HEAD.map(str::to_owned).to_vec()];
+    let times = shown_times(versions);
+    rows.extend(versions.iter().zip(times).map(|(version, time)| version_row(version, time)));
     table(&rows)
+}
+
+/// The cells under [`VERSION_HEAD`].
+pub(super) fn version_row(version: &VersionReport, time: String) -> Vec<String> {
+    let state = match version.state {
+        VersionState::Current => "current",
+        VersionState::Kept => "kept",
+        // A deletion is a line of its own, and has no bytes.
+        VersionState::Gone if version.change == "delete" => "-",
+        VersionState::Gone => "not here",
+    };
+    vec![
+        format!("{}@{}", version.path, version.index),
+        version.change.clone(),
+        version.node_id.clone(),
+        version.size.map_or("-".to_owned(), |size| size.to_string()),
+        state.to_owned(),
+        time,
+        version.sha256.clone().unwrap_or_else(|| "-".to_owned()),
+    ]
 }
 
 /// The time of each version, the newest first, as `pickbox restore --at` understands it. A version that was
 /// replaced within its second gets milliseconds, since that second alone means the newer one.
-fn shown_times(versions: &[VersionReport]) -> Vec<String> {
+pub(super) fn shown_times(versions: &[VersionReport]) -> Vec<String> {
     let (times, mut seconds) = (Times::of(versions), HashSet::new());
     let shown = |version: &VersionReport| {
         if version.wall_ms.is_none() && version.mtime.is_none() {

@@ -16,6 +16,7 @@ use crate::content_id::ContentId;
 use crate::history_rows::HistoryKey;
 use crate::name::{Name, RelPath};
 use crate::record::{Attributes, Body, FileId, Record};
+use crate::requests::Availability;
 use crate::snapshots::{SnapshotChange, SnapshotName, SnapshotRefusal, SnapshotSet};
 use crate::time::Time;
 
@@ -311,6 +312,8 @@ pub struct ChangePage {
     pub exact_since: Index,
     /// The changes. There may be none though more follow.
     pub changes: Vec<PastChange>,
+    /// For each change, whether its result is the present state of the file, and else whether this node has its bytes.
+    pub states: Vec<Availability>,
     /// The `after` of the next page; `None` on the last one.
     pub next: Option<HistoryKey>,
 }

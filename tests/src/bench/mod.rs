@@ -25,6 +25,7 @@ mod files;
 mod floor;
 mod growth;
 mod log;
+mod past;
 mod placed_log;
 mod puts;
 mod relay;
@@ -41,6 +42,7 @@ pub use against::comparison;
 pub use catch_up::catch_up;
 pub use figures::{Row, table};
 pub use growth::{growth, many_nodes};
+pub use past::past;
 pub use scan::{ScanPlan, scan};
 pub use transfers::transfers;
 

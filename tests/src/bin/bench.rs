@@ -12,7 +12,8 @@ use std::process::{Command, Stdio};
 use std::{env, fs, io};
 
 use pickbox_tests::bench::{
-    Plan, Row, ScanPlan, catch_up, comparison, growth, many_nodes, run, scan, table, transfers,
+    Plan, Row, ScanPlan, catch_up, comparison, growth, many_nodes, past, run, scan, table,
+    transfers,
 };
 use pickbox_tests::cluster::env_number;
 
@@ -42,10 +43,11 @@ fn measure(directory: &Path) -> Vec<Row> {
         }
         Some("growth") => growth(directory, env_number("FILES", 1_000_000), say),
         Some("nodes") => many_nodes(directory, env_number("NODES", 20), env_number("OPS", 60)),
+        Some("past") => past(directory, env_number("FILES", 1_000_000), say),
         Some("transfers") => transfers(directory, env_number("BIG_MIB", 1024), say),
         Some(other) => {
             eprintln!(
-                "bench: '{other}' is not known: say nothing, scan, catch-up, growth, nodes or transfers"
+                "bench: '{other}' is not known: say nothing, scan, catch-up, growth, nodes, past or transfers"
             );
             std::process::exit(2);
         }

@@ -10,6 +10,7 @@
 
 mod calls;
 mod disk;
+mod recorder;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,7 @@ use pickbox_raft::clock;
 
 pub use self::calls::{Call, Habits};
 use self::disk::Twins;
+pub use self::recorder::{Recording, record};
 use crate::cluster::{Cluster, differences, read_whole_tree};
 use crate::sim::Random;
 

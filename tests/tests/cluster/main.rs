@@ -39,6 +39,7 @@ mod interfaces;
 mod invisible;
 mod joining;
 mod lone;
+mod looking_back;
 mod members;
 mod monitoring;
 mod notify;

@@ -7,6 +7,7 @@ use pickbox_types::name::RelPath;
 use pickbox_types::owner::{Account, Owner};
 use pickbox_types::past::{ChangePage, PastChange, PastEntry, TreePage};
 use pickbox_types::record::{Attributes, Body, FileId};
+use pickbox_types::requests::Availability;
 use pickbox_types::snapshots::{NamedSnapshot, Schedule, SnapshotSet};
 use pickbox_types::time::Time;
 use pickbox_types::xattr::Xattrs;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::files::{key_words, parse_key};
 use crate::protocol::forward::BASE64;
 use crate::protocol::holds::ReportedPath;
+use crate::protocol::node::VersionState;
 use crate::text::path_text;
 
 /// The owner of a file, with the names and numbers of the host that set it.
@@ -210,23 +212,35 @@ pub(in crate::files) struct ChangesReport {
     index: Index,
     exact_since: Index,
     changes: Vec<ChangeReport>,
+    /// One for each change.
+    states: Vec<VersionState>,
     next: Option<String>,
 }
 
 impl From<ChangePage> for ChangesReport {
-    fn from(ChangePage { index, exact_since, changes, next }: ChangePage) -> Self {
+    fn from(ChangePage { index, exact_since, changes, states, next }: ChangePage) -> Self {
         let changes = changes.into_iter().map(Into::into).collect();
-        Self { index, exact_since, changes, next: next.map(key_words) }
+        let states = states.into_iter().map(|state| match state {
+            Availability::Current => VersionState::Current,
+            Availability::Kept => VersionState::Kept,
+            Availability::Gone => VersionState::Gone,
+        });
+        Self { index, exact_since, changes, states: states.collect(), next: next.map(key_words) }
     }
 }
 
 impl ChangesReport {
     /// The page; `None` if a field is invalid.
     pub(in crate::files) fn page(self) -> Option<ChangePage> {
-        let Self { index, exact_since, changes, next } = self;
+        let Self { index, exact_since, changes, states, next } = self;
         let changes = changes.into_iter().map(ChangeReport::change).collect::<Option<_>>()?;
         let next = optional(next, |next| parse_key(&next))?;
-        Some(ChangePage { index, exact_since, changes, next })
+        let states = states.into_iter().map(|state| match state {
+            VersionState::Current => Availability::Current,
+            VersionState::Kept => Availability::Kept,
+            VersionState::Gone => Availability::Gone,
+        });
+        Some(ChangePage { index, exact_since, changes, states: states.collect(), next })
     }
 }
 

@@ -42,6 +42,7 @@ fn sample(name: &str) -> &'static str {
         "key" | "key=value" => "open=skip",
         "version" => "a@1",
         "index" => "1",
+        "at" => "@1",
         "node_addr" | "address" => "127.0.0.1:1",
         _ => "a",
     }
@@ -79,7 +80,6 @@ fn a_slip_is_answered_with_what_was_meant() {
         ("pickbox flush --addr www", "pass --folder NAME"),
         ("pickbox flush --addr 127.0.0.1:1 --folder www", "Pass only one"),
         ("pickbox setup /srv/x --join 10.0.0.1", "pickbox token create"),
-        ("pickbox log --node web3", "Unknown option '--node'. The column NODE"),
         ("pickbox restore f --to /tmp", "pickbox cat PATH@INDEX"),
         ("pickbox restore f 31", "pickbox restore f@31"),
         ("pickbox restore f --at yesterday 10:00", "needs quotes"),

@@ -1,4 +1,4 @@
-//! `pickbox log` of a directory: lists what changed below it.
+//! The present and the displaced versions below a directory, for `pickbox log` before the exact past.
 
 use pickbox_admin::files::HistoryPage;
 use pickbox_admin::node::{Freshness, VersionReport};
@@ -9,13 +9,12 @@ use super::tree::{Past, Reading, Tree};
 use crate::client::NodeClient;
 use crate::exit::CliError;
 
-/// Most lines to list, as for a file.
-const LINES_MAX: usize = 1_000;
-
-/// The changes in a directory, newest first, also if it was deleted; `None` if it is no directory.
+/// The wanted changes in a directory, newest first, also if it was deleted; `None` if it is no directory.
 pub(crate) fn directory_log(
     node: &mut NodeClient,
     path: &RelPath,
+    is_wanted: &dyn Fn(&VersionReport) -> bool,
+    lines_max: usize,
     freshness: Freshness,
 ) -> Result<Option<Vec<VersionReport>>, CliError> {
     if node.kind_at(path, freshness)?.1.is_some_and(|kind| kind != DIRECTORY) {
@@ -23,13 +22,16 @@ pub(crate) fn directory_log(
     }
     // Reading can stop when all lines to be listed are newer than the rest of the history.
     let is_enough = |reading: &Reading, page: &HistoryPage| {
-        let oldest = reading.lines().get(LINES_MAX).map(|line| line.index);
+        // Without a limit, it would be in vain to sort all lines again for each page.
+        let lines = if lines_max == usize::MAX { Vec::new() } else { reading.lines() };
+        let oldest = lines.into_iter().filter(is_wanted).nth(lines_max).map(|line| line.index);
         oldest.zip(page.reached()).is_some_and(|(oldest, reached)| oldest > reached)
     };
     let Tree { mut lines, has_more, .. } =
         Tree::read(node, (path, Past::OfAll), freshness, &is_enough)?;
-    let has_older = has_more || lines.len() > LINES_MAX;
-    lines.truncate(LINES_MAX);
+    lines.retain(is_wanted);
+    let has_older = has_more || lines.len() > lines_max;
+    lines.truncate(lines_max);
     if let Some(oldest) = lines.last_mut() {
         oldest.has_older = has_older;
     }

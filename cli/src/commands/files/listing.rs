@@ -1,12 +1,14 @@
 //! `pickbox ls` and `pickbox stat`.
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::files::{EntryReport, Listing};
-use pickbox_store::name::Name;
+use pickbox_admin::files::{EntryReport, NamedEntry};
+use pickbox_store::name::{Name, RelPath};
 
 use super::show_json;
 use crate::client::ask::freshness;
+use crate::client::moment::AtArgument;
 use crate::client::{Access, Session, SharedFlags};
+use crate::commands::past::{list_at, stat_at};
 use crate::exit::{CliError, Exit};
 use crate::text::output::{show, table};
 
@@ -17,6 +19,10 @@ pub(crate) struct ListArguments {
     /// a directory in the folder (default: the top of the folder)
     #[argh(positional, default = "String::from(\".\")")]
     path: String,
+
+    /// list it as it was at this moment: a time such as 10:00 or 2h, @INDEX or @SNAPSHOT
+    #[argh(option, arg_name = "moment")]
+    at: Option<AtArgument>,
 
     /// also show the mode, version and size of each entry, and the node that wrote it
     #[argh(switch, short = 'l')]
@@ -35,6 +41,10 @@ pub(crate) struct StatArguments {
     #[argh(positional)]
     path: String,
 
+    /// show it, with its owner and ACLs, as it was at this moment: a time such as 10:00 or 2h, @INDEX or @SNAPSHOT
+    #[argh(option, arg_name = "moment")]
+    at: Option<AtArgument>,
+
     /// use this node's own state, which may be out of date; works even if most nodes are offline
     #[argh(switch)]
     local: bool,
@@ -42,6 +52,16 @@ pub(crate) struct StatArguments {
 
 pub(crate) fn list(arguments: &ListArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let session = Session::open(shared, &[&arguments.path])?;
+    let show_entries = |entries: &[&NamedEntry]| {
+        let names = entries.iter().map(|entry| entry.name.to_string() + "\n");
+        show(if arguments.long { long(entries) } else { names.collect() }.as_bytes())
+    };
+    if let Some(at) = &arguments.at {
+        list_at(&session, &arguments.path, at, freshness(arguments.local), |page| {
+            if shared.json { show_json(page).map(drop) } else { show_entries(&page.entries()) }
+        })?;
+        return Ok(Exit::Ok);
+    }
     let path = session.path(&arguments.path, Access::Read(freshness(arguments.local)))?;
     let mut node = session.client()?;
     let (mut after, freshness) = (None, freshness(arguments.local));
@@ -49,11 +69,8 @@ pub(crate) fn list(arguments: &ListArguments, shared: &SharedFlags) -> Result<Ex
         let page = node.ask(|client| client.list(&path, after, freshness))?;
         if shared.json {
             show_json(&page)?;
-        } else if arguments.long {
-            show(long(&page).as_bytes())?;
         } else {
-            let names = page.entries.iter().map(|entry| format!("{}\n", entry.name));
-            show(names.collect::<String>().as_bytes())?;
+            show_entries(&page.entries.iter().collect::<Vec<_>>())?;
         }
         let last = page.entries.last().filter(|_| page.more);
         let Some(last) = last.and_then(|entry| Name::new(entry.name.as_bytes()).ok()) else {
@@ -63,8 +80,8 @@ pub(crate) fn list(arguments: &ListArguments, shared: &SharedFlags) -> Result<Ex
     }
 }
 
-fn long(page: &Listing) -> String {
-    let row = |entry: &pickbox_admin::files::NamedEntry| {
+fn long(entries: &[&NamedEntry]) -> String {
+    let row = |entry: &&NamedEntry| {
         let EntryReport { mode, size, version, node_id, .. } = &entry.entry;
         let mark = match entry.entry.kind.as_str() {
             "directory" => "/".to_owned(),
@@ -82,20 +99,38 @@ fn long(page: &Listing) -> String {
         ]
     };
     let head = ["MODE", "VERSION", "SIZE", "NODE", "NAME"].map(str::to_owned).to_vec();
-    table(&std::iter::once(head).chain(page.entries.iter().map(row)).collect::<Vec<_>>())
+    table(&std::iter::once(head).chain(entries.iter().map(row)).collect::<Vec<_>>())
 }
 
 pub(crate) fn stat(arguments: &StatArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let session = Session::open(shared, &[&arguments.path])?;
-    let path = session.path(&arguments.path, Access::Read(freshness(arguments.local)))?;
-    let mut node = session.client()?;
-    let answer = node.ask(|client| client.stat(&path, freshness(arguments.local)))?;
-    if shared.json {
-        show_json(&answer)?;
-        return Ok(if answer.entry.is_some() { Exit::Ok } else { Exit::Failed });
+    let (word, freshness) = (&arguments.path, freshness(arguments.local));
+    let session = Session::open(shared, &[word])?;
+    let exit = |is_there| if is_there { Exit::Ok } else { Exit::Failed };
+    if let Some(at) = &arguments.at {
+        let answer = stat_at(&session, word, at, freshness)?;
+        if shared.json {
+            return show_json(&answer).map(|_| exit(answer.entry.is_some()));
+        }
+        let (rights, entry) = answer.entry.map(|it| (it.rights_lines(), it.entry)).unzip();
+        show_stat(&session, &answer.path, entry, answer.index.get())?;
+        return show(rights.unwrap_or_default().as_bytes()).map(|()| Exit::Ok);
     }
-    let Some(entry) = answer.entry else {
-        let text = format!("{} does not exist at index {}", session.name(&path), answer.index);
+    let path = session.path(word, Access::Read(freshness))?;
+    let answer = session.client()?.ask(|client| client.stat(&path, freshness))?;
+    if shared.json {
+        return show_json(&answer).map(|_| exit(answer.entry.is_some()));
+    }
+    show_stat(&session, &path, answer.entry, answer.index).map(|()| Exit::Ok)
+}
+
+fn show_stat(
+    session: &Session,
+    path: &RelPath,
+    entry: Option<EntryReport>,
+    index: u64,
+) -> Result<(), CliError> {
+    let Some(entry) = entry else {
+        let text = format!("{} does not exist at index {index}", session.name(path));
         return Err(CliError::Refused { code: "not-found".to_owned(), text });
     };
     let EntryReport { version, kind, size, sha256, target, mode, mtime, node_id } = entry;
@@ -109,9 +144,8 @@ pub(crate) fn stat(arguments: &StatArguments, shared: &SharedFlags) -> Result<Ex
         ("mode", Some(mode)),
         ("mtime", mtime.map(|mtime| mtime.to_string())),
         ("node_id", Some(node_id)),
-        ("index", Some(answer.index.to_string())),
+        ("index", Some(index.to_string())),
     ];
     let lines = lines.into_iter().filter_map(|(key, value)| Some(format!("{key}: {}\n", value?)));
-    show(lines.collect::<String>().as_bytes())?;
-    Ok(Exit::Ok)
+    show(lines.collect::<String>().as_bytes())
 }

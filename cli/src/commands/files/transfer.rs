@@ -10,13 +10,15 @@ use serde::Serialize;
 
 use super::{changed, local, show_json, terms};
 use crate::client::ask::freshness;
+use crate::client::moment::AtArgument;
 use crate::client::{Access, NodeClient, Session, SharedFlags, failed};
+use crate::commands::past::PastFile;
 use crate::exit::{CliError, Exit};
 use crate::text::output::{Progress, StandardOutput};
 use pickbox_admin::node::Freshness;
 use pickbox_raft::terminal::shell_word;
 
-/// Print the current content of a file as the cluster has it. The output is complete only if the exit code is 0.
+/// Print the content of a file as the cluster has it. The output is complete only if the exit code is 0.
 /// --json needs -o, and prints the version, size and SHA-256.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "get")]
@@ -24,6 +26,10 @@ pub(crate) struct GetArguments {
     /// a path in the folder: absolute, or relative to the working directory or to the top of the folder
     #[argh(positional)]
     path: String,
+
+    /// print it as it was at this moment: a time such as 10:00 or 2h, @INDEX or @SNAPSHOT
+    #[argh(option, arg_name = "moment")]
+    at: Option<AtArgument>,
 
     /// write to this local file, which is replaced only once the content is complete
     #[argh(option, short = 'o', arg_name = "file")]
@@ -61,19 +67,27 @@ struct Got {
 }
 
 pub(crate) fn get(arguments: &GetArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let GetArguments { output, local, .. } = arguments;
+    let GetArguments { output, local, at, .. } = arguments;
     if shared.json && output.is_none() {
         return Err(CliError::Usage(
             "--json needs -o FILE, since the content would go to standard output too.".into(),
         ));
     }
     let session = Session::open(shared, &[&arguments.path])?;
-    let path = session.path(&arguments.path, Access::Read(freshness(*local)))?;
-    let mut node = session.client()?;
+    let (word, freshness, mut node) = (&arguments.path, freshness(*local), session.client()?);
+    let past = at.as_ref().map(|at| PastFile::find(&session, &mut node, word, at, freshness));
+    let past = past.transpose()?;
+    let path = match &past {
+        Some(file) => file.path.clone(),
+        None => session.path(word, Access::Read(freshness))?,
+    };
     let mut fetch = |out: &mut dyn io::Write| {
         let mut progress = Progress::new(path.to_string());
         let mut told = |bytes, size| progress.tell(bytes, Some(size));
-        node.client.get(&path, freshness(*local), out, &mut told)
+        match &past {
+            Some(file) => file.get(&mut node, out, &mut told),
+            None => node.client.get(&path, freshness, out, &mut told),
+        }
     };
     let got = match output {
         None => match fetch(&mut StandardOutput) {

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use pickbox_raft::core::ids::Index as LogIndex;
 
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, Request};
+use crate::engine::ports::{Answer, Availability, Request};
 use crate::engine::state::Engine;
 use crate::files::{FileAnswer, FileRefusal, LISTING_MAX};
 use crate::index::StateAt;
@@ -122,7 +122,22 @@ impl Engine {
                 room.end_item()
             })?;
         let (index, exact_since) = (self.index.position().index, past.exact_since());
-        Ok(Ok(ChangePage { index, exact_since, changes, next }))
+        let states = changes.iter().map(|change| self.state_of(change.after.as_ref()));
+        let states = states.collect::<Result<_, _>>()?;
+        Ok(Ok(ChangePage { index, exact_since, changes, states, next }))
+    }
+
+    /// Whether the result of a change is the present state of its file, and else whether its bytes are here.
+    fn state_of(&self, after: Option<&PastEntry>) -> Result<Availability, Fatal> {
+        let Some(after) = after else { return Ok(Availability::Gone) };
+        let is_current = self.index.record(after.id)?.map(FileState::from).is_some_and(|now| {
+            (now.made.max(now.named), &now.attributes) == (after.version, &after.attributes)
+        });
+        Ok(match after.body {
+            _ if is_current => Availability::Current,
+            Body::File { size: 1.., content } if !self.has_bytes(content)? => Availability::Gone,
+            _ => Availability::Kept,
+        })
     }
 
     fn past_entry(&self, id: FileId, version: LogIndex, state: FileState) -> PastEntry {

@@ -1,0 +1,306 @@
+//! Copies the tree of a moment into a [`TreeSink`].
+//!
+//! One thread lists the tree, a second one reads and verifies contents, and the caller's thread writes. They pass
+//! on small batches through bounded channels, so memory does not grow with the tree.
+
+use std::io::{self, Write};
+use std::path::Path;
+
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use pickbox_admin::files::client::FileError;
+use pickbox_admin::table::bytes_words;
+use pickbox_store::content_id::ContentId;
+use pickbox_store::name::RelPath;
+use pickbox_store::past::PastEntry;
+use pickbox_store::record::Body;
+use pickbox_store::time::Time;
+use serde::Serialize;
+
+use super::local_copy::{LocalCopies, PIECE_BYTES, VerifiedFile};
+use super::sink::TreeSink;
+use crate::client::{NodeClient, Session, failed};
+use crate::commands::past::view::{GONE, PastView};
+use crate::exit::CliError;
+use crate::text::output::Progress;
+
+/// Batches that wait between two threads.
+const BATCHES_AHEAD: usize = 2;
+/// A batch ends when its files have this size.
+const BATCH_BYTES: u64 = 1 << 20;
+
+/// A tree at a moment, and its place in a copy.
+#[derive(Debug)]
+pub(crate) struct TreeCopy {
+    /// The top of the tree.
+    pub(crate) top: PastView,
+    /// The path that the top gets in the copy.
+    pub(crate) to: RelPath,
+}
+
+/// What was copied.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct CopyTally {
+    pub(crate) files: u64,
+    pub(crate) directories: u64,
+    pub(crate) symlinks: u64,
+    pub(crate) bytes: u64,
+    /// The files that were left out because no node has their content.
+    pub(crate) missing: u64,
+}
+
+/// Where the bytes of an entry come from.
+enum Supply {
+    /// All of them, verified. Only files have any.
+    Ready(Vec<u8>),
+    /// A large file in the folder on this host.
+    Local(VerifiedFile),
+    /// The daemon, piece by piece.
+    Daemon,
+    /// No node has them.
+    Gone,
+}
+
+type Page = Result<Vec<(RelPath, PastEntry)>, CliError>;
+type Batch = Result<Vec<(RelPath, PastEntry, Supply)>, CliError>;
+
+impl TreeCopy {
+    /// Copies the tree. `missing` gets the path of each file whose content is gone; the copy goes on without it.
+    /// Directories get the time of the moment, since the past has none for them.
+    pub(crate) fn run(
+        &self,
+        session: &Session,
+        sink: &mut dyn TreeSink,
+        missing: &mut dyn FnMut(&RelPath),
+    ) -> Result<CopyTally, CliError> {
+        let (lister, reader, node) = (session.client()?, session.client()?, session.client()?);
+        let folder = session.folder().filter(|_| session.is_local());
+        let progress = Progress::new("exporting".to_owned());
+        let mut output = CopyOutput { sink, tally: CopyTally::default(), progress };
+        std::thread::scope(|scope| {
+            let ((page_out, pages), (batch_out, batches)) =
+                (bounded(BATCHES_AHEAD), bounded(BATCHES_AHEAD));
+            scope.spawn(move || self.list(lister, &page_out));
+            scope.spawn(move || supply(reader, folder.as_deref(), &pages, &batch_out));
+            self.write(node, &batches, &mut output, missing)
+        })?;
+        // A thread that panicked has ended the scope before this, so the tree is complete.
+        output.sink.finish()?;
+        Ok(output.tally)
+    }
+
+    fn list(&self, mut node: NodeClient, pages: &Sender<Page>) {
+        let mut walk = self.top.walk();
+        while let Some(page) = walk.next_page(&mut node).transpose() {
+            let is_last = page.is_err();
+            if pages.send(page).is_err() || is_last {
+                return;
+            }
+        }
+    }
+
+    fn write(
+        &self,
+        mut node: NodeClient,
+        batches: &Receiver<Batch>,
+        output: &mut CopyOutput<'_>,
+        missing: &mut dyn FnMut(&RelPath),
+    ) -> Result<(), CliError> {
+        let directory_time = Time {
+            secs: i64::try_from(self.top.moment.wall_ms / 1000).unwrap_or(0),
+            nanos: u32::try_from(self.top.moment.wall_ms % 1000 * 1_000_000).unwrap_or(0),
+        };
+        loop {
+            let batch = match batches.recv_timeout(Progress::INTERVAL) {
+                Ok(batch) => batch?,
+                Err(RecvTimeoutError::Timeout) => Vec::new(),
+                Err(RecvTimeoutError::Disconnected) => return Ok(()),
+            };
+            for (path, mut entry, supply) in batch {
+                if entry.body == Body::Directory {
+                    entry.attributes.mtime = directory_time;
+                }
+                let moved = Some(&path).filter(|_| self.top.path != self.to);
+                let moved = moved.and_then(|path| path.rebased(&self.top.path, &self.to));
+                if !output.add(&mut node, moved.as_ref().unwrap_or(&path), &entry, supply)? {
+                    output.tally.missing += 1;
+                    // This clears the line of progress.
+                    output.progress = Progress::new("exporting".to_owned());
+                    missing(&path);
+                }
+            }
+            output.show_progress();
+        }
+    }
+}
+
+/// Finds the bytes for each entry, until the pages end or nobody takes the batches.
+fn supply(
+    mut node: NodeClient,
+    folder: Option<&Path>,
+    pages: &Receiver<Page>,
+    batches: &Sender<Batch>,
+) {
+    let mut copies = folder.and_then(LocalCopies::open);
+    let mut work = || -> Result<(), CliError> {
+        for page in pages {
+            let (mut batch, mut bytes) = (Vec::new(), 0_u64);
+            let mut entries = page?.into_iter().peekable();
+            while let Some((path, entry)) = entries.next() {
+                let supply = match entry.body {
+                    Body::File { size: size @ 1.., content } => {
+                        bytes = bytes.saturating_add(size);
+                        find(&mut node, copies.as_mut(), &path, size, content)?
+                    }
+                    _ => Supply::Ready(Vec::new()),
+                };
+                batch.push((path, entry, supply));
+                if bytes >= BATCH_BYTES || entries.peek().is_none() {
+                    if batches.send(Ok(std::mem::take(&mut batch))).is_err() {
+                        return Ok(());
+                    }
+                    bytes = 0;
+                }
+            }
+        }
+        Ok(())
+    };
+    if let Err(error) = work() {
+        // If nobody takes it, the writer has an error of its own.
+        let _ = batches.send(Err(error));
+    }
+}
+
+fn find(
+    node: &mut NodeClient,
+    copies: Option<&mut LocalCopies>,
+    path: &RelPath,
+    size: u64,
+    content: ContentId,
+) -> Result<Supply, CliError> {
+    if size > PIECE_BYTES {
+        let local = copies.and_then(|copies| copies.verify(path, size, content));
+        return Ok(local.map_or(Supply::Daemon, Supply::Local));
+    }
+    if let Some(bytes) = copies.and_then(|copies| copies.read(path, size, content)) {
+        return Ok(Supply::Ready(bytes));
+    }
+    let mut bytes = Vec::new();
+    match node.client.content(size, content, &mut bytes) {
+        Ok(()) => Ok(Supply::Ready(bytes)),
+        Err(error) if error.is(GONE) => Ok(Supply::Gone),
+        Err(error) => Err(failed(&node.target, error)),
+    }
+}
+
+/// The sink, and what it has received.
+struct CopyOutput<'a> {
+    sink: &'a mut dyn TreeSink,
+    tally: CopyTally,
+    progress: Progress,
+}
+
+impl CopyOutput<'_> {
+    /// Adds an entry. Returns false if it was left out because its content is gone.
+    fn add(
+        &mut self,
+        node: &mut NodeClient,
+        path: &RelPath,
+        entry: &PastEntry,
+        supply: Supply,
+    ) -> Result<bool, CliError> {
+        let mut done = 0;
+        match supply {
+            Supply::Gone => return Ok(false),
+            Supply::Ready(bytes) => {
+                self.sink.begin(path, &entry.body, &entry.attributes)?;
+                self.sink.write(&bytes)?;
+                done = wide(bytes.len());
+                self.tally.bytes += done;
+            }
+            Supply::Local(file) => {
+                done = file.copy(|piece| self.piece(path, entry, &mut done, piece))?;
+            }
+            Supply::Daemon => {}
+        }
+        if let Body::File { size, content } = entry.body
+            && done < size
+        {
+            let mut rest = Remainder { output: self, path, entry, done, skip: done, error: None };
+            let fetched = node.client.content(size, content, &mut rest);
+            match (fetched, rest.error) {
+                (_, Some(error)) => return Err(error),
+                (Err(error), _) if error.is(GONE) && rest.done == 0 => return Ok(false),
+                (Err(FileError::Refused { code, text }), _) => {
+                    return Err(CliError::Refused { code, text: format!("{path}: {text}") });
+                }
+                (fetched, _) => fetched.map_err(|error| failed(&node.target, error))?,
+            }
+        }
+        self.sink.end()?;
+        *match entry.body {
+            Body::File { .. } => &mut self.tally.files,
+            Body::Directory => &mut self.tally.directories,
+            Body::Symlink { .. } => &mut self.tally.symlinks,
+        } += 1;
+        Ok(true)
+    }
+
+    /// Writes a piece of a large file after `done` bytes. The file begins only with its first piece, so one whose
+    /// content is gone leaves no trace.
+    fn piece(
+        &mut self,
+        path: &RelPath,
+        entry: &PastEntry,
+        done: &mut u64,
+        piece: &[u8],
+    ) -> Result<(), CliError> {
+        if *done == 0 {
+            self.sink.begin(path, &entry.body, &entry.attributes)?;
+        }
+        self.sink.write(piece)?;
+        *done += wide(piece.len());
+        self.tally.bytes += wide(piece.len());
+        self.show_progress();
+        Ok(())
+    }
+
+    fn show_progress(&mut self) {
+        if self.progress.is_seen() {
+            let CopyTally { files, bytes, .. } = self.tally;
+            self.progress.tell_text(&format!("{files} files, {}", bytes_words(bytes)));
+        }
+    }
+}
+
+/// Takes a whole content from the daemon, and writes the part that the local file did not provide.
+struct Remainder<'a, 'b> {
+    output: &'a mut CopyOutput<'b>,
+    path: &'a RelPath,
+    entry: &'a PastEntry,
+    done: u64,
+    skip: u64,
+    /// The error of the sink.
+    error: Option<CliError>,
+}
+
+impl Write for Remainder<'_, '_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let skipped = usize::try_from(self.skip).unwrap_or(usize::MAX).min(bytes.len());
+        self.skip -= wide(skipped);
+        if let Some(piece) = bytes.get(skipped..).filter(|piece| !piece.is_empty())
+            && let Err(error) = self.output.piece(self.path, self.entry, &mut self.done, piece)
+        {
+            self.error = Some(error);
+            return Err(io::ErrorKind::Other.into());
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+fn wide(count: usize) -> u64 {
+    u64::try_from(count).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,297 @@
+//! `pickbox log`: who changed what, and when.
+//!
+//! The lines come from the exact past. The list of displaced versions adds those from before it, and is all that a
+//! cluster has until its upgrade is finished.
+
+mod exact;
+mod line;
+
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
+
+use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::node::{Freshness, VersionReport, VersionState};
+use pickbox_raft::terminal::escaped;
+use pickbox_store::files::Index;
+use pickbox_store::name::RelPath;
+use pickbox_store::past::{At, PastChange};
+use pickbox_store::requests::Availability;
+
+use self::exact::{ChangeSearch, FoundChanges};
+use self::line::LogLine;
+use crate::client::ask::freshness;
+use crate::client::moment::AtArgument;
+use crate::client::{Access, NodeClient, Session, SharedFlags};
+use crate::commands::files::{Times, directory_log};
+use crate::commands::versions::{VERSION_HEAD, say_older, shown_times, version_row};
+use crate::exit::{CliError, Exit};
+use crate::text::output::{say, show, show_json, table};
+use crate::text::time_text;
+
+/// Most lines to list without `--since`.
+const LINES_MAX: usize = 1_000;
+/// The error codes of a node or a cluster that has no exact past, and of a moment before it.
+const NOT_EXACT: [&str; 3] = ["unknown-command", "blocked", "compacted"];
+
+/// List the changes of a file or directory with their host and time: writes, deletions, renames, modes, owners and
+/// attributes. The newest come first. VERSION is PATH@INDEX, where the index is the sequence number of the change;
+/// pass it to `pickbox cat` or `pickbox restore`. STATE is current, kept (this node has the content) or not here
+/// (another node may have it).
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "log")]
+pub(crate) struct LogArguments {
+    /// a file or directory in the folder (default: the working directory, or else the whole folder)
+    #[argh(positional)]
+    path: Option<String>,
+
+    /// list only the changes made on this node
+    #[argh(option, arg_name = "name")]
+    node: Option<String>,
+
+    /// list all changes after this moment, not only the newest 1000: a time such as 14:00 or 2h, @INDEX or @SNAPSHOT
+    #[argh(option, arg_name = "moment")]
+    since: Option<AtArgument>,
+
+    /// list only the changes up to this moment
+    #[argh(option, arg_name = "moment")]
+    until: Option<AtArgument>,
+
+    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    #[argh(switch)]
+    local: bool,
+}
+
+/// One end of the listed period.
+#[derive(Clone, Copy, Debug)]
+enum PeriodEnd {
+    Entry(Index),
+    /// A time for which the node knows no index.
+    Time(u64),
+}
+
+impl PeriodEnd {
+    fn of(node: &mut NodeClient, at: &AtArgument, freshness: Freshness) -> Result<Self, CliError> {
+        match (at.resolve(node, freshness), &at.0) {
+            (Err(error), At::Index(index)) if is_not_exact(&error) => Ok(Self::Entry(*index)),
+            (Err(error), At::Time(wall_ms)) if is_not_exact(&error) => Ok(Self::Time(*wall_ms)),
+            (moment, _) => moment.map(|moment| Self::Entry(moment.index)),
+        }
+    }
+
+    fn includes(self, index: u64, wall_ms: u64) -> bool {
+        match self {
+            Self::Entry(end) => index <= end.get(),
+            Self::Time(end) => wall_ms <= end,
+        }
+    }
+}
+
+fn is_not_exact(error: &CliError) -> bool {
+    matches!(error, CliError::Refused { code, .. } if NOT_EXACT.contains(&code.as_str()))
+}
+
+/// The changes that are asked for.
+struct LogFilter<'a> {
+    node: Option<&'a str>,
+    since: Option<PeriodEnd>,
+    until: Option<PeriodEnd>,
+}
+
+impl LogFilter<'_> {
+    fn is_set(&self) -> bool {
+        self.node.is_some() || self.since.is_some() || self.until.is_some()
+    }
+
+    fn takes(&self, node: &str, index: u64, wall_ms: u64) -> bool {
+        self.node.is_none_or(|wanted| wanted == node)
+            && self.since.is_none_or(|since| !since.includes(index, wall_ms))
+            && self.until.is_none_or(|until| until.includes(index, wall_ms))
+    }
+
+    fn lines_max(&self) -> usize {
+        if self.since.is_some() { usize::MAX } else { LINES_MAX }
+    }
+
+    fn since_index(&self) -> Option<Index> {
+        if let Some(PeriodEnd::Entry(index)) = self.since { Some(index) } else { None }
+    }
+}
+
+pub(crate) fn log(arguments: &LogArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
+    let (word, freshness) = (arguments.path.as_deref(), freshness(arguments.local));
+    let session = Session::open(shared, word.as_slice())?;
+    let path = word.map_or_else(
+        || Ok(session.here()),
+        |it| session.path(it, Access::ReadChanges(freshness)),
+    )?;
+    let mut node = session.client()?;
+    let [since, until] = [&arguments.since, &arguments.until]
+        .map(|at| at.as_ref().map(|at| PeriodEnd::of(&mut node, at, freshness)).transpose());
+    let filter = LogFilter { node: arguments.node.as_deref(), since: since?, until: until? };
+    let lines = read(&mut node, &path, &filter, freshness)?;
+    if lines.is_empty() {
+        check_names(&session, &mut node, &path, &filter, freshness)?;
+    }
+    if shared.json {
+        show_json(&lines)?;
+    } else {
+        show(log_table(&lines, &filter).as_bytes())?;
+    }
+    if lines.last().is_some_and(|oldest| oldest.version.has_older) {
+        say_older(lines.len());
+    }
+    Ok(if lines.is_empty() && !filter.is_set() { Exit::Failed } else { Exit::Ok })
+}
+
+/// Explains an empty list if a name is wrong.
+fn check_names(
+    session: &Session,
+    node: &mut NodeClient,
+    path: &RelPath,
+    filter: &LogFilter<'_>,
+    freshness: Freshness,
+) -> Result<(), CliError> {
+    let is_member = |name: &str| {
+        session.status().is_ok_and(|it| it.members.iter().any(|member| member.node_id == name))
+    };
+    let text = match filter.node {
+        _ if !node.knows(path, freshness)?
+            && !node.knew(path, Access::ReadChanges(freshness))? =>
+        {
+            format!("{} does not exist, and is not in the history", session.name(path))
+        }
+        Some(name) if !is_member(name) => format!(
+            "no member is called '{name}', and no such node changed anything in that period; \
+             `pickbox member list` shows the names"
+        ),
+        _ => return Ok(()),
+    };
+    Err(CliError::Refused { code: "not-found".to_owned(), text })
+}
+
+/// The lines, the newest first.
+fn read(
+    node: &mut NodeClient,
+    path: &RelPath,
+    filter: &LogFilter<'_>,
+    freshness: Freshness,
+) -> Result<Vec<LogLine>, CliError> {
+    let search = ChangeSearch {
+        since: filter.since_index(),
+        node_name: filter.node,
+        is_wanted: &|it: &PastChange| filter.takes(&it.node, it.key.index.get(), it.wall_ms),
+        count_max: filter.lines_max().saturating_add(1),
+        freshness,
+    };
+    let (mut lines, exact_since) = match search.run(node, path) {
+        Err(error) if is_not_exact(&error) => (Vec::new(), u64::MAX),
+        found => (exact_lines(found?), AtArgument::NOW.resolve(node, freshness)?.exact_since.get()),
+    };
+    let is_all_exact = filter.since_index().is_some_and(|since| since.get() >= exact_since);
+    if !is_all_exact && lines.len() <= filter.lines_max() {
+        let versions = displaced(node, path, filter, exact_since, freshness)?;
+        if filter.is_set()
+            && (exact_since == u64::MAX || versions.iter().any(|it| it.index <= exact_since))
+        {
+            let until = match exact_since {
+                u64::MAX => "`pickbox finish-upgrade` has run".to_owned(),
+                index => format!("index {index}"),
+            };
+            say(format_args!("pickbox: until {until}, the history has only writes and deletions."));
+        }
+        add_versions(&mut lines, versions, filter);
+    }
+    // If an entry deleted one thing and made another, the deletion came first.
+    lines.sort_by_key(|line| (Reverse(line.version.index), line.version.change == "delete"));
+    let has_older = lines.len() > filter.lines_max() || lines.iter().any(|it| it.version.has_older);
+    lines.truncate(filter.lines_max());
+    if let Some(oldest) = lines.last_mut() {
+        oldest.version.has_older = has_older;
+    }
+    Ok(lines)
+}
+
+/// The lines of these changes, the newest first. Their times have milliseconds: a whole second could mean a later
+/// change, also one that is not listed.
+fn exact_lines(found: FoundChanges) -> Vec<LogLine> {
+    let mut current = HashSet::new();
+    let line = |(change, state): (PastChange, Availability)| {
+        let state = match state {
+            // A file may have looked the same before, as after a change of mode and back.
+            Availability::Current if current.insert(change.after.as_ref().map(|it| it.id)) => {
+                VersionState::Current
+            }
+            Availability::Current | Availability::Kept => VersionState::Kept,
+            Availability::Gone => VersionState::Gone,
+        };
+        LogLine::of_change(&change, state, time_text::local_exact(change.wall_ms))
+    };
+    found.into_values().rev().filter_map(line).collect()
+}
+
+/// The displaced and present versions that the exact past lacks: the older ones, and those that lost a conflict.
+fn displaced(
+    node: &mut NodeClient,
+    path: &RelPath,
+    filter: &LogFilter<'_>,
+    exact_since: u64,
+    freshness: Freshness,
+) -> Result<Vec<VersionReport>, CliError> {
+    let is_file = |versions: &[VersionReport]| match versions.first() {
+        // Older nodes do not report the kind.
+        Some(newest) if newest.kind.is_empty() => {
+            newest.size.is_some() || newest.change == "delete"
+        }
+        Some(newest) => newest.kind != "directory",
+        None => false,
+    };
+    let is_lacking = |line: &VersionReport| line.index <= exact_since || line.change == "conflict";
+    let mut own = match if path.is_root() { Ok(Vec::new()) } else { node.versions(path, freshness) }
+    {
+        Err(CliError::Refused { code, .. }) if code == "not-found" => Vec::new(),
+        other => other?,
+    };
+    let is_file = is_file(&own);
+    own.retain(is_lacking);
+    if is_file {
+        return Ok(own);
+    }
+    let lines_max = if filter.is_set() { usize::MAX } else { LINES_MAX };
+    match directory_log(node, path, &is_lacking, lines_max, freshness) {
+        // A node of 0.1.0 has no history of directories.
+        Err(CliError::Refused { code, .. }) if code == "unknown-command" && !path.is_root() => {
+            Ok(own)
+        }
+        other => other.map(|versions| versions.unwrap_or(own)),
+    }
+}
+
+fn add_versions(lines: &mut Vec<LogLine>, versions: Vec<VersionReport>, filter: &LogFilter<'_>) {
+    let key = |version: &VersionReport| (version.index, version.sha256.clone());
+    let exact: HashMap<_, usize> =
+        lines.iter().enumerate().map(|(at, it)| (key(&it.version), at)).collect();
+    let (times, shown) = (Times::of(&versions), shown_times(&versions));
+    for (version, time) in versions.into_iter().zip(shown) {
+        match exact.get(&key(&version)).and_then(|at| lines.get_mut(*at)) {
+            // The exact past does not know that a file is a conflict copy.
+            Some(line) => line.version.change = version.change,
+            None if filter.takes(&version.node_id, version.index, times.made_ms(&version)) => {
+                lines.push(LogLine::of_version(version, time));
+            }
+            None => {}
+        }
+    }
+}
+
+/// A list of nothing but writes and deletions has the columns that scripts know, unless a filter asks for more.
+fn log_table(lines: &[LogLine], filter: &LogFilter<'_>) -> String {
+    let has_details = filter.is_set() || lines.iter().any(|line| !line.detail.is_empty());
+    let head = VERSION_HEAD.into_iter().chain(has_details.then_some("DETAIL")).map(str::to_owned);
+    let row = |line: &LogLine| {
+        let detail = if line.changes == ["create"] { "created" } else { &line.detail };
+        let mut row = version_row(&line.version, line.time.clone());
+        row.extend(has_details.then(|| escaped(detail).into_owned()));
+        row
+    };
+    table(&std::iter::once(head.collect()).chain(lines.iter().map(row)).collect::<Vec<_>>())
+}
