@@ -33,7 +33,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} holds {{ $value }} deletions"
-          description: "Unusually many files were deleted at once. Review them with `pickbox held`, then approve or reject the deletion."
+          description: "Unusually many files were deleted or overwritten. Review them with `pickbox held`, then approve or reject the change."
       - alert: PickboxMemberUnreachable
         expr: pickbox_member_connected == 0
         for: 5m

@@ -410,7 +410,7 @@ function showTransfers(report) {
 }
 
 function showHeld(report) {
-  const held = report.nodes.flatMap((node) => (node.holds ?? []).map((hold) => ({ node: node.node_id, anywhere: node.accepts_decisions, ...hold })));
+  const held = report.nodes.flatMap((node) => (node.holds ?? []).map((hold) => ({ node: node.node_id, anywhere: node.accepts_decisions, overwrites: node.overwrites?.find((it) => it.id === hold.id), ...hold })));
   const key = JSON.stringify(held);
   $('held-part').hidden = held.length === 0;
   if ($('held').dataset.key === key) return;
@@ -422,15 +422,17 @@ function showHeld(report) {
       const counted = parts.filter(([count]) => count > 0).map(([count, one, many]) => `${number(count)} ${count === 1 ? one : many}`);
       const count = counted.join(' and ');
       const more = hold.files > hold.paths.length && hold.paths.length > 0 ? ' …' : '';
+      const since = hold.overwrites?.undo_since ?? null;
       return make(
         'li',
         { class: 'card' },
-        make('h3', {}, `${count} deleted on ${hold.node}`),
+        make('h3', {}, `${count} ${hold.overwrites ? 'overwritten or replaced' : 'deleted'} on ${hold.node}`),
         make('p', { class: 'sub' }, ago(hold.since_ms)),
         hold.paths.length > 0 ? make('p', { class: 'mono' }, hold.paths.join('  ') + more) : null,
         commands([
-          ['Delete on all nodes', `pickbox approve ${hold.id}`],
+          [hold.overwrites ? 'Overwrite on all nodes' : 'Delete on all nodes', `pickbox approve ${hold.id}`],
           ['Restore the files', `pickbox reject ${hold.id}`],
+          ...(since === null ? [] : [['After that, restore those from before the hold', `pickbox undo --node ${hold.node} --since @${since}`]]),
         ]),
         make('p', { class: 'sub' }, hold.anywhere ? 'Run one of these on any node.' : `Run one of these on ${hold.node}.`),
       );

@@ -76,7 +76,7 @@ pub const METRICS: &[Metric] = &[
     counter(
         "holds",
         "pickbox_holds_total",
-        "Number of times a mass deletion was held for approval.",
+        "Number of times a mass deletion or overwrite was held for approval.",
     ),
     counter(
         "blocked",

@@ -39,9 +39,9 @@ CAT [+as-of] [+OFFSET] path@index  print a version as base64; +as-of: the versio
 FIND sha256               list the paths that have or had this content
 CONFLICTS [after KEY]     list conflicts and their copies; KEY is the \"next\" field of the previous page
 RESOLVE ours|theirs|both [+INDEX,INDEX] path  resolve a conflict: keep the file, its conflict copy, or both
-HELD                      list mass deletions that await approval; HELD json prints JSON
-APPROVE id|all            replicate held deletions
-REJECT id|all             undo held deletions and restore the files
+HELD                      list mass deletions and overwrites that await approval; HELD json prints JSON
+APPROVE id|all            replicate held changes
+REJECT id|all             undo held changes and restore the files
 RULE LIST [json]          list the rules by pattern
 RULE SET key=value pattern  set a rule for all nodes: RULE SET conflicts=hidden /site
 RULE UNSET key|all pattern  remove rules
@@ -149,12 +149,8 @@ fn render_reply(reply: &Reply, form: Form) -> Result<String, Refusal> {
         }
         (Reply::Resumed(true), _) => Ok("OK resumed\n".to_owned()),
         (Reply::Resumed(false), _) => Ok("OK resumed; it was not paused\n".to_owned()),
-        (Reply::Decided(holds::HoldDecision::Approve, count), _) => {
-            Ok(format!("OK {count} deletions approved: they are now being replicated\n"))
-        }
-        (Reply::Decided(holds::HoldDecision::Reject, count), _) => {
-            Ok(format!("OK {count} deletions rejected: the deleted files are being restored\n"))
-        }
+        (Reply::Decided(decision, count), _) => Ok(decision.of_deletions(*count)),
+        (Reply::OverwritesDecided(decision, count), _) => Ok(decision.of_overwrites(*count)),
         (Reply::File(_), _) => Err(Refusal::new(
             Code::Unsupported,
             "internal error: the node gave an unexpected answer",

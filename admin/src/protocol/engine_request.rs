@@ -134,11 +134,13 @@ fn decision(verdict: HoldDecision, which: HoldChoice) -> (Query, Read) {
         HoldDecision::Approve => Query::Approve(which),
         HoldDecision::Reject => Query::Reject(which),
     };
-    let read = read!(
-        Answer::Decided { count } => Reply::Decided(verdict, u64::try_from(count).unwrap_or(u64::MAX)),
-        else undecided
-    );
-    (query, read)
+    let wide = |count| u64::try_from(count).unwrap_or(u64::MAX);
+    let read = move |answer| match answer {
+        Answer::Decided { count } => Ok(Reply::Decided(verdict, wide(count))),
+        Answer::OverwritesDecided { count } => Ok(Reply::OverwritesDecided(verdict, wide(count))),
+        other => Err(undecided(other)),
+    };
+    (query, Box::new(read))
 }
 
 /// Why held deletions were not approved or rejected.
@@ -273,12 +275,15 @@ fn barrier(answer: Answer) -> Result<Reply, Refusal> {
 
 /// What a flush could not bring into the log.
 fn partial_words(partial: &Partial) -> String {
-    let Partial { index, open, held, unreadable } = partial;
+    let Partial { index, open, held, has_overwrites, unreadable } = partial;
     let mut parts = vec![format!(
         "{} open, {} held, {} unreadable; those files were not committed, but everything else \
          is committed at index {index}",
         open.count, held.count, unreadable.count
     )];
+    if *has_overwrites {
+        parts.push("overwrites are held until you approve or reject them".to_owned());
+    }
     for (what, named) in [("open", open), ("held", held), ("unreadable", unreadable)] {
         parts.extend(named.paths.iter().map(|path| format!("{what}: {path}")));
         if named.count > named.paths.len() {
@@ -382,6 +387,8 @@ fn hold_report(line: HoldLine) -> HoldReport {
         files: line.files,
         directories: line.directories,
         paths: line.paths.into_iter().map(ReportedPath).collect(),
+        overwritten: line.overwrites.as_ref().map_or(0, |held| held.files),
+        undo_since: line.overwrites.and_then(|held| held.undo_since),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Deletions that a node holds until a person decides: `HELD`, `APPROVE`, `REJECT`.
+//! Deletions and overwrites that a node holds until a person decides: `HELD`, `APPROVE`, `REJECT`.
 
 use std::fmt::{self, Write};
 
@@ -27,6 +27,30 @@ impl HoldDecision {
             Self::Reject => "REJECT",
         }
     }
+
+    /// The answer when so many deletions are decided.
+    pub(crate) fn of_deletions(self, count: u64) -> String {
+        match self {
+            Self::Approve => {
+                format!("OK {count} deletions approved: they are now being replicated\n")
+            }
+            Self::Reject => {
+                format!("OK {count} deletions rejected: the deleted files are being restored\n")
+            }
+        }
+    }
+
+    /// The same for overwrites.
+    pub(crate) fn of_overwrites(self, count: u64) -> String {
+        match self {
+            Self::Approve => {
+                format!("OK {count} overwrites approved: they are now being replicated\n")
+            }
+            Self::Reject => format!(
+                "OK {count} overwrites rejected: the cluster's versions are being restored\n"
+            ),
+        }
+    }
 }
 
 /// The longest id of held deletions: the name of their node, a dash and ten digits.
@@ -37,7 +61,7 @@ fn is_id(text: &str) -> bool {
     (1..=ID_BYTES_MAX).contains(&text.len()) && text.bytes().all(allowed)
 }
 
-/// Deletions that are held together. The fields have the same names in JSON.
+/// Changes that are held together. The fields have the same names in JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldReport {
     /// The id, unique in the cluster.
@@ -46,12 +70,18 @@ pub struct HoldReport {
     pub node_id: String,
     /// Since when, seconds since 1970, by that node's clock.
     pub since: u64,
-    /// Files and symlinks that were deleted.
+    /// Files and symlinks that were deleted or overwritten.
     pub files: u64,
     /// Directories that were deleted.
     pub directories: u64,
     /// Some of the files.
     pub paths: Vec<ReportedPath>,
+    /// The number of files that were overwritten or replaced, not just deleted.
+    #[serde(default)]
+    pub overwritten: u64,
+    /// The last entry before the overwrites that were replicated until the hold began.
+    #[serde(default)]
+    pub undo_since: Option<u64>,
 }
 
 /// A path in a list.
@@ -63,6 +93,12 @@ impl fmt::Display for HoldReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { hold_id, files, directories, since, paths, .. } = self;
         write!(f, "hold.{hold_id}: files {files} directories {directories} since {since}")?;
+        if self.overwritten > 0 {
+            write!(f, "\nhold.{hold_id}.overwritten: {}", self.overwritten)?;
+        }
+        if let Some(index) = self.undo_since {
+            write!(f, "\nhold.{hold_id}.undo_since: {index}")?;
+        }
         paths.iter().try_for_each(|path| write!(f, "\nhold.{hold_id}.path: {}", path.0))
     }
 }
@@ -104,6 +140,8 @@ mod tests {
             files: 300,
             directories: 4,
             paths: vec![ReportedPath(path)],
+            overwritten: 0,
+            undo_since: None,
         };
         assert_eq!(
             list_text(std::slice::from_ref(&hold)),

@@ -278,6 +278,8 @@ pub enum Reply {
     Scrubbing,
     /// To [`Request::Decide`]: the number of files and directories.
     Decided(HoldDecision, u64),
+    /// The same for a hold with overwrites.
+    OverwritesDecided(HoldDecision, u64),
     /// To [`Request::Rules`], the oldest first.
     Rules(Vec<RuleLine>),
 }

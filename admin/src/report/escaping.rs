@@ -39,6 +39,7 @@ fn escape_node(node: &mut NodeStatus) {
     escape([&mut node.version, &mut node.root_digest]);
     escape(node.alarms.iter_mut().chain(&mut node.waits));
     escape(node.late.iter_mut().flat_map(|late| &mut late.detail));
+    escape(node.overwrites.iter_mut().map(|held| &mut held.id));
     for hold in &mut node.holds {
         escape(hold.paths.iter_mut().chain([&mut hold.id]));
     }

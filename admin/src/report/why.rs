@@ -151,6 +151,13 @@ fn pending_line(work: &PendingWork) -> String {
     }
 }
 
+fn held_overwrite(id: &str) -> String {
+    format!(
+        "It was overwritten or replaced, and is held as part of a mass overwrite. Run `pickbox approve {id}` to \
+         replicate the change, or `pickbox reject {id}` to restore the cluster's version."
+    )
+}
+
 /// One sentence or two.
 fn reason(reason: &Reason) -> String {
     match reason {
@@ -183,6 +190,7 @@ fn reason(reason: &Reason) -> String {
             "Its deletion is held as part of a mass deletion. Run `pickbox approve {id}` to \
              delete it on all nodes, or `pickbox reject {id}` to restore it."
         ),
+        Reason::HeldOverwrite(id) => held_overwrite(id),
         Reason::Ignored { file, line, pattern } => {
             format!("It is ignored because of line {line} of {file} ({pattern}).")
         }

@@ -7,7 +7,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 7] = [
         "Look at the history and undo changes",
         &["log", "diff", "export", "cat", "restore", "snapshot", "find-content", "watch"],
     ),
-    ("Decide conflicts and mass deletions", &["conflicts", "resolve", "held", "approve", "reject"]),
+    ("Decide conflicts and held changes", &["conflicts", "resolve", "held", "approve", "reject"]),
     (
         "Read and write files through the cluster",
         &["ls", "stat", "get", "put", "mkdir", "mv", "rm", "txn", "lock"],

@@ -1,4 +1,4 @@
-//! `pickbox held`, `pickbox approve` and `pickbox reject`: mass deletions that wait for a decision.
+//! `pickbox held`, `pickbox approve` and `pickbox reject`: mass deletions and overwrites that wait for a decision.
 //!
 //! The holds of other nodes come from the status report, which daemons of all versions have.
 
@@ -7,7 +7,7 @@ use pickbox_admin::StatusReport;
 use pickbox_admin::holds::{HoldReport, ReportedPath};
 use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::path_text;
-use pickbox_store::node_status::Hold;
+use pickbox_store::node_status::{HeldOverwrites, Hold};
 use serde::Serialize;
 
 use crate::client::ask::{Output, ask, ask_ok, parse};
@@ -15,7 +15,7 @@ use crate::client::{Session, SharedFlags};
 use crate::exit::{CliError, Exit};
 use crate::text::output::{say, show_json, show_text, table};
 
-/// List the mass deletions that any node holds back until you approve or reject them. The exit code is 1 if
+/// List the mass deletions and overwrites that any node holds back until you approve or reject them. The exit code is 1 if
 /// the node that is asked holds any.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "held")]
@@ -26,7 +26,7 @@ pub(crate) struct HeldArguments {
     all: bool,
 }
 
-/// Approve held deletions: the files are deleted on all nodes. You can run this on any node.
+/// Approve held deletions or overwrites: they are replicated to all nodes. You can run this on any node.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "approve")]
 pub(crate) struct ApproveArguments {
@@ -34,12 +34,12 @@ pub(crate) struct ApproveArguments {
     #[argh(positional)]
     id: Option<String>,
 
-    /// approve all deletions that this node holds; those of other nodes need their id
+    /// approve all changes that this node holds; those of other nodes need their id
     #[argh(switch)]
     all: bool,
 }
 
-/// Reject held deletions: the files are restored on the node where they were deleted. You can run this on any
+/// Reject held deletions or overwrites: the cluster's versions are restored on the node that holds them. You can run this on any
 /// node.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "reject")]
@@ -48,7 +48,7 @@ pub(crate) struct RejectArguments {
     #[argh(positional)]
     id: Option<String>,
 
-    /// reject all deletions that this node holds; those of other nodes need their id
+    /// reject all changes that this node holds; those of other nodes need their id
     #[argh(switch)]
     all: bool,
 }
@@ -88,7 +88,14 @@ impl HoldList {
             self.gaps.push(format!("{name} {state}, so it is unknown whether it holds deletions."));
             return;
         };
-        self.holds.extend(status.holds.iter().map(|hold| hold_report(name, hold)));
+        self.holds.extend(status.holds.iter().map(|hold| {
+            let overwrites = status.overwrites.iter().find(|held| held.id == hold.id);
+            HoldReport {
+                overwritten: overwrites.map_or(0, |held| held.files),
+                undo_since: overwrites.and_then(|held| held.undo_since),
+                ..hold_report(name, hold)
+            }
+        }));
         let listed = status.holds.iter().map(|hold| hold.files.saturating_add(hold.directories));
         if listed.fold(0, u64::saturating_add) < status.held {
             self.gaps.push(format!(
@@ -101,8 +108,12 @@ impl HoldList {
         let mut text = if self.holds.is_empty() {
             let nodes = if self.gaps.is_empty() { "any node" } else { "the nodes that answered" };
             format!(
-                "No deletions are held on {nodes}. A new mass deletion takes a few seconds to appear here.\n"
+                "No deletions are held on {nodes}, and no overwrites. A new hold takes a few seconds to appear here.\n"
             )
+        } else if self.holds.iter().any(|hold| hold.overwritten > 0) {
+            let mut text = hold_table(&self.holds);
+            text.extend(self.holds.iter().map(advice));
+            text
         } else {
             format!(
                 "{}The id begins with the node where the files were deleted. The other nodes still have them.\n\
@@ -124,7 +135,32 @@ fn hold_report(node: &str, hold: &Hold) -> HoldReport {
         files: hold.files,
         directories: hold.directories,
         paths: paths.map(ReportedPath).collect(),
+        overwritten: 0,
+        undo_since: None,
     }
+}
+
+/// The command for the overwrites that were replicated before a hold began.
+fn undo_command(hold: &HoldReport) -> Option<String> {
+    let (id, files) = (hold.hold_id.clone(), hold.overwritten);
+    HeldOverwrites { id, files, undo_since: hold.undo_since }.undo_command(&hold.node_id)
+}
+
+/// What happened in one hold, and the commands that decide it.
+fn advice(hold: &HoldReport) -> String {
+    let HoldReport { hold_id: id, node_id: node, files, .. } = hold;
+    let what = if hold.overwritten > 0 {
+        format!(
+            "overwritten or replaced on {node}, and the history has no room for their old versions"
+        )
+    } else {
+        format!("deleted on {node}")
+    };
+    let undo = undo_command(hold).map(|command| format!("\n  {command}")).unwrap_or_default();
+    format!(
+        "\n{id}: {files} files were {what}. The other nodes still have them.\n\
+         To replicate the changes:\n  pickbox approve {id}\nTo restore the files:\n  pickbox reject {id}{undo}\n"
+    )
 }
 
 fn own_holds(session: &Session) -> Result<Vec<HoldReport>, CliError> {
@@ -195,7 +231,7 @@ fn check_holder_is_online(session: &Session, id: &str) -> Result<(), CliError> {
         return Ok(());
     }
     let text = format!(
-        "{name} is offline, and only {name} can release or undo its held deletions. Nothing was changed. \
+        "{name} is offline, and only {name} can release or undo its held changes. Nothing was changed. \
          Try again when it is back"
     );
     Err(CliError::Refused { code: "unreachable".to_owned(), text })
@@ -215,6 +251,13 @@ fn decide(request: &str, choice: &str, shared: &SharedFlags) -> Result<Exit, Cli
         Output::People => {
             let mut lines = vec![text, format!("Folder: {}", session.folder_name())];
             lines.extend(holds.iter().map(summary));
+            let undo = holds.iter().filter(|_| request == "REJECT").find_map(undo_command);
+            lines.extend(undo.map(|command| {
+                format!(
+                    "Some files were replicated before the hold began. To restore them too, run `{command}` \
+                     (--dry-run lists them first)."
+                )
+            }));
             show_text(&format!("{}\n", lines.join("\n")))?;
         }
     }
@@ -237,8 +280,9 @@ fn summary(hold: &HoldReport) -> String {
     let HoldReport { hold_id, node_id, files, directories, paths, .. } = hold;
     let counted =
         |count: u64, one, many| format!("{count} {}", if count == 1 { one } else { many });
+    let verb = if hold.overwritten > 0 { "overwritten or replaced" } else { "deleted" };
     let mut line = format!(
-        "{hold_id}: {} and {} deleted on {node_id}",
+        "{hold_id}: {} and {} {verb} on {node_id}",
         counted(*files, "file", "files"),
         counted(*directories, "directory", "directories")
     );

@@ -80,6 +80,7 @@ impl Store {
                 folder_rule: options.folder_rule,
                 existing_files: options.existing_files,
                 holds: options.hold_rule,
+                brake: options.brake_rule,
                 owners: options.owner_rule,
                 accounts,
                 newest: level::NEWEST,

@@ -7,6 +7,7 @@ use std::time::Duration;
 use argh::{ArgsInfo, FromArgs};
 use log::LevelFilter;
 use pickbox_admin::members::{NodeName, PeerAddress};
+use pickbox_store::brake::BrakeRule;
 use pickbox_store::breaker::HoldRule;
 use pickbox_store::engine::{ExistingFilesPolicy, FolderRule};
 use pickbox_store::owner::{AccountMapping, OwnerRule};
@@ -146,6 +147,11 @@ pub(crate) struct DaemonArguments {
     #[argh(option)]
     hold_deletes: Option<String>,
 
+    /// FILES or off: hold back overwrites until they are approved if more than FILES files are overwritten on
+    /// this node and their old versions would no longer fit the history (default 3)
+    #[argh(option)]
+    hold_overwrites: Option<String>,
+
     /// keep: replicate the owner and group of each file, by name or else by number (requires root, and is the
     /// default for root). numeric: the same by number only, also in ACLs, for files of containers (requires
     /// root; set it on every node). own: files from other nodes belong to the daemon's user (default for other users)
@@ -237,6 +243,8 @@ pub struct DaemonOptions {
     pub existing_files: ExistingFilesPolicy,
     /// When deletions made here are held.
     pub hold_rule: HoldRule,
+    /// When overwrites made here are held.
+    pub brake_rule: BrakeRule,
     /// Whether users and groups are replicated.
     pub owner_rule: OwnerRule,
     /// Whether users and groups are matched by name or by number.
@@ -388,6 +396,7 @@ impl DaemonArguments {
             folder_rule: if self.accept_folder { FolderRule::Accept } else { FolderRule::Marked },
             existing_files: parse_existing_files(self.bootstrap, self.merge, self.discard_local)?,
             hold_rule: parse_holds(self.hold_deletes.as_deref())?,
+            brake_rule: parse_brake(self.hold_overwrites.as_deref())?,
             owner_rule: parse_owners(owners, geteuid())?,
             account_mapping: account_mapping(owners),
             watch: watch_options(self.scan_interval, &self.hot)?,
@@ -674,6 +683,20 @@ fn parse_holds(text: Option<&str>) -> Result<HoldRule, CliError> {
     }
 }
 
+/// When overwrites are held.
+fn parse_brake(text: Option<&str>) -> Result<BrakeRule, CliError> {
+    match text {
+        None => Ok(BrakeRule::default()),
+        Some("off") => Ok(BrakeRule::Off),
+        Some(text) => text.parse().map(BrakeRule::Above).map_err(|_| {
+            usage(format!(
+                "--hold-overwrites '{}' is not valid. Use a number of files, such as 3, or off.",
+                text.escape_debug()
+            ))
+        }),
+    }
+}
+
 /// The path of a flag as an absolute one, without `.` and `..` where that is safe.
 fn absolute(flag: &str, path: &Path) -> Result<PathBuf, CliError> {
     let shown = path.display();
@@ -851,6 +874,7 @@ mod tests {
             ("--node-id a --port 1 --scan-interval soon", "such as 90s"),
             ("--node-id a --port 1 --scrub-interval 99999d", "too long"),
             ("--node-id a --port 1 --hold-deletes 5", "Use FILES,PERCENT"),
+            ("--node-id a --port 1 --hold-overwrites 5,5", "Use a number of files"),
             ("--node-id a --port 1 --hold-deletes 5,100", "under 100"),
             ("--node-id a --port 1 --hold-deletes -1,5", "Use FILES,PERCENT"),
         ] {

@@ -80,7 +80,8 @@ impl InvariantCheck {
         self.needs_tick = false;
         for (item, why) in engine.pending_items(CHECKED_MAX) {
             let line = (item, engine.pending_line(item, &why)?);
-            let has_own_place = matches!(why.code, Reason::Held(_) | Reason::Refused(_));
+            let has_own_place =
+                matches!(why.code, Reason::Held(_) | Reason::HeldOverwrite(_) | Reason::Refused(_));
             let broken = if !has_own_place && !status.contains(&line.1) {
                 Some("status does not list it")
             } else if !confirmed.contains(&line) && !engine.why_confirms(item, &why)? {

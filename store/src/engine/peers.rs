@@ -50,6 +50,7 @@ impl Engine {
                     told:
                         PeerResponse::NodeStatus(_)
                         | PeerResponse::Decided { .. }
+                        | PeerResponse::OverwritesDecided { .. }
                         | PeerResponse::NoHold { .. },
                     ..
                 },

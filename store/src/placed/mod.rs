@@ -208,7 +208,7 @@ pub struct Placed {
     pub seen: Option<Seen>,
     /// The last state that disk and log had in common.
     pub base: Option<Base>,
-    /// For a vanished file: the decision of the breaker for mass deletions, if it must survive a restart.
+    /// For a vanished or overwritten file: the decision about a mass of such changes, if it must survive a restart.
     pub hold: Option<Hold>,
 }
 
@@ -219,6 +219,11 @@ pub enum Hold {
     Held(HoldNote),
     /// A user approved the deletion: it is proposed, however many others vanish with it.
     Approved,
+    /// The file was overwritten or replaced, and the histories have no room for one more old version: a user decides.
+    /// From level 8 on.
+    Overwrite(HoldNote),
+    /// A user approved that.
+    OverwriteApproved,
 }
 
 /// The hold to which a vanished file belongs.
@@ -231,10 +236,11 @@ pub struct HoldNote {
 }
 
 impl Placed {
-    /// Drops the hold unless the file vanished and the log knows it: only such a file can be held.
+    /// Drops the hold unless the log knows the file, and it vanished or was overwritten.
     #[must_use]
     pub fn without_idle_hold(mut self) -> Self {
-        if self.seen.is_some() || self.base.is_none() {
+        let is_overwrite = matches!(self.hold, Some(Hold::Overwrite(_) | Hold::OverwriteApproved));
+        if self.seen.is_some() && !is_overwrite || self.base.is_none() {
             self.hold = None;
         }
         self

@@ -29,6 +29,7 @@
 //! ask of the store. [`breaker`] and [`data_loss`] decide when mass deletions are held.
 
 pub mod access_list;
+pub mod brake;
 pub mod breaker;
 pub mod bytes;
 pub mod content_id;

@@ -65,6 +65,9 @@ pub struct NodeStatus {
     /// Whether its held deletions can be approved and rejected from other nodes. Not so up to 0.2.0.
     #[serde(default)]
     pub accepts_decisions: bool,
+    /// The overwrites among [`Self::holds`]. Not reported up to 0.2.0.
+    #[serde(default)]
+    pub overwrites: Vec<HeldOverwrites>,
 }
 
 /// The levels that a node uses and supports.
@@ -98,6 +101,25 @@ pub struct Hold {
     pub directories: u64,
     /// Some of the files.
     pub paths: Vec<String>,
+}
+
+/// The overwrites in a hold.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldOverwrites {
+    /// The id of the hold.
+    pub id: String,
+    /// The number of its files that were overwritten or replaced.
+    pub files: u64,
+    /// The last entry before the overwrites that were replicated until the hold began; `None` if none were.
+    pub undo_since: Option<u64>,
+}
+
+impl HeldOverwrites {
+    /// The command that takes back what a node replicated before the hold. Names of nodes need no quotes.
+    #[must_use]
+    pub fn undo_command(&self, node: &str) -> Option<String> {
+        self.undo_since.map(|index| format!("pickbox undo --node {node} --since @{index}"))
+    }
 }
 
 /// Space on the file system of the state directory, which also has the folder.
@@ -209,6 +231,12 @@ impl NodeStatus {
             rules: store.rules,
             wall_ms: store.wall_ms,
             accepts_decisions: true,
+            overwrites: store
+                .holds
+                .iter()
+                .take(HOLDS_MAX)
+                .filter_map(|it| it.overwrites.clone())
+                .collect(),
             ..Self::default()
         }
     }
@@ -219,6 +247,8 @@ impl NodeStatus {
         let detail = self.late.as_mut().and_then(|late| late.detail.as_mut());
         let detail = detail.into_iter().chain(&mut self.waits);
         self.holds.truncate(HOLDS_MAX);
+        self.overwrites.truncate(HOLDS_MAX);
+        self.overwrites.iter_mut().for_each(|held| cut_to(&mut held.id, TEXT_BYTES_MAX));
         for Hold { id, paths, .. } in &mut self.holds {
             paths.truncate(HELD_NAMED_MAX);
             paths.iter_mut().chain([id]).for_each(|text| cut_to(text, TEXT_BYTES_MAX));

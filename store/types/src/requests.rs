@@ -229,6 +229,11 @@ pub enum Answer {
         /// Files and directories.
         count: usize,
     },
+    /// The same for a hold with overwrites.
+    OverwritesDecided {
+        /// Files and directories.
+        count: usize,
+    },
     /// This node does not hold these deletions; the text says why, and which node may.
     NoHold(String),
     /// To [`Query::File`].
@@ -269,8 +274,10 @@ pub struct Partial {
     pub index: Index,
     /// Files that a program has open for writing.
     pub open: PathSample,
-    /// Deletions that are held for a user to decide.
+    /// Deletions and overwrites that are held for a user to decide.
     pub held: PathSample,
+    /// Whether overwrites are among them.
+    pub has_overwrites: bool,
     /// Files that cannot be read, or that the log does not accept.
     pub unreadable: PathSample,
 }

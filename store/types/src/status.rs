@@ -4,11 +4,11 @@ use pickbox_raft::core::ids::Index;
 
 use crate::counters::Counters;
 use crate::name::RelPath;
-use crate::node_status::{DiskSpace, OverdueWork, ReplicationLatency, Rules};
+use crate::node_status::{DiskSpace, HeldOverwrites, OverdueWork, ReplicationLatency, Rules};
 use crate::scrub::ScrubReport;
 use crate::transfers::{TransferCounts, TransferLine};
 
-/// Deletions that are held together.
+/// Deletions and overwrites that are held together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HoldLine {
     /// Its id in the whole cluster: `NODE-NUMBER`.
@@ -17,12 +17,14 @@ pub struct HoldLine {
     pub node: String,
     /// When the hold began, in milliseconds since 1970.
     pub since_ms: u64,
-    /// Number of deleted files and symlinks.
+    /// Number of deleted or overwritten files and symlinks.
     pub files: u64,
     /// Number of deleted directories.
     pub directories: u64,
-    /// Some of the deleted files.
+    /// Some of the files.
     pub paths: Vec<RelPath>,
+    /// The overwrites among them.
+    pub overwrites: Option<HeldOverwrites>,
 }
 
 /// The store's part of STATUS.

@@ -252,6 +252,8 @@ pub enum Reason {
     Copies(Vec<String>),
     /// It is the journal or shared-memory file of an SQLite database. Not given before level 8.
     SideFile,
+    /// Its overwrite is held for a person to decide; the text names the hold. Not given before level 8.
+    HeldOverwrite(String),
 }
 
 impl NodeFacts {
@@ -271,6 +273,7 @@ impl NodeFacts {
                 Reason::Standstill(text)
                 | Reason::Offered(text)
                 | Reason::Held(text)
+                | Reason::HeldOverwrite(text)
                 | Reason::Special(text)
                 | Reason::Mounted(text)
                 | Reason::Unreadable(text, _)

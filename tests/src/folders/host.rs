@@ -252,6 +252,7 @@ impl Host {
             cluster: ClusterId([7; 16]),
             folder_rule: FolderRule::Marked,
             holds: HoldRule::default(),
+            brake: pickbox_store::brake::BrakeRule::default(),
             existing_files: ExistingFilesPolicy::Merge,
             owners: OwnerRule::Own,
             accounts: Accounts::fake(&crate::attributes::USERS),

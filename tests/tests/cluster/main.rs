@@ -44,6 +44,7 @@ mod members;
 mod monitoring;
 mod notify;
 mod overflow;
+mod overwrites;
 mod owners;
 mod pause;
 mod peers;

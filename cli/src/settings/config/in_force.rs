@@ -72,6 +72,7 @@ pub(super) fn settings(options: &DaemonOptions) -> Vec<(&'static str, Option<Val
         ("token-file", options.token_file.as_deref().and_then(path)),
         ("trace", options.trace.as_deref().and_then(path)),
         ("hold-deletes", Some(text(&hold_deletes(options.hold_rule)))),
+        ("hold-overwrites", Some(text(&options.brake_rule))),
         ("owners", Some(text(&owners(options)))),
         ("scan-interval", seconds(watch.scan_every)),
         ("hot", Some(Value::Array(watch.hot.text().iter().map(text).collect()))),

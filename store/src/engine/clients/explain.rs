@@ -37,6 +37,10 @@ impl Circumstances for Engine {
         self.hold_name(number)
     }
 
+    fn is_overwrite(&self, id: LocalId) -> bool {
+        self.is_held_overwrite(id)
+    }
+
     fn obstacle(&self, id: LocalId) -> Option<Obstacle> {
         if let Some(unknown) = self.disk.unnamed.awaited_by(id) {
             return Some(Obstacle::Account(unknown.clone()));

@@ -162,7 +162,8 @@ impl Engine {
         if open.count + held.count + unreadable.count == 0 {
             return Ok(Answer::Flushed(index));
         }
-        Ok(Answer::Partial(Box::new(Partial { index, open, held, unreadable })))
+        let has_overwrites = self.deletions.held.holds_overwrites(&self.pending);
+        Ok(Answer::Partial(Box::new(Partial { index, open, held, has_overwrites, unreadable })))
     }
 
     /// Ends the flushes that have waited too long, with the reason.

@@ -164,6 +164,7 @@ impl PlacementWaits {
             | PeerResponse::Lacks { .. }
             | PeerResponse::Ordered { .. }
             | PeerResponse::Decided { .. }
+            | PeerResponse::OverwritesDecided { .. }
             | PeerResponse::NoHold { .. }
             | PeerResponse::FolderMode { .. }
             | PeerResponse::Unknown => {

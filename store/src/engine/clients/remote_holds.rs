@@ -57,7 +57,7 @@ impl Engine {
         let name = self.member_name(holder);
         match self.cluster.peer_statuses.current(holder) {
             None => Err(Answer::Unreachable(format!(
-                "{name} is offline or does not answer, and only {name} can release or undo its held deletions. \
+                "{name} is offline or does not answer, and only {name} can release or undo its held changes. \
                  Nothing was changed. Try again when it is back"
             ))),
             Some(status) if !status.accepts_decisions => Err(Answer::Blocked(format!(
@@ -80,6 +80,10 @@ impl Engine {
             Answer::Decided { count } => {
                 log::warn!("event=hold_decided_remotely hold={hold} by={}", self.member_name(from));
                 PeerResponse::Decided { count: u64::try_from(count).unwrap_or(u64::MAX) }
+            }
+            Answer::OverwritesDecided { count } => {
+                log::warn!("event=hold_decided_remotely hold={hold} by={}", self.member_name(from));
+                PeerResponse::OverwritesDecided { count: u64::try_from(count).unwrap_or(u64::MAX) }
             }
             Answer::NoHold(why) => PeerResponse::NoHold { why },
             _ => PeerResponse::Unknown,

@@ -180,7 +180,11 @@ impl Engine {
         let alarms = self.pending_items(CHECKED_MAX).filter(|(_, why)| is_alarm(why));
         // Holds have their own lines, and paths that are left out follow.
         let others = self.pending_items(limit).filter(|(_, why)| {
-            !is_alarm(why) && !matches!(why.code, Reason::Held(_) | Reason::Refused(_))
+            !is_alarm(why)
+                && !matches!(
+                    why.code,
+                    Reason::Held(_) | Reason::HeldOverwrite(_) | Reason::Refused(_)
+                )
         });
         let mut items: Vec<_> = alarms.take(limit).chain(others).collect();
         // A long queue of arriving files must not hide what waits in the other direction.

@@ -83,6 +83,7 @@ pub fn examples() -> Vec<Vec<u8>> {
         PeerResponse::Ordered { at_ms: 5 },
         PeerResponse::FolderMode { mode: 0o750 },
         PeerResponse::Decided { count: 300 },
+        PeerResponse::OverwritesDecided { count: 300 },
         PeerResponse::NoHold { why: "node2 has no hold node2-1".to_owned() },
     ];
     let asks = asks.map(|question| PeerMessage::Ask { version, number, question });

@@ -99,6 +99,11 @@ impl Engine {
                 let count = usize::try_from(count).unwrap_or(usize::MAX);
                 self.clients.barriers.decisions.answer(from, number, Answer::Decided { count });
             }
+            PeerResponse::OverwritesDecided { count } => {
+                let count = usize::try_from(count).unwrap_or(usize::MAX);
+                let answer = Answer::OverwritesDecided { count };
+                self.clients.barriers.decisions.answer(from, number, answer);
+            }
             PeerResponse::NoHold { why } => {
                 self.clients.barriers.decisions.answer(from, number, Answer::NoHold(why));
             }

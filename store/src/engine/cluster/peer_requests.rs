@@ -103,6 +103,11 @@ pub enum PeerResponse {
         /// The message for the person.
         why: String,
     },
+    /// As [`Self::Decided`], for a hold with overwrites. From level 8 on.
+    OverwritesDecided {
+        /// Its files and directories.
+        count: u64,
+    },
 }
 
 impl PeerResponse {
@@ -117,6 +122,7 @@ impl PeerResponse {
             | Self::Lacks { .. }
             | Self::Ordered { .. }
             | Self::Decided { .. }
+            | Self::OverwritesDecided { .. }
             | Self::FolderMode { .. } => {}
         }
         self

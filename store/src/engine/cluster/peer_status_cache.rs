@@ -54,7 +54,7 @@ impl PeerStatusCache {
     }
 
     /// Whether a node has to be asked now. If so, this counts as asked.
-    pub(super) fn ask(&mut self, peer: NodeId, now_ms: u64) -> bool {
+    pub(in crate::engine) fn ask(&mut self, peer: NodeId, now_ms: u64) -> bool {
         let is_due = self.is_due(peer, now_ms);
         if is_due {
             self.known.entry(peer).or_default().asked_ms = Some(now_ms);
@@ -95,6 +95,11 @@ impl PeerStatusCache {
     pub(in crate::engine) fn current(&self, id: NodeId) -> Option<&NodeStatus> {
         let known = self.known.get(&id).filter(|it| it.asked_ms.is_none() && !it.is_unreachable)?;
         known.heard.as_ref().map(|(_, status)| &**status)
+    }
+
+    /// The last status of a node, however old.
+    pub(in crate::engine) fn last_heard(&self, id: NodeId) -> Option<&NodeStatus> {
+        self.known.get(&id)?.heard.as_ref().map(|(_, status)| &**status)
     }
 
     /// Another node reports its status.

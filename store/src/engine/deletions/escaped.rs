@@ -68,7 +68,7 @@ impl Engine {
         choice: &HoldChoice,
     ) -> Result<Answer, Fatal> {
         let answer = match self.chosen_rows(choice) {
-            Ok(rows) => Answer::Decided { count: rows.len() },
+            Ok(rows) => self.decided_answer(&rows),
             Err(why) => return Ok(Answer::NoHold(why)),
         };
         let (query, freshness) = (Query::Reject(choice.clone()), Freshness::default());

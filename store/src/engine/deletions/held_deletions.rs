@@ -58,6 +58,8 @@ pub(super) struct HoldFacts {
     pub(super) since_ms: u64,
     /// Lone deletions that these followed.
     pub(super) escaped: Vec<RelPath>,
+    /// Whether overwrites are among them.
+    has_overwrites: bool,
 }
 
 impl HeldDeletions {
@@ -110,6 +112,18 @@ impl HeldDeletions {
         self.holds.entry(note.number).or_default().since_ms = note.since_ms;
     }
 
+    /// The same for a hold of overwrites. Returns whether it had none so far.
+    pub(super) fn note_overwrites(&mut self, note: HoldNote) -> bool {
+        let facts = self.holds.entry(note.number).or_default();
+        facts.since_ms = note.since_ms;
+        !std::mem::replace(&mut facts.has_overwrites, true)
+    }
+
+    /// Whether overwrites wait for a decision.
+    pub(in crate::engine) fn holds_overwrites(&self, pending: &Pending) -> bool {
+        pending.holds().any(|number| self.holds.get(&number).is_some_and(|it| it.has_overwrites))
+    }
+
     /// The rows of holds that are younger than the window, by the wall clock. The newest of these holds takes more
     /// deletions.
     pub(in crate::engine) fn recall(
@@ -133,9 +147,13 @@ impl HeldDeletions {
     /// The hold for new deletions: the newest one if it is recent, or a new one.
     pub(super) fn hold_for(&mut self, pending: &Pending, now_ms: u64, wall_ms: u64) -> HoldNote {
         self.drop_decided(pending);
+        // Overwrites may be slow, and one decision must cover them all.
+        let of_overwrites = self.holds.iter().rfind(|(_, held)| held.has_overwrites);
         let open = self
             .newest
-            .filter(|(note, until)| *until >= now_ms && self.holds.contains_key(&note.number));
+            .filter(|(note, until)| *until >= now_ms && self.holds.contains_key(&note.number))
+            .or(of_overwrites
+                .map(|(number, it)| (HoldNote { number: *number, since_ms: it.since_ms }, 0)));
         // The number of a decided hold is not used again, so that a late answer cannot decide about another hold.
         let last = self.holds.last_key_value().map_or(0, |(number, _)| *number).max(self.last);
         let number = last.saturating_add(1);
@@ -191,6 +209,18 @@ pub(in crate::engine) struct DeletionReview {
 /// read STATUS than the folder.
 pub(in crate::engine) fn alarm(line: &HoldLine) -> String {
     let HoldLine { id, node, files, directories, .. } = line;
+    if let Some(overwrites) = &line.overwrites {
+        let undo = overwrites.undo_command(node).map(|command| {
+            format!(", then `{command}` for those that were replicated before the hold")
+        });
+        return format!(
+            "overwrites are held: {files} files were overwritten or replaced on {node}, and the history \
+             has no room for their old versions. The other nodes still have them (`pickbox held` lists \
+             them). Run `pickbox approve {id}` to replicate the changes, or `pickbox reject {id}` to \
+             restore the files{}",
+            undo.unwrap_or_default()
+        );
+    }
     format!(
         "deletions are held: {files} files and {directories} directories were deleted on \
          {node} within ten minutes, and the other nodes still have them (`pickbox held` \

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::breaker::Verdict;
 use crate::engine::deletions::held_deletions::chosen;
 use crate::engine::disk::state_dir::files_called;
 use crate::engine::fatal::Fatal;
@@ -11,7 +12,8 @@ use crate::engine::ports::{Answer, HoldChoice, HoldLine, PathSample};
 use crate::engine::state::Engine;
 use crate::folder::{FolderError, Kind, NewFile, Properties, Stat};
 use crate::name::Name;
-use crate::placed::{Hold, LocalId, Placed};
+use crate::node_status::HeldOverwrites;
+use crate::placed::{Hold, HoldNote, LocalId, Placed};
 use crate::record::Body;
 use crate::time::Time;
 use crate::xattr::Xattrs;
@@ -27,8 +29,8 @@ impl Engine {
     /// The comparison says that a file was deleted here: adds its row to the deletions, or to the outbox.
     pub(in crate::engine) fn vanished_for_good(&mut self, id: LocalId, row: &Placed) {
         match row.hold {
-            Some(Hold::Approved) => self.pending.approve_deletion(id),
-            Some(Hold::Held(note)) => {
+            Some(Hold::Approved | Hold::OverwriteApproved) => self.pending.approve_deletion(id),
+            Some(Hold::Held(note) | Hold::Overwrite(note)) => {
                 self.deletions.held.note_hold(note);
                 self.pending.hold(id, note.number);
             }
@@ -90,10 +92,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Holds deletions, and those that passed before but are not proposed yet.
-    pub(in crate::engine) fn hold(&mut self, mut rows: BTreeSet<LocalId>) -> Result<(), Fatal> {
-        // If a proposal in flight fails, its deletions are weighed again.
-        rows.extend(self.pending.recall_passed());
+    /// The hold that takes further changes.
+    pub(super) fn open_hold(&mut self) -> Result<HoldNote, Fatal> {
         let former = self.deletions.held.last;
         let note = self.deletions.held.hold_for(
             &self.pending,
@@ -104,10 +104,36 @@ impl Engine {
             self.remember_number(note.number)?;
         }
         self.deletions.held.note_hold(note);
+        Ok(note)
+    }
+
+    /// Those of these deletions that are overwrites in effect, if they are most of them.
+    fn replaced_among(&self, rows: &BTreeSet<LocalId>) -> Result<BTreeSet<LocalId>, Fatal> {
+        let mut replaced = BTreeSet::new();
+        for id in rows.iter().filter(|_| self.has_brake()) {
+            if let Some(row) = self.row(*id)?
+                && let Some(base) = &row.base
+                && self.is_replaced(base.id, &row)?
+            {
+                replaced.insert(*id);
+            }
+        }
+        Ok(if replaced.len() * 2 > rows.len() { replaced } else { BTreeSet::new() })
+    }
+
+    /// Holds deletions, and those that passed before but are not proposed yet.
+    pub(in crate::engine) fn hold(&mut self, mut rows: BTreeSet<LocalId>) -> Result<(), Fatal> {
+        // If a proposal in flight fails, its deletions are weighed again.
+        rows.extend(self.pending.recall_passed());
+        let (note, replaced) = (self.open_hold()?, self.replaced_among(&rows)?);
+        if !replaced.is_empty() {
+            self.deletions.held.note_overwrites(note);
+        }
         for id in rows {
             self.pending.hold(id, note.number);
             let Some(mut row) = self.row(id)? else { continue };
-            row.hold = Some(Hold::Held(note));
+            row.hold =
+                Some(if replaced.contains(&id) { Hold::Overwrite(note) } else { Hold::Held(note) });
             self.set_row(id, Some(&row))?;
         }
         if let Some(held) = self.deletions.held.holds.get_mut(&note.number) {
@@ -131,8 +157,10 @@ impl Engine {
             let Some(held) = self.deletions.held.holds.get(&number) else { continue };
             let since_ms = held.since_ms;
             let (mut files, mut directories, mut paths) = (0, 0, Vec::new());
+            let mut overwritten = 0;
             for id in self.pending.held_in(number) {
                 let Some(row) = self.row(id)? else { continue };
+                overwritten += u64::from(is_overwritten(&row));
                 if row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory) {
                     directories += 1;
                     continue;
@@ -144,7 +172,12 @@ impl Engine {
             }
             let id = self.hold_name(number);
             let node = self.name.clone();
-            lines.push(HoldLine { id, node, since_ms, files, directories, paths });
+            let overwrites = (overwritten > 0).then(|| HeldOverwrites {
+                id: id.clone(),
+                files: overwritten,
+                undo_since: self.deletions.overwrites.count.brake.worst().map(|(at, _)| at.get()),
+            });
+            lines.push(HoldLine { id, node, since_ms, files, directories, paths, overwrites });
         }
         Ok(lines)
     }
@@ -172,37 +205,61 @@ impl Engine {
         Ok(holds.into_iter().flat_map(|number| self.pending.held_in(number)).collect())
     }
 
-    /// Proposes held deletions, as a person decided.
+    /// Whether a held row is an overwrite.
+    pub(in crate::engine) fn is_held_overwrite(&self, id: LocalId) -> bool {
+        // If the index fails, the next step of the engine fails too.
+        self.row(id).is_ok_and(|row| row.as_ref().is_some_and(is_overwritten))
+    }
+
+    /// The answer to a decision about these rows.
+    pub(super) fn decided_answer(&self, rows: &BTreeSet<LocalId>) -> Answer {
+        let count = rows.len();
+        if rows.iter().any(|id| self.is_held_overwrite(*id)) {
+            Answer::OverwritesDecided { count }
+        } else {
+            Answer::Decided { count }
+        }
+    }
+
+    /// Proposes held changes, as a person decided.
     pub(in crate::engine) fn approve(&mut self, choice: &HoldChoice) -> Result<Answer, Fatal> {
         let rows = match self.chosen_rows(choice) {
             Ok(rows) => rows,
             Err(why) => return Ok(Answer::NoHold(why)),
         };
-        let count = rows.len();
+        let (count, answer) = (rows.len(), self.decided_answer(&rows));
         for id in rows {
             self.pending.forget_deletion(id);
             let Some(mut row) = self.row(id)? else { continue };
-            row.hold = Some(Hold::Approved);
+            row.hold =
+                Some(if is_overwritten(&row) { Hold::OverwriteApproved } else { Hold::Approved });
             self.set_row(id, Some(&row))?;
             self.settle(id)?;
         }
         self.deletions.held.breaker.forget();
-        log::warn!("event=deletions_approved count={count}");
-        Ok(Answer::Decided { count })
+        if matches!(answer, Answer::OverwritesDecided { .. }) {
+            self.overwrites_decided(Verdict::Pass);
+            log::warn!("event=overwrites_approved count={count}");
+        } else {
+            log::warn!("event=deletions_approved count={count}");
+        }
+        Ok(answer)
     }
 
-    /// Places the files of held deletions again, as a person decided.
+    /// Places the cluster's versions of held files again, as a person decided.
     pub(in crate::engine) fn reject(&mut self, choice: &HoldChoice) -> Result<Answer, Fatal> {
         let rows = match self.chosen_rows(choice) {
             Ok(rows) => rows,
             Err(why) => return Ok(Answer::NoHold(why)),
         };
-        let count = rows.len();
+        let (count, answer) = (rows.len(), self.decided_answer(&rows));
         let mut deepest_first = Vec::with_capacity(count);
         for id in rows {
             self.pending.forget_deletion(id);
-            if let Some(row) = self.row(id)? {
-                deepest_first.push((std::cmp::Reverse(self.depth(&row)?), id));
+            match self.row(id)? {
+                Some(row) if row.seen.is_some() => self.reject_overwrite(id, row)?,
+                Some(row) => deepest_first.push((std::cmp::Reverse(self.depth(&row)?), id)),
+                None => {}
             }
         }
         deepest_first.sort_unstable();
@@ -211,9 +268,18 @@ impl Engine {
             self.set_row(id, None)?;
         }
         self.deletions.held.breaker.forget();
-        log::warn!("event=deletions_rejected count={count}");
-        Ok(Answer::Decided { count })
+        if matches!(answer, Answer::OverwritesDecided { .. }) {
+            self.overwrites_decided(Verdict::Hold);
+            log::warn!("event=overwrites_rejected count={count}");
+        } else {
+            log::warn!("event=deletions_rejected count={count}");
+        }
+        Ok(answer)
     }
+}
+
+fn is_overwritten(row: &Placed) -> bool {
+    matches!(row.hold, Some(Hold::Overwrite(_)))
 }
 
 /// Whether a row and an inode are both files, directories or symlinks.

@@ -6,30 +6,37 @@ mod git;
 mod git_paths;
 pub(super) mod held_deletions;
 mod holds;
+pub(super) mod overwrite_count;
+mod overwrites;
 mod repositories;
+mod successors;
 mod vanish;
 mod weigh;
 
 use self::bystander_choice::Bystanders;
 use self::held_deletions::HeldDeletions;
+use self::overwrite_count::Overwrites;
 use self::repositories::Repositories;
+use crate::brake::BrakeRule;
 use crate::breaker::HoldRule;
 
 /// A file that lost its place to another one may be found elsewhere for this time. Then it counts as deleted.
 pub(super) const MISSING_MS: u64 = 500;
 
-/// What the mass-deletion check knows.
+/// What the checks for mass deletion and mass overwriting know.
 #[derive(Debug)]
 pub(super) struct Deletions {
     pub(super) held: HeldDeletions,
+    overwrites: Overwrites,
     repositories: Repositories,
     bystanders: Bystanders,
 }
 
 impl Deletions {
-    pub(super) fn new(rule: HoldRule) -> Self {
+    pub(super) fn new(rule: HoldRule, brake: BrakeRule) -> Self {
         Self {
             held: HeldDeletions::by(rule),
+            overwrites: Overwrites::by(brake),
             repositories: Repositories::default(),
             bystanders: Bystanders::default(),
         }

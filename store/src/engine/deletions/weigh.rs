@@ -151,7 +151,7 @@ impl Engine {
 
     /// Whether a file of the log still has its content, as far as this node knows: it is unchanged here, or not placed
     /// yet.
-    fn still_has_content(&self, id: FileId, content: ContentId) -> Result<bool, Fatal> {
+    pub(super) fn still_has_content(&self, id: FileId, content: ContentId) -> Result<bool, Fatal> {
         let Some(local) = self.row_of(id)? else { return Ok(true) };
         let Some(row) = self.row(local)? else { return Ok(true) };
         Ok(row.seen.is_some() && row.content() == Some(content))

@@ -25,6 +25,12 @@ impl Engine {
         self.lifecycle.checkpoint.running.is_none() && self.is_live() && changed
     }
 
+    /// Asks for a checkpoint after this time. A later call replaces the request.
+    pub(in crate::engine) fn checkpoint_within(&mut self, ms: u64) {
+        self.lifecycle.checkpoint.wanted_ms = Some(self.clock.now_ms + ms);
+        self.lifecycle.bytes_since_checkpoint = self.lifecycle.bytes_since_checkpoint.max(1);
+    }
+
     pub(in crate::engine) fn checkpoint_tick(&mut self) -> Result<(), Fatal> {
         if !self.wants_checkpoint() || self.drains_spool() {
             return Ok(());
@@ -35,7 +41,7 @@ impl Engine {
             && self.is_cut_settled()?;
         let (bytes, now_ms) = (self.lifecycle.bytes_since_checkpoint, self.clock.now_ms);
         if settled || self.lifecycle.checkpoint.is_due(bytes, now_ms) {
-            self.lifecycle.checkpoint.rounds = 0;
+            (self.lifecycle.checkpoint.rounds, self.lifecycle.checkpoint.wanted_ms) = (0, None);
             self.start_sync()?;
         }
         Ok(())
@@ -185,6 +191,7 @@ impl Engine {
             return Ok(false);
         }
         self.save_changes()?;
+        self.save_overwrites()?;
         self.index.checkpoint()?;
         self.rows.remove_older_journals(&state)?;
         Ok(true)

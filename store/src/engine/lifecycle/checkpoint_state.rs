@@ -78,6 +78,8 @@ pub(in crate::engine) struct CheckpointState {
     pub(super) settles_cut: bool,
     /// Whether all existing files were adopted when this checkpoint began.
     pub(super) ends_adoption: bool,
+    /// When a part of the engine wants the next one, if that is sooner than usual.
+    pub(super) wanted_ms: Option<u64>,
     /// When the last checkpoint ended.
     pub(super) last_ms: u64,
     /// The disk has all files up to this position.
@@ -95,6 +97,7 @@ impl CheckpointState {
     pub(super) fn is_due(&self, bytes: u64, now_ms: u64) -> bool {
         let is_old = now_ms.saturating_sub(self.last_ms) >= CHECKPOINT_AGE_MS;
         let is_large = bytes >= CHECKPOINT_LOG_BYTES;
-        bytes > 0 && (is_old || is_large && !self.failed)
+        let is_wanted = self.wanted_ms.is_some_and(|wanted_ms| now_ms >= wanted_ms);
+        bytes > 0 && (is_old || (is_large || is_wanted) && !self.failed)
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use pickbox_raft::core::ids::{ClusterId, Incarnation, NodeId};
 
 use crate::agreed::level::Level;
+use crate::brake::BrakeRule;
 use crate::breaker::HoldRule;
 use crate::contents::history::HistoryStore;
 use crate::engine::disk::folder_identity::FolderRule;
@@ -36,6 +37,8 @@ pub struct EngineOptions {
     pub existing_files: ExistingFilesPolicy,
     /// When deletions are held until an operator decides.
     pub holds: HoldRule,
+    /// When overwrites are held.
+    pub brake: BrakeRule,
     /// Whether owners are replicated.
     pub owners: OwnerRule,
     /// The users and groups of this host.

@@ -86,7 +86,7 @@ impl Engine {
             pending: Pending::default(),
             disk: DiskState::new(directories, identity, accounts, &index)?,
             outbound: Outbound::default(),
-            deletions: Deletions::new(options.holds),
+            deletions: Deletions::new(options.holds, options.brake),
             lost_lists: LostLists::default(),
             sightings: Sightings::default(),
             cluster: ClusterState::new(options.newest, index.position().index),
@@ -135,6 +135,7 @@ impl Engine {
         self.load_folder_mode()?;
         self.load_pause()?;
         self.load_hold_number()?;
+        self.load_overwrites()?;
         self.load_directory_times()?;
         self.load_rules()?;
         self.load_carried()?;

@@ -97,6 +97,8 @@ pub(in crate::engine) trait Circumstances {
     fn now_ms(&self) -> u64;
     fn halts(&self) -> Gates;
     fn name_of_hold(&self, number: u32) -> String;
+    /// Whether a held row is an overwrite.
+    fn is_overwrite(&self, id: LocalId) -> bool;
     fn obstacle(&self, id: LocalId) -> Option<Obstacle>;
     fn outgoing(&self, id: LocalId) -> TransferState;
     fn incoming_content(&self, content: ContentId) -> TransferState;
@@ -119,6 +121,9 @@ impl Explanation {
             .within(until_ms.saturating_sub(now_ms)),
             Wait::Weighing => Self::new(Reason::Weighed, "deleted; awaits the mass-deletion check")
                 .needs(Activity::Weigh, gates),
+            Wait::Held(number) if facts.is_overwrite(id) => {
+                Self::of_overwrite(facts.name_of_hold(number))
+            }
             Wait::Held(number) => {
                 let hold = facts.name_of_hold(number);
                 let action = format!(
@@ -159,6 +164,16 @@ impl Explanation {
             }
             Wait::Quarantined(why) => Self::of_quarantined(why, now_ms, gates),
         }
+    }
+
+    fn of_overwrite(hold: String) -> Self {
+        let action = format!(
+            "run `pickbox approve {hold}` to replicate it, or `pickbox reject {hold}` to restore the \
+             cluster's version"
+        );
+        Self::new(Reason::HeldOverwrite(hold), "its overwrite is held as part of a mass overwrite")
+            .action(action)
+            .reported()
     }
 
     fn of_look(obstacle: Option<Obstacle>, at_ms: u64, now_ms: u64) -> Self {
@@ -213,7 +228,7 @@ impl Explanation {
                 queued("deleted; waiting until the change to a symlink that points to it is sent")
             }
             Blocker::Deletions => queued("is waiting until earlier deletions inside it are sent"),
-            Blocker::HeldDeletion => queued("depends on a deletion that is held")
+            Blocker::HeldDeletion => queued("depends on a deletion or overwrite that is held")
                 .action("run `pickbox held`, then approve or reject the hold")
                 .reported(),
             Blocker::Rules => {

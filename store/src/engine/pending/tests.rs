@@ -229,6 +229,10 @@ impl Circumstances for Halted {
         format!("node1-{number}")
     }
 
+    fn is_overwrite(&self, _: LocalId) -> bool {
+        false
+    }
+
     fn obstacle(&self, _: LocalId) -> Option<Obstacle> {
         None
     }

@@ -86,7 +86,15 @@ impl Engine {
     }
 
     /// Does what a comparison decided about a row, or queues it.
-    fn carry_out(&mut self, id: LocalId, row: Placed, decision: &Decision) -> Result<(), Fatal> {
+    fn carry_out(
+        &mut self,
+        id: LocalId,
+        mut row: Placed,
+        decision: &Decision,
+    ) -> Result<(), Fatal> {
+        if self.stays_held(id, &mut row, decision)? {
+            return Ok(());
+        }
         match decision {
             Decision::Nothing => self.outbound.data.remove(id),
             Decision::Forget => self.set_row(id, None)?,

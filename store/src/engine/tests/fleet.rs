@@ -304,6 +304,7 @@ impl Fleet {
             cluster,
             folder_rule,
             holds: host.hold_rule,
+            brake: crate::brake::BrakeRule::default(),
             existing_files: host.existing_files,
             owners: host.owner_rule,
             accounts: Accounts::default(),

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use foldhash::{HashMap, HashSet};
 use pickbox_raft::core::ids::NodeId;
 
+use crate::engine::deletions::overwrite_count::DraftCount;
 use crate::engine::outbound::in_flight::Flight;
 use crate::ignored::Ignored;
 use crate::op::{CHANGE_BYTES_MAX, Location, Note, OPS_MAX, Op, Parent};
@@ -28,6 +29,8 @@ pub(super) struct Draft {
     pub(super) rules: Ignored,
     /// Whether the index of its entry becomes the token of a lock.
     pub(super) gives_lock: bool,
+    /// The versions that it displaces.
+    pub(super) displaced: DraftCount,
 }
 
 /// What a draft knows of rows.

@@ -42,11 +42,11 @@ impl Engine {
             }
             Some(row) if row.seen.is_none() => {
                 self.go_back(id, draft);
-                self.draft_deletion(id, &row, draft)?
+                self.draft_weighed(id, &row, draft, Self::draft_deletion)?
             }
             Some(row) => {
                 self.go_back(id, draft);
-                let drafted = self.draft_decision(id, &row, draft)?;
+                let drafted = self.draft_weighed(id, &row, draft, Self::draft_decision)?;
                 // A thing that goes into it needs the directory, not only its name.
                 let is_name_enough = dependency.is_some_and(|why| why != Dependency::Directory);
                 if matches!(drafted, Drafted::Blocked(_)) && is_name_enough {
@@ -58,6 +58,28 @@ impl Engine {
         };
         if drafted == Drafted::Taken {
             draft.mark_done(id);
+        }
+        Ok(drafted)
+    }
+
+    /// Drafts a row with `step`, unless it is held as part of a mass overwrite.
+    fn draft_weighed(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+        draft: &mut Draft,
+        step: fn(&mut Self, LocalId, &Placed, &mut Draft) -> Result<Drafted, Fatal>,
+    ) -> Result<Drafted, Fatal> {
+        if row.seen.is_some() && self.pending.is_held(id) {
+            return Ok(Drafted::Blocked(Blocker::HeldDeletion));
+        }
+        let cost = match self.weigh_overwrite(id, row, &draft.displaced)? {
+            Ok(cost) => cost,
+            Err(blocker) => return Ok(Drafted::Blocked(blocker)),
+        };
+        let drafted = step(self, id, row, draft)?;
+        if drafted == Drafted::Taken {
+            self.count_drafted(cost, &mut draft.displaced);
         }
         Ok(drafted)
     }
