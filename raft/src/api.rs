@@ -38,6 +38,14 @@ pub enum Command {
     },
     /// The state machine has stored its state up to this position: the log up to it may be dropped.
     Checkpoint(LogPosition),
+    /// Remove the bytes of the entries up to `through` from the disk. That takes a [`Command::Checkpoint`] of all
+    /// entries that the log has now. Repeat the command until the answer is `true`.
+    Erase {
+        /// The last entry that is to go.
+        through: Index,
+        /// Receives whether no file of the log has them any more.
+        reply: Sender<bool>,
+    },
     /// The state machine has fetched a whole state (see [`Delivery::NeedState`]) and stored it
     /// durably.
     StateInstalled {

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError};
 use pickbox_raft_core::event::{LogOp, LogRead, ReadPurpose};
-use pickbox_raft_core::ids::IoSeq;
+use pickbox_raft_core::ids::{Index, IoSeq};
 use pickbox_raft_core::log::Entry;
 
 use crate::clock;
@@ -50,6 +50,13 @@ pub enum Job {
     /// the last checkpoint, so without the list the node would admit members that were removed
     /// since.
     Remember(Vouched),
+    /// Go on with [`Wal::erase`], and answer with its result.
+    Erase {
+        /// The last entry that is to go.
+        through: Index,
+        /// Receives whether they are gone.
+        reply: Sender<bool>,
+    },
     /// Answer when this job is reached, to show that the thread is running. Earlier jobs need not
     /// be durable.
     Pulse(Sender<()>),
@@ -177,6 +184,7 @@ impl<D: Disk, J: Outlet<Job>, E: Inlet<LogEvent>> LogWriter<D, J, E> {
                 Job::Write { io, ops } => self.write(io, ops)?,
                 Job::Read(read) => self.read(&read)?,
                 Job::Remember(peers) => self.remember(&peers),
+                Job::Erase { through, reply } => self.erase(through, &reply)?,
                 Job::Pulse(reply) => beat(&reply),
             }
         }
@@ -232,7 +240,7 @@ impl<D: Disk, J: Outlet<Job>, E: Inlet<LogEvent>> LogWriter<D, J, E> {
                     io = later;
                     ops.extend(more);
                 }
-                Job::Read(_) | Job::Remember(_) => {
+                Job::Read(_) | Job::Remember(_) | Job::Erase { .. } => {
                     // A read must not see later writes.
                     self.held.push_front(job);
                     break;
@@ -293,6 +301,17 @@ impl<D: Disk, J: Outlet<Job>, E: Inlet<LogEvent>> LogWriter<D, J, E> {
         self.tell(LogEvent::Read { purpose: read.purpose, entries })
     }
 
+    fn erase(&mut self, through: Index, reply: &Sender<bool>) -> Result<(), WalError> {
+        let is_done = match self.wal.erase(through) {
+            Err(WalError::Full(_)) => false,
+            other => other?,
+        };
+        self.maintenance = Maintained::More;
+        // The asker has room for one answer, or is gone.
+        let _ = reply.try_send(is_done);
+        Ok(())
+    }
+
     /// A failure is harmless: the log has the members too, only later.
     fn remember(&self, peers: &Vouched) {
         if let Err(error) = roster::store(self.wal.disk(), peers) {
@@ -315,7 +334,7 @@ fn beat(reply: &Sender<()>) {
 #[cfg(test)]
 mod tests {
     use crossbeam_channel::{bounded, unbounded};
-    use pickbox_raft_core::ids::{Index, LogPosition, Term};
+    use pickbox_raft_core::ids::{LogPosition, Term};
     use pickbox_raft_core::log::{Content, HardState};
 
     use super::*;

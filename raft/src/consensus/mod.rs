@@ -401,6 +401,7 @@ impl Consensus {
                 self.transport.require(oldest, &mut self.incoming);
             }
             Command::Status(reply) => drop(reply.try_send(self.status())),
+            Command::Erase { through, reply } => self.log.order(Job::Erase { through, reply }),
             Command::Pulse(reply) => self.log.order(Job::Pulse(reply)),
             Command::Shutdown => {
                 self.stop_by = Some(clock::now() + HANDOVER_MAX);

@@ -47,11 +47,13 @@ use serde::Serialize;
 
 use crate::disk::{Disk, DiskFile};
 use contents::{Contents, RecordLocation};
+use erase::Erasure;
 use record::{HEADER_BYTES, Head, Header, Mark, PAYLOAD_BYTES_MAX, RecordKind, record_bytes};
 use segment::{RECORDS_FROM, Segment};
 use spare::Spare;
 
 mod contents;
+mod erase;
 mod error;
 mod open;
 #[doc(hidden)]
@@ -187,6 +189,7 @@ pub struct Wal<D: Disk> {
     confirmed_before: u64,
     /// Segments before this one are not needed.
     keep_from: u32,
+    erasure: Erasure,
     counters: WalCounters,
     last_batch_bytes: u64,
     stopped: bool,

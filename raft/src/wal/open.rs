@@ -11,6 +11,7 @@ use pickbox_raft_core::log::{Entry, HardState};
 use pickbox_raft_core::members::Members;
 
 use super::contents::{Contents, RecordLocation};
+use super::erase::Erasure;
 use super::record::{HEADER_BYTES, Head, Header, RecordBody};
 use super::scan::{Reader, Tail};
 use super::segment::{self, DIRECTORY, RECORDS_FROM, Segment, UNFINISHED};
@@ -55,6 +56,7 @@ pub(super) fn create<D: Disk>(disk: D, options: Options) -> Result<Wal<D>, WalEr
         durable_before: 1,
         confirmed_before: 1,
         keep_from: 1,
+        erasure: Erasure::default(),
         counters: WalCounters::default(),
         last_batch_bytes: 0,
         stopped: false,
@@ -103,6 +105,7 @@ pub(super) fn open<D: Disk>(
         durable_before: next_sequence,
         confirmed_before,
         keep_from,
+        erasure: Erasure::default(),
         counters: WalCounters::default(),
         last_batch_bytes: 0,
         stopped: false,

@@ -104,7 +104,7 @@ impl<D: Disk> Wal<D> {
     pub(super) fn drop_segment(&mut self, number: u32) -> Result<Maintained, WalError> {
         let Some(segment) = self.segments.remove(&number) else { return Ok(Maintained::Idle) };
         let length = segment.length;
-        let recycle = matches!(self.spare, Spare::Missing) && length == self.options.segment_bytes;
+        let recycle = matches!(self.spare, Spare::Missing) && length == self.options.segment_bytes && number >= self.erasure.clean_from;
         if recycle {
             // Its records have the old nonce, so the new segment ignores them.
             self.disk.rename(&segment::path(number), UNFINISHED).map_err(WalError::Disk)?;
@@ -169,7 +169,7 @@ impl<D: Disk> Wal<D> {
         Ok(Segment { number, nonce, length, written: length, head_last: Index::ZERO, file })
     }
 
-    fn sync_directory(&mut self) -> Result<(), WalError> {
+    pub(super) fn sync_directory(&mut self) -> Result<(), WalError> {
         self.counters.maintenance_syncs += 1;
         self.disk.sync_dir(DIRECTORY).map_err(WalError::Disk)
     }

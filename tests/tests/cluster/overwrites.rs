@@ -18,7 +18,7 @@ fn name(number: usize) -> String {
 }
 
 fn content(number: usize, version: u64) -> Vec<u8> {
-    noise(FILE_BYTES, version * 1_000 + u64::try_from(number).unwrap())
+    noise(version * 1_000 + u64::try_from(number).unwrap(), FILE_BYTES)
 }
 
 /// Two nodes on small disks with the files; `None` without root.
@@ -101,7 +101,7 @@ fn all_overwritten_files_come_back_with_two_commands() {
     cluster.restart(1);
     assert_eq!(hold(&cluster), before);
 
-    cluster.assert_prints(1, &["why", &name(FILES - 1)], 1, &["mass overwrite", "reject node2-1"]);
+    cluster.assert_prints(1, &["why", &name(FILES - 1)], 0, &["mass overwrite", "reject node2-1"]);
     let alarm = cluster.status(1).unwrap().to_text();
     for part in ["overwrites are held", "pickbox reject node2-1", "pickbox undo --node node2"] {
         assert!(alarm.contains(part), "{part}: {alarm}");

@@ -14,6 +14,7 @@ use crate::disk::sim::{Keep, SimDisk};
 mod basics;
 mod crashes;
 mod damage;
+mod erasure;
 mod model;
 mod mutations;
 mod random;
