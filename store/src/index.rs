@@ -13,6 +13,8 @@ pub(crate) mod change_rows;
 mod check;
 pub(crate) mod cursor;
 pub(crate) mod error;
+mod forget_plan;
+mod forgotten;
 mod import;
 mod pages;
 mod past;

@@ -333,6 +333,10 @@ mod tests {
                 ("admin/src/files/client/mod.rs", "a client, before it asks again"),
                 ("admin/src/files/client/watching.rs", "the same"),
                 ("cli/src/commands/pause.rs", "the tool, waiting for nodes to confirm"),
+                (
+                    "cli/src/commands/forget.rs",
+                    "the tool, waiting for nodes to remove old versions",
+                ),
                 ("cli/src/commands/scrub.rs", "the tool, waiting for the end of a scrub"),
                 ("cli/src/commands/top.rs", "the tool, between two looks"),
                 ("cli/src/commands/setup/serving.rs", "the tool, waiting for the service to serve"),

@@ -39,6 +39,7 @@ CAT [+as-of] [+OFFSET] path@index  print a version as base64; +as-of: the versio
 FIND sha256               list the paths that have or had this content
 CONFLICTS [after KEY]     list conflicts and their copies; KEY is the \"next\" field of the previous page
 RESOLVE ours|theirs|both [+INDEX,INDEX] path  resolve a conflict: keep the file, its conflict copy, or both
+FORGET [+dry-run] path    remove the old versions of a path from all nodes; this cannot be undone
 HELD                      list mass deletions and overwrites that await approval; HELD json prints JSON
 APPROVE id|all            replicate held changes
 REJECT id|all             undo held changes and restore the files
@@ -130,6 +131,7 @@ fn render_reply(reply: &Reply, form: Form) -> Result<String, Refusal> {
         (Reply::Versions(list) | Reply::Found(list), _) => {
             json(list).map(|text| format!("OK {text}\n"))
         }
+        (Reply::Forgotten(report), _) => json(report).map(|text| format!("OK {text}\n")),
         (Reply::Conflicts(list), _) => json(list).map(|text| format!("OK {text}\n")),
         (Reply::Holds(list), Form::Text) => Ok(holds::list_text(list)),
         (Reply::Holds(list), _) => json(list).map(|text| format!("{text}\n")),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pickbox_types::forget::ForgetMode;
 use pickbox_types::rules::RuleChange;
 use pickbox_types::scrub::ScrubKind;
 
@@ -74,6 +75,7 @@ impl AdminCommand {
             Self::Ask(Request::Resume(_), _) => "RESUME",
             Self::Ask(Request::Scrub(ScrubKind::Scrub), _) => "SCRUB",
             Self::Ask(Request::Scrub(ScrubKind::Fsck), _) => "FSCK",
+            Self::Ask(Request::Forget(..), _) => "FORGET",
             Self::Ask(Request::Held, _) => "HELD",
             Self::Ask(Request::Rules, _) => "RULE LIST",
             Self::Ask(Request::ChangeRules(RuleChange::Set(..)), _) => "RULE SET",
@@ -114,6 +116,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<AdminCommand, Refusal> {
         b"WAIT" => ask(parse_wait(rest)?),
         b"PAUSE" => ask(parse_pause(rest)?),
         b"RESUME" => ask(parse_resume(rest)?),
+        b"FORGET" => ask(parse_forget(rest)?),
         b"HELD" => parse_held(rest),
         b"RULE" => parse_rule(rest),
         b"APPROVE" => ask(parse_decision(HoldDecision::Approve, rest)?),
@@ -297,6 +300,18 @@ fn parse_why(rest: &[u8]) -> Result<AdminCommand, Refusal> {
         None => (rest, Form::Text),
     };
     Ok(AdminCommand::Ask(Request::Why(parse_path(path)?), form))
+}
+
+fn parse_forget(rest: &[u8]) -> Result<Request, Refusal> {
+    let (path, mode) = match split_word(rest) {
+        (b"+dry-run", path) => (path, ForgetMode::DryRun),
+        // A mistyped option must not forget anything.
+        ([b'+', ..], _) => {
+            return Err(bad("usage: FORGET [+dry-run] path; write a leading + as \\x2b"));
+        }
+        _ => (rest, ForgetMode::Remove),
+    };
+    Ok(Request::Forget(parse_path(path)?, mode))
 }
 
 fn parse_flush(rest: &[u8]) -> Result<Request, Refusal> {

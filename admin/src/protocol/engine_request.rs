@@ -111,6 +111,7 @@ pub fn of(request: Request) -> Option<EngineRequest> {
             Query::Held,
             read!(Answer::Held(lines) => Reply::Holds(lines.into_iter().map(hold_report).collect()), else refusal),
         ),
+        Request::Forget(path, mode) => (Query::Forget(path, mode), Box::new(forgotten)),
         Request::Decide(verdict, which) => decision(verdict, which),
         Request::Status
         | Request::Own
@@ -120,6 +121,13 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         | Request::RotateKey(_) => return None,
     };
     Some(EngineRequest { query, freshness: wanted, read })
+}
+
+fn forgotten(answer: Answer) -> Result<Reply, Refusal> {
+    match answer {
+        Answer::Forgotten(report) => Ok(Reply::Forgotten(report)),
+        other => Err(refusal(other)),
+    }
 }
 
 fn rule_list(answer: Answer) -> Result<Reply, Refusal> {

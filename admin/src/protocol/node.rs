@@ -6,6 +6,7 @@ use std::time::Duration;
 use crossbeam_channel::Sender;
 use mio::{Token, Waker};
 use pickbox_types::files::{FileAnswer, FileQuery, Transaction};
+use pickbox_types::forget::{ForgetMode, ForgetReport};
 use pickbox_types::name::RelPath;
 use pickbox_types::requests::{ConflictKey, HoldChoice};
 use pickbox_types::rules::RuleChange;
@@ -106,6 +107,8 @@ pub enum Request {
     Rules,
     /// Change the rules by pattern; answered when the change is committed.
     ChangeRules(RuleChange),
+    /// Forget the old versions of a path.
+    Forget(RelPath, ForgetMode),
 }
 
 /// What to do if some members cannot be reached, and would not learn of a change now.
@@ -186,6 +189,7 @@ impl Request {
             | Self::Flush { .. }
             | Self::Wait { .. }
             | Self::Why(_)
+            | Self::Forget(_, ForgetMode::DryRun)
             | Self::Rules
             | Self::Token(TokenRequest::List) => false,
             Self::Forward(_)
@@ -199,6 +203,7 @@ impl Request {
             | Self::Scrub(_)
             | Self::Resolve { .. }
             | Self::ChangeRules(_)
+            | Self::Forget(_, ForgetMode::Remove)
             | Self::Decide(..) => true,
         }
     }
@@ -280,6 +285,8 @@ pub enum Reply {
     Decided(HoldDecision, u64),
     /// The same for a hold with overwrites.
     OverwritesDecided(HoldDecision, u64),
+    /// What forgetting a path concerns.
+    Forgotten(Box<ForgetReport>),
     /// To [`Request::Rules`], the oldest first.
     Rules(Vec<RuleLine>),
 }

@@ -6,6 +6,7 @@ use std::fmt::Write;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use pickbox_types::forget::ForgetMode;
 use pickbox_types::name::RelPath;
 use pickbox_types::requests::HoldChoice;
 use pickbox_types::scrub::ScrubKind;
@@ -144,6 +145,10 @@ fn say(request: &Request, form: Form) -> String {
             let index = index.map_or(String::new(), |index| format!(" {index}"));
             let all = if *scope == Scope::All { " all" } else { "" };
             format!("WAIT{index}{all} timeout {}", timeout.as_secs())
+        }
+        Request::Forget(path, mode) => {
+            let option = if *mode == ForgetMode::DryRun { "+dry-run " } else { "" };
+            format!("FORGET {option}{}", say_path(path).replacen('+', "\\x2b", 1))
         }
         Request::Held if form == Form::Json => "HELD json".into(),
         Request::Held => "HELD".into(),

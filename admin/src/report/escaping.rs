@@ -40,6 +40,7 @@ fn escape_node(node: &mut NodeStatus) {
     escape(node.alarms.iter_mut().chain(&mut node.waits));
     escape(node.late.iter_mut().flat_map(|late| &mut late.detail));
     escape(node.overwrites.iter_mut().map(|held| &mut held.id));
+    escape(&mut node.forgetting.waits);
     for hold in &mut node.holds {
         escape(hold.paths.iter_mut().chain([&mut hold.id]));
     }

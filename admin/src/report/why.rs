@@ -151,6 +151,13 @@ fn pending_line(work: &PendingWork) -> String {
     }
 }
 
+fn held_deletion(id: &str) -> String {
+    format!(
+        "Its deletion is held as part of a mass deletion. Run `pickbox approve {id}` to delete it on all \
+         nodes, or `pickbox reject {id}` to restore it."
+    )
+}
+
 fn held_overwrite(id: &str) -> String {
     format!(
         "It was overwritten or replaced, and is held as part of a mass overwrite. Run `pickbox approve {id}` to \
@@ -186,10 +193,7 @@ fn reason(reason: &Reason) -> String {
                 .to_owned()
         }
         Reason::Weighed => "It was deleted, and awaits the mass-deletion check.".to_owned(),
-        Reason::Held(id) => format!(
-            "Its deletion is held as part of a mass deletion. Run `pickbox approve {id}` to \
-             delete it on all nodes, or `pickbox reject {id}` to restore it."
-        ),
+        Reason::Held(id) => held_deletion(id),
         Reason::HeldOverwrite(id) => held_overwrite(id),
         Reason::Ignored { file, line, pattern } => {
             format!("It is ignored because of line {line} of {file} ({pattern}).")

@@ -2,6 +2,8 @@
 
 use std::time::Instant;
 
+use pickbox_types::forget::ForgetMode;
+
 use crate::files::FileCommand;
 use crate::protocol::answer;
 use crate::protocol::command::{self, AdminCommand, Form};
@@ -151,6 +153,11 @@ impl AccessControl {
             }
             AdminCommand::File(command) if end == LineEnd::Input && command.is_change() => {
                 Err(cut_off().into())
+            }
+            AdminCommand::Ask(request @ Request::Forget(_, ForgetMode::Remove), form) => {
+                let visitor = connection.visitor;
+                log::warn!(target: "audit", "event=forget_requested uid={} address={}", visitor.caller, visitor.origin);
+                Ok(LineOutcome::Work(Work::Ask(request, form)))
             }
             AdminCommand::Ask(request, form) => Ok(LineOutcome::Work(Work::Ask(request, form))),
             AdminCommand::File(command) => Ok(LineOutcome::Work(Work::File(command))),

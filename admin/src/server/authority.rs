@@ -48,6 +48,7 @@ impl Request {
             | Self::Rules
             | Self::ChangeRules(_)
             | Self::Why(_)
+            | Self::Forget(..)
             | Self::Decide(..) => Need::Trust,
         }
     }
@@ -169,7 +170,7 @@ mod tests {
     ];
 
     /// Every command, with who may: a letter for each of [`CALLERS`] in their order, `-` for no.
-    const TABLE: [(&str, &str); 67] = [
+    const TABLE: [(&str, &str); 69] = [
         ("STATUS", "omtsgu-"),
         ("STATUS json", "omtsgu-"),
         ("MEMBERS", "omtsgu-"),
@@ -230,6 +231,8 @@ mod tests {
         ("WHY a", "omt----"),
         ("WAIT", "omt----"),
         ("WAIT 7 all timeout 5", "omt----"),
+        ("FORGET a", "omt----"),
+        ("FORGET +dry-run a", "omt----"),
         ("HELD", "omt----"),
         ("HELD json", "omt----"),
         ("APPROVE node1-1", "omt----"),

@@ -5,7 +5,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 7] = [
     ("Check the cluster", &["status", "top", "why", "transfers", "flush", "wait"]),
     (
         "Look at the history and undo changes",
-        &["log", "diff", "export", "cat", "restore", "snapshot", "find-content", "watch"],
+        &["log", "diff", "export", "cat", "restore", "snapshot", "find-content", "forget", "watch"],
     ),
     ("Decide conflicts and held changes", &["conflicts", "resolve", "held", "approve", "reject"]),
     (
@@ -54,6 +54,7 @@ const EXAMPLES: &[&str] = &[
     "pickbox snapshot delete before-upgrade",
     "pickbox snapshot schedule --hourly 24 --daily 14",
     "pickbox find-content \"$(sha256sum < logo.png | cut -c1-64)\"",
+    "pickbox forget /srv/www/.env --dry-run",
     "pickbox watch /srv/www/uploads",
     "pickbox conflicts --folder www",
     "pickbox resolve /srv/www/index.html --take theirs",

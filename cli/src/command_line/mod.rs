@@ -28,6 +28,7 @@ use crate::commands::files::{
     PutArguments, RemoveArguments, RestoreArguments, StatArguments, TransactArguments,
     WatchArguments,
 };
+use crate::commands::forget::ForgetArguments;
 use crate::commands::holds::{ApproveArguments, HeldArguments, RejectArguments};
 use crate::commands::member::MemberArguments;
 use crate::commands::past::{DiffArguments, ExportArguments, LogArguments};
@@ -96,6 +97,7 @@ pub(crate) enum ToolCommand {
     Pause(PauseArguments),
     Resume(ResumeArguments),
     Transfers(TransfersArguments),
+    Forget(ForgetArguments),
     Scrub(ScrubArguments),
     Fsck(FsckArguments),
     Held(HeldArguments),

@@ -13,8 +13,8 @@ use crate::command_line::{Tool, ToolCommand, commands};
 use crate::command_line::{completions, manual};
 use crate::commands::cluster::script;
 use crate::commands::{
-    barriers, cluster, conflicts, doctor, holds, member, pause, recover, resolve, rules, scrub,
-    setup, snapshot, status, token, top, transfers, upgrade, versions, why,
+    barriers, cluster, conflicts, doctor, forget, holds, member, pause, recover, resolve, rules,
+    scrub, setup, snapshot, status, token, top, transfers, upgrade, versions, why,
 };
 use crate::commands::{files, past};
 use crate::daemon::{accounts, start};
@@ -129,6 +129,7 @@ fn dispatch(
         ToolCommand::Transfers(_) => transfers::transfers(shared),
         ToolCommand::Scrub(_) => scrub::scrub(shared),
         ToolCommand::Fsck(_) => scrub::fsck(shared),
+        ToolCommand::Forget(it) => forget::forget(&it, shared),
         ToolCommand::Held(it) => holds::held(&it, shared),
         ToolCommand::Approve(it) => holds::approve(&it, shared),
         ToolCommand::Reject(it) => holds::reject(&it, shared),

@@ -5,6 +5,7 @@ pub(crate) mod cluster;
 pub(crate) mod conflicts;
 pub(crate) mod doctor;
 pub(crate) mod files;
+pub(crate) mod forget;
 pub(crate) mod holds;
 pub(crate) mod member;
 pub(crate) mod open_files;

@@ -104,7 +104,9 @@ impl<D: Disk> Wal<D> {
     pub(super) fn drop_segment(&mut self, number: u32) -> Result<Maintained, WalError> {
         let Some(segment) = self.segments.remove(&number) else { return Ok(Maintained::Idle) };
         let length = segment.length;
-        let recycle = matches!(self.spare, Spare::Missing) && length == self.options.segment_bytes && number >= self.erasure.clean_from;
+        let recycle = matches!(self.spare, Spare::Missing)
+            && length == self.options.segment_bytes
+            && number >= self.erasure.clean_from;
         if recycle {
             // Its records have the old nonce, so the new segment ignores them.
             self.disk.rename(&segment::path(number), UNFINISHED).map_err(WalError::Disk)?;

@@ -101,6 +101,11 @@ impl<'a, 't> Namespace<'a, 't> {
             Op::DirectoryTime { directory, mtime } => {
                 Ok(self.set_directory_time(*directory, *mtime)?)
             }
+            // `Index::forget` does it, when the rows of this entry are written.
+            Op::Forget(path) if self.context.level >= Level::RULES => {
+                Ok(Outcome::Forgotten(path.clone()))
+            }
+            Op::Forget(_) => Ok(Outcome::Nothing),
             Op::Snapshot(change) => self.change_snapshots(change),
             Op::PruneChanges { before_wall_ms, rows_max } => {
                 Ok(self.prune_changes(*before_wall_ms, *rows_max)?)

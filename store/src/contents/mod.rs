@@ -241,6 +241,8 @@ pub enum ContentCommand {
     Basis(ContentId),
     /// Check this node's disk now. Answered by [`ContentEvent::Scrubbed`].
     Scrub(ScrubKind),
+    /// Remove the partial files that are kept for another attempt.
+    DropRemnants,
     /// Stop the thread.
     Stop,
 }

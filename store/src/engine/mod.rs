@@ -23,6 +23,7 @@ mod disk;
 #[cfg(any(test, feature = "simulated"))]
 mod dump;
 mod fatal;
+mod forgetting;
 mod gates;
 mod git;
 mod halts;

@@ -425,6 +425,7 @@ impl Engine {
         self.outbound_tick()?;
         self.clients_tick()?;
         self.scrub_tick()?;
+        self.forgetting_tick()?;
         if std::mem::take(&mut self.lifecycle.index_changed) {
             self.index.commit()?;
         }
@@ -444,6 +445,7 @@ impl Engine {
             self.outbound_deadline(),
             self.clients_deadline(),
             self.scrubs.deadline(),
+            self.forgetting_deadline(),
         ];
         all.into_iter().flatten().min()
     }

@@ -11,6 +11,7 @@ use crate::engine::cluster::{ClusterState, Metrics};
 use crate::engine::databases::Databases;
 use crate::engine::deletions::Deletions;
 use crate::engine::disk::DiskState;
+use crate::engine::forgetting::Forgetting;
 use crate::engine::git::LostLists;
 use crate::engine::inbound::Inbound;
 use crate::engine::lifecycle::{Lifecycle, StartPhase};
@@ -46,6 +47,7 @@ pub struct Engine {
     pub(super) lifecycle: Lifecycle,
     pub(super) databases: Databases,
     pub(super) scrubs: Scrubs,
+    pub(super) forgetting: Forgetting,
     pub(super) metrics: Metrics,
 }
 

@@ -8,7 +8,7 @@ use super::error::IndexError;
 use super::{CHANGES_PER_COMMIT, Index, NO_TRANSACTION};
 use crate::agreed::payload;
 use crate::agreed::{ChangeContext, Effects, Namespace};
-use crate::op::Change;
+use crate::op::{Change, Outcome};
 use crate::sessions::Verdict;
 
 /// The result of one entry.
@@ -143,6 +143,11 @@ impl Index {
         self.changes +=
             effects.timed.len() + effects.past_rows.saturating_sub(effects.touched.len());
         self.changes += effects.touched.len() + effects.displaced.len() + effects.pruned.len();
+        let paths = effects.outcomes.iter().filter_map(|outcome| match outcome {
+            Outcome::Forgotten(path) => Some(path),
+            _ => None,
+        });
+        self.forget(paths, entry.index)?;
         Ok(effects)
     }
 }

@@ -11,6 +11,7 @@ use redb::{ReadableTable, ReadableTableMetadata};
 
 use super::change_rows::write_change;
 use super::error::IndexError;
+use super::forgotten::{ForgottenRow, write_forgotten};
 use super::pages::{PAGE_BYTES_MAX, PAGE_FORMAT, PAGE_HEAD_BYTES, PAGE_MAGIC, PageInfo, Row};
 use super::state::State;
 use super::tables::{self, INCOMING, LIVE, Tables};
@@ -207,8 +208,11 @@ impl Importer {
     }
 
     fn take(&mut self, tables: &mut Tables<'_>, row: &Row<'_>) -> Result<(), ImportError> {
-        let (Row::State(bytes) | Row::Record(_, bytes) | Row::History(bytes) | Row::Change(bytes)) =
-            *row;
+        let (Row::State(bytes)
+        | Row::Record(_, bytes)
+        | Row::History(bytes)
+        | Row::Change(bytes)
+        | Row::Forgotten(bytes)) = *row;
         validate::check_length(bytes)?;
         match (*row, &self.head) {
             (Row::State(bytes), None) => {
@@ -227,6 +231,13 @@ impl Importer {
                 let row: HistoryRow = parse(bytes, "a history row")?;
                 validate::check_history(head, &row)?;
                 self.take_history(tables, &row)?;
+            }
+            (Row::Forgotten(bytes), Some(head)) => {
+                let row: ForgottenRow = parse(bytes, "a forgotten content")?;
+                if row.key.index > head.last_forget {
+                    return Err(ImportError::Damaged("a forgotten content newer than the state"));
+                }
+                write_forgotten(tables, &row)?;
             }
             (Row::Change(bytes), Some(head)) => {
                 let row: ChangeRow = parse(bytes, "a change")?;

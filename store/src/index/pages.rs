@@ -55,6 +55,8 @@ enum PagePosition {
     History(Option<[u8; 12]>),
     /// The same for the rows of the exact past. A state that former versions can read has none.
     Change(Option<[u8; 12]>),
+    /// The same for the forgotten contents.
+    Forgotten(Option<[u8; 12]>),
 }
 
 /// Some rows of the state, with a checksum.
@@ -73,6 +75,7 @@ pub(crate) enum Row<'a> {
     Record(FileId, #[serde(borrow)] &'a [u8]),
     History(#[serde(borrow)] &'a [u8]),
     Change(#[serde(borrow)] &'a [u8]),
+    Forgotten(#[serde(borrow)] &'a [u8]),
 }
 
 /// The head of a page.
@@ -152,8 +155,15 @@ impl Snapshot {
                 }
             }
             PagePosition::Change(key) => {
-                let filled = self.fill_rows(LIVE.changes, key, |row| Row::Change(row), builder)?;
-                Ok(filled.break_value().map(PagePosition::Change))
+                match self.fill_rows(LIVE.changes, key, |row| Row::Change(row), builder)? {
+                    ControlFlow::Break(last) => Ok(Some(PagePosition::Change(last))),
+                    ControlFlow::Continue(()) => self.fill(PagePosition::Forgotten(None), builder),
+                }
+            }
+            PagePosition::Forgotten(key) => {
+                let filled =
+                    self.fill_rows(LIVE.forgotten, key, |row| Row::Forgotten(row), builder)?;
+                Ok(filled.break_value().map(PagePosition::Forgotten))
             }
         }
     }

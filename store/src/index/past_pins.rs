@@ -6,6 +6,7 @@ use redb::{ReadTransaction, TableError};
 
 use super::change_rows::{self, BY_PIN, KeyTable, RowTable, pin_prefix, row_key};
 use super::error::IndexError;
+use super::forgotten::forgotten_at;
 use super::state::State;
 use super::tables::{LIVE, STATE};
 use super::{Index, Reader, STATE_ROW};
@@ -51,6 +52,7 @@ fn pins(
         let HistoryKey { index: until, ordinal } = row.head.key;
         if let Some(before) = row.before.as_ref().filter(|_| row.is_in(snapshots))
             && let Body::File { size, content } = before.body
+            && forgotten_at(keys, content)?.is_none_or(|at| at < until)
         {
             pins.push(Pin { content, size, began: before.changed, until, ordinal });
         }

@@ -110,6 +110,9 @@ pub(crate) struct State {
     /// The snapshots. A change replaces them as a whole.
     #[serde(skip)]
     pub(crate) snapshots: Arc<SnapshotSet>,
+    /// The last entry that ordered something to be forgotten.
+    #[serde(skip)]
+    pub(crate) last_forget: Index,
 }
 
 impl Default for State {
@@ -129,6 +132,7 @@ impl Default for State {
             rules: Arc::default(),
             past: PastExtent::default(),
             snapshots: Arc::default(),
+            last_forget: Index::ZERO,
         }
     }
 }
@@ -152,6 +156,7 @@ impl State {
         }
         if self.format >= RULES_FORMAT {
             row.extend(encode(&(self.rules.as_ref(), self.past, self.snapshots.as_ref()))?);
+            row.extend(encode(&self.last_forget)?);
         }
         Ok(row)
     }
@@ -170,7 +175,8 @@ impl State {
             return Err(IndexError::Level { found: state.level });
         }
         if format >= RULES_FORMAT {
-            let (raised, rules, past, snapshots) = decode(rest, WHAT)?;
+            let (raised, rules, past, snapshots, last_forget) = decode(rest, WHAT)?;
+            state.last_forget = last_forget;
             (state.past, state.snapshots) = (past, Arc::new(snapshots));
             (state.raised, state.rules) = (raised, Arc::new(rules));
         } else if format >= SINCE_FORMAT {

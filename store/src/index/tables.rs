@@ -32,6 +32,7 @@ pub(crate) struct TableNames {
     pub(crate) history_keys: TableDefinition<'static, &'static [u8], ()>,
     pub(crate) changes: TableDefinition<'static, &'static [u8], &'static [u8]>,
     pub(crate) change_keys: TableDefinition<'static, &'static [u8], ()>,
+    pub(crate) forgotten: TableDefinition<'static, &'static [u8], &'static [u8]>,
 }
 
 /// The live tables.
@@ -44,6 +45,7 @@ pub(crate) const LIVE: TableNames = TableNames {
     history_keys: TableDefinition::new("agreed.history_keys"),
     changes: TableDefinition::new("agreed.changes"),
     change_keys: TableDefinition::new("agreed.change_keys"),
+    forgotten: TableDefinition::new("agreed.forgotten"),
 };
 
 /// The tables that collect a state from another node before it goes live.
@@ -56,6 +58,7 @@ pub(crate) const INCOMING: TableNames = TableNames {
     history_keys: TableDefinition::new("incoming.history_keys"),
     changes: TableDefinition::new("incoming.changes"),
     change_keys: TableDefinition::new("incoming.change_keys"),
+    forgotten: TableDefinition::new("incoming.forgotten"),
 };
 
 /// One set of tables, open for writing.
@@ -71,6 +74,8 @@ pub(crate) struct Tables<'t> {
     /// The rows of the exact past; see [`super::change_rows`].
     pub(crate) changes: Table<'t, &'static [u8], &'static [u8]>,
     pub(crate) change_keys: Table<'t, &'static [u8], ()>,
+    /// The forgotten contents; see [`super::forgotten`].
+    pub(crate) forgotten: Table<'t, &'static [u8], &'static [u8]>,
 }
 
 impl<'t> Tables<'t> {
@@ -84,6 +89,7 @@ impl<'t> Tables<'t> {
             history_keys: txn.open_table(set.history_keys)?,
             changes: txn.open_table(set.changes)?,
             change_keys: txn.open_table(set.change_keys)?,
+            forgotten: txn.open_table(set.forgotten)?,
         })
     }
 }
@@ -119,6 +125,7 @@ pub(crate) fn drop_tables(txn: &WriteTransaction, set: &TableNames) -> Result<()
     txn.delete_table(set.history_keys)?;
     txn.delete_table(set.changes)?;
     txn.delete_table(set.change_keys)?;
+    txn.delete_table(set.forgotten)?;
     Ok(())
 }
 
@@ -136,6 +143,7 @@ pub(crate) fn rename_tables(
     txn.rename_table(from.history_keys, to.history_keys)?;
     txn.rename_table(from.changes, to.changes)?;
     txn.rename_table(from.change_keys, to.change_keys)?;
+    txn.rename_table(from.forgotten, to.forgotten)?;
     Ok(())
 }
 

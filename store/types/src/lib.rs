@@ -37,6 +37,7 @@ pub mod counters;
 pub mod data_loss;
 pub mod digest;
 pub mod files;
+pub mod forget;
 mod git_bytes;
 pub mod git_index;
 pub mod hasher;

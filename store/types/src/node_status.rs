@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::forget::ForgetProgress;
 use crate::level::Level;
 use crate::status::{HoldLine, StoreStatus};
 use crate::why::cut_to;
@@ -68,6 +69,9 @@ pub struct NodeStatus {
     /// The overwrites among [`Self::holds`]. Not reported up to 0.2.0.
     #[serde(default)]
     pub overwrites: Vec<HeldOverwrites>,
+    /// How far it is with removing forgotten versions. Not reported up to 0.2.0.
+    #[serde(default)]
+    pub forgetting: ForgetProgress,
 }
 
 /// The levels that a node uses and supports.
@@ -231,6 +235,7 @@ impl NodeStatus {
             rules: store.rules,
             wall_ms: store.wall_ms,
             accepts_decisions: true,
+            forgetting: store.forgetting.clone(),
             overwrites: store
                 .holds
                 .iter()
@@ -245,7 +250,7 @@ impl NodeStatus {
     pub fn bound(&mut self) {
         self.alarms.truncate(ALARMS_MAX);
         let detail = self.late.as_mut().and_then(|late| late.detail.as_mut());
-        let detail = detail.into_iter().chain(&mut self.waits);
+        let detail = detail.into_iter().chain(&mut self.waits).chain(&mut self.forgetting.waits);
         self.holds.truncate(HOLDS_MAX);
         self.overwrites.truncate(HOLDS_MAX);
         self.overwrites.iter_mut().for_each(|held| cut_to(&mut held.id, TEXT_BYTES_MAX));

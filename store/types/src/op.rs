@@ -252,6 +252,8 @@ pub enum Op {
         /// The version that was copied before, if the edit goes on. That copy is replaced.
         copied: VersionVector,
     },
+    /// Forgets the old versions of all that was ever at a path or below it, after the other operations of the change.
+    Forget(RelPath),
 }
 
 /// What the origin of an operation knows, and the log cannot find out.
@@ -277,6 +279,7 @@ impl Op {
             | Self::Rule(_)
             | Self::Note(_)
             | Self::Snapshot(_)
+            | Self::Forget(_)
             | Self::PruneChanges { .. }
             | Self::CreateApart { .. }
             | Self::CopyEdit { .. }
@@ -393,6 +396,8 @@ pub enum Outcome {
     Rules(Result<(), RuleRefusal>),
     /// The snapshots were changed. A new one has this index.
     SnapshotsChanged(Index),
+    /// The old versions of this path are forgotten.
+    Forgotten(RelPath),
 }
 
 /// Why an operation is not possible.

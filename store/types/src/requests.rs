@@ -6,6 +6,7 @@ use pickbox_raft::core::ids::{Index, NodeId};
 
 use crate::content_id::ContentId;
 use crate::files::{FileAnswer, FileQuery, NoVersion};
+use crate::forget::{ForgetMode, ForgetReport};
 use crate::history_rows::HistoryKey;
 use crate::ignored::RuleRef;
 use crate::name::RelPath;
@@ -134,6 +135,8 @@ pub enum Query {
     Rules,
     /// Change the rules by pattern.
     ChangeRules(RuleChange),
+    /// Forget the old versions of all that was ever at a path or below it.
+    Forget(RelPath, ForgetMode),
 }
 
 impl Query {
@@ -242,6 +245,8 @@ pub enum Answer {
     Rules(Vec<Rule>),
     /// To [`Query::ChangeRules`]: nothing was changed.
     RuleRefused(RuleRefusal),
+    /// To [`Query::Forget`].
+    Forgotten(Box<ForgetReport>),
 }
 
 /// A number of files, with the paths of some of them.

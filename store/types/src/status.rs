@@ -3,6 +3,7 @@
 use pickbox_raft::core::ids::Index;
 
 use crate::counters::Counters;
+use crate::forget::ForgetProgress;
 use crate::name::RelPath;
 use crate::node_status::{DiskSpace, HeldOverwrites, OverdueWork, ReplicationLatency, Rules};
 use crate::scrub::ScrubReport;
@@ -87,6 +88,8 @@ pub struct StoreStatus {
     pub history_versions: u64,
     /// The space that they take.
     pub history_bytes: u64,
+    /// How far it is with removing forgotten versions.
+    pub forgetting: ForgetProgress,
     /// Rotten files found since the start.
     pub rotten: u64,
     /// The last scrub that was ordered in this run.

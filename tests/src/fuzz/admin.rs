@@ -45,6 +45,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         r"STAT a\x20b".to_owned(),
         "LIST . after a".to_owned(),
         "LOCAL MOMENT snapshot before-upgrade".to_owned(),
+        "FORGET +dry-run conf/key".to_owned(),
         "TREE a 7 all after a/b".to_owned(),
         "CHANGES . node web2 since 1 until 9 newest-first after 5.2".to_owned(),
         format!("CONTENT {hash} 5 0"),

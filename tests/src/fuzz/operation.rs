@@ -78,6 +78,7 @@ fn check(change: &Change) {
             | Op::Note(_)
             | Op::Rule(_)
             | Op::Snapshot(_)
+            | Op::Forget(_)
             | Op::PruneChanges { .. }
             | Op::Raise(_) => {}
         }

@@ -28,6 +28,7 @@ mod file_api;
 mod file_systems;
 mod files;
 mod flags;
+mod forget;
 mod full;
 mod glance;
 mod guards;

@@ -20,7 +20,8 @@ fn used(last: u64, compacted: u64) -> (SimDisk, Wal<SimDisk>) {
 /// Whether any file has data of an entry of the first term.
 fn has_data(disk: &SimDisk) -> bool {
     let files = segments(disk).into_iter().map(|name| disk.peek(&format!("wal/{name}")).unwrap());
-    let is_data = |part: &[u8]| part.split(|byte| *byte == b'.').filter(|it| it.ends_with(b"/1")).count() > 3;
+    let is_data =
+        |part: &[u8]| part.split(|byte| *byte == b'.').filter(|it| it.ends_with(b"/1")).count() > 3;
     files.into_iter().any(|bytes| bytes.chunks(64).any(is_data))
 }
 
@@ -38,7 +39,11 @@ fn erased_entries_are_in_no_file() {
         assert!(has_data(&disk));
         assert!(!wal.erase(Index::new(last)).unwrap());
         maintain_all(&mut wal);
-        assert_eq!(wal.erase(Index::new(last)).unwrap(), compacted == last, "it takes a compaction");
+        assert_eq!(
+            wal.erase(Index::new(last)).unwrap(),
+            compacted == last,
+            "it takes a compaction"
+        );
         erase_all(&mut wal, last).unwrap();
         assert!(wal.erase(Index::new(last)).unwrap());
         assert!(!has_data(&disk), "{last}, {compacted}");

@@ -154,7 +154,10 @@ impl Machine {
             ContentCommand::Verify(content) => self.act(Action::Verify(content)),
             ContentCommand::Basis(content) => self.act(Action::Index(content)),
             // The worker handles these itself.
-            ContentCommand::Scrub(_) | ContentCommand::Check(_) | ContentCommand::Stop => {}
+            ContentCommand::Scrub(_)
+            | ContentCommand::DropRemnants
+            | ContentCommand::Check(_)
+            | ContentCommand::Stop => {}
         }
     }
 

@@ -288,6 +288,9 @@ impl ContentWorker {
                     return TurnResult::Over;
                 }
                 Ok(ContentCommand::Scrub(kind)) => self.order_scrub(kind),
+                Ok(ContentCommand::DropRemnants) => {
+                    self.remnants.expire(&self.parts.staging, Duration::MAX)
+                }
                 Ok(ContentCommand::Check(file)) => self.check(file),
                 Ok(
                     command @ (ContentCommand::Adopted { content, .. }

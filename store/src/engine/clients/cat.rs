@@ -27,6 +27,11 @@ impl Engine {
         let answer = match body {
             None | Some(Body::Directory) => Answer::NotFound,
             Some(Body::Symlink { target }) => link_piece(&target, offset),
+            Some(Body::File { content, .. })
+                if let Some(gone) = self.refuse_forgotten(content)? =>
+            {
+                gone
+            }
             Some(Body::File { size, content }) => {
                 let range = ContentRange { content, size, offset };
                 match self.piece(range)? {

@@ -99,6 +99,11 @@ impl Engine {
         draft: DraftId,
         (content, size): (ContentId, u64),
     ) -> Result<(), Fatal> {
+        if let Some(gone) = self.refuse_forgotten(content)? {
+            self.drop_draft(draft);
+            (request.reply)(gone);
+            return Ok(());
+        }
         let source = match self.version_source(draft, content)? {
             VersionSource::Shared => {
                 (request.reply)(Answer::File(FileAnswer::Draft(draft)));

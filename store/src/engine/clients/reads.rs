@@ -121,6 +121,7 @@ impl Engine {
                 (request.reply)(Answer::Conflicts(page));
                 return Ok(());
             }
+            Query::Forget(..) => return self.forget_request(request),
             Query::Resolve { .. } => return self.resolve(request),
             // A change waits for the read too, because another node may have raised the level a moment ago.
             Query::Rules | Query::ChangeRules(_) => {

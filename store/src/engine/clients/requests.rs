@@ -50,6 +50,7 @@ impl Engine {
             | Query::Find(_)
             | Query::Conflicts(_)
             | Query::Rules
+            | Query::Forget(..)
             | Query::ChangeRules(_)
             | Query::Resolve { .. } => self.read(request)?,
             Query::Why(path) => self.why(request, &path)?,

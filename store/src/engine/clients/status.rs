@@ -108,6 +108,7 @@ impl Engine {
             transferred: self.contents.transfers.counts,
             history_versions: history.objects,
             history_bytes: history.bytes,
+            forgetting: self.forget_progress(),
             rotten: self.scrubs.found(),
             scrub: self.scrub_report(),
         })

@@ -113,7 +113,7 @@ impl Engine {
         for id in rows.iter().filter(|_| self.has_brake()) {
             if let Some(row) = self.row(*id)?
                 && let Some(base) = &row.base
-                && self.is_replaced(base.id, &row)?
+                && self.has_made_way(base.id, &row)?
             {
                 replaced.insert(*id);
             }

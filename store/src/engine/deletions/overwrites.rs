@@ -141,7 +141,9 @@ impl Engine {
         };
         let is_overwrite = match row.content() {
             Some(new) => new != content && !self.was_version_of(new, base.id, row)?,
-            None => row.seen.is_some() || self.is_replaced(base.id, row)? || self.recreates_files(),
+            None => {
+                row.seen.is_some() || self.has_made_way(base.id, row)? || self.recreates_files()
+            }
         };
         if !is_overwrite {
             return Ok(None);
@@ -234,9 +236,8 @@ impl Engine {
         let statuses = &self.cluster.peer_statuses;
         let reports = peers.iter().filter_map(|peer| {
             let status = statuses.last_heard(*peer)?;
-            let (history, total) =
-                (status.history.as_ref()?, status.disk.map_or(0, |it| it.total_bytes));
-            Some((usable(history.room_bytes, history.room_objects, total), history.pinnable_bytes))
+            let total = status.disk?.total_bytes;
+            Some((usable(total / 10, u64::MAX, total), 0))
         });
         let reports: Vec<_> = reports.collect();
         if let Some((room, pinnable_bytes)) = reports.iter().max_by_key(|(room, _)| room.bytes) {

@@ -23,7 +23,7 @@ const NEIGHBOURS_MAX: usize = 8;
 
 impl Engine {
     /// Whether the file of a vanished row has a successor.
-    pub(super) fn is_replaced(&self, file: FileId, row: &Placed) -> Result<bool, Fatal> {
+    pub(super) fn has_made_way(&self, file: FileId, row: &Placed) -> Result<bool, Fatal> {
         let Some(record) = self.index.record(file)? else { return Ok(false) };
         self.has_successor_in(row.parent, &row.name, &record)
     }

@@ -67,6 +67,7 @@ impl Engine {
                 if origin == self.me {
                     self.claim_large(&change, &outcomes);
                 }
+                self.audit_forgetting(origin, &outcomes);
                 self.count_overwrites(origin, &change, &touched)?;
                 let mine = self.takes_outcome(origin, entry);
                 if mine {

@@ -21,6 +21,7 @@ use crate::engine::deletions::Deletions;
 use crate::engine::disk::folder_identity::{self, FolderOptions, FolderOwner, Standing};
 use crate::engine::disk::{Directories, DiskState};
 use crate::engine::fatal::Fatal;
+use crate::engine::forgetting::Forgetting;
 use crate::engine::git::LostLists;
 use crate::engine::inbound::Inbound;
 use crate::engine::lifecycle::adoption::ExistingFilesPolicy;
@@ -96,6 +97,7 @@ impl Engine {
             lifecycle: Lifecycle::new(adoption::under_way(&index)?),
             databases: Databases::default(),
             scrubs: Scrubs::default(),
+            forgetting: Forgetting::default(),
             metrics: Metrics::default(),
             index,
         })
@@ -136,6 +138,7 @@ impl Engine {
         self.load_pause()?;
         self.load_hold_number()?;
         self.load_overwrites()?;
+        self.load_forgetting()?;
         self.load_directory_times()?;
         self.load_rules()?;
         self.load_carried()?;

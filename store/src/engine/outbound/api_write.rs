@@ -51,6 +51,7 @@ impl ApiWrite {
         match &self.op {
             Op::Transact(transaction) => transaction.bytes(op::Incoming::bytes),
             Op::Lock(asked) => asked.path().map_or(0, |path| path.as_bytes().len()),
+            Op::Forget(path) => path.as_bytes().len(),
             Op::Rule(change) => change.pattern().as_str().len(),
             Op::Snapshot(_) => SNAPSHOT_NAME_BYTES_MAX,
             Op::Resolve { .. } | Op::Delete { .. } => VERSIONS_BYTES,

@@ -96,6 +96,11 @@ impl Engine {
             self.lifecycle.catchup.applied_bytes.saturating_add(bytes);
     }
 
+    /// Repeats the last release, which the log ignores while its own copy of those entries is not durable.
+    pub(in crate::engine) fn release_log_again(&mut self) {
+        self.out.push_back(Outgoing::Log(Command::Checkpoint(self.lifecycle.catchup.released)));
+    }
+
     /// Lets the log drop the entries up to `durable`, except those that receivers of a state need.
     pub(in crate::engine) fn release_log(&mut self, durable: LogPosition) {
         if let Some(until) = self.lifecycle.catchup.release_log(durable) {

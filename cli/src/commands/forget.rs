@@ -1,0 +1,154 @@
+//! `pickbox forget`: removes the old versions of a path from all nodes, and waits until they have done so.
+
+use std::time::Duration;
+
+use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::node_report::{NodeReport, Reached};
+use pickbox_admin::table::bytes_words;
+use pickbox_raft::clock;
+use pickbox_store::forget::{ForgetReport, NamedFiles};
+use serde::Serialize;
+
+use crate::client::ask::{Output, ask_ok, fetch_status, parse, path_argument};
+use crate::client::{Access, Session, SharedFlags};
+use crate::commands::barriers::flush_first;
+use crate::exit::{CliError, Exit};
+use crate::text::duration::seconds;
+use crate::text::output::{show_json, show_text};
+
+const ASK_AGAIN: Duration = Duration::from_millis(250);
+const TIMEOUT_SECONDS: u64 = 30;
+
+/// Remove the old versions of a file or directory from the history, the snapshots and the replicated log of all
+/// nodes, for example after a secret has leaked. This cannot be undone. The present version stays, so replace or
+/// delete the file first. The exit code is 1 if a node is not done yet, or if another file still has one of the
+/// old contents; run the command again to check.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "forget")]
+pub(crate) struct ForgetArguments {
+    /// a path in the folder, also one that was deleted or renamed
+    #[argh(positional)]
+    path: String,
+
+    /// show what would be removed, and change nothing
+    #[argh(switch)]
+    dry_run: bool,
+
+    /// wait this long for the nodes, such as 90s or 5m (default 30s); they go on afterwards
+    #[argh(option, default = "TIMEOUT_SECONDS", arg_name = "duration", from_str_fn(seconds))]
+    timeout: u64,
+}
+
+/// The result, for programs.
+#[derive(Serialize)]
+struct ForgetResult {
+    /// The path of the folder on the node that was asked.
+    folder: Option<String>,
+    #[serde(flatten)]
+    report: ForgetReport,
+    nodes: Vec<NodeResult>,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+struct NodeResult {
+    node_id: String,
+    done: bool,
+    /// Why it is not done.
+    waits: Option<String>,
+}
+
+impl NodeResult {
+    fn of(node: &NodeReport, index: u64) -> Self {
+        let progress = node.vitals.as_ref().map(|status| &status.forgetting);
+        let done = progress.is_some_and(|progress| progress.done_index >= index);
+        let waits = match node.reached {
+            Reached::No => "it is offline, and removes them when it is back",
+            Reached::Silent => "it does not answer",
+            Reached::Yes => progress
+                .and_then(|it| it.waits.as_deref())
+                .unwrap_or("it has not caught up with the cluster yet"),
+        };
+        Self { node_id: node.node_id.clone(), done, waits: (!done).then(|| waits.to_owned()) }
+    }
+}
+
+pub(crate) fn forget(arguments: &ForgetArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
+    let session = Session::open(shared, &[&arguments.path])?;
+    let path = session.path(&arguments.path, Access::Change)?;
+    // The edit that replaced the secret may be only a moment old.
+    flush_first(&session, "versions that this folder has just replaced may stay")?;
+    let option = if arguments.dry_run { "+dry-run " } else { "" };
+    // A plus sign at the beginning would make the path an option.
+    let argument = path_argument(&path).replace('+', "\\x2b");
+    let answer = ask_ok(session.target(), &format!("FORGET {option}{argument}"))?;
+    let report: ForgetReport = parse(&answer)?;
+    let nodes = match report.index {
+        Some(index) => await_nodes(&session, index, Duration::from_secs(arguments.timeout))?,
+        None => Vec::new(),
+    };
+    let is_done = report.blocking.count == 0 && nodes.iter().all(|node| node.done);
+    let folder = session.folder().map(|path| path.display().to_string());
+    let result = ForgetResult { folder, report, nodes };
+    match shared.output() {
+        Output::Json => show_json(&result)?,
+        Output::People => show_text(&for_people(&session.name(&path), &result))?,
+    }
+    Ok(if is_done { Exit::Ok } else { Exit::Failed })
+}
+
+/// Waits until each node is done or offline, or the time is over.
+fn await_nodes(
+    session: &Session,
+    index: u64,
+    timeout: Duration,
+) -> Result<Vec<NodeResult>, CliError> {
+    let begun = clock::now();
+    loop {
+        let status = fetch_status(session.target().clone())?;
+        let nodes: Vec<_> = status.nodes.iter().map(|node| NodeResult::of(node, index)).collect();
+        let is_at_work = |(node, result): (&NodeReport, &NodeResult)| {
+            !result.done && node.reached != Reached::No
+        };
+        if !status.nodes.iter().zip(&nodes).any(is_at_work)
+            || clock::now().duration_since(begun) >= timeout
+        {
+            return Ok(nodes);
+        }
+        std::thread::sleep(ASK_AGAIN);
+    }
+}
+
+fn list(heading: &str, NamedFiles { count, paths }: &NamedFiles) -> Vec<String> {
+    let more = count.saturating_sub(u64::try_from(paths.len()).unwrap_or(u64::MAX));
+    let lines = paths.iter().cloned().chain((more > 0).then(|| format!("and {more} more")));
+    let heading = (*count > 0).then(|| heading.to_owned());
+    heading.into_iter().chain(lines.map(|line| format!("  {line}"))).collect()
+}
+
+fn for_people(name: &str, result: &ForgetResult) -> String {
+    let ForgetReport { index, versions, bytes, files, present, copies, blocking } = &result.report;
+    let noun = if *versions == 1 { "version" } else { "versions" };
+    let what = format!("{versions} old {noun} ({}) of {name}", bytes_words(*bytes));
+    let mut lines = vec![match index {
+        None => format!("Would forget {what}. That cannot be undone. Nothing was changed."),
+        Some(index) => format!("Forgot {what} at index {index}. This cannot be undone."),
+    }];
+    lines.extend(list("They are versions of:", files));
+    lines.extend(list(
+        "The present version stays. To remove it, replace or delete the file and run this again:",
+        present,
+    ));
+    lines.extend(list("The same content is still in the folder as:", copies));
+    lines.extend(list(
+        "NOT forgotten: old versions are still in the folder under other names. Replace or delete these, and run this again:",
+        blocking,
+    ));
+    lines.extend(result.nodes.iter().map(|node| match &node.waits {
+        None => format!("{}: removed", node.node_id),
+        Some(why) => format!("{}: NOT YET removed: {why}", node.node_id),
+    }));
+    if result.nodes.iter().any(|node| !node.done) {
+        lines.push("Run this command again to check.".to_owned());
+    }
+    format!("{}\n", lines.join("\n"))
+}

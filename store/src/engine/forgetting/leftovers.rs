@@ -1,0 +1,136 @@
+//! The places beside the history and the log where the bytes of a forgotten version can be.
+
+use std::collections::BTreeSet;
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use crate::content_id::ContentId;
+use crate::contents::ContentCommand;
+use crate::contents::staging::hash_file;
+use crate::engine::disk::state_dir::names_in;
+use crate::engine::fatal::Fatal;
+use crate::engine::inbound::staged::content_of_whole;
+use crate::engine::ports::Outgoing;
+use crate::engine::state::Engine;
+use crate::folder::{Dir, FolderError, Kind};
+use crate::name::{Name, RelPath};
+use crate::placed::LocalId;
+use crate::record::Body;
+
+/// Files that are checked for whether the folder still has a forgotten version of them. With more, the node waits.
+const UNPLACED_MAX: usize = 1_024;
+
+impl Engine {
+    /// Why a forgotten content is, or may be, on its way into the history. Clears staging meanwhile.
+    pub(super) fn forget_obstacle(
+        &mut self,
+        through: LogIndex,
+    ) -> Result<Option<&'static str>, Fatal> {
+        let unplaced = self.inbound.unplaced.all().take_while(|(since, _)| *since <= through);
+        for (number, (_, file)) in unplaced.enumerate() {
+            let row = self.row_of(file)?;
+            if number >= UNPLACED_MAX || row.map_or(Ok(false), |id| self.is_of_forgotten(id))? {
+                return Ok(Some(
+                    "its folder still has a forgotten version; `pickbox status` there says why",
+                ));
+            }
+        }
+        for id in self.pending.quarantined() {
+            if self.is_of_forgotten(id)? {
+                return Ok(Some(
+                    "a program there may still have a forgotten version open; restart it",
+                ));
+            }
+        }
+        if !self.has_scanned() {
+            return Ok(Some("it has not scanned its folder yet"));
+        }
+        Ok(self.clear_staging()?.then_some("it is ending a transfer"))
+    }
+
+    /// Whether the file of a row has a forgotten content, or is an edit of one that is not read yet.
+    fn is_of_forgotten(&self, id: LocalId) -> Result<bool, Fatal> {
+        let Some(row) = self.row(id)? else { return Ok(false) };
+        let base = row.base.as_ref().map(|base| &base.view.body);
+        match row.seen.as_ref().and_then(|seen| seen.body.as_ref().or(base)) {
+            Some(Body::File { content, .. }) => Ok(self.index.is_forgotten(*content)?),
+            _ => Ok(false),
+        }
+    }
+
+    /// Has forgotten contents removed from staging, and the remnants of transfers, which may be of any file. Returns
+    /// whether there still are some.
+    fn clear_staging(&mut self) -> Result<bool, Fatal> {
+        let (mut is_left, mut has_remnants) = (false, false);
+        for name in names_in(&self.disk.staging)? {
+            let text = String::from_utf8_lossy(name.as_bytes());
+            has_remnants |= text.starts_with("t.rest.");
+            let Some(content) = text.rsplit('.').next().and_then(ContentId::parse_hex) else {
+                continue;
+            };
+            if !self.index.is_forgotten(content)? {
+                continue;
+            }
+            is_left = true;
+            if content_of_whole(&name).is_some() {
+                self.retire_staged(content, self.me);
+            } else if !text.starts_with("t.") {
+                // The disk refused to move it into the history.
+                self.disk.staging.unlink(&name)?;
+            }
+        }
+        if has_remnants {
+            self.out.push_back(Outgoing::Content(ContentCommand::DropRemnants));
+        }
+        Ok(is_left || has_remnants)
+    }
+
+    /// A directory of the state, if it exists.
+    fn state_directory(&self, names: impl IntoIterator<Item = Name>) -> Result<Option<Dir>, Fatal> {
+        let mut dir = self.disk.state.dir()?;
+        for name in names {
+            dir = match dir.open_dir(&name) {
+                Err(FolderError::Absent(_)) => return Ok(None),
+                other => other?,
+            };
+        }
+        Ok(Some(dir))
+    }
+
+    /// Removes the log that was set aside when this node was admitted anew. Nothing reads it.
+    pub(super) fn remove_former_log(&self) -> Result<(), Fatal> {
+        let names = ["lost", "raft"].map(|name| Name::made(name.to_owned()));
+        let Some(dir) = self.state_directory(names)? else { return Ok(()) };
+        for name in names_in(&dir)? {
+            if !matches!(name.as_bytes(), b"identity" | b"run") {
+                dir.unlink(&name)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the files with forgotten contents from one directory of those that `--discard-local` moved aside.
+    /// Returns its subdirectories.
+    pub(super) fn clear_discarded(
+        &self,
+        path: &RelPath,
+        sizes: &BTreeSet<u64>,
+    ) -> Result<Vec<RelPath>, Fatal> {
+        let names = [Name::made("discarded".to_owned())].into_iter().chain(path.names());
+        let Some(dir) = self.state_directory(names)? else { return Ok(Vec::new()) };
+        let mut directories = Vec::new();
+        for name in names_in(&dir)? {
+            let stat = dir.stat(&name)?;
+            if stat.kind == Kind::Directory {
+                directories.push(path.join(&name));
+            } else if stat.kind == Kind::File
+                && sizes.contains(&stat.size)
+                && let Ok((content, _)) = hash_file(&dir.open_read(&name)?)
+                && self.index.is_forgotten(content)?
+            {
+                dir.unlink(&name)?;
+            }
+        }
+        Ok(directories)
+    }
+}

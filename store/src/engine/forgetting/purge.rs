@@ -1,0 +1,166 @@
+//! Removes forgotten contents from the history and the replicated log, a little at each tick.
+
+use std::collections::BTreeSet;
+
+use crossbeam_channel::{TryRecvError, bounded};
+use pickbox_raft::api::Command;
+
+use super::{LogErasure, Purge, PurgeStep};
+use crate::content_id::ContentId;
+use crate::engine::fatal::Fatal;
+use crate::engine::ports::Outgoing;
+use crate::engine::state::Engine;
+use crate::history_rows::{HistoryFilter, HistoryKey};
+use crate::name::RelPath;
+
+/// The row of the engine's table with the last entry that is carried out.
+const DONE_ROW: &str = "forgotten";
+/// The work of one tick, in contents that are looked up.
+const WORK_PER_TICK: usize = 2_048;
+/// The work of removing a content, which may take a sync.
+const REMOVAL_WORK: usize = 32;
+/// The time between two checkpoints while the log still has the entries.
+const CHECKPOINT_EVERY_MS: u64 = 2_000;
+/// The time after which the steps are repeated if the disk refused one.
+const RETRY_MS: u64 = 10_000;
+
+impl Engine {
+    /// Takes over how far the last run got.
+    pub(in crate::engine) fn load_forgetting(&mut self) -> Result<(), Fatal> {
+        let stored = self.meta(DONE_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+        self.forgetting.done = stored.unwrap_or_default();
+        Ok(())
+    }
+
+    pub(in crate::engine) fn forgetting_deadline(&self) -> Option<u64> {
+        self.next_tick(self.forgetting.done < self.index.last_forget())
+    }
+
+    pub(in crate::engine) fn forgetting_tick(&mut self) -> Result<(), Fatal> {
+        let through = self.index.last_forget();
+        if through <= self.forgetting.done || !self.is_live() {
+            return Ok(());
+        }
+        let mut purge = match self.forgetting.purge.take() {
+            Some(purge) if purge.through == through => purge,
+            _ => {
+                self.snapshots_changed();
+                let (step, log, sizes) = (PurgeStep::Begin, LogErasure::default(), BTreeSet::new());
+                Purge { through, step, is_final: false, sizes, log, waits: None, next_ms: 0 }
+            }
+        };
+        self.erase_log(&mut purge);
+        if self.clock.now_ms >= purge.next_ms {
+            match self.purge_steps(&mut purge) {
+                // The node can go on with files that it cannot remove.
+                Err(Fatal::Folder(error)) => {
+                    log::warn!("event=forget_failed error=\"{error}\"");
+                    purge.waits = Some(format!("its state directory refuses: {}", error.errno()));
+                    (purge.step, purge.next_ms) = (PurgeStep::Begin, self.clock.now_ms + RETRY_MS);
+                }
+                other => other?,
+            }
+        }
+        if purge.step != PurgeStep::End || !purge.is_final || !purge.log.is_done {
+            self.forgetting.purge = Some(purge);
+            return Ok(());
+        }
+        log::info!("event=forgotten_removed index={through}");
+        self.forgetting.done = through;
+        // The checkpoint syncs the removals before it stores that they are done.
+        self.lifecycle.unsynced.insert_all();
+        self.checkpoint_within(0);
+        self.set_meta(DONE_ROW, &postcard::to_allocvec(&through).map_err(|_| Fatal::Encode)?)
+    }
+
+    /// Has the log continue in a new file, and makes checkpoints until it has deleted the old ones.
+    fn erase_log(&mut self, purge: &mut Purge) {
+        let log = &mut purge.log;
+        match log.answer.as_ref().map(crossbeam_channel::Receiver::try_recv) {
+            _ if log.is_done => return,
+            Some(Err(TryRecvError::Empty)) => return,
+            Some(Ok(true)) => {
+                log.is_done = true;
+                return;
+            }
+            Some(Ok(false)) if self.clock.now_ms >= log.next_checkpoint_ms => {
+                log.next_checkpoint_ms = self.clock.now_ms + CHECKPOINT_EVERY_MS;
+                self.checkpoint_within(0);
+            }
+            _ => self.release_log_again(),
+        }
+        let (reply, answer) = bounded(1);
+        log.answer = Some(answer);
+        self.out.push_back(Outgoing::Log(Command::Erase { through: purge.through, reply }));
+    }
+
+    /// Takes the steps of one tick. If something is in the way, they remove what they can, and are repeated later.
+    fn purge_steps(&mut self, purge: &mut Purge) -> Result<(), Fatal> {
+        let mut work = 0;
+        while work < WORK_PER_TICK {
+            purge.step = match purge.step.clone() {
+                PurgeStep::End if purge.is_final => break,
+                step @ (PurgeStep::Begin | PurgeStep::End) => {
+                    purge.waits = self.forget_obstacle(purge.through)?.map(str::to_owned);
+                    purge.is_final = purge.waits.is_none();
+                    if step == PurgeStep::End && !purge.is_final {
+                        break;
+                    }
+                    PurgeStep::Listed(HistoryKey::default())
+                }
+                PurgeStep::Listed(after) => match self.index.forgotten(after, 1)?.pop() {
+                    Some(row) => {
+                        purge.sizes.insert(row.size);
+                        let is_due = self.disk.history.has(row.content)
+                            && self.index.is_forgotten(row.content)?;
+                        work += 1 + if is_due { self.remove_version(row.content)? } else { 0 };
+                        PurgeStep::Listed(row.key)
+                    }
+                    None => PurgeStep::Unlisted(0),
+                },
+                PurgeStep::Unlisted(group) => {
+                    work += self.remove_unlisted(group)?;
+                    match group.checked_add(1) {
+                        Some(next) => PurgeStep::Unlisted(next),
+                        None => self.clear_packs_and_former_log()?,
+                    }
+                }
+                PurgeStep::Discarded(mut directories) => match directories.pop() {
+                    Some(directory) => {
+                        directories.extend(self.clear_discarded(&directory, &purge.sizes)?);
+                        work += REMOVAL_WORK;
+                        PurgeStep::Discarded(directories)
+                    }
+                    None => PurgeStep::End,
+                },
+            };
+        }
+        Ok(())
+    }
+
+    /// Removes a content from the history, and returns the work of that.
+    fn remove_version(&mut self, content: ContentId) -> Result<usize, Fatal> {
+        self.disk.history.drop_object(content)?;
+        self.forget_open(content);
+        Ok(REMOVAL_WORK)
+    }
+
+    /// Removes the contents that belong to no known file: rejected overwrites, corrupt copies, and versions that were
+    /// never committed or have left the list. Any of them may be of the forgotten file. Returns the work of that.
+    fn remove_unlisted(&mut self, group: u8) -> Result<usize, Fatal> {
+        let mut work = 0;
+        for content in self.disk.history.group(group)?.into_iter().flatten() {
+            let is_known =
+                !self.index.newest_history(&HistoryFilter::Content(content), 1)?.is_empty()
+                    || !self.index.holders_of_content(content, 1)?.is_empty()
+                    || self.index.is_pinned(content)?;
+            work += if is_known { 1 } else { self.remove_version(content)? };
+        }
+        Ok(work)
+    }
+
+    fn clear_packs_and_former_log(&mut self) -> Result<PurgeStep, Fatal> {
+        self.remove_former_log()?;
+        Ok(PurgeStep::Discarded(vec![RelPath::root()]))
+    }
+}

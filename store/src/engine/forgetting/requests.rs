@@ -1,0 +1,79 @@
+//! The request to forget a path, and what clients learn of forgotten versions.
+
+use pickbox_raft::core::ids::NodeId;
+
+use crate::agreed::level::Level;
+use crate::content_id::ContentId;
+use crate::engine::fatal::Fatal;
+use crate::engine::outbound::api_write::ApiWrite;
+use crate::engine::ports::{Answer, Query, Request};
+use crate::engine::state::Engine;
+use crate::forget::{ForgetMode, ForgetProgress, ForgetReport};
+use crate::op::{Op, Outcome};
+
+impl Engine {
+    /// Reports what forgetting a path concerns, and proposes it unless this is a dry run.
+    pub(in crate::engine) fn forget_request(&mut self, request: Request) -> Result<(), Fatal> {
+        let Query::Forget(path, mode) = request.query.clone() else { return Ok(()) };
+        if self.index.level() < Level::RULES {
+            (request.reply)(Answer::Blocked(
+                "versions can be forgotten only after the upgrade is finished: update all nodes and run \
+                 `pickbox finish-upgrade`. Nothing was changed"
+                    .to_owned(),
+            ));
+            return Ok(());
+        }
+        let Some(plan) = self.index.forget_plan(&path)? else {
+            (request.reply)(Answer::NotFound);
+            return Ok(());
+        };
+        if mode == ForgetMode::DryRun {
+            (request.reply)(Answer::Forgotten(Box::new(plan.report)));
+            return Ok(());
+        }
+        let client = request.reply;
+        let reply = Box::new(move |answer| {
+            client(match answer {
+                Answer::Committed(index) => Answer::Forgotten(Box::new(ForgetReport {
+                    index: Some(index.get()),
+                    ..plan.report
+                })),
+                other => other,
+            });
+        });
+        self.take_write(ApiWrite::new(Request { reply, ..request }, Op::Forget(path)));
+        Ok(())
+    }
+
+    /// Logs the paths that the last entry has forgotten.
+    pub(in crate::engine) fn audit_forgetting(&self, origin: NodeId, outcomes: &[Outcome]) {
+        for outcome in outcomes {
+            if let Outcome::Forgotten(path) = outcome {
+                let (by, index) = (self.member_name(origin), self.index.position().index);
+                log::warn!(target: "audit", "event=forgotten path=\"{path}\" by={by} index={index}");
+            }
+        }
+    }
+
+    /// The answer to a client that wants a content, if that is forgotten.
+    pub(in crate::engine) fn refuse_forgotten(
+        &self,
+        content: ContentId,
+    ) -> Result<Option<Answer>, Fatal> {
+        let text = "this version is gone: it was removed with `pickbox forget`";
+        Ok(self.index.is_forgotten(content)?.then(|| Answer::Unavailable(text.to_owned())))
+    }
+
+    /// How far this node is, for its status.
+    pub(in crate::engine) fn forget_progress(&self) -> ForgetProgress {
+        let waits = match &self.forgetting.purge {
+            _ if self.forgetting.done >= self.index.last_forget() => None,
+            _ if self.waits_for_space() => Some("its disk is full"),
+            None => Some("it has not caught up with the cluster yet"),
+            Some(purge) if purge.waits.is_some() => purge.waits.as_deref(),
+            Some(purge) if purge.log.is_done => Some("it is searching its history"),
+            Some(_) => Some("it is rewriting its replicated log, which needs 32 MiB of free space"),
+        };
+        ForgetProgress { done_index: self.forgetting.done.get(), waits: waits.map(str::to_owned) }
+    }
+}
