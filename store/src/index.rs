@@ -18,6 +18,7 @@ mod forgotten;
 mod import;
 mod pages;
 mod past;
+mod past_paths;
 mod past_pins;
 mod past_tree;
 #[doc(hidden)]

@@ -57,19 +57,25 @@ impl Engine {
             if whole && self.adopts_former() {
                 let versions = self.versions_known(row, Some(there))?;
                 let known = versions.into_iter().find(|known| known.body == view.body);
-                let is_renamed = known.is_none() && self.was_renamed(&view)?;
+                let is_renamed = known.is_none() && self.is_outdated(row, &view)?;
                 let version =
                     known.map(|known| known.version).or(is_renamed.then(VersionVector::default));
                 return Ok(version.map(|version| Base { id: there, view, version }));
             }
         }
         if self.adopts_former()
-            && (self.was_at_path(row, &view.body)? || self.was_renamed(&view)?)
+            && (self.was_at_path(row, &view.body)? || self.is_outdated(row, &view)?)
         {
             let version = VersionVector::default();
             return Ok(Some(Base { id: deleted_id(id), view, version }));
         }
         Ok(None)
+    }
+
+    /// Whether the log has moved on from a file in a way that leaves no row in the history, such as a rename.
+    fn is_outdated(&self, row: &Placed, view: &View) -> Result<bool, Fatal> {
+        let Some(path) = self.own_path(row)? else { return self.was_renamed(view) };
+        Ok(self.was_in_exact_past(&path, &view.body)? || self.was_renamed(view)?)
     }
 
     /// Whether a large file may be a known version, so that it must be read before it is offered to other nodes.

@@ -1,13 +1,14 @@
 //! Recognises files of a former folder that the cluster has renamed since.
 //!
-//! The log keeps no former names. But a rename keeps content and modification time. So a file with both is its *twin* in
-//! the log under an old name, if the twin has moved and this folder shows no sign of that move. In doubt the file is an
-//! edit. If the guess is wrong, a user's rename is undone; the content stays in the folder.
+//! The exact past has the former names of all files. Before it began, the log kept none. But a rename keeps content and
+//! modification time. So a file with both is its *twin* in the log under an old name, if the twin has moved and this
+//! folder shows no sign of that move. In doubt the file is an edit. If the guess is wrong, a user's rename is undone;
+//! the content stays in the folder.
 
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::folder::Stat;
-use crate::name::DEPTH_MAX;
+use crate::name::{DEPTH_MAX, RelPath};
 use crate::reconcile::View;
 use crate::record::{Body, FileId};
 
@@ -15,6 +16,29 @@ use crate::record::{Body, FileId};
 const TWINS_MAX: usize = 64;
 
 impl Engine {
+    /// Whether the exact past has this body at this path, in a file whose later changes this folder has missed.
+    pub(super) fn was_in_exact_past(&self, path: &RelPath, body: &Body) -> Result<bool, Fatal> {
+        if self.index.past().is_none() {
+            return Ok(false);
+        }
+        for (id, _) in self.index.ever_at(path)?.into_iter().filter(|(_, had)| had == body) {
+            if !self.shows_move_of(id, path)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether the folder has a file of the log where it went after it left `former`. Then a user made what is at
+    /// `former` now. If other files had that new path too, the folder may have one of those.
+    fn shows_move_of(&self, id: FileId, former: &RelPath) -> Result<bool, Fatal> {
+        let Some(now) = self.index.path_of(id)?.filter(|now| now != former) else {
+            return Ok(false);
+        };
+        Ok(self.existing_at_path_of(id)?.is_some()
+            && self.index.ever_at(&now)?.iter().all(|(other, _)| *other == id))
+    }
+
     /// Whether the log has this file at another path, by a rename that this folder has missed.
     pub(super) fn was_renamed(&self, view: &View) -> Result<bool, Fatal> {
         let Body::File { content, .. } = view.body else { return Ok(false) };

@@ -6,6 +6,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use rustix::fs::XattrFlags;
 
 use super::fleet::{Fleet, Way, rel, share};
+use crate::agreed::level::Level;
 use crate::content_id::ContentId;
 use crate::contents::ContentCommand;
 use crate::engine::fatal::Fatal;
@@ -229,6 +230,56 @@ fn what_the_cluster_renamed_meanwhile_does_not_come_back() {
         assert_eq!(names(&fleet), "big.1 d e e/f hidden log log.1", "{way:?}");
         assert_eq!(fleet.hosts[1].read("log"), "the next one");
     }
+}
+
+#[test]
+fn what_was_renamed_and_then_changed_does_not_come_back() {
+    for way in WAYS {
+        let mut fleet = Fleet::of(3, Level::RULES);
+        for directory in ["d/sub", "empty", "site", "next"] {
+            fs::create_dir_all(fleet.hosts[0].path(directory)).unwrap();
+        }
+        std::os::unix::fs::symlink("draft", fleet.hosts[0].path("link")).unwrap();
+        fleet.hosts[0].write("big", &"large ".repeat(20_000));
+        for path in ["draft", "log", "doomed", "d/sub/f", "site/page", "next/page"] {
+            fleet.hosts[0].write(path, path);
+        }
+        fleet.converge();
+        fleet.kill(1);
+        let renames =
+            "draft>final log>log.1 doomed>x big>big.1 d>e empty>void link>l site>old next>site";
+        for (from, to) in renames.split(' ').filter_map(|pair| pair.split_once('>')) {
+            rename_on_first(&mut fleet, from, to);
+        }
+        for path in ["final", "log", "log.1", "big.1", "e/sub/f", "old/page", "site/page"] {
+            fleet.hosts[0].write(path, &format!("the next {path}"));
+        }
+        fs::remove_file(fleet.hosts[0].path("x")).unwrap();
+        fleet.look(0);
+        fleet.settle_others(1);
+        let agreed = fleet.hosts[0].tree();
+        fleet.readmit(1, way);
+        finish(&mut fleet);
+        assert_eq!(fleet.hosts[1].tree(), agreed, "{way:?}");
+    }
+}
+
+/// P2: the folder shows the rename, or the file differs from every version.
+#[test]
+fn what_a_user_made_under_a_former_name_stays() {
+    let mut fleet = Fleet::of(3, Level::RULES);
+    for path in ["copied", "edited"] {
+        share(&mut fleet, 0, path, path);
+    }
+    rename_on_first(&mut fleet, "copied", "a");
+    fleet.converge();
+    fleet.kill(1);
+    rename_on_first(&mut fleet, "edited", "b");
+    fleet.hosts[1].write("copied", "copied");
+    fleet.hosts[1].write("edited", "mine");
+    fleet.readmit(1, Way::State);
+    finish(&mut fleet);
+    assert_eq!(names(&fleet), "a b copied edited");
 }
 
 /// Files and directories that were renamed long ago, and a deleted file, have the same contents and times.

@@ -1,0 +1,53 @@
+//! What has been at a path, at any time that the change rows cover.
+
+use redb::ReadableTable;
+
+use super::Index;
+use super::change_rows::{self, end_of, place_prefix, row_key};
+use super::error::IndexError;
+use crate::name::{Name, RelPath};
+use crate::record::{Body, FileId};
+
+/// Ended states that are read for one name in one directory, the newest first.
+const STATES_MAX: usize = 1_000;
+/// Directories that are followed for one component of a path, the newest first.
+const DIRECTORIES_MAX: usize = 64;
+
+impl Index {
+    /// The files that have or had the last name of a path, in any directory that has or had the names before it. Each
+    /// comes with every body that it had under that name.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn ever_at(&self, path: &RelPath) -> Result<Vec<(FileId, Body)>, IndexError> {
+        let mut found = vec![(FileId::ROOT, Body::Directory)];
+        for name in path.names() {
+            found.retain(|(_, body)| *body == Body::Directory);
+            found.truncate(DIRECTORIES_MAX);
+            for (directory, _) in std::mem::take(&mut found) {
+                self.ever_in(directory, &name, &mut found)?;
+            }
+            found.dedup();
+        }
+        Ok(found)
+    }
+
+    fn ever_in(
+        &self,
+        directory: FileId,
+        name: &Name,
+        found: &mut Vec<(FileId, Body)>,
+    ) -> Result<(), IndexError> {
+        if let Some(id) = self.lookup(directory, name)? {
+            found.extend(self.record(id)?.map(|record| (id, record.body)));
+        }
+        let (agreed, start) = (self.agreed()?, place_prefix(directory, name));
+        let end = end_of(&start);
+        let keys = agreed.change_keys.range::<&[u8]>(start.as_slice()..end.as_slice())?;
+        for key in keys.rev().take(STATES_MAX) {
+            let row = change_rows::referenced(&agreed.changes, row_key(key?.0.value())?)?;
+            found.extend(row.before.map(|before| (row.file, before.body)));
+        }
+        Ok(())
+    }
+}
