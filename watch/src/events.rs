@@ -137,7 +137,15 @@ impl Watcher {
             self.keep_half(cookie, key, hint, None, now);
         } else if mask.contains(EventMask::MOVED_TO) {
             let half = self.moves.pair(cookie);
+            let may_miss_write = match &half {
+                Some(half) => was_unwatched(half.hint) || self.is_ignored_file(&half.from),
+                // The rename of the name's former file says nothing about this one.
+                None => self.dirty.hint(&key).has(Hint::PAIRED),
+            };
             self.note(&key, NameEvent::MovedHere(half.as_ref().map(|half| half.hint)), now);
+            if may_miss_write {
+                self.note(&key, NameEvent::Found(Hint::INCOMPLETE), now);
+            }
             if let Some(half) = half {
                 self.dirty.pair(&half.from, &key, now);
                 self.release_half(&half);
@@ -275,6 +283,12 @@ impl Watcher {
             self.tree.unlink(id);
         }
     }
+}
+
+/// Whether a file with this mark may have been written without an event since it was last reported.
+fn was_unwatched(hint: Hint) -> bool {
+    hint.has(Hint::FRESH.with(Hint::SCANNED).with(Hint::LINKED).with(Hint::INCOMPLETE))
+        || hint.has(Hint::MOVED_HERE) && !hint.has(Hint::PAIRED)
 }
 
 /// The meaning of events other than renames.

@@ -38,6 +38,14 @@ impl Watcher {
         }
     }
 
+    /// Whether writes to a file of this name are not reported.
+    pub(crate) fn is_ignored_file(&self, key: &Key) -> bool {
+        !self.ignored.is_empty()
+            && self.tree.path(key.dir).is_some_and(|(_, parent)| {
+                self.ignored.by(&parent.join(&key.name), false).is_some()
+            })
+    }
+
     /// Whether a directory must not be entered. If it is known from before a rename, it is removed.
     pub(crate) fn stays_out(&mut self, key: &Key) -> bool {
         let Some((Place::Folder, parent)) = self.tree.path(key.dir) else { return false };

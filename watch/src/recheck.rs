@@ -33,7 +33,7 @@ impl Watcher {
                 Some(Ok(stat)) if stat.same_to_ctime(&known) => {}
                 Some(Ok(stat)) => {
                     self.linked.update(&mut self.tree, &key, Some(&stat));
-                    self.note(&key, NameEvent::Found(Hint::SCANNED.with(Hint::WROTE)), now);
+                    self.note(&key, NameEvent::Found(Hint::LINKED), now);
                 }
                 _ => self.linked.forget(&mut self.tree, &key),
             }

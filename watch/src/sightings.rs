@@ -356,8 +356,7 @@ impl Watcher {
 
     fn saw_in(&mut self, dir_ino: u64, place: Place, path: RelPath, seen: Seen, hint: Hint) {
         self.has_reported_gone |= matches!(seen, Seen::Gone | Seen::ParentGone);
-        // The store takes a change of attributes alone as proof that the content is the same.
-        let may_miss_write = hint == Hint::ATTRIBUTES && self.walks.count() > 0;
+        let may_miss_write = vouches_for_content(&seen, hint) && self.walks.count() > 0;
         let hint = if may_miss_write { hint.with(Hint::INCOMPLETE) } else { hint };
         let is_skipped =
             matches!(seen, Seen::Large(_)) && self.hot.policy(&path) == HotPolicy::Skip;
@@ -406,6 +405,14 @@ impl Watcher {
         open.sort_unstable();
         self.outbox.push_back(Sighting::Flushed(Flushed { id, open_count, open }));
     }
+}
+
+/// Whether the store may take a look as proof that a file was only renamed, linked or given other
+/// attributes.
+fn vouches_for_content(seen: &Seen, hint: Hint) -> bool {
+    let has_event = hint.has(Hint::ATTRIBUTES.with(Hint::PAIRED).with(Hint::CREATED));
+    let file = seen.stat().filter(|stat| stat.kind == Kind::File);
+    !hint.has(Hint::WROTE) && file.is_some_and(|stat| has_event || stat.nlink > 1)
 }
 
 /// Whether nothing happened to an inode since it was made, as far as the file system tells.

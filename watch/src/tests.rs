@@ -214,6 +214,30 @@ fn a_chmod_after_lost_events_does_not_vouch_for_the_content() {
     }
 }
 
+/// The store takes a rename within the folder as proof that the content is the same.
+#[test]
+fn a_rename_does_not_vouch_for_a_file_that_was_outside_the_folder() {
+    let mut rig = Rig::new();
+    rig.write("f", "text");
+    rig.pass(0);
+    let outside = tempfile::tempdir().unwrap();
+    let outside = outside.path().join("f");
+    let routes = [
+        (vec![rig.at("f"), rig.at("x"), rig.at("g")], false),
+        (vec![rig.at("g"), outside.clone(), rig.at("x"), rig.at("y"), rig.at("h")], true),
+        (vec![rig.at("h"), rig.at("x"), outside, rig.at("h")], true),
+    ];
+    for (route, may_miss_write) in routes {
+        for step in route.windows(2) {
+            fs::rename(&step[0], &step[1]).unwrap();
+        }
+        let mut looks = rig.pass(20).into_iter().flat_map(Sighting::into_looks);
+        let hint = looks.find(|look| look.seen.stat().is_some()).unwrap().hint;
+        assert_eq!(hint.has(Hint::INCOMPLETE), may_miss_write, "{route:?}: {hint:?}");
+        rig.pass(1_000);
+    }
+}
+
 /// trap T1: a walk that is needed again and again runs less and less often.
 #[test]
 fn walks_back_off() {

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use rustix::io::Errno;
+
 use crate::folder::{Dir, File, Folder, FolderError, Stat};
 use crate::name::{Name, RelPath};
 
@@ -21,6 +23,14 @@ pub(crate) enum ReadError {
     Changed,
     /// It cannot be opened or read, with the error of the system.
     Unreadable(String),
+    /// The disk cannot return its bytes ([`is_damage`]), with the error of the system.
+    Damaged(String),
+}
+
+/// Whether an error of a read means that the stored bytes are lost: a bad sector, a wrong checksum (`EFSBADCRC`), or
+/// invalid structures of the file system (`EFSCORRUPTED`).
+pub(crate) fn is_damage(errno: Errno) -> bool {
+    matches!(errno, Errno::IO | Errno::BADMSG | Errno::UCLEAN)
 }
 
 impl LiveFile {
@@ -114,6 +124,9 @@ fn read_error(error: FolderError) -> ReadError {
 pub(crate) fn read_exact(file: &File, buffer: &mut [u8], offset: u64) -> Result<(), ReadError> {
     file.read_exact_at(buffer, offset).map_err(|error| match error.kind() {
         std::io::ErrorKind::UnexpectedEof => ReadError::Changed,
+        _ if Errno::from_io_error(&error).is_some_and(is_damage) => {
+            ReadError::Damaged(error.to_string())
+        }
         _ => ReadError::Unreadable(error.to_string()),
     })
 }

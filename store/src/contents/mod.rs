@@ -86,6 +86,9 @@ const _: () = assert!(INLINE_BYTES_MAX < PIECE_BYTES_U64);
 pub(crate) const PIECE_BYTES_U64: u64 = 1024 * 1024;
 const _: () = assert!(PIECE_BYTES == 1 << PIECE_BYTES_U64.ilog2());
 
+/// Stands for the hash of a file whose bytes the disk cannot return. No content has it.
+pub const UNREADABLE: ContentId = ContentId([0; 32]);
+
 /// The number of a [`ContentCommand`], to which its answers refer. Never reused within one run.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
@@ -116,6 +119,8 @@ pub enum OfferedFile {
     /// A file that the engine wrote in staging, under this name. The worker takes it over as this node's own copy,
     /// whether or not other nodes hold one.
     Draft(Name),
+    /// A fetched content in staging, under this name. It stands in for a rotten file, and stays where it is.
+    Staged(Name),
 }
 
 /// How the bytes of an offered file are read.
@@ -330,14 +335,16 @@ pub enum ContentEvent {
     Over(EndedOffer),
     /// A history object did not hash to its name and was removed.
     Corrupt(ContentId),
+    /// The disk cannot read a history object. It is still there, since the error may pass.
+    Unreadable(ContentId),
     /// A file of the folder has other bytes than its row says, though its size and times are the same.
     Rotten {
         /// The file according to its row.
         file: Box<LocalFile>,
-        /// The hash of its bytes.
+        /// The hash of its bytes, or [`UNREADABLE`].
         found: ContentId,
     },
-    /// To [`ContentCommand::Check`]: the file of this row has its content.
+    /// The file of this row has its content. It answers [`ContentCommand::Check`], or takes back [`Self::Rotten`].
     Sound(LocalId),
     /// The transfers under way, the counts since the start, and the offers that are getting closer to a majority or wait
     /// behind such offers. Sent twice a second while they change.

@@ -50,11 +50,14 @@ impl Hint {
     pub const HOT: Self = Self(1 << 9);
     /// A deletion that did not wait for others, because none came shortly before it.
     pub const LONE: Self = Self(1 << 10);
-    /// Other events of the file may be lost: the walk that makes up for them is not over. For a
-    /// directory that was moved: deletions in it may still be reported.
+    /// Other events of the file may be lost: the walk that makes up for them is not over, or it
+    /// comes from a name whose events are not reported. For a directory that was moved: deletions
+    /// in it may still be reported.
     pub const INCOMPLETE: Self = Self(1 << 11);
     /// A large file that `--hot PATTERN=skip` or `open=skip` covers: it must not be copied while it changes.
     pub const WHOLE_ONLY: Self = Self(1 << 12);
+    /// A file with several names has changed without an event for this name.
+    pub const LINKED: Self = Self(1 << 13);
 
     /// Whether any of `reasons` is set.
     #[must_use]
@@ -83,7 +86,7 @@ impl Hint {
     /// Whether the content must be read rather than guessed from `statx(2)`.
     #[must_use]
     pub const fn wants_content(self) -> bool {
-        self.has(Self::WROTE.with(Self::FRESH).with(Self::ASKED).with(Self::HOT))
+        self.has(Self::WROTE.with(Self::FRESH).with(Self::ASKED).with(Self::HOT).with(Self::LINKED))
     }
 }
 
@@ -103,6 +106,7 @@ impl std::fmt::Debug for Hint {
             (Self::LONE, "lone"),
             (Self::INCOMPLETE, "incomplete"),
             (Self::WHOLE_ONLY, "whole-only"),
+            (Self::LINKED, "linked"),
         ];
         f.debug_set()
             .entries(names.iter().filter(|(hint, _)| self.has(*hint)).map(|(_, name)| *name))

@@ -54,6 +54,7 @@ mod power;
 mod recovery;
 mod released;
 mod restore;
+mod rot;
 mod rotation;
 mod rules;
 mod sandbox;

@@ -216,7 +216,7 @@ impl Machine {
                 let PeerProgress { present, reused, meter } = *offer.progress.get(&peer)?;
                 let subject = match &offer.request.file {
                     OfferedFile::Live(path) => Some(TransferSubject::Path(path.clone())),
-                    OfferedFile::Draft(_) => None,
+                    OfferedFile::Draft(_) | OfferedFile::Staged(_) => None,
                 };
                 let (direction, size, rate) = (Direction::Out, offer.size?, meter.rate?);
                 Some(TransferProgress {

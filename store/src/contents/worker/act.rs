@@ -89,7 +89,9 @@ impl ContentWorker {
                 LiveFile::open_any(&self.parts.folder, path)
             }
             OfferedFile::Live(path) => LiveFile::open(&self.parts.folder, path, expect),
-            OfferedFile::Draft(name) => LiveFile::open_in(&self.parts.staging, name, expect),
+            OfferedFile::Draft(name) | OfferedFile::Staged(name) => {
+                LiveFile::open_in(&self.parts.staging, name, expect)
+            }
         };
         match opened {
             Ok(live) if reading == Reading::InPlace => Some(self.serve_offer(ticket, live)),

@@ -44,6 +44,8 @@ impl ContentFile {
 pub(super) fn offer_over(ticket: Ticket, error: ReadError) -> Done {
     match error {
         ReadError::Changed => Done::OfferChanged(ticket),
-        ReadError::Unreadable(words) => Done::OfferUnreadable(ticket, words),
+        ReadError::Unreadable(words) | ReadError::Damaged(words) => {
+            Done::OfferUnreadable(ticket, words)
+        }
     }
 }

@@ -140,6 +140,9 @@ impl ContentWorker {
                     }
                     Err(error) => {
                         partial.remove(&self.parts.staging);
+                        if let (Some(content), CopyError::Read(error)) = (expect, &error) {
+                            self.read_failed(content, error);
+                        }
                         self.input(Input::Done(copy_failed(key, error)), &[]);
                     }
                 }

@@ -126,7 +126,10 @@ impl ContentWorker {
             (Some(Err(error)), Source::Offer(id)) => {
                 self.input(Input::Done(offer_over(id.ticket, error)), &[]);
             }
-            (Some(Err(_)), Source::Content(_)) => self.end_list(source),
+            (Some(Err(error)), Source::Content(content)) => {
+                self.end_list(source);
+                self.read_failed(content, &error);
+            }
         }
         false
     }

@@ -7,6 +7,7 @@ mod act;
 mod assembly;
 mod chunk_lists;
 mod content_file;
+mod damaged_files;
 mod databases;
 mod fsck;
 mod jobs;
@@ -38,6 +39,7 @@ use pickbox_raft::core::ids::{Incarnation, NodeId};
 use self::assembly::Assembly;
 use self::chunk_lists::ChunkLists;
 use self::content_file::ContentFile;
+use self::damaged_files::DamagedFiles;
 use self::jobs::{Finishing, ReadJob};
 use self::peer_queues::{Link, Pacers};
 use self::scrubber::Scrubber;
@@ -54,7 +56,7 @@ use super::wire::Wire;
 use super::{ContentCommand, ContentEvent, PIECE_BYTES, Ticket, envelope};
 use crate::content_id::ContentId;
 use crate::engine::ENGINE_TAG;
-use crate::folder::{Dir, Folder, Stat};
+use crate::folder::{Dir, Folder};
 use crate::locate::Catalog;
 use crate::sqlite::copy::DatabaseCopy;
 use crate::transfers::TransferCounts;
@@ -148,8 +150,7 @@ pub struct ContentWorker {
     buffer: Vec<u8>,
     links: BTreeMap<NodeId, Link>,
     served: VecDeque<(ContentId, ContentFile)>,
-    /// Files of the folder that do not hold the content of their rows.
-    rotten: VecDeque<(ContentId, Stat)>,
+    damaged: DamagedFiles,
     pacers: Pacers,
     scrubber: Scrubber,
     upkeep: Upkeep,
@@ -203,7 +204,7 @@ impl ContentWorker {
             turns: 0,
             turn_begun: Duration::ZERO,
             message_waited: Duration::ZERO,
-            rotten: VecDeque::new(),
+            damaged: DamagedFiles::default(),
             pacers: Pacers::default(),
             upkeep: Upkeep::default(),
             counts: TransferCounts::default(),

@@ -260,7 +260,9 @@ impl ContentWorker {
         let may_clone = assembly.is_empty() && assembly.partial.size() >= CLONED_BYTES_MIN;
         match assembly.search.read(chunk, bytes, self.now(), |content| self.open_donor(content)) {
             // The first chunk found is in the same place in both files, so probably most are.
-            ChunkLookup::Read(donor, (basis, offset)) if may_clone && offset == chunk.offset => {
+            ChunkLookup::Read(donor, (basis, offset))
+                if may_clone && offset == chunk.offset && !self.damaged.has_bad_blocks(basis) =>
+            {
                 if assembly.partial.rebase(donor.file())? {
                     assembly.search.prefill = Prefill::Clone(basis);
                     assembly.note(chunk.range(), None);

@@ -11,10 +11,10 @@ use super::chunk_lists::ChunkReader;
 use super::content_file::ContentFile;
 use super::scrubber::{FsckStep, ScrubPass, ScrubStep, Subject};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::contents::ContentEvent;
 use crate::contents::chunks::Chunk;
 use crate::contents::live_file::{LiveFile, ReadError};
 use crate::contents::machine::TICK;
+use crate::contents::{ContentEvent, UNREADABLE};
 use crate::lease::Lease;
 use crate::locate::LocalFile;
 use crate::scrub::{ScrubKind, ScrubReport};
@@ -112,12 +112,17 @@ impl ContentWorker {
             match read {
                 Ok(None) => *reading = Some((subject, reader)),
                 Ok(Some(found)) => {
-                    if let (Subject::File(file), true) = (&subject, *confirms)
+                    if let Subject::File(file) = &subject
                         && file.content == found
+                        && (self.damaged.remove(found, &file.stat) || *confirms)
                     {
                         self.notify(ContentEvent::Sound(file.row));
                     }
                     self.judge(subject, &reader, found, report);
+                }
+                Err(ReadError::Damaged(why)) => {
+                    subject.log_unreadable(&why);
+                    self.judge(subject, &reader, UNREADABLE, report);
                 }
                 Err(error) => subject.not_read(error, report),
             }
@@ -189,7 +194,7 @@ impl ContentWorker {
         }
     }
 
-    /// A file was read to its end, and has the hash `found`.
+    /// A file has the hash `found`, or is [`UNREADABLE`].
     fn judge(
         &mut self,
         subject: Subject,
@@ -209,10 +214,23 @@ impl ContentWorker {
                 && handle.stat().is_ok_and(|stat| stat.same_to_ctime(&file.stat))
         };
         match subject {
-            _ if found == expected => self.check_list(found, reader.chunker.chunks(), report),
+            _ if found == expected => {
+                if let (false, Ok(stat)) = (self.damaged.is_empty(), handle.stat()) {
+                    self.damaged.remove(found, &stat);
+                }
+                self.check_list(found, reader.chunker.chunks(), report);
+            }
+            Subject::Version(content) if found == UNREADABLE => {
+                self.stop_serving(content);
+                if let Ok(stat) = handle.stat() {
+                    self.damaged.insert(content, stat, found);
+                }
+                self.notify(ContentEvent::Unreadable(content));
+            }
             Subject::Version(content) => self.drop_version(content, report),
             Subject::File(file) if is_untouched(&file) => {
-                self.mark_rotten(&file);
+                self.stop_serving(file.content);
+                self.damaged.insert(file.content, file.stat, found);
                 self.notify(ContentEvent::Rotten { file, found });
             }
             Subject::File(_) => report.skipped += 1,

@@ -82,20 +82,28 @@ impl ScrubPass {
 }
 
 impl Subject {
-    /// An error may pass, so nothing is removed or replaced for it.
+    /// Reports an error that says nothing about the stored bytes.
     pub(super) fn not_read(&self, error: ReadError, report: &mut ScrubReport) {
-        let ReadError::Unreadable(why) = error else {
+        let (ReadError::Unreadable(why) | ReadError::Damaged(why)) = error else {
             report.skipped += 1;
             return;
         };
-        let what = match self {
-            Self::File(file) => file.path.to_string(),
-            Self::Version(content) => format!("the old version {content}"),
-        };
-        log::error!("event=scrub_unreadable path=\"{what}\" error=\"{why}\"");
+        self.log_unreadable(&why);
+        let what = self.name();
         report
             .problems
             .add(format!("{what}: cannot be read ({why}): check its permissions and the disk"));
+    }
+
+    pub(super) fn log_unreadable(&self, why: &str) {
+        log::error!("event=scrub_unreadable path=\"{}\" error=\"{why}\"", self.name());
+    }
+
+    fn name(&self) -> String {
+        match self {
+            Self::File(file) => file.path.to_string(),
+            Self::Version(content) => format!("the old version {content}"),
+        }
     }
 }
 

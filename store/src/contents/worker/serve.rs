@@ -11,8 +11,6 @@ use crate::locate::LocalFile;
 
 /// Files that stay open between two requests for pieces.
 const SERVED_MAX: usize = 16;
-/// Rotten files that are remembered. Receivers refuse the bytes of others.
-const ROTTEN_MAX: usize = 256;
 
 impl ContentWorker {
     /// The frame that answers a request for a piece.
@@ -70,10 +68,18 @@ impl ContentWorker {
         }
         let open = self.served.iter().find(|(open, _)| *open == content);
         let read = open.map_or(Err(ReadError::Changed), |(_, file)| file.read(buffer, offset));
-        if read.is_err() {
-            self.stop_serving(content);
+        if let Err(error) = &read {
+            self.read_failed(content, error);
         }
         read
+    }
+
+    /// A file that should hold a content could not be read. If the disk is to blame, the engine will hear of it.
+    pub(super) fn read_failed(&mut self, content: ContentId, error: &ReadError) {
+        match error {
+            ReadError::Damaged(_) => self.verify(content),
+            ReadError::Changed | ReadError::Unreadable(_) => self.stop_serving(content),
+        }
     }
 
     /// Closes the file from which a content was read.
@@ -89,10 +95,13 @@ impl ContentWorker {
 
     /// The same, without looking in staging.
     pub(super) fn open_elsewhere(&self, content: ContentId) -> Option<ContentFile> {
-        if let Some(file) = self.parts.history.open_object(content) {
+        if let Some(file) = self.parts.history.open_object(content)
+            && (self.damaged.is_empty()
+                || file.stat().is_ok_and(|stat| !self.damaged.has(content, &stat)))
+        {
             return Some(ContentFile::Ours(file));
         }
-        let is_sound = |file: &LocalFile| !self.rotten.contains(&(content, file.stat));
+        let is_sound = |file: &LocalFile| !self.damaged.has(content, &file.stat);
         self.open_live(self.holders(content).into_iter().filter(is_sound))
     }
 
@@ -113,13 +122,6 @@ impl ContentWorker {
             log::warn!("event=locate_failed content={content} error=\"{error}\"");
             Vec::new()
         })
-    }
-
-    /// Neither serves nor copies this file any more.
-    pub(super) fn mark_rotten(&mut self, file: &LocalFile) {
-        self.stop_serving(file.content);
-        self.rotten.truncate(ROTTEN_MAX - 1);
-        self.rotten.push_front((file.content, file.stat));
     }
 
     /// The frame that answers a request for small contents.
@@ -155,7 +157,7 @@ impl ContentWorker {
             return None;
         }
         let mut bytes = vec![0; usize::try_from(size).ok()?];
-        served.read(&mut bytes, 0).ok()?;
+        served.read(&mut bytes, 0).inspect_err(|error| self.read_failed(content, error)).ok()?;
         if ContentId::of(&bytes) != content {
             self.verify(content);
             return None;

@@ -3,8 +3,11 @@
 //! Each piece is read from an open file at its offset: from the live file between two equal looks, else from
 //! staging or history. A content that fits into one piece is hashed here. The reader of a larger one hashes
 //! all of it and compares with the SHA-256 that comes with each piece, so this thread does one read at a time
-//! for versions of any size. The content worker verifies large objects of the history at the same time: it
-//! removes a damaged one, and the next read fetches the content from other nodes.
+//! for versions of any size.
+//!
+//! A damaged file is repaired, and the content is fetched from other nodes for the reader. Wrong bytes in a live file
+//! show with its last piece ([`super::read_checks`]), so only a repeated read gets the right ones. The content worker
+//! verifies large objects of the history while they are read.
 
 use crate::content_id::ContentId;
 use crate::contents::live_file::LiveFile;
@@ -74,13 +77,29 @@ impl Engine {
                 return Ok(rest.get(..range.len()).map(<[u8]>::to_vec));
             }
             if let Some(live) = self.live_file(id, range.content)?
-                && let Some(data) = range.read(live.file())
-                && live.look().is_ok()
+                && let Some(data) = self.live_piece(id, &live, range)?
             {
                 return Ok(Some(data));
             }
         }
         Ok(self.stored_piece(range))
+    }
+
+    /// Bytes from the file of `id` in the user's folder. If they are wrong or cannot be read, the file is checked.
+    fn live_piece(
+        &mut self,
+        id: FileId,
+        live: &LiveFile,
+        range: ContentRange,
+    ) -> Result<Option<Vec<u8>>, Fatal> {
+        let data = range.read(live.file());
+        let Ok(stat) = live.look() else { return Ok(None) };
+        let data = data.filter(|data| self.clients.content_reads.checks.accepts(range, data));
+        if data.is_none() {
+            self.clients.content_reads.checks.fail(stat, self.clock.now_ms);
+            self.row_of(id)?.map_or(Ok(false), |local| self.check_file(local))?;
+        }
+        Ok(data)
     }
 
     /// The file of `id` in the user's folder, if it holds that content.
@@ -96,6 +115,11 @@ impl Engine {
         let (Some(seen), Some(path)) = (row.seen, self.path_of_row(local)?) else {
             return Ok(None);
         };
+        if self.scrubs.distrusts(local)
+            || self.clients.content_reads.checks.has_failed(&seen.stat, self.clock.now_ms)
+        {
+            return Ok(None);
+        }
         Ok(LiveFile::open(&self.disk.folder, &path, seen.stat).ok())
     }
 
@@ -143,9 +167,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Removes a content that was fetched for a reader from staging, unless a file waits for it.
+    /// Removes a content that was fetched for a reader from staging, unless a file or a repair waits for it.
     pub(in crate::engine) fn release_fetched(&mut self, content: ContentId) {
-        if !self.inbound.stuck.wants(content) {
+        if !self.inbound.stuck.wants(content) && !self.scrubs.wants(content) {
             self.out.push_back(Outgoing::Content(ContentCommand::Release(content)));
         }
     }

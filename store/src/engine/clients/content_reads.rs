@@ -1,5 +1,6 @@
 //! Clients that read old versions, and the files that stay open for them between two pieces.
 
+use super::read_checks::ReadChecks;
 use crate::content_id::ContentId;
 use crate::contents::live_file::read_exact;
 use crate::engine::ports::{Answer, Piece, Request};
@@ -20,6 +21,7 @@ const OPEN_MS: u64 = 60_000;
 pub(in crate::engine) struct ContentReads {
     open: Vec<OpenContent>,
     waiting: Vec<WaitingReader>,
+    pub(super) checks: ReadChecks,
 }
 
 #[derive(Debug)]

@@ -23,6 +23,7 @@ pub(super) mod path_reports;
 pub(super) mod pending_restores;
 pub(super) mod pending_transactions;
 pub(super) mod placement_waits;
+mod read_checks;
 pub(super) mod read_queue;
 mod reads;
 pub(super) mod recent_changes;

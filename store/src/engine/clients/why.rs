@@ -224,7 +224,9 @@ impl Engine {
                     | LeftOut::Attributes(errno)
                     | LeftOut::Unlisted(errno) => Reason::Unreadable(shown, errno.raw_os_error()),
                     LeftOut::TooLong => Reason::TooLong(shown),
-                    LeftOut::LongRules | LeftOut::Refused(_) => Reason::Refused(why.to_string()),
+                    LeftOut::LongRules | LeftOut::Corrupt | LeftOut::Refused(_) => {
+                        Reason::Refused(why.to_string())
+                    }
                 });
             }
             let Some((parent, _)) = at.split() else { return };

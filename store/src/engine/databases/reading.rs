@@ -115,7 +115,9 @@ impl Engine {
         match (then, now) {
             (_, None) => false,
             (None, Some(now)) => now.wal.is_some(),
-            (Some(then), Some(now)) => !then.is_like(&now) || then.is_racy && hint.has(Hint::WROTE),
+            (Some(then), Some(now)) => {
+                !then.is_like(&now) || then.is_racy && hint.has(Hint::WROTE.with(Hint::LINKED))
+            }
         }
     }
 

@@ -40,8 +40,9 @@ pub(in crate::engine) struct HeldDeletions {
     walking: bool,
     /// The review of fresh deletions that look like too many.
     pub(in crate::engine) doubt: Option<DeletionReview>,
-    /// The inodes of deleted files, with their birth times.
-    pub(in crate::engine) gone: HashMap<u64, (LocalId, Time)>,
+    /// The inodes of deleted files, with their birth times, and their change times if they had the content of their
+    /// base.
+    pub(in crate::engine) gone: HashMap<u64, (LocalId, Time, Option<Time>)>,
     /// Facts about holds by number. Those without rows are dropped with the next hold.
     pub(super) holds: BTreeMap<u32, HoldFacts>,
     /// The hold that takes more deletions, and until when.

@@ -13,7 +13,7 @@ use crate::engine::state::Engine;
 use crate::folder::{FolderError, Kind, NewFile, Properties, Stat};
 use crate::name::Name;
 use crate::node_status::HeldOverwrites;
-use crate::placed::{Hold, HoldNote, LocalId, Placed};
+use crate::placed::{Hold, HoldNote, LocalId, Placed, Seen};
 use crate::record::Body;
 use crate::time::Time;
 use crate::xattr::Xattrs;
@@ -45,9 +45,14 @@ impl Engine {
     }
 
     /// Stores the inode of a deleted file, because it may turn up elsewhere.
-    pub(in crate::engine) fn remember_gone(&mut self, id: LocalId, stat: &Stat) {
+    pub(in crate::engine) fn remember_gone(&mut self, id: LocalId, row: &Placed) {
+        let Some(Seen { stat, body, .. }) = &row.seen else { return };
         if stat.btime != Time::default() && self.deletions.held.gone.len() < GONE_MAX {
-            self.deletions.held.gone.insert(stat.ino, (id, stat.btime));
+            let is_as_base = body.as_ref() == row.base.as_ref().map(|base| &base.view.body)
+                && self.certain_content(id, row).is_some()
+                && self.scrubs.doubts.risk(id).is_none();
+            let ctime = is_as_base.then_some(stat.ctime);
+            self.deletions.held.gone.insert(stat.ino, (id, stat.btime, ctime));
         }
     }
 
@@ -56,7 +61,7 @@ impl Engine {
         &self,
         stat: &Stat,
     ) -> Result<Option<(LocalId, Placed)>, Fatal> {
-        let Some((id, btime)) = self.deletions.held.gone.get(&stat.ino).copied() else {
+        let Some((id, btime, _)) = self.deletions.held.gone.get(&stat.ino).copied() else {
             return Ok(None);
         };
         if btime != stat.btime || !self.pending.is_weighing(id) {

@@ -132,9 +132,9 @@ impl Engine {
 
     /// A file of the log was deleted. Its inode may still turn up elsewhere.
     fn lost_from_view(&mut self, id: LocalId, mut row: Placed) -> Result<(), Fatal> {
-        if let Some(seen) = row.seen.take() {
+        self.remember_gone(id, &row);
+        if row.seen.take().is_some() {
             self.note_deletion(id, &row)?;
-            self.remember_gone(id, &seen.stat);
         }
         self.set_row(id, Some(&row))?;
         self.settle(id)

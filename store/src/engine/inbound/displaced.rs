@@ -1,12 +1,14 @@
 //! Files in quarantine: their names there, and whether they are complete and free of writers.
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::contents::UNREADABLE;
 use crate::folder::FolderError;
 use crate::folder::{Dir, File};
 use crate::lease::Lease;
 use crate::name::Name;
 use crate::placed::{LocalId, Placed};
 use crate::reconcile::Place;
+use crate::record::Body;
 
 /// Whether a program may still write to a file that has left the folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +59,12 @@ pub(super) fn is_closed_with(
         matches!(read, Ok((_, Some(data))) if ContentId::of(&data) == content)
     };
     file.lease() == Lease::Idle && (is_large || is_it())
+}
+
+/// Whether a displaced file was replaced because it could not be read.
+pub(super) fn was_unreadable(row: &Placed) -> bool {
+    let body = row.base.as_ref().map(|base| &base.view.body);
+    matches!(body, Some(Body::File { content: UNREADABLE, .. }))
 }
 
 /// The name that a file had before it went to quarantine; its name there if that does not contain it.

@@ -14,11 +14,12 @@ use crate::agreed::conflict::CONFLICT_TRIES_MAX;
 use crate::agreed::conflict_name::CopyNames;
 use crate::agreed::level::Level;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::contents::UNREADABLE;
 use crate::contents::history::Stored;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::{
-    Writers, Written, evicted, former_name, is_closed_with, verifies, writers,
+    Writers, Written, evicted, former_name, is_closed_with, verifies, was_unreadable, writers,
 };
 use crate::engine::inbound::displaced_hashes::Hashed;
 use crate::engine::pending::reason::Quarantined;
@@ -53,6 +54,13 @@ impl Engine {
                     log::warn!("event=retire_failed error=\"{error}\"");
                 }
                 return Ok(());
+            }
+            (Kind::File, Some(Body::File { content: UNREADABLE, .. })) => {
+                // It was repaired, and has no bytes to keep.
+                let staging = &self.disk.staging;
+                if writers(staging, name) == Writers::None && staging.unlink(name).is_ok() {
+                    return Ok(());
+                }
             }
             (Kind::File, Some(Body::File { content, size }))
                 if self.keep_if_closed(name, *content, *size) =>
@@ -282,6 +290,7 @@ impl Engine {
         }
         let body = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
         let done = match body {
+            Some(Body::File { content: UNREADABLE, .. }) => self.disk.quarantine.unlink(&row.name),
             Some(Body::File { content, size })
                 if !verifies(&self.disk.quarantine, &row.name, *content, *size) =>
             {
@@ -320,6 +329,9 @@ impl Engine {
                 }
                 // It belongs to another user, who made it private.
                 Err(FolderError::Blocked { .. }) => return self.judge_by_stat(id, row, stat),
+                Err(FolderError::Other { .. }) if was_unreadable(&row) => {
+                    return self.judge_by_stat(id, row, stat);
+                }
                 Err(error @ FolderError::Other { .. }) => {
                     return self.keep(id, Quarantined::Failed(error.errno()));
                 }

@@ -33,7 +33,7 @@ use self::adoption::Adoption;
 use self::catchup::StateTransfer;
 use self::checkpoint_state::{CheckpointState, Unsynced};
 use self::power_cut::PowerCut;
-use self::racy_files::RacyFiles;
+use self::racy_files::{ExplainedChanges, RacyFiles};
 use crate::contents::Ticket;
 use crate::record::FileId;
 use crate::time::Time;
@@ -63,6 +63,7 @@ pub(super) struct Lifecycle {
     pub(super) suspects: BTreeSet<FileId>,
     /// Files that may have changed unseen at the end of the last run.
     pub(super) racy: RacyFiles,
+    pub(super) explained: ExplainedChanges,
     /// When this run began, if the last one ended by a power cut. An empty file with an older change time may be damaged.
     cut_time: Option<Time>,
     /// A power cut whose damage is not repaired yet.

@@ -14,11 +14,14 @@ const MARGIN_SECS: i64 = 15;
 
 /// The row of the engine's table that stores the time over restarts.
 const RACY_ROW: &str = "racy";
+/// The row with the explained changes of the last run, if it stopped cleanly.
+const EXPLAINED_ROW: &str = "explained";
 
 impl Engine {
     /// Finds out which files to read again. The time is stored until a first scan is complete, because this run may end
     /// before.
     pub(in crate::engine) fn begin_racy(&mut self) -> Result<(), Fatal> {
+        self.load_explained()?;
         let margin = |last: Time| Time { secs: last.secs.saturating_sub(MARGIN_SECS), ..last };
         let former = self.rows.former_written().map(margin);
         let open = self.meta(RACY_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
@@ -26,6 +29,27 @@ impl Engine {
         let Some(since) = self.lifecycle.racy.since else { return Ok(()) };
         let bytes = postcard::to_allocvec(&since).map_err(|_| Fatal::Encode)?;
         self.set_meta(RACY_ROW, &bytes)
+    }
+
+    /// The node stops cleanly.
+    pub(in crate::engine) fn save_explained(&mut self) -> Result<(), Fatal> {
+        let rows = &self.lifecycle.explained.rows;
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let bytes = postcard::to_allocvec(rows).map_err(|_| Fatal::Encode)?;
+        self.set_meta(EXPLAINED_ROW, &bytes)
+    }
+
+    fn load_explained(&mut self) -> Result<(), Fatal> {
+        let Some(bytes) = self.meta(EXPLAINED_ROW)? else { return Ok(()) };
+        for (id, ctime) in postcard::from_bytes::<Vec<(LocalId, Time)>>(&bytes).unwrap_or_default()
+        {
+            if self.seen_stat(id)?.is_some_and(|stat| stat.ctime == ctime) {
+                self.lifecycle.racy.done.insert(id);
+            }
+        }
+        self.drop_meta(EXPLAINED_ROW)
     }
 
     /// The first scan is complete: all such files are being read.

@@ -9,11 +9,31 @@
 //! The time of the stop is that of the last former journal, which was written while the daemon ran, by the same clock
 //! as the files. No time is stored for single files, and no file is read twice while the daemon runs.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 
-use crate::folder::Kind;
+use crate::folder::{Kind, Stat};
 use crate::placed::{LocalId, Seen};
 use crate::time::Time;
+
+/// Explained changes that are remembered for the next run.
+const EXPLAINED_MAX: usize = 4_096;
+
+/// The last files whose change times were explained by events that exclude a write, with those times. After a clean
+/// stop they are not read again: that would make an edit of any rot in them.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct ExplainedChanges {
+    pub(super) rows: VecDeque<(LocalId, Time)>,
+}
+
+impl ExplainedChanges {
+    /// Notes a file, unless a write in the same tick could leave no trace, or ticks last a second or more.
+    pub(in crate::engine) fn insert(&mut self, id: LocalId, stat: &Stat) {
+        if stat.mtime != stat.ctime && stat.ctime.nanos != 0 {
+            self.rows.truncate(EXPLAINED_MAX - 1);
+            self.rows.push_front((id, stat.ctime));
+        }
+    }
+}
 
 /// Files that the first scan reads again.
 #[derive(Debug, Default)]

@@ -41,6 +41,7 @@ impl Engine {
             ContentEvent::Failed { ticket, reason } => {
                 if let FailReason::Unreadable(why) = &reason {
                     log::warn!("event=offer_failed reason=\"{why}\"");
+                    self.pending.row_of(ticket).map_or(Ok(false), |id| self.check_file(id))?;
                 }
                 self.offer_failed(ticket)?;
             }
@@ -50,6 +51,7 @@ impl Engine {
                 self.draft_content_came(content);
                 self.contents.staging_gc.fetched(content);
                 self.answer_content_reads(content)?;
+                self.repair_version(content)?;
                 self.repair_with(content)?;
                 self.content_came(content)?;
             }
@@ -68,10 +70,11 @@ impl Engine {
             ContentEvent::FetchFailed { content, reason } => self.fetch_failed(content, reason),
             ContentEvent::Corrupt(content) => {
                 log::warn!("event=rotten_history content={content}");
-                self.forget_open(content);
+                self.version_damaged(content)?;
             }
-            ContentEvent::Rotten { file, found } => self.rot_found(*file, found)?,
-            ContentEvent::Sound(row) => self.scrubs.doubts.confirmed(row),
+            ContentEvent::Unreadable(content) => self.version_damaged(content)?,
+            ContentEvent::Rotten { file, found } => self.rot_found(&file, found)?,
+            ContentEvent::Sound(row) => self.found_sound(row)?,
             ContentEvent::Scrubbed(report) => self.scrubbed(*report)?,
             ContentEvent::Transfers(progress, counts, advancing) => {
                 self.contents.transfers.reported(progress, counts, advancing);
@@ -91,6 +94,11 @@ impl Engine {
         if self.contents.snapshots.is_on_offer(id) {
             return self.snapshot_held((id, ticket), &row, large, stat);
         }
+        if row.content() == Some(large.content) && self.scrubs.is_rotten(id, large.content) {
+            // The sound copy of the file was offered.
+            return self
+                .offer_is_held(id, Holders { content: large.content, nodes: large.holders });
+        }
         let is_as_read = |seen: &Seen| seen.stat.same_inode(&stat) && seen.stat.ctime <= stat.ctime;
         if !row.seen.as_ref().is_some_and(is_as_read) {
             // The file was deleted, replaced or changed since then, so these bytes are no version of it. The worker
@@ -99,6 +107,10 @@ impl Engine {
             return self.settle(id);
         }
         let Part { content, size, holders } = large;
+        if self.suspects_rot_in_change((id, &row), &stat, content)? {
+            self.drop_offer(ticket);
+            return self.settle(id);
+        }
         let body = Body::File { size, content };
         if self.is_hashed_locally(ticket)
             && row.base.as_ref().is_some_and(|base| base.view.body != body)
@@ -120,7 +132,11 @@ impl Engine {
             return self.settle(id);
         }
         self.lifecycle.racy.was_read(id);
-        self.pending.offer_is_held(id, Holders { content, nodes: holders });
+        self.offer_is_held(id, Holders { content, nodes: holders })
+    }
+
+    fn offer_is_held(&mut self, id: LocalId, holders: Holders) -> Result<(), Fatal> {
+        self.pending.offer_is_held(id, holders);
         self.settle(id)?;
         if !self.pending.is_ahead(id) {
             self.settle_offer(id);
@@ -131,6 +147,7 @@ impl Engine {
     fn fetch_failed(&mut self, content: ContentId, reason: FetchFailure) {
         log::debug!("event=fetch_waits content={content} reason={reason:?}");
         self.fail_content_reads(content, reason);
+        self.version_not_fetched(content, reason);
         if reason == FetchFailure::Busy {
             self.contents.transfers.fetching.remove(&content);
             return self.contents.transfers.fetch_over(content);
@@ -208,6 +225,7 @@ impl Engine {
         let is_here = self.disk.staging.stat(&staged).is_ok();
         if !is_here && !self.contents.transfers.fetching.contains(&content)
             || !self.index.holders_of_content(content, 1)?.is_empty()
+            || self.scrubs.wants(content)
         {
             return Ok(());
         }

@@ -65,20 +65,15 @@ impl Engine {
             self.drop_offer(offer.ticket);
         }
         let Some(path) = self.path_of_row(id)? else { return Ok(None) };
-        let expect = seen.stat;
+        let (file, expect) = match self.sound_copy(id, row) {
+            Some((name, stat)) => (OfferedFile::Staged(name), stat),
+            None => (OfferedFile::Live(path), seen.stat),
+        };
         let ticket = self.contents.new_ticket();
-        self.pending.begin_offer(id, ticket, expect);
+        self.pending.begin_offer(id, ticket, seen.stat);
         self.goes_out(id)?;
         let basis = row.base.as_ref().and_then(|base| large_content(&base.view.body));
-        let request = OfferRequest {
-            ticket,
-            file: OfferedFile::Live(path),
-            expect,
-            reading,
-            basis,
-            peers,
-            quorum,
-        };
+        let request = OfferRequest { ticket, file, expect, reading, basis, peers, quorum };
         self.out.push_back(Outgoing::Content(ContentCommand::Offer(request)));
         Ok(Some(ticket))
     }

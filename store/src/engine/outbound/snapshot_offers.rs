@@ -79,7 +79,9 @@ impl Engine {
         let is_on_offer = self.contents.snapshots.is_on_offer(id);
         let Some(snapshot) = self.contents.snapshots.get_mut(id) else { return Ok(()) };
         // Readers of a database close it like writers.
-        if !snapshot.is_of_database() && sighted.is_some_and(|hint| hint.has(Hint::WROTE)) {
+        if !snapshot.is_of_database()
+            && sighted.is_some_and(|hint| hint.has(Hint::WROTE.with(Hint::LINKED)))
+        {
             snapshot.outdate();
         }
         let stays = if is_on_offer {

@@ -57,6 +57,7 @@ impl Engine {
             if after > self.index.position().index
                 || is_coming && (!is_unwanted || self.is_wanted(content))
                 || self.unplaced_size(content)?.is_some()
+                || self.scrubs.wants(content)
             {
                 self.contents.staging_gc.add(candidate);
                 continue;

@@ -222,6 +222,13 @@ impl Explanation {
                 Self::new(Reason::NotProposed, text).within(every_ms)
             }
             Blocker::Content => queued("is waiting until a majority of the nodes has its content"),
+            Blocker::Corrupt => {
+                queued("appears to be corrupt on this disk, and is waiting for an intact copy")
+            }
+            Blocker::NewName => Self {
+                health: HealthRule::Patient,
+                ..queued("was renamed, and is waiting until the file is sent under its new name")
+            },
             Blocker::LargeFile => queued("is waiting for a large file that was saved earlier"),
             Blocker::StrictOrder => Self { health: HealthRule::Patient, ..queued(STRICT_ORDER) },
             Blocker::Link => {

@@ -36,6 +36,10 @@ pub(in crate::engine) enum Blocker {
     RateLimit(Rate),
     /// No majority holds its content yet.
     Content,
+    /// Its file has unexpected bytes: it is being checked, or its sound content is being fetched.
+    Corrupt,
+    /// It is the old name of a large file whose content is being sent for its new name.
+    NewName,
     /// A large file goes first: one that was saved before, or one that it leads to.
     LargeFile,
     /// The rule `order=strict` applies to it, and earlier large files are not committed yet.

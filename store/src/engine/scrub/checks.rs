@@ -5,29 +5,40 @@ use crate::engine::fatal::Fatal;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::locate::LocalFile;
-use crate::placed::LocalId;
+use crate::placed::{LocalId, Placed};
 
 impl Engine {
     pub(super) fn check_doubts(&mut self) -> Result<(), Fatal> {
         for id in self.scrubs.doubts.take_due(self.clock.now_ms) {
-            let known = self.row(id)?.and_then(|row| row.content().zip(row.seen));
-            let Some(((content, seen), path)) = known.zip(self.path_of_row(id)?) else {
+            if !self.check_file(id)? {
                 self.scrubs.doubts.remove(id);
-                continue;
-            };
-            let file = Box::new(LocalFile { row: id, path, stat: seen.stat, content });
-            self.out.push_back(Outgoing::Content(ContentCommand::Check(file)));
+            }
         }
         Ok(())
     }
 
+    /// Has the worker compare the file of a row with its content. False if the row has none.
+    pub(in crate::engine) fn check_file(&mut self, id: LocalId) -> Result<bool, Fatal> {
+        let file = self.row(id)?.map_or(Ok(None), |row| self.local_file(id, &row))?;
+        let Some(file) = file else { return Ok(false) };
+        self.out.push_back(Outgoing::Content(ContentCommand::Check(Box::new(file))));
+        Ok(true)
+    }
+
+    pub(super) fn local_file(&self, id: LocalId, row: &Placed) -> Result<Option<LocalFile>, Fatal> {
+        let (Some(content), Some(seen)) = (row.content(), &row.seen) else { return Ok(None) };
+        Ok(self.path_of_row(id)?.map(|path| LocalFile { row: id, path, stat: seen.stat, content }))
+    }
+
     /// The node stops: its next run reads the files in doubt, and knows the rotten ones.
     pub(in crate::engine) fn save_doubts(&mut self) -> Result<(), Fatal> {
-        for id in std::mem::take(&mut self.scrubs.doubts).into_rows() {
-            if !self.scrubs.rotten.contains_key(&id) {
-                self.forget_content(id)?;
-            }
+        let suspects = &self.scrubs.suspects;
+        let at_risk = |id: &LocalId| suspects.get(*id).is_some_and(|it| it.risk.is_some());
+        let linked: Vec<_> = suspects.ids().filter(at_risk).collect();
+        for id in std::mem::take(&mut self.scrubs.doubts).into_rows().chain(linked) {
+            self.forget_content(id)?;
         }
+        self.save_explained()?;
         self.save_rotten()
     }
 

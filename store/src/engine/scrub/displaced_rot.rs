@@ -3,10 +3,10 @@
 //! Other bytes in a displaced file usually are an edit that raced with the change. If nothing can have written them,
 //! they must not bring a deleted file back, or make a conflict copy.
 
-use super::EVENTS_SETTLED_SECS;
+use super::evidence::shows_writes;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::contents::live_file::is_damage;
 use crate::engine::inbound::displaced::Written;
-use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, Kind};
 use crate::lease::Lease;
@@ -18,10 +18,7 @@ impl Engine {
     /// Call this right before the file of a row leaves the folder: the rename changes its ctime.
     pub(in crate::engine) fn was_written(&self, id: LocalId, row: &Placed, dir: &Dir) -> Written {
         let Some(seen @ Seen { stat, .. }) = &row.seen else { return Written::Maybe };
-        // A write sets both times. If they were equal before, one within the same tick leaves no trace (trap T18).
-        let would_show = stat.mtime != stat.ctime
-            || wall_time(&self.disk.folder).secs.saturating_sub(stat.ctime.secs)
-                > EVENTS_SETTLED_SECS;
+        let would_show = shows_writes(stat) || self.is_long_unchanged(stat);
         let is_untouched = stat.kind == Kind::File
             && stat.size <= INLINE_BYTES_MAX
             && would_show
@@ -37,9 +34,15 @@ impl Engine {
         let Some(Body::File { content, .. }) = seen.body else { return false };
         let staging = &self.disk.staging;
         let closed = staging.open_read(name).ok().filter(|file| file.lease() == Lease::Idle);
-        let read =
-            closed.and_then(|file| staging.read_small_from(name, &file, INLINE_BYTES_MAX).ok());
-        let Some((stat, Some(bytes))) = read else { return false };
+        let (stat, bytes) =
+            match closed.map(|file| staging.read_small_from(name, &file, INLINE_BYTES_MAX)) {
+                Some(Ok((stat, Some(bytes)))) => (stat, bytes),
+                // It is repaired like any unreadable object of the history.
+                Some(Err(error)) if is_damage(error.errno()) => {
+                    return self.keep_in_history(name, content);
+                }
+                _ => return false,
+            };
         let found = ContentId::of(&bytes);
         if found == content || !stat.same_content_hint(&seen.stat) {
             return false;

@@ -1,8 +1,9 @@
-//! Large files that may have been written though their size and times do not tell: a writer closed them, or they were
-//! renamed unwatched. They are read soon, and other bytes in them are an edit. Later, those would count as rot.
+//! Large files that may have been written though their size and times do not tell: a writer closed them, they were
+//! renamed unwatched, or they have other names. They are read soon. Later, other bytes in them would count as rot.
 
 use std::collections::BTreeMap;
 
+use super::evidence::WriteRisk;
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::placed::{LocalId, Placed};
 
@@ -24,6 +25,7 @@ pub(in crate::engine) struct Doubts {
 
 #[derive(Clone, Copy, Debug)]
 struct Doubt {
+    risk: WriteRisk,
     due_ms: u64,
     pause_ms: u64,
     /// Whether the worker was asked after the last sign of a writer.
@@ -31,27 +33,34 @@ struct Doubt {
 }
 
 impl Doubts {
-    pub(in crate::engine) fn insert(&mut self, id: LocalId, row: &Placed, now_ms: u64) {
+    pub(in crate::engine) fn insert(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+        risk: WriteRisk,
+        now_ms: u64,
+    ) {
         let size = row.content().and(row.seen.as_ref()).map_or(0, |seen| seen.stat.size);
         if size > INLINE_BYTES_MAX {
             let pause_ms = PAUSE_MS_MIN + size / PAUSE_BYTES_PER_MS;
             let due_ms = now_ms + pause_ms;
             let due_ms = self.rows.get(&id).map_or(due_ms, |doubt| doubt.due_ms.min(due_ms));
-            self.rows.insert(id, Doubt { due_ms, pause_ms, is_asked: false });
+            let risk = self.risk(id).map_or(risk, |known| known.max(risk));
+            self.rows.insert(id, Doubt { risk, due_ms, pause_ms, is_asked: false });
             self.due_ms = Some(self.due_ms.map_or(due_ms, |other| other.min(due_ms)));
         }
     }
 
-    pub(super) fn has(&self, id: LocalId) -> bool {
-        self.rows.contains_key(&id)
+    pub(in crate::engine) fn risk(&self, id: LocalId) -> Option<WriteRisk> {
+        self.rows.get(&id).map(|doubt| doubt.risk)
     }
 
-    pub(super) fn remove(&mut self, id: LocalId) -> bool {
-        self.rows.remove(&id).is_some()
+    pub(super) fn remove(&mut self, id: LocalId) {
+        self.rows.remove(&id);
     }
 
     /// The worker found the bytes that the row names.
-    pub(in crate::engine) fn confirmed(&mut self, id: LocalId) {
+    pub(super) fn confirmed(&mut self, id: LocalId) {
         if self.rows.get(&id).is_some_and(|doubt| doubt.is_asked) {
             self.remove(id);
         }

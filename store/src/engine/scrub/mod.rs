@@ -1,6 +1,9 @@
-//! Rot: bytes that changed on the disk while size and times did not. The content worker finds it.
+//! Rot: bytes that changed on the disk, or cannot be read any more, although no program wrote them.
 //!
-//! [`repair`] replaces rotten files, and [`doubts`] keeps edits from being taken for rot.
+//! [`evidence`] tells whether a write can be excluded, and [`doubts`] has the files for which it cannot. [`verdict`]
+//! decides between rot and an edit, whoever read the file. [`repair`] replaces rotten files, [`sound_copies`] lets their
+//! changes go on meanwhile, and [`old_versions`] repairs the history.
+//!
 //! [`order`] has the scrubs that an admin orders, and the engine's part of `fsck`. [`folder_check`] compares the
 //! folder with the log for it.
 
@@ -9,16 +12,24 @@ mod compare_path;
 mod difference;
 mod displaced_rot;
 mod doubts;
+pub(super) mod evidence;
 mod folder_check;
 mod folder_walk;
+mod known_rot;
+mod old_versions;
 mod order;
 mod repair;
+mod sound_copies;
+mod suspects;
 mod tick;
+mod verdict;
 
 use std::collections::BTreeMap;
 
 use self::doubts::Doubts;
 use self::folder_check::FolderCheck;
+use self::known_rot::KnownRot;
+use self::suspects::RotSuspects;
 use crate::content_id::ContentId;
 use crate::locate::LocalFile;
 use crate::placed::LocalId;
@@ -34,8 +45,16 @@ const EVENTS_SETTLED_SECS: i64 = 60;
 pub(super) struct Scrubs {
     /// Rotten files that wait for their contents, with the hashes of their bytes.
     rotten: BTreeMap<LocalId, (LocalFile, ContentId)>,
-    /// When they are looked at next.
+    /// Damaged objects of the history that wait for their contents, with their sizes.
+    versions: BTreeMap<ContentId, u64>,
+    /// When both are looked at next.
     retry_ms: u64,
+    /// Until then a rotten file that has to wait is no problem yet.
+    patient_until_ms: u64,
+    /// Large contents that were taken unread to another name, with the row of that name.
+    new_names: BTreeMap<ContentId, LocalId>,
+    known: KnownRot,
+    suspects: RotSuspects,
     pub(super) doubts: Doubts,
     /// The worker's part of the last ordered scrub.
     ordered: Option<ScrubReport>,
@@ -50,15 +69,35 @@ pub(super) struct Scrubs {
 }
 
 impl Scrubs {
+    /// Whether a repair waits for a content.
     pub(super) fn wants(&self, content: ContentId) -> bool {
+        self.versions.contains_key(&content) || self.has_rotten_file_with(content)
+    }
+
+    fn has_rotten_file_with(&self, content: ContentId) -> bool {
         self.rotten.values().any(|(file, _)| file.content == content)
     }
 
+    /// Whether the file of a row is known not to have this content, as it should.
+    pub(super) fn is_rotten(&self, id: LocalId, content: ContentId) -> bool {
+        self.rotten.get(&id).is_some_and(|(file, _)| file.content == content)
+    }
+
+    /// Whether the file of a row is rotten, or may be.
+    pub(super) fn distrusts(&self, id: LocalId) -> bool {
+        self.rotten.contains_key(&id) || self.suspects.get(id).is_some()
+    }
+
+    fn has_repairs(&self) -> bool {
+        !self.rotten.is_empty() || !self.versions.is_empty()
+    }
+
     pub(super) fn deadline(&self) -> Option<u64> {
-        (!self.rotten.is_empty())
+        self.has_repairs()
             .then_some(self.retry_ms)
             .into_iter()
             .chain(self.doubts.deadline())
+            .chain(self.suspects.deadline())
             .chain(self.folder_check.as_ref().map(FolderCheck::deadline))
             .min()
     }

@@ -1,5 +1,6 @@
 //! Scrubs that an admin orders, and what `fsck` checks of the engine's own state.
 
+use super::Scrubs;
 use super::folder_check::FolderCheck;
 use crate::contents::ContentCommand;
 use crate::engine::databases::late_writes::parse_kept_wal;
@@ -62,7 +63,9 @@ impl Engine {
         let failed = self.beyond_repair().map(|sentence| report.problems.add(sentence)).count();
         // Both parts skip a file that is changing, so the sum would count it twice.
         report.skipped = report.skipped.max(self.scrubs.skipped);
-        report.done &= failed == self.scrubs.rotten.len() && self.scrubs.folder_check.is_none();
+        let Scrubs { rotten, suspects, versions, folder_check, .. } = &self.scrubs;
+        report.done &=
+            failed == rotten.len() + suspects.len() + versions.len() && folder_check.is_none();
         Some(report)
     }
 

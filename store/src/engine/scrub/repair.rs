@@ -1,144 +1,176 @@
 //! Replaces a rotten file. Nothing is touched before its content is in staging, so a file of which no node has a sound
-//! copy stays as it is. The rotten bytes go to the history.
+//! copy stays as it is. The rotten bytes go to the history, if they can be read.
 
-use super::{EVENTS_SETTLED_SECS, ROTTEN_MAX};
+use serde::de::DeserializeOwned;
+
+use super::ROTTEN_MAX;
 use crate::content_id::ContentId;
-use crate::contents::ContentCommand;
+use crate::contents::UNREADABLE;
 use crate::engine::fatal::Fatal;
-use crate::engine::outbound::wall_clock::wall_time;
-use crate::engine::ports::Outgoing;
+use crate::engine::scrub::evidence::WriteRisk;
 use crate::engine::state::Engine;
+use crate::folder::Stat;
 use crate::locate::LocalFile;
-use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
 use crate::record::Body;
+use crate::time::Time;
 
 /// The row of the engine's table with the rotten files that wait.
 const ROTTEN_ROW: &str = "rotten";
+/// The row with the inodes whose rot is known.
+const INODES_ROW: &str = "rotten-inodes";
+/// How long a repair may wait for the change of its file to be committed before that is reported.
+const PATIENCE_MS: u64 = 10_000;
 
 impl Engine {
     /// Takes over the rotten files of the last run.
     pub(in crate::engine) fn load_rotten(&mut self) -> Result<(), Fatal> {
-        let stored = self.meta(ROTTEN_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
-        self.scrubs.rotten = stored.unwrap_or_default();
+        self.scrubs.rotten = self.stored_or_default(ROTTEN_ROW)?;
+        self.scrubs.known = self.stored_or_default(INODES_ROW)?;
+        // Versions before 0.3.0 stored only the files.
+        for (file, found) in self.scrubs.rotten.values() {
+            self.scrubs.known.insert(&file.stat, *found, file.content);
+        }
         Ok(())
+    }
+
+    fn stored_or_default<T: DeserializeOwned + Default>(&self, row: &str) -> Result<T, Fatal> {
+        Ok(self.meta(row)?.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default())
     }
 
     /// Stores them with the next checkpoint, if they have changed.
     pub(super) fn save_rotten(&mut self) -> Result<(), Fatal> {
-        let bytes = postcard::to_allocvec(&self.scrubs.rotten).map_err(|_| Fatal::Encode)?;
-        if self.meta(ROTTEN_ROW)?.map_or(self.scrubs.rotten.is_empty(), |stored| stored == bytes) {
-            return Ok(());
+        let (files, inodes) = (&self.scrubs.rotten, &self.scrubs.known);
+        for (row, is_empty, bytes) in [
+            (ROTTEN_ROW, files.is_empty(), postcard::to_allocvec(files)),
+            (INODES_ROW, inodes.is_empty(), postcard::to_allocvec(inodes)),
+        ] {
+            let bytes = bytes.map_err(|_| Fatal::Encode)?;
+            if !self.meta(row)?.map_or(is_empty, |stored| stored == bytes) {
+                self.lifecycle.bytes_since_checkpoint +=
+                    u64::try_from(bytes.len()).unwrap_or_default();
+                self.set_meta(row, &bytes)?;
+            }
         }
-        self.lifecycle.bytes_since_checkpoint += u64::try_from(bytes.len()).unwrap_or_default();
-        self.set_meta(ROTTEN_ROW, &bytes)
-    }
-
-    /// The worker read other bytes in a file than its row says.
-    pub(in crate::engine) fn rot_found(
-        &mut self,
-        file: LocalFile,
-        found: ContentId,
-    ) -> Result<(), Fatal> {
-        if self.row_at_rest(&file)?.is_none() {
-            return Ok(());
-        }
-        if self.scrubs.doubts.remove(file.row) {
-            self.forget_content(file.row)?;
-            return self.settle(file.row);
-        }
-        let LocalFile { path, content, stat, .. } = &file;
-        if self.scrubs.rotten.len() >= ROTTEN_MAX {
-            self.scrubs.problems.add(format!(
-                "{path}: is corrupt, but too many files are already being repaired: run \
-                     `pickbox scrub` again"
-            ));
-            return Ok(());
-        }
-        log::error!("event=rotten path=\"{path}\" expected={content} found={found}");
-        self.fetch_from(*content, stat.size, Vec::new());
-        self.scrubs.found +=
-            u64::from(self.scrubs.rotten.insert(file.row, (file, found)).is_none());
         Ok(())
     }
 
-    /// The watcher read other bytes in a file whose size and times are as before. Returns whether no write explains
-    /// that: then the worker checks the file, and the bytes are no edit.
-    pub(in crate::engine) fn suspects_rot(
+    /// The file of a row is rotten and has the hash `found`: its content is fetched.
+    pub(super) fn confirm_rot(
         &mut self,
-        id: LocalId,
-        row: &Placed,
-        hint: Hint,
-    ) -> bool {
-        let (Some(content), Some(seen)) = (row.content(), &row.seen) else { return false };
-        let age_secs = wall_time(&self.disk.folder).secs.saturating_sub(seen.stat.ctime.secs);
-        let is_suspect = !hint.has(Hint::WROTE.with(Hint::HOT))
-            && age_secs > EVENTS_SETTLED_SECS
-            && self.is_at_rest(id, row);
-        if is_suspect {
-            self.out.push_back(Outgoing::Content(ContentCommand::Verify(content)));
+        (id, row): (LocalId, &Placed),
+        found: ContentId,
+    ) -> Result<(), Fatal> {
+        let Some(file) = self.local_file(id, row)? else { return Ok(()) };
+        self.scrubs.doubts.confirmed(id);
+        self.scrubs.patient_until_ms = self.clock.now_ms + PATIENCE_MS;
+        let LocalFile { path, content, stat, .. } = &file;
+        if self.scrubs.known.insert(stat, found, *content) {
+            let found =
+                if found == UNREADABLE { "unreadable".to_owned() } else { found.to_string() };
+            log::error!("event=rotten path=\"{path}\" expected={content} found={found}");
+            self.scrubs.found += 1;
         }
-        is_suspect
+        if self.scrubs.rotten.len() >= ROTTEN_MAX && !self.scrubs.rotten.contains_key(&id) {
+            return self.report_too_much_rot(id);
+        }
+        self.fetch_from(*content, stat.size, Vec::new());
+        self.scrubs.rotten.insert(id, (file, found));
+        Ok(())
+    }
+
+    pub(super) fn report_too_much_rot(&mut self, id: LocalId) -> Result<(), Fatal> {
+        let path = self.path_of_row(id)?.unwrap_or_default();
+        self.scrubs.problems.add(format!(
+            "{path}: is corrupt, but too many files are already being repaired: run \
+             `pickbox scrub` again"
+        ));
+        Ok(())
+    }
+
+    /// The worker found the bytes that a row names. If the file counted as rotten, the error of the disk has passed.
+    pub(in crate::engine) fn found_sound(&mut self, id: LocalId) -> Result<(), Fatal> {
+        self.scrubs.doubts.confirmed(id);
+        self.scrubs.suspects.remove(id);
+        let Some((file, _)) = self.scrubs.rotten.remove(&id) else { return Ok(()) };
+        self.scrubs.known.remove(&file.stat);
+        self.release_unwanted(Some(file.content));
+        self.resume_change(id)?;
+        self.save_rotten()
     }
 
     /// A content is in staging: the rotten files that should have it are placed anew.
     pub(in crate::engine) fn repair_with(&mut self, content: ContentId) -> Result<(), Fatal> {
-        let waiting = self.scrubs.rotten.extract_if(.., |_, (file, _)| file.content == content);
-        for (id, (file, found)) in waiting.collect::<Vec<_>>() {
-            let at_rest = self.row_at_rest(&file)?;
-            let Some(mut row) = at_rest.filter(|_| !self.scrubs.doubts.has(id)) else {
+        let waiting = self.scrubs.rotten.iter().filter(|(_, (file, _))| file.content == content);
+        for (id, (file, found)) in waiting.map(|(id, it)| (*id, it.clone())).collect::<Vec<_>>() {
+            let Some(mut row) = self.row_at_rest(&file)? else {
                 // `retry_repairs` comes back to it.
-                self.scrubs.rotten.insert(id, (file, found));
+                self.resume_change(id)?;
                 continue;
             };
             let (Some(seen), Some(base)) = (&mut row.seen, &row.base) else { continue };
+            self.scrubs.rotten.remove(&id);
             seen.body = Some(Body::File { size: file.stat.size, content: found });
             let agreed = base.id;
             self.place_anew(id, row, agreed)?;
-            self.scrubs.repaired.add(format!(
-                "{}: was corrupt and has been replaced with an intact copy",
-                file.path
-            ));
+            let what = if found == UNREADABLE { "could not be read" } else { "was corrupt" };
+            let path = self.path_of_row(id)?.unwrap_or(file.path);
+            self.scrubs
+                .repaired
+                .add(format!("{path}: {what} and has been replaced with an intact copy"));
         }
         Ok(())
     }
 
-    /// A rotten file was read again, after a `chmod` say. If it still has the rotten bytes, its row gets the sound
-    /// content back, so that only the rest of the change is proposed.
+    /// Whether a file is known to be unreadable.
+    pub(in crate::engine) fn is_known_unreadable(&self, stat: &Stat) -> bool {
+        self.scrubs.known.sound_content(stat, UNREADABLE).is_some()
+    }
+
+    /// Whether a row is that of a rotten file which only waits to be exchanged: see [`Self::repair_with`].
+    pub(super) fn is_being_replaced(&self, row: &Placed) -> bool {
+        let (Some(found), Some(seen), Some(base)) = (row.content(), &row.seen, &row.base) else {
+            return false;
+        };
+        seen.body.as_ref() == Some(&base.view.body)
+            && (found == UNREADABLE || self.scrubs.known.sound_content(&seen.stat, found).is_some())
+    }
+
+    /// A file was read again, after a `touch` say. If it has the bytes of its known rot, its row gets the sound content
+    /// back, so that only the rest of the change is proposed.
     pub(in crate::engine) fn hide_known_rot(
         &mut self,
         id: LocalId,
         row: &mut Placed,
     ) -> Result<(), Fatal> {
-        let content = row.content();
-        let (Some((file, found)), Some(seen)) = (self.scrubs.rotten.get_mut(&id), &mut row.seen)
-        else {
+        if self.scrubs.known.is_empty() || self.is_being_replaced(row) {
+            return Ok(());
+        }
+        let (Some(found), Some(seen)) = (row.content(), &mut row.seen) else { return Ok(()) };
+        let Some(content) = self.scrubs.known.sound_content(&seen.stat, found) else {
             return Ok(());
         };
-        if seen.stat.same_content_hint(&file.stat)
-            && (content == Some(*found) || content == Some(file.content))
-        {
-            file.stat = seen.stat;
-            seen.body = Some(Body::File { size: seen.stat.size, content: file.content });
-            self.set_row(id, Some(row))?;
-        }
-        Ok(())
+        seen.body = Some(Body::File { size: seen.stat.size, content });
+        self.set_row(id, Some(row))?;
+        self.cancel_offer(id);
+        self.confirm_rot((id, row), found)
     }
 
     /// Forgets rotten files that were written since, and fetches again for those that were busy.
     pub(super) fn retry_repairs(&mut self) -> Result<(), Fatal> {
-        for (id, (file, found)) in std::mem::take(&mut self.scrubs.rotten) {
-            let is_same = |row: Placed| {
+        for (id, (mut file, found)) in std::mem::take(&mut self.scrubs.rotten) {
+            let is_same = |row: &Placed| {
                 row.content().is_none_or(|content| content == file.content || content == found)
-                    && row.seen.is_some_and(|seen| seen.stat.same_content_hint(&file.stat))
+                    && row.seen.as_ref().is_some_and(|seen| seen.stat.same_content_hint(&file.stat))
             };
-            if !self.row(id)?.is_some_and(is_same) {
+            if !self.row(id)?.as_ref().is_some_and(is_same) {
                 self.release_unwanted(Some(file.content));
                 continue;
             }
-            if self.row_at_rest(&file)?.is_some() && !self.scrubs.doubts.has(id) {
+            if self.row_at_rest(&file)?.is_some() || self.pending.is_refused(id) {
                 self.fetch_from(file.content, file.stat.size, Vec::new());
             }
+            file.path = self.path_of_row(id)?.unwrap_or(file.path);
             self.scrubs.rotten.insert(id, (file, found));
         }
         Ok(())
@@ -155,7 +187,7 @@ impl Engine {
         })
     }
 
-    /// A sentence for each rotten file whose content is not on its way.
+    /// A sentence for each rotten file whose repair is not under way.
     pub(in crate::engine) fn beyond_repair(&self) -> impl Iterator<Item = String> {
         let transfers = &self.contents.transfers;
         self.scrubs.rotten.values().filter_map(|(LocalFile { path, content, .. }, _)| {
@@ -164,7 +196,9 @@ impl Engine {
                     "{}. If no node has an intact copy, restore the file from a backup",
                     transfers.why_missing(*content)
                 )
-            } else if transfers.fetching.contains(content) {
+            } else if transfers.fetching.contains(content)
+                || self.clock.now_ms < self.scrubs.patient_until_ms
+            {
                 return None;
             } else {
                 "will be repaired when it is no longer in use".to_owned()
@@ -173,24 +207,20 @@ impl Engine {
         })
     }
 
-    /// The row of a file, if it is as the worker knew it.
+    /// The row of a rotten file, if the file may be replaced now: its content is one that the log has or had, and
+    /// nothing is to be read or proposed.
     fn row_at_rest(&mut self, file: &LocalFile) -> Result<Option<Placed>, Fatal> {
         let Some(row) = self.row(file.row)? else { return Ok(None) };
-        let is_meant = is_as_read(&row, file)
-            && self.is_at_rest(file.row, &row)
-            && !self.sightings.open_for_writing.contains(&file.path)
-            && !self.is_ignored_row(file.row, &row)?;
-        Ok(is_meant.then_some(row))
+        let (Some(seen), Some(base)) = (&row.seen, &row.base) else { return Ok(None) };
+        let is_at_rest = row.content() == Some(file.content)
+            && seen.body.as_ref() == Some(&base.view.body)
+            && seen.stat.same_content_hint(&file.stat)
+            // See `closed_to_this_daemon`.
+            && seen.stat.ctime != Time::default()
+            && self.has_scanned()
+            && self.is_settled(file.row)
+            && self.scrubs.doubts.risk(file.row) != Some(WriteRisk::Writer)
+            && !self.sightings.open_for_writing.contains(&file.path);
+        Ok((is_at_rest && !self.is_ignored_row(file.row, &row)?).then_some(row))
     }
-
-    /// Whether a file has a content that the log has or had, and nothing is to be read or proposed.
-    fn is_at_rest(&self, id: LocalId, row: &Placed) -> bool {
-        let (Some(seen), Some(base)) = (&row.seen, &row.base) else { return false };
-        seen.body.as_ref() == Some(&base.view.body) && self.has_scanned() && self.is_settled(id)
-    }
-}
-
-fn is_as_read(row: &Placed, file: &LocalFile) -> bool {
-    row.content() == Some(file.content)
-        && row.seen.as_ref().is_some_and(|seen| seen.stat.same_to_ctime(&file.stat))
 }

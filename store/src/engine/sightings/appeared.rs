@@ -6,12 +6,14 @@
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
 use crate::engine::row_view::is_unchanged;
+use crate::engine::scrub::evidence::WriteRisk;
 use crate::engine::sightings::observed_entry::{ObservedEntry, was_deleted, was_directory};
 use crate::engine::state::Engine;
 use crate::folder::{FolderError, Kind, Stat};
 use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::observation::Hint;
 use crate::placed::{LocalId, Placed, Tables};
+use crate::record::Body;
 use crate::time::Time;
 
 /// Where an inode comes from that is new at a name.
@@ -46,6 +48,7 @@ impl Engine {
         let occupant = self.row_at(parent, name)?;
         let known = occupant.as_ref().and_then(|(_, row)| row.seen.as_ref());
         if self.is_stale(parent, name, &found.stat, known.map(|seen| seen.stat)) {
+            self.look_is_discarded(occupant.as_ref(), &found.stat, hint)?;
             return self.look_anew(parent, name);
         }
         if found.stat.kind != Kind::Directory {
@@ -60,7 +63,7 @@ impl Engine {
                     // The watcher reports its entries only once.
                     self.owe_list(&found.stat);
                 }
-                return Ok(());
+                return self.look_is_discarded(occupant.as_ref(), &found.stat, hint);
             };
             if read.is_denied && found.stat.kind == Kind::Directory {
                 // The next run must read them again too. For a file, `closed_to_this_daemon` does the same.
@@ -68,22 +71,38 @@ impl Engine {
             }
             found.attached = Some(read.attached);
         }
-        if let Some((id, row)) = &occupant
-            && row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(&found.stat))
-        {
-            return self.looked_again(*id, row.clone(), found, hint);
+        let kept = self.keep_content(&mut found, occupant.as_ref(), hint)?;
+        match occupant {
+            Some((id, row))
+                if row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(&found.stat)) =>
+            {
+                self.looked_again(id, row, found, hint)?;
+            }
+            occupant => self.inode_arrived((parent, name), occupant, found, hint)?,
         }
+        kept.map_or(Ok(()), |kept| self.content_was_kept((parent, name), kept))
+    }
+
+    /// Takes in an inode that the row at its name does not have.
+    fn inode_arrived(
+        &mut self,
+        (parent, name): (LocalId, &Name),
+        occupant: Option<(LocalId, Placed)>,
+        found: ObservedEntry,
+        hint: Hint,
+    ) -> Result<(), Fatal> {
         let mover = match self.mover(&found.stat, parent, name)? {
             Mover::Row(id, row) => Some((id, *row)),
             Mover::Nobody => None,
             Mover::MovedBack => return self.ask_examine(parent, name),
         };
+        self.note_renamed_away((parent, name), hint)?;
         // A rename changes the ctime, so only the watcher can tell that the file was not written too.
-        let is_in_doubt = mover.is_some() && (hint.has(Hint::WROTE) || !hint.has(Hint::PAIRED));
+        let is_in_doubt = mover.is_some() && found.body.is_none();
         self.took_name((parent, name), occupant, mover, found, hint)?;
         self.directory_edited(parent);
         if is_in_doubt && let Some((id, row)) = self.row_at(parent, name)? {
-            self.scrubs.doubts.insert(id, &row, self.clock.now_ms);
+            self.test_kept_content((id, &row), None, Some(WriteRisk::Writer))?;
         }
         Ok(())
     }
@@ -291,18 +310,20 @@ impl Engine {
         let Some(old) = row.seen.clone() else { return Ok(()) };
         let unchanged = is_unchanged(&old, &found.stat);
         let was_read = found.body.is_some();
-        let keeps_content = unchanged
-            || found.has_only_new_attributes(&old, hint)
-                && self.has_scanned()
-                && !self.lifecycle.racy.has(id, &old);
-        let body = found.body.or_else(|| old.body.clone().filter(|_| keeps_content));
+        let body = found.body.or_else(|| old.body.clone().filter(|_| unchanged));
         let is_attached = found.attached.as_ref().is_none_or(|found| old.has(found));
-        if unchanged && body != old.body && self.suspects_rot(id, &row, hint) {
-            return Ok(());
+        if let Some(Body::File { content, .. }) = body
+            && unchanged
+            && body != old.body
+            && self.suspects_rot((id, &row), content, hint)?
+        {
+            return if self.pending.is_unsettled(id) { self.settle(id) } else { Ok(()) };
         }
         if unchanged && is_attached && body == old.body {
-            if !was_read && hint.has(Hint::WROTE) {
-                self.scrubs.doubts.insert(id, &row, self.clock.now_ms);
+            if !was_read && hint.has(Hint::WROTE.with(Hint::LINKED)) {
+                let risk =
+                    if hint.has(Hint::WROTE) { WriteRisk::Writer } else { WriteRisk::OtherNames };
+                self.scrubs.doubts.insert(id, &row, risk, self.clock.now_ms);
             }
             if !was_read && self.lifecycle.racy.has(id, &old) {
                 return self.read_racy(id, row);

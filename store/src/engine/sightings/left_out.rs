@@ -34,6 +34,8 @@ pub(in crate::engine) enum LeftOut {
     TooLong,
     /// It is an ignore file over the size limit.
     LongRules,
+    /// It is rotten, and its change needs a sound copy that no node has delivered.
+    Corrupt,
     /// The log refused it.
     Refused(Refusal),
 }
@@ -70,6 +72,10 @@ impl fmt::Display for LeftOut {
                 f,
                 "longer than {IGNORE_BYTES_MAX} bytes: move some rules into files in \
                  subdirectories; the previous rules still apply"
+            ),
+            Self::Corrupt => f.write_str(
+                "it is corrupt on this disk, and no reachable node has an intact copy: restore it \
+                 from a backup, or replace it with a copy of itself to accept the damage",
             ),
             Self::Refused(why) => write!(f, "it {why}"),
         }

@@ -1,7 +1,8 @@
 //! Sightings: what the watcher saw in the folder, and what it is asked to look at.
 //!
 //! - `observe` takes in what the watcher reports, `appeared` finds the row that it is about: a new file, a changed one,
-//!   or one that was renamed. `attributes` reads its user attributes and access lists.
+//!   or one that was renamed. `attributes` reads its user attributes and access lists, and `kept_content` decides
+//!   whether it has to be read again.
 //! - `settle` compares a row with the log and queues it: to be proposed, or to be placed.
 //! - [`ignoring`] has the rules of `.pickboxignore`, [`left_out`] the paths that are not replicated.
 //! - `lookups` asks the watcher to look again.
@@ -11,11 +12,13 @@ pub(super) mod attributes;
 mod closed;
 mod former_paths;
 mod ignoring;
+mod kept_content;
 pub(super) mod left_out;
 mod lookups;
 mod observe;
 mod observed_entry;
 pub(super) mod pending_lookups;
+mod renamed_away;
 mod settle;
 mod tick;
 
@@ -24,6 +27,7 @@ use std::collections::BTreeSet;
 use self::ignoring::IgnoreRules;
 use self::left_out::AllLeftOut;
 use self::pending_lookups::PendingLookups;
+use self::renamed_away::RenamedAway;
 use crate::folder::Stat;
 use crate::name::RelPath;
 use crate::observation::Hint;
@@ -49,6 +53,7 @@ pub(super) struct Sightings {
     /// With the hint of the look.
     unwritten: Option<(Stat, Hint)>,
     early_reads: attributes::EarlyReads,
+    renamed_away: RenamedAway,
     pub(super) left_out: AllLeftOut,
     pub(super) open_for_writing: BTreeSet<RelPath>,
     pub(super) ignoring: IgnoreRules,

@@ -1,5 +1,6 @@
 //! Takes in what the watcher reports: looks at single paths, walks, and lists of directories.
 
+use crate::contents::live_file::is_damage;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
 use crate::engine::row_view::is_unchanged;
@@ -28,7 +29,8 @@ impl Engine {
             return self.saw_ignored(&path);
         }
         let is_retry = self.sightings.left_out.waits_for_attributes(&path);
-        let hint = if is_retry { hint.with(Hint::ATTRIBUTES) } else { hint };
+        // The look that failed may have been of a write.
+        let hint = if is_retry { hint.with(Hint::ATTRIBUTES).with(Hint::INCOMPLETE) } else { hint };
         self.sightings.left_out.looked_at(&path);
         self.sightings.open_for_writing.remove(&path);
         self.saw_index(&path);
@@ -69,6 +71,9 @@ impl Engine {
                 return self.saw_special((parent, name), path, &stat);
             }
             observation::Seen::Unreadable(errno) => {
+                if is_damage(errno) && self.saw_damaged((parent, name), hint)? {
+                    return Ok(());
+                }
                 if !self.sightings.left_out.waits_for_list(&path) {
                     self.sightings.left_out.insert(path, LeftOut::of(errno));
                 }
@@ -157,6 +162,8 @@ impl Engine {
             {
                 return Ok(());
             }
+            self.note_renamed_away((parent, &name), hint)?;
+            self.note_lost_name((parent, &name), hint)?;
             return self.gone_at(parent, &name);
         }
         if self.is_no_directory(parent)? {

@@ -34,14 +34,6 @@ impl ObservedEntry {
         let (old, new) = (&before.stat, &self.stat);
         old.same_inode(new) && (old.kind, old.size, old.mtime) == (new.kind, new.size, new.mtime)
     }
-
-    /// Whether a call like `chmod` or `setfacl` explains the new change time, even one that changed nothing, and no
-    /// event tells of a write. Reading the file would take as long as it is large, and would make an edit of any rot in
-    /// it. Writes through another name raise no event.
-    pub(super) fn has_only_new_attributes(&self, before: &Seen, hint: Hint) -> bool {
-        let (old, new) = (&before.stat, &self.stat);
-        hint == Hint::ATTRIBUTES && old.same_content_hint(new) && (old.nlink, new.nlink) == (1, 1)
-    }
 }
 
 /// Whether a row was a directory when it was seen last.

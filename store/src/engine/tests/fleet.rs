@@ -495,7 +495,7 @@ impl Fleet {
                         let dir = engine.disk.folder.dir(&parent);
                         dir.and_then(|dir| dir.read_small(&name, offer.expect.size))
                     }
-                    OfferedFile::Draft(name) => {
+                    OfferedFile::Draft(name) | OfferedFile::Staged(name) => {
                         engine.disk.staging.read_small(name, offer.expect.size)
                     }
                 };

@@ -119,7 +119,9 @@ impl Node {
             Action::OpenOffer { ticket, file, .. } => {
                 let path = match file {
                     OfferedFile::Live(path) => path,
-                    OfferedFile::Draft(name) => RelPath::root().join(&name),
+                    OfferedFile::Draft(name) | OfferedFile::Staged(name) => {
+                        RelPath::root().join(&name)
+                    }
                 };
                 let live = *node.files.get(&path)?;
                 node.open.insert(ticket, (path, live));

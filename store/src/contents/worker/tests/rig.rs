@@ -368,7 +368,7 @@ impl Cluster {
             OfferedFile::Live(path) => {
                 fs::read(self.path(id % nodes + 1, "folder").join(path.to_string())).ok()
             }
-            OfferedFile::Draft(_) => None,
+            OfferedFile::Draft(_) | OfferedFile::Staged(_) => None,
         };
         let peers = (1..=nodes).filter(|peer| *peer != id).map(node).collect();
         self.command(

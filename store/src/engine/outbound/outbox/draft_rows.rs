@@ -93,6 +93,9 @@ impl Engine {
         let Some(base) = row.base.clone().filter(|_| self.pending.is_queued(id)) else {
             return Ok(Drafted::Taken);
         };
+        if self.awaits_new_name(&base.view.body)? {
+            return Ok(Drafted::Blocked(Blocker::NewName));
+        }
         match self.table_deletion(&base)? {
             TableDeletion::Send => {}
             TableDeletion::Wait => return Ok(Drafted::Blocked(Blocker::OtherChange)),
@@ -377,6 +380,9 @@ impl Engine {
         let Some(seen @ Seen { body: Some(body), .. }) = &row.seen else {
             return Ok(Err(Blocker::OtherChange));
         };
+        if let Some(blocker) = self.wait_for_sound_copy(id, row)? {
+            return Ok(Err(blocker));
+        }
         let inline = match body {
             Body::File { size, content } if *size > INLINE_BYTES_MAX => {
                 let Some(holders) = self.majority_with(id, *content) else {
@@ -416,12 +422,13 @@ impl Engine {
         {
             return Ok(Some(data.to_vec()));
         }
-        let read = match self.dir(row.parent) {
-            Ok(dir) => dir.read_small(&row.name, INLINE_BYTES_MAX).ok().and_then(|(_, data)| data),
-            Err(_) => None,
-        };
-        match read {
-            Some(data) if ContentId::of(&data) == content => Ok(Some(data)),
+        match self.dir(row.parent).and_then(|dir| dir.read_small(&row.name, INLINE_BYTES_MAX)) {
+            Ok((_, Some(data))) if ContentId::of(&data) == content => Ok(Some(data)),
+            Ok((stat, Some(data)))
+                if self.suspects_rot_in_change((id, row), &stat, ContentId::of(&data))? =>
+            {
+                Ok(None)
+            }
             _ => {
                 // The file changed since it was seen. The watcher will report it; this makes sure.
                 self.pending.unqueue(id);

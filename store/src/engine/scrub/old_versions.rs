@@ -1,0 +1,78 @@
+//! Replaces damaged objects of the history with copies from other nodes.
+
+use super::ROTTEN_MAX;
+use crate::content_id::ContentId;
+use crate::contents::FetchFailure;
+use crate::engine::fatal::Fatal;
+use crate::engine::inbound::staged::whole_name;
+use crate::engine::state::Engine;
+use crate::history_rows::HistoryFilter;
+use crate::record::Body;
+
+impl Engine {
+    /// An object of the history cannot be read, or was corrupt and is removed.
+    pub(in crate::engine) fn version_damaged(&mut self, content: ContentId) -> Result<(), Fatal> {
+        self.forget_open(content);
+        if let Some(size) = self.size_of_version(content)?
+            && self.scrubs.versions.len() < ROTTEN_MAX
+        {
+            self.scrubs.versions.insert(content, size);
+            self.fetch_from(content, size, Vec::new());
+        }
+        Ok(())
+    }
+
+    /// The size of a content that belongs into the history of this node.
+    fn size_of_version(&self, content: ContentId) -> Result<Option<u64>, Fatal> {
+        let rows = self.index.newest_history(&HistoryFilter::Content(content), 1)?;
+        if let Some(Body::File { size, .. }) = rows.first().map(|row| &row.body) {
+            return Ok(Some(*size));
+        }
+        let object = self.disk.history.open_object(content);
+        Ok(object.and_then(|file| file.stat().ok()).map(|stat| stat.size))
+    }
+
+    /// A content is in staging. If its object in the history is damaged, it goes there, after all others who need it.
+    pub(in crate::engine) fn repair_version(&mut self, content: ContentId) -> Result<(), Fatal> {
+        if !self.scrubs.versions.contains_key(&content)
+            || self.scrubs.has_rotten_file_with(content)
+            || self.inbound.stuck.wants(content)
+            || self.disk.staging.stat(&whole_name(content)).is_err()
+        {
+            return Ok(());
+        }
+        self.scrubs.versions.remove(&content);
+        if self.size_of_version(content)?.is_none() {
+            return Ok(());
+        }
+        if self.disk.history.has(content) {
+            self.scrubs.repaired.add(format!(
+                "the old version {content} could not be read and has been replaced with an intact copy"
+            ));
+        }
+        self.retire_staged(content, self.me);
+        Ok(())
+    }
+
+    /// Gives up on an object of the history that cannot be fetched. An unreadable one stays, so the next scrub tries
+    /// again.
+    pub(in crate::engine) fn version_not_fetched(&mut self, content: ContentId, why: FetchFailure) {
+        if why == FetchFailure::Busy || self.scrubs.versions.remove(&content).is_none() {
+            return;
+        }
+        if self.disk.history.has(content) {
+            self.scrubs.problems.add(format!(
+                "the old version {content} cannot be read, and no intact copy could be fetched: \
+                 check the disk, and run `pickbox scrub` again when all nodes are online"
+            ));
+        }
+        self.release_unwanted(Some(content));
+    }
+
+    /// Fetches again for the objects whose copies were needed elsewhere first.
+    pub(super) fn retry_versions(&mut self) {
+        for (content, size) in self.scrubs.versions.clone() {
+            self.fetch_from(content, size, Vec::new());
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Changes of rotten files. A file that was renamed over another one, or linked, needs its bytes for a proposal. They
+//! are taken from a sound copy in staging, and the file is repaired once its change is committed.
+
+use super::ROTTEN_MAX;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::engine::fatal::Fatal;
+use crate::engine::inbound::staged::whole_name;
+use crate::engine::outbound::transfers::large_content;
+use crate::engine::pending::reason::{Blocker, Wait};
+use crate::engine::sightings::left_out::LeftOut;
+use crate::engine::state::Engine;
+use crate::folder::Stat;
+use crate::name::Name;
+use crate::placed::{LocalId, Placed};
+use crate::record::Body;
+
+impl Engine {
+    /// Prepares the bytes of a row for a proposal if its file is rotten, and tells why the proposal has to wait.
+    pub(in crate::engine) fn wait_for_sound_copy(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+    ) -> Result<Option<Blocker>, Fatal> {
+        let (Some(content), Some(seen)) = (row.content(), &row.seen) else { return Ok(None) };
+        if self.scrubs.suspects.get(id).is_some_and(|suspect| suspect.expected == content) {
+            return Ok(Some(Blocker::Corrupt));
+        }
+        let has_copy = self.pending.is_offered(id) || self.outbound.data.get(id, content).is_some();
+        if !self.scrubs.is_rotten(id, content) || has_copy || self.take_sound_copy(id, row)? {
+            return Ok(None);
+        }
+        self.fetch_from(content, seen.stat.size, Vec::new());
+        if self.contents.transfers.has_failed(content) {
+            // It may take for ever, so no flush must wait for it.
+            self.leave_out(id, LeftOut::Corrupt)?;
+        }
+        Ok(Some(Blocker::Corrupt))
+    }
+
+    /// Notes a row that has kept the content of its inode, if that is large and has to be proposed for it.
+    pub(in crate::engine) fn note_new_name(&mut self, id: LocalId, row: &Placed) {
+        let body = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
+        if let Some(content) = body.and_then(large_content)
+            && row.base.as_ref().map(|base| &base.view.body) != body
+        {
+            if self.scrubs.new_names.len() >= ROTTEN_MAX {
+                self.scrubs.new_names.pop_first();
+            }
+            self.scrubs.new_names.insert(content, id);
+        }
+    }
+
+    /// Whether the deletion of a file with this body has to wait until a majority holds it for its new name. If the
+    /// file is rotten, the other nodes have the only sound copies, and their histories may have no room for them.
+    pub(in crate::engine) fn awaits_new_name(&mut self, body: &Body) -> Result<bool, Fatal> {
+        let Some(content) = large_content(body) else { return Ok(false) };
+        let Some(&id) = self.scrubs.new_names.get(&content) else { return Ok(false) };
+        if !self.pending.is_unsettled(id) {
+            self.scrubs.new_names.remove(&content);
+            return Ok(false);
+        }
+        let is_on_its_way = match self.pending.offer(id) {
+            Some(offer) => offer.holders.is_none(),
+            None => self.pending.awaits_look(id) || self.scrubs.distrusts(id),
+        };
+        // Whatever else it waits for may wait for the deletion.
+        let is_blocked = self.pending.reason(id).is_some_and(|reason| {
+            !matches!(
+                reason,
+                Wait::Offered
+                    | Wait::Look { .. }
+                    | Wait::Queued(None | Some(Blocker::Content | Blocker::Corrupt))
+            )
+        });
+        Ok(is_on_its_way
+            && !is_blocked
+            && self.row(id)?.and_then(|row| row.content()) == Some(content))
+    }
+
+    /// The bytes of a rotten file can be had now: its change goes on, if it has one.
+    pub(super) fn resume_change(&mut self, id: LocalId) -> Result<(), Fatal> {
+        if let Some(path) = self.path_of_row(id)?
+            && self.sightings.left_out.get(&path) == Some(LeftOut::Corrupt)
+        {
+            self.sightings.left_out.remove(&path);
+        }
+        if self.pending.is_refused(id) { self.settle(id) } else { Ok(()) }
+    }
+
+    /// The file in staging that stands in for the rotten file of a row.
+    pub(in crate::engine) fn sound_copy(&self, id: LocalId, row: &Placed) -> Option<(Name, Stat)> {
+        let name = whole_name(row.content().filter(|content| self.scrubs.is_rotten(id, *content))?);
+        let stat = self.disk.staging.stat(&name).ok()?;
+        Some((name, stat))
+    }
+
+    /// Offers or reads the sound copy of a rotten file. False if there is none.
+    fn take_sound_copy(&mut self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
+        let Some((name, stat)) = self.sound_copy(id, row) else { return Ok(false) };
+        if stat.size > INLINE_BYTES_MAX {
+            self.offer(id, row)?;
+            return Ok(true);
+        }
+        let Ok((_, Some(data))) = self.disk.staging.read_small(&name, INLINE_BYTES_MAX) else {
+            return Ok(false);
+        };
+        self.outbound.data.insert(id, ContentId::of(&data), data);
+        Ok(true)
+    }
+}

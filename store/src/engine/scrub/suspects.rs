@@ -1,0 +1,100 @@
+//! Files with unexpected bytes, until it is certain that no event of a write is still on its way from the watcher.
+
+use std::collections::BTreeMap;
+
+use super::evidence::WriteRisk;
+use crate::content_id::ContentId;
+use crate::placed::LocalId;
+
+/// The first id of a request to the watcher. Those of `flush` count from zero, and those of `fsck` are higher.
+const FIRST_BARRIER: u64 = 1 << 62;
+/// The watcher is asked again after this time: it may have been too busy to take the request.
+const ASK_AGAIN_MS: u64 = 10_000;
+
+/// A file that may be rotten.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RotSuspect {
+    /// The content of its row.
+    pub(super) expected: ContentId,
+    /// The hash of its bytes.
+    pub(super) found: ContentId,
+    pub(super) risk: Option<WriteRisk>,
+    /// The answers of the watcher after which the file had changed again.
+    pub(super) rounds: u32,
+}
+
+/// The suspects, each with the number of the first request whose answer counts for it.
+#[derive(Debug, Default)]
+pub(super) struct RotSuspects {
+    rows: BTreeMap<LocalId, (RotSuspect, u64)>,
+    asked: u64,
+    /// When the watcher is asked next.
+    due_ms: u64,
+}
+
+impl RotSuspects {
+    pub(super) fn insert(&mut self, id: LocalId, suspect: RotSuspect) {
+        if let Some((known, _)) = self.rows.get_mut(&id)
+            && (known.expected, known.found) == (suspect.expected, suspect.found)
+        {
+            known.risk = known.risk.max(suspect.risk);
+            return;
+        }
+        self.rows.insert(id, (suspect, self.asked + 1));
+        self.due_ms = 0;
+    }
+
+    pub(super) fn get(&self, id: LocalId) -> Option<&RotSuspect> {
+        self.rows.get(&id).map(|(suspect, _)| suspect)
+    }
+
+    pub(super) fn remove(&mut self, id: LocalId) {
+        self.rows.remove(&id);
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    pub(super) fn ids(&self) -> impl Iterator<Item = LocalId> + '_ {
+        self.rows.keys().copied()
+    }
+
+    pub(super) fn deadline(&self) -> Option<u64> {
+        (!self.rows.is_empty()).then_some(self.due_ms)
+    }
+
+    /// The id of a request to the watcher, if one is due.
+    pub(super) fn next_barrier(&mut self, now_ms: u64) -> Option<u64> {
+        self.deadline().filter(|due_ms| *due_ms <= now_ms)?;
+        (self.asked, self.due_ms) = (self.asked + 1, now_ms + ASK_AGAIN_MS);
+        Some(FIRST_BARRIER + self.asked)
+    }
+
+    /// The suspects for which an answer of the watcher counts; `None` if it is for another request.
+    pub(super) fn answered(&self, barrier: u64) -> Option<Vec<(LocalId, RotSuspect)>> {
+        let number = barrier.checked_sub(FIRST_BARRIER).filter(|number| *number <= self.asked)?;
+        let rows = self.rows.iter().filter(|(_, (_, first))| *first <= number);
+        Some(rows.map(|(id, (suspect, _))| (*id, *suspect)).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A request that was made before the bytes were read says nothing about writes until then.
+    #[test]
+    fn only_a_later_request_counts_for_a_suspect() {
+        let (expected, found) = (ContentId::of(b"sound"), ContentId::of(b"round"));
+        let suspect = RotSuspect { expected, found, risk: None, rounds: 0 };
+        let mut suspects = RotSuspects::default();
+        suspects.insert(LocalId::new(20), suspect);
+        let first = suspects.next_barrier(0).unwrap();
+        assert_eq!(suspects.next_barrier(1), None);
+        suspects.insert(LocalId::new(21), suspect);
+        let second = suspects.next_barrier(2).unwrap();
+        let count = |barrier| suspects.answered(barrier).map(|rows| rows.len());
+        assert_eq!([first, second, 1, 1 << 63].map(count), [Some(1), Some(2), None, None]);
+    }
+}
