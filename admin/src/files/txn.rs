@@ -10,6 +10,9 @@
 //! `{"op":"restore","path":"a","version":7}` brings back what `a` had by entry 7, with its mode and time, from
 //! any node that has the bytes; `"from":"b"` if it was at another path then.
 //!
+//! The steps `set`, `attributes`, `expect` and `job` are for `pickbox restore` and `pickbox undo`; see
+//! `docs/protocol.md`.
+//!
 //! All of `if` is checked before the first step; `null` means that nothing is there. The content of a file is
 //! `text`, or `data` in base64, at most 1 MiB in all. `"mode":"640"` is for new files. `if` and `tokens` are
 //! optional. Unknown fields are refused, so that a misspelt `if` does not go unchecked.
@@ -19,8 +22,11 @@ use pickbox_types::files::{
     Check, Expect, Index, Source, Step, TRANSACTION_BYTES_MAX, Transaction,
 };
 use pickbox_types::name::RelPath;
+use pickbox_types::record::Body;
+use pickbox_types::restoring::{FileData, JobMark, StateHash};
 use serde::{Deserialize, Serialize};
 
+use super::past::{AttributesReport, StateReport};
 use super::{TOKENS_MAX, parse_mode};
 use crate::protocol::forward::BASE64;
 use crate::protocol::holds::ReportedPath;
@@ -84,6 +90,26 @@ enum StepFields {
         path: RelPath,
         #[serde(with = "path_text::json")]
         to: RelPath,
+    },
+    Set {
+        #[serde(with = "path_text::json")]
+        path: RelPath,
+        state: Box<StateReport>,
+    },
+    Attributes {
+        #[serde(with = "path_text::json")]
+        path: RelPath,
+        attributes: AttributesReport,
+    },
+    Expect {
+        #[serde(with = "path_text::json")]
+        path: RelPath,
+        /// Hex digits. Required, though it may be null.
+        #[serde(deserialize_with = "Option::deserialize")]
+        hash: Option<String>,
+    },
+    Job {
+        job: JobMark,
     },
 }
 
@@ -150,6 +176,24 @@ fn step(fields: StepFields) -> Result<Step, Refusal> {
         StepFields::Mkdir { path } => Step::MakeDirectory(not_root(path)?),
         StepFields::Delete { path } => Step::Remove(not_root(path)?),
         StepFields::Rename { path, to } => Step::Rename(not_root(path)?, not_root(to)?),
+        StepFields::Set { path, state } => {
+            let data =
+                state.data().ok_or_else(|| bad("set: state is not an entry as TREE gives it"))?;
+            let data = Box::new(FileData::new(data.body, data.attributes));
+            Step::Put { path: not_root(path)?, content: Source::Past(data) }
+        }
+        StepFields::Attributes { path, attributes } => {
+            let invalid = || bad("attributes: a field is not as TREE gives it");
+            Step::Attributes(not_root(path)?, attributes.attributes().ok_or_else(invalid)?)
+        }
+        StepFields::Expect { path, hash } => {
+            let hash = hash.map(|hex| u64::from_str_radix(&hex, 16).map(StateHash)).transpose();
+            Step::Expect(
+                not_root(path)?,
+                hash.map_err(|_| bad("expect: hash must be 16 hex digits, or null"))?,
+            )
+        }
+        StepFields::Job { job } => Step::Job(job),
     })
 }
 
@@ -159,6 +203,11 @@ fn not_root(path: RelPath) -> Result<RelPath, Refusal> {
 
 fn content_bytes(step: &Step) -> usize {
     match step {
+        Step::Put { content: Source::Past(data), .. } => {
+            let target = if let Body::Symlink { target } = &data.body { target.len() } else { 0 };
+            target + data.attributes.bytes()
+        }
+        Step::Attributes(_, attributes) => attributes.bytes(),
         Step::Put { content, .. } => {
             let from = content.version().map_or(0, |(path, _)| path.as_bytes().len());
             content.bytes().len() + from
@@ -170,10 +219,8 @@ fn content_bytes(step: &Step) -> usize {
 /// Memory that a transaction needs while it waits, besides its own size.
 pub(crate) fn held_bytes(transaction: &Transaction) -> usize {
     let step = |step: &Step| match step {
-        Step::Put { path, .. } | Step::MakeDirectory(path) | Step::Remove(path) => {
-            path.as_bytes().len() + content_bytes(step)
-        }
         Step::Rename(from, to) => from.as_bytes().len() + to.as_bytes().len(),
+        _ => step.target().as_bytes().len() + content_bytes(step),
     };
     let check = |check: &Check| check.path.as_bytes().len();
     transaction.steps.iter().map(step).sum::<usize>()
@@ -204,6 +251,9 @@ fn step_fields(step: &Step) -> Option<StepFields> {
             path,
             version: version.get(),
         },
+        Step::Put { path, content: Source::Past(data) } => {
+            StepFields::Set { path, state: Box::new((*data).into()) }
+        }
         Step::Put { path, content } => {
             let mode = match &content {
                 Source::New(mode, _) => Some(format!("{mode:03o}")),
@@ -218,5 +268,12 @@ fn step_fields(step: &Step) -> Option<StepFields> {
         Step::MakeDirectory(path) => StepFields::Mkdir { path },
         Step::Remove(path) => StepFields::Delete { path },
         Step::Rename(path, to) => StepFields::Rename { path, to },
+        Step::Attributes(path, attributes) => {
+            StepFields::Attributes { path, attributes: attributes.into() }
+        }
+        Step::Expect(path, hash) => {
+            StepFields::Expect { path, hash: hash.map(|StateHash(hash)| format!("{hash:016x}")) }
+        }
+        Step::Job(job) => StepFields::Job { job },
     })
 }

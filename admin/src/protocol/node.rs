@@ -34,7 +34,7 @@ pub(crate) const VERSIONS_BACK: Duration = Duration::from_hours(6);
 
 /// Whether a transaction restores former versions.
 pub(crate) fn names_versions(asked: &Transaction) -> bool {
-    asked.contents().any(|source| source.version().is_some())
+    asked.contents().any(pickbox_types::files::Source::is_restored)
 }
 
 /// Answers requests. Implemented by the daemon, and by tests.

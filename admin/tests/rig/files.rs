@@ -148,12 +148,7 @@ impl FakeFiles {
             }
         }
         for (path, token) in &self.locks {
-            let touches = |step: &Step| match step {
-                Step::Put { path: at, .. } | Step::MakeDirectory(at) | Step::Remove(at) => {
-                    at.is_within(path)
-                }
-                Step::Rename(from, to) => from.is_within(path) || to.is_within(path),
-            };
+            let touches = |step: &Step| step.paths().any(|at| at.is_within(path));
             if steps.iter().any(touches) && !tokens.contains(&Index::new(*token)) {
                 return FileAnswer::Not(FileRefusal::Locked { path: path.clone() });
             }
@@ -180,6 +175,7 @@ impl FakeFiles {
                 self.files.remove(&path);
                 path
             }
+            Step::Attributes(..) | Step::Expect(..) | Step::Job(_) => return,
             Step::Rename(from, to) => {
                 let what = self.files.remove(&from).unwrap();
                 self.files.insert(to.clone(), what);

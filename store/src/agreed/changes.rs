@@ -14,7 +14,7 @@ use crate::history_rows::{HistoryKey, PRUNE_ROWS_MAX};
 use crate::index::IndexError;
 use crate::index::change_rows::{self, erase_change, write_change};
 use crate::name::RelPath;
-use crate::op::Outcome;
+use crate::op::{Op, Outcome};
 use crate::past::{ChangeHead, ChangeRow, PastRefusal};
 use crate::record::{Body, FileId, Record};
 use crate::snapshots::{SnapshotChange, SnapshotTime};
@@ -39,7 +39,7 @@ fn moves_directory(touch: &Touched) -> bool {
 
 impl Namespace<'_, '_> {
     /// Writes a row for each file that the entry has changed.
-    pub(super) fn record_changes(&mut self) -> Result<(), IndexError> {
+    pub(super) fn record_changes(&mut self, ops: &[Op]) -> Result<(), IndexError> {
         if self.context.level < Level::RULES {
             return Ok(());
         }
@@ -62,7 +62,9 @@ impl Namespace<'_, '_> {
             };
             let (before, after) = (first.before.clone(), last.after.clone());
             let (before, after) = (before.map(Into::into), after.map(Into::into));
-            let row = ChangeRow { head, file: first.id, before, after };
+            let job =
+                if let Some(Op::Transact(asked)) = ops.get(last.op) { asked.job() } else { None };
+            let row = ChangeRow { head, file: first.id, before, after, job };
             write_change(self.tables, self.state, &row)?;
             self.state.past.newest_ms = self.context.wall_ms;
             ordinal += 1;

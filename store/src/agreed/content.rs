@@ -170,6 +170,18 @@ impl Namespace<'_, '_> {
         Ok(Outcome::Done(id))
     }
 
+    /// Sets all attributes. Here a missing owner does not stand for the present one.
+    pub(super) fn reset_attributes(&mut self, id: FileId, wanted: &Attributes) -> Result<(), Stop> {
+        not_root(id)?;
+        let before = self.referenced(id)?;
+        let attributes =
+            Attributes { owner: wanted.owner.clone(), ..normalized_over(&before, wanted) };
+        if attributes != before.attributes {
+            self.update(id, &before, Record { attributes, ..before.clone() })?;
+        }
+        Ok(())
+    }
+
     /// Whether a record may get this body. Only a directory with entries must stay a directory.
     fn can_become(&self, id: FileId, record: &Record, body: &Body) -> Result<bool, IndexError> {
         let stays = record.body != Body::Directory || *body == Body::Directory;

@@ -79,7 +79,7 @@ impl<'a, 't> Namespace<'a, 't> {
         }
         self.retry_moves()?;
         self.time_directories_of_clients(change)?;
-        self.record_changes()?;
+        self.record_changes(&change.ops)?;
         Ok(self.effects)
     }
 

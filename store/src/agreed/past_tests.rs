@@ -72,7 +72,7 @@ fn delete_snapshot(name: &str) -> Op {
 fn check_changes(index: &Index, trees: &BTreeMap<LogIndex, Tree>) {
     let rows = changes(index, ChangeOrder::OldestFirst);
     assert!(changes(index, ChangeOrder::NewestFirst).iter().rev().eq(&rows));
-    for ChangeRow { head, file, before, after } in rows {
+    for ChangeRow { head, file, before, after, .. } in rows {
         let (_, old) = trees.range(..head.key.index).next_back().unwrap();
         let old_path = head.from.as_ref().unwrap_or(&head.path);
         assert!(before.is_none_or(|before| old[old_path] == (file, before)));

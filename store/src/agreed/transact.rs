@@ -12,6 +12,7 @@ use crate::files::{Check, Expect, FileRefusal, Step, Transaction};
 use crate::name::{Name, RelPath};
 use crate::op::{Incoming, Keep, Outcome, PUT_BYTES_MAX, Refusal};
 use crate::record::{Body, FileId};
+use crate::restoring::{FileData, StateHash};
 
 impl Namespace<'_, '_> {
     pub(super) fn transact(&mut self, asked: &Transaction<Incoming>) -> Result<Outcome, Stop> {
@@ -56,7 +57,24 @@ impl Namespace<'_, '_> {
             Step::MakeDirectory(path) => self.make_directory(path),
             Step::Remove(path) => self.remove(path),
             Step::Rename(from, to) => self.rename(from, to),
+            Step::Attributes(path, attributes) => {
+                let id = self.there(path)?;
+                self.reset_attributes(id, attributes)
+            }
+            Step::Expect(path, state) => self.expect_state(path, *state),
+            Step::Job(_) => Ok(()),
         }
+    }
+
+    fn expect_state(&self, path: &RelPath, wanted: Option<StateHash>) -> Result<(), Stop> {
+        let found = self.entry_at(path)?;
+        let now = found.as_ref().map(|found| found.since);
+        let state = found.and_then(|found| {
+            let record = found.record?;
+            Some(StateHash::of(found.id, &FileData::new(record.body, record.attributes)))
+        });
+        let path = path.clone();
+        if state == wanted { Ok(()) } else { Err(Stop::Not(FileRefusal::Conflict { path, now })) }
     }
 
     fn put(&mut self, path: &RelPath, new: &Incoming) -> Result<(), Stop> {

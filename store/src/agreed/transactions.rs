@@ -254,6 +254,7 @@ fn plainly(mut folder: Plain, asked: &Transaction<Incoming>, at: LogIndex) -> Op
                     _ => drop(folder.insert(path.clone(), (body, at))),
                 }
             }
+            Step::Attributes(..) | Step::Expect(..) | Step::Job(_) => panic!("not generated"),
             Step::MakeDirectory(path) => parents(&mut folder, path, at)?,
             Step::Remove(path) => {
                 let mut above = path.split()?.0;

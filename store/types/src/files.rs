@@ -14,10 +14,12 @@ pub use pickbox_raft::core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use crate::history_rows::{HistoryKey, Reason};
+use crate::level::Level;
 use crate::name::{Name, RelPath};
 use crate::op::Refusal;
 use crate::past::{PastAnswer, PastQuery, PastRefusal};
-use crate::record::Body;
+use crate::record::{Attributes, Body};
+use crate::restoring::{FileData, JobMark, StateHash};
 use crate::time::Time;
 
 /// Most bytes in one [`Transaction`]; the content of a [`Source::Draft`] does not count.
@@ -171,7 +173,18 @@ pub enum Step<Content = Source> {
     /// Renames the first path to the second, as rename(2): it replaces a file, or an empty
     /// directory by a directory.
     Rename(RelPath, RelPath),
+    /// Gives what is at this path exactly these attributes, but for the time of a directory. From
+    /// level 8 on, like the following steps.
+    Attributes(RelPath, Attributes),
+    /// Changes nothing, and refuses the transaction unless the path has this state after the steps
+    /// so far. `None`: nothing is there.
+    Expect(RelPath, Option<StateHash>),
+    /// Changes nothing. As the first step, it marks the changes of the transaction in the past.
+    Job(JobMark),
 }
+
+/// The path of a step that has none.
+static NO_PATH: RelPath = RelPath::root();
 
 impl<Content> Transaction<Content> {
     /// The same transaction with each content converted.
@@ -182,8 +195,26 @@ impl<Content> Transaction<Content> {
             Step::MakeDirectory(path) => Step::MakeDirectory(path),
             Step::Remove(path) => Step::Remove(path),
             Step::Rename(from, to) => Step::Rename(from, to),
+            Step::Attributes(path, attributes) => Step::Attributes(path, attributes),
+            Step::Expect(path, state) => Step::Expect(path, state),
+            Step::Job(mark) => Step::Job(mark),
         });
         Transaction { checks, steps: steps.collect(), tokens }
+    }
+
+    /// The job that it is part of.
+    #[must_use]
+    pub fn job(&self) -> Option<JobMark> {
+        if let Some(Step::Job(mark)) = self.steps.first() { Some(*mark) } else { None }
+    }
+
+    /// The lowest level that knows all its steps.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        let is_new = |step: &Step<Content>| {
+            matches!(step, Step::Attributes(..) | Step::Expect(..) | Step::Job(_))
+        };
+        if self.steps.iter().any(is_new) { Level::RULES } else { Level::FIRST }
     }
 
     /// The contents of the files that it writes.
@@ -200,29 +231,42 @@ impl<Content> Step<Content> {
     #[must_use]
     pub fn target(&self) -> &RelPath {
         match self {
-            Self::Put { path, .. } | Self::MakeDirectory(path) | Self::Remove(path) => path,
+            Self::Put { path, .. }
+            | Self::MakeDirectory(path)
+            | Self::Remove(path)
+            | Self::Attributes(path, _)
+            | Self::Expect(path, _) => path,
             Self::Rename(_, to) => to,
+            Self::Job(_) => &NO_PATH,
         }
     }
 
     /// All paths that it changes.
     pub fn paths(&self) -> impl Iterator<Item = &RelPath> {
         let from = if let Self::Rename(from, _) = self { Some(from) } else { None };
-        from.into_iter().chain([self.target()])
+        let changes = !matches!(self, Self::Expect(..) | Self::Job(_));
+        from.into_iter().chain(changes.then(|| self.target()))
     }
 }
 
 /// Encoded size of a check, step or token without paths and contents, rounded up.
-const PART_BYTES: usize = 96;
+pub const PART_BYTES: usize = 96;
 
 impl<Content> Transaction<Content> {
     /// Encoded size in bytes, rounded up.
     pub fn bytes(&self, content: impl Fn(&Content) -> usize) -> usize {
         let checks = self.checks.iter().map(|check| check.path.as_bytes().len());
-        let paths = self.steps.iter().flat_map(Step::paths).map(|path| path.as_bytes().len());
-        let contents = self.contents().map(content);
+        let steps = self.steps.iter().map(|step| {
+            let rest = match step {
+                Step::Put { content: new, .. } => content(new),
+                Step::Rename(from, _) => from.as_bytes().len(),
+                Step::Attributes(_, attributes) => attributes.bytes(),
+                _ => 0,
+            };
+            step.target().as_bytes().len() + rest
+        });
         let parts = self.checks.len() + self.steps.len() + self.tokens.len();
-        checks.chain(paths).chain(contents).sum::<usize>() + parts * PART_BYTES
+        checks.chain(steps).sum::<usize>() + parts * PART_BYTES
     }
 }
 
@@ -239,9 +283,18 @@ pub enum Source {
     /// The version of this path that this entry made, whichever node has the bytes: a file or
     /// symlink with its mode, time, owner and attributes.
     Version(RelPath, Index),
+    /// A file, symlink or directory with exactly these attributes, such as a state of the past. The
+    /// bytes come from whichever node has them. From level 8 on.
+    Past(Box<FileData>),
 }
 
 impl Source {
+    /// Whether the node has to find the bytes, which can take long.
+    #[must_use]
+    pub fn is_restored(&self) -> bool {
+        self.version().is_some() || matches!(self, Self::Past(_))
+    }
+
     /// This source, with these permission bits for a new file.
     #[must_use]
     pub fn with_mode(self, mode: Option<u16>) -> Self {
@@ -257,7 +310,7 @@ impl Source {
         match self {
             Self::Version(path, index) => Some((path, *index)),
             Self::New(_, source) => source.version(),
-            Self::Bytes(_) | Self::Draft(_) => None,
+            Self::Bytes(_) | Self::Draft(_) | Self::Past(_) => None,
         }
     }
 
@@ -265,7 +318,7 @@ impl Source {
     #[must_use]
     pub fn draft(&self) -> Option<DraftId> {
         match self {
-            Self::Bytes(_) | Self::Version(..) => None,
+            Self::Bytes(_) | Self::Version(..) | Self::Past(_) => None,
             Self::Draft(draft) => Some(*draft),
             Self::New(_, source) => source.draft(),
         }
@@ -276,7 +329,7 @@ impl Source {
     pub fn bytes(&self) -> &[u8] {
         match self {
             Self::Bytes(bytes) => bytes,
-            Self::Draft(_) | Self::Version(..) => &[],
+            Self::Draft(_) | Self::Version(..) | Self::Past(_) => &[],
             Self::New(_, source) => source.bytes(),
         }
     }

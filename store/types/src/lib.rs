@@ -56,6 +56,7 @@ pub mod reconcile;
 pub mod record;
 pub mod reftable;
 pub mod requests;
+pub mod restoring;
 pub mod rules;
 pub mod scrub;
 pub mod sessions;

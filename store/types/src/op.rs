@@ -284,6 +284,7 @@ impl Op {
             | Self::CreateApart { .. }
             | Self::CopyEdit { .. }
             | Self::DirectoryTime { .. } => Level::RULES,
+            Self::Transact(transaction) if transaction.level() == Level::RULES => Level::RULES,
             Self::Attributes { attributes, .. } => attributes.xattrs.level(),
             _ => {
                 let levels = self.brings().map(|(_, new)| new.attributes.xattrs.level());

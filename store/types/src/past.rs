@@ -17,6 +17,7 @@ use crate::history_rows::HistoryKey;
 use crate::name::{Name, RelPath};
 use crate::record::{Attributes, Body, FileId, Record};
 use crate::requests::Availability;
+use crate::restoring::JobMark;
 use crate::snapshots::{SnapshotChange, SnapshotName, SnapshotRefusal, SnapshotSet};
 use crate::time::Time;
 
@@ -104,6 +105,8 @@ pub struct ChangeRow {
     pub before: Option<FileState>,
     /// Its state after the entry; `None` if the entry deleted it.
     pub after: Option<FileState>,
+    /// The restore or undo that made the change.
+    pub job: Option<JobMark>,
 }
 
 impl ChangeRow {
@@ -301,6 +304,8 @@ pub struct PastChange {
     pub before: Option<PastEntry>,
     /// The file after the entry; `None` if the entry deleted it.
     pub after: Option<PastEntry>,
+    /// The restore or undo that made the change.
+    pub job: Option<JobMark>,
 }
 
 /// A part of a list of changes.

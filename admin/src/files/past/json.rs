@@ -8,6 +8,7 @@ use pickbox_types::owner::{Account, Owner};
 use pickbox_types::past::{ChangePage, PastChange, PastEntry, TreePage};
 use pickbox_types::record::{Attributes, Body, FileId};
 use pickbox_types::requests::Availability;
+use pickbox_types::restoring::{FileData, JobMark};
 use pickbox_types::snapshots::{NamedSnapshot, Schedule, SnapshotSet};
 use pickbox_types::time::Time;
 use pickbox_types::xattr::Xattrs;
@@ -35,8 +36,11 @@ pub struct OwnerReport {
 /// A [`PastEntry`] in JSON. The fields that `STAT` has too mean the same.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateReport {
+    #[serde(default)]
     id: String,
+    #[serde(default)]
     parent: String,
+    #[serde(default)]
     version: u64,
     kind: String,
     size: Option<u64>,
@@ -47,20 +51,26 @@ pub struct StateReport {
     mtime_ns: Option<u32>,
     owner: Option<OwnerReport>,
     /// Names and values in base64.
+    #[serde(default)]
     xattrs: Vec<(String, String)>,
+    #[serde(default)]
     node_id: String,
 }
 
-impl From<PastEntry> for StateReport {
-    fn from(entry: PastEntry) -> Self {
-        let Attributes { mode, mtime, owner, xattrs } = entry.attributes;
-        let mtime = (entry.body != Body::Directory).then_some(mtime);
-        let kind = entry.body.kind().to_owned();
-        let (size, sha256, target) = match entry.body {
-            Body::File { size, content } => (Some(size), Some(content.to_string()), None),
-            Body::Directory => (None, None, None),
-            Body::Symlink { target } => (None, None, Some(path_text::bytes_to_json(&target))),
-        };
+/// The fields of a [`StateReport`] that are attributes.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::files) struct AttributesReport {
+    mode: String,
+    mtime: Option<i64>,
+    mtime_ns: Option<u32>,
+    owner: Option<OwnerReport>,
+    #[serde(default)]
+    xattrs: Vec<(String, String)>,
+}
+
+impl From<Attributes> for AttributesReport {
+    fn from(Attributes { mode, mtime, owner, xattrs }: Attributes) -> Self {
         let owner = owner.map(|Owner { user, group }| OwnerReport {
             user: user.name().to_owned(),
             uid: user.id(),
@@ -68,55 +78,85 @@ impl From<PastEntry> for StateReport {
             gid: group.id(),
         });
         let xattrs = xattrs.iter().map(|it| (BASE64.encode(it.name()), BASE64.encode(it.value())));
-        Self {
-            id: entry.id.to_string(),
-            parent: entry.parent.to_string(),
-            version: entry.version.get(),
-            kind,
-            size,
-            sha256,
-            target,
-            mode: format!("{mode:04o}"),
-            mtime: mtime.map(|mtime| mtime.secs),
-            mtime_ns: mtime.map(|mtime| mtime.nanos),
-            owner,
-            xattrs: xattrs.collect(),
-            node_id: entry.author,
-        }
+        let (mtime, mtime_ns) = (Some(mtime.secs), Some(mtime.nanos));
+        Self { mode: format!("{mode:04o}"), mtime, mtime_ns, owner, xattrs: xattrs.collect() }
     }
 }
 
-impl StateReport {
-    /// The entry; `None` if a field is invalid.
-    fn entry(self) -> Option<PastEntry> {
-        let body = match self.kind.as_str() {
-            "file" => {
-                Body::File { size: self.size?, content: ContentId::parse_hex(&self.sha256?)? }
-            }
-            "directory" => Body::Directory,
-            "symlink" => Body::Symlink { target: path_text::bytes_from_json(&self.target?).ok()? },
-            _ => return None,
-        };
-        let owner = match self.owner {
-            Some(OwnerReport { user, uid, group, gid }) => {
-                Some(Owner { user: Account::new(user, uid)?, group: Account::new(group, gid)? })
-            }
-            None => None,
-        };
+impl AttributesReport {
+    /// The attributes; `None` if a field is invalid.
+    pub(in crate::files) fn attributes(self) -> Option<Attributes> {
+        let owner = optional(self.owner, |OwnerReport { user, uid, group, gid }| {
+            Some(Owner { user: Account::new(user, uid)?, group: Account::new(group, gid)? })
+        })?;
         let mut xattrs = Xattrs::default();
         for (name, value) in self.xattrs {
             xattrs.push(BASE64.decode(name).ok()?, BASE64.decode(value).ok()?).ok()?;
         }
         let mtime = Time { secs: self.mtime.unwrap_or(0), nanos: self.mtime_ns.unwrap_or(0) };
-        let mode = u16::from_str_radix(&self.mode, 8).ok()?;
-        Some(PastEntry {
-            id: file_id(&self.id)?,
-            parent: file_id(&self.parent)?,
-            body,
-            attributes: Attributes { mode, mtime, owner, xattrs },
-            version: Index::new(self.version),
-            author: self.node_id,
-        })
+        Some(Attributes { mode: u16::from_str_radix(&self.mode, 8).ok()?, mtime, owner, xattrs })
+    }
+}
+
+impl From<FileData> for StateReport {
+    fn from(FileData { body, attributes }: FileData) -> Self {
+        let AttributesReport { mode, mtime, mtime_ns, owner, xattrs } = attributes.into();
+        let (kind, has_time) = (body.kind().to_owned(), body != Body::Directory);
+        let (size, sha256, target) = match body {
+            Body::File { size, content } => (Some(size), Some(content.to_string()), None),
+            Body::Directory => (None, None, None),
+            Body::Symlink { target } => (None, None, Some(path_text::bytes_to_json(&target))),
+        };
+        Self {
+            id: String::new(),
+            parent: String::new(),
+            version: 0,
+            kind,
+            size,
+            sha256,
+            target,
+            mode,
+            mtime: mtime.filter(|_| has_time),
+            mtime_ns: mtime_ns.filter(|_| has_time),
+            owner,
+            xattrs,
+            node_id: String::new(),
+        }
+    }
+}
+
+impl From<PastEntry> for StateReport {
+    fn from(entry: PastEntry) -> Self {
+        Self {
+            id: entry.id.to_string(),
+            parent: entry.parent.to_string(),
+            version: entry.version.get(),
+            node_id: entry.author,
+            ..FileData { body: entry.body, attributes: entry.attributes }.into()
+        }
+    }
+}
+
+impl StateReport {
+    /// The kind, content and attributes; `None` if a field is invalid.
+    pub(in crate::files) fn data(self) -> Option<FileData> {
+        let Self { kind, size, sha256, target, mode, mtime, mtime_ns, owner, xattrs, .. } = self;
+        let body = match kind.as_str() {
+            "file" => Body::File { size: size?, content: ContentId::parse_hex(&sha256?)? },
+            "directory" => Body::Directory,
+            "symlink" => Body::Symlink { target: path_text::bytes_from_json(&target?).ok()? },
+            _ => return None,
+        };
+        let attributes = AttributesReport { mode, mtime, mtime_ns, owner, xattrs }.attributes()?;
+        Some(FileData { body, attributes })
+    }
+
+    /// The entry; `None` if a field is invalid.
+    fn entry(mut self) -> Option<PastEntry> {
+        let (id, parent) = (file_id(&self.id)?, file_id(&self.parent)?);
+        let (version, author) = (Index::new(self.version), std::mem::take(&mut self.node_id));
+        let FileData { body, attributes } = self.data()?;
+        Some(PastEntry { id, parent, body, attributes, version, author })
     }
 }
 
@@ -175,6 +215,8 @@ pub struct ChangeReport {
     from: Option<ReportedPath>,
     before: Option<StateReport>,
     after: Option<StateReport>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    job: Option<JobMark>,
 }
 
 impl From<PastChange> for ChangeReport {
@@ -188,6 +230,7 @@ impl From<PastChange> for ChangeReport {
             from: change.from.map(ReportedPath),
             before: change.before.map(Into::into),
             after: change.after.map(Into::into),
+            job: change.job,
         }
     }
 }
@@ -202,6 +245,7 @@ impl ChangeReport {
             from: self.from.map(|ReportedPath(path)| path),
             before: optional(self.before, StateReport::entry)?,
             after: optional(self.after, StateReport::entry)?,
+            job: self.job,
         })
     }
 }

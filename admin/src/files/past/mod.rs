@@ -11,6 +11,6 @@
 mod json;
 mod lines;
 
+pub(super) use json::{AttributesReport, ChangesReport, TreeReport};
 pub use json::{ChangeReport, OwnerReport, SnapshotList, StateReport};
-pub(super) use json::{ChangesReport, TreeReport};
 pub(super) use lines::{arguments, parse, word};

@@ -107,7 +107,12 @@ pub(crate) fn transact(
     let mut transaction =
         txn::parse(&json).map_err(|refusal| CliError::Usage(format!("{}.", refusal.text)))?;
     transaction.tokens.extend(tokens());
-    let lines: Vec<_> = transaction.steps.iter().map(|step| in_words(&session, step)).collect();
+    let lines: Vec<_> = transaction
+        .steps
+        .iter()
+        .filter(|step| !matches!(step, Step::Job(_)))
+        .map(|step| in_words(&session, step))
+        .collect();
     changed(&session, shared, node.ask(|client| client.transact(transaction))?, &lines)
 }
 
@@ -119,5 +124,7 @@ fn in_words(session: &Session, step: &Step) -> String {
         Step::MakeDirectory(_) => format!("Created the directory {name}"),
         Step::Remove(_) => format!("Deleted {name}"),
         Step::Rename(from, _) => format!("Renamed {} to {name}", session.name(from)),
+        Step::Attributes(..) => format!("Set the attributes of {name}"),
+        Step::Expect(..) | Step::Job(_) => format!("Checked {name}"),
     }
 }

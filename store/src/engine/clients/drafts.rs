@@ -57,6 +57,16 @@ impl Engine {
                 }
             },
         };
+        self.begin_draft_of(request, version, announced_bytes)
+    }
+
+    /// Begins an empty draft, or one with the content of this hash and size.
+    pub(super) fn begin_draft_of(
+        &mut self,
+        request: Request,
+        version: Option<(ContentId, u64)>,
+        announced_bytes: u64,
+    ) -> Result<(), Fatal> {
         let draft = match self.new_draft(version.map_or(announced_bytes, |(_, size)| size)) {
             Ok(draft) => draft,
             Err(answer) => {

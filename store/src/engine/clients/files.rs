@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use pickbox_raft::core::ids::Index;
 
+use crate::agreed::level::Level;
 use crate::agreed::tree::PathEntry;
 use crate::content_id::ContentId;
 use crate::engine::clients::draft_files::DraftContent;
@@ -45,7 +46,9 @@ impl Engine {
             | FileQuery::Past(_)
             | FileQuery::Changes { after: None, .. } => self.read(request),
             // Another node may have made the named versions a moment ago.
-            FileQuery::Transact(asked) if asked.contents().any(|it| it.version().is_some()) => {
+            FileQuery::Transact(asked)
+                if asked.level() >= Level::RULES || asked.contents().any(Source::is_restored) =>
+            {
                 self.read(request)
             }
             FileQuery::Transact(transaction) => self.transact(request, transaction),
@@ -200,6 +203,7 @@ impl Engine {
             },
             // Restores gather versions before.
             Source::Version(path, _) => return Err(FileRefusal::NotFound(path)),
+            Source::Past(_) => return Err(FileRefusal::NoDraft),
             Source::New(mode, source) => {
                 return self.take_source(*source, room).map(|content| content.with_mode(mode));
             }
@@ -216,10 +220,11 @@ impl Engine {
         for step in &asked.steps {
             let is_directory = match step {
                 Step::MakeDirectory(_) => true,
-                Step::Rename(from, _) => {
+                Step::Put { content: FileContent::Here(new), .. } => new.body == Body::Directory,
+                Step::Rename(from, _) | Step::Attributes(from, _) => {
                     self.index.find(from)?.is_some_and(|found| found.is_directory())
                 }
-                Step::Put { .. } | Step::Remove(_) => false,
+                Step::Put { .. } | Step::Remove(_) | Step::Expect(..) | Step::Job(_) => false,
             };
             for path in step.paths() {
                 if let Some(rule) = self.ignored_in_log(path, is_directory)? {

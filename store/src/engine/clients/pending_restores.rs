@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
-use pickbox_raft::core::ids::Index as LogIndex;
 
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::OFFERS_ACTIVE_MAX;
@@ -34,7 +33,7 @@ pub(in crate::engine) struct PendingRestore {
     /// Its contents are positions in `contents`.
     pub(super) asked: Transaction<usize>,
     pub(super) contents: Vec<RestoredContent>,
-    /// Paths that get a former version, with its attributes.
+    /// Paths whose attributes need an operation of their own, below level 8.
     pub(super) paths: BTreeSet<RelPath>,
     /// The next content to begin with.
     pub(super) next: usize,
@@ -44,7 +43,7 @@ pub(in crate::engine) struct PendingRestore {
     inline_max: u64,
     pub(super) filling: usize,
     pub(super) drafts: (Sender<FilledDraft>, Receiver<FilledDraft>),
-    pub(super) lost: Vec<(RelPath, LogIndex)>,
+    pub(super) lost: Vec<String>,
     pub(super) why: String,
 }
 
@@ -58,8 +57,8 @@ pub(super) struct FilledDraft {
 /// A content of such a transaction.
 #[derive(Debug)]
 pub(super) enum RestoredContent {
-    /// Its bytes are still to be gathered.
-    Version(RelPath, LogIndex, Incoming),
+    /// Its bytes are still to be gathered. The text names it in an answer.
+    Version(String, Incoming),
     /// Complete.
     Here(FileContent),
 }
@@ -69,8 +68,7 @@ impl RestoredContent {
     pub(super) fn frame_bytes(&self) -> usize {
         match self {
             Self::Here(content) => content.bytes(),
-            // The attributes are in the entry twice: with the file, and as an operation of their own.
-            Self::Version(_, _, new) => new.bytes() + new.attributes.bytes() + RIGHTS_BYTES,
+            Self::Version(_, new) => new.bytes(),
         }
     }
 }
@@ -85,7 +83,7 @@ impl PendingRestore {
     ) -> Self {
         // Other nodes take a large version from their own disks. Only too many of those go into the entry.
         let is_large = |content: &&RestoredContent| {
-            matches!(content, RestoredContent::Version(_, _, new) if large_content(&new.body).is_some())
+            matches!(content, RestoredContent::Version(_, new) if large_content(&new.body).is_some())
                 || matches!(content, RestoredContent::Here(FileContent::Large(..)))
         };
         let may_offer_all = contents.iter().filter(is_large).count() <= VERSIONS_AHEAD_MAX;
@@ -136,8 +134,7 @@ impl PendingRestore {
     }
 
     pub(super) fn lost_words(&self) -> String {
-        let named = self.lost.iter().take(LOST_NAMED_MAX);
-        let mut words: Vec<_> = named.map(|(path, index)| format!("{path}@{index}")).collect();
+        let mut words: Vec<_> = self.lost.iter().take(LOST_NAMED_MAX).cloned().collect();
         if self.lost.len() > LOST_NAMED_MAX {
             words.push(format!("{} more", self.lost.len() - LOST_NAMED_MAX));
         }

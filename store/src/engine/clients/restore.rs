@@ -9,9 +9,11 @@ use std::collections::BTreeSet;
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
+use crate::agreed::level::Level;
 use crate::engine::clients::draft_files::DraftContent;
+use crate::engine::clients::file_version::content_of;
 use crate::engine::clients::pending_restores::{
-    FILLING_MAX, FilledDraft, PendingRestore, RestoredContent, VERSIONS_AHEAD_MAX,
+    FILLING_MAX, FilledDraft, PendingRestore, RIGHTS_BYTES, RestoredContent, VERSIONS_AHEAD_MAX,
     VERSIONS_BACK_MAX,
 };
 use crate::engine::clients::pending_transactions::{
@@ -21,10 +23,11 @@ use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::ports::{Answer, Freshness, Query, Request};
 use crate::engine::state::Engine;
-use crate::files::{FileAnswer, FileQuery, FileRefusal, Source, Step, Transaction};
+use crate::files::{FileAnswer, FileQuery, FileRefusal, PART_BYTES, Source, Step, Transaction};
 use crate::name::RelPath;
 use crate::op::{CHANGE_BYTES_MAX, Incoming, Keep, Op, PUT_BYTES_MAX};
 use crate::record::{Attributes, Body};
+use crate::restoring::FileData;
 
 /// Transactions that may wait for versions.
 const RETURNING_MAX: usize = 16;
@@ -38,29 +41,20 @@ impl Engine {
         request: Request,
         asked: Transaction,
     ) -> Result<(), Fatal> {
-        let count = asked.contents().filter(|source| source.version().is_some()).count();
-        if self.clients.drafts.returning.len() >= RETURNING_MAX {
+        if let Some(answer) = self.restore_refusal(&asked) {
             self.drop_sources(&asked);
-            (request.reply)(Answer::Busy);
+            (request.reply)(answer);
             return Ok(());
         }
+        let count = asked.contents().filter(|source| source.is_restored()).count();
         let (mut contents, mut refusal) = (Vec::new(), None);
-        let mut paths = BTreeSet::new();
-        paths.extend(asked.steps.iter().filter_map(|step| match step {
-            Step::Put { path, content } if content.version().is_some() => Some(path.clone()),
-            _ => None,
-        }));
         if count > VERSIONS_BACK_MAX {
             refusal = Some(FileRefusal::TooMuch);
         }
         let mut room = PUT_BYTES_MAX;
         let asked = asked.map(|source| {
             // After a refusal too, because a draft ends with its transaction in any case.
-            let content = match source.version() {
-                Some((path, index)) => self.version_content(path, index),
-                None => Ok(self.take_source(source, &mut room).map(RestoredContent::Here)),
-            };
-            contents.push(content);
+            contents.push(self.restored_content(source, &mut room));
             contents.len() - 1
         });
         let mut found = Vec::new();
@@ -76,11 +70,46 @@ impl Engine {
             return Ok(());
         }
         let size = |at: &usize| found.get(*at).map_or(0, RestoredContent::frame_bytes);
+        let (mut asked, mut paths) = (asked, BTreeSet::new());
+        asked.steps = with_attributes(asked.steps, &found);
+        // Below level 8 an operation of about the same size stands in for each step that was added.
         let taken = CHANGE_FRAME_BYTES + asked.bytes(size);
+        if self.index.level() < Level::RULES {
+            let added = asked.steps.extract_if(.., |step| matches!(step, Step::Attributes(..)));
+            paths.extend(added.map(|step| step.target().clone()));
+        }
+        let taken = taken + paths.len() * (RIGHTS_BYTES - PART_BYTES);
         let left = u64::try_from(CHANGE_BYTES_MAX.saturating_sub(taken)).unwrap_or(0);
         let restore = PendingRestore::new(request, asked, found, paths, room.min(left));
         self.clients.drafts.returning.push(restore);
         Ok(())
+    }
+
+    fn restore_refusal(&self, asked: &Transaction) -> Option<Answer> {
+        let is_new = asked.level() >= Level::RULES
+            || asked.contents().any(|source| matches!(source, Source::Past(_)));
+        if is_new && self.index.level() < Level::RULES {
+            let why =
+                "this transaction needs the upgrade to be finished: run `pickbox finish-upgrade`";
+            return Some(Answer::Blocked(why.to_owned()));
+        }
+        (self.clients.drafts.returning.len() >= RETURNING_MAX).then_some(Answer::Busy)
+    }
+
+    fn restored_content(
+        &mut self,
+        source: Source,
+        room: &mut u64,
+    ) -> Result<Result<RestoredContent, FileRefusal>, Fatal> {
+        if let Some((path, index)) = source.version() {
+            return self.version_content(path, index);
+        }
+        let Source::Past(data) = source else {
+            return Ok(self.take_source(source, room).map(RestoredContent::Here));
+        };
+        let FileData { body, attributes } = *data;
+        let name = content_of(&body).0.map(|content| content.to_string()).unwrap_or_default();
+        Ok(Ok(RestoredContent::Version(name, Incoming { body, attributes, inline: None })))
     }
 
     /// The version that is to be restored, or the reason why there is none.
@@ -93,7 +122,7 @@ impl Engine {
             Ok(version) => {
                 let (body, attributes) = (version.body, version.attributes);
                 let new = Incoming { body, attributes, inline: None };
-                Ok(RestoredContent::Version(path.clone(), index, new))
+                Ok(RestoredContent::Version(format!("{path}@{index}"), new))
             }
             Err(none) if none.there.is_empty() => Err(FileRefusal::NotFound(path.clone())),
             Err(none) => Err(FileRefusal::NoVersion(none)),
@@ -151,8 +180,7 @@ impl Engine {
         restore: &mut PendingRestore,
         position: usize,
     ) -> Result<(), Fatal> {
-        let Some(RestoredContent::Version(path, index, new)) = restore.contents.get(position)
-        else {
+        let Some(RestoredContent::Version(_, new)) = restore.contents.get(position) else {
             return Ok(());
         };
         let Body::File { size, content } = new.body else {
@@ -168,15 +196,16 @@ impl Engine {
             restore.set(position, FileContent::Here(new));
             return Ok(());
         }
-        let (from, filled) = (Some((path.clone(), *index)), restore.drafts.0.clone());
+        let filled = restore.drafts.0.clone();
         restore.filling += 1;
         let reply = Box::new(move |answer| {
             // The channel has room for all drafts that are filled at a time. If the transaction has ended, the
             // draft is removed when it is old.
             let _ = filled.try_send(FilledDraft { position, answer });
         });
-        let query = Query::File(FileQuery::Draft { from: from.clone(), announced_bytes: 0 });
-        self.begin_draft(Request { query, freshness: Freshness::Local, reply }, from, 0)
+        let query = Query::File(FileQuery::Draft { from: None, announced_bytes: 0 });
+        let request = Request { query, freshness: Freshness::Local, reply };
+        self.begin_draft_of(request, Some((content, size)), 0)
     }
 
     /// Takes the bytes of a version from its draft, or notes that the version is lost.
@@ -186,14 +215,13 @@ impl Engine {
         position: usize,
         answer: Answer,
     ) -> Result<(), Answer> {
-        let Some(RestoredContent::Version(path, index, new)) = restore.contents.get(position)
-        else {
+        let Some(RestoredContent::Version(name, new)) = restore.contents.get(position) else {
             return Ok(());
         };
         let draft = match answer {
             Answer::File(FileAnswer::Draft(draft)) => draft,
             Answer::Unavailable(why) => {
-                restore.lost.push((path.clone(), *index));
+                restore.lost.push(name.clone());
                 restore.why = why;
                 return Ok(());
             }
@@ -228,7 +256,7 @@ impl Engine {
         let mut contents = contents.into_iter();
         let asked = asked.map(|_| match contents.next() {
             Some(RestoredContent::Here(content)) => content,
-            Some(RestoredContent::Version(_, _, new)) => FileContent::Here(new),
+            Some(RestoredContent::Version(_, new)) => FileContent::Here(new),
             None => FileContent::Here(self.incoming_bytes(Vec::new())),
         });
         self.transact_with(request, asked, paths)
@@ -267,7 +295,7 @@ impl Engine {
         }
     }
 
-    /// The operations that restore the modes of existing files, because a write by path changes only the bytes.
+    /// Below level 8, which has a step for it: the operations that restore the modes of existing files.
     /// They are in the same entry, so that no node shows the new bytes with the former rights, and after the
     /// bytes, so that the history keeps the displaced version with its own rights.
     ///
@@ -290,6 +318,22 @@ impl Engine {
         }
         Ok(ops)
     }
+}
+
+/// Adds a step for the attributes behind each restored content, because a write by path changes only the bytes. In
+/// this order the history keeps the displaced version with its own permissions.
+fn with_attributes(steps: Vec<Step<usize>>, contents: &[RestoredContent]) -> Vec<Step<usize>> {
+    let both = |step: Step<usize>| {
+        let second = if let Step::Put { path, content } = &step
+            && let Some(RestoredContent::Version(_, new)) = contents.get(*content)
+        {
+            Some(Step::Attributes(path.clone(), new.attributes.clone()))
+        } else {
+            None
+        };
+        std::iter::once(step).chain(second)
+    };
+    steps.into_iter().flat_map(both).collect()
 }
 
 /// Whether a write of bytes leaves a file with other attributes than these.

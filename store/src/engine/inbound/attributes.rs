@@ -26,7 +26,11 @@ impl Engine {
         if let Err(error) = now.and_then(|now| self.check_no_unseen_edit(&dir, at, &seen, &now)) {
             return self.examine_and_wait(error, row.parent, &row.name);
         }
-        let properties = self.properties(&record.attributes)?;
+        let mut properties = self.properties(&record.attributes)?;
+        if wanted.owner.is_none() && seen.owner.is_some() {
+            // A restore took the owner out of the log, so the file belongs to the daemon's user again.
+            properties.owner = self.disk.staging.stat_self().ok().map(|stat| stat.ids());
+        }
         let properties = match with_long_lists((&dir, &row.name), &seen, record, &properties) {
             Ok(kept) => kept.unwrap_or(properties),
             Err(error) => return self.examine_and_wait(error, row.parent, &row.name),

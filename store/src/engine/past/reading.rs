@@ -110,7 +110,7 @@ impl Engine {
         };
         let (mut changes, mut room) = (Vec::new(), PageRoom::default());
         let next =
-            self.index.search_changes(query, |ChangeRow { head, file, before, after }| {
+            self.index.search_changes(query, |ChangeRow { head, file, before, after, job }| {
                 let ChangeHead { key, node, wall_ms, path, from } = head;
                 from.iter().chain([&path]).for_each(|path| room.count_path(path));
                 let mut entry = |state: FileState| {
@@ -118,7 +118,7 @@ impl Engine {
                     self.past_entry(file, state.made.max(state.named), state)
                 };
                 let (before, after) = (before.map(&mut entry), after.map(&mut entry));
-                changes.push(PastChange { key, node, wall_ms, path, from, before, after });
+                changes.push(PastChange { key, node, wall_ms, path, from, before, after, job });
                 room.end_item()
             })?;
         let (index, exact_since) = (self.index.position().index, past.exact_since());

@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::files::transact;
 use super::fleet::{Fleet, rel, share};
+use crate::agreed::level::Level;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::{ContentEvent, FetchFailure};
 use crate::engine::Event;
@@ -12,6 +13,7 @@ use crate::engine::ports::{Answer, Query};
 use crate::files::{FileAnswer, FileQuery, FileRefusal, Index, PastVersion, Source, Step};
 use crate::history_rows::Reason;
 use crate::name::RelPath;
+use crate::restoring::{FileData, StateHash};
 
 fn back(path: &str, version: Index) -> Step {
     Step::Put { path: rel(path), content: Source::Version(rel(path), version) }
@@ -182,4 +184,46 @@ fn the_history_of_a_directory_is_what_was_below_it() {
     };
     assert_eq!(paths(fleet.past(1, "d")), [rel("d/f")]);
     assert_eq!(paths(fleet.past(1, "")), [rel("dd/f"), rel("e/f"), rel("d/f")]);
+}
+
+/// The steps that give `f` its present state again, provided that it still has that state.
+fn same_state(fleet: &mut Fleet) -> (Step, Step) {
+    let found = fleet.hosts[0].engine().index.find(&rel("f")).unwrap().unwrap();
+    let record = found.record.unwrap();
+    let data = FileData::new(record.body, record.attributes);
+    let expect = Step::Expect(rel("f"), Some(StateHash::of(found.id, &data)));
+    (expect, Step::Put { path: rel("f"), content: Source::Past(Box::new(data)) })
+}
+
+/// A version would not show that only the mode has changed.
+#[test]
+fn a_state_comes_back_only_over_the_expected_one() {
+    let mut fleet = Fleet::of(2, Level::RULES);
+    fleet.raise(0);
+    share(&mut fleet, 0, "f", "one");
+    let (first, back) = same_state(&mut fleet);
+    let mode = fleet.stat(0, "f").unwrap().mode;
+    fs::set_permissions(fleet.hosts[0].path("f"), Permissions::from_mode(0o707)).unwrap();
+    fleet.walk(0);
+    fleet.settle();
+    let refused = fleet.file(1, transact(vec![first, back.clone()]));
+    assert!(matches!(refused, FileAnswer::Not(FileRefusal::Conflict { .. })), "{refused:?}");
+    share(&mut fleet, 0, "f", "two");
+    let (second, _) = same_state(&mut fleet);
+    fleet.done(1, transact(vec![second, back]));
+    fleet.converge();
+    assert_eq!((fleet.hosts[0].read("f"), fleet.stat(0, "f").unwrap().mode), ("one".into(), mode));
+}
+
+/// Nodes of 0.2.0 could not read them.
+#[test]
+fn the_steps_of_an_exact_restore_wait_for_the_upgrade() {
+    let mut fleet = Fleet::of(2, Level::LISTS);
+    share(&mut fleet, 0, "f", "one");
+    let (length, (expect, back)) = (fleet.log_len(), same_state(&mut fleet));
+    for step in [expect, back] {
+        let answer = fleet.ask(0, Query::File(transact(vec![step])));
+        assert!(matches!(answer, Answer::Blocked(_)), "{answer:?}");
+    }
+    assert_eq!(fleet.log_len(), length);
 }
