@@ -70,7 +70,7 @@ impl NodeClient {
             Access::ReadAt(index, _) => {
                 return Ok(self.ask(|it| it.entry_at(path, index))?.is_some());
             }
-            Access::ReadChanges(freshness) => freshness,
+            Access::ReadChanges(_) | Access::Revert => access.freshness(),
             _ => return Ok(false),
         };
         let mut query = ChangeQuery { path: path.clone(), ..ChangeQuery::default() };

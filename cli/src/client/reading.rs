@@ -15,6 +15,8 @@ pub(crate) enum Access {
     ReadChanges(Freshness),
     /// It changes something.
     Change,
+    /// It takes changes of the path back.
+    Revert,
     /// It moves there a file that was named from the working directory. No older script can mean that.
     MoveFromHere,
 }
@@ -26,7 +28,7 @@ impl Access {
             Self::Read(freshness) | Self::ReadAt(_, freshness) | Self::ReadChanges(freshness) => {
                 freshness
             }
-            Self::Change | Self::MoveFromHere => Freshness::Fresh,
+            Self::Change | Self::Revert | Self::MoveFromHere => Freshness::Fresh,
         }
     }
 }
@@ -51,7 +53,9 @@ pub(super) enum PathChoice {
 
 pub(super) fn choose(existing: Existing, access: Access) -> PathChoice {
     match (existing.from_top, existing.from_here, access) {
-        (true, true, Access::Change) | (true, _, Access::MoveFromHere) => PathChoice::Ambiguous,
+        (true, true, Access::Change | Access::Revert) | (true, _, Access::MoveFromHere) => {
+            PathChoice::Ambiguous
+        }
         (false, true, _) | (false, _, Access::MoveFromHere) => PathChoice::FromHere,
         (true, true, _) => PathChoice::FromTopWithNote,
         (_, false, _) => PathChoice::FromTop,

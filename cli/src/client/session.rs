@@ -78,6 +78,20 @@ impl Session {
         self.standpoint.is_none() && flags.addr.is_none() && flags.token_file.is_none()
     }
 
+    /// A command line that works on the same folder from any directory. `words` must be quoted for a shell.
+    pub(crate) fn suggestion(&self, flags: &SharedFlags, words: &str) -> String {
+        let folder = self.standpoint.as_ref().map(|at| at.folder.as_path());
+        format!("pickbox {words}{}", flags.for_suggestion(folder))
+    }
+
+    /// A path as a word of such a command line.
+    pub(crate) fn word(&self, path: &RelPath) -> String {
+        match &self.standpoint {
+            Some(at) => shell_word(shown(at.folder.join(as_path(path)).components().as_path())),
+            None => shell_word(format!("./{path}")),
+        }
+    }
+
     pub(crate) fn target(&self) -> &Target {
         &self.target
     }

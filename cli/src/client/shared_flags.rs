@@ -1,8 +1,9 @@
 //! The flags that all commands which ask a node have in common.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_raft::terminal::{shell_path, shell_word};
 
 use crate::client::ask::Output;
 
@@ -32,6 +33,18 @@ impl SharedFlags {
     /// The flags for the node at this admin address.
     pub(crate) fn for_address(addr: &str, json: bool) -> Self {
         Self { addr: Some(addr.to_owned()), json, ..Self::default() }
+    }
+
+    /// The flags that choose the same node in a suggested command, each after a space. `folder` is the folder that
+    /// was chosen on this host.
+    pub(super) fn for_suggestion(&self, folder: Option<&Path>) -> String {
+        let node = match (&self.addr, folder) {
+            (Some(addr), _) => Some(format!(" --addr {}", shell_word(addr))),
+            (None, folder) => folder.map(|folder| format!(" --folder {}", shell_path(folder))),
+        };
+        let token =
+            self.token_file.as_ref().map(|file| format!(" --token-file {}", shell_path(file)));
+        node.into_iter().chain(token).collect()
     }
 
     /// The form of standard output.

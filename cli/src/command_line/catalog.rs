@@ -5,7 +5,18 @@ pub(super) const GROUPS: [(&str, &[&str]); 7] = [
     ("Check the cluster", &["status", "top", "why", "transfers", "flush", "wait"]),
     (
         "Look at the history and undo changes",
-        &["log", "diff", "export", "cat", "restore", "snapshot", "find-content", "forget", "watch"],
+        &[
+            "log",
+            "diff",
+            "export",
+            "cat",
+            "restore",
+            "undo",
+            "snapshot",
+            "find-content",
+            "forget",
+            "watch",
+        ],
     ),
     ("Decide conflicts and held changes", &["conflicts", "resolve", "held", "approve", "reject"]),
     (
@@ -49,6 +60,7 @@ const EXAMPLES: &[&str] = &[
     "pickbox export /srv/www/blog --at 10:00 > blog.tar",
     "pickbox cat index.html@31 > /tmp/index.html",
     "pickbox restore /srv/www/blog --at 'yesterday 10:00' --dry-run",
+    "pickbox undo --node web2 --since 14:00 --dry-run",
     "pickbox snapshot create before-upgrade",
     "pickbox snapshot list",
     "pickbox snapshot delete before-upgrade",

@@ -26,7 +26,7 @@ use crate::commands::doctor::DoctorArguments;
 use crate::commands::files::{
     GetArguments, ListArguments, LockArguments, MakeDirectoryArguments, MoveArguments,
     PutArguments, RemoveArguments, RestoreArguments, StatArguments, TransactArguments,
-    WatchArguments,
+    UndoArguments, WatchArguments,
 };
 use crate::commands::forget::ForgetArguments;
 use crate::commands::holds::{ApproveArguments, HeldArguments, RejectArguments};
@@ -70,6 +70,7 @@ pub(crate) enum ToolCommand {
     Export(ExportArguments),
     Cat(CatArguments),
     Restore(RestoreArguments),
+    Undo(UndoArguments),
     Snapshot(SnapshotArguments),
     Find(FindArguments),
     Get(GetArguments),

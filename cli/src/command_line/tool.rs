@@ -103,6 +103,7 @@ fn dispatch(
         ToolCommand::Cat(it) => versions::cat(&it, shared),
         ToolCommand::Restore(it) => files::restore(&it, shared),
         ToolCommand::Snapshot(it) => snapshot::run(&it, shared),
+        ToolCommand::Undo(it) => files::undo(&it, shared),
         ToolCommand::Find(it) => versions::find(&it, shared),
         ToolCommand::Get(it) => files::get(&it, shared),
         ToolCommand::Put(it) => files::put(&it, shared),

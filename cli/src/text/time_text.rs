@@ -129,7 +129,7 @@ fn time_zone(text: &str, now: &Zoned) -> Option<TimeZone> {
     }
 }
 
-fn ends_with_seconds(text: &str) -> bool {
+pub(crate) fn ends_with_seconds(text: &str) -> bool {
     let (_, time, _) = split(text);
     time.matches(':').count() == 2 && !time.contains(['.', ','])
 }

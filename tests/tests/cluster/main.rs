@@ -66,5 +66,6 @@ mod starting;
 mod storm;
 mod tokens;
 mod tools;
+mod undo;
 mod unit;
 mod web_server;

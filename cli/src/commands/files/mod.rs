@@ -1,5 +1,5 @@
 //! Commands for files without a folder: `get`, `put`, `ls`, `stat`, `rm`, `mkdir`, `mv`, `txn`,
-//! `lock`, `watch` and `restore`.
+//! `lock`, `watch`, `restore` and `undo`.
 //!
 //! All of them use [`pickbox_admin::files::client`]. The [`Session`] reads their paths.
 //! A command under `pickbox lock`
@@ -12,8 +12,10 @@ mod listing;
 mod local;
 mod lock;
 mod restore;
+mod revert;
 mod transfer;
 mod tree;
+mod undo;
 mod watch;
 
 use pickbox_admin::files::Terms;
@@ -33,6 +35,7 @@ pub(crate) use listing::{ListArguments, StatArguments, list, stat};
 pub(crate) use lock::{LockArguments, run_locked};
 pub(crate) use restore::{RestoreArguments, Times, restore};
 pub(crate) use transfer::{GetArguments, PutArguments, get, put};
+pub(crate) use undo::{UndoArguments, undo};
 pub(crate) use watch::{WatchArguments, watch};
 
 /// The tokens of the locks that the caller holds, separated by spaces.

@@ -1,5 +1,6 @@
 //! `pickbox restore`: brings back former versions of files, and deleted directories.
 
+mod exact;
 mod parts;
 mod report;
 mod selection;
@@ -9,14 +10,20 @@ use std::collections::BTreeSet;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::HistoryPage;
 use pickbox_admin::node::Freshness;
-use pickbox_store::files::Transaction;
+use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
+use pickbox_store::past::At;
+use pickbox_store::restoring::JobMark;
 
+use self::exact::ExactRestore;
 use self::report::RestoreReport;
 pub(crate) use self::selection::Times;
 use self::selection::{FoundVersion, Moment, Plan, SkipReason};
+use super::DIRECTORY;
+use super::revert::former_tree::LaterItems;
+use super::revert::job::{self, JobMeter, JobRun, has_no_exact_past};
 use super::tree::{Past, Reading, Tree};
-use super::{DIRECTORY, tokens};
+use crate::client::moment::AtArgument;
 use crate::client::{Access, NodeClient, Session, SharedFlags};
 use crate::exit::{CliError, Exit};
 use crate::text::output::say;
@@ -26,9 +33,9 @@ use crate::text::time_text;
 const CLOCKS_APART_MS: u64 = 60 * 60 * 1000;
 
 /// Bring back an earlier version of a file or directory. The change reaches all hosts, and whatever it replaces
-/// is kept in the history. Without an index or a time, a file returns to its previous version, and in a directory
-/// the most recent group of deletions is undone, such as one `rm -r`. A restore deletes nothing: files that were
-/// added later stay.
+/// is kept in the history. With --at, names, bytes, modes and owners return to that moment, and files that were
+/// added later stay unless you pass --exact. Without a moment, a file returns to its previous version, and in a
+/// directory the most recent group of deletions is undone, such as one `rm -r`.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "restore")]
 pub(crate) struct RestoreArguments {
@@ -36,16 +43,20 @@ pub(crate) struct RestoreArguments {
     #[argh(positional)]
     path: String,
 
-    /// restore the state at this time ('2026-12-20 14:30', 'yesterday 10:00', '14:30 UTC') or this long ago (30m, 2h, 3d)
-    #[argh(option, arg_name = "time")]
+    /// restore the state at this moment: a time ('yesterday 10:00', '14:30 UTC'), an age (30m, 2h), @INDEX or @SNAPSHOT
+    #[argh(option, arg_name = "moment")]
     at: Option<String>,
+
+    /// also remove the files that were added after that moment
+    #[argh(switch)]
+    exact: bool,
 
     /// only list what would be restored and what would be left as it is
     #[argh(switch)]
     dry_run: bool,
 }
 
-/// Which version to restore.
+/// Which version to restore from the history of contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wanted {
     Last,
@@ -57,11 +68,87 @@ pub(crate) fn restore(
     arguments: &RestoreArguments,
     shared: &SharedFlags,
 ) -> Result<Exit, CliError> {
-    let (word, wanted) = meant(&arguments.path, arguments.at.as_deref())?;
+    let (word, at) = meant(&arguments.path, arguments.at.as_deref())?;
+    if arguments.exact && at.is_none() {
+        return Err(CliError::Usage(
+            "--exact needs a moment. Pass --at, or PATH@INDEX.".to_owned(),
+        ));
+    }
     let session = Session::open(shared, &[word])?;
-    let path = session.path(word, Access::Change)?;
-    let name = session.name(&path);
+    let path = session.path(word, Access::Revert)?;
     let mut node = session.client()?;
+    let moment = arguments.at.as_deref().or(arguments.path.get(word.len()..)).unwrap_or_default();
+    let command = if arguments.exact { "restore --exact" } else { "restore" };
+    let begun = JobRun::begin((&session, shared), &mut node, &[command, &path.to_string(), moment]);
+    let needs_past = arguments.exact || matches!(at, Some(At::Snapshot(_)));
+    let mut job = match begun {
+        Err(error) if has_no_exact_past(&error) && !needs_past => None,
+        begun => Some(begun?),
+    };
+    let mut is_approximate = at.is_some() && job.is_none();
+    if let (Some(job), Some(at)) = (&mut job, &at) {
+        match to_moment(arguments, (&session, job), &mut node, (&path, at)) {
+            Ok(Some(exit)) => return Ok(exit),
+            Ok(None) => {}
+            Err(CliError::Refused { code, .. }) if code == "compacted" && !needs_past => {
+                // A later run must not take this for a moment of the exact past.
+                (job.mark.after, is_approximate) = (Index::ZERO, true);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    let wanted = match at {
+        Some(At::Index(index)) => Wanted::Version(index.get()),
+        Some(At::Time(ms)) => Wanted::Time(ms),
+        _ => Wanted::Last,
+    };
+    let mut told = from_versions(&mut node, &session.name(&path), path, wanted)?;
+    if is_approximate {
+        say(
+            "pickbox: the exact past does not reach back to that moment, so only overwritten and deleted files \
+             are restored. Renames, and changes of mode or owner alone, are not taken back.",
+        );
+    }
+    if !arguments.dry_run {
+        told.indices = carry_out(&mut node, &told.plan, job.as_ref().map(|job| job.mark))?;
+        told.undo = job.filter(|_| !told.indices.is_empty()).map(|job| job.undo_command());
+    }
+    if shared.json { told.as_json(&session) } else { told.in_words(&session, arguments.dry_run) }
+}
+
+/// Restores from the exact past; `None` if the argument names a version that was never in the tree at that path.
+fn to_moment(
+    arguments: &RestoreArguments,
+    (session, job): (&Session, &mut JobRun<'_>),
+    node: &mut NodeClient,
+    (path, at): (&RelPath, &At),
+) -> Result<Option<Exit>, CliError> {
+    let moment = AtArgument(at.clone());
+    if !job.is_continued {
+        job.mark.after = moment.resolve(node, Freshness::Fresh)?.index.min(job.now);
+    }
+    let later = if arguments.exact { LaterItems::Remove } else { LaterItems::Keep };
+    let restore = ExactRestore { path, at: job.mark.after, later };
+    if arguments.at.is_none() && !arguments.exact && restore.names_other_version(node)? {
+        return Ok(None);
+    }
+    let Some((tasks, words)) = restore.plan(session, node, job.now)? else {
+        let name = session.name(path);
+        return Err(not_found(format!(
+            "{name} did not exist at {moment}; `pickbox log` lists its changes"
+        )));
+    };
+    if arguments.dry_run { job.preview(tasks, words) } else { job.run(node, &tasks, words) }
+        .map(Some)
+}
+
+/// Plans a restore from the history of contents, which has no renames and no changes of attributes alone.
+fn from_versions(
+    node: &mut NodeClient,
+    name: &str,
+    path: RelPath,
+    wanted: Wanted,
+) -> Result<RestoreReport, CliError> {
     let (newest, kind) = node.kind_at(&path, Freshness::Fresh)?;
     if let Wanted::Version(index) = wanted
         && index > newest
@@ -70,20 +157,17 @@ pub(crate) fn restore(
     }
     let is_directory = match kind {
         Some(kind) => kind == DIRECTORY,
-        None => was_directory(&mut node, &path, &name)?,
+        None => was_directory(node, &path, name)?,
     };
     let (plan, mut present) = if is_directory {
-        plan_tree(&mut node, &path, &name, wanted)?
+        plan_tree(node, &path, name, wanted)?
     } else {
-        (plan_file(&mut node, &path, &name, wanted)?, BTreeSet::new())
+        (plan_file(node, &path, name, wanted)?, BTreeSet::new())
     };
-    present.extend(there_above(&mut node, path)?);
+    present.extend(there_above(node, path)?);
     let made = made_directories(&plan, &present);
-    let unknown =
-        made.iter().find_map(|path| is_unknown(&mut node, path).transpose()).transpose()?;
-    let indices = if arguments.dry_run { Vec::new() } else { carry_out(&mut node, &plan)? };
-    let told = RestoreReport { plan, present, made, unknown, indices };
-    if shared.json { told.as_json(&session) } else { told.in_words(&session, arguments.dry_run) }
+    let unknown = made.iter().find_map(|path| is_unknown(node, path).transpose()).transpose()?;
+    Ok(RestoreReport { plan, present, made, unknown, indices: Vec::new(), undo: None })
 }
 
 /// The path of a missing directory about which the history has nothing: it was deleted before directories were
@@ -96,23 +180,23 @@ fn is_unknown(node: &mut NodeClient, path: &RelPath) -> Result<Option<RelPath>, 
     Ok(Some(path.clone()).filter(|_| !lines.iter().any(selection::is_directory)))
 }
 
-/// Parses `PATH`, `PATH@INDEX` or `PATH --at TIME`. An @ in a name that ends like an index is written `\x40`.
-fn meant<'a>(word: &'a str, at: Option<&str>) -> Result<(&'a str, Wanted), CliError> {
+/// Parses `PATH`, `PATH@INDEX` or `PATH --at MOMENT`. An @ in a name that ends like an index is written `\x40`.
+fn meant<'a>(word: &'a str, at: Option<&str>) -> Result<(&'a str, Option<At>), CliError> {
     let index = word.rsplit_once('@').and_then(|(path, digits)| {
         let is_number = digits.bytes().all(|digit| digit.is_ascii_digit());
         Some((path, digits.parse().ok().filter(|_| is_number)?))
     });
     match (index, at) {
         (Some(_), Some(_)) => {
-            Err(CliError::Usage("Pass either PATH@INDEX or --at TIME, not both.".to_owned()))
+            Err(CliError::Usage("Pass either PATH@INDEX or --at, not both.".to_owned()))
         }
-        (Some((name, index)), None) => Ok((name, Wanted::Version(index))),
-        (None, None) => Ok((word, Wanted::Last)),
+        (Some((name, index)), None) => Ok((name, Some(At::Index(Index::new(index))))),
+        (None, None) => Ok((word, None)),
         (None, Some(text)) => {
-            let time = time_text::parse(text).map_err(|why| {
+            let AtArgument(at) = text.parse().map_err(|why| {
                 CliError::Usage(format!("Invalid value '{text}' for --at: {why}."))
             })?;
-            Ok((word, Wanted::Time(time)))
+            Ok((word, Some(at)))
         }
     }
 }
@@ -223,7 +307,11 @@ fn plan_tree(
 }
 
 /// Carries out a plan in one change, or in as few as possible.
-fn carry_out(node: &mut NodeClient, plan: &Plan) -> Result<Vec<u64>, CliError> {
+fn carry_out(
+    node: &mut NodeClient,
+    plan: &Plan,
+    mark: Option<JobMark>,
+) -> Result<Vec<u64>, CliError> {
     let changes = parts::changes(plan);
     if changes.len() > 1 {
         let (all, count) = (report::count(plan), changes.len());
@@ -232,9 +320,13 @@ fn carry_out(node: &mut NodeClient, plan: &Plan) -> Result<Vec<u64>, CliError> {
         ));
     }
     let (mut indices, mut done, count) = (Vec::new(), 0, changes.len());
+    let mut meter = JobMeter::new(plan.back.len());
     for steps in changes {
-        let files = steps.len();
-        let change = Transaction { steps, tokens: tokens(), ..Transaction::default() };
+        if count > 1 {
+            meter.tell(done);
+        }
+        let (files, is_last) = (steps.len(), indices.len() + 1 == count);
+        let change = job::transaction(mark.map(|mark| JobMark { is_last, ..mark }), steps);
         match node.ask(|client| client.transact(change)) {
             Ok(index) => indices.push(index.get()),
             Err(error) => {
@@ -277,9 +369,9 @@ mod tests {
     #[test]
     fn an_index_is_what_stands_behind_the_last_at() {
         let meant = |word| meant(word, None).unwrap();
-        assert_eq!(meant("a@b@12"), ("a@b", Wanted::Version(12)));
-        assert_eq!(meant("a@b"), ("a@b", Wanted::Last));
-        assert_eq!(meant("a\\x4012"), ("a\\x4012", Wanted::Last));
+        assert_eq!(meant("a@b@12"), ("a@b", Some(At::Index(Index::new(12)))));
+        assert_eq!(meant("a@b"), ("a@b", None));
+        assert_eq!(meant("a\\x4012"), ("a\\x4012", None));
         assert!(
             super::meant("a@1", Some("2h")).is_err() && super::meant("a", Some("soon")).is_err()
         );

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::selection::{self, Plan, SkipReason};
 use crate::client::Session;
+use crate::commands::files::revert::summary::{amount, undo_line};
 use crate::commands::files::show_json;
 use crate::exit::{CliError, Exit};
 use crate::text::output::{show, table};
@@ -28,6 +29,8 @@ pub(super) struct RestoreReport {
     pub(super) unknown: Option<RelPath>,
     /// The entries that made the changes; none if there was nothing to do.
     pub(super) indices: Vec<u64>,
+    /// The command that takes them back, if the cluster records the exact past.
+    pub(super) undo: Option<String>,
 }
 
 /// The output of `--json`.
@@ -39,6 +42,7 @@ struct Report {
     folder: Option<String>,
     back: Vec<BackReport>,
     left: Vec<LeftReport>,
+    undo: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -75,6 +79,7 @@ impl RestoreReport {
             folder: session.folder().map(|folder| folder.display().to_string()),
             back: self.plan.back.iter().map(back).collect(),
             left: self.plan.left.iter().map(left).collect(),
+            undo: self.undo.clone(),
         })
     }
 
@@ -107,6 +112,7 @@ impl RestoreReport {
         lines.extend(self.unknown.as_ref().map(|path| {
             format!("The history does not have the mode of {path}/, so it gets 755, as do other such directories.")
         }));
+        lines.extend(self.undo.as_deref().map(undo_line));
         show(format!("{}\n", lines.join("\n")).as_bytes())?;
         Ok(Exit::Ok)
     }
@@ -140,13 +146,5 @@ impl RestoreReport {
 /// How much is restored, in words.
 pub(super) fn count(plan: &Plan) -> String {
     let directories = plan.back.values().filter(|line| selection::is_directory(line)).count();
-    let files = plan.back.len() - directories;
-    let several = |count: usize, one: &str, more: &str| match count {
-        0 => None,
-        1 => Some(format!("1 {one}")),
-        _ => Some(format!("{count} {more}")),
-    };
-    let all = [several(files, "file", "files"), several(directories, "directory", "directories")];
-    let all: Vec<_> = all.into_iter().flatten().collect();
-    if all.is_empty() { "0 files".to_owned() } else { all.join(" and ") }
+    amount((plan.back.len() - directories, directories))
 }

@@ -218,7 +218,7 @@ impl CopyOutput<'_> {
                 self.tally.bytes += done;
             }
             Supply::Local(file) => {
-                done = file.copy(|piece| self.piece(path, entry, &mut done, piece))?;
+                done = file.copy(|piece| self.piece(path, entry, &mut done, piece))?
             }
             Supply::Daemon => {}
         }

@@ -1,0 +1,214 @@
+//! What `pickbox undo` knows about each file, from all changes since the start of its range.
+//!
+//! A selected change is taken back like a commit in `git revert`: for each of name, bytes, mode, owner and so on,
+//! the former value returns if the file still has the value that the change gave it.
+
+use std::collections::BTreeMap;
+
+use pickbox_store::name::RelPath;
+use pickbox_store::record::{Attributes, FileId};
+use pickbox_store::restoring::FileData;
+
+use super::picture::{Item, ItemKey, Picture, path_by};
+
+/// Who made a change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Maker {
+    /// The change is to be taken back.
+    Selected,
+    /// An earlier run of this command made it.
+    ThisCommand,
+    /// The change is other work, made on this node at this time.
+    Other { node: String, wall_ms: u64 },
+}
+
+/// One change of one file.
+#[derive(Clone, Debug)]
+pub(crate) struct Posting {
+    pub(crate) id: FileId,
+    pub(crate) before: Option<Item>,
+    pub(crate) after: Option<Item>,
+    pub(crate) maker: Maker,
+    /// Whether its path before or after is within the path of the command.
+    pub(crate) is_within: bool,
+}
+
+/// What is known about an item.
+#[derive(Clone, Debug)]
+pub(super) struct Known {
+    /// Its present state, or its last one.
+    pub(super) last: Item,
+    pub(super) exists: bool,
+    /// The last change that is not selected.
+    pub(super) other: Option<Maker>,
+    is_within: bool,
+}
+
+/// The selected changes of an item, summed up.
+#[derive(Clone, Debug)]
+struct Balance {
+    /// The state without them; `None`: it does not exist.
+    target: Option<Item>,
+    /// The state after the last of them.
+    expected: Option<Item>,
+    /// Whether other work hides a part of them.
+    is_overlaid: bool,
+    /// How many items had selected changes before this one.
+    order: usize,
+}
+
+/// The state that an item should get, whatever other items want.
+#[derive(Clone, Debug)]
+pub(super) struct Wish {
+    pub(super) item: Option<Item>,
+    pub(super) is_overlaid: bool,
+    pub(super) order: usize,
+}
+
+/// The items that changed, and the directories above them.
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    pub(super) known: BTreeMap<ItemKey, Known>,
+    balances: BTreeMap<ItemKey, Balance>,
+}
+
+impl Ledger {
+    /// Adds the next change, in the order of the log.
+    pub(crate) fn post(&mut self, posting: Posting) {
+        let key_of = |item: &Option<Item>| item.as_ref().map(|item| ItemKey::of(posting.id, item));
+        let (old, new) = (key_of(&posting.before), key_of(&posting.after));
+        if old.is_some() && new.is_some() && old != new {
+            self.post(Posting { after: None, ..posting.clone() });
+            return self.post(Posting { before: None, ..posting });
+        }
+        let Posting { before, after, maker, is_within, .. } = posting;
+        let (Some(key), Some(last)) = (new.or(old), after.clone().or_else(|| before.clone()))
+        else {
+            return;
+        };
+        let earlier = self.known.remove(&key);
+        let is_within = is_within || earlier.as_ref().is_some_and(|known| known.is_within);
+        let (exists, mut other) = (after.is_some(), earlier.and_then(|known| known.other));
+        if maker == Maker::Selected {
+            let order = self.balances.len();
+            let Wish { item: target, is_overlaid, order } = match self.balances.get(&key) {
+                Some(balance) => balance.applied_to(key, before),
+                None => Wish { item: before, is_overlaid: false, order },
+            };
+            self.balances.insert(key, Balance { target, expected: after, is_overlaid, order });
+        } else {
+            other = Some(maker);
+        }
+        self.known.insert(key, Known { last, exists, other, is_within });
+    }
+
+    /// Adds an item of the present tree. One that has changed is known already.
+    pub(crate) fn add_unchanged(&mut self, id: FileId, last: Item) {
+        let key = ItemKey::of(id, &last);
+        self.known.entry(key).or_insert(Known {
+            last,
+            exists: true,
+            other: None,
+            is_within: false,
+        });
+    }
+
+    pub(crate) fn knows(&self, key: ItemKey) -> bool {
+        key == ItemKey::ROOT || self.known.contains_key(&key)
+    }
+
+    /// The present path of an item, or its last one.
+    pub(crate) fn path(&self, key: ItemKey) -> RelPath {
+        path_by(key, |key| self.known.get(&key).map(|known| &known.last))
+    }
+
+    /// The known items that exist.
+    pub(crate) fn present(&self) -> Picture {
+        let mut present = Picture::default();
+        for (key, known) in self.known.iter().filter(|(_, known)| known.exists) {
+            present.insert(*key, known.last.clone());
+        }
+        present
+    }
+
+    /// What the items with selected changes should become, of those that are or were within a path.
+    pub(super) fn wishes(&self, top: &RelPath) -> BTreeMap<ItemKey, Wish> {
+        let is_within = |key: ItemKey| {
+            let above = |known: &&Known| self.known.get(&known.last.parent);
+            top.is_root()
+                || std::iter::successors(self.known.get(&key), above).any(|known| known.is_within)
+                || self.path(key).is_within(top)
+        };
+        let wish = |(key, balance): (&ItemKey, &Balance)| {
+            let now = self.known.get(key).filter(|known| known.exists);
+            (*key, balance.applied_to(*key, now.map(|known| known.last.clone())))
+        };
+        self.balances.iter().filter(|(key, _)| is_within(**key)).map(wish).collect()
+    }
+}
+
+impl Balance {
+    /// Takes the selected changes out of a later state.
+    fn applied_to(&self, key: ItemKey, mut now: Option<Item>) -> Wish {
+        if let (Some(now), Some(expected)) = (&mut now, &self.expected)
+            && now.name == key.parking_name()
+        {
+            // An interrupted run left it there.
+            (now.parent, now.name) = (expected.parent, expected.name.clone());
+        }
+        let (item, is_whole) = match (&self.target, &self.expected, now) {
+            (target, expected, now) if *expected == now => (target.clone(), true),
+            (Some(target), Some(expected), Some(now)) => {
+                let (item, is_whole) = reverted(target, expected, &now);
+                (Some(item), is_whole)
+            }
+            (target, expected, now) => {
+                let is_whole = target == expected || *target == now;
+                (now, is_whole)
+            }
+        };
+        Wish { item, is_overlaid: self.is_overlaid || !is_whole, order: self.order }
+    }
+}
+
+/// Reverts each property by itself. Also returns whether all of them could be reverted.
+fn reverted(target: &Item, expected: &Item, now: &Item) -> (Item, bool) {
+    let mut choice = Choice { items: [target, expected, now], is_whole: true };
+    let (parent, name) = choice.of(|item| (item.parent, item.name.clone()));
+    let kind = now.data.body.kind();
+    let data = if [target, expected].iter().all(|item| item.data.body.kind() == kind) {
+        let body = choice.of(|item| item.data.body.clone());
+        // The time belongs to the bytes.
+        let is_rewritten = now.data.body != expected.data.body;
+        let mtime = match now.data.attributes.mtime {
+            mtime if is_rewritten => mtime,
+            _ => choice.of(|item| item.data.attributes.mtime),
+        };
+        let mode = choice.of(|item| item.data.attributes.mode);
+        let owner = choice.of(|item| item.data.attributes.owner.clone());
+        let xattrs = choice.of(|item| item.data.attributes.xattrs.clone());
+        FileData { body, attributes: Attributes { mode, mtime, owner, xattrs } }
+    } else {
+        choice.of(|item| item.data.clone())
+    };
+    let version = if data.body == target.data.body { target.version } else { now.version };
+    (Item { parent, name, data, version }, choice.is_whole)
+}
+
+/// Chooses between the former and the present value of properties.
+struct Choice<'a> {
+    /// Before the selected changes, after them, and now.
+    items: [&'a Item; 3],
+    is_whole: bool,
+}
+
+impl Choice<'_> {
+    fn of<T: PartialEq>(&mut self, property: impl Fn(&Item) -> T) -> T {
+        let [target, expected, now] = self.items.map(property);
+        if now == expected {
+            return target;
+        }
+        self.is_whole &= target == expected || target == now;
+        now
+    }
+}
