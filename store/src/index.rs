@@ -11,6 +11,7 @@ mod apply;
 pub(crate) mod cache;
 pub(crate) mod change_rows;
 mod check;
+mod claims;
 pub(crate) mod cursor;
 pub(crate) mod error;
 mod forget_plan;
@@ -51,6 +52,7 @@ use crate::sessions::Sessions;
 
 pub use apply::{Applied, EntryResult};
 pub use check::{Sums, recompute};
+pub(crate) use claims::Claims;
 pub use error::IndexError;
 pub use import::{ImportError, Importer, Received};
 pub use pages::{Cursor, PAGE_BYTES_MAX, Page, Snapshot};

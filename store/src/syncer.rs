@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::{Receiver, Sender, select};
 use pickbox_raft::clock;
 
-use crate::contents::history::{Evicted, HistoryStore};
+use crate::contents::history::{Evicted, HistoryStore, TrimError};
 use crate::folder::{Dir, Folder, FolderError};
 use crate::history_rows::HISTORY_KEPT_MS;
+use crate::index::Reader;
 use crate::name::RelPath;
 use crate::time::Time;
 
@@ -19,6 +20,10 @@ pub const FILES_MAX: usize = 1_000;
 pub const TRIM_EVERY: Duration = Duration::from_mins(1);
 /// How often the history is searched for objects that are too old.
 pub const TRIM_AGE_EVERY: Duration = Duration::from_hours(1);
+/// How often the packs are searched for contents that have left the list of versions. The first time is after an hour.
+const EXPIRE_PACKS_EVERY: Duration = Duration::from_hours(24);
+/// The longest rest after a trim. A history that stays at its limit is not searched all the time.
+const REST_MAX: Duration = Duration::from_secs(10);
 
 /// What to make durable.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,24 +44,33 @@ pub struct SyncDone {
 /// Runs until its channel closes.
 pub fn run(
     folder: &Folder,
-    history: &HistoryStore,
+    (history, index): (&HistoryStore, &Reader),
     jobs: &Receiver<SyncJob>,
     done: &Sender<SyncDone>,
 ) {
-    let mut trimmer = Trimmer::default();
+    let (mut trimmer, mut rest_ends) = (Trimmer::default(), clock::now());
+    history.probe_reflinks();
     loop {
+        let rest = rest_ends.saturating_duration_since(clock::now());
+        let sleep = if trimmer.share.is_none() { rest } else { TRIM_EVERY };
         select! {
             recv(jobs) -> job => {
                 let Ok(job) = job else { return };
+                history.sync_packs();
                 let failed = sync(folder, &job).err();
                 if done.send(SyncDone { failed }).is_err() {
                     return;
                 }
             }
             recv(history.trim_requests()) -> _ => trimmer.share = None,
-            default(TRIM_EVERY) => {}
+            default(sleep) => {}
         }
-        trimmer.run_due(history, clock::now(), oldest_kept(clock::wall()));
+        let begun = clock::now();
+        if begun >= rest_ends {
+            trimmer.run_due((history, index), begun, oldest_kept(clock::wall()));
+            let ended = clock::now();
+            rest_ends = ended + (2 * ended.saturating_duration_since(begun)).min(REST_MAX);
+        }
     }
 }
 
@@ -65,20 +79,26 @@ pub fn run(
 struct Trimmer {
     share: Option<Instant>,
     age: Option<Instant>,
+    packs: Option<Instant>,
 }
 
 impl Trimmer {
-    fn run_due(&mut self, history: &HistoryStore, now: Instant, oldest: Time) {
+    fn run_due(&mut self, (history, index): (&HistoryStore, &Reader), now: Instant, oldest: Time) {
         let is_due = |last: Option<Instant>, every: Duration| {
             last.is_none_or(|last| now.saturating_duration_since(last) >= every)
         };
-        if is_due(self.age, TRIM_AGE_EVERY) {
-            self.age = Some(now);
-            log_evicted("age", history.evict_older(oldest));
+        if is_due(self.age, TRIM_AGE_EVERY)
+            && let Some(evicted) = history.evict_older(index, oldest).transpose()
+        {
+            log_evicted("age", evicted);
+            if self.age.replace(now).is_some() && is_due(self.packs, EXPIRE_PACKS_EVERY) {
+                self.packs = Some(now);
+                log_evicted("age", history.expire_packs(index).map(|()| Evicted::default()));
+            }
         }
         if is_due(self.share, TRIM_EVERY) {
             self.share = Some(now);
-            log_evicted("share", history.trim());
+            log_evicted("share", history.trim(index));
         }
     }
 }
@@ -89,7 +109,7 @@ fn oldest_kept(wall: Duration) -> Time {
     Time { secs: i64::try_from(oldest.as_secs()).unwrap_or(i64::MAX), nanos: oldest.subsec_nanos() }
 }
 
-fn log_evicted(why: &str, evicted: Result<Evicted, FolderError>) {
+fn log_evicted(why: &str, evicted: Result<Evicted, TrimError>) {
     match evicted {
         Ok(Evicted { count: 0, .. }) => {}
         Ok(Evicted { count, bytes }) => {
@@ -156,12 +176,16 @@ mod tests {
         };
         let (start, mut trimmer) = (clock::now(), Trimmer::default());
         let (all, none) = (Time { secs: i64::MAX, nanos: 0 }, Time::default());
+        let index = crate::index::Index::in_memory().unwrap().reader();
         displace();
-        trimmer.run_due(&history, start, none);
+        trimmer.run_due((&history, &index), start, all);
+        assert!(history.has(content), "the index may not have its pin yet");
+        history.settle(|_| Ok::<_, ()>(false)).unwrap();
+        trimmer.run_due((&history, &index), start, none);
         assert!(history.has(content), "within its time and its share");
-        trimmer.run_due(&history, start + TRIM_AGE_EVERY / 2, all);
+        trimmer.run_due((&history, &index), start + TRIM_AGE_EVERY / 2, all);
         assert!(history.has(content), "looked through a moment ago");
-        trimmer.run_due(&history, start + TRIM_AGE_EVERY, all);
+        trimmer.run_due((&history, &index), start + TRIM_AGE_EVERY, all);
         assert!(!history.has(content));
     }
 

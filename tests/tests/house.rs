@@ -338,6 +338,7 @@ mod tests {
                     "the tool, waiting for nodes to remove old versions",
                 ),
                 ("cli/src/commands/scrub.rs", "the tool, waiting for the end of a scrub"),
+                ("cli/src/commands/snapshot_bytes.rs", "the tool, waiting for nodes to copy"),
                 ("cli/src/commands/top.rs", "the tool, between two looks"),
                 ("cli/src/commands/setup/serving.rs", "the tool, waiting for the service to serve"),
                 (

@@ -154,6 +154,16 @@ pub const METRICS: &[Metric] = &[
     gauge("history_versions", "pickbox_history_versions", "Old versions stored on this disk."),
     gauge("history_bytes", "pickbox_history_bytes", "Disk space used by old versions, in bytes."),
     gauge(
+        "history_pinned_bytes",
+        "pickbox_history_pinned_bytes",
+        "The part of the old versions that snapshots keep, in bytes.",
+    ),
+    gauge(
+        "history_packed_bytes",
+        "pickbox_history_packed_bytes",
+        "Disk space used by copies of small files, in bytes.",
+    ),
+    gauge(
         "log_first",
         "pickbox_log_first_index",
         "Index of the oldest entry kept in the replicated log.",

@@ -1,6 +1,7 @@
 //! Reports about a node and its cluster, as text and as JSON.
 
 mod escaping;
+pub mod history;
 pub mod node_report;
 pub mod status;
 pub mod transfers;

@@ -8,6 +8,7 @@ use pickbox_types::scrub::ScrubReport;
 use pickbox_types::terminal::{escaped, shell_word};
 use serde::{Deserialize, Serialize};
 
+use crate::report::history::HistoryExtent;
 use crate::report::node_report::NodeReport;
 use crate::report::transfers::TransferReport;
 use crate::report::verdict::{ClusterVerdict, StatusReason, judge};
@@ -98,6 +99,9 @@ pub struct StatusReport {
     /// The last `SCRUB` or `FSCK` of this run. None for clients without full rights.
     #[serde(default)]
     pub scrub: Option<ScrubReport>,
+    /// How far back the history of the cluster is complete.
+    #[serde(default)]
+    pub history: HistoryExtent,
 }
 
 /// A histogram of durations.
@@ -425,9 +429,14 @@ impl StatusReport {
     #[must_use]
     pub fn history_words(&self) -> Option<String> {
         let versions = self.counters.get("history_versions").filter(|count| **count > 0)?;
+        let pinned = self.counters.get("history_pinned_bytes").filter(|bytes| **bytes > 0);
         Some(format!(
-            "{} in {versions} old versions",
-            bytes_words(*self.counters.get("history_bytes")?)
+            "{} in {versions} old versions{}",
+            bytes_words(*self.counters.get("history_bytes")?),
+            pinned.map_or_else(String::new, |bytes| format!(
+                ", {} of it for snapshots",
+                bytes_words(*bytes)
+            ))
         ))
     }
 
@@ -546,6 +555,7 @@ pub(crate) mod tests {
             state_dir: None,
             transfers: Vec::new(),
             scrub: None,
+            history: HistoryExtent::default(),
         }
     }
 

@@ -139,6 +139,7 @@ pub(crate) fn report() -> StatusReport {
         data_dir: None,
         transfers: Vec::new(),
         scrub: None,
+        history: pickbox_admin::history::HistoryExtent::default(),
         state_dir: None,
         counters: std::collections::BTreeMap::new(),
         histograms: std::collections::BTreeMap::new(),

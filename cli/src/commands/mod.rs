@@ -17,6 +17,7 @@ pub(crate) mod rules;
 pub(crate) mod scrub;
 pub(crate) mod setup;
 pub(crate) mod snapshot;
+mod snapshot_bytes;
 pub(crate) mod status;
 pub(crate) mod token;
 pub(crate) mod top;

@@ -9,6 +9,7 @@ use serde::Serialize;
 use crate::client::ask::Output;
 use crate::client::{Session, SharedFlags};
 use crate::commands::barriers::flush_first;
+use crate::commands::snapshot_bytes::{SnapshotHolders, await_copies, check_room, status_for};
 use crate::exit::{CliError, Exit};
 use crate::text::output::{show_json, show_text, table};
 use crate::text::time_text;
@@ -38,9 +39,15 @@ struct CreateSnapshot {
     /// a name of letters, digits and . _ - : +
     #[argh(positional, from_str_fn(name))]
     name: SnapshotName,
+
+    /// also copy the files into the history of each node, and wait for that; the snapshot then survives files being
+    /// overwritten in place on all nodes at once
+    #[argh(switch)]
+    copy: bool,
 }
 
-/// List the snapshots, the oldest first, and their schedule.
+/// List the snapshots, the oldest first, and their schedule. NODES shows how many nodes answer and have all contents
+/// of a snapshot.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "list")]
 struct ListSnapshots {}
@@ -79,6 +86,21 @@ struct SnapshotChanged<'a> {
     index: u64,
 }
 
+/// The result of `list`.
+#[derive(Serialize)]
+struct ListedSnapshots<'a> {
+    snapshots: Vec<ListedSnapshot<'a>>,
+    schedule: Schedule,
+}
+
+#[derive(Serialize)]
+struct ListedSnapshot<'a> {
+    #[serde(flatten)]
+    snapshot: &'a NamedSnapshot,
+    #[serde(flatten)]
+    holders: SnapshotHolders,
+}
+
 pub(crate) fn run(arguments: &SnapshotArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let session = Session::open(shared, &[])?;
     match &arguments.action {
@@ -100,11 +122,20 @@ fn fetch(session: &Session) -> Result<SnapshotList, CliError> {
 fn create(session: &Session, arguments: &CreateSnapshot, output: Output) -> Result<Exit, CliError> {
     let name = &arguments.name;
     flush_first(session, "the snapshot lacks some changes of this host")?;
-    let index = change(session, SnapshotChange::Create { name: name.clone(), is_copied: false })?;
+    if arguments.copy {
+        check_room(session)?;
+    }
+    let index =
+        change(session, SnapshotChange::Create { name: name.clone(), is_copied: arguments.copy })?;
+    let copies = match arguments.copy.then(|| await_copies(session, name, index)).transpose()? {
+        None => String::new(),
+        Some(1) => ", with a copy on 1 node".to_owned(),
+        Some(nodes) => format!(", with a copy on {nodes} nodes"),
+    };
     match output {
         Output::Json => show_json(&SnapshotChanged { name, index })?,
         Output::People => show_text(&format!(
-            "{}: created the snapshot @{name} at index {index}\n",
+            "{}: created the snapshot @{name} at index {index}{copies}\n",
             session.folder_name()
         ))?,
     }
@@ -152,11 +183,17 @@ fn schedule_words(schedule: Schedule) -> String {
 
 fn list(session: &Session, output: Output) -> Result<Exit, CliError> {
     let list = fetch(session)?;
+    let report = list.snapshots.last().map(|newest| status_for(session, newest)).transpose()?;
+    let listed = |snapshot| {
+        Some(ListedSnapshot { snapshot, holders: SnapshotHolders::of(report.as_ref()?, snapshot) })
+    };
+    let snapshots = list.snapshots.iter().filter_map(listed).collect();
+    let list = ListedSnapshots { snapshots, schedule: list.schedule };
     match output {
         Output::Json => show_json(&list)?,
         Output::People if list.snapshots.is_empty() => show_text("no snapshots\n")?,
         Output::People => {
-            let head = ["NAME", "TIME", "INDEX", "KIND"].map(str::to_owned).to_vec();
+            let head = ["NAME", "TIME", "INDEX", "KIND", "NODES"].map(str::to_owned).to_vec();
             let rows = [head].into_iter().chain(list.snapshots.iter().map(row));
             show_text(&table(&rows.collect::<Vec<_>>()))?;
         }
@@ -167,7 +204,8 @@ fn list(session: &Session, output: Output) -> Result<Exit, CliError> {
     Ok(Exit::Ok)
 }
 
-fn row(snapshot: &NamedSnapshot) -> Vec<String> {
-    let NamedSnapshot { name, index, wall_ms, kind, .. } = snapshot;
-    vec![name.to_string(), time_text::local(*wall_ms), index.to_string(), kind.to_string()]
+fn row(ListedSnapshot { snapshot, holders }: &ListedSnapshot<'_>) -> Vec<String> {
+    let NamedSnapshot { name, index, wall_ms, kind, is_copied, .. } = snapshot;
+    let kind = if *is_copied { "copy".to_owned() } else { kind.to_string() };
+    vec![name.to_string(), time_text::local(*wall_ms), index.to_string(), kind, holders.cell()]
 }

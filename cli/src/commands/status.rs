@@ -8,6 +8,7 @@ use crate::client::{Session, SharedFlags};
 use crate::commands::setup::{self, InstalledNode};
 use crate::exit::{CliError, Exit};
 use crate::text::output::show_text;
+use crate::text::time_text;
 
 /// Show whether the cluster is healthy, and what to do if not. Outside any folder, it shows all folders of this
 /// host. The exit code is 0 if all is well, 1 if something needs attention, 2 if no changes can be accepted because
@@ -90,6 +91,9 @@ fn for_people(report: &StatusReport) -> String {
     let mut text = format!("{}\n{}", report.verdict_text(), report.nodes_text());
     if let Some(words) = &report.upgrade {
         text.extend(["\nupgrade: ", words, "\n"]);
+    }
+    if let Some(words) = report.history.words(time_text::local) {
+        text.extend(["\nhistory: ", &words, "\n"]);
     }
     if !known.is_empty() {
         text.extend(["\non ", &report.node_id, ":\n", &known.concat()]);

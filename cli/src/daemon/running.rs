@@ -174,8 +174,9 @@ fn spawn_store(
         worker.run();
         None
     })?;
+    let index = engine.index_reader();
     threads.start("syncer", move || {
-        syncer::run(&sync_folder, &history, &sync_jobs, &sync_done);
+        syncer::run(&sync_folder, (&history, &index), &sync_jobs, &sync_done);
         None
     })?;
     let (status_log, status_watch) = (log.clone(), ends.watch.clone());

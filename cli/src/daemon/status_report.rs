@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crossbeam_channel::{Sender, bounded};
+use pickbox_admin::history::HistoryExtent;
 use pickbox_admin::node_report::{NodeReport, Reached, name_order};
 use pickbox_admin::status::{BusyPath, Distribution, MemberReport, Pending, Role as ShownRole};
 use pickbox_admin::{ClusterVerdict, Code, Refusal, Reply, StatusReport};
@@ -47,7 +48,8 @@ pub(crate) fn of(
     let nodes = others.map(|others| nodes(&report, &log, vitals(), others)).unwrap_or_default();
     let members = with_what_they_say(report.members, &nodes);
     let [data_dir, state_dir] = places;
-    let report = StatusReport { nodes, members, data_dir, state_dir, ..report };
+    let history = HistoryExtent::of(&nodes);
+    let report = StatusReport { nodes, members, data_dir, state_dir, history, ..report };
     Ok(Reply::Status(Box::new(report.judged())))
 }
 
@@ -133,6 +135,7 @@ fn report(
         state_dir: None,
         transfers: store.transfers.iter().map(Into::into).collect(),
         scrub: store.scrub.clone(),
+        history: HistoryExtent::default(),
     }
 }
 
@@ -305,6 +308,8 @@ fn counters(
         ),
         ("history_versions", store.history_versions),
         ("history_bytes", store.history_bytes),
+        ("history_pinned_bytes", store.history.pinned_bytes),
+        ("history_packed_bytes", store.history.packed_bytes),
     ];
     if let Some(WatcherState { counts: watch, .. }) = watch {
         let wide = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);

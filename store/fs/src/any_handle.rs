@@ -82,6 +82,13 @@ impl FileHandle {
         either!(self, handle => handle.stat_at(name))
     }
 
+    pub(super) fn allocated_at(&self, name: &[u8]) -> Result<u64> {
+        match self {
+            Self::Kernel(handle) => handle.allocated_at(name),
+            Self::Simulated(handle) => handle.stat_at(name).map(|stat| stat.size),
+        }
+    }
+
     pub(super) fn read_link_at(&self, name: &[u8]) -> Result<Vec<u8>> {
         either!(self, handle => handle.read_link_at(name))
     }

@@ -157,6 +157,12 @@ impl FileHandle {
             .map(|statx| stat_of(&statx, MountRoot::AsItIs))
     }
 
+    /// The bytes of the blocks that an entry of this directory takes; statx(2) counts them in units of 512.
+    pub(super) fn allocated_at(&self, name: &[u8]) -> Result<u64> {
+        let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::NO_AUTOMOUNT;
+        Ok(rustix::fs::statx(&self.0, name, flags, STATX)?.stx_blocks.saturating_mul(512))
+    }
+
     /// Metadata of an entry of this directory; a symlink is not followed.
     pub(super) fn stat_at(&self, name: &[u8]) -> Result<Stat> {
         let flags = AtFlags::SYMLINK_NOFOLLOW | AtFlags::NO_AUTOMOUNT;

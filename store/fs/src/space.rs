@@ -1,5 +1,7 @@
 //! Free space of a file system.
 
+use pickbox_types::name::Name;
+
 use super::{Dir, FolderError, Result};
 
 /// Total and free space of a file system.
@@ -36,6 +38,16 @@ impl Space {
     #[must_use]
     pub fn files_left(&self) -> u64 {
         if self.total_files > 0 { self.free_files } else { u64::MAX }
+    }
+}
+
+impl Dir {
+    /// The space that an entry takes on the disk. For a sparse or compressed file it is less than the length.
+    ///
+    /// # Errors
+    /// Usually `Absent`.
+    pub fn allocated_bytes(&self, name: &Name) -> Result<u64> {
+        self.handle.allocated_at(self.entry(name)?).map_err(|errno| self.error(name, errno))
     }
 }
 

@@ -110,6 +110,7 @@ impl<'a, 't> Namespace<'a, 't> {
             Op::PruneChanges { before_wall_ms, rows_max } => {
                 Ok(self.prune_changes(*before_wall_ms, *rows_max)?)
             }
+            Op::ThinHistory(keys) => Ok(self.thin(keys)?),
             Op::Raise(to) => {
                 self.state.raise(*to, self.context.index, self.context.wall_ms);
                 Ok(Outcome::Raised)
@@ -359,6 +360,18 @@ impl<'a, 't> Namespace<'a, 't> {
         write_history(self.tables, self.state, &row)?;
         self.effects.displaced.push(row);
         Ok(())
+    }
+
+    /// Removes these rows of earlier entries, as far as they still exist.
+    fn thin(&mut self, keys: &[HistoryKey]) -> Result<Outcome, IndexError> {
+        let (index, mut count) = (self.context.index, 0);
+        for &key in keys.iter().take(PRUNE_ROWS_MAX).filter(|key| key.index < index) {
+            let Some(row) = tables::history_row(&self.tables.history, key)? else { continue };
+            erase_history(self.tables, self.state, &row)?;
+            self.effects.pruned.push(row);
+            count += 1;
+        }
+        Ok(if count == 0 { Outcome::Nothing } else { Outcome::Pruned(count) })
     }
 
     fn prune(&mut self, before_wall_ms: u64) -> Result<Outcome, IndexError> {

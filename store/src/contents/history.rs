@@ -1,31 +1,47 @@
 //! The bytes of displaced versions, in files named by hash: `HH/SHA256`, where `HH` are the first two digits.
 //!
-//! The *list* of versions is a part of the agreed picture. This directory is each node's own cache of their bytes. Its
-//! size is bounded, and it shrinks before anything else is refused for lack of bytes or inodes. The version that was
-//! displaced first goes first, judged by the ctime from its rename. A displaced file becomes an object by one rename,
-//! so its bytes are never copied. It keeps its mtime.
+//! The *list* of versions is a part of the agreed picture. This directory is each node's own store of their bytes. A
+//! displaced file becomes an object by one rename, so its bytes are never copied. It keeps its mtime. Small contents
+//! are also in `packs`, because a program may overwrite the file.
+//!
+//! Contents that a snapshot pins stay. The rest is bounded (`room`), and shrinks before anything else is refused for
+//! lack of bytes or inodes (`trimming` for objects, `recycling` for packs).
+//!
+//! Trimming runs on another thread, and sees only the committed index. So an object is *recent*, and is left alone,
+//! until the engine has committed the entry that displaced it (`HistoryStore::settle`).
 
+mod pack_format;
+mod packs;
+mod recycling;
+mod room;
+mod trimming;
+
+use std::collections::{HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use rustix::io::Errno;
 
+use self::packs::{PACKS_MAX, Packs};
+use self::room::Removable;
 use super::staging::hash_file;
-use crate::content_id::ContentId;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::folder::{Dir, File, FolderError, Kind, Properties, Space, Stat};
 use crate::name::Name;
 use crate::owner::Ids;
 use crate::time::Time;
 
-/// History may use a tenth of the bytes of the file system, and of its inodes.
-const SHARE_DIVISOR: u64 = 10;
-/// History shrinks if less than a twentieth of the file system is free.
-const FREE_DIVISOR: u64 = 20;
-/// On any disk, history shrinks if less than this is free. The engine pauses only with less (see
-/// `engine/disk/space.rs`).
-pub(crate) const KEPT_FREE: HistorySize = HistorySize { objects: 1_024, bytes: 96 * 1024 * 1024 };
+pub use self::pack_format::reread_pack;
+pub use self::room::Allowance;
+pub(crate) use self::room::KEPT_FREE;
+pub use self::trimming::TrimError;
+pub use crate::thinning::HistorySize;
+
 /// The block size of most file systems: a file takes at least one block, and grows by blocks.
 const BLOCK_BYTES: u64 = 4096;
+/// The name of a file in the directory of the packs while it is written.
+const SCRATCH: &str = "scratch";
 
 /// The directory of history objects. Several threads may call it.
 #[derive(Debug)]
@@ -33,79 +49,54 @@ pub struct HistoryStore {
     dir: Dir,
     /// The owner of the directory, who gets the objects.
     owner: Ids,
+    /// Held while a content is added or removed, or the scratch file exists. It is taken before the other locks.
+    moves: Mutex<()>,
     usage: Mutex<Usage>,
-    /// The disk that a test pretends to have.
-    #[cfg(test)]
-    space: Option<Space>,
+    packs: Mutex<Packs>,
+    has_reflinks: AtomicBool,
     /// Signals that the history is too large: the listener must call [`HistoryStore::trim`].
     trim_requests: (Sender<()>, Receiver<()>),
 }
 
-/// The space that history objects take.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HistorySize {
-    /// Their number, which is also that of their inodes.
-    pub objects: u64,
-    /// Their size in whole blocks.
-    pub bytes: u64,
-}
-
-impl HistorySize {
-    /// No limit.
-    pub const ALL: Self = Self { objects: u64::MAX, bytes: u64::MAX };
-
-    fn of(size: u64) -> Self {
-        Self { objects: 1, bytes: size.checked_next_multiple_of(BLOCK_BYTES).unwrap_or(size) }
-    }
-
-    fn add(&mut self, size: u64) {
-        let Self { objects, bytes } = Self::of(size);
-        self.objects = self.objects.saturating_add(objects);
-        self.bytes = self.bytes.saturating_add(bytes);
-    }
-
-    fn remove(&mut self, size: u64) {
-        let Self { objects, bytes } = Self::of(size);
-        self.objects = self.objects.saturating_sub(objects);
-        self.bytes = self.bytes.saturating_sub(bytes);
-    }
-
-    fn is_within(self, limit: Self) -> bool {
-        self.objects <= limit.objects && self.bytes <= limit.bytes
-    }
-
-    /// A little less than this limit, so that the next object does not cause another listing.
-    fn with_slack(self) -> Self {
-        let less = |number: u64| number - number / 10;
-        Self { objects: less(self.objects), bytes: less(self.bytes) }
-    }
-}
-
-/// The current size, and the limit computed when the disk was last checked.
+/// The current size, and the limits computed when the disk was last checked.
 #[derive(Debug)]
 struct Usage {
     held: HistorySize,
-    limit: HistorySize,
+    /// The part of it that snapshots pin.
+    pinned: HistorySize,
+    /// Whether that has to be counted anew.
+    needs_recount: bool,
+    /// The recent objects, with what each added to `held`.
+    recent: HashMap<ContentId, HistorySize>,
+    /// While objects are chosen for removal: those that are too new for the index by which they are chosen.
+    spared: Option<HashSet<ContentId>>,
+    /// Whether the committed index has all entries that the former run applied.
+    is_caught_up: bool,
+    limit: Allowance,
     /// Free bytes needed by a file that was refused.
     wanted: u64,
+    /// Counts the additions and removals of objects.
+    changes: u64,
+    /// Counts the removals, of packs too.
+    removals: u64,
+    /// The disk that a test pretends to have.
+    #[cfg(test)]
+    space: Option<Space>,
 }
 
-/// The limit for objects that take `held` now: a tenth of the file system. It is less if too little is free, that is,
-/// less than a twentieth or than `wanted`.
-fn share(space: &Space, held: HistorySize, wanted: u64) -> HistorySize {
-    let part = |total: u64, free: u64, held: u64, kept_free: u64| {
-        let missing = (total / FREE_DIVISOR).max(kept_free).saturating_sub(free);
-        let share = total / SHARE_DIVISOR;
-        match missing {
-            _ if total == 0 => u64::MAX,
-            0 => share,
-            _ => share.min(held.saturating_sub(missing)),
-        }
-    };
-    HistorySize {
-        objects: part(space.total_files, space.free_files, held.objects, KEPT_FREE.objects),
-        bytes: part(space.total, space.free, held.bytes, KEPT_FREE.bytes.max(wanted)),
+impl Usage {
+    fn unpinned(&self) -> HistorySize {
+        self.held.minus(self.pinned)
     }
+
+    fn spares(&self, content: ContentId) -> bool {
+        self.spared.as_ref().is_some_and(|spared| spared.contains(&content))
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // A panic elsewhere ends the process.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// What happened to a file that was moved into the history.
@@ -126,6 +117,13 @@ pub struct Evicted {
     pub bytes: u64,
 }
 
+impl std::ops::AddAssign for Evicted {
+    fn add_assign(&mut self, more: Self) {
+        self.count += more.count;
+        self.bytes += more.bytes;
+    }
+}
+
 /// The result of reading an object.
 #[derive(Debug)]
 pub enum HistoryObject {
@@ -143,25 +141,37 @@ impl HistoryStore {
     /// # Errors
     /// When it cannot be read.
     pub fn open(dir: Dir) -> Result<Self, FolderError> {
-        let usage =
-            Mutex::new(Usage { held: HistorySize::default(), limit: HistorySize::ALL, wanted: 0 });
-        let store = Self {
-            owner: dir.stat_self()?.ids(),
-            dir,
-            usage,
+        let usage = Usage {
+            held: HistorySize::default(),
+            pinned: HistorySize::default(),
+            needs_recount: false,
+            recent: HashMap::new(),
+            spared: None,
+            is_caught_up: false,
+            limit: Allowance::ALL,
+            wanted: 0,
+            changes: 0,
+            removals: 0,
             #[cfg(test)]
             space: None,
+        };
+        let store = Self {
+            owner: dir.stat_self()?.ids(),
+            packs: Mutex::new(Packs::open(&dir)?),
+            dir,
+            moves: Mutex::new(()),
+            usage: Mutex::new(usage),
+            has_reflinks: AtomicBool::new(false),
             trim_requests: bounded(1),
         };
         let mut held = HistorySize::default();
-        store.each_group(|_, objects| {
-            for object in &objects {
-                held.add(object.size);
-            }
-            Ok(())
+        store.each_object(|object| {
+            held = held.plus(HistorySize::one(object.bytes));
+            Ok::<_, FolderError>(())
         })?;
-        let limit = share(&Space::of(&store.dir)?, held, 0);
-        *store.usage() = Usage { held, limit, wanted: 0 };
+        store.usage().held = held;
+        let limit = store.allowance_for(0)?;
+        store.usage().limit = limit;
         Ok(store)
     }
 
@@ -171,9 +181,50 @@ impl HistoryStore {
         self.usage().held
     }
 
+    /// The space of the objects that snapshots pin.
+    #[must_use]
+    pub fn pinned(&self) -> HistorySize {
+        self.usage().pinned
+    }
+
+    /// The space that the packs take.
+    #[must_use]
+    pub fn packed_bytes(&self) -> u64 {
+        self.packs().bytes()
+    }
+
+    /// The limits on the disk as it is now.
+    #[must_use]
+    pub fn allowance(&self) -> Allowance {
+        self.allowance_for(0).unwrap_or_else(|_| self.usage().limit)
+    }
+
+    /// The space that unpinned versions may take now.
+    #[must_use]
+    pub fn room(&self) -> HistorySize {
+        self.allowance().versions
+    }
+
+    fn allowance_for(&self, wanted: u64) -> Result<Allowance, FolderError> {
+        let space = Space::of(&self.dir)?;
+        #[cfg(test)]
+        let space = self.usage().space.unwrap_or(space);
+        let packed_bytes = self.packed_bytes();
+        let removable = Removable { versions: self.usage().unpinned(), packed_bytes };
+        Ok(Allowance::of(&space, removable, wanted))
+    }
+
+    /// A number that changes whenever contents are removed.
+    pub(crate) fn removals(&self) -> u64 {
+        self.usage().removals
+    }
+
     fn usage(&self) -> MutexGuard<'_, Usage> {
-        // A panic elsewhere cannot leave these figures half written.
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.usage)
+    }
+
+    fn packs(&self) -> MutexGuard<'_, Packs> {
+        lock(&self.packs)
     }
 
     /// Signals that [`HistoryStore::trim`] should be called.
@@ -196,15 +247,40 @@ impl HistoryStore {
         self.request_trim();
     }
 
-    fn added(&self, size: u64, instead_of: Option<u64>) {
+    /// Has the pinned objects counted anew, because the snapshots have changed.
+    pub(crate) fn request_recount(&self) {
+        self.usage().needs_recount = true;
+        self.request_trim();
+    }
+
+    /// Whether objects wait for [`Self::settle`].
+    pub(crate) fn has_recent(&self) -> bool {
+        !self.usage().recent.is_empty()
+    }
+
+    /// The index is committed with all entries that displaced a file so far, in this run or the former one. So the
+    /// recent objects can be judged.
+    pub(crate) fn settle<E>(
+        &self,
+        mut is_pinned: impl FnMut(ContentId) -> Result<bool, E>,
+    ) -> Result<(), E> {
         let mut usage = self.usage();
-        usage.held.add(size);
-        if let Some(old) = instead_of {
-            usage.held.remove(old);
+        for (content, size) in std::mem::take(&mut usage.recent) {
+            if is_pinned(content)? {
+                usage.pinned = usage.pinned.plus(size);
+            }
         }
-        if !usage.held.is_within(usage.limit) {
+        let is_first = !std::mem::replace(&mut usage.is_caught_up, true);
+        let (limit, unpinned) = (usage.limit, usage.unpinned());
+        drop(usage);
+        let mut packs = self.packs();
+        packs.settle();
+        let fits =
+            unpinned.is_within(limit.versions) && packs.is_within(limit.packed_bytes, PACKS_MAX);
+        if is_first || !fits {
             self.request_trim();
         }
+        Ok(())
     }
 
     /// Moves the entry `name` of `from` into the history. The caller knows that its content is `content`.
@@ -224,24 +300,45 @@ impl HistoryStore {
         content: ContentId,
     ) -> Result<Stored, FolderError> {
         let stat = file.and_then(|file| file.stat().ok()).map_or_else(|| from.stat(name), Ok)?;
-        let size = stat.size;
         self.take_ownership((from, name), file, &stat);
-        let (dir, object) = self.place(content)?;
-        match from.rename_no_replace(name, &dir, &object) {
-            Ok(()) => {
-                self.added(size, None);
-                Ok(Stored::New)
-            }
+        let _moves = lock(&self.moves);
+        let (stored, added) = self.move_in((from, name), &stat, content)?;
+        let mut usage = self.usage();
+        let recent = usage.recent.entry(content).or_default();
+        *recent = recent.plus(added);
+        if let Some(spared) = &mut usage.spared {
+            spared.insert(content);
+        }
+        Ok(stored)
+    }
+
+    /// Renames a file to its object, and returns what that adds to the history. The caller holds `moves`.
+    fn move_in(
+        &self,
+        (from, name): (&Dir, &Name),
+        stat: &Stat,
+        content: ContentId,
+    ) -> Result<(Stored, HistorySize), FolderError> {
+        let size = HistorySize::one(bytes_on_disk(from, name, stat));
+        let absent = || FolderError::Absent(self.dir.path().clone());
+        let (group, object) = names(content).ok_or_else(absent)?;
+        let dir = packs::subdirectory(&self.dir, &group)?;
+        let (stored, replaced) = match from.rename_no_replace(name, &dir, &object) {
+            Ok(()) => (Stored::New, HistorySize::default()),
             Err(FolderError::Exists(_)) => {
                 // The version counts as displaced now, not when the same bytes first were. So it is kept for the full
                 // time.
                 from.exchange(name, &dir, &object)?;
-                let old = from.stat(name)?.size;
-                self.added(size, Some(old));
-                from.unlink(name).map(|()| Stored::Known)
+                let old = HistorySize::one(bytes_on_disk(from, name, &from.stat(name)?));
+                from.unlink(name)?;
+                (Stored::Known, old)
             }
-            Err(error) => Err(error),
-        }
+            Err(error) => return Err(error),
+        };
+        let mut usage = self.usage();
+        usage.held = usage.held.plus(size).minus(replaced);
+        usage.changes += 1;
+        Ok((stored, size.minus(replaced)))
     }
 
     /// Makes the daemon the owner of a user's file that goes into the history, and closes it to all other users. So it
@@ -271,16 +368,69 @@ impl HistoryStore {
 
     /// Whether a spare copy of this size fits. It must not push out old versions, so it gets half of the share.
     pub(crate) fn has_room_for_spare(&self, size: u64) -> bool {
-        let Usage { mut held, limit, .. } = *self.usage();
-        held.add(size);
-        held.is_within(HistorySize { objects: limit.objects / 2, bytes: limit.bytes / 2 })
+        let usage = self.usage();
+        let HistorySize { objects, bytes } = usage.limit.versions;
+        let with_it = usage.unpinned().plus(HistorySize::one(whole_blocks(size)));
+        with_it.is_within(HistorySize { objects: objects / 2, bytes: bytes / 2 })
     }
 
     /// Makes a test independent of how full its disk is.
     #[cfg(test)]
     pub(crate) fn unlimited(self) -> Self {
-        self.usage().limit = HistorySize::ALL;
-        Self { space: Some(Space { total: 0, free: 0, total_files: 0, free_files: 0 }), ..self }
+        self.pretend(Space { total: 0, free: 0, total_files: 0, free_files: 0 });
+        self
+    }
+
+    /// Makes a test run as if on this disk.
+    #[cfg(test)]
+    pub(crate) fn pretend(&self, space: Space) {
+        self.usage().space = Some(space);
+        let limit = self.allowance();
+        self.usage().limit = limit;
+    }
+
+    /// Keeps a copy of a content that came in a log entry, unless the disk is nearly full.
+    pub(crate) fn pack(&self, content: ContentId, data: &[u8]) {
+        let limit = self.usage().limit.packed_bytes;
+        if limit > 0 && !data.is_empty() {
+            self.packs().add(&self.dir, content, data, limit);
+        }
+    }
+
+    /// Makes the packs durable, so that the log may drop their contents. A failure only costs these copies.
+    pub fn sync_packs(&self) {
+        let unsynced = self.packs().take_unsynced(&self.dir);
+        if unsynced.is_empty() {
+            return;
+        }
+        let Ok(dir) = packs::directory(&self.dir) else { return };
+        let files = unsynced.into_iter().filter_map(|it| dir.open_ours(&packs::pack_name(it)).ok());
+        let synced = files.map(|file| file.sync_data()).fold(Ok(()), Result::and);
+        if let Err(error) = synced.and_then(|()| dir.sync().map_err(std::io::Error::other)) {
+            log::warn!("event=history_failed error=\"{error}\"");
+            self.packs().failures += 1;
+        }
+    }
+
+    /// Finds out whether copies on this disk can share their blocks.
+    pub fn probe_reflinks(&self) {
+        let _moves = lock(&self.moves);
+        let files = self.unnamed_file(&[1]).zip(self.unnamed_file(&[]));
+        let can = files.is_some_and(|(original, copy)| copy.clone_from(&original));
+        self.has_reflinks.store(can, Ordering::Relaxed);
+    }
+
+    /// The result of [`Self::probe_reflinks`].
+    pub(crate) fn has_reflinks(&self) -> bool {
+        self.has_reflinks.load(Ordering::Relaxed)
+    }
+
+    /// A file without a name that has these bytes. The caller holds `moves`.
+    fn unnamed_file(&self, data: &[u8]) -> Option<File> {
+        let (dir, name) = (packs::directory(&self.dir).ok()?, Name::made(SCRATCH.to_owned()));
+        let file = dir.create_anew(&name).ok()?;
+        dir.unlink(&name).ok()?;
+        file.write_all_at(data, 0).ok().map(|()| file)
     }
 
     /// The entries of the group for hashes that begin with this byte: objects, or names that are none.
@@ -310,151 +460,119 @@ impl HistoryStore {
         self.dir.open_dir(&group).ok()?.open_read(&object).ok()
     }
 
+    /// Whether an object or a pack has this content. Does not read it.
+    #[must_use]
+    pub fn has_version(&self, content: ContentId) -> bool {
+        let is_packed = self.packs().lists(content);
+        is_packed || self.has(content)
+    }
+
+    /// Whether a pinned content is here. If the committed index has the pin, it stays from now on.
+    pub(crate) fn secures(&self, content: ContentId, size: u64) -> bool {
+        let _moves = lock(&self.moves);
+        let stat = self.open_object(content).and_then(|file| file.stat().ok());
+        // A power cut may have left an object short.
+        stat.is_some_and(|stat| stat.size == size) || self.read_packed(content).is_some()
+    }
+
+    /// The verified bytes of a content, if a pack has them.
+    #[must_use]
+    pub fn read_packed(&self, content: ContentId) -> Option<Vec<u8>> {
+        self.packs().read(&self.dir, content)
+    }
+
+    /// The same as a temporary file.
+    #[must_use]
+    pub fn open_packed(&self, content: ContentId) -> Option<File> {
+        let data = self.read_packed(content)?;
+        let _moves = lock(&self.moves);
+        self.unnamed_file(&data)
+    }
+
     /// Reads a whole object and opens it. An object that does not match its name is removed.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn open_verified(&self, content: ContentId) -> Result<HistoryObject, FolderError> {
         let Some(file) = self.open_object(content) else { return Ok(HistoryObject::Absent) };
-        let failed = |error: std::io::Error| FolderError::Other {
-            path: self.dir.path().clone(),
-            errno: Errno::from_io_error(&error).unwrap_or(Errno::IO),
-        };
-        let (actual, _) = hash_file(&file).map_err(failed)?;
+        let (actual, _) = hash_file(&file).map_err(|error| self.failure(&error))?;
         if actual == content {
             return Ok(HistoryObject::Intact(file));
         }
         log::warn!("a corrupt old version was removed from the history: content={content}");
-        self.drop_object(content)?;
+        self.drop_damaged(content)?;
         Ok(HistoryObject::Corrupt)
     }
 
-    /// Removes an object, if it is there.
+    /// Removes a content from every place in the history: its object, and its copies in packs, which are overwritten.
+    /// Snapshots do not protect it.
     ///
     /// # Errors
     /// When the disk refuses.
     pub fn drop_object(&self, content: ContentId) -> Result<Evicted, FolderError> {
+        let _moves = lock(&self.moves);
+        self.packs().erase(&self.dir, content).map_err(|error| self.failure(&error))?;
+        self.usage().removals += 1;
+        self.unlink_object(content)
+    }
+
+    /// Removes an object that does not match its name. A copy in a pack stays.
+    ///
+    /// # Errors
+    /// When the disk refuses.
+    pub fn drop_damaged(&self, content: ContentId) -> Result<Evicted, FolderError> {
+        let _moves = lock(&self.moves);
+        self.unlink_object(content).inspect(|_| self.request_recount())
+    }
+
+    /// Removes an object, if it is there. The caller holds `moves`.
+    fn unlink_object(&self, content: ContentId) -> Result<Evicted, FolderError> {
         let Some((group, object)) = names(content) else { return Ok(Evicted::default()) };
         let dir = match self.dir.open_dir(&group) {
             Err(FolderError::Absent(_)) => return Ok(Evicted::default()),
             other => other?,
         };
-        match dir.stat(&object) {
-            Err(FolderError::Absent(_)) => Ok(Evicted::default()),
-            Err(error) => Err(error),
-            Ok(stat) => {
-                dir.unlink(&object)?;
-                self.usage().held.remove(stat.size);
-                Ok(Evicted { count: 1, bytes: stat.size })
-            }
-        }
-    }
-
-    /// Compares the history with its share of the disk, and removes the oldest objects if it is too large.
-    ///
-    /// # Errors
-    /// When the disk refuses.
-    pub fn trim(&self) -> Result<Evicted, FolderError> {
-        let (held, wanted) = {
-            let mut usage = self.usage();
-            (usage.held, std::mem::take(&mut usage.wanted))
+        let bytes = match dir.stat(&object) {
+            Err(FolderError::Absent(_)) => return Ok(Evicted::default()),
+            other => bytes_on_disk(&dir, &object, &other?),
         };
-        let space = Space::of(&self.dir)?;
-        #[cfg(test)]
-        let space = self.space.unwrap_or(space);
-        // If removing all objects would not suffice for `wanted`, none is removed for it.
-        let helps = space.free.saturating_add(held.bytes) >= wanted;
-        let limit = share(&space, held, if helps { wanted } else { 0 });
-        self.usage().limit = limit;
-        if held.is_within(limit) { Ok(Evicted::default()) } else { self.evict(limit.with_slack()) }
+        dir.unlink(&object)?;
+        let mut usage = self.usage();
+        usage.held = usage.held.minus(HistorySize::one(bytes));
+        usage.recent.remove(&content);
+        (usage.changes, usage.removals) = (usage.changes + 1, usage.removals + 1);
+        Ok(Evicted { count: 1, bytes })
     }
 
-    /// Removes the oldest objects until no more than `limit` is left.
-    ///
-    /// # Errors
-    /// When the disk refuses.
-    pub fn evict(&self, limit: HistorySize) -> Result<Evicted, FolderError> {
-        let mut evicted = Evicted::default();
-        if self.held().is_within(limit) {
-            return Ok(evicted);
-        }
-        let mut objects = Vec::new();
-        self.each_group(|_, mut group| {
-            objects.append(&mut group);
-            Ok(())
-        })?;
-        // The rename into the history set the ctime, and nothing has changed it since.
-        objects.sort_by_key(|object| (object.since, object.content));
-        for object in objects {
-            if self.held().is_within(limit) {
-                break;
-            }
-            let dropped = self.drop_object(object.content)?;
-            evicted.count += dropped.count;
-            evicted.bytes += dropped.bytes;
-        }
-        Ok(evicted)
+    fn failure(&self, error: &std::io::Error) -> FolderError {
+        let errno = Errno::from_io_error(error).unwrap_or(Errno::IO);
+        FolderError::from_errno(self.dir.path().clone(), errno)
     }
 
-    /// Removes the objects that became history before `before`.
-    ///
-    /// # Errors
-    /// When the disk refuses.
-    pub fn evict_older(&self, before: Time) -> Result<Evicted, FolderError> {
-        let mut evicted = Evicted::default();
-        self.each_group(|store, objects| {
-            for object in objects.into_iter().filter(|object| object.since < before) {
-                let dropped = store.drop_object(object.content)?;
-                evicted.count += dropped.count;
-                evicted.bytes += dropped.bytes;
-            }
-            Ok(())
-        })?;
-        Ok(evicted)
-    }
-
-    /// Visits all objects, one group at a time, so that a million of them are never in memory at once. Files without
-    /// the name of an object are skipped.
-    fn each_group(
+    /// Visits all objects. Files without the name of an object are skipped.
+    fn each_object<E: From<FolderError>>(
         &self,
-        mut visit: impl FnMut(&Self, Vec<ListedObject>) -> Result<(), FolderError>,
-    ) -> Result<(), FolderError> {
+        mut visit: impl FnMut(ListedObject) -> Result<(), E>,
+    ) -> Result<(), E> {
         for group in self.dir.list()? {
             let dir = match self.dir.open_dir(&group?.name) {
                 Err(FolderError::NotDirectory(_) | FolderError::Absent(_)) => continue,
                 other => other?,
             };
-            let mut objects = Vec::new();
             for object in dir.list()? {
                 let name = object?.name;
                 let text = std::str::from_utf8(name.as_bytes()).ok();
                 let Some(content) = text.and_then(ContentId::parse_hex) else { continue };
-                match dir.stat(&name) {
-                    Ok(Stat { size, ctime, .. }) => {
-                        objects.push(ListedObject { content, size, since: ctime });
-                    }
+                let stat = match dir.stat(&name) {
                     // Another thread found it damaged, or a newer file is replacing it.
-                    Err(FolderError::Absent(_)) => {}
-                    Err(error) => return Err(error),
-                }
+                    Err(FolderError::Absent(_)) => continue,
+                    other => other?,
+                };
+                let bytes = bytes_on_disk(&dir, &name, &stat);
+                visit(ListedObject { content, bytes, since: stat.ctime })?;
             }
-            visit(self, objects)?;
         }
         Ok(())
-    }
-
-    /// The directory and name for an object. Creates its group if necessary.
-    fn place(&self, content: ContentId) -> Result<(Dir, Name), FolderError> {
-        let absent = || FolderError::Absent(self.dir.path().clone());
-        let (group, object) = names(content).ok_or_else(absent)?;
-        let dir = match self.dir.open_dir(&group) {
-            Err(FolderError::Absent(_)) => match self.dir.mkdir(&group, 0o700) {
-                Err(FolderError::Exists(_)) => self.dir.open_dir(&group)?,
-                other => other?,
-            },
-            other => other?,
-        };
-        Ok((dir, object))
     }
 }
 
@@ -462,51 +580,24 @@ impl HistoryStore {
 #[derive(Debug)]
 struct ListedObject {
     content: ContentId,
-    size: u64,
-    /// When it became history.
+    bytes: u64,
+    /// When it became history: the rename set the ctime, and nothing has changed it since.
     since: Time,
+}
+
+fn whole_blocks(bytes: u64) -> u64 {
+    bytes.checked_next_multiple_of(BLOCK_BYTES).unwrap_or(bytes)
+}
+
+/// The blocks that a file takes. A small file is not worth the call, and blocks beyond its length are left out, since
+/// they come and go while the file system writes it.
+fn bytes_on_disk(dir: &Dir, name: &Name, stat: &Stat) -> u64 {
+    let allocated = (stat.size > INLINE_BYTES_MAX).then(|| dir.allocated_bytes(name).ok());
+    whole_blocks(allocated.flatten().map_or(stat.size, |bytes| bytes.min(stat.size)))
 }
 
 /// The group and the name of an object.
 fn names(content: ContentId) -> Option<(Name, Name)> {
     let hex = content.to_string();
     Some((Name::new(hex.get(..2)?.as_bytes()).ok()?, Name::new(hex).ok()?))
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    /// A large file that was refused has room once old versions are removed.
-    #[test]
-    fn old_versions_go_for_a_file_that_has_no_room() {
-        let gib = 1 << 30;
-        let space = Space { total: 100 * gib, free: 6 * gib, total_files: 0, free_files: 0 };
-        let held = HistorySize { objects: 1, bytes: 10 * gib };
-        assert!(held.is_within(share(&space, held, 0)));
-        assert_eq!(share(&space, held, 8 * gib).bytes, 8 * gib);
-    }
-
-    proptest! {
-        /// P8: on any disk, history leaves room for other files as long as it can, and never takes more than its share.
-        #[test]
-        fn the_share_leaves_room(
-            total in 0u64..10_000_000,
-            free in 0u64..10_000_000,
-            objects in 0u64..1_000_000,
-        ) {
-            let space = Space { total: 0, free: 0, total_files: total, free_files: free.min(total) };
-            let limit = share(&space, HistorySize { objects, bytes: 1 }, 0);
-            prop_assert_eq!(limit.bytes, u64::MAX, "no bound is no bound");
-            if total == 0 {
-                return Ok(());
-            }
-            prop_assert!(limit.objects <= total / SHARE_DIVISOR);
-            let free_then = space.free_files + objects.saturating_sub(limit.objects);
-            let wanted = (total / FREE_DIVISOR).max(KEPT_FREE.objects);
-            prop_assert!(free_then >= wanted || limit.objects == 0);
-        }
-    }
 }

@@ -30,6 +30,7 @@ mod halts;
 mod inbound;
 #[cfg(any(test, feature = "simulated"))]
 mod invariants;
+mod keeping;
 mod lifecycle;
 mod outbound;
 mod past;

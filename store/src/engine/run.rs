@@ -430,6 +430,7 @@ impl Engine {
         if std::mem::take(&mut self.lifecycle.index_changed) {
             self.index.commit()?;
         }
+        self.keeping_tick()?;
         self.propose()
     }
 
@@ -447,6 +448,7 @@ impl Engine {
             self.clients_deadline(),
             self.scrubs.deadline(),
             self.forgetting_deadline(),
+            self.keeping_deadline(),
         ];
         all.into_iter().flatten().min()
     }

@@ -14,6 +14,7 @@ use crate::engine::disk::DiskState;
 use crate::engine::forgetting::Forgetting;
 use crate::engine::git::LostLists;
 use crate::engine::inbound::Inbound;
+use crate::engine::keeping::Keeping;
 use crate::engine::lifecycle::{Lifecycle, StartPhase};
 use crate::engine::outbound::{Contents, Outbound};
 use crate::engine::pending::Pending;
@@ -44,6 +45,7 @@ pub struct Engine {
     pub(super) clients: Clients,
     pub(super) inbound: Inbound,
     pub(super) contents: Contents,
+    pub(super) keeping: Keeping,
     pub(super) lifecycle: Lifecycle,
     pub(super) databases: Databases,
     pub(super) scrubs: Scrubs,
@@ -52,6 +54,12 @@ pub struct Engine {
 }
 
 impl Engine {
+    /// A reader of the committed index, for other threads.
+    #[must_use]
+    pub fn index_reader(&self) -> crate::index::Reader {
+        self.index.reader()
+    }
+
     /// Whether disk and log are compared.
     pub(super) fn is_live(&self) -> bool {
         self.lifecycle.phase >= StartPhase::Scanning

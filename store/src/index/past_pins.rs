@@ -18,14 +18,14 @@ use crate::snapshots::SnapshotSet;
 
 /// Which pins to list.
 #[derive(Clone, Copy, Debug)]
-enum PinRange {
+pub(super) enum PinRange {
     Of(ContentId),
     After(Option<Pin>),
 }
 
 /// Up to `limit` pins, ordered by content. The keys of a deleted snapshot stay until their rows are removed, so each is
 /// checked against the snapshots.
-fn pins(
+pub(super) fn pins(
     (rows, keys): (&impl RowTable, &impl KeyTable),
     snapshots: &SnapshotSet,
     range: PinRange,

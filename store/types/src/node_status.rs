@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::forget::ForgetProgress;
+use crate::history_status::{GAPS_MAX, HistoryStatus};
 use crate::level::Level;
 use crate::status::{HoldLine, StoreStatus};
 use crate::why::cut_to;
@@ -72,6 +73,9 @@ pub struct NodeStatus {
     /// How far it is with removing forgotten versions. Not reported up to 0.2.0.
     #[serde(default)]
     pub forgetting: ForgetProgress,
+    /// The room and the completeness of its history. Not reported up to 0.2.0.
+    #[serde(default)]
+    pub history: Option<HistoryStatus>,
 }
 
 /// The levels that a node uses and supports.
@@ -242,6 +246,7 @@ impl NodeStatus {
                 .take(HOLDS_MAX)
                 .filter_map(|it| it.overwrites.clone())
                 .collect(),
+            history: Some(store.history.clone()),
             ..Self::default()
         }
     }
@@ -249,6 +254,9 @@ impl NodeStatus {
     /// Limits the size of what another node reported.
     pub fn bound(&mut self) {
         self.alarms.truncate(ALARMS_MAX);
+        if let Some(history) = &mut self.history {
+            history.gaps.truncate(GAPS_MAX);
+        }
         let detail = self.late.as_mut().and_then(|late| late.detail.as_mut());
         let detail = detail.into_iter().chain(&mut self.waits).chain(&mut self.forgetting.waits);
         self.holds.truncate(HOLDS_MAX);

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::files::{FileRefusal, Step, Transaction};
+use crate::history_rows::HistoryKey;
 use crate::level::Level;
 use crate::locks::LockOp;
 use crate::name::{Name, PATH_BYTES_MAX, RelPath};
@@ -254,6 +255,8 @@ pub enum Op {
     },
     /// Forgets the old versions of all that was ever at a path or below it, after the other operations of the change.
     Forget(RelPath),
+    /// Removes these history rows, at most `PRUNE_ROWS_MAX`; proposed by the leader when there are too many.
+    ThinHistory(Vec<HistoryKey>),
 }
 
 /// What the origin of an operation knows, and the log cannot find out.
@@ -281,6 +284,7 @@ impl Op {
             | Self::Snapshot(_)
             | Self::Forget(_)
             | Self::PruneChanges { .. }
+            | Self::ThinHistory(_)
             | Self::CreateApart { .. }
             | Self::CopyEdit { .. }
             | Self::DirectoryTime { .. } => Level::RULES,

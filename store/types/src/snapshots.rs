@@ -208,6 +208,12 @@ impl SnapshotSet {
         &self.snapshots
     }
 
+    /// The index of the newest snapshot that was made with `--copy`.
+    #[must_use]
+    pub fn newest_copied(&self) -> Option<Index> {
+        self.snapshots.iter().rfind(|snapshot| snapshot.is_copied).map(|snapshot| snapshot.index)
+    }
+
     /// The schedule.
     #[must_use]
     pub fn schedule(&self) -> Schedule {

@@ -4,6 +4,7 @@ use pickbox_raft::core::ids::Index;
 
 use crate::counters::Counters;
 use crate::forget::ForgetProgress;
+use crate::history_status::HistoryStatus;
 use crate::name::RelPath;
 use crate::node_status::{DiskSpace, HeldOverwrites, OverdueWork, ReplicationLatency, Rules};
 use crate::scrub::ScrubReport;
@@ -90,6 +91,8 @@ pub struct StoreStatus {
     pub history_bytes: u64,
     /// How far it is with removing forgotten versions.
     pub forgetting: ForgetProgress,
+    /// The room and the completeness of the history.
+    pub history: HistoryStatus,
     /// Rotten files found since the start.
     pub rotten: u64,
     /// The last scrub that was ordered in this run.

@@ -15,6 +15,7 @@ mod http;
 mod journal;
 mod log;
 mod operation;
+mod pack;
 mod page;
 mod path;
 mod question;
@@ -41,7 +42,7 @@ pub struct Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 17] = [
+pub const TARGETS: [Target; 18] = [
     Target { name: "admin", run: admin::lines, examples: admin::examples },
     Target { name: "config", run: config::take, examples: config::examples },
     Target { name: "content", run: content::take, examples: content::examples },
@@ -54,6 +55,7 @@ pub const TARGETS: [Target; 17] = [
     Target { name: "journal", run: journal::read, examples: journal::examples },
     Target { name: "log", run: log::recover, examples: log::examples },
     Target { name: "operation", run: operation::apply, examples: operation::examples },
+    Target { name: "pack", run: pack::read, examples: pack::examples },
     Target { name: "page", run: page::import, examples: page::examples },
     Target { name: "path", run: path::take, examples: path::examples },
     Target { name: "question", run: question::take, examples: question::examples },

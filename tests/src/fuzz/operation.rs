@@ -80,6 +80,7 @@ fn check(change: &Change) {
             | Op::Snapshot(_)
             | Op::Forget(_)
             | Op::PruneChanges { .. }
+            | Op::ThinHistory(_)
             | Op::Raise(_) => {}
         }
     }

@@ -62,6 +62,9 @@ impl Found {
                 }
             });
             each_file(&daemon.state.join("history"), &mut |path, bytes| {
+                if path.parent().is_some_and(|directory| directory.ends_with("packs")) {
+                    return;
+                }
                 let hash = hash(&bytes);
                 if path.file_name().is_some_and(|name| name.to_string_lossy() != hex(&hash)) {
                     found.misnamed.push(path.clone());

@@ -101,21 +101,24 @@ fn a_transfer_uses_its_memory_again() {
 #[ignore = "needs built daemons: make test-cluster"]
 fn fsck_counts_the_old_versions_that_a_node_does_not_have() {
     const FILES: usize = 150;
-    let cluster = Cluster::start(3);
+    let mut cluster = Cluster::start(3);
     for version in ["old", "new"] {
         (0..FILES).for_each(|at| cluster.write(0, &format!("f{at}"), format!("{version} {at}")));
         cluster.await_converged();
     }
-    let absent = |node| {
-        let (code, text) = pickbox(&cluster, node, &["fsck", "--json"]);
+    let absent = |cluster: &Cluster, node| {
+        let (code, text) = pickbox(cluster, node, &["fsck", "--json"]);
         assert_eq!(code, 0, "{text}");
         serde_json::from_str::<ScrubReport>(&text).unwrap().absent
     };
-    assert_eq!(absent(1), 0);
+    assert_eq!(absent(&cluster, 1), 0);
+    cluster.terminate(1);
     for group in fs::read_dir(cluster.daemon(1).state.join("history")).unwrap() {
         fs::remove_dir_all(group.unwrap().path()).unwrap();
     }
-    assert_eq!([absent(1), absent(2)], [FILES.try_into().unwrap(), 0]);
+    cluster.restart(1);
+    cluster.await_converged();
+    assert_eq!([absent(&cluster, 1), absent(&cluster, 2)], [FILES.try_into().unwrap(), 0]);
     assert!(
         pickbox(&cluster, 1, &["fsck"])
             .1

@@ -39,6 +39,7 @@ mod ignoring;
 mod interfaces;
 mod invisible;
 mod joining;
+mod kept_bytes;
 mod lone;
 mod looking_back;
 mod members;

@@ -50,7 +50,8 @@ impl ContentWorker {
 
     /// Whether a version has bytes that no file of this node holds.
     fn lacks(&self, body: &Body) -> bool {
-        matches!(*body, Body::File { content, size } if size > 0 && self.open_content(content).is_none())
+        let Body::File { content, size: 1.. } = *body else { return false };
+        self.parts.history.read_packed(content).is_none() && self.open_content(content).is_none()
     }
 
     /// Whether a file in staging has a name of this thread, which does not know it.

@@ -257,7 +257,7 @@ impl ContentWorker {
 
     fn drop_version(&mut self, content: ContentId, report: &mut ScrubReport) {
         self.stop_serving(content);
-        match self.parts.history.drop_object(content) {
+        match self.parts.history.drop_damaged(content) {
             Ok(_) => {
                 report.repaired.add(format!(
                     "the old version {content} was corrupt and was removed from this node; \

@@ -102,7 +102,8 @@ impl ContentWorker {
             return Some(ContentFile::Ours(file));
         }
         let is_sound = |file: &LocalFile| !self.damaged.has(content, &file.stat);
-        self.open_live(self.holders(content).into_iter().filter(is_sound))
+        let live = self.open_live(self.holders(content).into_iter().filter(is_sound));
+        live.or_else(|| self.parts.history.open_packed(content).map(ContentFile::Ours))
     }
 
     /// A file that has, or had a moment ago, most chunks of a content.
@@ -151,6 +152,11 @@ impl ContentWorker {
 
     /// The bytes of a small content, if a file here holds them.
     pub(super) fn read_small(&mut self, content: ContentId) -> Option<Vec<u8>> {
+        if let Some(bytes) = self.parts.history.read_packed(content) {
+            return u64::try_from(bytes.len())
+                .is_ok_and(|len| len <= INLINE_BYTES_MAX)
+                .then_some(bytes);
+        }
         let served = self.open_content(content)?;
         let size = served.size();
         if size > INLINE_BYTES_MAX {

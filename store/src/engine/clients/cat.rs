@@ -82,7 +82,14 @@ impl Engine {
                 return Ok(Some(data));
             }
         }
-        Ok(self.stored_piece(range))
+        Ok(self.stored_piece(range).or_else(|| self.packed_piece(range)))
+    }
+
+    /// Bytes of a content that went through the log.
+    fn packed_piece(&self, range: ContentRange) -> Option<Vec<u8>> {
+        let data = self.disk.history.read_packed(range.content)?;
+        let rest = data.get(usize::try_from(range.offset).ok()?..)?;
+        rest.get(..range.len()).map(<[u8]>::to_vec)
     }
 
     /// Bytes from the file of `id` in the user's folder. If they are wrong or cannot be read, the file is checked.

@@ -154,7 +154,8 @@ impl Engine {
             }
         }
         let staged = self.disk.staging.open_read(&whole_name(content)).ok();
-        let Some(file) = staged.or_else(|| self.disk.history.open_object(content)) else {
+        let stored = staged.or_else(|| self.disk.history.open_object(content));
+        let Some(file) = stored.or_else(|| self.disk.history.open_packed(content)) else {
             return Ok(VersionSource::Remote);
         };
         Ok(if self.clients.drafts.share(draft, &file) {

@@ -62,6 +62,8 @@ impl Engine {
         let (mut waiting, ignoring) = (self.waiting(NAMED_MAX)?, self.ignore_lines()?);
         let holds = self.holds()?;
         let mut alarms = self.alarms(&holds);
+        let history_status = self.history_status()?;
+        alarms.extend(self.snapshot_alarms(&history_status));
         // Any user of the host may read alarms, so the names go with the waiting files.
         let long_lists = self.long_list_paths()?;
         if !long_lists.is_empty() {
@@ -109,6 +111,7 @@ impl Engine {
             history_versions: history.objects,
             history_bytes: history.bytes,
             forgetting: self.forget_progress(),
+            history: history_status,
             rotten: self.scrubs.found(),
             scrub: self.scrub_report(),
         })

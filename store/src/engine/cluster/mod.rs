@@ -21,6 +21,7 @@ pub(super) mod peer_status_cache;
 mod quorum;
 mod retention;
 pub(super) mod retention_schedule;
+mod row_thinning;
 mod rules;
 pub(super) mod stall_detector;
 mod stalls;

@@ -2,19 +2,22 @@
 //! the leader proposes that, with a wall time. Each node manages the bytes of the versions itself (see
 //! `contents::history` and `syncer`).
 
+use crate::agreed::level::Level;
 use crate::engine::cluster::retention_schedule::{PRUNE_EVERY_MS, PRUNE_MORE_MS, rows_max};
+use crate::engine::cluster::row_thinning::{PAGE_ROWS, RowThinning};
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::{Answer, Freshness, PeerReport, Query, Request};
 use crate::engine::state::Engine;
 use crate::folder;
 use crate::history_rows::{HISTORY_KEPT_MS, PRUNE_ROWS_MAX};
+use crate::op::Op;
 
 /// The result of comparing the members' clocks is valid for so long.
 const TRUST_MS: u64 = 10 * PRUNE_EVERY_MS;
 
 impl Engine {
     /// If this node leads and the time has come, finds the versions that were displaced too long before `wall_ms`, and
-    /// the oldest ones of a list that is too long.
+    /// those that make a list too long. Before [`Level::RULES`], these are the oldest.
     pub(in crate::engine) fn retention_tick(&mut self, wall_ms: u64) -> Result<(), Fatal> {
         if !self.cluster.quorum.leads
             || !self.is_live()
@@ -32,11 +35,17 @@ impl Engine {
         }
         let total = folder::Space::of(&self.disk.staging).ok().map(|space| space.total);
         let rows_max = rows_max(total.filter(|total| *total > 0));
+        #[cfg(test)]
+        let rows_max = self.cluster.retention.told_rows_max.unwrap_or(rows_max);
         self.take_due_snapshots(wall_ms);
         if self.prune_changes(if is_trusted { old } else { 0 }, rows_max)? {
             self.cluster.retention.next_ms = self.clock.now_ms + PRUNE_MORE_MS;
         }
-        let too_many = self.index.history_rows().saturating_sub(rows_max);
+        let mut too_many = self.index.history_rows().saturating_sub(rows_max);
+        if self.index.level() >= Level::RULES {
+            self.thin_rows(rows_max)?;
+            too_many = 0;
+        }
         let last = PRUNE_ROWS_MAX - 1;
         let too_many = usize::try_from(too_many).unwrap_or(last).min(PRUNE_ROWS_MAX);
         let by_count = match too_many.checked_sub(1) {
@@ -50,6 +59,22 @@ impl Engine {
             self.cluster.retention.next_ms = self.clock.now_ms + PRUNE_MORE_MS;
         }
         self.cluster.retention.before_ms = before_ms;
+        Ok(())
+    }
+
+    /// Does the next step of shortening the list to `rows_max` rows, if it is longer.
+    fn thin_rows(&mut self, rows_max: u64) -> Result<(), Fatal> {
+        let thinning = &mut self.cluster.retention.thinning;
+        if thinning.has_chosen() {
+            let op = Op::ThinHistory(thinning.take_chosen());
+            self.propose_upkeep(op);
+        } else if self.index.history_rows() > rows_max {
+            thinning.read(&self.index.history_before(thinning.cursor(), PAGE_ROWS)?, rows_max);
+        } else {
+            *thinning = RowThinning::default();
+            return Ok(());
+        }
+        self.cluster.retention.next_ms = self.clock.now_ms + PRUNE_MORE_MS;
         Ok(())
     }
 

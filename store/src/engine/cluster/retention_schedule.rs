@@ -1,5 +1,6 @@
 //! When displaced versions are removed from the list.
 
+use super::row_thinning::RowThinning;
 use crate::history_rows::HISTORY_ROWS_MAX;
 
 /// Interval at which the leader checks the list,
@@ -19,6 +20,10 @@ pub(in crate::engine) struct RetentionSchedule {
     pub(in crate::engine) before_ms: Option<u64>,
     /// Until this time the clock of this node may decide what is old.
     pub(super) trusted_until: u64,
+    pub(super) thinning: RowThinning,
+    /// The limit that a test sets.
+    #[cfg(test)]
+    pub(in crate::engine) told_rows_max: Option<u64>,
 }
 
 /// How many displaced versions may be listed on a disk of this size.

@@ -111,7 +111,7 @@ impl Engine {
                 PurgeStep::Listed(after) => match self.index.forgotten(after, 1)?.pop() {
                     Some(row) => {
                         purge.sizes.insert(row.size);
-                        let is_due = self.disk.history.has(row.content)
+                        let is_due = self.disk.history.has_version(row.content)
                             && self.index.is_forgotten(row.content)?;
                         work += 1 + if is_due { self.remove_version(row.content)? } else { 0 };
                         PurgeStep::Listed(row.key)

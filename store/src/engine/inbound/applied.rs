@@ -56,7 +56,7 @@ impl Engine {
                 origin,
                 serial,
                 change,
-                effects: Effects { outcomes, touched, timed, .. },
+                effects: Effects { outcomes, touched, timed, pruned, .. },
             } => {
                 if outcomes.contains(&Outcome::Rules(Ok(()))) {
                     self.rules_changed()?;
@@ -84,6 +84,7 @@ impl Engine {
                     self.metrics.counters.change(&change, &outcomes);
                     self.count_appends(origin, &change, &outcomes)?;
                 }
+                self.keep_applied((&change, &outcomes), &touched, &pruned)?;
                 self.touch_all(&change, &touched)?;
                 if mine {
                     self.settle_landed()?;

@@ -192,6 +192,7 @@ impl Engine {
         }
         self.save_changes()?;
         self.save_overwrites()?;
+        self.disk.history.sync_packs();
         self.index.checkpoint()?;
         self.rows.remove_older_journals(&state)?;
         Ok(true)

@@ -24,6 +24,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::forgetting::Forgetting;
 use crate::engine::git::LostLists;
 use crate::engine::inbound::Inbound;
+use crate::engine::keeping::Keeping;
 use crate::engine::lifecycle::adoption::ExistingFilesPolicy;
 use crate::engine::lifecycle::lost::was_set_aside;
 use crate::engine::lifecycle::options::EngineOptions;
@@ -94,6 +95,7 @@ impl Engine {
             clients: Clients::new(incarnation),
             inbound: Inbound::default(),
             contents: Contents::default(),
+            keeping: Keeping::default(),
             lifecycle: Lifecycle::new(adoption::under_way(&index)?),
             databases: Databases::default(),
             scrubs: Scrubs::default(),

@@ -54,6 +54,7 @@ impl Engine {
                 self.repair_version(content)?;
                 self.repair_with(content)?;
                 self.content_came(content)?;
+                self.pinned_content_came(content)?;
             }
             ContentEvent::Bytes(content, bytes) => {
                 self.contents.transfers.fetching.remove(&content);
@@ -70,12 +71,18 @@ impl Engine {
             ContentEvent::FetchFailed { content, reason } => self.fetch_failed(content, reason),
             ContentEvent::Corrupt(content) => {
                 log::warn!("event=rotten_history content={content}");
+                self.keeping.audit_again();
                 self.version_damaged(content)?;
             }
             ContentEvent::Unreadable(content) => self.version_damaged(content)?,
             ContentEvent::Rotten { file, found } => self.rot_found(&file, found)?,
             ContentEvent::Sound(row) => self.found_sound(row)?,
-            ContentEvent::Scrubbed(report) => self.scrubbed(*report)?,
+            ContentEvent::Scrubbed(report) => {
+                if report.done {
+                    self.keeping.audit_again();
+                }
+                self.scrubbed(*report)?;
+            }
             ContentEvent::Transfers(progress, counts, advancing) => {
                 self.contents.transfers.reported(progress, counts, advancing);
             }

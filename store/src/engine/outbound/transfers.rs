@@ -108,6 +108,11 @@ impl Transfers {
         self.missing.contains_key(&content)
     }
 
+    /// Why the last attempt to fetch a content has failed, if it has.
+    pub(in crate::engine) fn failure_of(&self, content: ContentId) -> Option<FetchFailure> {
+        self.missing.get(&content).copied()
+    }
+
     /// Why a content is not here yet, as a text that follows a path and a colon.
     pub(in crate::engine) fn why_missing(&self, content: ContentId) -> String {
         let Some(why) = self.missing.get(&content) else {

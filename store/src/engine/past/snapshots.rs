@@ -23,5 +23,6 @@ impl Engine {
     /// Called at the start, after a state was taken over, and after each entry that changed the snapshots.
     pub(in crate::engine) fn snapshots_changed(&mut self) {
         log::debug!("event=snapshots count={}", self.index.snapshots().all().len());
+        self.pins_changed();
     }
 }

@@ -41,7 +41,7 @@ impl Engine {
     }
 
     /// Nobody waits for the answer: if the operation is refused, the next check finds the same need.
-    fn propose_upkeep(&mut self, op: Op) {
+    pub(in crate::engine) fn propose_upkeep(&mut self, op: Op) {
         let reply = Box::new(|_: Answer| ());
         let request = Request { query: Query::Status, freshness: Freshness::Local, reply };
         self.take_write(ApiWrite::new(request, op));

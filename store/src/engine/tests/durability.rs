@@ -718,10 +718,14 @@ fn the_log_of_a_path_tells_writes_deletions_and_where_the_bytes_are() {
     let expected = [
         (ChangeKind::Write, "node1".to_owned(), Availability::Current, 5),
         (ChangeKind::Delete, "node3".to_owned(), Availability::Gone, 0),
-        (ChangeKind::Write, "node2".to_owned(), Availability::Gone, 4),
+        (ChangeKind::Write, "node2".to_owned(), Availability::Kept, 4),
         (ChangeKind::Write, "node1".to_owned(), Availability::Kept, 3),
     ];
-    assert_eq!(lines.iter().map(told).collect::<Vec<_>>(), expected, "node3 deleted its only copy");
+    assert_eq!(
+        lines.iter().map(told).collect::<Vec<_>>(),
+        expected,
+        "node3 has a copy from the log"
+    );
     assert_eq!(versions(&mut fleet, 0, "f")[2].bytes, Availability::Kept);
     assert!(lines.is_sorted_by_key(|line| std::cmp::Reverse(line.index)));
     let meta = std::fs::metadata(fleet.hosts[0].path("f")).unwrap();

@@ -31,6 +31,7 @@ mod held_deletions;
 mod ignored_files_stay;
 mod ignoring;
 mod interactions;
+mod keeping;
 mod locks;
 mod lookups;
 mod mistaken_identity;

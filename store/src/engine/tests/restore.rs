@@ -150,9 +150,14 @@ fn one_version_that_cannot_be_had_keeps_all_back() {
     let FileAnswer::Not(FileRefusal::NoVersion(none)) = answer else { panic!("{answer:?}") };
     assert_eq!((none.path, none.there.len()), (rel("b"), 2));
     for at in 0..2 {
-        let history = fleet.hosts[at].state().join("history");
-        fs::remove_dir_all(&history).unwrap();
-        fs::create_dir(&history).unwrap();
+        for text in ["one", "two"] {
+            fleet.hosts[at]
+                .engine()
+                .disk
+                .history
+                .drop_object(ContentId::of(text.as_bytes()))
+                .unwrap();
+        }
     }
     fleet.lose_contents();
     let asked = Query::File(transact(vec![back("a", a), back("b", b)]));

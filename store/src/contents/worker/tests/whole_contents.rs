@@ -232,6 +232,12 @@ fn the_same_content_twice_leaves_one_synced_copy() {
     assert_eq!(cluster.staging_names(1), [expected.to_string()]);
 }
 
+/// An empty index, by which all objects may be judged.
+fn settled(history: &HistoryStore) -> crate::index::Reader {
+    history.settle(|_| Ok::<_, ()>(false)).unwrap();
+    crate::index::Index::in_memory().unwrap().reader()
+}
+
 #[test]
 fn history_takes_the_inode_and_drops_the_oldest_first() {
     let cluster = Cluster::new(1);
@@ -258,8 +264,12 @@ fn history_takes_the_inode_and_drops_the_oldest_first() {
     cluster.write(1, "f", &bytes(3, 1000));
     assert_eq!(history.keep(&folder, &name("f"), contents[3]).unwrap(), Stored::Known);
     assert!(!cluster.path(1, "folder").join("f").exists());
+    let index = settled(&history);
     assert_eq!(
-        history.evict(HistorySize { bytes: 3 * 4096 - 1, ..HistorySize::ALL }).unwrap().count,
+        history
+            .evict(&index, HistorySize { bytes: 3 * 4096 - 1, ..HistorySize::ALL })
+            .unwrap()
+            .count,
         2
     );
     assert_eq!(history.held(), held(2));
@@ -267,8 +277,11 @@ fn history_takes_the_inode_and_drops_the_oldest_first() {
     assert!(matches!(history.open_verified(contents[2]).unwrap(), HistoryObject::Intact(_)));
     let dir = cluster.open(1, "history").dir(&RelPath::root()).unwrap();
     assert_eq!(HistoryStore::open(dir).unwrap().held(), held(2), "counted anew at a start");
-    assert_eq!(history.trim().unwrap().count, 0, "it is within its share");
-    assert_eq!(history.evict(HistorySize { objects: 1, ..HistorySize::ALL }).unwrap().count, 1);
+    assert_eq!(history.trim(&index).unwrap().count, 0, "it is within its share");
+    assert_eq!(
+        history.evict(&index, HistorySize { objects: 1, ..HistorySize::ALL }).unwrap().count,
+        1
+    );
     assert!(matches!(history.open_verified(contents[2]).unwrap(), HistoryObject::Absent));
     assert!(matches!(history.open_verified(contents[3]).unwrap(), HistoryObject::Intact(_)));
 }
@@ -295,7 +308,7 @@ fn history_drops_by_age_and_counts_from_the_last_displacement() {
     while again == other {
         again = keep(b"again");
     }
-    let evicted = history.evict_older(again).unwrap();
+    let evicted = history.evict_older(&settled(&history), again).unwrap().unwrap();
     assert_eq!((evicted.count, history.held().objects), (1, 1));
     assert!(matches!(
         history.open_verified(ContentId::of(b"other")).unwrap(),

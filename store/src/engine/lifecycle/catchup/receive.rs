@@ -127,6 +127,7 @@ impl Engine {
     fn installed(&mut self) -> Result<(), Fatal> {
         self.find_rules()?;
         self.rules_changed()?;
+        self.keeping.start_over();
         self.snapshots_changed();
         let (at, members) = (self.index.position(), self.index.members().clone());
         // Files of the new state may be as old as the last one that was placed.

@@ -1,0 +1,194 @@
+//! Removes objects that are too old or too many. [`crate::thinning`] has the order.
+
+use std::fmt;
+
+use super::{Evicted, HistorySize, HistoryStore, ListedObject, lock};
+use crate::content_id::ContentId;
+use crate::folder::FolderError;
+use crate::history_rows::HistoryKey;
+use crate::index::{Claims, IndexError, Reader};
+use crate::thinning::{self, Lineage, OldVersion};
+use crate::time::Time;
+
+/// Why the history could not be trimmed.
+#[derive(Debug)]
+pub enum TrimError {
+    /// The disk refuses.
+    Disk(FolderError),
+    /// The index cannot be read, so any object may be pinned.
+    Index(IndexError),
+}
+
+impl fmt::Display for TrimError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Disk(error) => error.fmt(f),
+            Self::Index(error) => error.fmt(f),
+        }
+    }
+}
+
+impl From<FolderError> for TrimError {
+    fn from(error: FolderError) -> Self {
+        Self::Disk(error)
+    }
+}
+
+impl From<IndexError> for TrimError {
+    fn from(error: IndexError) -> Self {
+        Self::Index(error)
+    }
+}
+
+/// An object that may be removed.
+#[derive(Debug)]
+struct Unpinned {
+    /// When it was displaced: by the log if that knows, else by its ctime.
+    order: (Option<HistoryKey>, Time),
+    content: ContentId,
+    version: OldVersion,
+}
+
+impl HistoryStore {
+    /// Compares the history with its share of the disk, and removes what exceeds it.
+    ///
+    /// # Errors
+    /// When the disk or the index fails.
+    pub fn trim(&self, index: &Reader) -> Result<Evicted, TrimError> {
+        let wanted = std::mem::take(&mut self.usage().wanted);
+        let needs_recount = std::mem::take(&mut self.usage().needs_recount);
+        if needs_recount {
+            self.survey(index, |_, _| Ok(()))?;
+            self.usage().spared = None;
+        }
+        let limit = self.allowance_for(wanted)?;
+        self.usage().limit = limit;
+        // The objects are trimmed even if the packs cannot be, as on a full disk.
+        let recycled = self.shrink_packs(index, limit.packed_bytes);
+        let evicted = self.evict(index, limit.versions)?;
+        recycled.map(|()| evicted)
+    }
+
+    /// Removes unpinned objects until no more than `limit` is left of them.
+    ///
+    /// # Errors
+    /// As [`Self::trim`].
+    pub fn evict(&self, index: &Reader, limit: HistorySize) -> Result<Evicted, TrimError> {
+        let (unpinned, is_caught_up) = {
+            let usage = self.usage();
+            (usage.unpinned(), usage.is_caught_up)
+        };
+        // After a crash the index lacks the last pins until the log is applied again, which a full disk would prevent.
+        if unpinned.is_within(limit) || !is_caught_up && !self.is_disk_short() {
+            return Ok(Evicted::default());
+        }
+        let mut objects = Vec::new();
+        self.survey(index, |claims, object| {
+            let is_current = claims.is_current(&object.content.0)?;
+            let described = describe(claims, object, limit, is_current)?;
+            let is_displaced = described.order.0.is_some() && !is_current;
+            if is_caught_up || is_displaced || claims.predates_snapshots() {
+                objects.push(described);
+            }
+            Ok(())
+        })?;
+        objects.sort_unstable_by_key(|object| (object.order, object.content));
+        let versions: Vec<_> = objects.iter().map(|object| object.version).collect();
+        let removed = thinning::to_remove(&versions, limit);
+        self.remove_all(index, removed.iter().filter_map(|at| Some(objects.get(*at)?.content)))
+    }
+
+    fn is_disk_short(&self) -> bool {
+        let unpinned = self.usage().unpinned();
+        !unpinned.is_within(self.allowance().pinnable)
+    }
+
+    /// Removes the unpinned objects that became history before `before`. None while the index may lack pins.
+    ///
+    /// # Errors
+    /// As [`Self::trim`].
+    pub fn evict_older(&self, index: &Reader, before: Time) -> Result<Option<Evicted>, TrimError> {
+        if !self.usage().is_caught_up {
+            return Ok(None);
+        }
+        let mut old = Vec::new();
+        self.survey(index, |_, object| {
+            old.extend((object.since < before).then_some(object.content));
+            Ok(())
+        })?;
+        self.remove_all(index, old.into_iter()).map(Some)
+    }
+
+    /// Visits the objects that are neither pinned nor recent, and corrects the figures.
+    fn survey(
+        &self,
+        index: &Reader,
+        mut visit: impl FnMut(&Claims, &ListedObject) -> Result<(), IndexError>,
+    ) -> Result<(), TrimError> {
+        // In this order: what is not recent now is in the index that is read next.
+        let (recent, changes, pinned_before) = {
+            let mut usage = self.usage();
+            usage.spared = Some(usage.recent.keys().copied().collect());
+            (usage.recent.clone(), usage.changes, usage.pinned)
+        };
+        let claims = index.claims()?;
+        let (mut held, mut pinned) = (HistorySize::default(), HistorySize::default());
+        self.each_object(|object| {
+            let size = HistorySize::one(object.bytes);
+            held = held.plus(size);
+            if claims.is_pinned(object.content)? {
+                // A recent object is counted when it is settled.
+                let unsettled = recent.get(&object.content).copied().unwrap_or_default();
+                pinned = pinned.plus(size.minus(unsettled));
+            } else if !self.usage().spares(object.content) {
+                visit(&claims, &object)?;
+            }
+            Ok::<_, TrimError>(())
+        })?;
+        let mut usage = self.usage();
+        usage.pinned = pinned.plus(usage.pinned.minus(pinned_before));
+        if usage.changes == changes {
+            // A file system may allocate or compress the blocks of a file long after it was written.
+            usage.held = held;
+        }
+        Ok(())
+    }
+
+    /// Removes objects, unless they were displaced again or pinned since they were listed.
+    fn remove_all(
+        &self,
+        index: &Reader,
+        contents: impl Iterator<Item = ContentId>,
+    ) -> Result<Evicted, TrimError> {
+        let mut evicted = Evicted::default();
+        for content in contents {
+            // Freeing the blocks of a large file takes long. This way it happens after the lock is released.
+            let _open = self.open_object(content);
+            let _moves = lock(&self.moves);
+            let is_spared = self.usage().spares(content);
+            if !is_spared && !index.claims()?.is_pinned(content)? {
+                evicted += self.unlink_object(content)?;
+            }
+        }
+        self.usage().spared = None;
+        Ok(evicted)
+    }
+}
+
+fn describe(
+    claims: &Claims,
+    object: &ListedObject,
+    limit: HistorySize,
+    is_current: bool,
+) -> Result<Unpinned, IndexError> {
+    let ListedObject { content, bytes, since } = *object;
+    let row = claims.row_of(content)?;
+    let (lineage, is_busy) = match &row {
+        // It matters only for large versions.
+        Some(row) => (Lineage::of(row), bytes > limit.bytes / 10 && claims.is_busy(&row.path)?),
+        None if is_current => (Lineage::Spare, false),
+        None => (Lineage::Unlisted, false),
+    };
+    let version = OldVersion { lineage, bytes, is_busy };
+    Ok(Unpinned { order: (row.map(|row| row.key), since), content, version })
+}

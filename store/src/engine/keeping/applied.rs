@@ -1,0 +1,96 @@
+//! Keeps the bytes that an entry brings, and notes those that it displaces.
+
+use crate::agreed::Touched;
+use crate::content_id::ContentId;
+use crate::contents::PIECE_BYTES;
+use crate::engine::fatal::Fatal;
+use crate::engine::inbound::staged::whole_name;
+use crate::engine::outbound::transfers::content_of;
+use crate::engine::state::Engine;
+use crate::folder::File;
+use crate::history_rows::HistoryRow;
+use crate::name::Name;
+use crate::op::{Change, Incoming, Op, Outcome};
+use crate::record::Body;
+
+/// Displaced contents that may wait to be looked for. Beyond that, all pins are.
+const UNCHECKED_MAX: usize = 65_536;
+/// The largest content of a client that is copied without a reflink. All other work waits meanwhile.
+const COPIED_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+impl Engine {
+    /// Call this for each change that is applied, before its files are placed.
+    pub(in crate::engine) fn keep_applied(
+        &mut self,
+        (change, outcomes): (&Change, &[Outcome]),
+        touched: &[Touched],
+        pruned: &[HistoryRow],
+    ) -> Result<(), Fatal> {
+        for (op, outcome) in change.ops.iter().zip(outcomes) {
+            if matches!(outcome, Outcome::Not(_) | Outcome::Refused(_)) {
+                continue;
+            }
+            for (_, Incoming { body, inline, .. }) in op.brings() {
+                match (body, inline, op) {
+                    (Body::File { content, .. }, Some(data), _) => {
+                        self.disk.history.pack(*content, data);
+                    }
+                    (Body::File { content, size }, None, Op::Transact(_)) => {
+                        self.keep_put(*content, *size);
+                    }
+                    _ => {}
+                }
+            }
+        }
+        if !self.index.snapshots().all().is_empty() {
+            for touch in touched {
+                self.note_displaced(touch);
+            }
+        }
+        self.note_pruned(pruned)
+    }
+
+    fn note_displaced(&mut self, touch: &Touched) {
+        let Some(&Body::File { content, size }) = touch.before.as_ref().map(|it| &it.body) else {
+            return;
+        };
+        if content_of(touch.after.as_ref()) == Some(content) {
+            return;
+        }
+        if self.keeping.wanted.unchecked.len() >= UNCHECKED_MAX {
+            self.keeping.wanted.unchecked.clear();
+            self.keeping.audit.done = None;
+            self.keeping.audit_again();
+        }
+        self.keeping.wanted.unchecked.push_back((content, size));
+    }
+
+    /// In a cluster of one, keeps a spare copy of a large content that a client wrote. No other node would have it after
+    /// a program overwrote the file.
+    fn keep_put(&mut self, content: ContentId, size: u64) {
+        let (staging, history) = (&self.disk.staging, &self.disk.history);
+        if !self.peers().is_empty() || !history.has_room_for_spare(size) || history.has(content) {
+            return;
+        }
+        // A start removes a file with the name of a draft.
+        let name = Name::made("t.draft.spare".to_owned());
+        let Ok(source) = staging.open_read(&whole_name(content)) else { return };
+        let Ok(spare) = staging.create_anew(&name) else { return };
+        let is_copied = spare.clone_from(&source)
+            || size <= COPIED_BYTES_MAX && copy(&source, &spare, size).is_ok();
+        if !(is_copied && self.keep_in_history(&name, content)) {
+            let _ = self.disk.staging.unlink(&name);
+        }
+    }
+}
+
+fn copy(from: &File, to: &File, size: u64) -> std::io::Result<()> {
+    to.resize(size)?;
+    let mut buffer = vec![0; PIECE_BYTES];
+    for offset in (0..size).step_by(PIECE_BYTES) {
+        let piece = crate::contents::live_file::slice_of(&mut buffer, size - offset);
+        from.read_exact_at(piece, offset)?;
+        to.write_sparse_at(piece, offset)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,95 @@
+//! How far back this node has the bytes of all versions.
+//!
+//! The list of versions is searched from its end for one whose bytes are not here. That happens only when somebody
+//! asks, and covers only the new rows, unless the history has removed something.
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::history_rows::{HistoryKey, HistoryRow};
+use crate::history_status::Horizon;
+use crate::record::Body;
+
+/// Rows in one step of the search, some 10 us each.
+const ROWS_PER_STEP: usize = 1_024;
+/// The key under which the engine notes the newest row that has left the list.
+const PRUNED: &str = "pruned";
+
+impl Engine {
+    /// The entry after which no version lacks its bytes. During a long search it is as far as that has come.
+    pub(super) fn bytes_since(&mut self) -> Result<Horizon, Fatal> {
+        let (placed, removals) = (self.placed_index(), self.disk.history.removals());
+        let state = &mut self.keeping.completeness;
+        if state.search.is_none() {
+            if std::mem::replace(&mut state.removals, removals) != removals {
+                state.checked = LogIndex::ZERO;
+            }
+            // The versions that later entries displace may still be in the folder.
+            state.search = Some((placed, HistoryKey { index: placed, ordinal: u32::MAX }, 0));
+            self.search_gap()?;
+        }
+        let state = &self.keeping.completeness;
+        let reached =
+            state.search.map(|(_, key, wall_ms)| Horizon { index: key.index.get(), wall_ms });
+        Ok(reached.unwrap_or(state.gap).max(self.pruned_until()?))
+    }
+
+    /// Does the next step of the search, if there is one.
+    pub(super) fn search_gap(&mut self) -> Result<(), Fatal> {
+        let Some((top, before, _)) = self.keeping.completeness.search.take() else { return Ok(()) };
+        let state = &self.keeping.completeness;
+        let bottom = state.checked.max(LogIndex::new(state.gap.index));
+        let mut rows = if top > bottom {
+            self.index.history_before(Some(before), ROWS_PER_STEP)?
+        } else {
+            Vec::new()
+        };
+        rows.retain(|row| row.key.index > bottom);
+        let mut next = rows.get(ROWS_PER_STEP - 1).map(|row| (top, row.key, row.wall_ms));
+        let is_alone = self.peers().is_empty();
+        for row in rows.iter().filter(|row| is_alone || row.displaced_by != self.me) {
+            if self.lacks_version(row)? {
+                self.keeping.completeness.gap = horizon_of(row);
+                next = None;
+                break;
+            }
+        }
+        self.keeping.completeness.search = next;
+        if next.is_none() {
+            self.keeping.completeness.checked = top.max(bottom);
+        }
+        Ok(())
+    }
+
+    fn lacks_version(&self, row: &HistoryRow) -> Result<bool, Fatal> {
+        let Body::File { content, size: 1.. } = row.body else { return Ok(false) };
+        if self.has_bytes(content)? {
+            return Ok(false);
+        }
+        for id in self.pending.quarantined() {
+            if self.row(id)?.and_then(|it| it.base).is_some_and(|base| base.view.body == row.body) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Notes that these rows have left the list, so that the search cannot find them any more.
+    pub(super) fn note_pruned(&mut self, rows: &[HistoryRow]) -> Result<(), Fatal> {
+        let Some(newest) = rows.iter().map(horizon_of).max() else { return Ok(()) };
+        let newest = newest.max(self.pruned_until()?);
+        self.set_meta(PRUNED, &postcard::to_allocvec(&newest).map_err(|_| Fatal::Encode)?)
+    }
+
+    fn pruned_until(&self) -> Result<Horizon, Fatal> {
+        Ok(self
+            .meta(PRUNED)?
+            .and_then(|bytes| postcard::from_bytes(&bytes).ok())
+            .unwrap_or_default())
+    }
+}
+
+fn horizon_of(row: &HistoryRow) -> Horizon {
+    Horizon { index: row.key.index.get(), wall_ms: row.wall_ms }
+}

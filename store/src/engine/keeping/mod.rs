@@ -1,0 +1,81 @@
+//! Sees to it that this node keeps the bytes of the past, and says what it lacks.
+//!
+//! [`crate::contents::history`] stores them. The engine tells it which entries were applied (`applied.rs`), gets the
+//! contents that snapshots pin and this disk lacks (`pinned.rs`), finds out how far back the bytes are complete
+//! (`completeness.rs`), and reports both (`report.rs`).
+
+mod applied;
+mod completeness;
+mod pinned;
+mod report;
+mod wanted;
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use self::wanted::WantedContents;
+use crate::history_rows::HistoryKey;
+use crate::history_status::Horizon;
+use crate::past::Pin;
+use crate::record::FileId;
+
+/// The state of this part.
+#[derive(Debug, Default)]
+pub(super) struct Keeping {
+    wanted: WantedContents,
+    audit: PinAudit,
+    /// Whether the snapshots have changed since the index was committed.
+    has_new_pins: bool,
+    completeness: Completeness,
+}
+
+impl Keeping {
+    /// Looks for all contents of snapshots again, because some may have come or gone unnoticed.
+    pub(super) fn audit_again(&mut self) {
+        self.audit.next = Some(AuditStep::Begin);
+    }
+
+    /// The same, and nothing is known until then.
+    pub(super) fn start_over(&mut self) {
+        *self = Self::default();
+    }
+}
+
+/// The pass over all contents of snapshots.
+#[derive(Debug)]
+struct PinAudit {
+    /// None between two passes.
+    next: Option<AuditStep>,
+    /// The newest snapshot made with `--copy` when this pass began.
+    copied: Option<LogIndex>,
+    /// The same for the last complete pass; None before the first.
+    done: Option<LogIndex>,
+}
+
+impl Default for PinAudit {
+    fn default() -> Self {
+        Self { next: Some(AuditStep::Begin), copied: None, done: None }
+    }
+}
+
+/// Where the pass goes on.
+#[derive(Clone, Debug)]
+enum AuditStep {
+    Begin,
+    /// With the pins after this one.
+    Pins(Option<Pin>),
+    /// With the current files after this one.
+    Files(Option<FileId>),
+}
+
+/// The search for the newest version whose bytes are not here.
+#[derive(Debug, Default)]
+struct Completeness {
+    /// The newest that was found.
+    gap: Horizon,
+    /// The versions displaced up to this entry were looked for,
+    checked: LogIndex,
+    /// when the history had counted so many removals.
+    removals: u64,
+    /// The search that is under way: the entry at which it began, and the last row that it saw, with its time.
+    search: Option<(LogIndex, HistoryKey, u64)>,
+}

@@ -1,0 +1,204 @@
+//! Gets the contents that snapshots pin into the history of this node.
+//!
+//! Most come by themselves, when a file is displaced. A node lacks one if a program there overwrote or deleted the
+//! file, or if the node never had it. Then it is fetched like any content. The copies of `snapshot create --copy` are
+//! fetched too: the content worker finds them in the folder, and shares their blocks where it can.
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use super::AuditStep;
+use super::wanted::{Lack, WantedContent};
+use crate::content_id::ContentId;
+use crate::contents::FetchFailure;
+use crate::engine::clock::TICK_MS;
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::index::Claims;
+use crate::locate::Catalog;
+use crate::record::Body;
+
+/// Contents that each kind of work looks for in one tick, some 20 us each.
+const PER_TICK: usize = 512;
+/// The pass waits while so many contents are queued.
+const QUEUED_MAX: usize = 4_096;
+
+impl Engine {
+    /// The periodic work. The index has just been committed, so other threads see the same pins.
+    pub(in crate::engine) fn keeping_tick(&mut self) -> Result<(), Fatal> {
+        if std::mem::take(&mut self.keeping.has_new_pins) {
+            self.disk.history.request_recount();
+        }
+        if !self.is_live() {
+            return Ok(());
+        }
+        self.search_gap()?;
+        if self.index.snapshots().all().is_empty() && self.keeping.wanted.due_ms().is_none() {
+            (self.keeping.audit.next, self.keeping.audit.done) = (None, Some(LogIndex::ZERO));
+            return self.disk.history.settle(|_| Ok(false));
+        }
+        if !self.disk.history.has_recent()
+            && self.pins_due_ms().is_none_or(|ms| ms > self.clock.now_ms)
+        {
+            return self.disk.history.settle(|_| Ok(false));
+        }
+        let claims = self.index.reader().claims()?;
+        self.disk.history.settle(|content| claims.is_pinned(content))?;
+        if !self.has_scanned() {
+            return Ok(());
+        }
+        for _ in 0..PER_TICK {
+            let Some((content, size)) = self.keeping.wanted.unchecked.pop_front() else { break };
+            self.look_for_pinned(&claims, content, size)?;
+        }
+        self.audit_pins(&claims)?;
+        self.end_failed_fetches();
+        self.keeping.wanted.wake(self.clock.now_ms);
+        self.fetch_pinned(&claims)
+    }
+
+    fn pins_due_ms(&self) -> Option<u64> {
+        if self.keeping.audit.next.is_some() { Some(0) } else { self.keeping.wanted.due_ms() }
+    }
+
+    /// When the next tick is needed.
+    pub(in crate::engine) fn keeping_deadline(&self) -> Option<u64> {
+        let waits = self.disk.history.has_recent() || self.keeping.completeness.search.is_some();
+        let pins = self.pins_due_ms().map(|due_ms| due_ms.max(self.clock.now_ms + TICK_MS));
+        self.next_tick(waits).into_iter().chain(pins).min().filter(|_| self.is_live())
+    }
+
+    /// A snapshot was created or deleted.
+    pub(in crate::engine) fn pins_changed(&mut self) {
+        self.keeping.has_new_pins = true;
+        self.keeping.wanted.hurry();
+        if self.index.snapshots().newest_copied() > self.keeping.audit.copied {
+            self.keeping.audit_again();
+        }
+    }
+
+    /// Does the next step of the pass over all contents of snapshots.
+    fn audit_pins(&mut self, claims: &Claims) -> Result<(), Fatal> {
+        if self.keeping.wanted.queued() >= QUEUED_MAX {
+            return Ok(());
+        }
+        let mut contents = Vec::new();
+        self.keeping.audit.next = match self.keeping.audit.next.take() {
+            None => return Ok(()),
+            Some(AuditStep::Begin) => {
+                self.keeping.audit.copied = self.index.snapshots().newest_copied();
+                Some(AuditStep::Pins(None))
+            }
+            Some(AuditStep::Pins(after)) => {
+                let mut pins = self.index.pins(after, PER_TICK)?;
+                contents.extend(pins.iter().map(|pin| (pin.content, pin.size)));
+                match pins.pop().filter(|_| contents.len() == PER_TICK) {
+                    Some(last) => Some(AuditStep::Pins(Some(last))),
+                    None => self.keeping.audit.copied.map(|_| AuditStep::Files(None)),
+                }
+            }
+            Some(AuditStep::Files(after)) => {
+                let records = self.index.records(after, PER_TICK)?;
+                contents.extend(records.iter().filter_map(|(_, record)| match record.body {
+                    Body::File { content, size } => Some((content, size)),
+                    _ => None,
+                }));
+                records.get(PER_TICK - 1).map(|(last, _)| AuditStep::Files(Some(*last)))
+            }
+        };
+        if self.keeping.audit.next.is_none() {
+            self.keeping.audit.done = Some(self.keeping.audit.copied.unwrap_or_default());
+        }
+        for (content, size) in contents {
+            self.look_for_pinned(claims, content, size)?;
+        }
+        Ok(())
+    }
+
+    /// Notes a content as wanted if a snapshot needs it in the history, and it is not there.
+    fn look_for_pinned(
+        &mut self,
+        claims: &Claims,
+        content: ContentId,
+        size: u64,
+    ) -> Result<Option<Lack>, Fatal> {
+        if size == 0 || !claims.is_pinned(content)? || self.disk.history.secures(content, size) {
+            return Ok(None);
+        }
+        let spans = claims.spans_of(content)?;
+        let lack = if claims.is_current(&content.0)? {
+            let mut copied = self.index.snapshots().all().iter().filter(|it| it.is_copied);
+            if !copied.any(|it| spans.iter().any(|span| span.contains(&it.index))) {
+                // The file was only renamed, or another one has the same bytes.
+                return Ok(None);
+            }
+            Lack::Uncopied
+        } else if self.index.reader().holders(content)?.is_empty() {
+            Lack::Missing
+        } else {
+            Lack::Leaving
+        };
+        // Without other nodes there is no need for a second attempt.
+        let is_lost = lack == Lack::Missing && self.peers().is_empty();
+        let failed = is_lost.then_some((FetchFailure::NobodyHasIt, 1));
+        self.keeping.wanted.note(content, WantedContent { size, lack, spans, failed });
+        Ok(Some(lack))
+    }
+
+    /// Begins to fetch the queued contents that are still wanted.
+    fn fetch_pinned(&mut self, claims: &Claims) -> Result<(), Fatal> {
+        let (now_ms, is_alone) = (self.clock.now_ms, self.peers().is_empty());
+        for _ in 0..PER_TICK {
+            let Some((content, size)) = self.keeping.wanted.next() else { break };
+            match self.look_for_pinned(claims, content, size)? {
+                None => self.keeping.wanted.remove(content),
+                Some(Lack::Leaving) => self.keeping.wanted.rest(content, None, now_ms),
+                Some(Lack::Missing) if is_alone => {
+                    self.keeping.wanted.rest(content, Some(FetchFailure::NobodyHasIt), now_ms);
+                }
+                Some(Lack::Missing | Lack::Uncopied) => {
+                    self.keeping.wanted.begin_fetch(content, size);
+                    self.fetch_from(content, size, Vec::new());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives up the fetches that have failed or were ended by others, so that the rest gets its turn.
+    fn end_failed_fetches(&mut self) {
+        for content in self.keeping.wanted.fetching() {
+            let failure = self.contents.transfers.failure_of(content);
+            if failure.is_some() || !self.contents.transfers.fetching.contains(&content) {
+                self.keeping.wanted.end_fetch(content);
+                self.keeping.wanted.rest(content, failure, self.clock.now_ms);
+                self.release_unwanted(Some(content));
+            }
+        }
+    }
+
+    /// A content has arrived in staging. It moves to the history, unless a file of the folder needs it first.
+    pub(in crate::engine) fn pinned_content_came(
+        &mut self,
+        content: ContentId,
+    ) -> Result<(), Fatal> {
+        if !self.keeping.wanted.end_fetch(content) {
+            return Ok(());
+        }
+        if self.unplaced_size(content)?.is_none() && !self.scrubs.wants(content) {
+            self.retire_staged(content, self.me);
+        }
+        if self.disk.history.has(content) {
+            self.keeping.wanted.remove(content);
+            // No log entry has these bytes, so the next checkpoint syncs them.
+            self.lifecycle.unsynced.insert_all();
+            self.lifecycle.bytes_since_checkpoint += 1;
+        } else {
+            self.keeping.wanted.rest(content, None, self.clock.now_ms);
+        }
+        // With pins that are not committed yet, the old view would drop contents that are wanted.
+        if self.lifecycle.index_changed {
+            return Ok(());
+        }
+        self.fetch_pinned(&self.index.reader().claims()?)
+    }
+}

@@ -1,0 +1,88 @@
+//! The status of the history, and its alarms.
+
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::history_status::{HistoryStatus, Horizon, SnapshotGap};
+use crate::node_status::DiskSpace;
+
+/// Snapshots fill a disk when less than this part of it can still be pinned,
+const LEFT_DIVISOR: u64 = 20;
+/// and they take at least this part.
+const PINNED_DIVISOR: u64 = 100;
+
+impl Engine {
+    /// The room and the completeness of the history of this node.
+    pub(in crate::engine) fn history_status(&mut self) -> Result<HistoryStatus, Fatal> {
+        let bytes_since = self.bytes_since()?;
+        let history = &self.disk.history;
+        let (allowance, pinned) = (history.allowance(), history.pinned());
+        let snapshots = self.index.snapshots().all().iter();
+        let gaps = snapshots.map(|it| self.keeping.wanted.gap(it.index, it.is_copied));
+        let mut gaps: Vec<_> = gaps.filter(|gap| gap.missing + gap.uncopied > 0).collect();
+        // Of two snapshots at one index, the one with `--copy` counts.
+        gaps.sort_by_key(|gap| (gap.index, std::cmp::Reverse(gap.uncopied)));
+        Ok(HistoryStatus {
+            room_bytes: allowance.versions.bytes,
+            room_objects: allowance.versions.objects,
+            pinned_bytes: pinned.bytes,
+            pinned_objects: pinned.objects,
+            packed_bytes: history.packed_bytes(),
+            pinnable_bytes: allowance.pinnable.bytes,
+            pinnable_objects: allowance.pinnable.objects,
+            has_reflinks: history.has_reflinks(),
+            names_since: self.names_since(),
+            bytes_since,
+            checked_index: self.checked_index(),
+            gaps,
+        })
+    }
+
+    fn names_since(&self) -> Option<Horizon> {
+        let past = self.index.past()?;
+        Some(Horizon { index: past.exact_since().get(), wall_ms: past.exact_since_ms })
+    }
+
+    /// The last entry at which a snapshot would be known to be whole, or not.
+    fn checked_index(&self) -> u64 {
+        let Some(done) = self.keeping.audit.done else { return 0 };
+        if !self.keeping.wanted.unchecked.is_empty() {
+            return 0;
+        }
+        let uncopied =
+            self.index.snapshots().all().iter().filter(|it| it.is_copied && it.index > done);
+        uncopied.map(|it| it.index.get() - 1).fold(self.placed_index().get(), u64::min)
+    }
+
+    /// The alarms about snapshots. Any user of the host may read alarms, so they name none.
+    pub(in crate::engine) fn snapshot_alarms(&self, history: &HistoryStatus) -> Vec<String> {
+        let count =
+            |of: fn(&SnapshotGap) -> u64| history.gaps.iter().filter(|gap| of(gap) > 0).count();
+        let mut alarms = Vec::new();
+        if count(|gap| gap.refused) > 0 || self.disk().is_some_and(|disk| fills(history, disk)) {
+            alarms.push(format!(
+                "snapshots are filling the disk of {}: they keep {} MiB there, and are never removed \
+                 automatically. Add space, or delete snapshots with `pickbox snapshot delete NAME`",
+                self.name,
+                history.pinned_bytes.div_ceil(1024 * 1024)
+            ));
+        }
+        let incomplete = match count(|gap| gap.lost) {
+            0 => return alarms,
+            1 => "1 snapshot is".to_owned(),
+            count => format!("{count} snapshots are"),
+        };
+        alarms.push(format!(
+            "{incomplete} incomplete: no reachable node has the old contents of some files, for example \
+             because they were overwritten in place on all nodes. Run `pickbox snapshot list`, and start \
+             any node that is offline or delete the snapshot. `pickbox snapshot create --copy` prevents this"
+        ));
+        alarms
+    }
+}
+
+/// Whether it is the snapshots that leave little room on a disk.
+fn fills(history: &HistoryStatus, disk: DiskSpace) -> bool {
+    let lacks_bytes = history.pinnable_bytes < disk.total_bytes / LEFT_DIVISOR;
+    let lacks_inodes = history.pinnable_objects < history.pinned_objects / LEFT_DIVISOR;
+    lacks_inodes || lacks_bytes && history.pinned_bytes >= disk.total_bytes / PINNED_DIVISOR
+}

@@ -1,0 +1,159 @@
+//! The contents of snapshots that are not in the history of this node, and what is done about each.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::contents::FetchFailure;
+use crate::history_status::SnapshotGap;
+
+/// Small contents that are fetched at a time. A large one counts as many: files of the folder must not wait behind them.
+const FETCHING_MAX: usize = 256;
+const LARGE_WEIGHT: usize = 64;
+/// The first pause before contents are tried again. It doubles up to the longest, and grows with their number.
+const PAUSE_MS_MIN: u64 = 500;
+const PAUSE_MS_MAX: u64 = 30_000;
+const PAUSE_MS_EACH: u64 = 10;
+
+/// Where a wanted content is on this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lack {
+    /// Nowhere.
+    Missing,
+    /// In a current file, of a snapshot that was made with `--copy`.
+    Uncopied,
+    /// In a file that is about to be displaced, and will come to the history by itself.
+    Leaving,
+}
+
+/// A content that is not in the history.
+#[derive(Clone, Debug)]
+pub(super) struct WantedContent {
+    pub(super) size: u64,
+    pub(super) lack: Lack,
+    /// It belongs to the snapshots with these indices.
+    pub(super) spans: Vec<Range<LogIndex>>,
+    /// Why the last attempts failed, and how many did so in a row.
+    pub(super) failed: Option<(FetchFailure, u32)>,
+}
+
+/// All of them. Each is in one of the three lists, so this is bounded by the contents of snapshots.
+#[derive(Debug, Default)]
+pub(super) struct WantedContents {
+    all: BTreeMap<ContentId, WantedContent>,
+    queue: VecDeque<ContentId>,
+    fetching: Vec<(ContentId, usize)>,
+    resting: Vec<ContentId>,
+    rest_ends_ms: u64,
+    pause_ms: u64,
+    /// Contents that entries displaced and snapshots pin, with their sizes. They have not been looked for yet.
+    pub(super) unchecked: VecDeque<(ContentId, u64)>,
+}
+
+impl WantedContents {
+    /// Notes the present state of a content, and queues it if it is new.
+    pub(super) fn note(&mut self, content: ContentId, wanted: WantedContent) {
+        if let Some(known) = self.all.get_mut(&content) {
+            *known = WantedContent { failed: known.failed, ..wanted };
+        } else {
+            self.all.insert(content, wanted);
+            self.queue.push_back(content);
+        }
+    }
+
+    /// Forgets a content that was taken from the queue.
+    pub(super) fn remove(&mut self, content: ContentId) {
+        self.all.remove(&content);
+        if self.all.is_empty() {
+            self.pause_ms = 0;
+        }
+    }
+
+    pub(super) fn queued(&self) -> usize {
+        self.queue.len()
+    }
+
+    /// Takes the next content from the queue, with its size, if another fetch may begin.
+    pub(super) fn next(&mut self) -> Option<(ContentId, u64)> {
+        if self.fetching.iter().map(|(_, weight)| weight).sum::<usize>() >= FETCHING_MAX {
+            return None;
+        }
+        let content = self.queue.pop_front()?;
+        Some((content, self.all.get(&content)?.size))
+    }
+
+    pub(super) fn begin_fetch(&mut self, content: ContentId, size: u64) {
+        self.fetching.push((content, if size > INLINE_BYTES_MAX { LARGE_WEIGHT } else { 1 }));
+    }
+
+    pub(super) fn fetching(&self) -> Vec<ContentId> {
+        self.fetching.iter().map(|(content, _)| *content).collect()
+    }
+
+    /// Whether the content was being fetched. The caller removes it, or lets it rest.
+    pub(super) fn end_fetch(&mut self, content: ContentId) -> bool {
+        let before = self.fetching.len();
+        self.fetching.retain(|(other, _)| *other != content);
+        self.fetching.len() < before
+    }
+
+    /// Tries a content again later.
+    pub(super) fn rest(&mut self, content: ContentId, failure: Option<FetchFailure>, now_ms: u64) {
+        if let Some(wanted) = self.all.get_mut(&content) {
+            let before = wanted.failed.filter(|(why, _)| Some(*why) == failure);
+            wanted.failed =
+                failure.map(|why| (why, before.map_or(1, |(_, n)| n.saturating_add(1))));
+        }
+        if self.resting.is_empty() {
+            self.pause_ms = (self.pause_ms * 2).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
+            self.rest_ends_ms = now_ms + self.pause_ms;
+        }
+        self.rest_ends_ms += PAUSE_MS_EACH;
+        self.resting.push(content);
+    }
+
+    /// Queues the contents whose rest is over.
+    pub(super) fn wake(&mut self, now_ms: u64) {
+        if now_ms >= self.rest_ends_ms {
+            self.queue.extend(self.resting.drain(..));
+        }
+    }
+
+    /// Ends the rest, since something has changed.
+    pub(super) fn hurry(&mut self) {
+        (self.rest_ends_ms, self.pause_ms) = (0, 0);
+    }
+
+    /// When there is work; 0 for the next tick.
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        let is_idle =
+            self.queue.is_empty() && self.fetching.is_empty() && self.unchecked.is_empty();
+        if is_idle { (!self.resting.is_empty()).then_some(self.rest_ends_ms) } else { Some(0) }
+    }
+
+    /// What this node lacks of the snapshot at an index.
+    pub(super) fn gap(&self, index: LogIndex, is_copied: bool) -> SnapshotGap {
+        let mut gap = SnapshotGap { index: index.get(), ..SnapshotGap::default() };
+        for wanted in
+            self.all.values().filter(|it| it.spans.iter().any(|span| span.contains(&index)))
+        {
+            match wanted.lack {
+                Lack::Missing => gap.missing += 1,
+                Lack::Uncopied if is_copied => gap.uncopied += 1,
+                Lack::Uncopied | Lack::Leaving => continue,
+            }
+            // A single failure proves little: the file may have been between two places on a peer, and a full disk
+            // makes room.
+            match wanted.failed {
+                Some((FetchFailure::NobodyHasIt, 2..)) if wanted.lack == Lack::Missing => {
+                    gap.lost += 1;
+                }
+                Some((FetchFailure::NoSpace | FetchFailure::Disk, 2..)) => gap.refused += 1,
+                _ => {}
+            }
+        }
+        gap
+    }
+}

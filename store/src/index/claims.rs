@@ -1,0 +1,171 @@
+//! What the committed index says about contents: whether a file, the list of versions or a snapshot needs them.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
+
+use pickbox_raft::core::ids::Index as LogIndex;
+use redb::{ReadOnlyTable, TableError};
+
+use super::error::IndexError;
+use super::past_pins::{PinRange, pins};
+use super::state::State;
+use super::tables::{self, LIVE, STATE};
+use super::{Reader, STATE_ROW};
+use crate::content_id::ContentId;
+use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
+use crate::name::RelPath;
+use crate::past::Pin;
+use crate::snapshots::SnapshotSet;
+
+/// Current files, pins and rows that are looked at for one content.
+const HOLDERS_MAX: usize = 256;
+const PINS_MAX: usize = 1_024;
+const ROWS_MAX: usize = 8;
+/// A path with so many old versions is busy.
+const BUSY_ROWS: usize = 3;
+
+type CommittedRows = ReadOnlyTable<&'static [u8], &'static [u8]>;
+type CommittedKeys = ReadOnlyTable<&'static [u8], ()>;
+
+/// The index as of one commit. It is empty before the first.
+pub(crate) struct Claims(Option<ClaimTables>);
+
+struct ClaimTables {
+    records: ReadOnlyTable<u128, &'static [u8]>,
+    contents: ReadOnlyTable<(&'static [u8; 32], u128), ()>,
+    history: CommittedRows,
+    history_keys: CommittedKeys,
+    changes: CommittedRows,
+    change_keys: CommittedKeys,
+    snapshots: Arc<SnapshotSet>,
+    /// The newest snapshot that was made with `--copy`.
+    copied: Option<LogIndex>,
+}
+
+impl fmt::Debug for Claims {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Claims")
+    }
+}
+
+impl Reader {
+    /// The claims as of the last commit.
+    pub(crate) fn claims(&self) -> Result<Claims, IndexError> {
+        let txn = self.begin()?;
+        // An index of a former version has no pins until this version has committed to it.
+        let change_keys = match txn.open_table(LIVE.change_keys) {
+            Err(TableError::TableDoesNotExist(_)) => return Ok(Claims(None)),
+            other => other?,
+        };
+        let state = txn.open_table(STATE)?.get(STATE_ROW)?.map(|row| State::from_row(row.value()));
+        let snapshots = state.transpose()?.unwrap_or_default().snapshots;
+        Ok(Claims(Some(ClaimTables {
+            records: txn.open_table(LIVE.records)?,
+            contents: txn.open_table(LIVE.contents)?,
+            history: txn.open_table(LIVE.history)?,
+            history_keys: txn.open_table(LIVE.history_keys)?,
+            changes: txn.open_table(LIVE.changes)?,
+            change_keys,
+            copied: snapshots.newest_copied(),
+            snapshots,
+        })))
+    }
+}
+
+impl Claims {
+    /// Whether no version that knows snapshots has committed to the index yet.
+    pub(crate) fn predates_snapshots(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Whether a current file has a content whose hash begins with these bytes.
+    pub(crate) fn is_current(&self, prefix: &[u8]) -> Result<bool, IndexError> {
+        let Some(tables) = &self.0 else { return Ok(false) };
+        let mut least = [0; 32];
+        least.iter_mut().zip(prefix).for_each(|(byte, given)| *byte = *given);
+        let first = tables.contents.range((&least, 0)..)?.next().transpose()?;
+        Ok(first.is_some_and(|(key, _)| key.value().0.starts_with(prefix)))
+    }
+
+    /// The same for the list of versions.
+    pub(crate) fn is_listed(&self, prefix: &[u8]) -> Result<bool, IndexError> {
+        let Some(tables) = &self.0 else { return Ok(false) };
+        let prefix = [b"c", prefix].concat();
+        let first = tables.history_keys.range::<&[u8]>(prefix.as_slice()..)?.next().transpose()?;
+        Ok(first.is_some_and(|(key, _)| key.value().starts_with(&prefix)))
+    }
+
+    /// Whether a snapshot needs a content in the history: a file has lost it, or the snapshot was made with `--copy`.
+    pub(crate) fn is_pinned(&self, content: ContentId) -> Result<bool, IndexError> {
+        let Some(tables) = &self.0 else { return Ok(false) };
+        if !tables.pins(content, 1)?.is_empty() {
+            return Ok(true);
+        }
+        let Some(copied) = tables.copied else { return Ok(false) };
+        Ok(tables.current_since(content)?.is_some_and(|since| since <= copied))
+    }
+
+    /// The indices at which a snapshot has this content.
+    pub(crate) fn spans_of(&self, content: ContentId) -> Result<Vec<Range<LogIndex>>, IndexError> {
+        let Some(tables) = &self.0 else { return Ok(Vec::new()) };
+        let ended = tables.pins(content, PINS_MAX)?.into_iter().map(|pin| pin.began..pin.until);
+        let current = tables.current_since(content)?.map(|since| since..LogIndex::new(u64::MAX));
+        Ok(ended.chain(current).collect())
+    }
+
+    /// The row that gives a content its best claim: the newest that is the last of its path, or else the newest.
+    pub(crate) fn row_of(&self, content: ContentId) -> Result<Option<HistoryRow>, IndexError> {
+        let Some(tables) = &self.0 else { return Ok(None) };
+        let keys = tables.newest_keys(&HistoryFilter::Content(content), ROWS_MAX)?;
+        let mut newest = None;
+        for key in &keys {
+            let Some(row) = tables::history_row(&tables.history, *key)? else { continue };
+            if keys.len() == 1 || tables.newest_keys(&HistoryFilter::Path(&row.path), 1)? == [*key]
+            {
+                return Ok(Some(row));
+            }
+            newest.get_or_insert(row);
+        }
+        Ok(newest)
+    }
+
+    /// Whether a path has several old versions in the list.
+    pub(crate) fn is_busy(&self, path: &RelPath) -> Result<bool, IndexError> {
+        let Some(tables) = &self.0 else { return Ok(false) };
+        Ok(tables.newest_keys(&HistoryFilter::Path(path), BUSY_ROWS)?.len() == BUSY_ROWS)
+    }
+}
+
+impl ClaimTables {
+    fn pins(&self, content: ContentId, limit: usize) -> Result<Vec<Pin>, IndexError> {
+        pins((&self.changes, &self.change_keys), &self.snapshots, PinRange::Of(content), limit)
+    }
+
+    /// The first entry since which one of the current files has had this content.
+    fn current_since(&self, content: ContentId) -> Result<Option<LogIndex>, IndexError> {
+        let mut made = Vec::new();
+        for row in self.contents.range((&content.0, 0)..=(&content.0, u128::MAX))?.take(HOLDERS_MAX)
+        {
+            let id = crate::record::FileId::from_number(row?.0.value().1);
+            made.extend(tables::record(&self.records, id)?.map(|record| record.made()));
+        }
+        Ok(made.into_iter().min())
+    }
+
+    fn newest_keys(
+        &self,
+        of: &HistoryFilter<'_>,
+        limit: usize,
+    ) -> Result<Vec<HistoryKey>, IndexError> {
+        let first = of.prefix();
+        let last = [first.as_slice(), &[u8::MAX; 12]].concat();
+        let keys = self.history_keys.range::<&[u8]>(first.as_slice()..=last.as_slice())?;
+        let read = keys.rev().take(limit).map(|row| {
+            let key =
+                row?.0.value().strip_prefix(first.as_slice()).and_then(HistoryKey::from_bytes);
+            key.ok_or(IndexError::Corrupt("a history key"))
+        });
+        read.collect()
+    }
+}
