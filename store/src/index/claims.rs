@@ -16,6 +16,7 @@ use crate::content_id::ContentId;
 use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
 use crate::name::RelPath;
 use crate::past::Pin;
+use crate::record::Body;
 use crate::snapshots::SnapshotSet;
 
 /// Current files, pins and rows that are looked at for one content.
@@ -128,6 +129,21 @@ impl Claims {
             newest.get_or_insert(row);
         }
         Ok(newest)
+    }
+
+    /// Whether a version was displaced by an earlier and smaller one of its file, which is still current.
+    pub(crate) fn was_reverted_to_smaller(&self, row: &HistoryRow) -> Result<bool, IndexError> {
+        let (Some(tables), Body::File { size: displaced, .. }) = (&self.0, &row.body) else {
+            return Ok(false);
+        };
+        let record =
+            tables::record(&tables.records, row.file)?.filter(|it| it.made() == row.key.index);
+        match record.map(|record| record.body) {
+            Some(Body::File { size: size @ 1.., content }) if size < *displaced => {
+                Ok(self.row_of(content)?.is_some_and(|earlier| earlier.file == row.file))
+            }
+            _ => Ok(false),
+        }
     }
 
     /// Whether a path has several old versions in the list.

@@ -236,11 +236,12 @@ pub struct HoldNote {
 }
 
 impl Placed {
-    /// Drops the hold unless the log knows the file, and it vanished or was overwritten.
+    /// Drops the hold unless a file of the log vanished, or this one overwrites or replaces one.
     #[must_use]
     pub fn without_idle_hold(mut self) -> Self {
         let is_overwrite = matches!(self.hold, Some(Hold::Overwrite(_) | Hold::OverwriteApproved));
-        if self.seen.is_some() && !is_overwrite || self.base.is_none() {
+        let can_be_held = if self.seen.is_some() { is_overwrite } else { self.base.is_some() };
+        if !can_be_held {
             self.hold = None;
         }
         self

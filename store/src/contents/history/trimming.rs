@@ -184,6 +184,8 @@ fn describe(
     let ListedObject { content, bytes, since } = *object;
     let row = claims.row_of(content)?;
     let (lineage, is_busy) = match &row {
+        // Otherwise a restore of many files could push out the versions that it has yet to bring back.
+        Some(row) if claims.was_reverted_to_smaller(row)? => (Lineage::Spare, false),
         // It matters only for large versions.
         Some(row) => (Lineage::of(row), bytes > limit.bytes / 10 && claims.is_busy(&row.path)?),
         None if is_current => (Lineage::Spare, false),

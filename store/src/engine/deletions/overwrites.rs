@@ -6,6 +6,8 @@
 //!
 //! Held overwrites share the holds of deletions. Their rows carry [`Hold::Overwrite`], which survives a restart.
 
+use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
+
 use crate::agreed::Touched;
 use crate::agreed::level::Level;
 use crate::brake::{Brake, BrakeRule, DisplacedVersion, HistoryRoom};
@@ -15,6 +17,7 @@ use crate::engine::cluster::peer_requests::PeerRequest;
 use crate::engine::cluster::peer_status_cache::ANSWER_MS;
 use crate::engine::deletions::overwrite_count::{DraftCount, HistoryCost};
 use crate::engine::fatal::Fatal;
+use crate::engine::lifecycle::adoption::deleted_id;
 use crate::engine::outbound::transfers::content_of;
 use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::pending::reason::Blocker;
@@ -25,8 +28,6 @@ use crate::op::{Change, Op};
 use crate::placed::{Hold, LocalId, Placed};
 use crate::reconcile::{Decision, Part};
 use crate::record::{Body, FileId, Record};
-
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
 
 /// The row of the engine's table with the count.
 const COUNT_ROW: &str = "overwrites";
@@ -43,7 +44,7 @@ const BUSY_FILES_MAX: usize = 8;
 /// Files with one content that are checked for a remaining copy, and versions that are checked for a restore.
 const LOOKED_MAX: usize = 8;
 /// The count is stored this long after it changed in a way that the log does not tell.
-pub(super) const STORE_MS: u64 = 5_000;
+const STORE_MS: u64 = 5_000;
 
 impl Engine {
     /// Takes over the count of the last run.
@@ -82,13 +83,22 @@ impl Engine {
         row: &Placed,
         draft: &DraftCount,
     ) -> Result<Result<HistoryCost, Blocker>, Fatal> {
+        let is_holding = self.deletions.held.holds_overwrites(&self.pending);
+        // These files could fill the other disks, whose histories would shrink then.
+        if is_holding
+            && self.pending.is_queued(id)
+            && !is_approved(row)
+            && self.is_successor(row)?
+        {
+            self.hold_overwrite(id, row)?;
+            return Ok(Err(Blocker::HeldDeletion));
+        }
         let Some((file, version, content)) = self.displaced_by_row(id, row)? else {
             return Ok(Ok(HistoryCost::Nothing));
         };
         if draft.contents.contains(&content) {
             return Ok(Ok(HistoryCost::Nothing));
         }
-        let is_holding = self.deletions.held.holds_overwrites(&self.pending);
         if !is_holding {
             self.deletions.overwrites.count.brake.expire(wall_ms(&self.disk.folder));
         }
@@ -236,8 +246,9 @@ impl Engine {
         let statuses = &self.cluster.peer_statuses;
         let reports = peers.iter().filter_map(|peer| {
             let status = statuses.last_heard(*peer)?;
-            let total = status.disk?.total_bytes;
-            Some((usable(total / 10, u64::MAX, total), 0))
+            let (history, total) =
+                (status.history.as_ref()?, status.disk.map_or(0, |it| it.total_bytes));
+            Some((usable(history.room_bytes, history.room_objects, total), history.pinnable_bytes))
         });
         let reports: Vec<_> = reports.collect();
         if let Some((room, pinnable_bytes)) = reports.iter().max_by_key(|(room, _)| room.bytes) {
@@ -274,14 +285,14 @@ impl Engine {
         row: &mut Placed,
         decision: &Decision,
     ) -> Result<bool, Fatal> {
-        let (Some(hold @ (Hold::Overwrite(_) | Hold::OverwriteApproved)), Some(base), true) =
-            (row.hold, &row.base, self.is_live())
+        let (Some(hold @ (Hold::Overwrite(_) | Hold::OverwriteApproved)), true) =
+            (row.hold, self.is_live())
         else {
             return Ok(false);
         };
-        let displaces = match decision {
-            Decision::Delete => true,
-            Decision::Propose(parts) => {
+        let displaces = match (decision, &row.base) {
+            (Decision::Delete, _) | (Decision::Create, None) => true,
+            (Decision::Propose(parts), Some(base)) => {
                 parts.content == Part::Change
                     && !self.is_sent_from_copy(id)
                     && self.index.record(base.id)?.is_some_and(|it| it.version == base.version)
@@ -398,7 +409,8 @@ impl Engine {
 
     /// Has the cluster's version placed over a held one, which goes to the history of this node.
     pub(super) fn reject_overwrite(&mut self, id: LocalId, row: Placed) -> Result<(), Fatal> {
-        let Some(file) = row.base.as_ref().map(|base| base.id) else { return Ok(()) };
+        // A successor is removed like a file that the log has deleted.
+        let file = row.base.as_ref().map_or_else(|| deleted_id(id), |base| base.id);
         if let (Some(content), Some(path)) = (row.content(), self.path_of_row(id)?) {
             log::warn!("event=overwrite_rejected path=\"{path}\" content={content}");
         }

@@ -12,7 +12,7 @@ use crate::content_id::ContentId;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
+use crate::folder::{FolderError, Kind};
 use crate::history_rows::{HistoryFilter, Reason};
 use crate::name::Name;
 use crate::placed::{LocalId, Placed};
@@ -32,6 +32,37 @@ impl Engine {
     pub(super) fn was_succeeded(&self, record: &Record) -> Result<bool, Fatal> {
         let Some(directory) = self.row_of(record.parent)? else { return Ok(false) };
         self.has_successor_in(directory, &record.name, record)
+    }
+
+    /// Whether a new file is named after a file of the log that has just left its directory here.
+    pub(super) fn is_successor(&mut self, row: &Placed) -> Result<bool, Fatal> {
+        let is_new = row.base.is_none()
+            && row.content().is_some()
+            && self.deletions.held.rule != HoldRule::Off;
+        let Some(directory) = self.file_of(row.parent)?.filter(|_| is_new) else {
+            return Ok(false);
+        };
+        let name = row.name.as_bytes();
+        let ends = name.iter().enumerate().filter(|(_, byte)| !byte.is_ascii_alphanumeric());
+        for start in
+            ends.rev().filter_map(|(at, _)| Name::new(name.get(..at)?).ok()).take(NEIGHBOURS_MAX)
+        {
+            let mut others = self.index.children(directory, Some(&start), NEIGHBOURS_MAX)?;
+            others.extend(self.index.lookup(directory, &start)?.map(|file| (start, file)));
+            for (other, file) in others {
+                // The watcher reports a deletion later than a new file, so the disk is asked.
+                if is_named_after(name, other.as_bytes())
+                    && self.row_of(file)?.is_some()
+                    && matches!(
+                        self.dir(row.parent).and_then(|dir| dir.stat(&other)),
+                        Err(FolderError::Absent(_))
+                    )
+                {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     fn has_successor_in(

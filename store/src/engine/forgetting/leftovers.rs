@@ -62,6 +62,12 @@ impl Engine {
     /// whether there still are some.
     fn clear_staging(&mut self) -> Result<bool, Fatal> {
         let (mut is_left, mut has_remnants) = (false, false);
+        for content in self.contents.transfers.fetching.clone() {
+            if self.index.is_forgotten(content)? {
+                is_left = true;
+                self.release_unwanted(Some(content));
+            }
+        }
         for name in names_in(&self.disk.staging)? {
             let text = String::from_utf8_lossy(name.as_bytes());
             has_remnants |= text.starts_with("t.rest.");

@@ -7,6 +7,7 @@ use pickbox_raft::api::Command;
 
 use super::{LogErasure, Purge, PurgeStep};
 use crate::content_id::ContentId;
+use crate::contents::history::TrimError;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
@@ -160,6 +161,12 @@ impl Engine {
     }
 
     fn clear_packs_and_former_log(&mut self) -> Result<PurgeStep, Fatal> {
+        // The packs are judged by the committed index.
+        self.index.commit()?;
+        self.disk.history.expire_packs(&self.index.reader()).map_err(|error| match error {
+            TrimError::Disk(error) => Fatal::Folder(error),
+            TrimError::Index(error) => Fatal::Index(error),
+        })?;
         self.remove_former_log()?;
         Ok(PurgeStep::Discarded(vec![RelPath::root()]))
     }
