@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pickbox_admin::StatusReport;
-use pickbox_admin::files::client::Walk;
+use pickbox_admin::files::client::TreeWalk;
 use pickbox_admin::node::Freshness;
 use pickbox_admin::node_report::NodeReport;
 use pickbox_admin::table::bytes_words;
@@ -109,7 +109,8 @@ pub(super) fn check_room(session: &Session) -> Result<(), CliError> {
     let snapshots = client.ask(|client| client.snapshots(Freshness::Fresh))?.snapshots;
     let copied = snapshots.iter().filter(|it| it.is_copied).map(|it| it.index).max();
     let now = client.ask(|client| client.moment(&At::Now, Freshness::Fresh))?.index;
-    let (mut walk, mut size) = (Walk::new(&RelPath::root(), now, Depth::All), CopySize::default());
+    let (mut walk, mut size) =
+        (TreeWalk::new(&RelPath::root(), now, Depth::All), CopySize::default());
     while let Some(page) = client.ask(|client| walk.next_page(client))? {
         for (_, entry) in page.iter().filter(|(_, entry)| Some(entry.version) > copied) {
             let Body::File { size: bytes @ 1.., .. } = entry.body else { continue };

@@ -15,7 +15,7 @@ use super::{Reader, STATE_ROW};
 use crate::content_id::ContentId;
 use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
 use crate::name::RelPath;
-use crate::past::Pin;
+use crate::past::PinnedContent;
 use crate::record::Body;
 use crate::snapshots::SnapshotSet;
 
@@ -154,7 +154,7 @@ impl Claims {
 }
 
 impl ClaimTables {
-    fn pins(&self, content: ContentId, limit: usize) -> Result<Vec<Pin>, IndexError> {
+    fn pins(&self, content: ContentId, limit: usize) -> Result<Vec<PinnedContent>, IndexError> {
         pins((&self.changes, &self.change_keys), &self.snapshots, PinRange::Of(content), limit)
     }
 

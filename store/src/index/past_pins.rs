@@ -12,7 +12,7 @@ use super::tables::{LIVE, STATE};
 use super::{Index, Reader, STATE_ROW};
 use crate::content_id::ContentId;
 use crate::history_rows::HistoryKey;
-use crate::past::Pin;
+use crate::past::PinnedContent;
 use crate::record::Body;
 use crate::snapshots::SnapshotSet;
 
@@ -20,7 +20,7 @@ use crate::snapshots::SnapshotSet;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PinRange {
     Of(ContentId),
-    After(Option<Pin>),
+    After(Option<PinnedContent>),
 }
 
 /// Up to `limit` pins, ordered by content. The keys of a deleted snapshot stay until their rows are removed, so each is
@@ -30,7 +30,7 @@ pub(super) fn pins(
     snapshots: &SnapshotSet,
     range: PinRange,
     limit: usize,
-) -> Result<Vec<Pin>, IndexError> {
+) -> Result<Vec<PinnedContent>, IndexError> {
     let mut pins = Vec::new();
     if snapshots.all().is_empty() {
         return Ok(pins);
@@ -38,7 +38,7 @@ pub(super) fn pins(
     let (prefix, start) = match range {
         PinRange::Of(content) => (pin_prefix(content), pin_prefix(content)),
         PinRange::After(None) => (BY_PIN.to_vec(), BY_PIN.to_vec()),
-        PinRange::After(Some(Pin { content, until, ordinal, .. })) => {
+        PinRange::After(Some(PinnedContent { content, until, ordinal, .. })) => {
             let key = HistoryKey { index: until, ordinal }.to_bytes();
             (BY_PIN.to_vec(), [pin_prefix(content).as_slice(), &key].concat())
         }
@@ -54,7 +54,7 @@ pub(super) fn pins(
             && let Body::File { size, content } = before.body
             && forgotten_at(keys, content)?.is_none_or(|at| at < until)
         {
-            pins.push(Pin { content, size, began: before.changed, until, ordinal });
+            pins.push(PinnedContent { content, size, began: before.changed, until, ordinal });
         }
     }
     Ok(pins)
@@ -73,11 +73,15 @@ impl Index {
     ///
     /// # Errors
     /// When the database fails.
-    pub fn pins(&self, after: Option<Pin>, limit: usize) -> Result<Vec<Pin>, IndexError> {
+    pub fn pins(
+        &self,
+        after: Option<PinnedContent>,
+        limit: usize,
+    ) -> Result<Vec<PinnedContent>, IndexError> {
         self.pins_in(PinRange::After(after), limit)
     }
 
-    fn pins_in(&self, range: PinRange, limit: usize) -> Result<Vec<Pin>, IndexError> {
+    fn pins_in(&self, range: PinRange, limit: usize) -> Result<Vec<PinnedContent>, IndexError> {
         let agreed = self.agreed()?;
         pins((&agreed.changes, &agreed.change_keys), self.snapshots(), range, limit)
     }
@@ -96,7 +100,11 @@ impl Reader {
     ///
     /// # Errors
     /// When the database fails.
-    pub fn pins(&self, after: Option<Pin>, limit: usize) -> Result<Vec<Pin>, IndexError> {
+    pub fn pins(
+        &self,
+        after: Option<PinnedContent>,
+        limit: usize,
+    ) -> Result<Vec<PinnedContent>, IndexError> {
         committed_pins(&self.begin()?, PinRange::After(after), limit)
     }
 }
@@ -105,7 +113,7 @@ fn committed_pins(
     txn: &ReadTransaction,
     range: PinRange,
     limit: usize,
-) -> Result<Vec<Pin>, IndexError> {
+) -> Result<Vec<PinnedContent>, IndexError> {
     let keys = match txn.open_table(LIVE.change_keys) {
         Err(TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
         other => other?,

@@ -60,7 +60,7 @@ pub enum Verdict {
 
 /// A moment, and what happened since to the files that existed then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Moment {
+struct Baseline {
     at_ms: u64,
     /// Number of files in the log.
     files: u64,
@@ -84,7 +84,7 @@ pub struct FolderSize {
 /// The moments that are remembered.
 #[derive(Clone, Debug, Default)]
 pub struct Breaker {
-    moments: VecDeque<Moment>,
+    moments: VecDeque<Baseline>,
 }
 
 impl Breaker {
@@ -97,14 +97,14 @@ impl Breaker {
             self.moments.pop_front();
         }
         if self.moments.back().is_none_or(|last| last.at_ms + MOMENT_EVERY_MS <= now_ms) {
-            self.moments.push_back(Moment { at_ms: now_ms, files: there, newest, deleted: 0 });
+            self.moments.push_back(Baseline { at_ms: now_ms, files: there, newest, deleted: 0 });
         }
         for moment in &mut self.moments {
             let old = gone.iter().filter(|id| **id < moment.newest).count();
             moment.deleted = moment.deleted.saturating_add(count(old));
         }
-        let of_now = Moment { at_ms: now_ms, files: there, newest, deleted: count(gone.len()) };
-        let too_many = |moment: &Moment| {
+        let of_now = Baseline { at_ms: now_ms, files: there, newest, deleted: count(gone.len()) };
+        let too_many = |moment: &Baseline| {
             moment.deleted > files
                 && moment.deleted.saturating_mul(100) > moment.files.saturating_mul(percent)
         };

@@ -170,7 +170,7 @@ impl PastExtent {
 
 /// A content that a file had from one entry until another, with a snapshot in between.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pin {
+pub struct PinnedContent {
     /// The content.
     pub content: ContentId,
     /// Its size in bytes.

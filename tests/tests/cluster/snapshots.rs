@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use pickbox_admin::files::client::{Client, Walk};
+use pickbox_admin::files::client::{Client, TreeWalk};
 use pickbox_admin::node::Freshness;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{At, Depth};
@@ -13,7 +13,8 @@ use pickbox_tests::cluster::Cluster;
 fn files(cluster: &Cluster, node: usize, name: &str) -> Vec<(String, Vec<u8>)> {
     let mut client = Client::new(vec![cluster.daemon(node).admin_address().into()]);
     let moment = client.moment(&At::Snapshot(name.parse().unwrap()), Freshness::Fresh).unwrap();
-    let (mut walk, mut files) = (Walk::new(&RelPath::root(), moment.index, Depth::All), Vec::new());
+    let (mut walk, mut files) =
+        (TreeWalk::new(&RelPath::root(), moment.index, Depth::All), Vec::new());
     while let Some(page) = walk.next_page(&mut client).unwrap() {
         for (path, entry) in page {
             let mut bytes = Vec::new();

@@ -28,7 +28,7 @@ use crate::protocol::node::{Freshness, VERSIONS_BACK, names_versions};
 use crate::server::access::AUTHENTICATED;
 
 pub use error::FileError;
-pub use past::Walk;
+pub use past::TreeWalk;
 pub use watching::Watch;
 
 /// How long one answer may take: longer than the node's own timeout.

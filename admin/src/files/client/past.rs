@@ -23,11 +23,11 @@ fn invalid(what: &str) -> FileError {
 
 /// A listing of a tree of the past, page by page.
 #[derive(Clone, Debug)]
-pub struct Walk {
+pub struct TreeWalk {
     next: Option<TreeQuery>,
 }
 
-impl Walk {
+impl TreeWalk {
     /// A listing of the directory at `path` as it was just after entry `index`. Nothing is asked yet.
     #[must_use]
     pub fn new(path: &RelPath, index: Index, depth: Depth) -> Self {

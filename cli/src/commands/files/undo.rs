@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::files::client::Walk;
+use pickbox_admin::files::client::TreeWalk;
 use pickbox_admin::node::Freshness;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::files::Index;
@@ -188,7 +188,7 @@ fn start(node: &mut NodeClient, since: &AtArgument) -> Result<Index, CliError> {
         moment => return Ok(moment?.index),
     };
     let first = AtArgument::NOW.resolve(node, Freshness::Fresh)?.exact_since;
-    let mut top = Walk::new(&RelPath::root(), first, Depth::One);
+    let mut top = TreeWalk::new(&RelPath::root(), first, Depth::One);
     node.ask(|client| top.next_page(client))?.map_or(Ok(first), |_| Err(refusal))
 }
 

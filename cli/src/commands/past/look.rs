@@ -3,7 +3,7 @@
 
 use std::io::Write;
 
-use pickbox_admin::files::client::{FileError, Opened, Walk};
+use pickbox_admin::files::client::{FileError, Opened, TreeWalk};
 use pickbox_admin::files::{EntryReport, NamedEntry};
 use pickbox_admin::node::Freshness;
 use pickbox_raft::terminal::{escaped, shell_word};
@@ -87,7 +87,7 @@ pub(crate) fn list_at(
     if !view.is_there() {
         return Err(view.not_found(session));
     }
-    let mut walk = Walk::new(&view.path, view.moment.index, Depth::One);
+    let mut walk = TreeWalk::new(&view.path, view.moment.index, Depth::One);
     let mut page = PastListing { index: view.moment.index, entries: Vec::new(), more: true };
     while let Some(entries) = node.ask(|client| walk.next_page(client))? {
         if !page.entries.is_empty() {

@@ -1,6 +1,6 @@
 //! A path at a moment, and the entries below it.
 
-use pickbox_admin::files::client::Walk;
+use pickbox_admin::files::client::TreeWalk;
 use pickbox_admin::node::Freshness;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{Depth, Moment, PastEntry};
@@ -68,7 +68,7 @@ impl PastView {
             top: self.entry.clone().map(|entry| (self.path.clone(), entry)),
             below: self
                 .is_directory()
-                .then(|| Walk::new(&self.path, self.moment.index, Depth::All)),
+                .then(|| TreeWalk::new(&self.path, self.moment.index, Depth::All)),
         }
     }
 }
@@ -76,7 +76,7 @@ impl PastView {
 /// A walk that begins with its top.
 pub(super) struct PastWalk {
     top: Option<(RelPath, PastEntry)>,
-    below: Option<Walk>,
+    below: Option<TreeWalk>,
 }
 
 impl PastWalk {

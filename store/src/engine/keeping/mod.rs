@@ -15,7 +15,7 @@ use pickbox_raft::core::ids::Index as LogIndex;
 use self::wanted::WantedContents;
 use crate::history_rows::HistoryKey;
 use crate::history_status::Horizon;
-use crate::past::Pin;
+use crate::past::PinnedContent;
 use crate::record::FileId;
 
 /// The state of this part.
@@ -62,7 +62,7 @@ impl Default for PinAudit {
 enum AuditStep {
     Begin,
     /// With the pins after this one.
-    Pins(Option<Pin>),
+    Pins(Option<PinnedContent>),
     /// With the current files after this one.
     Files(Option<FileId>),
 }

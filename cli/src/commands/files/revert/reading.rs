@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use pickbox_admin::files::client::Walk;
+use pickbox_admin::files::client::TreeWalk;
 use pickbox_admin::node::Freshness;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
@@ -27,7 +27,7 @@ fn item(path: &RelPath, entry: PastEntry) -> Option<(FileId, Item)> {
 
 fn walk(
     node: &mut NodeClient,
-    mut walk: Walk,
+    mut walk: TreeWalk,
     mut visit: impl FnMut(FileId, Item),
 ) -> Result<(), CliError> {
     let (mut progress, mut count) = (Progress::new("comparing".to_owned()), 0);
@@ -61,7 +61,7 @@ pub(crate) fn picture(
         }
     }
     if is_directory {
-        walk(node, Walk::new(top, at, Depth::All), add)?;
+        walk(node, TreeWalk::new(top, at, Depth::All), add)?;
     }
     Ok(picture)
 }
@@ -137,7 +137,7 @@ pub(crate) fn undone(
             return Ok(tree);
         }
         for directory in tree.merged.into_iter().filter(|key| listed.insert(*key)) {
-            let entries = Walk::new(&ledger.path(directory), now, Depth::One);
+            let entries = TreeWalk::new(&ledger.path(directory), now, Depth::One);
             walk(node, entries, |id, item| ledger.add_unchanged(id, item))?;
         }
     }
