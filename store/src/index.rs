@@ -54,6 +54,7 @@ pub use apply::{Applied, EntryResult};
 pub use check::{Sums, recompute};
 pub(crate) use claims::Claims;
 pub use error::IndexError;
+pub use forget_plan::FORGET_FILES_MAX;
 pub use import::{ImportError, Importer, Received};
 pub use pages::{Cursor, PAGE_BYTES_MAX, Page, Snapshot};
 pub use past_tree::StateAt;

@@ -28,7 +28,10 @@ impl<D: Disk> Wal<D> {
     /// [`WalError::Full`]: there is no space for a new segment; call this again. After any other error the log has
     /// stopped.
     pub fn erase(&mut self, through: Index) -> Result<bool, WalError> {
-        if through > self.erasure.through {
+        // If those entries were truncated since, no compaction of an idle log would reach them.
+        let clean = self.segments.get(&self.erasure.clean_from);
+        let is_cut = clean.is_some_and(|clean| clean.head_last > self.last().index);
+        if through > self.erasure.through || is_cut {
             if !self.is_synced() || self.last().index < through {
                 return Ok(false);
             }

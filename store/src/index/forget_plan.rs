@@ -21,12 +21,19 @@ use crate::record::{Body, FileId};
 /// Rows of one file that are read at a time.
 const PAGE_ROWS: usize = 1_024;
 
+/// Most files of one request, since every node stops applying entries while it searches their versions.
+pub const FORGET_FILES_MAX: usize = 100_000;
+/// The search ends at this number. It leaves room for the files that come between a request and its entry.
+const SEARCHED_FILES_MAX: usize = 2 * FORGET_FILES_MAX;
+
 /// What forgetting a path does.
 #[derive(Debug, Default)]
 pub struct ForgetPlan {
     /// The contents to remove, with their sizes.
     pub(super) contents: BTreeMap<ContentId, u64>,
-    /// The same for people.
+    /// The number of files and directories that it concerns.
+    pub files: usize,
+    /// The description for people.
     pub report: ForgetReport,
 }
 
@@ -68,6 +75,9 @@ impl Index {
         if found.files.is_empty() {
             return Ok(None);
         }
+        if found.files.len() > SEARCHED_FILES_MAX {
+            return Ok(Some(ForgetPlan { files: found.files.len(), ..ForgetPlan::default() }));
+        }
         for copy in self.copies(None, usize::MAX)? {
             let original = self.uncached_record(copy)?.and_then(|record| record.conflict_of);
             found.files.extend(original.filter(|it| found.files.contains(it)).map(|_| copy));
@@ -83,9 +93,10 @@ impl Index {
                 }
             }
         }
-        // A snapshot may keep a version from under another name, long after the list of versions has lost it.
+        // A snapshot may keep a version from under another name, long after the list of versions has lost it. Nodes differ in the
+        // keys that deleted snapshots have left, so those must not count.
         self.each_change(BY_PIN, |row| {
-            if found.files.contains(&row.file) {
+            if found.files.contains(&row.file) && row.is_in(self.snapshots()) {
                 found.add_ended(&row);
             }
         })?;
@@ -108,7 +119,7 @@ impl Index {
             }
         }
         let mut waiting: Vec<_> = at.into_iter().collect();
-        while let Some(id) = waiting.pop() {
+        while let Some(id) = waiting.pop().filter(|_| found.files.len() <= SEARCHED_FILES_MAX) {
             if !found.files.insert(id) {
                 continue;
             }
@@ -179,7 +190,7 @@ impl Index {
             old.remove(&content);
             copies.extend(others_with(content)?);
         }
-        let mut plan = ForgetPlan::default();
+        let mut plan = ForgetPlan { files: files.len(), ..ForgetPlan::default() };
         for (content, (size, path)) in old {
             let others = others_with(content)?;
             if others.is_empty() {

@@ -134,6 +134,11 @@ fn a_secret_that_is_still_in_the_folder_is_named_and_can_be_written_again() {
     let cluster = Cluster::start(1);
     save(&cluster, 0, "key", SECRET);
     save(&cluster, 0, "backup", SECRET);
+    // A refused write is in the log, but is no version of any file.
+    let refused = format!(
+        r#"TXN {{"if":[{{"path":"key","version":null}}],"do":[{{"op":"put","path":"key","text":"{SECRET}!"}}]}}"#
+    );
+    assert!(cluster.ask(0, &refused).unwrap().starts_with("ERROR"));
     cluster.assert_prints(
         0,
         &["forget", "key"],

@@ -53,6 +53,17 @@ fn erased_entries_are_in_no_file() {
 }
 
 #[test]
+fn an_erasure_ends_although_its_last_entries_are_truncated() {
+    let (disk, mut wal) = used(10, 0);
+    assert!(!wal.erase(Index::new(5)).unwrap());
+    wal.commit([LogOp::Truncate { from: Index::new(6) }]).unwrap();
+    erase_all(&mut wal, 5).unwrap();
+    assert!(wal.erase(Index::new(5)).unwrap());
+    assert!(!has_data(&disk));
+    assert_eq!(after_power_cut(&disk).0.last(), position(6, 2));
+}
+
+#[test]
 fn a_power_cut_at_any_step_of_an_erasure_loses_no_entry() {
     for (compacted, keep) in [(20, Keep::Nothing), (35, Keep::Nothing), (35, Keep::Everything)] {
         for step in 0.. {

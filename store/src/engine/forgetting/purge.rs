@@ -161,8 +161,9 @@ impl Engine {
     }
 
     fn clear_packs_and_former_log(&mut self) -> Result<PurgeStep, Fatal> {
-        // The packs are judged by the committed index.
+        // The packs are judged by the committed index, and only once they are told that it has their entries.
         self.index.commit()?;
+        self.keeping_tick()?;
         self.disk.history.expire_packs(&self.index.reader()).map_err(|error| match error {
             TrimError::Disk(error) => Fatal::Folder(error),
             TrimError::Index(error) => Fatal::Index(error),

@@ -9,6 +9,7 @@ use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::ports::{Answer, Query, Request};
 use crate::engine::state::Engine;
 use crate::forget::{ForgetMode, ForgetProgress, ForgetReport};
+use crate::index::FORGET_FILES_MAX;
 use crate::op::{Op, Outcome};
 
 impl Engine {
@@ -27,6 +28,13 @@ impl Engine {
             (request.reply)(Answer::NotFound);
             return Ok(());
         };
+        if plan.files > FORGET_FILES_MAX {
+            (request.reply)(Answer::Blocked(format!(
+                "the path has had more than {FORGET_FILES_MAX} files: forget its subdirectories one by one. \
+                 Nothing was changed"
+            )));
+            return Ok(());
+        }
         if mode == ForgetMode::DryRun {
             (request.reply)(Answer::Forgotten(Box::new(plan.report)));
             return Ok(());
