@@ -95,7 +95,6 @@ impl<'a, 't> Namespace<'a, 't> {
             Op::Resolve { file, copy, take } => self.resolve(file, copy, *take),
             Op::Lock(asked) => self.lock(asked),
             Op::Rule(change) => Ok(Outcome::Rules(self.change_rules(change))),
-            Op::KeepIgnored { .. } | Op::Note(_) => Ok(Outcome::Nothing),
             Op::CopyEdit { id, path, copied } => self.copy_edit(*id, path, copied),
             Op::CreateApart { at, new } => self.create_apart(at, new),
             Op::DirectoryTime { directory, mtime } => {
@@ -105,7 +104,7 @@ impl<'a, 't> Namespace<'a, 't> {
             Op::Forget(path) if self.context.level >= Level::RULES => {
                 Ok(Outcome::Forgotten(path.clone()))
             }
-            Op::Forget(_) => Ok(Outcome::Nothing),
+            Op::KeepIgnored { .. } | Op::Note(_) | Op::Forget(_) => Ok(Outcome::Nothing),
             Op::Snapshot(change) => self.change_snapshots(change),
             Op::PruneChanges { before_wall_ms, rows_max } => {
                 Ok(self.prune_changes(*before_wall_ms, *rows_max)?)

@@ -24,7 +24,6 @@ fn content(number: usize, version: u64) -> Vec<u8> {
 /// Two nodes on small disks with the files; `None` without root.
 fn small_cluster() -> Option<(Cluster, Vec<SmallDisk>)> {
     if !rustix::process::geteuid().is_root() {
-        println!("skipped: mounting needs root");
         return None;
     }
     let mut cluster = Cluster::start(2);
@@ -78,7 +77,10 @@ fn take_back(cluster: &Cluster) {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn all_overwritten_files_come_back_with_two_commands() {
-    let Some((mut cluster, _disks)) = small_cluster() else { return };
+    let Some((mut cluster, _disks)) = small_cluster() else {
+        println!("skipped: mounting needs root");
+        return;
+    };
     let overwrite = |cluster: &Cluster, number: usize| match number % 8 {
         0 => cluster.write(1, &name(number), ""),
         1 | 2 => {
@@ -112,7 +114,10 @@ fn all_overwritten_files_come_back_with_two_commands() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn files_that_are_replaced_under_other_names_come_back_and_deployments_pass() {
-    let Some((cluster, _disks)) = small_cluster() else { return };
+    let Some((cluster, _disks)) = small_cluster() else {
+        println!("skipped: mounting needs root");
+        return;
+    };
     // A folder in which the deletions are too few for the mass-deletion check.
     fs::create_dir(cluster.path(0, "small")).unwrap();
     (0..400).for_each(|number| cluster.write(0, &format!("small/{number}"), format!("{number}")));

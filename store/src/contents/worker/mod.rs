@@ -290,7 +290,7 @@ impl ContentWorker {
                 }
                 Ok(ContentCommand::Scrub(kind)) => self.order_scrub(kind),
                 Ok(ContentCommand::DropRemnants) => {
-                    self.remnants.expire(&self.parts.staging, Duration::MAX)
+                    self.remnants.expire(&self.parts.staging, Duration::MAX);
                 }
                 Ok(ContentCommand::Check(file)) => self.check(file),
                 Ok(

@@ -125,7 +125,7 @@ impl Engine {
         match cost {
             HistoryCost::Nothing => {}
             HistoryCost::Pinned(bytes) => {
-                draft.pinned_bytes = draft.pinned_bytes.saturating_add(bytes)
+                draft.pinned_bytes = draft.pinned_bytes.saturating_add(bytes);
             }
             HistoryCost::Version(version, content) => {
                 let (last, now_ms) = (self.index.position().index, wall_ms(&self.disk.folder));
@@ -399,7 +399,7 @@ impl Engine {
         let state = &mut self.deletions.overwrites;
         match verdict {
             Verdict::Pass => {
-                (state.count.brake, state.count.recreated) = (Brake::default(), (0, 0))
+                (state.count.brake, state.count.recreated) = (Brake::default(), (0, 0));
             }
             Verdict::Hold => state.count.brake.renew(wall_ms(&self.disk.folder)),
         }
