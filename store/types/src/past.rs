@@ -16,7 +16,6 @@ use crate::content_id::ContentId;
 use crate::history_rows::HistoryKey;
 use crate::name::{Name, RelPath};
 use crate::record::{Attributes, Body, FileId, Record};
-use crate::requests::Availability;
 use crate::restoring::JobMark;
 use crate::snapshots::{SnapshotChange, SnapshotName, SnapshotRefusal, SnapshotSet};
 use crate::time::Time;
@@ -306,6 +305,17 @@ pub struct PastChange {
     pub after: Option<PastEntry>,
     /// The restore or undo that made the change.
     pub job: Option<JobMark>,
+}
+
+/// Whether a node has the bytes of a version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Availability {
+    /// It is the current version of this path.
+    Current,
+    /// They are on this node.
+    Kept,
+    /// They are not on this node, but perhaps on others.
+    Gone,
 }
 
 /// A part of a list of changes.

@@ -12,6 +12,7 @@ use crate::ignored::RuleRef;
 use crate::name::RelPath;
 use crate::node_status::NodeStatus;
 use crate::op::{Refusal, Take};
+pub use crate::past::Availability;
 use crate::record::{Body, FileId};
 use crate::rules::{Rule, RuleChange, RuleRefusal};
 use crate::scrub::ScrubKind;
@@ -443,17 +444,6 @@ impl fmt::Display for ChangeKind {
             Self::Delete => "delete",
         })
     }
-}
-
-/// Whether a node has the bytes of a version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Availability {
-    /// It is the current version of this path.
-    Current,
-    /// They are on this node.
-    Kept,
-    /// They are not on this node, but perhaps on others.
-    Gone,
 }
 
 /// A report on another node.

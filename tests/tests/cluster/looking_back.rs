@@ -212,7 +212,12 @@ fn the_log_names_the_host_of_every_kind_of_change() {
     );
     assert_eq!(log("--node node2"), ["node2 delete other", "node2 write blog/a"]);
     assert_eq!(log(&format!("blog --since {renamed}")), [""; 0]);
-    cluster.assert_prints(0, &["log", "moved"], 0, &["from blog", "mode 0644 -> 0666"]);
+    cluster.assert_prints(
+        0,
+        &["log", "moved", "--since", "1h"],
+        0,
+        &["from blog", "mode 0644 -> 0666"],
+    );
     cluster.assert_prints(0, &["log", "--node", "node9"], 1, &["no member is called"]);
     cluster.assert_prints(0, &["log", "moved/never"], 1, &["is not in the history"]);
     let table = run(&cluster, 0, "pickbox log moved/a");

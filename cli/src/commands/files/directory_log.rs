@@ -1,11 +1,11 @@
 //! The present and the displaced versions below a directory, for `pickbox log` before the exact past.
 
-use pickbox_admin::files::HistoryPage;
+use pickbox_admin::files::{Ended, HistoryPage};
 use pickbox_admin::node::{Freshness, VersionReport};
 use pickbox_store::name::RelPath;
 
 use super::DIRECTORY;
-use super::tree::{Past, Reading, Tree};
+use super::tree::{Past, Reading, Tree, version_line};
 use crate::client::NodeClient;
 use crate::exit::CliError;
 
@@ -36,4 +36,30 @@ pub(crate) fn directory_log(
         oldest.has_older = has_older;
     }
     Ok(Some(lines).filter(|lines| !lines.is_empty()))
+}
+
+/// The versions below a directory that lost a conflict after an entry. They were never in the folder, so the exact
+/// past lacks them.
+pub(crate) fn lost_versions(
+    node: &mut NodeClient,
+    path: &RelPath,
+    after: u64,
+    freshness: Freshness,
+) -> Result<Vec<VersionReport>, CliError> {
+    let (mut lines, mut next) = (Vec::new(), None::<String>);
+    loop {
+        let page = node.ask(|client| client.history(path, next.as_deref(), freshness))?;
+        let is_last = page.reached().is_none_or(|reached| reached <= after);
+        let lost =
+            page.versions.into_iter().filter(|it| it.ended == Ended::Lost && it.until > after);
+        lines.extend(lost.map(|it| VersionReport {
+            change: "conflict".to_owned(),
+            wall_ms: Some(it.wall_ms),
+            ..version_line(it.path, it.entry, it.state)
+        }));
+        if is_last {
+            return Ok(lines);
+        }
+        next = page.next;
+    }
 }

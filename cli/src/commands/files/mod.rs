@@ -30,7 +30,7 @@ pub(crate) use change::{
     MakeDirectoryArguments, MoveArguments, RemoveArguments, TransactArguments, make_directory,
     move_to, remove, transact,
 };
-pub(crate) use directory_log::directory_log;
+pub(crate) use directory_log::{directory_log, lost_versions};
 pub(crate) use listing::{ListArguments, StatArguments, list, stat};
 pub(crate) use lock::{LockArguments, run_locked};
 pub(crate) use restore::{RestoreArguments, Times, restore};

@@ -120,7 +120,11 @@ fn current_line(path: RelPath, entry: EntryReport) -> VersionReport {
     version_line(path, entry, VersionState::Current)
 }
 
-fn version_line(path: RelPath, entry: EntryReport, state: VersionState) -> VersionReport {
+pub(super) fn version_line(
+    path: RelPath,
+    entry: EntryReport,
+    state: VersionState,
+) -> VersionReport {
     let EntryReport { version, kind, size, sha256, mtime, node_id, .. } = entry;
     let (index, change, wall_ms) = (version, "write".to_owned(), None);
     let has_older = false;

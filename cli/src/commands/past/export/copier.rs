@@ -60,8 +60,8 @@ enum Supply {
     Gone,
 }
 
-type Page = Result<Vec<(RelPath, PastEntry)>, CliError>;
-type Batch = Result<Vec<(RelPath, PastEntry, Supply)>, CliError>;
+type ListedPage = Result<Vec<(RelPath, PastEntry)>, CliError>;
+type SuppliedBatch = Result<Vec<(RelPath, PastEntry, Supply)>, CliError>;
 
 impl TreeCopy {
     /// Copies the tree. `missing` gets the path of each file whose content is gone; the copy goes on without it.
@@ -88,7 +88,7 @@ impl TreeCopy {
         Ok(output.tally)
     }
 
-    fn list(&self, mut node: NodeClient, pages: &Sender<Page>) {
+    fn list(&self, mut node: NodeClient, pages: &Sender<ListedPage>) {
         let mut walk = self.top.walk();
         while let Some(page) = walk.next_page(&mut node).transpose() {
             let is_last = page.is_err();
@@ -101,7 +101,7 @@ impl TreeCopy {
     fn write(
         &self,
         mut node: NodeClient,
-        batches: &Receiver<Batch>,
+        batches: &Receiver<SuppliedBatch>,
         output: &mut CopyOutput<'_>,
         missing: &mut dyn FnMut(&RelPath),
     ) -> Result<(), CliError> {
@@ -137,8 +137,8 @@ impl TreeCopy {
 fn supply(
     mut node: NodeClient,
     folder: Option<&Path>,
-    pages: &Receiver<Page>,
-    batches: &Sender<Batch>,
+    pages: &Receiver<ListedPage>,
+    batches: &Sender<SuppliedBatch>,
 ) {
     let mut copies = folder.and_then(LocalCopies::open);
     let mut work = || -> Result<(), CliError> {
@@ -217,9 +217,7 @@ impl CopyOutput<'_> {
                 done = wide(bytes.len());
                 self.tally.bytes += done;
             }
-            Supply::Local(file) => {
-                done = file.copy(|piece| self.piece(path, entry, &mut done, piece))?
-            }
+            Supply::Local(file) => file.copy(|piece| self.piece(path, entry, &mut done, piece))?,
             Supply::Daemon => {}
         }
         if let Body::File { size, content } = entry.body

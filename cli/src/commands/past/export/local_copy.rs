@@ -87,23 +87,24 @@ impl VerifiedFile {
         Some(XxHash3_64::oneshot_with_seed(self.seed, piece))
     }
 
-    /// Passes on the pieces up to the first that has changed, and returns the number of their bytes.
-    pub(super) fn copy<E>(&self, mut out: impl FnMut(&[u8]) -> Result<(), E>) -> Result<u64, E> {
+    /// Passes on the pieces up to the first that has changed.
+    pub(super) fn copy<E>(&self, mut out: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
         let (mut piece, mut offset) = (Vec::new(), 0);
         for checksum in &self.checksums {
             if self.read_piece(offset, &mut piece) != Some(*checksum) {
                 break;
             }
             out(&piece)?;
-            offset = self.size.min(offset + PIECE_BYTES);
+            offset += PIECE_BYTES;
         }
-        Ok(offset)
+        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs;
+    use std::io::Write;
 
     use super::*;
 
@@ -121,12 +122,15 @@ mod tests {
         assert_eq!(copies.read(&path, 2, ContentId::of(&[7, 8])), None);
         assert!(copies.verify(&link, size, content).is_none());
         let verified = copies.verify(&path, size, content).unwrap();
-        let copy_again =
-            || verified.copy(|piece| piece.iter().all(|it| *it == 7).then_some(()).ok_or(()));
-        assert_eq!(copy_again(), Ok(size));
+        let copy_again = || {
+            let mut out = Vec::new();
+            verified.copy(|piece| out.write_all(piece)).unwrap();
+            out
+        };
+        assert_eq!(copy_again(), bytes);
         *bytes.last_mut().unwrap() = 8;
         fs::write(top.path().join("f"), &bytes).unwrap();
-        assert_eq!(copy_again(), Ok(2 * PIECE_BYTES));
+        assert_eq!(copy_again(), bytes[..bytes.len() - 5]);
         assert!(copies.verify(&path, size, content).is_none());
     }
 }

@@ -22,10 +22,10 @@ use self::line::LogLine;
 use crate::client::ask::freshness;
 use crate::client::moment::AtArgument;
 use crate::client::{Access, NodeClient, Session, SharedFlags};
-use crate::commands::files::{Times, directory_log};
+use crate::commands::files::{Times, directory_log, lost_versions};
 use crate::commands::versions::{VERSION_HEAD, say_older, shown_times, version_row};
 use crate::exit::{CliError, Exit};
-use crate::text::output::{say, show, show_json, table};
+use crate::text::output::{is_terminal, say, show, show_json, table};
 use crate::text::time_text;
 
 /// Most lines to list without `--since`.
@@ -187,20 +187,30 @@ fn read(
         Err(error) if is_not_exact(&error) => (Vec::new(), u64::MAX),
         found => (exact_lines(found?), AtArgument::NOW.resolve(node, freshness)?.exact_since.get()),
     };
-    let is_all_exact = filter.since_index().is_some_and(|since| since.get() >= exact_since);
-    if !is_all_exact && lines.len() <= filter.lines_max() {
-        let versions = displaced(node, path, filter, exact_since, freshness)?;
-        if filter.is_set()
-            && (exact_since == u64::MAX || versions.iter().any(|it| it.index <= exact_since))
-        {
-            let until = match exact_since {
-                u64::MAX => "`pickbox finish-upgrade` has run".to_owned(),
-                index => format!("index {index}"),
-            };
-            say(format_args!("pickbox: until {until}, the history has only writes and deletions."));
-        }
-        add_versions(&mut lines, versions, filter);
+    // The list begins after this entry, if it does not reach back before the exact past.
+    let after = match lines.last() {
+        Some(oldest) if lines.len() > filter.lines_max() => Some(oldest.version.index),
+        _ => filter.since_index().map(Index::get).filter(|since| *since >= exact_since),
+    };
+    let is_lacking = |line: &VersionReport| match after {
+        Some(after) => line.index > after && line.change == "conflict",
+        None => line.index <= exact_since || line.change == "conflict",
+    };
+    let lines_max = if filter.is_set() { usize::MAX } else { LINES_MAX };
+    let versions = displaced(node, path, freshness, &is_lacking, |node| match after {
+        Some(after) => lost_versions(node, path, after, freshness).map(Some),
+        None => directory_log(node, path, &is_lacking, lines_max, freshness),
+    })?;
+    if filter.is_set()
+        && (exact_since == u64::MAX || versions.iter().any(|it| it.index <= exact_since))
+    {
+        let until = match exact_since {
+            u64::MAX => "`pickbox finish-upgrade` has run".to_owned(),
+            index => format!("index {index}"),
+        };
+        say(format_args!("pickbox: until {until}, the history has only writes and deletions."));
     }
+    add_versions(&mut lines, versions, filter);
     // If an entry deleted one thing and made another, the deletion came first.
     lines.sort_by_key(|line| (Reverse(line.version.index), line.version.change == "delete"));
     let has_older = lines.len() > filter.lines_max() || lines.iter().any(|it| it.version.has_older);
@@ -233,9 +243,9 @@ fn exact_lines(found: FoundChanges) -> Vec<LogLine> {
 fn displaced(
     node: &mut NodeClient,
     path: &RelPath,
-    filter: &LogFilter<'_>,
-    exact_since: u64,
     freshness: Freshness,
+    is_lacking: &dyn Fn(&VersionReport) -> bool,
+    of_directory: impl FnOnce(&mut NodeClient) -> Result<Option<Vec<VersionReport>>, CliError>,
 ) -> Result<Vec<VersionReport>, CliError> {
     let is_file = |versions: &[VersionReport]| match versions.first() {
         // Older nodes do not report the kind.
@@ -245,7 +255,6 @@ fn displaced(
         Some(newest) => newest.kind != "directory",
         None => false,
     };
-    let is_lacking = |line: &VersionReport| line.index <= exact_since || line.change == "conflict";
     let mut own = match if path.is_root() { Ok(Vec::new()) } else { node.versions(path, freshness) }
     {
         Err(CliError::Refused { code, .. }) if code == "not-found" => Vec::new(),
@@ -256,8 +265,7 @@ fn displaced(
     if is_file {
         return Ok(own);
     }
-    let lines_max = if filter.is_set() { usize::MAX } else { LINES_MAX };
-    match directory_log(node, path, &is_lacking, lines_max, freshness) {
+    match of_directory(node) {
         // A node of 0.1.0 has no history of directories.
         Err(CliError::Refused { code, .. }) if code == "unknown-command" && !path.is_root() => {
             Ok(own)
@@ -283,9 +291,9 @@ fn add_versions(lines: &mut Vec<LogLine>, versions: Vec<VersionReport>, filter: 
     }
 }
 
-/// A list of nothing but writes and deletions has the columns that scripts know, unless a filter asks for more.
+/// Scripts that pass no filter get the columns that they know.
 fn log_table(lines: &[LogLine], filter: &LogFilter<'_>) -> String {
-    let has_details = filter.is_set() || lines.iter().any(|line| !line.detail.is_empty());
+    let has_details = filter.is_set() || is_terminal();
     let head = VERSION_HEAD.into_iter().chain(has_details.then_some("DETAIL")).map(str::to_owned);
     let row = |line: &LogLine| {
         let detail = if line.changes == ["create"] { "created" } else { &line.detail };
