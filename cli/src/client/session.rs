@@ -86,10 +86,12 @@ impl Session {
 
     /// A path as a word of such a command line.
     pub(crate) fn word(&self, path: &RelPath) -> String {
-        match &self.standpoint {
-            Some(at) => shell_word(shown(at.folder.join(as_path(path)).components().as_path())),
-            None => shell_word(format!("./{path}")),
-        }
+        let text = match &self.standpoint {
+            Some(at) => shown(at.folder.join(as_path(path)).components().as_path()),
+            None => format!("./{path}"),
+        };
+        // An @ could be taken for the start of an index.
+        shell_word(text.replace('@', "\\x40"))
     }
 
     pub(crate) fn target(&self) -> &Target {

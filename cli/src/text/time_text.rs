@@ -59,6 +59,11 @@ fn before(text: &str, now: &Zoned) -> Result<u64, String> {
     u64::try_from(time.as_millisecond() + rest_of_second).map_err(|_| FORMS.to_owned())
 }
 
+/// Whether a time counts back from now, so that it means another moment each time.
+pub(crate) fn is_age(text: &str) -> bool {
+    age(text.trim()).is_some()
+}
+
 /// An age, such as `2h` or `2 hours ago`.
 fn age(text: &str) -> Option<Duration> {
     match text {

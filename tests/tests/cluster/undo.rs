@@ -37,10 +37,10 @@ fn run(cluster: &Cluster, node: usize, words: &[&str]) -> String {
     text
 }
 
-/// Runs the command at the end of an output, and returns its own output.
+/// Runs the last undo that an output suggests, and returns its own output.
 #[track_caller]
 fn run_suggested(text: &str) -> String {
-    let (_, words) = text.trim_end().rsplit_once("pickbox undo").unwrap();
+    let words = text.rsplit_once("pickbox undo").unwrap().1.lines().next().unwrap();
     let mut command = Command::new(tool_program());
     let output = command.arg("undo").args(words.split_whitespace()).output().unwrap();
     assert!(output.status.success(), "{text}: {output:?}");
@@ -195,15 +195,15 @@ fn a_killed_undo_is_finished_by_the_same_command() {
     assert_tree(&cluster, &bad);
 }
 
-/// A name that is given to another moment stands for an age such as `2h`, which moves on by itself.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
-fn an_unfinished_restore_says_what_is_missing_and_keeps_its_moment() {
+fn an_unfinished_restore_says_what_is_missing_and_stays_one_job() {
     let cluster = Cluster::start(2);
     shell(&cluster, 0, "echo 1 > a; echo 1 > z");
     run(&cluster, 0, &["snapshot", "create", "good"]);
     let good = tree(&cluster);
     shell(&cluster, 0, "echo 2 > a; echo 2 > z");
+    let bad = tree(&cluster);
     let lock = cluster.ask(0, "LOCK z 1h").unwrap();
     let token = lock.trim_end().strip_prefix("OK token ").unwrap();
     let words = ["restore", ".", "--at", "@good"];
@@ -215,10 +215,10 @@ fn an_unfinished_restore_says_what_is_missing_and_keeps_its_moment() {
     );
     cluster.await_content("a", "1\n");
     assert!(cluster.ask(0, &format!("UNLOCK z {token}")).unwrap().starts_with("OK"));
-    run(&cluster, 0, &["snapshot", "delete", "good"]);
-    run(&cluster, 0, &["snapshot", "create", "good"]);
-    cluster.assert_prints(1, &words, 0, &["continues with the moment"]);
+    let finished = run(&cluster, 1, &words);
     assert_tree(&cluster, &good);
+    run_suggested(&finished);
+    assert_tree(&cluster, &bad);
     fs::remove_file(cluster.path(0, "a")).unwrap();
     run_suggested(&run(&cluster, 0, &["restore", "a"]));
     cluster.await_gone("a");

@@ -91,8 +91,7 @@ pub(crate) fn restore(
             Ok(Some(exit)) => return Ok(exit),
             Ok(None) => {}
             Err(CliError::Refused { code, .. }) if code == "compacted" && !needs_past => {
-                // A later run must not take this for a moment of the exact past.
-                (job.mark.after, is_approximate) = (Index::ZERO, true);
+                is_approximate = true;
             }
             Err(error) => return Err(error),
         }
@@ -110,7 +109,9 @@ pub(crate) fn restore(
         );
     }
     if !arguments.dry_run {
+        job.iter_mut().try_for_each(|job| job.aim(job.now, ""))?;
         told.indices = carry_out(&mut node, &told.plan, job.as_ref().map(|job| job.mark))?;
+        job::await_folder(&session, shared, &told.indices);
         told.undo = job.filter(|_| !told.indices.is_empty()).map(|job| job.undo_command());
     }
     if shared.json { told.as_json(&session) } else { told.in_words(&session, arguments.dry_run) }
@@ -124,9 +125,8 @@ fn to_moment(
     (path, at): (&RelPath, &At),
 ) -> Result<Option<Exit>, CliError> {
     let moment = AtArgument(at.clone());
-    if !job.is_continued {
-        job.mark.after = moment.resolve(node, Freshness::Fresh)?.index.min(job.now);
-    }
+    let after = moment.resolve(node, Freshness::Fresh)?.index.min(job.now);
+    job.aim(after, arguments.at.as_deref().unwrap_or(&arguments.path))?;
     let later = if arguments.exact { LaterItems::Remove } else { LaterItems::Keep };
     let restore = ExactRestore { path, at: job.mark.after, later };
     if arguments.at.is_none() && !arguments.exact && restore.names_other_version(node)? {

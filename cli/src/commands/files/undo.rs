@@ -102,7 +102,8 @@ pub(crate) fn undo(arguments: &UndoArguments, shared: &SharedFlags) -> Result<Ex
             |flags: &str| session.suggestion(shared, &format!("{} {flags}", words.join(" ")));
         return Err(CliError::Usage(advice(&mut node, query, command)?));
     };
-    let ranges = ranges(&mut node, &mut job, &since, &until)?;
+    let ranges =
+        ranges(&mut node, &mut job, (&since, if from.is_empty() { id } else { from }), &until)?;
     let (after, upto) = (job.mark.after, job.mark.upto);
     let (name, command) = (arguments.node.as_deref(), job.mark.command);
     let selection = UndoSelection { node: name, job: arguments.job, command, ranges };
@@ -165,7 +166,7 @@ fn moments(arguments: &UndoArguments) -> Result<(Option<AtArgument>, AtArgument)
 fn ranges(
     node: &mut NodeClient,
     job: &mut JobRun<'_>,
-    since: &AtArgument,
+    (since, text): (&AtArgument, &str),
     until: &AtArgument,
 ) -> Result<Vec<(Index, Index)>, CliError> {
     let after = start(node, since)?.min(job.now);
@@ -173,9 +174,8 @@ fn ranges(
     if upto < after {
         return Err(CliError::Usage("--until is before --since. Nothing was changed.".to_owned()));
     }
-    if !job.is_continued {
-        (job.mark.after, job.mark.upto) = (after, upto);
-    }
+    job.mark.upto = upto;
+    job.aim(after, text)?;
     Ok(vec![(job.mark.after, job.mark.upto), (after, upto)])
 }
 
@@ -265,5 +265,10 @@ fn left_path(LeftAlone { path, reason, maker }: LeftAlone) -> LeftPath {
         }
         _ => why.to_owned(),
     };
-    LeftPath { path, why, explanation: Some(explanation) }
+    LeftPath {
+        path,
+        why,
+        explanation: Some(explanation),
+        is_refused: reason == LeftReason::NameTaken,
+    }
 }

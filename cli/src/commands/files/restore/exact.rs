@@ -88,7 +88,12 @@ fn left(tree: &FormerTree, present: &Picture) -> Vec<LeftPath> {
         } else {
             continue;
         };
-        left.push(LeftPath { path: tree.wanted.path(key), why: why.words(), explanation });
+        left.push(LeftPath {
+            path: tree.wanted.path(key),
+            why: why.words(),
+            explanation,
+            is_refused: false,
+        });
     }
     left
 }

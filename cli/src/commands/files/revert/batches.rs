@@ -11,7 +11,7 @@ use pickbox_store::files::{Source, Step};
 use pickbox_store::name::RelPath;
 use pickbox_store::record::Body;
 
-use super::planner::{PathChange, Task};
+use super::planner::{PathChange, Task, Verb};
 use crate::exit::CliError;
 
 /// Most tasks of one transaction.
@@ -60,6 +60,8 @@ pub(crate) struct Achieved {
     pub(crate) done: Vec<PathChange>,
     /// What could not be done, and why.
     pub(crate) missing: Vec<(PathChange, String)>,
+    /// Whether no reachable node had some content.
+    pub(crate) is_any_gone: bool,
     /// The log entries that made the changes.
     pub(crate) indices: Vec<u64>,
     /// The error that kept the remaining tasks from being tried.
@@ -72,11 +74,14 @@ pub(super) fn carry_out(
     mut send: impl FnMut(TaskBatch) -> Result<u64, CliError>,
 ) -> Achieved {
     let (mut achieved, mut failed) = (Achieved::default(), BTreeSet::new());
-    let (mut rest, mut limit) = (tasks, TASKS_MAX);
+    let (mut rest, mut limit, mut keeps_files) = (tasks, TASKS_MAX, false);
     while let Some(first) = rest.first() {
-        let (count, large_bytes) = fitting(rest, limit, &failed);
+        let is_skipped = |task: &Task| keeps_files && removes(task) || depends_on(task, &failed);
+        let (count, large_bytes) = fitting(rest, limit, is_skipped);
         let (batch, after) = rest.split_at(count.max(1));
-        let result = if count == 0 {
+        let result = if keeps_files && removes(first) {
+            Err("it may be the successor of a deleted file that could not be restored".to_owned())
+        } else if count == 0 {
             Err("it depends on a path that could not be restored".to_owned())
         } else {
             let steps = batch.iter().flat_map(|task| task.steps.iter().cloned()).collect();
@@ -88,6 +93,10 @@ pub(super) fn carry_out(
                         limit = count / 2;
                         continue;
                     }
+                    achieved.is_any_gone |= code == "gone";
+                    // A new release or an encrypted copy may be all that is left of such a file.
+                    keeps_files |= (code == "gone" || code == "no-space")
+                        && first.changes.iter().any(|change| change.verb == Verb::Create);
                     Err(reason(&code, &text))
                 }
                 Err(error) => return Achieved { stopped: Some(error), ..achieved },
@@ -109,6 +118,10 @@ pub(super) fn carry_out(
     achieved
 }
 
+fn removes(task: &Task) -> bool {
+    task.changes.iter().all(|change| change.verb == Verb::Remove)
+}
+
 /// The paths that do not have the planned items if a task fails.
 fn unsettled(task: &Task) -> impl Iterator<Item = &RelPath> {
     let steps = task.steps.iter().filter(|step| !matches!(step, Step::Attributes(..)));
@@ -127,9 +140,9 @@ fn depends_on(task: &Task, failed: &BTreeSet<RelPath>) -> bool {
 
 /// How many of the first tasks make a transaction, and the bytes of its large files. None if the first one has to
 /// be skipped.
-fn fitting(tasks: &[Task], limit: usize, failed: &BTreeSet<RelPath>) -> (usize, u64) {
+fn fitting(tasks: &[Task], limit: usize, is_skipped: impl Fn(&Task) -> bool) -> (usize, u64) {
     let (mut load, mut fits) = (BatchLoad::default(), (0, 0));
-    for task in tasks.iter().take(limit).take_while(|task| !depends_on(task, failed)) {
+    for task in tasks.iter().take(limit).take_while(|task| !is_skipped(task)) {
         task.steps.iter().for_each(|step| load.add(step));
         if fits.0 > 0 && load.is_too_much() {
             break;

@@ -3,9 +3,9 @@
 //! A selected change is taken back like a commit in `git revert`: for each of name, bytes, mode, owner and so on,
 //! the former value returns if the file still has the value that the change gave it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_store::name::RelPath;
+use pickbox_store::name::{Name, RelPath};
 use pickbox_store::record::{Attributes, FileId};
 use pickbox_store::restoring::FileData;
 
@@ -31,6 +31,8 @@ pub(crate) struct Posting {
     pub(crate) maker: Maker,
     /// Whether its path before or after is within the path of the command.
     pub(crate) is_within: bool,
+    /// Whether a restore or undo made the change.
+    pub(crate) is_of_job: bool,
 }
 
 /// What is known about an item.
@@ -70,6 +72,14 @@ pub(super) struct Wish {
 pub(crate) struct Ledger {
     pub(super) known: BTreeMap<ItemKey, Known>,
     balances: BTreeMap<ItemKey, Balance>,
+    /// The last item that other work deleted in each place.
+    deleted: BTreeMap<(ItemKey, Name), ItemKey>,
+    /// A restore makes a deleted item again under a new id. The ledger goes on calling it by its first key.
+    first_keys: BTreeMap<ItemKey, ItemKey>,
+    /// The reverse, for the newest id.
+    newest_keys: BTreeMap<ItemKey, ItemKey>,
+    /// The directories that the changes so far name as parents. Their keys must not change any more.
+    parents: BTreeSet<ItemKey>,
 }
 
 impl Ledger {
@@ -79,20 +89,35 @@ impl Ledger {
         let (old, new) = (key_of(&posting.before), key_of(&posting.after));
         if old.is_some() && new.is_some() && old != new {
             self.post(Posting { after: None, ..posting.clone() });
-            return self.post(Posting { before: None, ..posting });
+            // The id is in use again, so no restore can take it over.
+            if let Some(item) = &posting.before {
+                self.deleted.remove(&(self.first_key(item.parent), item.name.clone()));
+            }
+            return self.post(Posting { before: None, is_of_job: false, ..posting });
         }
-        let Posting { before, after, maker, is_within, .. } = posting;
+        let Posting { before, after, maker, is_within, is_of_job, .. } = posting;
+        let [before, after] =
+            [before, after].map(|item| item.map(|item| self.with_first_parent(item)));
         let (Some(key), Some(last)) = (new.or(old), after.clone().or_else(|| before.clone()))
         else {
             return;
         };
+        if before.is_none() && is_of_job && maker != Maker::ThisCommand {
+            self.note_return(key, &last);
+        }
+        let key = self.first_key(key);
+        if after.is_none() {
+            let place = (last.parent, last.name.clone());
+            self.deleted.remove(&place);
+            self.deleted.extend((maker != Maker::Selected).then_some((place, key)));
+        }
         let earlier = self.known.remove(&key);
         let is_within = is_within || earlier.as_ref().is_some_and(|known| known.is_within);
         let (exists, mut other) = (after.is_some(), earlier.and_then(|known| known.other));
         if maker == Maker::Selected {
             let order = self.balances.len();
             let Wish { item: target, is_overlaid, order } = match self.balances.get(&key) {
-                Some(balance) => balance.applied_to(key, before),
+                Some(balance) => balance.applied_to(self.newest_key(key), before),
                 None => Wish { item: before, is_overlaid: false, order },
             };
             self.balances.insert(key, Balance { target, expected: after, is_overlaid, order });
@@ -102,9 +127,47 @@ impl Ledger {
         self.known.insert(key, Known { last, exists, other, is_within });
     }
 
+    fn first_key(&self, key: ItemKey) -> ItemKey {
+        self.first_keys.get(&key).copied().unwrap_or(key)
+    }
+
+    fn with_first_parent(&mut self, item: Item) -> Item {
+        self.parents.insert(item.parent);
+        Item { parent: self.first_key(item.parent), ..item }
+    }
+
+    /// Takes a restored item for the deleted one that had the same place and data.
+    fn note_return(&mut self, key: ItemKey, item: &Item) {
+        if let Some(first) = self.deleted.remove(&(item.parent, item.name.clone()))
+            && self.known.get(&first).is_some_and(|known| !known.exists && known.last == *item)
+            && !self.parents.contains(&key)
+        {
+            self.first_keys.insert(key, first);
+            self.newest_keys.insert(first, key);
+        }
+    }
+
+    /// The key by which the log knows an item.
+    fn newest_key(&self, key: ItemKey) -> ItemKey {
+        self.newest_keys.get(&key).copied().unwrap_or(key)
+    }
+
+    /// A picture with the keys by which the log knows its items.
+    pub(super) fn with_newest_keys(&self, picture: Picture) -> Picture {
+        if self.newest_keys.is_empty() {
+            return picture;
+        }
+        let mut newest = Picture::default();
+        for (key, item) in picture.iter() {
+            let parent = self.newest_key(item.parent);
+            newest.insert(self.newest_key(key), Item { parent, ..item.clone() });
+        }
+        newest
+    }
+
     /// Adds an item of the present tree. One that has changed is known already.
     pub(crate) fn add_unchanged(&mut self, id: FileId, last: Item) {
-        let key = ItemKey::of(id, &last);
+        let (key, last) = (self.first_key(ItemKey::of(id, &last)), self.with_first_parent(last));
         self.known.entry(key).or_insert(Known {
             last,
             exists: true,
@@ -114,7 +177,7 @@ impl Ledger {
     }
 
     pub(crate) fn knows(&self, key: ItemKey) -> bool {
-        key == ItemKey::ROOT || self.known.contains_key(&key)
+        key == ItemKey::ROOT || self.known.contains_key(&self.first_key(key))
     }
 
     /// The present path of an item, or its last one.
@@ -141,7 +204,7 @@ impl Ledger {
         };
         let wish = |(key, balance): (&ItemKey, &Balance)| {
             let now = self.known.get(key).filter(|known| known.exists);
-            (*key, balance.applied_to(*key, now.map(|known| known.last.clone())))
+            (*key, balance.applied_to(self.newest_key(*key), now.map(|known| known.last.clone())))
         };
         self.balances.iter().filter(|(key, _)| is_within(**key)).map(wish).collect()
     }

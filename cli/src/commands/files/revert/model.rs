@@ -53,13 +53,20 @@ impl FolderModel {
             self.files = before;
             return false;
         }
+        let is_of_job = steps.iter().any(|step| matches!(step, Step::Expect(..)));
         let (old, new) = (items(&before), items(&self.files));
         for id in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
             let [before, after] = [&old, &new].map(|all| all.get(id).map(|(_, item)| item.clone()));
             if before != after {
                 let paths = [&old, &new].into_iter().filter_map(|all| Some(all.get(id)?.0.clone()));
-                let posting =
-                    Posting { id: *id, before, after, maker: maker.clone(), is_within: false };
+                let posting = Posting {
+                    id: *id,
+                    before,
+                    after,
+                    maker: maker.clone(),
+                    is_within: false,
+                    is_of_job,
+                };
                 self.past.push((posting, paths.collect()));
             }
         }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_store::files::{Source, Step};
 use pickbox_store::name::RelPath;
+use pickbox_store::record::Body;
 use pickbox_store::restoring::{FileData, StateHash};
 
 use super::picture::{Item, ItemKey, Picture};
@@ -43,6 +44,8 @@ pub(crate) struct PathChange {
 pub(crate) struct Task {
     pub(crate) steps: Vec<Step>,
     pub(crate) changes: Vec<PathChange>,
+    /// The sizes of the files whose bytes it replaces or removes.
+    pub(crate) displaced: Vec<u64>,
 }
 
 /// The tasks that turn `present` into `wanted`, in order. An item with the same key in both is renamed and changed
@@ -63,7 +66,9 @@ pub(crate) fn plan(present: Picture, wanted: &Picture) -> Vec<Task> {
             planner.fill(key, item);
         }
         planner.settled.extend(item.is_directory().then_some(key));
-        parked.into_iter().for_each(|parked| planner.unpark(parked));
+        if let Some(parked) = parked {
+            planner.unpark(parked);
+        }
         tasks.extend(planner.finish());
     }
     let keys = planner.now.preorder().into_iter().map(|(key, _)| key);
@@ -83,6 +88,11 @@ pub(crate) fn plan(present: Picture, wanted: &Picture) -> Vec<Task> {
 fn opens(now: &Item, wanted: &Item) -> bool {
     let (old, new) = (&now.data.attributes, &wanted.data.attributes);
     now.is_directory() && old.shows_no_more_than(new) && !new.shows_no_more_than(old)
+}
+
+/// The size of a regular file.
+pub(super) fn size(data: &FileData) -> Option<u64> {
+    if let Body::File { size, .. } = data.body { Some(size) } else { None }
 }
 
 struct TaskPlanner<'a> {
@@ -144,6 +154,7 @@ impl TaskPlanner<'_> {
             return;
         };
         let verb = if now.data.body == item.data.body { Verb::Adjust } else { Verb::Replace };
+        self.task.displaced.extend(size(&now.data).filter(|_| verb == Verb::Replace));
         let path = self.expect(key);
         if verb == Verb::Adjust {
             self.task.steps.push(Step::Attributes(path, item.data.attributes.clone()));
@@ -171,6 +182,7 @@ impl TaskPlanner<'_> {
     fn remove(&mut self, key: ItemKey) {
         let path = self.expect(key);
         let Some(Item { data, version, .. }) = self.now.remove(key) else { return };
+        self.task.displaced.extend(size(&data));
         self.task.steps.push(Step::Remove(path.clone()));
         let path = self.origins.remove(&key).unwrap_or(path);
         self.task.changes.push(PathChange { verb: Verb::Remove, path, from: None, data, version });

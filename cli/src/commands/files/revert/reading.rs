@@ -112,7 +112,7 @@ pub(crate) fn undone(
     let query = ChangeQuery { since: Some(after), until: Some(now), ..ChangeQuery::default() };
     changes(node, query, |change| {
         let maker = maker(&change);
-        let PastChange { key, path, from, before, after, .. } = change;
+        let PastChange { key, path, from, before, after, job, .. } = change;
         let (from, earlier) = (from.as_ref().unwrap_or(&path), key.index.get().saturating_sub(1));
         let sides = [(before, from, Index::new(earlier)), (after, &path, key.index)];
         let [before, after] = sides.map(|(entry, path, index)| {
@@ -125,7 +125,7 @@ pub(crate) fn undone(
         {
             let [before, after] = [before, after].map(|side| side.map(|(_, item)| item));
             let is_within = path.is_within(top) || from.is_within(top);
-            ledger.post(Posting { id, before, after, maker, is_within });
+            ledger.post(Posting { id, before, after, maker, is_within, is_of_job: job.is_some() });
         }
         ControlFlow::Continue(())
     })?;

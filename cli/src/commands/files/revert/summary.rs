@@ -1,12 +1,14 @@
 //! The output of `pickbox restore --at` and `pickbox undo`.
 
+use std::collections::BTreeSet;
+
 use pickbox_admin::holds::ReportedPath;
 use pickbox_store::name::RelPath;
 use pickbox_store::record::Body;
 use serde::Serialize;
 
 use super::batches::Achieved;
-use super::planner::{PathChange, Verb};
+use super::planner::{PathChange, Verb, size};
 use crate::client::Session;
 use crate::exit::{CliError, Exit};
 use crate::text::output::{say, show_json, show_text, table};
@@ -23,6 +25,8 @@ pub(crate) struct LeftPath {
     pub(crate) why: &'static str,
     /// The reason for people; `None` if the path is not worth a line.
     pub(crate) explanation: Option<String>,
+    /// Whether it is a selected file that does not come back, rather than later work.
+    pub(crate) is_refused: bool,
 }
 
 /// What to report.
@@ -55,7 +59,7 @@ struct ChangedOutput {
     version: u64,
     kind: &'static str,
     size: Option<u64>,
-    /// Whether it replaces other bytes, which go into the history.
+    /// Whether the path existed before.
     replaces: bool,
     what: &'static str,
     from: Option<ReportedPath>,
@@ -70,12 +74,18 @@ struct ReasonOutput<'a> {
 impl JobSummary<'_> {
     pub(super) fn show_json(&self) -> Result<(), CliError> {
         let Achieved { done, missing, indices, .. } = &self.achieved;
+        let vacated = done.iter().filter_map(|it| match it.verb {
+            Verb::Remove => Some(&it.path),
+            _ => it.from.as_ref(),
+        });
+        let vacated: BTreeSet<&RelPath> = vacated.collect();
         let changed = |change: &PathChange| ChangedOutput {
             path: ReportedPath(change.path.clone()),
             version: change.version,
             kind: change.data.body.kind(),
-            size: size(change),
-            replaces: change.verb == Verb::Replace,
+            size: size(&change.data),
+            replaces: vacated.contains(&change.path)
+                || change.verb != Verb::Create && change.from.is_none(),
             what: what(change),
             from: change.from.clone().map(ReportedPath),
         };
@@ -103,11 +113,11 @@ impl JobSummary<'_> {
             let secs =
                 u64::try_from(change.data.attributes.mtime.secs).ok().filter(|_| !is_directory);
             let mtime = secs.map(|secs| time_text::local(secs.saturating_mul(1000)));
-            let [size, mtime] = [size(change).map(|size| size.to_string()), mtime]
+            let [size, mtime] = [size(&change.data).map(|size| size.to_string()), mtime]
                 .map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
             rows.push(vec![what(change).to_owned(), path, change.version.to_string(), size, mtime]);
         }
-        for (path, why) in self.explained() {
+        for (LeftPath { path, .. }, why) in self.explained() {
             rows.push(vec!["leave".to_owned(), format!("{path} ({why})")]);
         }
         let (amounts, folder, left) =
@@ -120,7 +130,7 @@ impl JobSummary<'_> {
 
     /// `nothing` is the sentence for a job that had nothing to do.
     pub(super) fn show_result(&self, nothing: &str) -> Result<(), CliError> {
-        let Achieved { done, missing, indices, stopped } = &self.achieved;
+        let Achieved { done, missing, indices, stopped, .. } = &self.achieved;
         let restored =
             format!("Restored {} in {}", self.amounts("removed"), self.session.folder_name());
         let mut lines = match indices.as_slice() {
@@ -132,21 +142,26 @@ impl JobSummary<'_> {
         lines.extend(done.iter().take(NAMED_MAX).map(|change| self.line(change)));
         let more = done.len().saturating_sub(NAMED_MAX);
         lines.extend((more > 0).then(|| format!("  and {more} more")));
-        let left = self.explained().count();
-        lines.extend(
-            (left > 0).then(|| format!("Kept {}:", counted(left, "later change", "later changes"))),
-        );
-        let named = self.explained().take(NAMED_MAX);
-        lines.extend(named.map(|(path, why)| format!("  {} ({why})", self.session.name(path))));
-        let more = left.saturating_sub(NAMED_MAX);
-        lines.extend((more > 0).then(|| format!("  and {more} more (--dry-run lists all)")));
+        for (is_refused, heading) in
+            [(false, "Later work that stays:"), (true, "Not brought back:")]
+        {
+            let left: Vec<_> =
+                self.explained().filter(|(it, _)| it.is_refused == is_refused).collect();
+            lines.extend((!left.is_empty()).then(|| heading.to_owned()));
+            let named = left.iter().take(NAMED_MAX);
+            lines.extend(
+                named.map(|(it, why)| format!("  {} ({why})", self.session.name(&it.path))),
+            );
+            let more = left.len().saturating_sub(NAMED_MAX);
+            lines.extend((more > 0).then(|| format!("  and {more} more (--dry-run lists all)")));
+        }
         lines.extend(self.undo.as_deref().map(undo_line));
         lines.iter().try_for_each(|line| show_text(&format!("{line}\n")))
     }
 
     /// Lists what is missing on standard error, and fails if anything is.
     pub(super) fn end(self) -> Result<Exit, CliError> {
-        let Achieved { missing, stopped, .. } = self.achieved;
+        let Achieved { missing, stopped, is_any_gone, .. } = self.achieved;
         for (change, why) in &missing {
             let verb = if change.verb == Verb::Remove { "remove" } else { "restore" };
             say(format_args!("pickbox: cannot {verb} {}: {why}", self.session.name(&change.path)));
@@ -158,16 +173,20 @@ impl JobSummary<'_> {
         if missing.is_empty() {
             return Ok(Exit::Ok);
         }
+        let hint = if is_any_gone {
+            " If a node is offline, it may have the missing contents."
+        } else {
+            ""
+        };
         Err(CliError::Cluster(format!(
-            "{} could not be restored, and the rest was. If a node is offline, it may have the missing \
-             contents. To try again: {}",
+            "{} could not be restored.{hint} To try again: {}",
             counted(missing.len(), "path", "paths"),
             self.retry
         )))
     }
 
-    fn explained(&self) -> impl Iterator<Item = (&RelPath, &String)> {
-        self.left.iter().filter_map(|left| Some((&left.path, left.explanation.as_ref()?)))
+    fn explained(&self) -> impl Iterator<Item = (&LeftPath, &String)> {
+        self.left.iter().filter_map(|left| Some((left, left.explanation.as_ref()?)))
     }
 
     fn line(&self, change: &PathChange) -> String {
@@ -214,10 +233,6 @@ pub(crate) fn amount((files, directories): (usize, usize)) -> String {
 
 pub(crate) fn counted(count: usize, one: &str, more: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { more })
-}
-
-fn size(change: &PathChange) -> Option<u64> {
-    if let Body::File { size, .. } = change.data.body { Some(size) } else { None }
 }
 
 fn what(change: &PathChange) -> &'static str {

@@ -2,7 +2,7 @@
 
 use pickbox_store::files::{Source, Step};
 use pickbox_store::name::RelPath;
-use pickbox_store::record::{Attributes, Body};
+use pickbox_store::record::{Attributes, Body, FileId};
 use proptest::prelude::*;
 
 use super::batches::{Achieved, carry_out};
@@ -174,6 +174,20 @@ fn an_undo_of_a_path_follows_what_left_it() {
     }
 }
 
+#[test]
+fn an_undo_knows_the_files_that_a_restore_made_again() {
+    let (mut folder, _) = folder("put f 1", "put f 2; other rm f; mkdir d; put d/evil 2");
+    let mut made = folder.files.clone();
+    made.insert(rel("f"), (FileId { ordinal: 1, ..FileId::ROOT }, file("2")));
+    undo(&mut folder, "");
+    assert_eq!(folder.files, Files::new());
+    for task in restore_tasks(&folder, &made, &TOP, LaterItems::Keep) {
+        assert!(folder.commit(&task.steps, &other()));
+    }
+    assert_eq!(undo(&mut folder, ""), "");
+    assert_is(&folder, "put f 1");
+}
+
 /// Sends tasks to a folder in which no node has the content `gone`. Also returns the number of requests.
 fn send_all(folder: &mut FolderModel, tasks: &[Task]) -> (Achieved, u64) {
     let mut requests = 0;
@@ -199,9 +213,9 @@ fn what_cannot_come_back_stops_nothing_else_and_removes_nothing() {
     let tasks = restore_tasks(&folder, &then, &TOP, LaterItems::Remove);
     run(&mut folder, "other put busy 3");
     let (achieved, _) = send_all(&mut folder, &tasks);
-    assert_is(&folder, "mkdir a; put a/new 2; put b 1; put busy 3; put c 2; put z 1");
+    assert_is(&folder, "mkdir a; put a/new 2; put b 1; put busy 3; put c 2; put z 1; put later 2");
     let missing: Vec<String> = achieved.missing.iter().map(|(it, _)| it.path.to_string()).collect();
-    assert_eq!(missing, ["a", "busy", "c", "a/new", "a"]);
+    assert_eq!(missing, ["a", "busy", "c", "a/new", "a", "later"]);
 }
 
 #[test]

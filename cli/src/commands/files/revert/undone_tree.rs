@@ -67,6 +67,7 @@ pub(crate) fn undone_tree(ledger: &Ledger, top: &RelPath) -> UndoneTree {
     }
     let (left, wanted) = (seating.left(), reusing(&seating.wanted, &present));
     let merged = seating.merged;
+    let [present, wanted] = [present, wanted].map(|picture| ledger.with_newest_keys(picture));
     UndoneTree { present, wanted, left, merged }
 }
 
