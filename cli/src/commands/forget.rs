@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::StatusReport;
 use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::table::bytes_words;
 use pickbox_raft::clock;
@@ -22,7 +23,7 @@ const TIMEOUT_SECONDS: u64 = 30;
 /// Remove the old versions of a file or directory from the history, the snapshots and the replicated log of all
 /// nodes, for example after a secret has leaked. This cannot be undone. The present version stays, so replace or
 /// delete the file first. The exit code is 1 if a node is not done yet, or if another file still has one of the
-/// old contents; run the command again to check.
+/// old contents; --dry-run checks again.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "forget")]
 pub(crate) struct ForgetArguments {
@@ -30,7 +31,7 @@ pub(crate) struct ForgetArguments {
     #[argh(positional)]
     path: String,
 
-    /// show what would be removed, and change nothing
+    /// show what would be removed, and how far the nodes are with earlier runs; change nothing
     #[argh(switch)]
     dry_run: bool,
 
@@ -74,7 +75,7 @@ impl NodeResult {
 
 pub(crate) fn forget(arguments: &ForgetArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let session = Session::open(shared, &[&arguments.path])?;
-    let path = session.path(&arguments.path, Access::Change)?;
+    let path = session.path(&arguments.path, Access::Revert)?;
     // The edit that replaced the secret may be only a moment old.
     flush_first(&session, "versions that this folder has just replaced may stay")?;
     let option = if arguments.dry_run { "+dry-run " } else { "" };
@@ -84,7 +85,7 @@ pub(crate) fn forget(arguments: &ForgetArguments, shared: &SharedFlags) -> Resul
     let report: ForgetReport = parse(&answer)?;
     let nodes = match report.index {
         Some(index) => await_nodes(&session, index, Duration::from_secs(arguments.timeout))?,
-        None => Vec::new(),
+        None => earlier_progress(&fetch_status(session.target().clone())?),
     };
     let is_done = report.blocking.count == 0 && nodes.iter().all(|node| node.done);
     let folder = session.folder().map(|path| path.display().to_string());
@@ -94,6 +95,16 @@ pub(crate) fn forget(arguments: &ForgetArguments, shared: &SharedFlags) -> Resul
         Output::People => show_text(&for_people(&session.name(&path), &result))?,
     }
     Ok(if is_done { Exit::Ok } else { Exit::Failed })
+}
+
+/// How far the nodes are with all that was forgotten so far; nothing if there never was anything.
+fn earlier_progress(status: &StatusReport) -> Vec<NodeResult> {
+    // A node that waits knows of a later entry than the one that it has carried out.
+    let known =
+        status.nodes.iter().filter_map(|node| node.vitals.as_ref()).map(|it| &it.forgetting);
+    let index = known.map(|it| it.done_index.saturating_add(u64::from(it.waits.is_some()))).max();
+    let Some(index @ 1..) = index else { return Vec::new() };
+    status.nodes.iter().map(|node| NodeResult::of(node, index)).collect()
 }
 
 /// Waits until each node is done or offline, or the time is over.
@@ -143,12 +154,15 @@ fn for_people(name: &str, result: &ForgetResult) -> String {
         "NOT forgotten: old versions are still in the folder under other names. Replace or delete these, and run this again:",
         blocking,
     ));
+    if index.is_none() && !result.nodes.is_empty() {
+        lines.push("The versions that were forgotten earlier:".to_owned());
+    }
     lines.extend(result.nodes.iter().map(|node| match &node.waits {
         None => format!("{}: removed", node.node_id),
         Some(why) => format!("{}: NOT YET removed: {why}", node.node_id),
     }));
     if result.nodes.iter().any(|node| !node.done) {
-        lines.push("Run this command again to check.".to_owned());
+        lines.push("To check again without forgetting more, add --dry-run.".to_owned());
     }
     format!("{}\n", lines.join("\n"))
 }

@@ -103,6 +103,7 @@ fn a_forgotten_secret_is_in_no_file_of_any_node() {
         cluster.pickbox(0, &["held"]).0.contains("offline")
     });
     cluster.assert_prints(0, &forget, 1, &said);
+    cluster.assert_prints(0, &["forget", "conf", "--dry-run"], 1, &said);
     assert_clean(&cluster, &[0, 1]);
     assert!(cluster.daemon(1).log_text().contains("event=forgotten path=\"conf\" by=node1"));
 
