@@ -10,7 +10,7 @@ use super::selection::{self, SkipReason};
 use crate::client::{NodeClient, Session};
 use crate::commands::files::revert::former_tree::{FormerTree, LaterItems, former_tree};
 use crate::commands::files::revert::job::JobWords;
-use crate::commands::files::revert::picture::{ItemKey, Picture};
+use crate::commands::files::revert::picture::{ItemKey, Picture, parking_path};
 use crate::commands::files::revert::planner::{Task, plan};
 use crate::commands::files::revert::reading::picture;
 use crate::commands::files::revert::summary::LeftPath;
@@ -55,7 +55,10 @@ impl ExactRestore<'_> {
         if then.is_none() && later == LaterItems::Keep {
             return Ok(None);
         }
-        let present = picture(node, path, now)?;
+        let mut present = picture(node, path, now)?;
+        if let Some(parked) = parking_path(path) {
+            present.extend(picture(node, &parked, now)?);
+        }
         if then.is_none() && !has_path(&present) {
             return Ok(None);
         }

@@ -9,7 +9,7 @@ use pickbox_store::name::{Name, RelPath};
 use pickbox_store::record::{Attributes, FileId};
 use pickbox_store::restoring::FileData;
 
-use super::picture::{Item, ItemKey, Picture, path_by};
+use super::picture::{Item, ItemKey, Picture, is_parking_name, path_by};
 
 /// Who made a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,7 +117,7 @@ impl Ledger {
         if maker == Maker::Selected {
             let order = self.balances.len();
             let Wish { item: target, is_overlaid, order } = match self.balances.get(&key) {
-                Some(balance) => balance.applied_to(self.newest_key(key), before),
+                Some(balance) => balance.applied_to(before),
                 None => Wish { item: before, is_overlaid: false, order },
             };
             self.balances.insert(key, Balance { target, expected: after, is_overlaid, order });
@@ -185,6 +185,19 @@ impl Ledger {
         path_by(key, |key| self.known.get(&key).map(|known| &known.last))
     }
 
+    /// The state in which a directory is kept, or made again, for an item that needs it.
+    pub(super) fn needed(&self, directory: ItemKey) -> Option<Item> {
+        let known = self.known.get(&directory)?;
+        let last = known.last.clone();
+        // An earlier run merged it into the directory that has its former name, and that is where the item goes.
+        let is_merged = !known.exists && known.other == Some(Maker::ThisCommand);
+        let balance = self.balances.get(&directory).filter(|_| is_merged);
+        Some(match balance.and_then(|balance| balance.applied_to(Some(last.clone())).item) {
+            Some(Item { parent, name, .. }) => Item { parent, name, ..last },
+            None => last,
+        })
+    }
+
     /// The known items that exist.
     pub(crate) fn present(&self) -> Picture {
         let mut present = Picture::default();
@@ -204,7 +217,7 @@ impl Ledger {
         };
         let wish = |(key, balance): (&ItemKey, &Balance)| {
             let now = self.known.get(key).filter(|known| known.exists);
-            (*key, balance.applied_to(self.newest_key(*key), now.map(|known| known.last.clone())))
+            (*key, balance.applied_to(now.map(|known| known.last.clone())))
         };
         self.balances.iter().filter(|(key, _)| is_within(**key)).map(wish).collect()
     }
@@ -212,9 +225,9 @@ impl Ledger {
 
 impl Balance {
     /// Takes the selected changes out of a later state.
-    fn applied_to(&self, key: ItemKey, mut now: Option<Item>) -> Wish {
+    fn applied_to(&self, mut now: Option<Item>) -> Wish {
         if let (Some(now), Some(expected)) = (&mut now, &self.expected)
-            && now.name == key.parking_name()
+            && is_parking_name(&now.name)
         {
             // An interrupted run left it there.
             (now.parent, now.name) = (expected.parent, expected.name.clone());

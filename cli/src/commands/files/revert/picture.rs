@@ -2,9 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_store::content_id::ContentId;
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::record::{Body, FileId};
 use pickbox_store::restoring::FileData;
+
+/// The start of the names of parked items.
+const PARKED: &str = "pickbox-moving-";
 
 /// The identity of an item. A file that becomes a directory may keep its id, and counts as another item here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -30,11 +34,22 @@ impl ItemKey {
             Self::New(_) => FileId::ROOT,
         }
     }
+}
 
-    /// The name that an item has while it is out of the way of another one. A later run knows it by this name.
-    pub(crate) fn parking_name(self) -> Name {
-        Name::made(format!("pickbox-moving-{}", self.id()))
-    }
+/// The name that an item has while it is out of the way of another one. A later run finds it by this name.
+pub(crate) fn parking_name(name: &Name) -> Name {
+    let ContentId(hash) = ContentId::of(name.as_bytes());
+    let short = u64::from_be_bytes(hash.first_chunk().copied().unwrap_or_default());
+    Name::made(format!("{PARKED}{short:016x}"))
+}
+
+pub(crate) fn is_parking_name(name: &Name) -> bool {
+    name.as_bytes().starts_with(PARKED.as_bytes())
+}
+
+/// Where an interrupted run may have left what was at a path.
+pub(crate) fn parking_path(path: &RelPath) -> Option<RelPath> {
+    path.split().map(|(parent, name)| parent.join(&parking_name(&name)))
 }
 
 /// A file, symlink or directory in its place.
@@ -108,6 +123,13 @@ impl Picture {
         let taken = self.names.entry(item.parent).or_default().insert(item.name.clone(), key);
         assert!(taken.is_none(), "a place has one item");
         self.items.insert(key, item);
+    }
+
+    /// Adds the items of another part of the same tree.
+    pub(crate) fn extend(&mut self, other: Self) {
+        for (key, item) in other.items {
+            self.insert(key, item);
+        }
     }
 
     /// Takes an item out. The items in it stay, and keep it as their parent.

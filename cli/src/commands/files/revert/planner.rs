@@ -11,7 +11,7 @@ use pickbox_store::name::RelPath;
 use pickbox_store::record::Body;
 use pickbox_store::restoring::{FileData, StateHash};
 
-use super::picture::{Item, ItemKey, Picture};
+use super::picture::{Item, ItemKey, Picture, parking_name};
 
 /// What happens to a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,7 +120,11 @@ impl TaskPlanner<'_> {
                 None
             }
             Some(there) => {
-                self.rename(there, &Item { name: there.parking_name(), ..item.clone() });
+                let mut name = parking_name(&item.name);
+                while self.now.at((item.parent, &name)).is_some() {
+                    name = parking_name(&name);
+                }
+                self.rename(there, &Item { name, ..item.clone() });
                 Some(there)
             }
             None => None,

@@ -9,7 +9,7 @@ use super::batches::{Achieved, carry_out};
 use super::former_tree::{LaterItems, former_tree};
 use super::ledger::Maker;
 use super::model::{Files, FolderModel, directory, file, picture, put, rel, visible};
-use super::picture::Picture;
+use super::picture::{Picture, parking_path};
 use super::planner::{Task, plan};
 use crate::exit::CliError;
 
@@ -72,7 +72,10 @@ fn restore_tasks(
     } else {
         Picture::default()
     };
-    let present = picture(&folder.files, top);
+    let mut present = picture(&folder.files, top);
+    if let Some(parked) = parking_path(top) {
+        present.extend(picture(&folder.files, &parked));
+    }
     let tree = former_tree((&former, &present), top, later, 9);
     plan(present, &tree.wanted)
 }

@@ -153,9 +153,9 @@ impl Seating<'_> {
 
     /// Keeps a directory, or makes it again, because an item is in it.
     fn need(&mut self, directory: ItemKey, role: ItemRole) {
-        if let Some(known) = self.ledger.known.get(&directory) {
+        if let Some(item) = self.ledger.needed(directory) {
             self.roles.insert(directory, role);
-            self.waiting.push_back((directory, known.last.clone()));
+            self.waiting.push_back((directory, item));
         }
     }
 
