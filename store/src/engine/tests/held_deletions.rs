@@ -5,6 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::fleet::{Fleet, rel, share};
 use crate::breaker::HoldRule;
+use crate::engine::cluster::peer_requests::PeerResponse;
+use crate::engine::peer_message::PeerMessage;
 use crate::engine::ports::{Answer, HoldChoice, HoldLine, Query};
 use crate::observation::{Hint, Sighting};
 
@@ -563,9 +565,9 @@ fn a_node_that_has_not_caught_up_does_not_deny_its_hold() {
     assert_eq!(decide(&mut fleet, Query::Approve(hold("node2-1"))), 11);
 }
 
-/// Asks node 1 to approve the hold of node 2. The status of node 2 arrives without its last `cut_bytes`, and all later
+/// Asks node 1 to approve the hold of node 2. The status of node 2 arrives as `alter` leaves it, and all later
 /// messages are lost.
-fn approve_over_a_bad_link(cut_bytes: usize) -> Answer {
+fn approve_over_a_bad_link(alter: fn(&mut Vec<u8>)) -> Answer {
     let mut fleet = fleet();
     remove_all(&mut fleet);
     fleet.wire = Some(std::collections::VecDeque::new());
@@ -573,7 +575,7 @@ fn approve_over_a_bad_link(cut_bytes: usize) -> Answer {
     for is_status in [false, true] {
         for mut letter in fleet.wire.replace(std::collections::VecDeque::new()).unwrap() {
             if is_status && letter.from == 1 {
-                letter.bytes.truncate(letter.bytes.len() - cut_bytes);
+                alter(&mut letter.bytes);
             }
             fleet.carry(letter);
         }
@@ -585,7 +587,16 @@ fn approve_over_a_bad_link(cut_bytes: usize) -> Answer {
 /// The status of 0.2.0 ends before the field that announces the feature.
 #[test]
 fn a_decision_is_not_sent_to_an_older_node() {
-    let answer = approve_over_a_bad_link(1);
+    let answer = approve_over_a_bad_link(|bytes| {
+        let Ok(PeerMessage::Tell { told: PeerResponse::NodeStatus(status), .. }) =
+            PeerMessage::read(bytes)
+        else {
+            panic!("no status")
+        };
+        let later =
+            (status.accepts_decisions, status.overwrites, status.forgetting, status.history);
+        bytes.truncate(bytes.len() - postcard::to_allocvec(&later).unwrap().len());
+    });
     assert!(
         matches!(&answer, Answer::Blocked(why) if why.contains("Run this command on node2")),
         "{answer:?}"
@@ -594,7 +605,7 @@ fn a_decision_is_not_sent_to_an_older_node() {
 
 #[test]
 fn a_decision_without_an_answer_has_an_unknown_outcome() {
-    let answer = approve_over_a_bad_link(0);
+    let answer = approve_over_a_bad_link(|_| ());
     assert!(
         matches!(&answer, Answer::TimedOut(why) if why.contains("may or may not")),
         "{answer:?}"
