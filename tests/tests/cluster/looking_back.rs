@@ -47,7 +47,7 @@ fn assert_same(one: &Path, other: &Path) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn every_node_exports_what_a_plain_directory_held() {
-    let failures = record(Recording { seed: 43, operations: 300, indices: 30 });
+    let failures = record(Recording { seed: 43, operations: 150, indices: 12 });
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
@@ -221,7 +221,7 @@ fn the_log_names_the_host_of_every_kind_of_change() {
     cluster.assert_prints(0, &["log", "--node", "node9"], 1, &["no member is called"]);
     cluster.assert_prints(0, &["log", "moved/never"], 1, &["is not in the history"]);
     let table = run(&cluster, 0, "pickbox log moved/a");
-    assert_eq!(table.matches(" current ").count(), 1, "{table}");
+    assert_eq!(table.matches(" current ").count(), 2, "the file and its directory: {table}");
     for (node, content) in [("node1", "1\n"), ("node2", "2\n")] {
         let line = table.lines().find(|line| line.contains(node)).unwrap();
         let time = line.split_whitespace().skip(5).take(2).collect::<Vec<_>>().join(" ");

@@ -42,7 +42,7 @@ impl Engine {
                     None if self.clients.content_reads.is_full() => Answer::Busy,
                     None => {
                         self.clients.content_reads.wait(range, request);
-                        self.fetch_from(content, size, Vec::new());
+                        self.fetch_for_client(content, size);
                         return Ok(());
                     }
                 }
@@ -50,6 +50,17 @@ impl Engine {
         };
         (request.reply)(answer);
         Ok(())
+    }
+
+    /// Fetches a content that a client waits for. The worker reports each failure of a fetch only once, so one that has
+    /// failed starts anew.
+    pub(super) fn fetch_for_client(&mut self, content: ContentId, size: u64) {
+        let transfers = &mut self.contents.transfers;
+        if transfers.has_failed(content) && transfers.fetching.remove(&content) {
+            transfers.fetch_over(content);
+            self.out.push_back(Outgoing::Content(ContentCommand::Release(content)));
+        }
+        self.fetch_from(content, size, Vec::new());
     }
 
     /// A content that fits into one piece, if this node has it.
@@ -194,6 +205,10 @@ impl Engine {
             FetchFailure::Disk => "a disk error occurred",
             FetchFailure::Busy => "too many files are being fetched; try again later",
         };
+        if self.clients.content_reads.wait_for(content) || self.clients.drafts.wait_for(content) {
+            // Otherwise the worker would go on asking for it.
+            self.release_unwanted(Some(content));
+        }
         for WaitingReader { request, .. } in self.clients.content_reads.take_waiting(content) {
             (request.reply)(Answer::Unavailable(why.into()));
         }

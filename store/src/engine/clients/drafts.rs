@@ -121,7 +121,7 @@ impl Engine {
             }
             VersionSource::Copy(file) => Some(file),
             VersionSource::Remote => {
-                self.fetch_from(content, size, Vec::new());
+                self.fetch_for_client(content, size);
                 None
             }
         };
