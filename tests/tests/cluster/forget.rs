@@ -142,14 +142,24 @@ fn a_secret_that_is_still_in_the_folder_is_named_and_can_be_written_again() {
     assert!(cluster.ask(0, &refused).unwrap().starts_with("ERROR"));
     cluster.assert_prints(
         0,
-        &["forget", "key"],
+        &["forget", "key", "--timeout", "2m"],
         0,
         &["Forgot 0 old", "still in the folder as:\n  backup"],
     );
     save(&cluster, 0, "key", "new");
-    cluster.assert_prints(0, &["forget", "key"], 1, &["NOT forgotten", "  backup"]);
+    cluster.assert_prints(
+        0,
+        &["forget", "key", "--timeout", "2m"],
+        1,
+        &["NOT forgotten", "  backup"],
+    );
     fs::remove_file(cluster.path(0, "backup")).unwrap();
-    cluster.assert_prints(0, &["forget", "key"], 0, &["Forgot 1 old version", "node1: removed"]);
+    cluster.assert_prints(
+        0,
+        &["forget", "key", "--timeout", "2m"],
+        0,
+        &["Forgot 1 old version", "node1: removed"],
+    );
     assert_clean(&cluster, &[0]);
     cluster.assert_prints(0, &["forget", "never"], 1, &["not-found"]);
 
