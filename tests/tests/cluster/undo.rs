@@ -47,6 +47,14 @@ fn run_suggested(text: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
+fn export(cluster: &Cluster) -> Vec<u8> {
+    let address = cluster.daemon(0).admin_address().to_string();
+    let output =
+        Command::new(tool_program()).args(["export", ".", "--addr", &address]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    output.stdout
+}
+
 const SITE: &str = "mkdir -p site/sub site/closed site/dir site/empty; cd site
     for f in sub/a sub/b closed/c dir/d key one two file renamed; do echo $f > $f; done
     head -c 100000 /dev/urandom > large; cp large twin; ln -s key link
@@ -67,7 +75,7 @@ fn an_exact_restore_gives_the_former_tree_and_can_be_undone() {
     let answer = cluster.forward_write(0, "written", b"text");
     assert!(answer.starts_with("OK"), "{answer}");
     let at = shell(&cluster, 0, SITE);
-    let good = tree(&cluster);
+    let (good, archive) = (tree(&cluster), export(&cluster));
     shell(&cluster, 1, MISTAKES);
     if rustix::process::geteuid().is_root() {
         shell(&cluster, 1, "chown 65534:65534 written site/two site/moved");
@@ -87,6 +95,7 @@ fn an_exact_restore_gives_the_former_tree_and_can_be_undone() {
     assert_tree(&cluster, &bad);
     let restored = run(&cluster, 2, &words);
     assert_tree(&cluster, &good);
+    assert!(export(&cluster) == archive, "the exports differ");
     cluster.assert_prints(0, &words, 0, &["Nothing to restore"]);
     let undone = run_suggested(&restored);
     assert_tree(&cluster, &bad);

@@ -28,6 +28,9 @@ const BATCHES_AHEAD: usize = 2;
 /// A batch ends when its files have this size.
 const BATCH_BYTES: u64 = 1 << 20;
 
+/// 2000-01-01. The past has no times of directories, and equal trees must give equal archives, as after a restore.
+const DIRECTORY_TIME: Time = Time { secs: 946_684_800, nanos: 0 };
+
 /// A tree at a moment, and its place in a copy.
 #[derive(Debug)]
 pub(crate) struct TreeCopy {
@@ -65,7 +68,7 @@ type SuppliedBatch = Result<Vec<(RelPath, PastEntry, Supply)>, CliError>;
 
 impl TreeCopy {
     /// Copies the tree. `missing` gets the path of each file whose content is gone; the copy goes on without it.
-    /// Directories get the time of the moment, since the past has none for them.
+    /// Directories get [`DIRECTORY_TIME`].
     pub(crate) fn run(
         &self,
         session: &Session,
@@ -105,10 +108,6 @@ impl TreeCopy {
         output: &mut CopyOutput<'_>,
         missing: &mut dyn FnMut(&RelPath),
     ) -> Result<(), CliError> {
-        let directory_time = Time {
-            secs: i64::try_from(self.top.moment.wall_ms / 1000).unwrap_or(0),
-            nanos: u32::try_from(self.top.moment.wall_ms % 1000 * 1_000_000).unwrap_or(0),
-        };
         loop {
             let batch = match batches.recv_timeout(Progress::INTERVAL) {
                 Ok(batch) => batch?,
@@ -117,7 +116,7 @@ impl TreeCopy {
             };
             for (path, mut entry, supply) in batch {
                 if entry.body == Body::Directory {
-                    entry.attributes.mtime = directory_time;
+                    entry.attributes.mtime = DIRECTORY_TIME;
                 }
                 let moved = Some(&path).filter(|_| self.top.path != self.to);
                 let moved = moved.and_then(|path| path.rebased(&self.top.path, &self.to));
