@@ -86,6 +86,7 @@ impl Engine {
             }
             Some(Ok(false)) if self.clock.now_ms >= log.next_checkpoint_ms => {
                 log.next_checkpoint_ms = self.clock.now_ms + CHECKPOINT_EVERY_MS;
+                self.end_finished_senders();
                 self.checkpoint_within(0);
             }
             _ => self.release_log_again(),

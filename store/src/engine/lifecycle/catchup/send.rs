@@ -90,6 +90,14 @@ impl Engine {
         self.release_log(self.lifecycle.catchup.durable);
     }
 
+    /// Stops keeping the log for peers that have their last page. One that still lacks later entries fetches a new state.
+    pub(in crate::engine) fn end_finished_senders(&mut self) {
+        self.lifecycle
+            .catchup
+            .senders
+            .retain(|_, sender| !sender.is_sent || sender.request.is_some());
+    }
+
     /// Counts the bytes of applied entries, which limit how long the log is kept for receivers.
     pub(in crate::engine) fn count_applied(&mut self, bytes: u64) {
         self.lifecycle.catchup.applied_bytes =
