@@ -49,6 +49,17 @@ fn settle(cluster: &Cluster, node: usize) {
     cluster.assert_prints(node, &["wait", "--all", "--timeout", "300"], 0, &[]);
 }
 
+fn kill_and_restart(cluster: &mut Cluster) {
+    cluster.kill(1);
+    cluster.restart(1);
+    // A flush is refused until the node knows a leader, and then waits for its first scan.
+    cluster.await_that("node2 has caught up", |cluster| {
+        cluster
+            .ask(1, "FLUSH")
+            .is_ok_and(|answer| answer.starts_with("OK") || answer.starts_with("ERROR partial"))
+    });
+}
+
 /// The one hold of the second node, once all of its changes are replicated or held.
 #[track_caller]
 fn hold(cluster: &Cluster) -> Value {
@@ -93,14 +104,12 @@ fn all_overwritten_files_come_back_with_two_commands() {
     // Each of the first two batches fits the history by itself, and the daemon is killed between them.
     (0..70).for_each(|number| overwrite(&cluster, number));
     settle(&cluster, 1);
-    cluster.kill(1);
-    cluster.restart(1);
+    kill_and_restart(&mut cluster);
     (70..140).for_each(|number| overwrite(&cluster, number));
     assert!(hold(&cluster)["overwritten"].as_u64() > Some(0));
     (140..FILES).for_each(|number| overwrite(&cluster, number));
     let before = hold(&cluster);
-    cluster.kill(1);
-    cluster.restart(1);
+    kill_and_restart(&mut cluster);
     assert_eq!(hold(&cluster), before);
 
     cluster.assert_prints(1, &["why", &name(FILES - 1)], 0, &["mass overwrite", "reject node2-1"]);
