@@ -92,7 +92,7 @@ fn a_forgotten_secret_is_in_no_file_of_any_node() {
     );
     cluster.assert_prints(0, &["forget", "+key", "--dry-run"], 0, &["Would forget 3 old versions"]);
     assert!((0..3).all(|node| !traces(&cluster.daemon(node).state).is_empty()));
-    let forget = ["forget", "conf", "--timeout", "2m"];
+    let forget = ["forget", "conf"];
     let said = [
         "cannot be undone",
         "node1: removed",
@@ -142,24 +142,14 @@ fn a_secret_that_is_still_in_the_folder_is_named_and_can_be_written_again() {
     assert!(cluster.ask(0, &refused).unwrap().starts_with("ERROR"));
     cluster.assert_prints(
         0,
-        &["forget", "key", "--timeout", "2m"],
+        &["forget", "key"],
         0,
         &["Forgot 0 old", "still in the folder as:\n  backup"],
     );
     save(&cluster, 0, "key", "new");
-    cluster.assert_prints(
-        0,
-        &["forget", "key", "--timeout", "2m"],
-        1,
-        &["NOT forgotten", "  backup"],
-    );
+    cluster.assert_prints(0, &["forget", "key"], 1, &["NOT forgotten", "  backup"]);
     fs::remove_file(cluster.path(0, "backup")).unwrap();
-    cluster.assert_prints(
-        0,
-        &["forget", "key", "--timeout", "2m"],
-        0,
-        &["Forgot 1 old version", "node1: removed"],
-    );
+    cluster.assert_prints(0, &["forget", "key"], 0, &["Forgot 1 old version", "node1: removed"]);
     assert_clean(&cluster, &[0]);
     cluster.assert_prints(0, &["forget", "never"], 1, &["not-found"]);
 

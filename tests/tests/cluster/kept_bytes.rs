@@ -73,7 +73,7 @@ fn a_snapshot_survives_whole_disks_of_changes_and_the_loss_of_any_node() {
         cluster.write(node, path, "spoilt");
         await_everywhere(&cluster, node);
     }
-    for round in 0..env_number("DISKS", 1) * SIZE / BUSY_MIB + 1 {
+    for round in 0..=env_number("DISKS", 1) * SIZE / BUSY_MIB {
         busy[round] ^= 1;
         cluster.write(0, "busy", &busy);
         await_everywhere(&cluster, 0);
