@@ -348,7 +348,7 @@ mod tests {
     fn nodes_whose_holds_are_not_all_known_are_named() {
         let mut list = HoldList::default();
         list.add(&node("web2", Reached::No, 301));
-        assert!(list.text().starts_with("No deletions are held on the nodes that answered."));
+        assert!(list.text().starts_with("No deletions are held on the nodes that answered,"));
         list.add(&node("web3", Reached::Silent, 301));
         list.add(&node("web4", Reached::Yes, 301));
         list.add(&node("web5", Reached::Yes, 500));

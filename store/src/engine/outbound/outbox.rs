@@ -22,7 +22,6 @@ use crate::engine::clock::TICK_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::outbound::in_flight::{Flight, InFlight};
-use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::outbound::write_set::WriteSet;
 use crate::engine::pending::reason::Blocker;
 use crate::engine::ports::Outgoing;
@@ -134,7 +133,7 @@ impl Engine {
 
     fn send(&mut self, draft: Draft) -> Result<(), Fatal> {
         let (ops, flights, holders) = draft.into_parts();
-        let change = Change { wall_ms: wall_ms(&self.disk.folder), ops };
+        let change = Change { wall_ms: self.wall_now_ms(), ops };
         let payload = payload::encode(&change, self.index.level()).map_err(|_| Fatal::Encode)?;
         let proposal = Arc::new(Proposal {
             origin: self.me,
