@@ -163,7 +163,7 @@ bench-growth: build ## measure the cost of a file while three folders grow (FILE
 bench-transfers: build ## measure edits, copies and rotations of large files (BIG_MIB=1024); needs 18 GB
 	$(BENCH) transfers
 
-bench-past: build ## measure snapshots, listing the past and export with many files (FILES=1000000); needs 10 GB and 10 minutes
+bench-past: build ## measure snapshots, listing the past and export with many files (FILES=1000000); needs 10 GB and 35 minutes
 	PICKBOX=$(abspath $(BIN)/pickbox) && export PICKBOX && $(BENCH) past
 
 bench-nodes: build ## measure an edit in a cluster of many nodes (NODES=20)
