@@ -71,7 +71,7 @@ pub(crate) fn undone_tree(ledger: &Ledger, top: &RelPath) -> UndoneTree {
     UndoneTree { present, wanted, left, merged }
 }
 
-/// Lets an item that is to be removed stand in for one that is to be made in its place. It may be equal already.
+/// Reuses an item instead of removing it and creating another at the same path. The two may be equal already.
 fn reusing(wanted: &Picture, present: &Picture) -> Picture {
     let (mut result, mut replaced) = (Picture::default(), BTreeMap::new());
     for (key, item) in wanted.preorder() {
