@@ -1,5 +1,7 @@
 //! The identity of nodes, and the fate of copies and old images, over real sockets and disks.
 
+use std::fs;
+use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 
@@ -11,10 +13,21 @@ use crate::Start;
 use crate::api::{Change, ChangeRefusal, TransferFailure};
 use crate::net::tests::rig::wait_until;
 
-/// Copies a state directory with `cp`, also while the node runs.
+/// Copies a state directory, also while the node runs. A running node renames its unfinished files, so a file that
+/// was listed may be gone when its turn comes.
 fn copy(from: &Path, to: &Path) {
-    let done = std::process::Command::new("cp").arg("-a").arg(from).arg(to).status();
-    assert!(done.expect("cp runs").success());
+    fs::create_dir(to).expect("a new directory");
+    fs::set_permissions(to, fs::metadata(from).expect("a directory").permissions())
+        .expect("a mode");
+    for entry in fs::read_dir(from).expect("a listing") {
+        let entry = entry.expect("an entry");
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+            copy(&from, &to);
+        } else if let Err(error) = fs::copy(&from, &to) {
+            assert_eq!(error.kind(), ErrorKind::NotFound, "{}: {error}", from.display());
+        }
+    }
 }
 
 /// An unused address.
