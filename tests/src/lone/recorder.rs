@@ -8,6 +8,7 @@ use std::fs;
 use std::os::unix::fs::lchown;
 use std::path::Path;
 use std::process::Command;
+use std::thread;
 
 use super::Habits;
 use super::disk::{Inodes, Twins};
@@ -20,6 +21,8 @@ const TOP: &str = "recorded";
 const CHOWN_EVERY: usize = 12;
 /// The check ends after so many failures.
 const FAILURES_MAX: usize = 5;
+/// Moments that are checked at the same time. An export mostly waits for contents from other nodes.
+const CHECKERS: usize = 4;
 
 /// The size of a run.
 #[derive(Clone, Copy, Debug)]
@@ -52,13 +55,24 @@ pub fn record(recording: Recording) -> Vec<String> {
     cluster.add_node();
     cluster.await_members();
     cluster.await_flushed();
-    let failures = moments.iter().filter_map(|moment| {
-        let found = check(&cluster, moment);
-        let (index, calls) = (moment.index, moment.calls.join("; "));
-        (!found.is_empty())
-            .then(|| format!("index {index}, after {calls}\n  {}", found.join("\n  ")))
-    });
-    failures.take(FAILURES_MAX).collect()
+    let address = |node| cluster.daemon(node).admin_address().to_string();
+    let nodes: Vec<String> = (0..cluster.count()).map(address).collect();
+    let root = cluster.root();
+    let check_all = |moments: &[Recorded]| -> Vec<String> {
+        let failures = moments.iter().filter_map(|moment| {
+            let found = check(root, &nodes, moment);
+            let (index, calls) = (moment.index, moment.calls.join("; "));
+            (!found.is_empty())
+                .then(|| format!("index {index}, after {calls}\n  {}", found.join("\n  ")))
+        });
+        failures.take(FAILURES_MAX).collect()
+    };
+    thread::scope(|scope| {
+        let shares = moments.chunks(moments.len().div_ceil(CHECKERS).max(1));
+        let checkers: Vec<_> = shares.map(|share| scope.spawn(|| check_all(share))).collect();
+        let failures = checkers.into_iter().flat_map(|checker| checker.join().expect("a checker"));
+        failures.take(FAILURES_MAX).collect()
+    })
 }
 
 fn work(cluster: &Cluster, recording: Recording) -> Vec<Recorded> {
@@ -101,17 +115,17 @@ fn give_away(twins: &Twins, path: &str, habits: &mut Habits) -> Option<String> {
     Some(format!("chown -h {id}:{id} {path}"))
 }
 
-/// Exports a moment on each node into a directory and as an archive, which GNU tar extracts.
-fn check(cluster: &Cluster, moment: &Recorded) -> Vec<String> {
-    let scratch = tempfile::tempdir_in(cluster.root()).expect("a directory");
+/// Exports a moment into a directory and as an archive, which GNU tar extracts, from the node at each address.
+fn check(root: &Path, nodes: &[String], moment: &Recorded) -> Vec<String> {
+    let scratch = tempfile::tempdir_in(root).expect("a directory");
     let mut found = Vec::new();
     let mut compare = |what: &str, copy: &Path| {
         let all = differences(&moment.tree, &read_whole_tree(copy));
         found.extend(all.iter().map(|difference| format!("{what}: {difference}")));
     };
     let (mut archives, mut errors) = (Vec::new(), Vec::new());
-    for node in 0..cluster.count() {
-        let (name, address) = (&cluster.daemon(node).name, cluster.daemon(node).admin_address());
+    for (number, address) in (1..).zip(nodes) {
+        let name = &format!("node{number}");
         let mut export = Command::new(tool_program());
         export.args([
             "export",
