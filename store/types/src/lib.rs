@@ -43,6 +43,7 @@ pub mod git_index;
 pub mod hasher;
 pub mod history_rows;
 pub mod history_status;
+pub mod hook_status;
 pub mod ignored;
 pub mod level;
 pub mod locks;
