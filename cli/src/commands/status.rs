@@ -115,6 +115,7 @@ mod tests {
             state_dir: PathBuf::from(format!("/srv/.{name}.pickbox")),
             settings: PathBuf::from(format!("/etc/pickbox/{name}.toml")),
             admin: ([127, 0, 0, 1], port).into(),
+            socket: None,
             unit: format!("pickboxd@{name}.service"),
         }
     }

@@ -103,7 +103,8 @@ pub(super) fn unit(host: &Host<'_>, instance: &Instance) -> Result<Unit, CliErro
     Ok(Unit::parse(&told))
 }
 
-fn program() -> Result<PathBuf, CliError> {
+/// The daemon beside this program, if a service can run it.
+pub(super) fn program() -> Result<PathBuf, CliError> {
     let own = std::env::current_exe();
     let own = own.map_err(CliError::local("Cannot find this program's own file"))?;
     unit::program(&own, |path| Host::real().has(path))

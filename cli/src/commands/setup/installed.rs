@@ -3,11 +3,14 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use pickbox_admin::fits_socket;
+
 use super::host::Host;
 use super::instance::{Instance, SETTINGS_DIR};
 use super::serving;
 use crate::exit::CliError;
 use crate::settings::config::Configuration;
+use crate::settings::options::AdminSocket;
 
 /// A node of this host, as its settings describe it. It may not run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,6 +25,8 @@ pub(crate) struct InstalledNode {
     pub(crate) settings: PathBuf,
     /// Its admin address.
     pub(crate) admin: SocketAddr,
+    /// The unix socket that its settings give it.
+    pub(crate) socket: Option<PathBuf>,
     /// The name of its service.
     pub(crate) unit: String,
 }
@@ -91,12 +96,16 @@ fn read(host: &Host<'_>, instance: &Instance) -> Result<InstalledNode, CliError>
     let configuration = Configuration::read_as_service(&words, &host.at(&instance.settings()))?;
     let options = configuration.check(&["pickbox", "status"])?;
     let admin = serving::admin(&options)?;
+    let socket = options.admin.socket.as_ref().map(AdminSocket::path);
+    // A daemon goes without the default socket if its path is too long.
+    let socket = socket.filter(|path| fits_socket(path)).map(Path::to_owned);
     Ok(InstalledNode {
         name: instance.given_name().map(str::to_owned),
         folder: options.data_dir,
         state_dir: options.state_dir,
         settings: instance.settings(),
         admin,
+        socket,
         unit: instance.unit(),
     })
 }
@@ -117,6 +126,7 @@ mod tests {
                 state_dir: instance.state(),
                 settings: instance.settings(),
                 admin: ([127, 0, 0, 1], 9001).into(),
+                socket: None,
                 unit: instance.unit(),
             }
         }
@@ -185,6 +195,7 @@ mod tests {
             state_dir: "/srv/.post.pickbox".into(),
             settings: "/etc/pickbox/mail.toml".into(),
             admin: ([127, 0, 0, 1], 9002).into(),
+            socket: Some("/srv/.post.pickbox/admin.sock".into()),
             unit: "pickboxd@mail.service".to_owned(),
         };
         assert_eq!(mail, expected);

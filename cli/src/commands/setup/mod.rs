@@ -5,6 +5,7 @@
 //! fails.
 
 mod addresses;
+mod hook_runner;
 mod host;
 mod host_state;
 mod installed;
@@ -121,6 +122,15 @@ pub(crate) fn installed_nodes() -> Vec<InstalledNode> {
 /// If `--folder` names no node, or several.
 pub(crate) fn chosen_node(folder: Option<&str>) -> Result<Option<InstalledNode>, CliError> {
     installed::choose(&Host::real(), folder, &std::env::current_dir().unwrap_or_default())
+}
+
+/// Enables and starts the service that runs the hooks, and installs its unit if that is missing. Returns false
+/// if systemd is not running on this host.
+///
+/// # Errors
+/// If the unit cannot be written or started. The host is then left as it was.
+pub(crate) fn start_hook_runner() -> Result<bool, CliError> {
+    hook_runner::start(&Host::real(), || Ok(host_state::program()?.with_file_name("pickbox")))
 }
 
 pub(crate) fn run(arguments: &SetupArguments) -> Result<Exit, CliError> {

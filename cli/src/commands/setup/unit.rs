@@ -109,7 +109,7 @@ pub(super) fn access(folder: &Path, state: &Path) -> String {
 }
 
 /// A path as a word of a unit: `systemd.syntax(7)`, and `%` begins a specifier.
-fn quoted(path: &Path) -> String {
+pub(super) fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     let text = text.replace('\\', "\\\\").replace('"', "\\\"").replace('%', "%%");
     let is_plain = |char: char| char.is_alphanumeric() || "-_./%@+,=".contains(char);
