@@ -71,6 +71,14 @@ impl Dir {
         change(&entry, before, wanted).map_err(failed)
     }
 
+    /// Reads the extended attributes of users and the access lists of this directory.
+    ///
+    /// # Errors
+    /// Errors of the disk.
+    pub fn own_user_attributes(&self) -> Result<UserAttributes> {
+        read(&self.handle).map_err(|errno| FolderError::from_errno(self.path().clone(), errno))
+    }
+
     /// Sets the extended attributes of users of this directory.
     ///
     /// # Errors
