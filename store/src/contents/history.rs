@@ -1,8 +1,8 @@
 //! The bytes of displaced versions, in files named by hash: `HH/SHA256`, where `HH` are the first two digits.
 //!
 //! The *list* of versions is a part of the agreed picture. This directory is each node's own store of their bytes. A
-//! displaced file becomes an object by one rename, so its bytes are never copied. It keeps its mtime. Small contents
-//! are also in `packs`, because a program may overwrite the file.
+//! displaced file becomes an object by one rename, unless it is on another mount (`copying`). It keeps its mtime.
+//! Small contents are also in `packs`, because a program may overwrite the file.
 //!
 //! Contents that a snapshot pins stay. The rest is bounded (`room`), and shrinks before anything else is refused for
 //! lack of bytes or inodes (`trimming` for objects, `recycling` for packs).
@@ -10,6 +10,7 @@
 //! Trimming runs on another thread, and sees only the committed index. So an object is *recent*, and is left alone,
 //! until the engine has committed the entry that displaced it (`HistoryStore::settle`).
 
+mod copying;
 mod pack_format;
 mod packs;
 mod recycling;
@@ -302,7 +303,10 @@ impl HistoryStore {
         let stat = file.and_then(|file| file.stat().ok()).map_or_else(|| from.stat(name), Ok)?;
         self.take_ownership((from, name), file, &stat);
         let _moves = lock(&self.moves);
-        let (stored, added) = self.move_in((from, name), &stat, content)?;
+        let (stored, added) = match self.move_in((from, name), &stat, content) {
+            Err(error) if error.errno() == Errno::XDEV => self.copy_in((from, name), content)?,
+            moved => moved?,
+        };
         let mut usage = self.usage();
         let recent = usage.recent.entry(content).or_default();
         *recent = recent.plus(added);

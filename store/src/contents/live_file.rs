@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use rustix::io::Errno;
 
+use super::PIECE_BYTES;
 use crate::folder::{Dir, File, Folder, FolderError, Stat};
 use crate::name::{Name, RelPath};
 
@@ -135,4 +136,16 @@ pub(crate) fn read_exact(file: &File, buffer: &mut [u8], offset: u64) -> Result<
 pub(crate) fn slice_of(buffer: &mut [u8], rest: u64) -> &mut [u8] {
     let len = usize::try_from(rest).unwrap_or(usize::MAX).min(buffer.len());
     buffer.get_mut(..len).unwrap_or_default()
+}
+
+/// Copies the first `size` bytes of a file into an empty one. Holes stay holes.
+pub(crate) fn copy(from: &File, to: &File, size: u64) -> std::io::Result<()> {
+    to.resize(size)?;
+    let mut buffer = vec![0; PIECE_BYTES];
+    for offset in (0..size).step_by(PIECE_BYTES) {
+        let piece = slice_of(&mut buffer, size - offset);
+        from.read_exact_at(piece, offset)?;
+        to.write_sparse_at(piece, offset)?;
+    }
+    Ok(())
 }

@@ -45,8 +45,15 @@ fn a_folder_may_be_a_mount_point() {
     let node = cluster.prepare_node();
     let folder = cluster.folder(node).to_owned();
     let _disk = SmallDisk::mount(&folder, 192, &[]);
+    // No rename reaches the state directory from here.
+    cluster.write(node, "local", "mine");
+    cluster.daemon_mut(node).entry.push("--discard-local".to_owned());
     cluster.restart(node);
+    cluster.await_that("the file is moved aside", |cluster| {
+        cluster.read(node, ".pickbox-state/discarded/local").is_some()
+    });
     cluster.await_converged();
+    assert_eq!(cluster.read(0, "local"), None);
     edits_arrive(&cluster, node);
     assert!(folder.join("lost+found").exists() && !cluster.folder(0).join("lost+found").exists());
     // Over a kill too.

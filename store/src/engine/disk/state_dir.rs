@@ -2,7 +2,10 @@
 //!
 //! Files enter and leave the folder by rename(2), which works only within one file system. The folder may be a mount
 //! point, a subvolume, or have its own quota, so that the state directory is on another file system. Then these three
-//! directories are in the folder itself, in [`OWN`], which is not replicated.
+//! directories are in the folder itself, in [`OWN`], which is not replicated. So are the files of `--discard-local`.
+//!
+//! The history of a folder below `/etc` stays in the state directory, and old versions are copied there. It holds
+//! private keys for weeks, and `/etc` is commonly put under version control or handed around whole.
 
 use std::path::{Path, PathBuf};
 
@@ -17,7 +20,10 @@ use crate::index::Index;
 use crate::name::{Name, RelPath};
 
 /// The directories that must be on the file system of the folder.
-const NEAR: [&str; 3] = ["staging", "quarantine", "history"];
+const NEAR: [&str; 3] = ["staging", "quarantine", HISTORY];
+const HISTORY: &str = "history";
+/// The directory for the files that `--discard-local` moves aside. It is created when it is needed.
+pub(in crate::engine) const DISCARDED: &str = "discarded";
 /// A file that is renamed into the folder and back, to test whether that works.
 const PROBE: &str = "t.probe";
 
@@ -85,7 +91,11 @@ impl StateDir {
         }
         let own = made(folder.root(), OWN)?;
         for name in NEAR {
-            bring(&self.child(name)?, &made(&own, name)?)?;
+            if is_near(name, path) {
+                bring(&self.child(name)?, &made(&own, name)?)?;
+            } else if let Ok(former) = own.open_dir(&Name::made(name.into())) {
+                bring(&former, &self.child(name)?)?;
+            }
         }
         log::info!("event=state_beside path=\"{}\"", path.join(OWN).display());
         self.near = Some((own, path.join(OWN)));
@@ -98,7 +108,7 @@ impl StateDir {
     /// When it cannot be created or opened.
     pub fn child(&self, name: &str) -> Result<Dir, FolderError> {
         match &self.near {
-            Some((near, _)) if NEAR.contains(&name) => made(near, name),
+            Some((near, path)) if is_near(name, path) => made(near, name),
             _ => made(self.root.root(), name),
         }
     }
@@ -107,9 +117,14 @@ impl StateDir {
     #[must_use]
     pub fn path_of(&self, name: &str) -> PathBuf {
         match &self.near {
-            Some((_, near)) if NEAR.contains(&name) => near.join(name),
+            Some((_, near)) if is_near(name, near) => near.join(name),
             _ => self.path.join(name),
         }
+    }
+
+    /// Its part in the folder, if it has one.
+    pub(in crate::engine) fn in_folder(&self) -> Option<&Dir> {
+        self.near.as_ref().map(|(near, _)| near)
     }
 
     /// Whether it is on one file system with the folder.
@@ -147,6 +162,14 @@ impl StateDir {
             Index::shrink(&path, stat.size)?;
         }
         Ok(Index::open(&path)?)
+    }
+}
+
+/// Whether this directory of the state is kept in a folder at `place` that rename(2) cannot reach.
+fn is_near(name: &str, place: &Path) -> bool {
+    match name {
+        HISTORY => !place.starts_with("/etc"),
+        _ => name == DISCARDED || NEAR.contains(&name),
     }
 }
 
@@ -245,4 +268,43 @@ fn or_there(done: Result<(), FolderError>) -> Result<(), FolderError> {
 /// Treats a missing file as success.
 fn or_absent(done: Result<(), FolderError>) -> Result<(), FolderError> {
     done.or_else(|error| if matches!(error, FolderError::Absent(_)) { Ok(()) } else { Err(error) })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::content_id::ContentId;
+    use crate::contents::history::{HistoryObject, HistoryStore, Stored};
+
+    /// Source: `pickbox setup /etc/letsencrypt` must not keep former private keys below /etc.
+    #[test]
+    fn the_history_of_a_folder_below_etc_is_in_the_state_directory() {
+        let [place, home] = ["/dev/shm", "/tmp"].map(|top| tempfile::tempdir_in(top).unwrap());
+        let folder = Folder::open(place.path()).unwrap();
+        let open = |path: &str| {
+            let state = StateDir::open(home.path().to_owned()).unwrap();
+            let state = state.beside(&folder, Path::new(path)).unwrap();
+            (HistoryStore::open(state.child(HISTORY).unwrap()).unwrap(), state)
+        };
+        let own = place.path().join(OWN);
+        let keep = |(history, state): &(HistoryStore, StateDir), data: &[u8]| {
+            fs::write(own.join("staging/f"), data).unwrap();
+            let (staging, name) = (state.child("staging").unwrap(), Name::new("f").unwrap());
+            history.keep(&staging, &name, ContentId::of(data)).unwrap()
+        };
+        let files = |name: &str| fs::read_dir(own.join(name)).unwrap().count();
+        keep(&open("/srv/keys"), b"former");
+        assert_eq!(files(HISTORY), 1);
+
+        let (opened, large) = (open("/etc/keys"), vec![7; 2 * PIECE_BYTES + 1]);
+        assert_eq!([keep(&opened, &large), keep(&opened, &large)], [Stored::New, Stored::Known]);
+        assert_eq!([files(HISTORY), files("staging")], [0, 0]);
+        for data in [b"former".as_slice(), &large] {
+            let object = opened.0.open_verified(ContentId::of(data)).unwrap();
+            assert!(matches!(object, HistoryObject::Intact(_)), "{object:?}");
+        }
+        assert_eq!(opened.0.held().objects, 2);
+    }
 }

@@ -7,7 +7,7 @@ use pickbox_raft::core::ids::Index as LogIndex;
 use crate::content_id::ContentId;
 use crate::contents::ContentCommand;
 use crate::contents::staging::hash_file;
-use crate::engine::disk::state_dir::names_in;
+use crate::engine::disk::state_dir::{DISCARDED, names_in};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::content_of_whole;
 use crate::engine::ports::Outgoing;
@@ -91,22 +91,10 @@ impl Engine {
         Ok(is_left || has_remnants)
     }
 
-    /// A directory of the state, if it exists.
-    fn state_directory(&self, names: impl IntoIterator<Item = Name>) -> Result<Option<Dir>, Fatal> {
-        let mut dir = self.disk.state.dir()?;
-        for name in names {
-            dir = match dir.open_dir(&name) {
-                Err(FolderError::Absent(_)) => return Ok(None),
-                other => other?,
-            };
-        }
-        Ok(Some(dir))
-    }
-
     /// Removes the log that was set aside when this node was admitted anew. Nothing reads it.
     pub(super) fn remove_former_log(&self) -> Result<(), Fatal> {
         let names = ["lost", "raft"].map(|name| Name::made(name.to_owned()));
-        let Some(dir) = self.state_directory(names)? else { return Ok(()) };
+        let Some(dir) = below(&self.disk.state.dir()?, names)? else { return Ok(()) };
         for name in names_in(&dir)? {
             if !matches!(name.as_bytes(), b"identity" | b"run") {
                 dir.unlink(&name)?;
@@ -122,21 +110,37 @@ impl Engine {
         path: &RelPath,
         sizes: &BTreeSet<u64>,
     ) -> Result<Vec<RelPath>, Fatal> {
-        let names = [Name::made("discarded".to_owned())].into_iter().chain(path.names());
-        let Some(dir) = self.state_directory(names)? else { return Ok(Vec::new()) };
-        let mut directories = Vec::new();
-        for name in names_in(&dir)? {
-            let stat = dir.stat(&name)?;
-            if stat.kind == Kind::Directory {
-                directories.push(path.join(&name));
-            } else if stat.kind == Kind::File
-                && sizes.contains(&stat.size)
-                && let Ok((content, _)) = hash_file(&dir.open_read(&name)?)
-                && self.index.is_forgotten(content)?
-            {
-                dir.unlink(&name)?;
+        let mut directories = BTreeSet::new();
+        for top in
+            [Some(&self.disk.state.dir()?), self.disk.state.in_folder()].into_iter().flatten()
+        {
+            let names = [Name::made(DISCARDED.to_owned())].into_iter().chain(path.names());
+            let Some(dir) = below(top, names)? else { continue };
+            for name in names_in(&dir)? {
+                let stat = dir.stat(&name)?;
+                if stat.kind == Kind::Directory {
+                    directories.insert(path.join(&name));
+                } else if stat.kind == Kind::File
+                    && sizes.contains(&stat.size)
+                    && let Ok((content, _)) = hash_file(&dir.open_read(&name)?)
+                    && self.index.is_forgotten(content)?
+                {
+                    dir.unlink(&name)?;
+                }
             }
         }
-        Ok(directories)
+        Ok(directories.into_iter().collect())
     }
+}
+
+/// The directory that one or more names lead to, if it exists.
+fn below(top: &Dir, names: impl IntoIterator<Item = Name>) -> Result<Option<Dir>, Fatal> {
+    let mut found: Option<Dir> = None;
+    for name in names {
+        found = match found.as_ref().unwrap_or(top).open_dir(&name) {
+            Err(FolderError::Absent(_)) => return Ok(None),
+            other => Some(other?),
+        };
+    }
+    Ok(found)
 }

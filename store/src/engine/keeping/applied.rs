@@ -2,12 +2,11 @@
 
 use crate::agreed::Touched;
 use crate::content_id::ContentId;
-use crate::contents::PIECE_BYTES;
+use crate::contents::live_file::copy;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::whole_name;
 use crate::engine::outbound::transfers::content_of;
 use crate::engine::state::Engine;
-use crate::folder::File;
 use crate::history_rows::HistoryRow;
 use crate::name::Name;
 use crate::op::{Change, Incoming, Op, Outcome};
@@ -82,15 +81,4 @@ impl Engine {
             let _ = self.disk.staging.unlink(&name);
         }
     }
-}
-
-fn copy(from: &File, to: &File, size: u64) -> std::io::Result<()> {
-    to.resize(size)?;
-    let mut buffer = vec![0; PIECE_BYTES];
-    for offset in (0..size).step_by(PIECE_BYTES) {
-        let piece = crate::contents::live_file::slice_of(&mut buffer, size - offset);
-        from.read_exact_at(piece, offset)?;
-        to.write_sparse_at(piece, offset)?;
-    }
-    Ok(())
 }

@@ -5,6 +5,7 @@
 //! proposed and nothing placed, so the folder stays as it is. If none remain after the first scan, the node continues
 //! by itself.
 
+use crate::engine::disk::state_dir::DISCARDED;
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::{Adoption, ExistingFilesPolicy};
 use crate::engine::state::Engine;
@@ -76,7 +77,8 @@ impl Engine {
         });
         match moved {
             Ok(()) | Err(FolderError::Absent(_)) => {
-                log::warn!("event=discarded path=\"{path}\" to=\"STATE-DIR/discarded/{path}\"");
+                let to = self.disk.state.path_of(DISCARDED);
+                log::warn!("event=discarded path=\"{path}\" to=\"{}/{path}\"", to.display());
                 self.children_vanish(id)?;
                 self.set_row(id, None)?;
                 Ok(true)
@@ -90,7 +92,7 @@ impl Engine {
 
     /// The directory that takes files moved out of the directory of `path`, created if missing.
     fn discarded(&self, path: &RelPath) -> Result<Dir, FolderError> {
-        let mut at = self.disk.state.child("discarded")?;
+        let mut at = self.disk.state.child(DISCARDED)?;
         let above = path.split().map(|(above, _)| above).unwrap_or_default();
         for name in above.names() {
             at = match at.mkdir(&name, 0o700) {
@@ -112,8 +114,9 @@ impl Engine {
              the cluster's or exist only here (see the `waiting` lines). Nothing was \
              changed, and replication has not started. Restart the daemon with --merge to \
              keep both (files that differ become conflict copies, and the others are added), \
-             or with --discard-local to move these files to STATE-DIR/discarded and use the \
-             cluster's files"
+             or with --discard-local to move these files to {} and use the \
+             cluster's files",
+            self.disk.state.path_of(DISCARDED).display()
         ))
     }
 }

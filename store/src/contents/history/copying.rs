@@ -1,0 +1,35 @@
+//! Takes in a file that cannot be renamed into the history, because that is on another mount.
+
+use super::{HistorySize, HistoryStore, SCRATCH, Stored, names, packs};
+use crate::content_id::ContentId;
+use crate::contents::live_file::copy;
+use crate::folder::{Dir, FolderError, Properties};
+use crate::name::Name;
+
+impl HistoryStore {
+    /// As `move_in`, by a copy. The original is removed once the copy is durable. The caller holds `moves`.
+    pub(super) fn copy_in(
+        &self,
+        (from, name): (&Dir, &Name),
+        content: ContentId,
+    ) -> Result<(Stored, HistorySize), FolderError> {
+        let (original, stat) = (from.open_read(name)?, from.stat(name)?);
+        let (dir, scratch) = (packs::directory(&self.dir)?, Name::made(SCRATCH.to_owned()));
+        let write = || {
+            let file = dir.create_anew(&scratch)?;
+            if !file.clone_from(&original) {
+                copy(&original, &file, stat.size).map_err(|error| self.failure(&error))?;
+            }
+            let properties = Properties { mtime: stat.mtime, ..Properties::OURS };
+            let stat = dir.set_properties_ours(&scratch, properties)?;
+            file.sync_data().map_err(|error| self.failure(&error))?;
+            self.move_in((&dir, &scratch), &stat, content)
+        };
+        let moved = write().inspect_err(|_| drop(dir.unlink(&scratch)))?;
+        if let Some((group, _)) = names(content) {
+            self.dir.open_dir(&group)?.sync()?;
+        }
+        from.unlink(name)?;
+        Ok(moved)
+    }
+}
