@@ -185,6 +185,10 @@ mod tests {
                     "cli/src/commands/past/export/directory.rs",
                     "the tool: makes the directory of an export",
                 ),
+                (
+                    "cli/src/supervision/",
+                    "the tool: processes below /proc, their marker, the terminal",
+                ),
                 ("cli/src/daemon/logging.rs", "the metadata of a log record, not of a file"),
                 ("cli/src/client/folders.rs", "the tool: finds the folder that contains a path"),
                 ("cli/src/client/path_word.rs", "the tool: where a path on its command line leads"),
@@ -229,10 +233,16 @@ mod tests {
             words: &["nix::"],
             within: &ROOMS,
             at: &[FOLDER],
-            except: &[(
-                "admin/src/server/admin_group.rs",
-                "whether a client's user is in the admin group",
-            )],
+            except: &[
+                (
+                    "admin/src/server/admin_group.rs",
+                    "whether a client's user is in the admin group",
+                ),
+                (
+                    "cli/src/supervision/",
+                    "the tool: signal masks, which rustix has no safe call for",
+                ),
+            ],
         },
         Door {
             of: "the opening of directory trees",
@@ -302,10 +312,13 @@ mod tests {
             words: &["Instant::now", "SystemTime", "UNIX_EPOCH", "clock_gettime", ".elapsed()"],
             within: &ROOMS,
             at: &["raft/src/clock.rs"],
-            except: &[(
-                "store/src/engine/run.rs",
-                "Instant::elapsed, the time of one turn: the same clock, asked past its door",
-            )],
+            except: &[
+                (
+                    "store/src/engine/run.rs",
+                    "Instant::elapsed, the time of one turn: the same clock, asked past its door",
+                ),
+                ("cli/src/supervision/guard.rs", "the same clock, as a number for another process"),
+            ],
         },
         Door {
             of: "sleep without an event",
@@ -330,6 +343,7 @@ mod tests {
                 ),
                 ("cli/src/commands/member.rs", "the tool, waiting for a member to be a voter"),
                 ("cli/src/commands/files/lock.rs", "the tool, waiting for a lock"),
+                ("cli/src/supervision/", "the tool, waiting for locks and for processes to end"),
                 ("admin/src/files/client/mod.rs", "a client, before it asks again"),
                 ("admin/src/files/client/watching.rs", "the same"),
                 ("cli/src/commands/pause.rs", "the tool, waiting for nodes to confirm"),
@@ -382,6 +396,7 @@ mod tests {
                     "exec: the daemon becomes itself anew, no process is born",
                 ),
                 ("cli/src/commands/files/lock.rs", "the tool: the command that runs under a lock"),
+                ("cli/src/supervision/", "the tool: supervised commands and their guards"),
                 (
                     "cli/src/commands/setup/host.rs",
                     "the tool: systemctl, and who is who on the host",

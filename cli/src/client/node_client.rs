@@ -23,7 +23,7 @@ pub(crate) struct NodeClient {
 
 impl NodeClient {
     /// Connects. If the node is not there, the user learns it at once.
-    pub(super) fn connect(target: &Target) -> Result<Self, CliError> {
+    pub(crate) fn connect(target: &Target) -> Result<Self, CliError> {
         let mut client = Client::new(vec![target.clone()]);
         client.patience = PATIENCE;
         let mut node = Self { client, target: target.clone() };

@@ -131,6 +131,11 @@ pub(super) fn example(path: &str) -> Option<&'static str> {
     EXAMPLES.iter().copied().find(is_about)
 }
 
+/// Whether a command takes another command after `--`.
+pub(super) fn runs_command(path: &str) -> bool {
+    ["pickbox lock", "pickbox once", "pickbox run", "pickbox hook add"].contains(&path)
+}
+
 /// Whether a command takes one of the shared flags.
 pub(super) fn takes_shared(path: &str, flag: &str) -> bool {
     let Some(word) = path.split(' ').nth(1) else { return false };

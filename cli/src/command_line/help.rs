@@ -61,7 +61,7 @@ pub(super) fn usage(command: &Command) -> String {
         let dots = if operand.repeats { "..." } else { "" };
         words.push(if is_plain { name } else { format!("[{name}{dots}]") });
     }
-    if command.path == "pickbox lock" {
+    if super::catalog::runs_command(&command.path) {
         words.push("-- COMMAND...".to_owned());
     }
     words.join(" ")

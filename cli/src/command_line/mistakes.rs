@@ -99,7 +99,9 @@ pub(super) fn extra_operand(command: &Command, first: &str, word: &str) -> CliEr
     let takes_time = command.flags.iter().any(|flag| flag.long == "--at");
     let is_index = word.parse::<u64>().is_ok();
     let hint = match path {
-        "pickbox lock" => format!("Put -- before the command: {path} {first} -- COMMAND..."),
+        _ if super::catalog::runs_command(path) => {
+            format!("Put -- before the command: {path} {first} -- COMMAND...")
+        }
         "pickbox restore" | "pickbox cat" if is_index => {
             format!("A version is written PATH@INDEX: {path} {first}@{word}")
         }

@@ -10,7 +10,7 @@ use crate::command_line::arguments::{self, Parsed};
 use crate::command_line::mistakes::usage_error;
 use crate::command_line::scan::{SortedLine, find_command};
 use crate::command_line::{Tool, ToolCommand, commands};
-use crate::command_line::{completions, manual};
+use crate::command_line::{catalog, completions, manual};
 use crate::commands::cluster::script;
 use crate::commands::{
     barriers, cluster, conflicts, doctor, forget, holds, member, pause, recover, resolve, rules,
@@ -19,6 +19,7 @@ use crate::commands::{
 use crate::commands::{files, past};
 use crate::daemon::{accounts, start};
 use crate::exit::CliError;
+use crate::supervision::guard;
 use crate::text::output;
 
 /// Runs `pickbox` with these arguments (without the program's name).
@@ -27,6 +28,9 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     if accounts::is_asked_for(&words) {
         // A node that runs in this program started the process.
         return accounts::serve();
+    }
+    if guard::is_asked_for(&words) {
+        return guard::serve();
     }
     run(&words).unwrap_or_else(|error| {
         output::say(format_args!("pickbox: {error}{}", where_to_look(&error)));
@@ -57,12 +61,12 @@ fn run(arguments: &[OsString]) -> Result<ExitCode, CliError> {
     let all = commands();
     let mut words = arguments::split(arguments.iter().cloned());
     let named = find_command(&all, arguments::described(&all, "pickbox")?, &words).command;
-    let mut locked: &[OsString] = &[];
-    if named.path == "pickbox lock" {
+    let mut to_run: &[OsString] = &[];
+    if catalog::runs_command(&named.path) {
         // The command after `--` stays as it is, byte for byte.
         let mut parts = arguments.splitn(2, |word| word == "--");
         words = arguments::split(parts.next().unwrap_or_default().iter().cloned());
-        locked = parts.next().unwrap_or_default();
+        to_run = parts.next().unwrap_or_default();
     }
     let line = match arguments::read(&all, "pickbox", &words)? {
         Parsed::Run(line) => line,
@@ -74,7 +78,7 @@ fn run(arguments: &[OsString]) -> Result<ExitCode, CliError> {
         return start::run(&path, &line.flags.into_iter().map(str::to_owned).collect::<Vec<_>>());
     }
     let (command, shared) = convert(&line)?;
-    dispatch(command, &shared, locked)
+    dispatch(command, &shared, to_run)
 }
 
 /// The structures of a command and of its shared flags.
@@ -86,14 +90,14 @@ fn convert(line: &SortedLine<'_>) -> Result<(ToolCommand, SharedFlags), CliError
     Ok((command, arguments::convert(line.command, &line.shared, &[])?))
 }
 
-/// Runs a command. `locked` is the command that `pickbox lock` runs.
+/// Runs a command. `to_run` has the words after `--`, if it runs another command.
 fn dispatch(
     command: ToolCommand,
     shared: &SharedFlags,
-    locked: &[OsString],
+    to_run: &[OsString],
 ) -> Result<ExitCode, CliError> {
     let ended = match command {
-        ToolCommand::Lock(it) => return files::run_locked(&it, shared, locked),
+        ToolCommand::Lock(it) => return files::run_locked(&it, shared, to_run),
         ToolCommand::Node(_) => Err(CliError::Usage("Run `pickbox node start`.".to_owned())),
         ToolCommand::Status(_) => status::status(shared),
         ToolCommand::Top(it) => top::top(&it, shared),

@@ -1,0 +1,152 @@
+//! Finds and signals the processes of a command.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::Duration;
+
+use pickbox_raft::clock;
+use rustix::process::{Pid, RawPid, Signal, kill_process_group};
+
+/// The pause between two looks at processes that are ending.
+const PAUSE: Duration = Duration::from_millis(10);
+/// How long a killed process may take to end. It takes longer only if it hangs in the kernel or belongs to another user.
+const KILLED_MAX: Duration = Duration::from_secs(10);
+/// The lowest group of a command. For kill(2), 0 means the caller's group and 1 all processes.
+const GROUP_MIN: RawPid = 2;
+
+/// A process, as `proc_pid_stat(5)` describes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ProcessStat {
+    pid: RawPid,
+    parent: RawPid,
+    pub(super) group: RawPid,
+    pub(super) session: RawPid,
+    /// Clock ticks between the boot and its start.
+    pub(super) started: u64,
+    is_zombie: bool,
+}
+
+impl ProcessStat {
+    pub(super) fn of(pid: RawPid) -> Option<Self> {
+        Self::parse(pid, &String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
+    }
+
+    /// All processes that have not ended.
+    pub(super) fn all() -> Vec<Self> {
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        pids.filter_map(Self::of).filter(|process| !process.is_zombie).collect()
+    }
+
+    fn parse(pid: RawPid, line: &str) -> Option<Self> {
+        // The name before these fields may contain spaces and parentheses.
+        let mut fields = line.rsplit_once(')')?.1.split_ascii_whitespace();
+        Some(Self {
+            pid,
+            is_zombie: matches!(fields.next()?, "Z" | "X"),
+            parent: fields.next()?.parse().ok()?,
+            group: fields.next()?.parse().ok()?,
+            session: fields.next()?.parse().ok()?,
+            started: fields.nth(15)?.parse().ok()?,
+        })
+    }
+}
+
+/// The process group of a command, and the groups that its descendants made, as `timeout` and shells do.
+#[derive(Debug)]
+pub(super) struct ProcessGroups {
+    /// The group that the guard leads.
+    guard: RawPid,
+    others: BTreeSet<RawPid>,
+}
+
+impl ProcessGroups {
+    /// `command` is the process of the command, which may have become the leader of another group.
+    pub(super) fn new(guard: RawPid, command: Option<RawPid>) -> Self {
+        Self { guard, others: command.into_iter().filter(|pid| *pid >= GROUP_MIN).collect() }
+    }
+
+    /// Signals the guard's group last, because the guard itself may be the caller.
+    pub(super) fn signal(&self, signal: Signal) {
+        let groups = self.others.iter().chain([&self.guard]).copied();
+        for group in groups.filter(|group| *group >= GROUP_MIN).filter_map(Pid::from_raw) {
+            // It fails if the group is gone.
+            let _ = kill_process_group(group, signal);
+        }
+    }
+
+    /// Sends SIGTERM, and SIGKILL to what is left after `grace`. Returns whether all processes have ended.
+    pub(super) fn end(mut self, grace: Duration) -> bool {
+        let start = clock::now();
+        let passed = || clock::now().duration_since(start);
+        // A descendant is found only as long as its parent lives.
+        self.find_members(&ProcessStat::all());
+        self.signal(Signal::TERM);
+        self.signal(Signal::CONT);
+        while passed() < grace && self.find_members(&ProcessStat::all()) {
+            std::thread::sleep(PAUSE.min(grace.saturating_sub(passed())));
+        }
+        loop {
+            self.signal(Signal::KILL);
+            let is_gone = !self.find_members(&ProcessStat::all());
+            if is_gone || passed() >= grace.saturating_add(KILLED_MAX) {
+                return is_gone;
+            }
+            std::thread::sleep(PAUSE);
+        }
+    }
+
+    /// Adds the groups of the members' children. Returns whether there is a member besides the guard.
+    fn find_members(&mut self, all: &[ProcessStat]) -> bool {
+        loop {
+            let is_member =
+                |it: &&ProcessStat| it.group == self.guard || self.others.contains(&it.group);
+            let members: BTreeSet<RawPid> = all.iter().filter(is_member).map(|it| it.pid).collect();
+            let children = all.iter().filter(|it| members.contains(&it.parent) && !is_member(it));
+            let groups: Vec<RawPid> =
+                children.map(|it| it.group).filter(|group| *group >= GROUP_MIN).collect();
+            if groups.is_empty() {
+                return members.iter().any(|pid| *pid != self.guard);
+            }
+            self.others.extend(groups);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_process_cannot_forge_its_fields() {
+        let line = "7 (a) Z 1 1 1) S 4 5 6 0 -1 4194304 1 2 3 4 5 6 7 8 20 0 1 0 9876 100 200";
+        let expected = ProcessStat {
+            pid: 7,
+            parent: 4,
+            group: 5,
+            session: 6,
+            started: 9876,
+            is_zombie: false,
+        };
+        assert_eq!(ProcessStat::parse(7, line), Some(expected));
+        assert_eq!(ProcessStat::parse(7, "7 (a) S 4 5"), None);
+    }
+
+    #[test]
+    fn groups_of_descendants_belong_to_the_command() {
+        let process = |(pid, parent, group)| ProcessStat {
+            pid,
+            parent,
+            group,
+            session: 1,
+            started: 0,
+            is_zombie: false,
+        };
+        let all = [(9, 1, 9), (10, 9, 10), (11, 9, 10), (14, 13, 14), (13, 11, 13), (20, 9, 20)];
+        let all = all.map(process);
+        let mut groups = ProcessGroups::new(10, None);
+        assert!(!groups.find_members(&all[..2]), "the guard alone does not count");
+        assert!(groups.find_members(&all));
+        assert_eq!(groups.others, BTreeSet::from([13, 14]));
+    }
+}
