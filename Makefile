@@ -5,7 +5,7 @@ SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim model fuzz crash hammer bank \
   linearize lone recorder planted bench bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts \
-  test-snapshot test-package dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
+  test-snapshot test-nginx bench-hooks test-package dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
 N ?= 3
@@ -25,6 +25,8 @@ JOBS ?= 2
 T ?=
 # How long the writers of `make hammer` (5) and `make bank` (10) work.
 MINUTES ?=
+# Changes of `make test-nginx`.
+CHANGES ?= 500
 # Sequences of `make lone`; 1: daemons are killed meanwhile.
 CASES ?= 2000
 KILLS ?= 0
@@ -108,6 +110,10 @@ test-cluster: $(BUILT) ## run the tests with real daemons (T=part-of-a-name HOST
 
 test-snapshot: ## root: a snapshot survives changes of ten times the size of a disk, and the loss of any node
 	DISKS=10 $(MAKE) test-cluster T=a_snapshot_survives_whole_disks
+
+test-nginx: $(BUILT) ## change the configuration of nginx on three hosts under requests, while runners and daemons are killed (CHANGES=500 SEED=1)
+	$(TESTED) CHANGES=$(CHANGES) SEED=$(or $(SEED),1) \
+	  cargo test -p pickbox-tests --test cluster -- --ignored --nocapture recipes::nginx_run
 
 hammer: $(BUILT) ## write on every node while daemons are killed (MINUTES=5 NODES=3 SEED=1); as root also network faults, and small disks with TIGHT=1
 	TIGHT=$(or $(TIGHT),0) $(TESTED) MINUTES=$(or $(MINUTES),5) \

@@ -52,6 +52,7 @@ mod pause;
 mod peers;
 mod places;
 mod power;
+mod recipes;
 mod recovery;
 mod released;
 mod restore;

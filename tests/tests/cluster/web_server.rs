@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use pickbox_tests::cluster::{Cluster, Signal, free, http};
 
 /// A server that ends with the test.
-struct WebProcess(Child);
+pub(crate) struct WebProcess(pub(crate) Child);
 
 impl Drop for WebProcess {
     fn drop(&mut self) {
@@ -20,7 +20,7 @@ impl Drop for WebProcess {
 }
 
 /// The program in /usr/sbin whose name begins like this: php-fpm has its version in its name.
-fn system_program(name: &str) -> PathBuf {
+pub(crate) fn system_program(name: &str) -> PathBuf {
     let mut all = fs::read_dir("/usr/sbin").unwrap().map(Result::unwrap);
     let found = all.find(|entry| entry.file_name().to_string_lossy().starts_with(name));
     found.unwrap_or_else(|| panic!("{name} is missing: run scripts/setup")).path()

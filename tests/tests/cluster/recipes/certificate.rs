@@ -1,0 +1,70 @@
+//! `examples/certificate`.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use pickbox_tests::cluster::{Cluster, free};
+
+use super::host::WebHost;
+
+const LINEAGE: &str = "/etc/letsencrypt/live/www.example.org";
+
+/// Makes a certificate with this serial number, and files it as certbot does.
+fn renew(host: &WebHost, number: u32) {
+    host.run(&format!(
+        "mkdir -p {LINEAGE} /etc/letsencrypt/archive/www.example.org
+         cd {LINEAGE}
+         archive=../../archive/www.example.org
+         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -set_serial {number} \
+             -subj /CN=www.example.org -keyout $archive/privkey{number}.pem -out $archive/fullchain{number}.pem
+         ln -sf $archive/privkey{number}.pem privkey.pem
+         ln -sf $archive/fullchain{number}.pem fullchain.pem"
+    ));
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_renewed_certificate_goes_live_only_with_its_key() {
+    let cluster = Cluster::start(2);
+    let (mut hosts, ports) = (WebHost::all(&cluster), [free(), free()]);
+    renew(&hosts[0], 1);
+    hosts[0].follow("certificate", "On the host with certbot");
+    let mut services = Vec::new();
+    for (host, port) in hosts.iter_mut().zip(ports) {
+        host.replace("listen 443", &format!("listen 127.0.0.1:{port}"));
+        services.push((host.start_runner(), host.start_nginx(&cluster)));
+        host.follow("certificate", "On each host");
+    }
+    let await_serial = |number: u32| {
+        for port in ports {
+            let ask =
+                format!("openssl s_client -connect 127.0.0.1:{port} | openssl x509 -noout -serial");
+            let is_served = |printed: String| printed.contains(&format!("serial=0{number}\n"));
+            cluster.await_that("the certificate is served", |_| {
+                hosts[0].try_run(&ask).is_ok_and(is_served)
+            });
+        }
+    };
+    await_serial(1);
+
+    // Half of a renewal.
+    let live_chain =
+        || fs::read(hosts[1].path("etc/ssl/live/www.example.org/fullchain.pem")).unwrap();
+    let before = live_chain();
+    renew(&hosts[0], 2);
+    let error = hosts[0].try_run(&format!(
+        "cp {LINEAGE}/fullchain.pem /srv/shared/tls/www.example.org/
+         pickbox flush /srv/shared/tls
+         pickbox wait --all --hooks /srv/shared/tls"
+    ));
+    assert!(error.as_ref().unwrap_err().contains("the key does not match"), "{error:?}");
+    assert!(hosts[1].try_run("pickbox wait --hooks /srv/shared/tls").is_err());
+    assert_eq!(live_chain(), before);
+
+    hosts[0].run(&format!(
+        "RENEWED_LINEAGE={LINEAGE} /etc/letsencrypt/renewal-hooks/deploy/publish-certificate"
+    ));
+    await_serial(2);
+    let key = hosts[1].path("etc/ssl/live/www.example.org/privkey.pem").symlink_metadata().unwrap();
+    assert_eq!(key.permissions().mode(), 0o100_600, "a private file, and no symlink");
+}

@@ -1,0 +1,105 @@
+//! `examples/uploads`. `ROUNDS=20` makes 120 reads in each test.
+
+use std::fs;
+
+use pickbox_tests::cluster::{Cluster, env_number, free};
+
+use super::host::WebHost;
+use crate::files::noise;
+use crate::web_server::WebProcess;
+
+const SIZES: [usize; 3] = [20 << 10, 500 << 10, 5 << 20];
+
+fn install(cluster: &Cluster, hosts: &[WebHost], heading: &str) -> Vec<[WebProcess; 2]> {
+    hosts[0].follow("uploads", "On one host");
+    let install = |host: &WebHost| {
+        let services = [host.start_nginx(cluster), host.start_php(cluster)];
+        host.follow("uploads", heading);
+        cluster.await_that("nginx has the site", |_| host.request("GET /", b"\r\n").is_ok());
+        services
+    };
+    hosts.iter().map(install).collect()
+}
+
+/// Uploads a file through one host and reads it at once through the others. Returns their statuses.
+fn upload_and_read(hosts: &[WebHost], writer: usize, content: &[u8]) -> Vec<u16> {
+    let start = "--edge\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a\"\r\n\r\n";
+    let form = [start.as_bytes(), content, b"\r\n--edge--\r\n"].concat();
+    let fields = format!(
+        "Content-Type: multipart/form-data; boundary=edge\r\nContent-Length: {}\r\n\r\n",
+        form.len()
+    );
+    let answer = hosts[writer].request("POST /upload.php", &[fields.as_bytes(), &form].concat());
+    let (status, path) = answer.unwrap();
+    let path = String::from_utf8(path).unwrap();
+    // The application logs a wait that fails, and goes on.
+    let log = fs::read_to_string(hosts[writer].path("var/log/nginx/error.log")).unwrap();
+    assert!(status == 201 && !log.contains("PHP message"), "{status} {path}\n{log}");
+    let read = |reader: usize| {
+        let (status, body) =
+            hosts[reader].request(&format!("GET {}", path.trim()), b"\r\n").unwrap();
+        assert!(status != 200 || body == content, "{path} has other bytes");
+        status
+    };
+    (0..hosts.len()).filter(|reader| *reader != writer).map(read).collect()
+}
+
+fn assert_all_reads_succeed(hosts: &[WebHost]) {
+    let mut statuses = Vec::new();
+    for round in 0..env_number("ROUNDS", 1) {
+        for (number, size) in SIZES.into_iter().enumerate() {
+            let content = noise(u64::try_from(round * SIZES.len() + number + 1).unwrap(), size);
+            statuses.extend(upload_and_read(hosts, (round + number) % hosts.len(), &content));
+        }
+    }
+    assert_eq!(statuses, vec![200; statuses.len()]);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn no_read_misses_an_upload_when_the_application_waits() {
+    let cluster = Cluster::start(3);
+    let mut hosts = WebHost::all(&cluster);
+    for host in &mut hosts {
+        // On a loaded machine a transfer can take longer than the default timeouts.
+        host.replace("...$words]", "...$words, '--timeout=2m']");
+        host.write("etc/nginx/conf.d/patience.conf", "fastcgi_read_timeout 2m;");
+    }
+    let _services = install(&cluster, &hosts, "The application waits");
+    assert_all_reads_succeed(&hosts);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn no_read_misses_an_upload_when_nginx_asks_the_other_hosts() {
+    let cluster = Cluster::start(3);
+    let (mut hosts, ports) = (WebHost::all(&cluster), [free(), free(), free()]);
+    for (host, own) in hosts.iter_mut().zip(ports) {
+        host.replace("listen 8180", &format!("listen 127.0.0.1:{own}"));
+        host.replace("10.0.0.0/24", "127.0.0.1");
+        for (number, port) in (1..).zip(ports) {
+            host.replace(&format!("10.0.0.{number}:8180"), &format!("127.0.0.1:{port}"));
+        }
+    }
+    let mut services = install(&cluster, &hosts, "nginx asks the other hosts");
+    assert_all_reads_succeed(&hosts);
+
+    // This file is certain to be on one host only.
+    cluster.assert_prints(0, &["pause", "for a test"], 0, &[]);
+    assert_eq!(upload_and_read(&hosts, 0, b"only here"), [200, 200]);
+
+    // A file that no host has costs one request to each.
+    assert_eq!(hosts[0].get("/uploads/nowhere").unwrap_err(), "status 404");
+    let asked = |host: &WebHost| {
+        let log = fs::read_to_string(host.path("var/log/nginx/access.log")).unwrap();
+        log.matches("/uploads/nowhere").count()
+    };
+    cluster.await_that("each host was asked once", |_| hosts.iter().map(asked).eq([2, 1, 1]));
+
+    // The hosts are asked in another order each time.
+    drop(services.pop());
+    for _ in 0..3 {
+        assert_eq!(upload_and_read(&hosts[..2], 0, b"while a host is down"), [200]);
+        assert_eq!(hosts[1].get("/uploads/nowhere").unwrap_err(), "status 404");
+    }
+}
