@@ -177,6 +177,12 @@ fn changes_say_on_what_they_depend() {
             ("LOCK d 30s renew 5\n", "OK token 5"),
             ("UNLOCK d 5\n", "OK index 6"),
             ("UNLOCK d 5\n", "ERROR no-lock"),
+            ("ONCE \"a job\" 24h 1\n", "OK index "),
+            (
+                "ONCE job 1m 2\n",
+                "ERROR taken: node2 took this key 0 s ago; it is free again in 60 s",
+            ),
+            ("ONCE \"\" 1m 2\n", "ERROR bad-request"),
             (
                 "TXN {\"if\":[{\"path\":\"a\",\"version\":1}],\"do\":[{\"op\":\"put\",\"path\":\"b\",\"text\":\"x\"}]}\n",
                 "ERROR conflict",

@@ -17,6 +17,7 @@ pub(crate) mod error;
 mod forget_plan;
 mod forgotten;
 mod import;
+pub(crate) mod once_keys;
 mod pages;
 mod past;
 mod past_paths;
@@ -45,6 +46,7 @@ use crate::agreed::directory_cache::DirectoryCache;
 use crate::agreed::level::Level;
 use crate::digest::Digest;
 use crate::locks::Locks;
+use crate::once::{KeyHash, TakenKey};
 use crate::placed::schema::PlacedCache;
 use crate::record::{FileId, Record};
 use crate::rules::RuleSet;
@@ -203,6 +205,14 @@ impl Index {
     #[must_use]
     pub fn locks(&self) -> &Locks {
         &self.state.locks
+    }
+
+    /// The last claim that got the key of a job, if it is still stored.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn taken_key(&self, key: KeyHash) -> Result<Option<TakenKey>, IndexError> {
+        once_keys::taken_key(self.agreed()?, key)
     }
 
     /// The rules by pattern.

@@ -224,6 +224,15 @@ pub enum FileCommand {
         /// The token of the lock.
         token: Index,
     },
+    /// `ONCE`.
+    Once {
+        /// The key of the job.
+        key: Vec<u8>,
+        /// How long it stays taken.
+        ttl: Duration,
+        /// The client's random number, with which it may ask again.
+        ticket: u64,
+    },
     /// `WATCH`.
     Watch {
         /// This path and all below it.
@@ -258,6 +267,7 @@ impl FileCommand {
             Self::Transact(_) => "TXN",
             Self::Lock { .. } => "LOCK",
             Self::Unlock { .. } => "UNLOCK",
+            Self::Once { .. } => "ONCE",
             Self::Watch { .. } => "WATCH",
             Self::Past { query, .. } => past::word(query),
         }
@@ -288,6 +298,7 @@ impl FileCommand {
             | Self::Rename { .. }
             | Self::Transact(_)
             | Self::Lock { .. }
+            | Self::Once { .. }
             | Self::Unlock { .. } => true,
             Self::Past { query, .. } => query.is_change(),
         }
@@ -387,6 +398,9 @@ impl fmt::Display for FileCommand {
                 renew.iter().try_for_each(|token| write!(f, " renew {token}"))
             }
             Self::Unlock { path, token } => write!(f, " {} {token}", word(path)),
+            Self::Once { key, ttl, ticket } => {
+                write!(f, " {} {}s {ticket}", words::text_word(key), ttl.as_secs())
+            }
             Self::Past { query, .. } => past::arguments(query, f),
             Self::Watch { below, after } => {
                 write!(f, " {}", word(below))?;

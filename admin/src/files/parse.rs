@@ -1,9 +1,11 @@
 //! Parses request lines of the file API.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use pickbox_types::files::{Expect, Index, LOCK_TTL_MS};
 use pickbox_types::name::RelPath;
+use pickbox_types::once::{KEY_BYTES, KEY_TTL_MS};
 use pickbox_types::requests::Freshness;
 
 use super::words::Words;
@@ -37,6 +39,7 @@ pub(crate) fn parse(
         b"RENAME" => parse_rename,
         b"LOCK" => parse_lock,
         b"UNLOCK" => parse_unlock,
+        b"ONCE" => parse_once,
         b"WATCH" => parse_watch,
         _ => return None,
     };
@@ -207,7 +210,8 @@ fn parse_lock(_: &[u8], rest: &[u8]) -> Result<FileCommand, Refusal> {
          at most 24h";
     let mut words = Words::of(rest)?;
     let path = words.path()?;
-    let ttl = words.next().and_then(|word| parse_ttl(&word)).ok_or_else(|| bad(USAGE))?;
+    let ttl =
+        words.next().and_then(|word| parse_ttl(&word, &LOCK_TTL_MS)).ok_or_else(|| bad(USAGE))?;
     let renew = match words.keyword().as_deref() {
         None => None,
         Some(b"renew") => Some(words.index("token")?),
@@ -218,7 +222,7 @@ fn parse_lock(_: &[u8], rest: &[u8]) -> Result<FileCommand, Refusal> {
 }
 
 /// Parses a number of seconds, or a number with `s`, `m` or `h`.
-fn parse_ttl(word: &[u8]) -> Option<Duration> {
+fn parse_ttl(word: &[u8], range_ms: &RangeInclusive<u64>) -> Option<Duration> {
     let (digits, unit) = match word.split_last()? {
         (b's', digits) => (digits, 1),
         (b'm', digits) => (digits, 60),
@@ -227,7 +231,7 @@ fn parse_ttl(word: &[u8]) -> Option<Duration> {
     };
     let ttl = Duration::from_secs(parse_number(digits)?.checked_mul(unit)?);
     let ms = u64::try_from(ttl.as_millis()).ok()?;
-    LOCK_TTL_MS.contains(&ms).then_some(ttl)
+    range_ms.contains(&ms).then_some(ttl)
 }
 
 fn parse_unlock(_: &[u8], rest: &[u8]) -> Result<FileCommand, Refusal> {
@@ -235,6 +239,20 @@ fn parse_unlock(_: &[u8], rest: &[u8]) -> Result<FileCommand, Refusal> {
     let (path, token) = (words.path()?, words.index("token")?);
     words.end("usage: UNLOCK path TOKEN")?;
     Ok(FileCommand::Unlock { path, token })
+}
+
+fn parse_once(_: &[u8], rest: &[u8]) -> Result<FileCommand, Refusal> {
+    const USAGE: &str = "usage: ONCE key TTL TICKET, where the key has 1 to 1024 bytes, TTL is a duration such \
+         as 30s, 5m or 24h, at most 366 days, and TICKET is a random number";
+    let mut words = Words::of(rest)?;
+    let key = words.next().filter(|key| KEY_BYTES.contains(&key.len()));
+    let ttl = words.next().and_then(|word| parse_ttl(&word, &KEY_TTL_MS));
+    let ticket = words.next().and_then(|word| parse_number(&word));
+    words.end(USAGE)?;
+    match (key, ttl, ticket) {
+        (Some(key), Some(ttl), Some(ticket)) => Ok(FileCommand::Once { key, ttl, ticket }),
+        _ => Err(bad(USAGE)),
+    }
 }
 
 fn parse_watch(_: &[u8], rest: &[u8]) -> Result<FileCommand, Refusal> {

@@ -2,11 +2,15 @@
 
 use pickbox_types::files::FileRefusal;
 use pickbox_types::name::RelPath;
+use pickbox_types::once::KEYS_MAX;
 use pickbox_types::op::Refusal as Cannot;
 
 use crate::protocol::refusal::{Code, Refusal};
 use pickbox_types::past::PastRefusal;
 use pickbox_types::snapshots::SnapshotRefusal;
+
+const KEYS_NEED_UPGRADE: &str = "keys for jobs need the format of version 0.3.0: upgrade all nodes, then run \
+                                 `pickbox finish-upgrade`";
 
 /// The refusal as a client sees it.
 pub(super) fn refused(why: FileRefusal) -> Refusal {
@@ -37,6 +41,15 @@ pub(super) fn refused(why: FileRefusal) -> Refusal {
             "no lock has this token (it may have expired or been released): nothing was changed"
                 .to_owned(),
         ),
+        FileRefusal::KeyTaken { node, age_ms, left_ms } => {
+            let (age, left) = (age_ms / 1_000, left_ms.div_ceil(1_000));
+            (Code::Taken, format!("{node} took this key {age} s ago; it is free again in {left} s"))
+        }
+        FileRefusal::TooManyKeys => (
+            Code::TooMany,
+            format!("the cluster already stores {KEYS_MAX} keys: use fewer keys, or shorter times"),
+        ),
+        FileRefusal::KeysNeedUpgrade => (Code::Blocked, KEYS_NEED_UPGRADE.to_owned()),
         FileRefusal::Cannot(path, why) => return cannot(&path, why),
         FileRefusal::Past(why) => (past_code(&why), why.to_string()),
         FileRefusal::Compacted(index) => (

@@ -10,6 +10,7 @@ use pickbox_types::files::{
     DraftId, Entry, Expect, FileAnswer, FileQuery, Index, Source, Step, Transaction,
 };
 use pickbox_types::name::RelPath;
+use pickbox_types::once::{KeyClaim, KeyHash};
 use pickbox_types::record::Body;
 
 use super::past::{ChangesReport, SnapshotList, TreeReport};
@@ -221,6 +222,11 @@ impl FileSession {
             }
             FileCommand::Unlock { path, token } => {
                 self.ask_fresh(Task::Change(None), FileQuery::Unlock { path, token })
+            }
+            FileCommand::Once { key, ttl, ticket } => {
+                let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+                let claim = KeyClaim { key: KeyHash::of(&key), ttl_ms, ticket };
+                self.ask_fresh(Task::Change(None), FileQuery::Once(claim))
             }
             FileCommand::Watch { below, after: Some(after) } => self.begin_watch(below, after),
             FileCommand::Watch { below, after: None } => {

@@ -113,6 +113,15 @@ pub(super) fn name_word(name: &Name) -> String {
     escaped(name)
 }
 
+/// Any bytes as one word.
+pub(super) fn text_word(text: &[u8]) -> String {
+    let escape = |byte: &u8| match *byte {
+        plain if plain.is_ascii_alphanumeric() => char::from(plain).to_string(),
+        other => format!("\\x{other:02x}"),
+    };
+    text.iter().map(escape).collect()
+}
+
 fn escaped(shown: &impl ToString) -> String {
     shown.to_string().replace(' ', "\\x20")
 }
@@ -158,6 +167,12 @@ mod tests {
                 let line = [b"\"", quoted.as_slice(), b"\""].concat();
                 prop_assert_eq!(Words::of(&line).unwrap().next().unwrap(), bytes);
             }
+        }
+
+        #[test]
+        fn every_text_is_one_word(bytes in prop::collection::vec(any::<u8>(), 1..40)) {
+            let mut words = Words::of(text_word(&bytes).as_bytes()).unwrap();
+            prop_assert_eq!((words.next(), words.next()), (Some(bytes), None));
         }
 
         #[test]

@@ -73,6 +73,7 @@ RENAME path path          rename the first path to the second
 TXN {json}                change several paths atomically: \"if\", \"do\", \"tokens\"
 LOCK path TTL [renew N]   answers OK token N; until the lock expires, changes at or below path need that token
 UNLOCK path N             release a lock
+ONCE key TTL TICKET       take the key of a job that runs on one host
 WATCH [path] [from N]     print each change at or below path as a line, until you disconnect
 LOCAL OPEN|STAT|LIST|HISTORY ...  read this node's copy; in all file commands, put a path with spaces in double quotes
 SESSION                   as the first line: keep the connection open

@@ -223,6 +223,7 @@ mod tests {
         (r#"TXN {"do":[{"op":"delete","path":"a"}]}"#, "omt----"),
         ("LOCK a 30s", "omt----"),
         ("UNLOCK a 7", "omt----"),
+        ("ONCE a 1h 7", "omt----"),
         ("WATCH", "omt----"),
         ("WATCH a from 7", "omt----"),
         ("CONFLICTS", "omt----"),

@@ -86,6 +86,12 @@ impl FakeFiles {
                 self.drafts.remove(&draft.0);
                 FileAnswer::Done(Index::ZERO)
             }
+            FileQuery::Once(claim) if claim.ticket == 1 => FileAnswer::Done(at),
+            FileQuery::Once(claim) => FileAnswer::Not(FileRefusal::KeyTaken {
+                node: "node2".to_owned(),
+                age_ms: 0,
+                left_ms: claim.ttl_ms,
+            }),
             FileQuery::Transact(transaction) => self.transact(transaction),
             FileQuery::Lock { path, renew, .. } => match self.locks.get(&path) {
                 Some(token) if renew.map(Index::get) != Some(*token) => {

@@ -6,10 +6,12 @@ use super::directory_cache::DirectoryCache;
 use super::level::{self, Level};
 use super::tree::{Ancestry, PathEntry, children, find, is_repository};
 use super::{ChangeContext, Effects, Stop, Touched};
+use crate::files::FileRefusal;
 use crate::history_rows::{
     BY_TIME, HistoryFilter, HistoryKey, HistoryRow, PRUNE_ROWS_MAX, Reason, keys_of,
 };
 use crate::index::IndexError;
+use crate::index::once_keys::claim_key;
 use crate::index::state::State;
 use crate::index::tables::{self, Tables};
 use crate::locks::{LockOp, Locks};
@@ -110,6 +112,10 @@ impl<'a, 't> Namespace<'a, 't> {
                 Ok(self.prune_changes(*before_wall_ms, *rows_max)?)
             }
             Op::ThinHistory(keys) => Ok(self.thin(keys)?),
+            Op::Once(claim) if self.context.level >= Level::RULES => {
+                Ok(claim_key(self.tables, claim, &self.context.origin_name, self.context.wall_ms)?)
+            }
+            Op::Once(_) => Err(Stop::Not(FileRefusal::KeysNeedUpgrade)),
             Op::Raise(to) => {
                 self.state.raise(*to, self.context.index, self.context.wall_ms);
                 Ok(Outcome::Raised)

@@ -100,6 +100,7 @@ impl Engine {
     fn set_time_us(&mut self, now_us: u64) {
         (self.clock.now_ms, self.clock.now_us) = (now_us / 1_000, now_us);
         self.pending.set_time(now_us);
+        self.start_lock_clocks();
         self.disk.owners.accounts.set_time(self.clock.now_ms);
     }
 

@@ -12,6 +12,7 @@ use redb::{ReadableTable, ReadableTableMetadata};
 use super::change_rows::write_change;
 use super::error::IndexError;
 use super::forgotten::{ForgottenRow, write_forgotten};
+use super::once_keys::{taken_key, write_key};
 use super::pages::{PAGE_BYTES_MAX, PAGE_FORMAT, PAGE_HEAD_BYTES, PAGE_MAGIC, PageInfo, Row};
 use super::state::State;
 use super::tables::{self, INCOMING, LIVE, Tables};
@@ -21,6 +22,7 @@ use super::{CHANGES_PER_COMMIT, Index};
 use crate::agreed::level::Level;
 use crate::agreed::{write_history, write_row};
 use crate::history_rows::HistoryRow;
+use crate::once::TakenKey;
 use crate::past::ChangeRow;
 use crate::record::{FileId, Record};
 
@@ -212,7 +214,8 @@ impl Importer {
         | Row::Record(_, bytes)
         | Row::History(bytes)
         | Row::Change(bytes)
-        | Row::Forgotten(bytes)) = *row;
+        | Row::Forgotten(bytes)
+        | Row::Once(bytes)) = *row;
         validate::check_length(bytes)?;
         match (*row, &self.head) {
             (Row::State(bytes), None) => {
@@ -238,6 +241,13 @@ impl Importer {
                     return Err(ImportError::Damaged("a forgotten content newer than the state"));
                 }
                 write_forgotten(tables, &row)?;
+            }
+            (Row::Once(bytes), Some(head)) => {
+                let row: TakenKey = parse(bytes, "a key of a job")?;
+                if head.level < Level::RULES || taken_key(tables, row.key)?.is_some() {
+                    return Err(ImportError::Damaged("a key of a job that no entry can have made"));
+                }
+                write_key(tables, &row)?;
             }
             (Row::Change(bytes), Some(head)) => {
                 let row: ChangeRow = parse(bytes, "a change")?;

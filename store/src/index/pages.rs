@@ -57,6 +57,8 @@ enum PagePosition {
     Change(Option<[u8; 12]>),
     /// The same for the forgotten contents.
     Forgotten(Option<[u8; 12]>),
+    /// The same for the keys of jobs.
+    Once(Option<[u8; 12]>),
 }
 
 /// Some rows of the state, with a checksum.
@@ -76,6 +78,7 @@ pub(crate) enum Row<'a> {
     History(#[serde(borrow)] &'a [u8]),
     Change(#[serde(borrow)] &'a [u8]),
     Forgotten(#[serde(borrow)] &'a [u8]),
+    Once(#[serde(borrow)] &'a [u8]),
 }
 
 /// The head of a page.
@@ -161,9 +164,14 @@ impl Snapshot {
                 }
             }
             PagePosition::Forgotten(key) => {
-                let filled =
-                    self.fill_rows(LIVE.forgotten, key, |row| Row::Forgotten(row), builder)?;
-                Ok(filled.break_value().map(PagePosition::Forgotten))
+                match self.fill_rows(LIVE.forgotten, key, |row| Row::Forgotten(row), builder)? {
+                    ControlFlow::Break(last) => Ok(Some(PagePosition::Forgotten(last))),
+                    ControlFlow::Continue(()) => self.fill(PagePosition::Once(None), builder),
+                }
+            }
+            PagePosition::Once(key) => {
+                let filled = self.fill_rows(LIVE.once, key, |row| Row::Once(row), builder)?;
+                Ok(filled.break_value().map(PagePosition::Once))
             }
         }
     }

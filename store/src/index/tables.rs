@@ -33,6 +33,7 @@ pub(crate) struct TableNames {
     pub(crate) changes: TableDefinition<'static, &'static [u8], &'static [u8]>,
     pub(crate) change_keys: TableDefinition<'static, &'static [u8], ()>,
     pub(crate) forgotten: TableDefinition<'static, &'static [u8], &'static [u8]>,
+    pub(crate) once: TableDefinition<'static, &'static [u8], &'static [u8]>,
 }
 
 /// The live tables.
@@ -46,6 +47,7 @@ pub(crate) const LIVE: TableNames = TableNames {
     changes: TableDefinition::new("agreed.changes"),
     change_keys: TableDefinition::new("agreed.change_keys"),
     forgotten: TableDefinition::new("agreed.forgotten"),
+    once: TableDefinition::new("agreed.once"),
 };
 
 /// The tables that collect a state from another node before it goes live.
@@ -59,6 +61,7 @@ pub(crate) const INCOMING: TableNames = TableNames {
     changes: TableDefinition::new("incoming.changes"),
     change_keys: TableDefinition::new("incoming.change_keys"),
     forgotten: TableDefinition::new("incoming.forgotten"),
+    once: TableDefinition::new("incoming.once"),
 };
 
 /// One set of tables, open for writing.
@@ -76,6 +79,8 @@ pub(crate) struct Tables<'t> {
     pub(crate) change_keys: Table<'t, &'static [u8], ()>,
     /// The forgotten contents; see [`super::forgotten`].
     pub(crate) forgotten: Table<'t, &'static [u8], &'static [u8]>,
+    /// The keys of jobs; see [`super::once_keys`].
+    pub(crate) once: Table<'t, &'static [u8], &'static [u8]>,
 }
 
 impl<'t> Tables<'t> {
@@ -90,6 +95,7 @@ impl<'t> Tables<'t> {
             changes: txn.open_table(set.changes)?,
             change_keys: txn.open_table(set.change_keys)?,
             forgotten: txn.open_table(set.forgotten)?,
+            once: txn.open_table(set.once)?,
         })
     }
 }
@@ -126,6 +132,7 @@ pub(crate) fn drop_tables(txn: &WriteTransaction, set: &TableNames) -> Result<()
     txn.delete_table(set.changes)?;
     txn.delete_table(set.change_keys)?;
     txn.delete_table(set.forgotten)?;
+    txn.delete_table(set.once)?;
     Ok(())
 }
 
@@ -144,6 +151,7 @@ pub(crate) fn rename_tables(
     txn.rename_table(from.changes, to.changes)?;
     txn.rename_table(from.change_keys, to.change_keys)?;
     txn.rename_table(from.forgotten, to.forgotten)?;
+    txn.rename_table(from.once, to.once)?;
     Ok(())
 }
 

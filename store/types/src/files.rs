@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::history_rows::{HistoryKey, Reason};
 use crate::level::Level;
 use crate::name::{Name, RelPath};
+use crate::once::KeyClaim;
 use crate::op::Refusal;
 use crate::past::{PastAnswer, PastQuery, PastRefusal};
 use crate::record::{Attributes, Body};
@@ -106,6 +107,8 @@ pub enum FileQuery {
     },
     /// A request about the exact past or its snapshots.
     Past(PastQuery),
+    /// Takes the key of a job that runs on one host. The answer is [`FileAnswer::Done`] if this claim has it.
+    Once(KeyClaim),
 }
 
 impl FileQuery {
@@ -504,4 +507,17 @@ pub enum FileRefusal {
     TooMuch,
     /// The request about the past cannot be answered.
     Past(PastRefusal),
+    /// Another client has the key of a job.
+    KeyTaken {
+        /// The name of its node.
+        node: String,
+        /// The time since it was taken.
+        age_ms: u64,
+        /// The time until it is free.
+        left_ms: u64,
+    },
+    /// The most keys of jobs are stored.
+    TooManyKeys,
+    /// The level of the cluster has no keys of jobs.
+    KeysNeedUpgrade,
 }

@@ -50,6 +50,7 @@ pub mod locks;
 pub mod name;
 pub mod node_status;
 pub mod observation;
+pub mod once;
 pub mod op;
 pub mod owner;
 pub mod past;

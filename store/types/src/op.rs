@@ -15,6 +15,7 @@ use crate::history_rows::HistoryKey;
 use crate::level::Level;
 use crate::locks::LockOp;
 use crate::name::{Name, PATH_BYTES_MAX, RelPath};
+use crate::once::KeyClaim;
 use crate::record::{Attributes, Body, FileId, VersionVector};
 use crate::rules::{RuleChange, RuleRefusal};
 use crate::snapshots::SnapshotChange;
@@ -257,6 +258,8 @@ pub enum Op {
     Forget(RelPath),
     /// Removes these history rows, at most `PRUNE_ROWS_MAX`; proposed by the leader when there are too many.
     ThinHistory(Vec<HistoryKey>),
+    /// Takes the key of a job that runs on one host, unless it is taken.
+    Once(KeyClaim),
 }
 
 /// What the origin of an operation knows, and the log cannot find out.
@@ -285,6 +288,7 @@ impl Op {
             | Self::Forget(_)
             | Self::PruneChanges { .. }
             | Self::ThinHistory(_)
+            | Self::Once(_)
             | Self::CreateApart { .. }
             | Self::CopyEdit { .. }
             | Self::DirectoryTime { .. } => Level::RULES,

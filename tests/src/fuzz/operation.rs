@@ -81,6 +81,7 @@ fn check(change: &Change) {
             | Op::Forget(_)
             | Op::PruneChanges { .. }
             | Op::ThinHistory(_)
+            | Op::Once(_)
             | Op::Raise(_) => {}
         }
     }

@@ -300,6 +300,15 @@ impl Client {
         self.change(&FileCommand::Unlock { path: path.clone(), token }, &[])
     }
 
+    /// Takes the key of a job for `ttl`. The error has the code `taken` if another client has it. After an unknown
+    /// outcome, ask again with the same `ticket`, a random number.
+    ///
+    /// # Errors
+    /// See [`Client::stat`].
+    pub fn once(&mut self, key: &[u8], ttl: Duration, ticket: u64) -> Result<Index, FileError> {
+        self.change(&FileCommand::Once { key: key.to_vec(), ttl, ticket }, &[])
+    }
+
     /// The changes at or below a path, from now on or after an entry.
     #[must_use]
     pub fn watch(self, below: RelPath, after: Option<Index>) -> Watch {

@@ -44,6 +44,7 @@ impl Engine {
             | FileQuery::Draft { .. }
             | FileQuery::History { .. }
             | FileQuery::Past(_)
+            | FileQuery::Once(_)
             | FileQuery::Changes { after: None, .. } => self.read(request),
             // Another node may have made the named versions a moment ago.
             FileQuery::Transact(asked)

@@ -1,4 +1,8 @@
 //! The clocks by which the leader ends locks.
+//!
+//! A holder counts the time of its lock from when it sent the last renewal, so a clock must not start before that. The
+//! engine's time stands at the beginning of a turn, and a long turn can apply a renewal that was sent later. So a clock
+//! starts with the next turn.
 
 use std::collections::BTreeMap;
 
@@ -10,33 +14,50 @@ use crate::op::Op;
 /// Time after which an expiry is proposed again that did not get into the log.
 const AGAIN_MS: u64 = 2_000;
 
-/// For each token, the last renewal and the time at which the lock expires.
+/// The clocks by the tokens of their locks.
 #[derive(Debug, Default)]
-pub(in crate::engine) struct LockClocks(BTreeMap<Index, (Index, u64)>);
+pub(in crate::engine) struct LockClocks {
+    /// The last renewal, and the time at which the lock expires.
+    running: BTreeMap<Index, (Index, u64)>,
+    /// The last renewal and the lock's time, until the next turn.
+    starting: BTreeMap<Index, (Index, u64)>,
+}
 
 impl LockClocks {
     /// The time at which the first lock expires.
     pub(in crate::engine) fn due_ms(&self) -> Option<u64> {
-        self.0.values().map(|(_, due_ms)| *due_ms).min()
+        self.running.values().map(|(_, due_ms)| *due_ms).min()
     }
 
-    /// Starts the clocks of new and renewed locks, and removes those of released ones.
-    pub(super) fn update(&mut self, locks: &Locks, now_ms: u64) {
-        self.0.retain(|token, (renewed, _)| {
+    /// Whether a clock waits for the next turn.
+    pub(super) fn is_starting(&self) -> bool {
+        !self.starting.is_empty()
+    }
+
+    /// Notes new and renewed locks, and removes the clocks of released ones.
+    pub(super) fn update(&mut self, locks: &Locks) {
+        self.running.retain(|token, (renewed, _)| {
             locks.get(*token).is_some_and(|lock| lock.renewed == *renewed)
         });
-        for (token, Lock { renewed, ttl_ms, .. }) in locks.iter() {
-            self.0.entry(token).or_insert((*renewed, now_ms.saturating_add(*ttl_ms)));
+        let new = locks.iter().filter(|(token, _)| !self.running.contains_key(token));
+        self.starting =
+            new.map(|(token, Lock { renewed, ttl_ms, .. })| (token, (*renewed, *ttl_ms))).collect();
+    }
+
+    /// Starts the clocks that were noted before the time was read.
+    pub(super) fn start(&mut self, now_ms: u64) {
+        while let Some((token, (renewed, ttl_ms))) = self.starting.pop_first() {
+            self.running.insert(token, (renewed, now_ms.saturating_add(ttl_ms)));
         }
     }
 
     pub(super) fn clear(&mut self) {
-        self.0.clear();
+        *self = Self::default();
     }
 
     /// The operations that end the expired locks.
     pub(super) fn expire(&mut self, now_ms: u64) -> Vec<Op> {
-        let late = self.0.iter_mut().filter(|(_, (_, due_ms))| *due_ms <= now_ms);
+        let late = self.running.iter_mut().filter(|(_, (_, due_ms))| *due_ms <= now_ms);
         late.map(|(token, (renewed, due_ms))| {
             *due_ms = now_ms + AGAIN_MS;
             Op::Lock(LockOp::Expire { token: *token, renewed: *renewed })

@@ -9,10 +9,15 @@ impl Engine {
     pub(in crate::engine) fn count_locks(&mut self) {
         let clocks = &mut self.clients.lock_clocks;
         if self.cluster.quorum.leads {
-            clocks.update(self.index.locks(), self.clock.now_ms);
+            clocks.update(self.index.locks());
         } else {
             clocks.clear();
         }
+    }
+
+    /// Starts the clocks of the locks that were counted before the current time was read.
+    pub(in crate::engine) fn start_lock_clocks(&mut self) {
+        self.clients.lock_clocks.start(self.clock.now_ms);
     }
 
     /// Whether a lock has expired and the log does not know it.

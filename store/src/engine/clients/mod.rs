@@ -19,6 +19,7 @@ pub(super) mod flush_waits;
 mod large_transactions;
 mod lock_clocks;
 mod locks;
+mod once;
 pub(super) mod path_reports;
 pub(super) mod pending_restores;
 pub(super) mod pending_transactions;

@@ -140,6 +140,7 @@ impl Engine {
                 return self.bring_back(request, asked);
             }
 
+            Query::File(FileQuery::Once(_)) => return self.claim_request(request),
             Query::File(FileQuery::Past(query)) => {
                 let query = query.clone();
                 return self.past_request(request, query);

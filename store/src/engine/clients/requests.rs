@@ -2,7 +2,7 @@
 
 use crate::engine::cluster::leader_state::REFUSED_AFTER_MS;
 use crate::engine::fatal::Fatal;
-use crate::engine::gates::Activity;
+use crate::engine::gates::{Activity, Halt};
 use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::ports::{Answer, Freshness, Query, Request};
 use crate::engine::state::Engine;
@@ -83,7 +83,10 @@ impl Engine {
 
     /// Queues a write for the next proposal.
     pub(in crate::engine) fn take_write(&mut self, write: ApiWrite) {
-        if let Some(refusal) = self.halted_answer(Activity::Write) {
+        // A pause must not cost a running command its lock.
+        let is_exempt =
+            write.keeps_lock() && self.gates().check(Activity::Write) == Err(Halt::Paused);
+        if let Some(refusal) = self.halted_answer(Activity::Write).filter(|_| !is_exempt) {
             self.end_write(write, refusal);
             return;
         }

@@ -21,7 +21,10 @@ impl Engine {
     pub(in crate::engine) fn clients_deadline(&self) -> Option<u64> {
         let Clients { reads, barriers, content_reads, drafts, changes, lock_clocks } =
             &self.clients;
-        let waits = content_reads.is_active() || reads.len() > 0 || barriers.is_active();
+        let waits = content_reads.is_active()
+            || reads.len() > 0
+            || barriers.is_active()
+            || lock_clocks.is_starting();
         [self.next_tick(waits), drafts.due_ms(), changes.due_ms(), lock_clocks.due_ms()]
             .into_iter()
             .flatten()

@@ -69,6 +69,11 @@ impl ApiWrite {
         matches!(self.op, Op::Lock(LockOp::Take { .. }))
     }
 
+    /// Whether it renews or releases a lock.
+    pub(in crate::engine) fn keeps_lock(&self) -> bool {
+        matches!(self.op, Op::Lock(LockOp::Renew { .. } | LockOp::Release { .. }))
+    }
+
     pub(in crate::engine) fn op(&self) -> Op {
         self.op.clone()
     }

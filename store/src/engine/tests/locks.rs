@@ -116,3 +116,16 @@ fn locks_outlive_a_start() {
     assert_eq!(fleet.file(1, transact(vec![write("f", "x")])), locked);
     assert!(matches!(fleet.write_with(1, "f", vec![token]), FileAnswer::Done(_)));
 }
+
+/// The engine's time stands still during a turn, in which it can apply a renewal that was sent much later.
+#[test]
+fn the_time_of_a_lock_starts_after_the_turn_that_counted_it() {
+    let mut fleet = Fleet::new(1);
+    let token = fleet.locked(0, "f");
+    let leads = RoleChange { role: Role::Leader, term: Term::new(1), leader: Some(NodeId::new(1)) };
+    fleet.hosts[0].engine().event(Event::Log(Delivery::Role(leads))).unwrap();
+    fleet.pass(0, TTL_MS / 2);
+    fleet.pass(0, TTL_MS / 2 + 1);
+    fleet.settle();
+    assert_eq!(fleet.lock(0, "f", Some(token)), FileAnswer::Locked { token });
+}

@@ -1,0 +1,28 @@
+//! Claims of the keys of `pickbox once`.
+
+use crate::agreed::level::Level;
+use crate::engine::fatal::Fatal;
+use crate::engine::outbound::api_write::ApiWrite;
+use crate::engine::ports::{Answer, Query, Request};
+use crate::engine::state::Engine;
+use crate::files::{FileAnswer, FileQuery, FileRefusal};
+use crate::op::Op;
+
+impl Engine {
+    /// Proposes a claim, unless its key is taken. It runs after a fresh read: a claim that was proposed without a
+    /// majority could take the key later, when its client has given up.
+    pub(super) fn claim_request(&mut self, request: Request) -> Result<(), Fatal> {
+        let Query::File(FileQuery::Once(claim)) = request.query else { return Ok(()) };
+        let refusal = if self.index.level() < Level::RULES {
+            Some(FileRefusal::KeysNeedUpgrade)
+        } else {
+            let taken = self.index.taken_key(claim.key)?;
+            taken.and_then(|taken| taken.refusal(&claim, self.wall_now_ms()))
+        };
+        match refusal {
+            Some(refusal) => (request.reply)(Answer::File(FileAnswer::Not(refusal))),
+            None => self.take_write(ApiWrite::new(request, Op::Once(claim))),
+        }
+        Ok(())
+    }
+}
