@@ -43,11 +43,14 @@ fn the_unit_leaves_little() {
 /// A setting that is misspelt is none: systemd goes on without it.
 #[test]
 fn the_unit_says_nothing_that_systemd_does_not_know() {
-    let Some(output) = analyze(&["verify"], &packaging("pickboxd.service")) else { return };
-    let told = text(&output.stderr);
-    let about_us = told.lines().filter(|line| line.contains("pickboxd.service"));
-    // It looks whether the program is there too, which it is not on the machine that builds it.
-    let complaints: Vec<&str> =
-        about_us.filter(|line| !line.contains("/usr/bin/pickboxd is not executable")).collect();
-    assert_eq!(complaints, [""; 0]);
+    for unit in ["pickboxd.service", "pickbox-hooks.service"] {
+        let Some(output) = analyze(&["verify"], &packaging(unit)) else { return };
+        let told = text(&output.stderr);
+        // It looks whether the program is there too, which it is not on the machine that builds it.
+        let is_missing =
+            |line: &str| line.contains("/usr/bin/pickbox") && line.contains("is not executable");
+        let complaints: Vec<&str> =
+            told.lines().filter(|line| line.contains(unit) && !is_missing(line)).collect();
+        assert_eq!(complaints, [""; 0]);
+    }
 }

@@ -114,7 +114,11 @@ pub(crate) fn run(arguments: &DoctorArguments) -> Result<Exit, CliError> {
     let mut checks = host::checks(node.directories.as_ref().map(|(folder, _)| folder.as_path()));
     checks.extend(node.warnings.iter().map(|warning| Check::unknown("settings", warning)));
     match &node.directories {
-        Some((folder, state)) => checks.extend(disk::checks(folder, state)),
+        Some((folder, state)) => {
+            checks.extend(disk::checks(folder, state));
+            let exposure = setup::exposure(folder, state);
+            checks.extend(exposure.map(|(text, fix)| Check::finding("write access", text, fix)));
+        }
         None => checks.push(Check::unknown(
             "folder",
             "none was checked. To check the disk of a future folder, pass --data-dir DIR",

@@ -29,6 +29,7 @@ use crate::exit::{AnyError, CliError};
 use crate::settings::addresses::{self, Availability};
 use crate::settings::options::{AdminOptions, AdminSocket, DaemonOptions, StartMode};
 use crate::settings::secret_file;
+use crate::settings::system_paths::SystemPaths;
 
 /// How often a missing folder is looked for at the start, and after how many looks it is told again.
 const FOLDER_LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -218,9 +219,27 @@ pub(super) fn open(
     let admin = admin_options(&options.admin, http_endpoints::of(options))?;
     let admin = Admin::bind(admin).map_err(http_endpoints::not_bound)?;
     let folder = await_folder(&options.data_dir, notifier)?;
+    warn_of_hooks(options);
     let trace = options.trace.as_deref().map(open_trace).transpose()?;
     let accounts = Accounts::new(accounts::service(options), options.account_mapping);
     Ok((Opened { disk, keys, start, under_way, listener, folder, trace, accounts }, admin))
+}
+
+/// Warns if the sandbox cannot keep the daemon from the hooks. Released versions accept such directories, so it
+/// is no error.
+fn warn_of_hooks(options: &DaemonOptions) {
+    let real = |path: &Path| std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let system = SystemPaths::new(real, None);
+    for directory in [&options.data_dir, &options.state_dir] {
+        if let Some(guarded) = system.guarded(&real(directory)) {
+            log::warn!(
+                "event=system_files_exposed path=\"{}\" note=\"it overlaps with {}, which decides what \
+                 runs as root on this host; choose another directory\"",
+                directory.display(),
+                guarded.display()
+            );
+        }
+    }
 }
 
 /// Opens the folder, and waits for it, aloud, while it is not there: it may be on a file system that

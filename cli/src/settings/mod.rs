@@ -5,3 +5,4 @@ pub(crate) mod bulk_rate;
 pub mod config;
 pub mod options;
 pub(crate) mod secret_file;
+pub(crate) mod system_paths;

@@ -60,6 +60,8 @@ pub(super) enum Former {
     /// There was no state. Anything that a daemon wrote there counts only once the node is a
     /// member.
     NoState(PathBuf),
+    /// The directory was empty, and has a copy of a state now.
+    Copy(PathBuf),
     /// The directory did not exist.
     NoDirectory(PathBuf),
     /// It had another owner.
@@ -224,7 +226,7 @@ impl Host<'_> {
             Former::File(path, bytes, mode) => self.write(path, bytes, (ROOT, *mode)).map(drop),
             Former::NoState(path) if self.has(&path.join(IDENTITY)) => Ok(()),
             // The directory itself is removed as it was made.
-            Former::NoState(path) => self.empty(path),
+            Former::NoState(path) | Former::Copy(path) => self.empty(path),
             Former::NoDirectory(path) => fs::remove_dir(self.at(path)),
             Former::Owner(path, owner) => self.give(path, *owner).map(drop),
         };

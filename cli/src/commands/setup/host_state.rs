@@ -13,6 +13,7 @@ use super::{ports, settings, steps};
 use crate::exit::CliError;
 use crate::settings::config::Configuration;
 use crate::settings::options::DaemonOptions;
+use crate::settings::system_paths::SystemPaths;
 
 /// An existing node of this host.
 #[derive(Debug)]
@@ -23,6 +24,10 @@ pub(super) struct ExistingNode {
     pub(super) has_state: bool,
     /// `pickbox setup` wrote its settings.
     pub(super) is_own: bool,
+    /// The text of its settings.
+    pub(super) settings: String,
+    /// The text of the drop-in file with the directories that it may write.
+    pub(super) drop_in: String,
 }
 
 /// The host.
@@ -37,6 +42,7 @@ pub(super) struct HostState {
     pub(super) addresses: Vec<Address>,
     pub(super) listening: BTreeSet<u16>,
     pub(super) unit: Unit,
+    pub(super) system: SystemPaths,
     /// The program of the daemon, for a new unit file.
     pub(super) program: Option<PathBuf>,
 }
@@ -66,8 +72,14 @@ impl HostState {
             listening,
             program: if unit.is_there { None } else { Some(program()?) },
             unit,
+            system: system_paths(host),
         })
     }
+}
+
+/// The directories of this host that no daemon may get.
+pub(super) fn system_paths(host: &Host<'_>) -> SystemPaths {
+    SystemPaths::new(|path| host.without_links(path), std::env::current_exe().ok())
 }
 
 /// Refuses a host without systemd.
@@ -93,8 +105,10 @@ fn known(host: &Host<'_>, instance: Instance) -> Result<ExistingNode, CliError> 
     let configuration = Configuration::read_as_service(&[], &host.at(&instance.settings()))?;
     let options = configuration.check(&["pickbox", "setup"])?;
     let has_state = host.has(&options.state_dir.join(IDENTITY));
-    let is_own = settings::is_own(&host.text(&instance.settings().display().to_string()));
-    Ok(ExistingNode { instance, options, has_state, is_own })
+    let [settings, drop_in] = [instance.settings(), instance.drop_in(unit::ACCESS)]
+        .map(|file| host.text(&file.to_string_lossy()));
+    let is_own = settings::is_own(&settings);
+    Ok(ExistingNode { instance, options, has_state, is_own, settings, drop_in })
 }
 
 /// The state of a node's unit, from systemd.

@@ -8,7 +8,7 @@ use crate::exit::CliError;
 pub(super) use crate::settings::config::SETTINGS_DIR;
 
 /// The directory for states that cannot be beside their folder.
-const STATE_DIR: &str = "/var/lib/pickbox";
+pub(super) const STATE_DIR: &str = "/var/lib/pickbox";
 /// The name in the file names of the first node.
 const FIRST: &str = "pickbox";
 /// Names in [`STATE_DIR`] that belong to the first node.

@@ -5,6 +5,7 @@
 //! fails.
 
 mod addresses;
+mod confinement;
 mod hook_runner;
 mod host;
 mod host_state;
@@ -40,7 +41,8 @@ use steps::SetupStep;
 
 /// Set up a replicated folder as a systemd service. This creates the user, the directories, the settings and
 /// the service, starts it, and enables it at boot. On the first host pass --bootstrap; the command then
-/// prints the line to run on the next host. It is safe to repeat.
+/// prints the line to run on the next host. It is safe to repeat, and then also repairs a service that
+/// version 0.2.0 allowed to write a system directory such as /etc.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "setup")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
@@ -124,6 +126,20 @@ pub(crate) fn chosen_node(folder: Option<&str>) -> Result<Option<InstalledNode>,
     installed::choose(&Host::real(), folder, &std::env::current_dir().unwrap_or_default())
 }
 
+/// How a daemon with these directories could write the system's files: the problem, and a command
+/// that fixes it.
+pub(crate) fn exposure(folder: &Path, state: &Path) -> Option<(String, String)> {
+    let host = Host::real();
+    let system = host_state::system_paths(&host);
+    let objection = |own: &Path| confinement::objection(&system, &host.without_links(own));
+    if let Some(why) = objection(folder).or_else(|| objection(state)) {
+        let fix = "pickboxd --data-dir DIR --state-dir DIR    # choose directories that do not overlap with it";
+        return Some((why, fix.to_owned()));
+    }
+    let nodes = installed::find(&host);
+    confinement::exposure(&host, nodes.iter().find(|node| node.folder == folder)?)
+}
+
 /// Enables and starts the service that runs the hooks, and installs its unit if that is missing. Returns false
 /// if systemd is not running on this host.
 ///
@@ -162,6 +178,9 @@ fn set_up(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError>
     let request = SetupRequest::parse(host, arguments)?;
     let found = HostState::look(host, &request)?;
     let mut plan = plan::plan(&request, &found)?;
+    for directory in [&plan.node.data_dir, &plan.node.state_dir] {
+        confinement::check(&found.system, &host.without_links(directory))?;
+    }
     let mut output = SetupReport::new(&request.instance, &plan.node);
     if plan.kind == PlanKind::Renamed {
         output.steps.push(rename::description(&plan.node));

@@ -8,12 +8,11 @@ use pickbox_raft::terminal::shell_path;
 use pickbox_store::owner::AccountMapping;
 
 use super::host_state::{ExistingNode, HostState};
-use super::instance::SETTINGS_DIR;
 use super::ports::{self, PortOwners};
 use super::request::{OwnerPolicy, SetupMode, SetupRequest};
 use super::settings::{self, Pair};
 use super::steps::{ServiceUser, SetupStep};
-use super::{addresses, unit};
+use super::{addresses, confinement, unit};
 use crate::exit::CliError;
 use crate::settings::addresses::parse_ip;
 use crate::settings::options::{ADMIN_PORT_ABOVE, DaemonOptions, default_state_dir};
@@ -93,12 +92,16 @@ fn again(
     if !found.unit.is_enabled {
         steps.push(SetupStep::systemctl("enable", &request.instance.unit()));
     }
-    if !found.unit.is_active || found.unit.has_failed {
+    let other_name = request.node_id.as_ref().filter(|name| *name != options.node_id.as_str());
+    let repair = confinement::repair(&found.system, known, found.unit.is_active);
+    let mut node = options.clone();
+    if let Some((repair, repaired)) = repair.filter(|_| other_name.is_none()) {
+        steps.extend(repair);
+        node = repaired;
+    } else if !found.unit.is_active || found.unit.has_failed {
         steps.push(SetupStep::systemctl("restart", &request.instance.unit()));
     }
     let owner = if found.unit.is_root { ServiceUser::Root } else { ServiceUser::Pickbox };
-    let mut node = options.clone();
-    let other_name = request.node_id.as_ref().filter(|name| *name != options.node_id.as_str());
     if let Some(name) = other_name {
         node.node_id =
             settings::check(&[("port", 1.into()), ("node-id", name.clone().into())])?.node_id;
@@ -124,6 +127,7 @@ fn first(request: &SetupRequest, found: &HostState) -> Result<Plan, CliError> {
     })?;
     unit::check_folder(folder)?;
     check_apart(request, folder, &found.nodes)?;
+    confinement::check(&found.system, folder)?;
     check_existing_files(request, entry, found)?;
     let owner = match (request.files, found.unit.is_root) {
         (OwnerPolicy::Own, false) => ServiceUser::Pickbox,
@@ -177,8 +181,8 @@ fn files(
     if request.files != OwnerPolicy::Own && !found.unit.is_root {
         steps.push(write(instance.drop_in("root.conf"), unit::AS_ROOT.to_owned()));
     }
-    steps
-        .push(write(instance.drop_in("setup.conf"), unit::access(&node.data_dir, &node.state_dir)));
+    let access = unit::access(&found.system, &node.data_dir, &node.state_dir);
+    steps.push(write(instance.drop_in(unit::ACCESS), access));
     if let Some(flag) = request.existing_files {
         let text = format!("[Service]\nEnvironment=PICKBOX_FLAGS={flag}\n");
         steps.push(write(instance.drop_in_once(), text));
@@ -201,7 +205,7 @@ fn node(
         &found.addresses,
         member.map(|member| member.ip()),
     )?;
-    let is_beside = !found.folder.is_apart && unit::common(folder).is_some();
+    let is_beside = !found.folder.is_apart && unit::common(&found.system, folder).is_some();
     let state = if is_beside { default_state_dir(folder)? } else { request.instance.state() };
     let path = |path: &Path| path.display().to_string().into();
     let settings = |port: u16| {
@@ -236,7 +240,7 @@ fn taken(request: &SetupRequest, found: &HostState) -> PortOwners {
     taken
 }
 
-/// Refuses a folder that overlaps with another node's, or with the settings.
+/// Refuses a folder that overlaps with another node's.
 fn check_apart(
     request: &SetupRequest,
     folder: &Path,
@@ -253,12 +257,6 @@ fn check_apart(
         return Err(usage(format!(
             "{instance} already replicates {other}, and {shown} overlaps with that folder or its state \
              directory. Choose another folder."
-        )));
-    }
-    if touches(Path::new(SETTINGS_DIR)) {
-        return Err(usage(format!(
-            "{shown} cannot be replicated: it overlaps with {SETTINGS_DIR}, whose files are specific to \
-             this host."
         )));
     }
     Ok(())

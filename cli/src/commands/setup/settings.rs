@@ -61,11 +61,14 @@ pub(super) fn text(options: &DaemonOptions, entry: Pair, instance: &Instance) ->
 
 /// The same file for a node with another name.
 pub(super) fn renamed(text: &str, name: &str) -> String {
-    let is_name =
-        |line: &&str| line.split_once('=').is_some_and(|(key, _)| key.trim() == "node-id");
-    let new = format!("node-id = {}", Value::String(name.to_owned()));
-    // A node that had the name of the host has no such line yet. The new line comes first, before
-    // any table of the file.
+    with_value(text, "node-id", name)
+}
+
+/// The same file with another value for one key.
+pub(super) fn with_value(text: &str, key: &str, value: &str) -> String {
+    let is_name = |line: &&str| line.split_once('=').is_some_and(|(name, _)| name.trim() == key);
+    let new = format!("{key} = {}", Value::String(value.to_owned()));
+    // If the key had its default, the new line comes first, before any table of the file.
     let first = text.lines().find(is_name).map_or(Some(new.as_str()), |_| None);
     let rest = text.lines().map(|line| if is_name(&line) { new.as_str() } else { line });
     first.into_iter().chain(rest).flat_map(|line| [line, "\n"]).collect()

@@ -7,6 +7,7 @@ use pickbox_raft::token::Token;
 
 use super::host::{Account, Former, Host, ROOT};
 use crate::exit::CliError;
+use crate::text::output::say;
 
 /// The daemon's user, in the format of `sysusers.d(5)`.
 const USER: &str = include_str!("../../../../packaging/sysusers.d/pickbox.conf");
@@ -51,6 +52,18 @@ pub(super) enum SetupStep {
         owner: ServiceUser,
         token: Token,
     },
+    /// Stop a service, and wait for that.
+    Stop {
+        unit: String,
+        was_active: bool,
+    },
+    /// Copy the state directory of a stopped node to a place that is not in use.
+    CopyState {
+        from: PathBuf,
+        to: PathBuf,
+    },
+    /// Remove the original once the node uses the copy. This cannot be undone, so it must be the last step.
+    RemoveState(PathBuf),
     /// Run `systemctl` with these arguments.
     Systemctl(Vec<String>),
 }
@@ -99,6 +112,11 @@ impl fmt::Display for SetupStep {
             Self::WriteToken { path, owner, .. } => {
                 write!(f, "write the join token to {} (owner {owner}, mode 0600)", path.display())
             }
+            Self::Stop { unit, .. } => write!(f, "run systemctl stop {unit}"),
+            Self::CopyState { from, to } => {
+                write!(f, "copy the state from {} to {}", from.display(), to.display())
+            }
+            Self::RemoveState(path) => write!(f, "remove {}", path.display()),
             Self::Systemctl(words) => write!(f, "run systemctl {}", words.join(" ")),
         }
     }
@@ -110,6 +128,8 @@ pub(super) struct Changes {
     former: Vec<Former>,
     /// Arguments of `systemctl` that undo the commands.
     commands: Vec<Vec<String>>,
+    /// A service that ran before.
+    stopped: Option<String>,
 }
 
 impl Changes {
@@ -124,6 +144,9 @@ impl Changes {
         self.former.iter().rev().for_each(|former| host.restore(former));
         if !self.commands.is_empty() {
             run(&["daemon-reload".to_owned()]);
+        }
+        if let Some(unit) = self.stopped {
+            run(&["start".to_owned(), "--no-block".to_owned(), unit]);
         }
     }
 
@@ -153,6 +176,20 @@ impl Changes {
                 let line = token.line();
                 self.write(host, path, (&line, account(host, *owner)?, 0o600))?;
             }
+            SetupStep::Stop { unit, was_active } => {
+                self.stopped = was_active.then(|| unit.clone());
+                host.run("systemctl", &["stop", unit])?;
+            }
+            SetupStep::CopyState { from, to } => self.copy_state(host, from, to)?,
+            SetupStep::RemoveState(path) => {
+                // The node runs on the copy now, so a failure must not take it back to the original.
+                let path = path.to_string_lossy();
+                if let Err(error) = host.run("rm", &["-rf", "--one-file-system", &path]) {
+                    say(format_args!(
+                        "Warning: {error} The directory is no longer used: remove it by hand."
+                    ));
+                }
+            }
             SetupStep::Systemctl(words) => {
                 let plain: Vec<&str> = words.iter().map(String::as_str).collect();
                 // Recorded first, since a command that fails may have had a part of its effect.
@@ -161,6 +198,20 @@ impl Changes {
             }
         }
         Ok(())
+    }
+
+    fn copy_state(&mut self, host: &Host<'_>, from: &Path, to: &Path) -> Result<(), CliError> {
+        let (source, target) = (from.to_string_lossy(), to.to_string_lossy());
+        if !host.names(&target).is_empty() {
+            return Err(CliError::Usage(format!(
+                "The state cannot move to {target}, because that directory is not empty. Move it away if no \
+                 node uses it, and run this command again."
+            )));
+        }
+        self.make(host, to, (ROOT, 0o700))?;
+        self.former.push(Former::Copy(to.to_owned()));
+        host.run("cp", &["-a", "-T", &source, &target])?;
+        host.run("sync", &["-f", &target]).map(drop)
     }
 
     fn make(&mut self, host: &Host<'_>, path: &Path, how: (Account, u32)) -> Result<(), CliError> {

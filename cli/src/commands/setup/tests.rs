@@ -150,6 +150,88 @@ fn a_link_is_followed_to_the_folder() {
 }
 
 #[test]
+fn a_link_does_not_lead_a_daemon_to_the_hooks() {
+    let (root, calls) = (root(), Calls::default());
+    let programs = |program: &str, words: &[&str]| calls.run(program, words);
+    let host = Host::in_directory(root.path(), &programs);
+    for directory in ["srv/config/pickbox/state", "var/lib"] {
+        fs::create_dir_all(root.path().join(directory)).unwrap();
+    }
+    for (link, target) in [
+        ("etc/pickbox", "../srv/config/pickbox"),
+        ("srv/link", "../etc"),
+        ("var/lib/pickbox", "../../etc/pickbox"),
+    ] {
+        std::os::unix::fs::symlink(target, root.path().join(link)).unwrap();
+    }
+    // The last one by its state directory.
+    for folder in ["/srv/config", "/srv/link", "/srv/link/pickbox/new", "/etc/nginx"] {
+        let line = format!("{folder} --bootstrap --keep-owners --node-id a --dry-run");
+        let error = set_up(&host, &arguments(&line)).unwrap_err().to_string();
+        assert!(error.contains("runs as root"), "{folder}: {error}");
+    }
+}
+
+/// A host as `pickbox setup FOLDER` of 0.2.0 left it.
+fn set_up_by_0_2_0(root: &Path, parent: &str) {
+    let state = format!("{parent}/.app.pickbox");
+    let settings = format!("port = 8001\ndata-dir = \"{parent}/app\"\nstate-dir = \"{state}\"\n");
+    let drop_in = "/etc/systemd/system/pickboxd.service.d/setup.conf";
+    for (file, text) in [
+        ("/etc/pickbox/pickbox.toml".to_owned(), settings),
+        (drop_in.to_owned(), format!("[Service]\nReadWritePaths={parent}\n")),
+        (format!("{state}/identity"), String::new()),
+    ] {
+        let file = root.join(&file[1..]);
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(file, text).unwrap();
+    }
+}
+
+#[test]
+fn a_service_that_may_write_a_system_directory_is_found_and_repaired() {
+    for (parent, state) in [("/etc", "/var/lib/pickbox/state"), ("/opt", "/opt/.app.pickbox")] {
+        let (root, calls) = (root(), Calls::default());
+        set_up_by_0_2_0(root.path(), parent);
+        let programs = |program: &str, words: &[&str]| {
+            let file = root.path().join("etc/systemd/system/pickboxd.service.d/setup.conf");
+            let drop_in = if words[0] == "show" { fs::read_to_string(file).ok() } else { None };
+            Ok(calls.run(program, words)? + &drop_in.unwrap_or_default())
+        };
+        let host = Host::in_directory(root.path(), &programs);
+        let exposure = || confinement::exposure(&host, &installed::find(&host)[0]);
+        let (text, fix) = exposure().unwrap();
+        assert!(text.contains(&format!("all of {parent}.")), "{text}");
+        assert!(fix.starts_with(&format!("pickbox setup {parent}/app ")), "{fix}");
+        carry_out(&host, &plan_of(&host, &format!("{parent}/app")).steps).unwrap();
+        assert_eq!(exposure(), None);
+        assert_eq!(installed::find(&host)[0].state_dir, Path::new(state));
+        let is_removed = calls.all.borrow().last().unwrap().starts_with("rm ");
+        assert_eq!(is_removed, parent == "/etc");
+        assert!(plan_of(&host, &format!("{parent}/app")).steps.is_empty());
+    }
+}
+
+#[test]
+fn a_repair_that_fails_leaves_the_node_running_on_its_state() {
+    let root = root();
+    set_up_by_0_2_0(root.path(), "/etc");
+    let calls = Calls { fails: "systemctl daemon-reload", ..Calls::default() };
+    calls.all.borrow_mut().push("systemctl restart pickboxd.service".to_owned());
+    let programs = |program: &str, words: &[&str]| {
+        if program == "cp" {
+            fs::write(root.path().join("var/lib/pickbox/state/identity"), "").unwrap();
+        }
+        calls.run(program, words)
+    };
+    let host = Host::in_directory(root.path(), &programs);
+    let before = (listing(root.path()), host.text("/etc/pickbox/pickbox.toml"));
+    carry_out(&host, &plan_of(&host, "/etc/app").steps).unwrap_err();
+    assert_eq!((listing(root.path()), host.text("/etc/pickbox/pickbox.toml")), before);
+    assert_eq!(calls.all.borrow().last().unwrap(), "systemctl start --no-block pickboxd.service");
+}
+
+#[test]
 fn a_host_without_systemd_is_left_alone() {
     let (root, calls) = (tempfile::tempdir().unwrap(), Calls::default());
     let programs = |program: &str, words: &[&str]| calls.run(program, words);

@@ -1,12 +1,13 @@
 //! The systemd unit of a node: the shipped text, and a drop-in file with the directories that the
 //! daemon may write.
 
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use pickbox_raft::terminal::shell_path;
 
-use super::instance::Instance;
+use super::instance::{Instance, STATE_DIR};
 use crate::exit::CliError;
+use crate::settings::system_paths::SystemPaths;
 
 /// The unit file, for hosts where it is not installed.
 const SHIPPED: &str = include_str!("../../../../packaging/pickboxd.service");
@@ -14,6 +15,8 @@ const SHIPPED: &str = include_str!("../../../../packaging/pickboxd.service");
 const SHIPPED_FURTHER: &str = include_str!("../../../../packaging/pickboxd@.service");
 /// The drop-in file for a daemon that runs as root, for files of many owners.
 pub(super) const AS_ROOT: &str = include_str!("../../../../packaging/pickboxd-root.conf");
+/// The name of the drop-in file with the directories that the daemon may write.
+pub(super) const ACCESS: &str = "setup.conf";
 /// The path of the daemon in the shipped unit.
 const PROGRAM_SHIPPED: &str = "/usr/bin/pickboxd";
 /// Directories that `ProtectHome=` hides from the daemon.
@@ -36,16 +39,25 @@ pub(super) struct Unit {
     /// It ended by itself. systemd restarts it soon, or never.
     pub(super) has_failed: bool,
     pub(super) is_root: bool,
+    /// Its `ReadWritePaths=`.
+    pub(super) writable: Vec<PathBuf>,
 }
 
 /// The properties that [`Unit::parse`] needs.
-pub(super) const PROPERTIES: &str = "--property=LoadState,UnitFileState,ActiveState,SubState,User";
+pub(super) const PROPERTIES: &str =
+    "--property=LoadState,UnitFileState,ActiveState,SubState,User,ReadWritePaths";
 
 impl Unit {
     pub(super) fn parse(text: &str) -> Self {
         let has = |line: &str| text.lines().any(|one| one == line);
         let has_failed = has("ActiveState=failed") || has("SubState=auto-restart");
+        let writable = text.lines().find_map(|line| line.strip_prefix("ReadWritePaths="));
+        let writable = writable.and_then(shlex::split).unwrap_or_default();
         Self {
+            writable: writable
+                .iter()
+                .map(|path| path.trim_start_matches(['-', '+']).into())
+                .collect(),
             is_there: has("LoadState=loaded"),
             is_enabled: has("UnitFileState=enabled"),
             is_active: has("ActiveState=active") || has("ActiveState=activating"),
@@ -68,6 +80,8 @@ pub(super) fn check_folder(folder: &Path) -> Result<(), CliError> {
         "it would include the whole system or all home directories"
     } else if ELSEWHERE.iter().any(|top| folder.starts_with(top)) {
         "files there are temporary, or hidden from services"
+    } else if folder.components().any(|part| part == Component::ParentDir) {
+        "it leads through a directory that does not exist"
     } else if folder.to_str().is_none_or(|text| text.contains(char::is_control)) {
         "systemd does not accept this name"
     } else {
@@ -79,17 +93,17 @@ pub(super) fn check_folder(folder: &Path) -> Result<(), CliError> {
     )))
 }
 
-/// The directory that holds both the folder and the state beside it. `None` if it would give access
-/// to too much, and in home directories, which only their users may enter.
-pub(super) fn common(folder: &Path) -> Option<&Path> {
+/// The directory that holds both the folder and the state beside it. `None` if it has files of the
+/// system, and in home directories, which only their users may enter.
+pub(super) fn common<'a>(system: &SystemPaths, folder: &'a Path) -> Option<&'a Path> {
     let is_hidden = HOMES.iter().any(|home| folder.starts_with(home));
-    folder.parent().filter(|parent| parent.parent().is_some() && !is_hidden)
+    folder.parent().filter(|parent| !system.is_system(parent) && !is_hidden)
 }
 
 /// The drop-in file that gives the daemon write access to its folder and its state. If one
 /// directory holds both, it is one mount, and files can be renamed between them.
-pub(super) fn access(folder: &Path, state: &Path) -> String {
-    let beside = common(folder).filter(|common| state.parent() == Some(common));
+pub(super) fn access(system: &SystemPaths, folder: &Path, state: &Path) -> String {
+    let beside = common(system, folder).filter(|common| state.parent() == Some(common));
     let places: Vec<&Path> = beside.map_or_else(|| vec![folder, state], |common| vec![common]);
     let words =
         |places: &[&Path]| places.iter().map(|one| quoted(one)).collect::<Vec<_>>().join(" ");
@@ -101,6 +115,11 @@ pub(super) fn access(folder: &Path, state: &Path) -> String {
         words(&[folder, state]),
         words(&places)
     );
+    if !places.contains(&Path::new(STATE_DIR)) {
+        // The shipped unit allows all of it, with the states of other nodes. For the same path the stricter
+        // setting wins, and a path below it has its own (systemd.exec(5)).
+        text.extend(["ReadOnlyPaths=-", STATE_DIR, "\n"]);
+    }
     if !hidden.is_empty() {
         // Hides all home directories except this one.
         text.extend(["ProtectHome=tmpfs\nBindPaths=", &words(&hidden), "\n"]);
@@ -146,26 +165,35 @@ mod tests {
     use super::*;
 
     fn access_of(folder: &str, state: &str) -> String {
-        let text = access(Path::new(folder), Path::new(state));
-        text.lines().skip_while(|line| !line.starts_with("Read")).collect::<Vec<_>>().join("\n")
+        let system = SystemPaths::new(Path::to_owned, None);
+        let text = access(&system, Path::new(folder), Path::new(state));
+        let lines: Vec<&str> = text.lines().skip_while(|line| !line.starts_with("Read")).collect();
+        lines.join("\n").replace("\nReadOnlyPaths=-/var/lib/pickbox", " ONLY")
     }
 
     #[test]
     fn the_daemon_may_write_where_its_files_are_and_nowhere_else() {
-        assert_eq!(access_of("/srv/a", "/srv/.a.pickbox"), "ReadWritePaths=/srv");
-        let apart = access_of("/a b%", "/var/lib/pickbox/state");
-        assert_eq!(apart, "ReadWritePaths=\"/a b%%\" /var/lib/pickbox/state");
+        for (folder, state, writable) in [
+            ("/srv/a", "/srv/.a.pickbox", "/srv ONLY"),
+            ("/a b%", "/var/lib/pickbox/state", "\"/a b%%\" /var/lib/pickbox/state ONLY"),
+            ("/opt/a", "/opt/.a.pickbox", "/opt/a /opt/.a.pickbox ONLY"),
+            ("/var/lib/pickbox/a", "/var/lib/pickbox/.a.pickbox", "/var/lib/pickbox"),
+        ] {
+            assert_eq!(access_of(folder, state), format!("ReadWritePaths={writable}"));
+        }
         let home = Path::new("/home").join("ann/x").display().to_string();
         let text = access_of(&home, "/var/lib/pickbox/state");
-        let must = "ReadWritePaths=HOME /var/lib/pickbox/state\nProtectHome=tmpfs\nBindPaths=HOME";
+        let must =
+            "ReadWritePaths=HOME /var/lib/pickbox/state ONLY\nProtectHome=tmpfs\nBindPaths=HOME";
         assert_eq!(text, must.replace("HOME", &home));
-        assert_eq!(common(Path::new("/a")), None);
-        assert_eq!(common(&Path::new("/home").join("a")), None);
+        let system = SystemPaths::new(Path::to_owned, None);
+        assert_eq!(common(&system, Path::new("/a")), None);
+        assert_eq!(common(&system, &Path::new("/home").join("a")), None);
     }
 
     #[test]
     fn a_folder_that_no_service_can_serve_is_refused() {
-        for folder in ["/", "/home", "/tmp/a", "/run/a", "/srv/a\nb"] {
+        for folder in ["/", "/home", "/tmp/a", "/run/a", "/srv/a\nb", "/srv/new/../../etc"] {
             assert!(check_folder(Path::new(folder)).is_err(), "{folder}");
         }
         for folder in ["/srv", "/srv/a", "/tmpfiles", "/etc/nginx"] {

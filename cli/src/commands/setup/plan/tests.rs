@@ -10,6 +10,7 @@ use crate::commands::setup::addresses;
 use crate::commands::setup::host::{Account, Folder};
 use crate::commands::setup::instance::Instance;
 use crate::commands::setup::unit::Unit;
+use crate::settings::system_paths::SystemPaths;
 
 const PICKBOX: u32 = 990;
 
@@ -24,6 +25,7 @@ fn host() -> HostState {
         addresses: addresses::parse(trie, "", ""),
         listening: BTreeSet::new(),
         unit: Unit { is_there: true, ..Unit::default() },
+        system: SystemPaths::new(Path::to_owned, None),
         program: None,
     }
 }
@@ -65,6 +67,8 @@ fn known(name: Option<&str>, folder: &str, port: u16) -> ExistingNode {
         options: settings::check(&pairs).unwrap(),
         has_state: true,
         is_own: true,
+        settings: String::new(),
+        drop_in: String::new(),
     }
 }
 
@@ -97,6 +101,7 @@ write /etc/systemd/system/pickboxd.service.d/setup.conf
     RequiresMountsFor=/srv/shared /srv/.shared.pickbox
     [Service]
     ReadWritePaths=/srv
+    ReadOnlyPaths=-/var/lib/pickbox
 run systemctl daemon-reload
 run systemctl enable pickboxd.service
 run systemctl restart --no-block pickboxd.service
@@ -228,6 +233,23 @@ fn state_is_beside_the_folder_if_both_can_be_one_mount() {
     assert!(text.contains("ReadWritePaths=/srv/shared /var/lib/pickbox/state"), "{text}");
     let text = told(&request("/shared", Some(SetupMode::Found)), &host());
     assert!(text.contains("ReadWritePaths=/shared /var/lib/pickbox/state"), "{text}");
+}
+
+/// Source: `setup /etc/nginx` of 0.2.0 gave a root daemon all of /etc, and put its state there.
+#[test]
+fn a_folder_in_a_system_directory_gets_no_more_than_itself() {
+    for folder in ["/etc/nginx", "/etc/ssl/site", "/usr/local/share", "/var/lib/app", "/opt/a/b"] {
+        let mut system = request(folder, Some(SetupMode::Found));
+        system.files = OwnerPolicy::Kept;
+        let text = told(&system, &host());
+        assert!(text.contains("state-dir = \"/var/lib/pickbox/state\""), "{text}");
+        let writable = format!("ReadWritePaths={folder} /var/lib/pickbox/state\n");
+        assert!(text.contains(&writable), "{text}");
+    }
+    for folder in ["/etc/pickbox/hooks", "/etc/systemd", "/var/lib", "/usr/lib/systemd/system"] {
+        let text = refusal(&request(folder, Some(SetupMode::Found)), &host());
+        assert!(text.contains("runs as root"), "{text}");
+    }
 }
 
 #[test]
