@@ -50,7 +50,7 @@ pub use protocol::{
 };
 pub use report::status::StatusReport;
 pub use report::verdict::ClusterVerdict;
-pub use report::{history, node_report, status, transfers, verdict, why};
+pub use report::{history, hooks, node_report, status, transfers, verdict, why};
 pub use server::limits::Limits;
 pub use server::listeners::AdminError;
 pub use server::socket_file::fits as fits_socket;

@@ -38,7 +38,8 @@ fn status(_: &Get) -> Question {
 /// The rig's node holds the tickets of these.
 fn held(_: &Get) -> Question {
     let scope = pickbox_admin::node::Scope::Here;
-    Question::Node(Request::Wait { index: None, scope, timeout: Duration::ZERO })
+    let below = pickbox_types::name::RelPath::root();
+    Question::Node(Request::Wait { index: None, scope, below, timeout: Duration::ZERO })
 }
 
 fn who(get: &Get) -> Question {

@@ -69,6 +69,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a problem that needs attention"
           description: "`pickbox status` on that node describes it."
+      - alert: PickboxHookFailing
+        # Every node reports the hooks of all nodes: one alert for each hook is enough.
+        expr: max by (cluster, member, hook) (pickbox_hook_failing * on (job, instance) group_left (cluster) pickbox_node_info) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The hook {{ $labels.hook }} is failing on {{ $labels.member }}"
+          description: "Its service may still use the previous files. `pickbox status` shows the error and what to do."
       - alert: PickboxUnwatched
         expr: pickbox_unwatched_directories > 0
         for: 10m

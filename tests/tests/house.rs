@@ -347,6 +347,7 @@ mod tests {
                 ("admin/src/files/client/mod.rs", "a client, before it asks again"),
                 ("admin/src/files/client/watching.rs", "the same"),
                 ("cli/src/commands/pause.rs", "the tool, waiting for nodes to confirm"),
+                ("cli/src/commands/hook_waits.rs", "the tool, waiting for hooks to run"),
                 (
                     "cli/src/commands/forget.rs",
                     "the tool, waiting for nodes to remove old versions",

@@ -27,8 +27,8 @@ const UNKNOWN_QUIET_SKIPPED: Duration = Duration::from_mins(15);
 /// Most files in new directories that are reported before a newer file.
 const FOUND_MAX: usize = 256;
 
-/// Most open files that the answer to a flush names.
-const OPEN_NAMED_MAX: usize = 64;
+/// Most open files that the answer to a flush names. A flush of one path has to count the others as its own.
+const OPEN_NAMED_MAX: usize = 16 * 1024;
 
 impl Watcher {
     /// Examines the next path that is due. Returns whether there was one.

@@ -388,6 +388,56 @@ async function showConflicts(report) {
   }
 }
 
+/**
+ * @typedef {object} Hook
+ * @property {string} name
+ * @property {'changes' | 'status'} trigger
+ * @property {?string} path Null if the viewer may not see names.
+ * @property {string} state
+ * @property {?object} failure
+ * @property {boolean} is_looping
+ * @property {number} runs
+ * @property {number} failures
+ * @property {?number} last_run_ms
+ */
+
+/**
+ * The state of a hook, as `pickbox status` shows it.
+ * @param {Hook} hook
+ * @returns {string}
+ */
+function hookState(hook) {
+  if (hook.state !== 'idle' && hook.state !== 'pending') return hook.state;
+  if (hook.failure) return 'failed';
+  return hook.is_looping ? 'looping' : hook.state;
+}
+
+/**
+ * The hooks of all nodes. Their errors are among the reasons of the verdict.
+ * @param {{is_removed: boolean, nodes: {node_id: string, reached: string, hooks?: Hook[]}[]}} report
+ */
+function showHooks(report) {
+  const rows = report.nodes.flatMap((node) =>
+    (node.hooks ?? []).map((hook) => {
+      const state = node.reached === 'yes' ? hookState(hook) : 'unknown';
+      const path = hook.path === null ? '–' : pathText(hook.path) || '.';
+      return make(
+        'tr',
+        {},
+        make('td', {}, hook.name),
+        make('td', {}, node.node_id),
+        make('td', { 'data-state': ['failed', 'looping', 'stopped'].includes(state) ? 'look' : null }, state),
+        make('td', { class: 'path mono' }, hook.trigger === 'status' ? '(status)' : path),
+        make('td', {}, hook.last_run_ms === null ? '–' : ago(hook.last_run_ms)),
+        make('td', { class: 'figure' }, number(hook.runs)),
+        make('td', { class: 'figure' }, number(hook.failures)),
+      );
+    }),
+  );
+  $('hooks-part').hidden = rows.length === 0 || report.is_removed;
+  $('hooks').replaceChildren(...rows);
+}
+
 function showTransfers(report) {
   const transfers = report.transfers ?? [];
   const figure = (text) => make('td', { class: 'figure' }, text);
@@ -523,6 +573,7 @@ function show(report) {
   showFlow(report);
   showSpread(report);
   showHeld(report);
+  showHooks(report);
   showTransfers(report);
   showConflicts(report);
   for (const part of document.querySelectorAll('[data-names]')) part.hidden = !report.entrusted;

@@ -3,6 +3,9 @@
 use std::fmt::{self, Write};
 use std::time::Duration;
 
+use pickbox_types::hook_status::HookStatus;
+
+use crate::report::node_report::Reached;
 use crate::report::status::{Distribution, StatusReport};
 
 /// The kind of a metric.
@@ -338,13 +341,40 @@ const REPORT_METRICS: &[ReportMetric] = &[
     ReportMetric {
         name: "pickbox_member_placed_index",
         kind: MetricKind::Gauge,
-        help: "Index up to which all changes have been written to the member's folder; the \
-             leader reports all members.",
+        help: "Index up to which all changes have been written to the member's folder.",
         values: |report| {
             let known = |one: &crate::report::status::MemberReport| {
                 Some((member(&one.node_id), Value::Count(one.placed?)))
             };
             report.members.iter().filter_map(known).collect()
+        },
+    },
+    ReportMetric {
+        name: "pickbox_hook_failing",
+        kind: MetricKind::Gauge,
+        help: "Whether the member's hook has failed, triggers itself, or has no runner.",
+        values: |report| of_hooks(report, |hook| Some(Value::Count(u64::from(hook.is_failing())))),
+    },
+    ReportMetric {
+        name: "pickbox_hook_runs_total",
+        kind: MetricKind::Counter,
+        help: "Runs of the member's hook, including those that failed.",
+        values: |report| of_hooks(report, |hook| Some(Value::Count(hook.runs))),
+    },
+    ReportMetric {
+        name: "pickbox_hook_failures_total",
+        kind: MetricKind::Counter,
+        help: "Failed runs of the member's hook.",
+        values: |report| of_hooks(report, |hook| Some(Value::Count(hook.failures))),
+    },
+    ReportMetric {
+        name: "pickbox_hook_last_run_time_seconds",
+        kind: MetricKind::Gauge,
+        help: "End of the latest run of the member's hook, in seconds since the Unix epoch.",
+        values: |report| {
+            of_hooks(report, |hook| {
+                hook.last_run_ms.map(|ms| Value::Time(Duration::from_millis(ms)))
+            })
         },
     },
     ReportMetric {
@@ -374,6 +404,21 @@ const REPORT_METRICS: &[ReportMetric] = &[
         values: |report| one(report.process.started),
     },
 ];
+
+/// A value for each hook of each member that is connected.
+fn of_hooks(
+    report: &StatusReport,
+    value: fn(&HookStatus) -> Option<Value>,
+) -> Vec<(String, Value)> {
+    let mut values = Vec::new();
+    for node in report.nodes.iter().filter(|node| node.reached != Reached::No) {
+        for hook in node.hooks() {
+            let labels = format!("{{member=\"{}\",hook=\"{}\"}}", node.node_id, hook.name);
+            values.extend(value(hook).map(|value| (labels, value)));
+        }
+    }
+    values
+}
 
 fn member(name: &str) -> String {
     format!("{{member=\"{name}\"}}")
@@ -445,6 +490,7 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::*;
+    use crate::report::hooks::tests::failing;
     use crate::report::status::tests::healthy;
 
     /// A report in which every figure has a value.
@@ -458,7 +504,9 @@ mod tests {
         };
         let timed = timed.iter().map(|metric| (metric.key.to_owned(), distribution.clone()));
         let counters = counted.iter().map(|metric| (metric.key.to_owned(), 7)).collect();
-        StatusReport { counters, histograms: timed.collect::<BTreeMap<_, _>>(), ..healthy() }
+        let mut report = healthy();
+        report.nodes[1].vitals.as_mut().unwrap().hooks = vec![failing()];
+        StatusReport { counters, histograms: timed.collect::<BTreeMap<_, _>>(), ..report }
     }
 
     /// Source: Prometheus' conventions, <https://prometheus.io/docs/practices/naming/>.

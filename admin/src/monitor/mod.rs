@@ -23,7 +23,7 @@ pub const ROUTES: &[Route] = &[
     Route {
         path: "/metrics",
         about: "metrics for Prometheus; some as JSON with Accept: application/json",
-        act: Act::Ask { ask: status, render: metrics },
+        act: Act::Ask { ask: ask_metrics, render: metrics },
     },
     Route {
         path: "/health",
@@ -47,6 +47,11 @@ const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 fn status(_: &Get) -> Question {
     Question::Node(Request::Own)
+}
+
+/// The metrics include the hooks of all nodes. The JSON form does not, so it need not wait for them.
+fn ask_metrics(get: &Get) -> Question {
+    Question::Node(if get.accepts_json { Request::Own } else { Request::Status })
 }
 
 /// The node's report about itself, or the answer that says why there is none.

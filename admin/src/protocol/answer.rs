@@ -51,9 +51,10 @@ RESUME [all]              resume replication
 SCRUB, FSCK               start checking this node's files (FSCK: its state too); STATUS json shows the result
 LOCAL LOG|CAT|FIND|CONFLICTS ...  read this node's copy: works without a majority, but may be out of date
 WHY [+json] path          explain the state of a path on every node
-FLUSH [timeout SECONDS]   wait until earlier changes in this node's folder are committed; answers OK INDEX
-WAIT [N] [all] [timeout SECONDS]  wait until all changes up to index N (default: now) are in this node's
-                          folder, or with all in every member's folder; answers OK N
+FLUSH [timeout SECONDS] [path PATH]  wait until earlier changes in this node's folder are committed; answers OK INDEX
+WAIT [N] [all] [timeout SECONDS] [path PATH]  wait until all changes up to index N (default: now) are in this node's
+                          folder, or with all in every member's folder; answers OK N. With PATH, other files do not count
+HOOK SET {json}|CLEAR name  report the state of a hook on this host, or that it was removed
 OPEN path r|w|rw|a [create] [exclusive]  open one version of a file; answers OK handle size version index sha256
 READ handle offset length  answers OK n, a newline, and n raw bytes
 WRITE handle offset length  write the raw bytes that follow the line
@@ -150,6 +151,7 @@ fn render_reply(reply: &Reply, form: Form) -> Result<String, Refusal> {
         (Reply::Scrubbing, _) => {
             Ok("OK running: the result will be in the field `scrub` of STATUS json\n".to_owned())
         }
+        (Reply::HookNoted, _) => Ok("OK noted\n".to_owned()),
         (Reply::Resumed(true), _) => Ok("OK resumed\n".to_owned()),
         (Reply::Resumed(false), _) => Ok("OK resumed; it was not paused\n".to_owned()),
         (Reply::Decided(decision, count), _) => Ok(decision.of_deletions(*count)),

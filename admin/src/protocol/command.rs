@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use pickbox_types::forget::ForgetMode;
+use pickbox_types::name::RelPath;
 use pickbox_types::rules::RuleChange;
 use pickbox_types::scrub::ScrubKind;
 
@@ -15,7 +16,7 @@ use crate::protocol::holds::{self, HoldDecision};
 use crate::protocol::join_tokens::{self, TokenRequest};
 use crate::protocol::node::{AbsentMembers, Freshness, Lookup, PauseReason, Request, Scope, Take};
 use crate::protocol::refusal::{Code, Refusal, bad};
-use crate::protocol::{members, rules};
+use crate::protocol::{hooks, members, rules};
 use crate::server::authority::Need;
 use crate::server::token::SentToken;
 
@@ -76,6 +77,8 @@ impl AdminCommand {
             Self::Ask(Request::Scrub(ScrubKind::Scrub), _) => "SCRUB",
             Self::Ask(Request::Scrub(ScrubKind::Fsck), _) => "FSCK",
             Self::Ask(Request::Forget(..), _) => "FORGET",
+            Self::Ask(Request::SetHook(_), _) => "HOOK SET",
+            Self::Ask(Request::ClearHook(_), _) => "HOOK CLEAR",
             Self::Ask(Request::Held, _) => "HELD",
             Self::Ask(Request::Rules, _) => "RULE LIST",
             Self::Ask(Request::ChangeRules(RuleChange::Set(..)), _) => "RULE SET",
@@ -117,6 +120,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<AdminCommand, Refusal> {
         b"PAUSE" => ask(parse_pause(rest)?),
         b"RESUME" => ask(parse_resume(rest)?),
         b"FORGET" => ask(parse_forget(rest)?),
+        b"HOOK" => ask(hooks::parse(rest)?),
         b"HELD" => parse_held(rest),
         b"RULE" => parse_rule(rest),
         b"APPROVE" => ask(parse_decision(HoldDecision::Approve, rest)?),
@@ -281,6 +285,20 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longest timeout that a client may ask for.
 const BARRIER_TIMEOUT_MAX: Duration = Duration::from_hours(24);
 
+/// A request without `path PATH` at its end, and that path; without one, the top of the folder.
+fn split_path(text: &[u8]) -> Result<(&[u8], RelPath), Refusal> {
+    let mut rest = text;
+    while !rest.is_empty() {
+        let (word, behind) = split_word(rest);
+        if word.eq_ignore_ascii_case(b"path") {
+            let before = text.strip_suffix(rest).unwrap_or_default();
+            return Ok((before, parse_path(behind)?));
+        }
+        rest = behind;
+    }
+    Ok((text, RelPath::root()))
+}
+
 /// The words of a request without `timeout SECONDS` at their end, and the timeout.
 fn split_timeout(rest: &[u8]) -> Option<(Vec<&[u8]>, Duration)> {
     let mut words: Vec<&[u8]> =
@@ -315,15 +333,17 @@ fn parse_forget(rest: &[u8]) -> Result<Request, Refusal> {
 }
 
 fn parse_flush(rest: &[u8]) -> Result<Request, Refusal> {
+    let (rest, below) = split_path(rest)?;
     match split_timeout(rest) {
-        Some((words, timeout)) if words.is_empty() => Ok(Request::Flush { timeout }),
-        _ => Err(bad("usage: FLUSH [timeout SECONDS], where SECONDS is at most 86400")),
+        Some((words, timeout)) if words.is_empty() => Ok(Request::Flush { below, timeout }),
+        _ => Err(bad("usage: FLUSH [timeout SECONDS] [path PATH], where SECONDS is at most 86400")),
     }
 }
 
 fn parse_wait(rest: &[u8]) -> Result<Request, Refusal> {
-    let usage = "usage: WAIT [N] [all] [timeout SECONDS], where N is an index and SECONDS is at most \
-         86400";
+    let usage = "usage: WAIT [N] [all] [timeout SECONDS] [path PATH], where N is an index and SECONDS is \
+         at most 86400";
+    let (rest, below) = split_path(rest)?;
     let (words, timeout) = split_timeout(rest).ok_or_else(|| bad(usage))?;
     let is_all = |word: &[u8]| word.eq_ignore_ascii_case(b"all");
     let (index, scope) = match words.as_slice() {
@@ -335,7 +355,7 @@ fn parse_wait(rest: &[u8]) -> Result<Request, Refusal> {
         }
         _ => return Err(bad(usage)),
     };
-    Ok(Request::Wait { index, scope, timeout })
+    Ok(Request::Wait { index, scope, below, timeout })
 }
 
 fn parse_pause(rest: &[u8]) -> Result<Request, Refusal> {
@@ -409,7 +429,6 @@ fn parse_find(rest: &[u8]) -> Result<Lookup, Refusal> {
 
 #[cfg(test)]
 mod tests {
-    use pickbox_types::name::RelPath;
     use proptest::prelude::*;
 
     use super::*;
@@ -481,12 +500,16 @@ mod tests {
     /// Trap T28.
     #[test]
     fn barriers_are_read() {
-        let flush = |seconds| Request::Flush { timeout: Duration::from_secs(seconds) };
+        let flush = |seconds| Request::Flush {
+            below: RelPath::root(),
+            timeout: Duration::from_secs(seconds),
+        };
         assert_eq!(request("FLUSH"), flush(30));
         assert_eq!(request("flush  Timeout 5"), flush(5));
         let wait = |index, scope, seconds| Request::Wait {
             index,
             scope,
+            below: RelPath::root(),
             timeout: Duration::from_secs(seconds),
         };
         for (line, wanted) in [
@@ -498,6 +521,16 @@ mod tests {
         ] {
             assert_eq!(request(line), wanted, "{line}");
         }
+        let (below, timeout) =
+            (RelPath::new("all  path timeout 5").unwrap(), Duration::from_secs(9));
+        assert_eq!(
+            request("WAIT 7 timeout 9 Path all  path timeout 5"),
+            Request::Wait { index: Some(7), scope: Scope::Here, below: below.clone(), timeout }
+        );
+        assert_eq!(
+            request("FLUSH timeout 9 path all  path timeout 5"),
+            Request::Flush { below, timeout }
+        );
         let path = RelPath::new("a b").unwrap();
         for (line, form) in [("WHY a b", Form::Text), ("why +json a b", Form::Json)] {
             let why = AdminCommand::Ask(Request::Why(path.clone()), form);
@@ -509,6 +542,8 @@ mod tests {
             "WHY ../a",
             "FLUSH 1",
             "FLUSH timeout",
+            "FLUSH path",
+            "WAIT path ../a",
             "WAIT all 7",
             "WAIT -1",
             "WAIT timeout 86401",

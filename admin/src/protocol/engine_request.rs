@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use pickbox_types::content_id::ContentId;
 use pickbox_types::files::Index;
+use pickbox_types::hook_status::HOOKS_MAX;
 use pickbox_types::ignored::IGNORE_BYTES_MAX;
 use pickbox_types::op::Refusal as Cannot;
 use pickbox_types::record::Body;
@@ -89,12 +90,12 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         Request::Why(path) => {
             (Query::Why(path), read!(Answer::Why(report) => Reply::Why(report), else refusal))
         }
-        Request::Flush { timeout } => {
-            (Query::Flush { timeout_ms: millis(timeout) }, Box::new(barrier))
+        Request::Flush { below, timeout } => {
+            (Query::Flush { below, timeout_ms: millis(timeout) }, Box::new(barrier))
         }
-        Request::Wait { index, scope, timeout } => {
+        Request::Wait { index, scope, below, timeout } => {
             let (index, timeout_ms) = (index.map(Index::new), millis(timeout));
-            (Query::Wait { index, scope, timeout_ms }, Box::new(barrier))
+            (Query::Wait { index, scope, below, timeout_ms }, Box::new(barrier))
         }
         Request::Pause(scope, why) => (
             Query::SetPause(scope, Some(why.as_str().to_owned())),
@@ -112,6 +113,8 @@ pub fn of(request: Request) -> Option<EngineRequest> {
             read!(Answer::Held(lines) => Reply::Holds(lines.into_iter().map(hold_report).collect()), else refusal),
         ),
         Request::Forget(path, mode) => (Query::Forget(path, mode), Box::new(forgotten)),
+        Request::SetHook(status) => (Query::SetHook(status), Box::new(hook_noted)),
+        Request::ClearHook(name) => (Query::ClearHook(name), Box::new(hook_noted)),
         Request::Decide(verdict, which) => decision(verdict, which),
         Request::Status
         | Request::Own
@@ -126,6 +129,17 @@ pub fn of(request: Request) -> Option<EngineRequest> {
 fn forgotten(answer: Answer) -> Result<Reply, Refusal> {
     match answer {
         Answer::Forgotten(report) => Ok(Reply::Forgotten(report)),
+        other => Err(refusal(other)),
+    }
+}
+
+fn hook_noted(answer: Answer) -> Result<Reply, Refusal> {
+    match answer {
+        Answer::HookNoted => Ok(Reply::HookNoted),
+        Answer::TooManyHooks => Err(Refusal::new(
+            Code::TooLarge,
+            format!("a folder can have at most {HOOKS_MAX} hooks on one host: remove one first"),
+        )),
         other => Err(refusal(other)),
     }
 }

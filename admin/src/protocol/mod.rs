@@ -8,6 +8,7 @@ pub(crate) mod content_hash;
 pub mod engine_request;
 pub mod forward;
 pub mod holds;
+mod hooks;
 pub mod join_tokens;
 pub mod members;
 pub mod node;

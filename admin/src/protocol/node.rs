@@ -7,6 +7,7 @@ use crossbeam_channel::Sender;
 use mio::{Token, Waker};
 use pickbox_types::files::{FileAnswer, FileQuery, Transaction};
 use pickbox_types::forget::{ForgetMode, ForgetReport};
+use pickbox_types::hook_status::HookStatus;
 use pickbox_types::name::RelPath;
 use pickbox_types::requests::{ConflictKey, HoldChoice};
 use pickbox_types::rules::RuleChange;
@@ -76,6 +77,8 @@ pub enum Request {
     File(FileQuery, Freshness),
     /// Answer when all earlier changes in the folder are committed.
     Flush {
+        /// Only changes that concern this path count; the root stands for all.
+        below: RelPath,
         /// Give up after this.
         timeout: Duration,
     },
@@ -85,6 +88,8 @@ pub enum Request {
         index: Option<u64>,
         /// Whose folders must contain them.
         scope: Scope,
+        /// Only changes that concern this path count; the root stands for all.
+        below: RelPath,
         /// Give up after this.
         timeout: Duration,
     },
@@ -109,6 +114,10 @@ pub enum Request {
     ChangeRules(RuleChange),
     /// Forget the old versions of a path.
     Forget(RelPath, ForgetMode),
+    /// Keep the latest report of a hook on this host.
+    SetHook(Box<HookStatus>),
+    /// Forget the hook with this name.
+    ClearHook(String),
 }
 
 /// What to do if some members cannot be reached, and would not learn of a change now.
@@ -165,7 +174,7 @@ impl Request {
     /// Time limit for the answer, if the request has its own.
     pub(crate) fn timeout(&self) -> Option<Duration> {
         match self {
-            Self::Flush { timeout } | Self::Wait { timeout, .. } => Some(*timeout),
+            Self::Flush { timeout, .. } | Self::Wait { timeout, .. } => Some(*timeout),
             Self::File(FileQuery::Changes { .. }, _) => {
                 Some(Duration::from_millis(FileQuery::CHANGES_MS))
             }
@@ -204,6 +213,8 @@ impl Request {
             | Self::Resolve { .. }
             | Self::ChangeRules(_)
             | Self::Forget(_, ForgetMode::Remove)
+            | Self::SetHook(_)
+            | Self::ClearHook(_)
             | Self::Decide(..) => true,
         }
     }
@@ -289,6 +300,8 @@ pub enum Reply {
     Forgotten(Box<ForgetReport>),
     /// To [`Request::Rules`], the oldest first.
     Rules(Vec<RuleLine>),
+    /// To [`Request::SetHook`] and [`Request::ClearHook`].
+    HookNoted,
 }
 
 /// One version of one file.

@@ -3,6 +3,7 @@
 //! Nothing here is part of this crate's API.
 
 use std::fmt::Write;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -140,12 +141,16 @@ fn say(request: &Request, form: Form) -> String {
         }
         Request::Why(path) if form == Form::Json => format!("WHY +json {}", say_path(path)),
         Request::Why(path) => format!("WHY {}", say_path(path).replacen('+', "\\x2b", 1)),
-        Request::Flush { timeout } => format!("FLUSH timeout {}", timeout.as_secs()),
-        Request::Wait { index, scope, timeout } => {
+        Request::Flush { below, timeout } => format!("FLUSH{}", say_limits(*timeout, below)),
+        Request::Wait { index, scope, below, timeout } => {
             let index = index.map_or(String::new(), |index| format!(" {index}"));
             let all = if *scope == Scope::All { " all" } else { "" };
-            format!("WAIT{index}{all} timeout {}", timeout.as_secs())
+            format!("WAIT{index}{all}{}", say_limits(*timeout, below))
         }
+        Request::SetHook(status) => {
+            format!("HOOK SET {}", answer::json(status).unwrap_or_default())
+        }
+        Request::ClearHook(name) => format!("HOOK CLEAR {name}"),
         Request::Forget(path, mode) => {
             let option = if *mode == ForgetMode::DryRun { "+dry-run " } else { "" };
             format!("FORGET {option}{}", say_path(path).replacen('+', "\\x2b", 1))
@@ -158,6 +163,11 @@ fn say(request: &Request, form: Form) -> String {
         Request::Decide(verdict, HoldChoice::All) => format!("{} all", verdict.word()),
         Request::Decide(verdict, HoldChoice::One(id)) => format!("{} {id}", verdict.word()),
     }
+}
+
+fn say_limits(timeout: Duration, below: &RelPath) -> String {
+    let path = if below.is_root() { String::new() } else { format!(" path {}", say_path(below)) };
+    format!(" timeout {}{path}", timeout.as_secs())
 }
 
 fn say_look(look: &Lookup) -> String {

@@ -2,6 +2,7 @@
 
 mod escaping;
 pub mod history;
+pub mod hooks;
 pub mod node_report;
 pub mod status;
 pub mod transfers;

@@ -322,6 +322,10 @@ impl StatusReport {
         (self.data_dir, self.state_dir) = (None, None);
         for vitals in self.nodes.iter_mut().filter_map(|node| node.vitals.as_mut()) {
             vitals.waits = None;
+            for hook in &mut vitals.hooks {
+                hook.path = None;
+                hook.failure.iter_mut().for_each(|failure| failure.text.clear());
+            }
             vitals.holds.iter_mut().for_each(|hold| hold.paths.clear());
             vitals.late.iter_mut().for_each(|late| late.detail = None);
         }
@@ -391,6 +395,7 @@ impl StatusReport {
     pub fn to_text(&self) -> String {
         // No line is empty: in a session an empty line ends the answer.
         let mut text = self.verdict_text() + &self.nodes_text();
+        text.extend(self.hooks_text());
         // Writing to a String cannot fail.
         let _ = self.write_lines(&mut text);
         text

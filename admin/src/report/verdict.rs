@@ -8,6 +8,7 @@ use std::fmt;
 use pickbox_types::node_status::{NodeStatus, OverdueWork, WorkKind};
 use serde::{Deserialize, Serialize};
 
+use crate::report::hooks::trouble_words;
 use crate::report::node_report::{NodeReport, Reached};
 use crate::report::status::{MemberReport, MemberRole, StatusReport};
 use crate::text::table::bytes_words;
@@ -43,7 +44,7 @@ pub struct StatusReason {
     pub node_id: String,
     /// What is wrong and what to do, without names of files.
     pub text: String,
-    /// One of the files, and what is wrong with it. None for clients without full rights.
+    /// One of the files and what is wrong with it, or the error of a hook. None for clients without full rights.
     pub detail: Option<String>,
 }
 
@@ -151,6 +152,11 @@ fn reasons_of(node: &NodeReport, report: &StatusReport) -> Vec<StatusReason> {
              replication stops on a node with a full disk"
         );
         reasons.push(reason(text, None));
+    }
+    for hook in &vitals.hooks {
+        let error = hook.failure.as_ref().map(|failure| failure.text.clone());
+        let detail = error.filter(|text| !text.is_empty());
+        reasons.extend(trouble_words(&node.node_id, hook).map(|text| reason(text, detail)));
     }
     reasons
 }

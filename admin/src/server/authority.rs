@@ -49,6 +49,8 @@ impl Request {
             | Self::ChangeRules(_)
             | Self::Why(_)
             | Self::Forget(..)
+            | Self::SetHook(_)
+            | Self::ClearHook(_)
             | Self::Decide(..) => Need::Trust,
         }
     }
@@ -170,7 +172,7 @@ mod tests {
     ];
 
     /// Every command, with who may: a letter for each of [`CALLERS`] in their order, `-` for no.
-    const TABLE: [(&str, &str); 69] = [
+    const TABLE: [(&str, &str); 71] = [
         ("STATUS", "omtsgu-"),
         ("STATUS json", "omtsgu-"),
         ("MEMBERS", "omtsgu-"),
@@ -235,6 +237,8 @@ mod tests {
         ("FORGET a", "omt----"),
         ("FORGET +dry-run a", "omt----"),
         ("HELD", "omt----"),
+        (r#"HOOK SET {"name":"a","path":"b"}"#, "omt----"),
+        ("HOOK CLEAR a", "omt----"),
         ("HELD json", "omt----"),
         ("APPROVE node1-1", "omt----"),
         ("REJECT all", "omt----"),

@@ -7,8 +7,8 @@
 //! In JSON a path is a string: valid UTF-8 as it is, and any other byte as U+0000 and two hex digits
 //! (`"caf\u0000e9"`). That is unambiguous, since no path has a zero byte.
 
-use std::fmt::Write;
-
+use pickbox_types::json_path;
+pub(crate) use pickbox_types::json_path::hex_byte;
 use pickbox_types::name::{NameError, RelPath};
 
 /// Why a text is not a path.
@@ -79,15 +79,7 @@ pub fn to_json(path: &RelPath) -> String {
 
 /// Other bytes as a JSON string; they must have no zero.
 pub(crate) fn bytes_to_json(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        text.push_str(chunk.valid());
-        for byte in chunk.invalid() {
-            // Writing to a String cannot fail.
-            let _ = write!(text, "\0{byte:02x}");
-        }
-    }
-    text
+    json_path::encode(bytes)
 }
 
 /// Parses a path in a JSON string.
@@ -100,22 +92,7 @@ pub fn from_json(text: &str) -> Result<RelPath, PathTextError> {
 
 /// Parses other bytes in a JSON string.
 pub(crate) fn bytes_from_json(text: &str) -> Result<Vec<u8>, PathTextError> {
-    let mut parts = text.as_bytes().split(|&byte| byte == 0);
-    let mut bytes = parts.next().unwrap_or_default().to_vec();
-    for part in parts {
-        let (digits, plain) = part.split_at_checked(2).ok_or(PathTextError::Escape)?;
-        bytes.push(hex_byte(digits).ok_or(PathTextError::Escape)?);
-        bytes.extend_from_slice(plain);
-    }
-    Ok(bytes)
-}
-
-/// The byte that two hex digits stand for.
-pub(crate) fn hex_byte(digits: &[u8]) -> Option<u8> {
-    let &[high, low] = digits else { return None };
-    let value =
-        |digit: u8| char::from(digit).to_digit(16).and_then(|value| u8::try_from(value).ok());
-    Some(value(high)? << 4 | value(low)?)
+    json_path::decode(text).ok_or(PathTextError::Escape)
 }
 
 /// For `#[serde(with = "...")]` on a path.

@@ -70,6 +70,7 @@ impl Node for FakeNode {
             Request::Flush { .. } => ticket.answer(Ok(Reply::UpTo { index: 7 })),
             Request::Rules => ticket.answer(Ok(Reply::Rules(Vec::new()))),
             Request::Forget(..) => ticket.answer(Ok(Reply::Forgotten(Box::default()))),
+            Request::SetHook(_) | Request::ClearHook(_) => ticket.answer(Ok(Reply::HookNoted)),
             Request::Held => ticket.answer(Ok(Reply::Holds(Vec::new()))),
             Request::Pause(..) => ticket.answer(Ok(Reply::Paused(None))),
             Request::Scrub(_) => ticket.answer(Ok(Reply::Scrubbing)),

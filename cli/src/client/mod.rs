@@ -3,7 +3,9 @@
 //! A command gets the [`SharedFlags`] and opens a [`Session`], which has chosen the folder and reads paths in it.
 
 pub(crate) mod ask;
+pub(crate) mod barriers;
 mod folders;
+pub(crate) mod hook_reports;
 pub(crate) mod moment;
 mod node_client;
 mod path_word;

@@ -19,6 +19,8 @@ pub(crate) enum Access {
     Revert,
     /// It moves there a file that was named from the working directory. No older script can mean that.
     MoveFromHere,
+    /// It waits for the path. The path may not have arrived yet, and the user may have no right to look it up.
+    Await,
 }
 
 impl Access {
@@ -28,7 +30,7 @@ impl Access {
             Self::Read(freshness) | Self::ReadAt(_, freshness) | Self::ReadChanges(freshness) => {
                 freshness
             }
-            Self::Change | Self::Revert | Self::MoveFromHere => Freshness::Fresh,
+            Self::Change | Self::Revert | Self::MoveFromHere | Self::Await => Freshness::Fresh,
         }
     }
 }
@@ -56,7 +58,7 @@ pub(super) fn choose(existing: Existing, access: Access) -> PathChoice {
         (true, true, Access::Change | Access::Revert) | (true, _, Access::MoveFromHere) => {
             PathChoice::Ambiguous
         }
-        (false, true, _) | (false, _, Access::MoveFromHere) => PathChoice::FromHere,
+        (false, true, _) | (false, _, Access::MoveFromHere | Access::Await) => PathChoice::FromHere,
         (true, true, _) => PathChoice::FromTopWithNote,
         (_, false, _) => PathChoice::FromTop,
     }

@@ -143,7 +143,7 @@ impl Session {
             (None, Some(path)) => Ok(path),
             (Some(_), Some(path)) if word.is_absolute() && is_deep => Ok(path),
             (Some(top), Some(here)) if top != here => self.decide(text, top, here, access),
-            (Some(top), _) if !self.is_elsewhere(&word, &top)? => Ok(top),
+            (Some(top), _) if !self.is_elsewhere(&word, &top, access)? => Ok(top),
             _ => Err(CliError::Usage(format!(
                 "'{text}' is not in {}. Pass an absolute path in that folder, or a path from its top such as \
                  docs/plan.md.",
@@ -161,12 +161,24 @@ impl Session {
     }
 
     /// Whether a word that starts with a slash leads somewhere on this host and nowhere in the folder.
-    fn is_elsewhere(&self, word: &PathWord, from_top: &RelPath) -> Result<bool, CliError> {
+    fn is_elsewhere(
+        &self,
+        word: &PathWord,
+        from_top: &RelPath,
+        access: Access,
+    ) -> Result<bool, CliError> {
         let Some(first) = from_top.names().next().filter(|_| word.is_on_this_host()) else {
             return Ok(false);
         };
         let first = RelPath::root().join(&first);
+        if access == Access::Await {
+            return Ok(!self.is_on_disk(&first));
+        }
         Ok(self.client()?.kind_at(&first, Freshness::Local)?.1.is_none())
+    }
+
+    fn is_on_disk(&self, path: &RelPath) -> bool {
+        self.folder().is_some_and(|folder| folder.join(as_path(path)).symlink_metadata().is_ok())
     }
 
     fn decide(
@@ -176,15 +188,24 @@ impl Session {
         here: RelPath,
         access: Access,
     ) -> Result<RelPath, CliError> {
-        let mut node = self.client()?;
-        // An ignored file, or one that is not replicated yet, is only on the disk.
-        let mut exists = |path: &RelPath| -> Result<bool, CliError> {
-            let on_disk = self.folder().map(|folder| folder.join(as_path(path)).symlink_metadata());
-            Ok(on_disk.is_some_and(|found| found.is_ok())
-                || node.knows(path, access.freshness())?
-                || node.knew(path, access)?)
+        let existing = if access == Access::Await {
+            // Only the first name of the word has to exist: the rest may be on its way.
+            let exists =
+                |directory: RelPath| self.is_on_disk(&directory.join_all(top.names().take(1)));
+            Existing {
+                from_top: !top.is_root() && exists(RelPath::root()),
+                from_here: exists(self.here()),
+            }
+        } else {
+            let mut node = self.client()?;
+            // An ignored file, or one that is not replicated yet, is only on the disk.
+            let mut exists = |path: &RelPath| -> Result<bool, CliError> {
+                Ok(self.is_on_disk(path)
+                    || node.knows(path, access.freshness())?
+                    || node.knew(path, access)?)
+            };
+            Existing { from_top: exists(&top)?, from_here: exists(&here)? }
         };
-        let existing = Existing { from_top: exists(&top)?, from_here: exists(&here)? };
         let [at_top, at_here] = [&top, &here].map(|path| shell_word(self.name(path)));
         match choose(existing, access) {
             PathChoice::FromTop => Ok(top),

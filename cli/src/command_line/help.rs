@@ -58,7 +58,8 @@ pub(super) fn usage(command: &Command) -> String {
         let name = operand.shown_name();
         // A name with brackets spells out its own forms.
         let is_plain = operand.is_needed || name.contains('[');
-        let dots = if operand.repeats { "..." } else { "" };
+        // A name of several words lists all that may follow.
+        let dots = if operand.repeats && !name.contains(' ') { "..." } else { "" };
         words.push(if is_plain { name } else { format!("[{name}{dots}]") });
     }
     if super::catalog::runs_command(&command.path) {

@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::client::Target;
+use pickbox_admin::node::Scope;
+use pickbox_raft::clock;
+use pickbox_store::name::RelPath;
 use serde::Serialize;
 
-use crate::client::ask::{PATIENCE, ask_within, ok_of, parse};
-use crate::client::{Session, SharedFlags};
+use crate::client::barriers::{flush_below, wait_below, wait_everywhere};
+use crate::client::{Access, Session, SharedFlags};
+use crate::commands::hook_waits::{self, HookGoal};
 use crate::commands::transfers::with_progress;
 use crate::exit::{CliError, Exit};
 use crate::text::duration::seconds;
@@ -22,6 +25,10 @@ const TIMEOUT_SECONDS: u64 = 30;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "flush")]
 pub(crate) struct FlushArguments {
+    /// wait only for this file or directory, which need not exist (default: the whole folder)
+    #[argh(positional)]
+    path: Option<String>,
+
     /// give up after this long, such as 90s or 5m (default 30s)
     #[argh(option, default = "TIMEOUT_SECONDS", arg_name = "duration", from_str_fn(seconds))]
     timeout: u64,
@@ -32,13 +39,19 @@ pub(crate) struct FlushArguments {
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "wait")]
 pub(crate) struct WaitArguments {
-    /// the index to wait for, as `pickbox flush` prints it (default: the latest change in the cluster)
-    #[argh(positional)]
-    index: Option<u64>,
+    /// the index to wait for, as `pickbox flush` prints it (default: the latest change in the cluster), and the only
+    /// file or directory to wait for, which need not exist (default: the whole folder); write a path of digits as
+    /// ./123
+    #[argh(positional, arg_name = "[index] [path]")]
+    words: Vec<String>,
 
     /// wait for the folders of all nodes, including those that do not vote
     #[argh(switch)]
     all: bool,
+
+    /// also wait until the hooks have run for these changes, and fail with the error of a hook that failed
+    #[argh(switch)]
+    hooks: bool,
 
     /// give up after this long, such as 90s or 5m (default 30s)
     #[argh(option, default = "TIMEOUT_SECONDS", arg_name = "duration", from_str_fn(seconds))]
@@ -52,17 +65,17 @@ struct UpTo {
 }
 
 pub(crate) fn flush(arguments: &FlushArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let FlushArguments { timeout } = arguments;
-    let line = format!("FLUSH timeout {timeout}");
-    let answer = await_answer(Session::open(shared, &[])?.target(), &line, *timeout)?;
-    show_index(&answer, shared.json)
+    let FlushArguments { path, timeout } = arguments;
+    let (session, below) = open(shared, path.as_deref())?;
+    let target = session.target();
+    show_index(with_progress(target, || flush_below(target, &below, *timeout))?, shared.json)
 }
 
 /// Lets the cluster take this host's latest changes before a command works on the committed state. Changes that cannot be
 /// committed soon do not stop the command: it warns, and `without` says what that means.
 pub(crate) fn flush_first(session: &Session, without: &str) -> Result<(), CliError> {
-    let line = format!("FLUSH timeout {TIMEOUT_SECONDS}");
-    match ok_of(&await_answer(session.target(), &line, TIMEOUT_SECONDS)?) {
+    let target = session.target();
+    match with_progress(target, || flush_below(target, &RelPath::root(), TIMEOUT_SECONDS)) {
         Err(CliError::Refused { code, text }) if code == "partial" || code == "timed-out" => {
             say(format_args!("pickbox: warning: {without}: {}", harmless(&text)));
             Ok(())
@@ -72,22 +85,60 @@ pub(crate) fn flush_first(session: &Session, without: &str) -> Result<(), CliErr
 }
 
 pub(crate) fn wait(arguments: &WaitArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let WaitArguments { index, all, timeout } = arguments;
-    let index = index.map_or(String::new(), |index| format!(" {index}"));
-    let all = if *all { " all" } else { "" };
-    let line = format!("WAIT{index}{all} timeout {timeout}");
-    let answer = await_answer(Session::open(shared, &[])?.target(), &line, *timeout)?;
-    show_index(&answer, shared.json)
+    let WaitArguments { words, all, hooks, timeout } = arguments;
+    let (index, path) = index_and_path(words)?;
+    let (session, below) = open(shared, path)?;
+    let (target, started) = (session.target(), clock::now());
+    let ask = if *all { wait_everywhere } else { wait_below };
+    let index = with_progress(target, || ask(target, index, &below, *timeout))?;
+    if *hooks {
+        let scope = if *all { Scope::All } else { Scope::Here };
+        let goal = HookGoal { index, below, scope };
+        hook_waits::wait(target, &goal, started + Duration::from_secs(*timeout))?;
+    }
+    show_index(index, shared.json)
 }
 
-fn await_answer(target: &Target, line: &str, timeout: u64) -> Result<String, CliError> {
-    // The node times out first: it says what it waited for.
-    let patience = PATIENCE.saturating_add(Duration::from_secs(timeout));
-    with_progress(target, || ask_within(target.clone(), line, patience))
+/// Sorts the operands of `wait`: a word of digits is the index.
+fn index_and_path(words: &[String]) -> Result<(Option<u64>, Option<&str>), CliError> {
+    let usage =
+        |text: String| CliError::Usage(format!("{text}\nRun `pickbox wait --help` for usage."));
+    let is_index = |word: &str| word.bytes().all(|byte| byte.is_ascii_digit());
+    let invalid =
+        |word: &str, why: &str| usage(format!("Invalid value '{word}' for INDEX: {why}."));
+    let number = |word: &str| match word.parse::<u64>() {
+        Ok(index) => Ok(Some(index)),
+        Err(_) if is_index(word) && !word.is_empty() => {
+            Err(invalid(word, "the number is too large"))
+        }
+        Err(_) => Err(invalid(word, "expected a whole number")),
+    };
+    match words {
+        [] => Ok((None, None)),
+        [word] if is_index(word) => Ok((number(word)?, None)),
+        [path] => Ok((None, Some(path.as_str()))),
+        [path, word] if !is_index(path) && is_index(word) && !word.is_empty() => {
+            Err(usage(format!("Unexpected argument '{word}'. The index comes before the path.")))
+        }
+        [word, path] => Ok((number(word)?, Some(path.as_str()))),
+        [_, _, extra, ..] => Err(usage(format!(
+            "Unexpected argument '{extra}'. Pass at most one index and one path."
+        ))),
+    }
 }
 
-fn show_index(answer: &str, json: bool) -> Result<Exit, CliError> {
-    let index: u64 = parse(&ok_of(answer)?)?;
+/// The node, and the path to wait for; the top of the folder if there is none.
+fn open(shared: &SharedFlags, path: Option<&str>) -> Result<(Session, RelPath), CliError> {
+    if path == Some("") {
+        let text = "PATH is empty. To wait for the whole folder, leave it out.";
+        return Err(CliError::Usage(text.to_owned()));
+    }
+    let session = Session::open(shared, path.as_slice())?;
+    let below = path.map(|path| session.path(path, Access::Await)).transpose()?;
+    Ok((session, below.unwrap_or_default()))
+}
+
+fn show_index(index: u64, json: bool) -> Result<Exit, CliError> {
     let text = if json {
         serde_json::to_string(&UpTo { index })
             .map_err(|error| CliError::Answer(error.to_string()))?
@@ -96,4 +147,25 @@ fn show_index(answer: &str, json: bool) -> Result<Exit, CliError> {
     };
     show(format!("{text}\n").as_bytes())?;
     Ok(Exit::Ok)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_word_of_digits_is_the_index() {
+        let sorted = |words: &[&str]| {
+            let words: Vec<String> = words.iter().map(ToString::to_string).collect();
+            index_and_path(&words).map(|sorted| format!("{sorted:?}")).map_err(|error| error.exit())
+        };
+        assert_eq!(sorted(&["123"]).unwrap(), "(Some(123), None)");
+        assert_eq!(sorted(&["./123"]).unwrap(), "(None, Some(\"./123\"))");
+        assert_eq!(sorted(&["7", "123"]).unwrap(), "(Some(7), Some(\"123\"))");
+        for words in
+            [&[""][..], &["", "a"], &["99999999999999999999"], &["a", "b"], &["1", "a", "b"]]
+        {
+            assert_eq!(sorted(words), Err(Exit::Usage), "{words:?}");
+        }
+    }
 }

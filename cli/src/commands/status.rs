@@ -89,6 +89,9 @@ fn for_people(report: &StatusReport) -> String {
     ]
     .concat();
     let mut text = format!("{}\n{}", report.verdict_text(), report.nodes_text());
+    if let Some(hooks) = report.hooks_text() {
+        text.extend(["\n", &hooks]);
+    }
     if let Some(words) = &report.upgrade {
         text.extend(["\nupgrade: ", words, "\n"]);
     }

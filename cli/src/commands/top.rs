@@ -150,6 +150,9 @@ fn frame(report: &StatusReport, rates: Rates) -> String {
         rates.syncs,
         rates.messages,
     );
+    if let Some(hooks) = report.hooks_text() {
+        text.extend(["\n", &hooks]);
+    }
     if !report.transfers.is_empty() {
         text.extend(["\n", &transfers_table(&report.transfers)]);
     }

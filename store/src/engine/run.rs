@@ -409,7 +409,7 @@ impl Engine {
             }
             Sighting::Flushed(flushed) if self.suspects_flushed(flushed.id)? => Ok(()),
             Sighting::Flushed(flushed) if self.folder_check_flushed(&flushed)? => Ok(()),
-            Sighting::Flushed(flushed) => self.flushed(flushed),
+            Sighting::Flushed(flushed) => self.flushed(&flushed),
         }
     }
 

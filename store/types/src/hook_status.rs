@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::name::RelPath;
+use crate::why::cut_to;
 
 /// A runner repeats its report this often, in milliseconds.
 pub const REPORT_EVERY_MS: u64 = 5_000;
@@ -14,15 +15,21 @@ pub const HOOKS_MAX: usize = 64;
 pub const HOOK_NAME_BYTES_MAX: usize = 64;
 /// Longest text of a failure.
 pub const FAILURE_BYTES_MAX: usize = 1024;
+/// Room for the paths and failure texts of all hooks in the status of a node.
+const DETAIL_BYTES_MAX: usize = 16 * 1024;
+/// Longest path and failure text of the hooks for which that room does not suffice.
+const SHORT_BYTES_MAX: usize = 128;
 
 /// One hook on one host.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct HookStatus {
     /// Its name; see [`is_hook_name`].
     pub name: String,
     /// What makes it run.
     pub trigger: HookTrigger,
     /// The path that it follows. `None` for [`HookTrigger::Status`], and for clients that may not see names.
+    #[serde(with = "crate::json_path::optional")]
     pub path: Option<RelPath>,
     /// What it is doing.
     pub state: HookState,
@@ -42,6 +49,30 @@ pub struct HookStatus {
     pub is_looping: bool,
     /// Whether it is a `pickbox run` in the foreground. The daemon forgets such a hook when its reports end.
     pub is_transient: bool,
+}
+
+impl HookStatus {
+    /// Whether a person has to look at it.
+    #[must_use]
+    pub fn is_failing(&self) -> bool {
+        self.failure.is_some() || self.is_looping || self.state == HookState::Stopped
+    }
+}
+
+/// Limits the size of the hooks in the status of a node, and drops those with invalid names.
+pub(crate) fn bound(hooks: &mut Vec<HookStatus>) {
+    hooks.retain(|hook| is_hook_name(&hook.name));
+    hooks.truncate(HOOKS_MAX);
+    let mut used = 0;
+    for HookStatus { path, failure, .. } in hooks {
+        let is_full = used >= DETAIL_BYTES_MAX;
+        path.take_if(|path| is_full && path.as_bytes().len() > SHORT_BYTES_MAX);
+        used += path.as_ref().map_or(0, |path| path.as_bytes().len());
+        if let Some(HookFailure { text, .. }) = failure {
+            cut_to(text, if is_full { SHORT_BYTES_MAX } else { FAILURE_BYTES_MAX });
+            used += text.len();
+        }
+    }
 }
 
 /// What makes a hook run.
@@ -107,4 +138,30 @@ pub fn is_hook_name(name: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     let is_short = (1..=HOOK_NAME_BYTES_MAX).contains(&name.len());
     is_short && !name.starts_with('-') && name.bytes().all(is_plain)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hooks_of_a_peer_are_limited_in_size() {
+        let text = "ä".repeat(FAILURE_BYTES_MAX);
+        let hook = HookStatus {
+            name: "a".repeat(HOOK_NAME_BYTES_MAX),
+            path: RelPath::new(vec!["n".repeat(200); 10].join("/")).ok(),
+            failure: Some(HookFailure { step: HookStep::Check, index: 1, count: 1, text }),
+            ..HookStatus::default()
+        };
+        let mut hooks = vec![HookStatus { name: "a\"} 1".to_owned(), ..hook.clone() }];
+        hooks.extend(vec![hook.clone(); 2 * HOOKS_MAX]);
+        bound(&mut hooks);
+        assert_eq!(
+            (hooks.len(), &hooks[0].name, &hooks[0].path),
+            (HOOKS_MAX, &hook.name, &hook.path)
+        );
+        let bytes = postcard::to_allocvec(&hooks).unwrap();
+        assert!(bytes.len() < 3 * DETAIL_BYTES_MAX, "{}", bytes.len());
+        assert_eq!(postcard::from_bytes::<Vec<HookStatus>>(&bytes).unwrap(), hooks);
+    }
 }

@@ -45,6 +45,7 @@ pub mod history_rows;
 pub mod history_status;
 pub mod hook_status;
 pub mod ignored;
+pub mod json_path;
 pub mod level;
 pub mod locks;
 pub mod name;

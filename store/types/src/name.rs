@@ -276,6 +276,12 @@ impl RelPath {
             None => false,
         }
     }
+
+    /// Whether one of the two paths is the other, or lies below it.
+    #[must_use]
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self.is_within(other) || other.is_within(self)
+    }
 }
 
 fn check_path(bytes: &[u8]) -> Result<(), NameError> {

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::forget::ForgetProgress;
 use crate::history_status::{GAPS_MAX, HistoryStatus};
+use crate::hook_status::{self, HookStatus};
 use crate::level::Level;
 use crate::status::{HoldLine, StoreStatus};
 use crate::why::cut_to;
@@ -76,6 +77,9 @@ pub struct NodeStatus {
     /// The room and the completeness of its history. Not reported up to 0.2.0.
     #[serde(default)]
     pub history: Option<HistoryStatus>,
+    /// The hooks on its host, by name. Not reported up to 0.2.0.
+    #[serde(default)]
+    pub hooks: Vec<HookStatus>,
 }
 
 /// The levels that a node uses and supports.
@@ -223,6 +227,8 @@ impl NodeStatus {
     /// The part that the store knows. The log and the watcher fill in the rest.
     #[must_use]
     pub fn of(store: &StoreStatus) -> Self {
+        let mut hooks = store.hooks.clone();
+        hook_status::bound(&mut hooks);
         Self {
             applied_index: store.applied.get(),
             placed_index: store.placed.get(),
@@ -247,6 +253,7 @@ impl NodeStatus {
                 .filter_map(|it| it.overwrites.clone())
                 .collect(),
             history: Some(store.history.clone()),
+            hooks,
             ..Self::default()
         }
     }
@@ -254,6 +261,7 @@ impl NodeStatus {
     /// Limits the size of what another node reported.
     pub fn bound(&mut self) {
         self.alarms.truncate(ALARMS_MAX);
+        hook_status::bound(&mut self.hooks);
         if let Some(history) = &mut self.history {
             history.gaps.truncate(GAPS_MAX);
         }

@@ -8,6 +8,7 @@ use crate::content_id::ContentId;
 use crate::files::{FileAnswer, FileQuery, NoVersion};
 use crate::forget::{ForgetMode, ForgetReport};
 use crate::history_rows::HistoryKey;
+use crate::hook_status::HookStatus;
 use crate::ignored::RuleRef;
 use crate::name::RelPath;
 use crate::node_status::NodeStatus;
@@ -102,6 +103,8 @@ pub enum Query {
     },
     /// Answer when every change made in the folder before the request is in the log.
     Flush {
+        /// Only changes at or below this path count, and those of the directories above it.
+        below: RelPath,
         /// The longest wait, in milliseconds.
         timeout_ms: u64,
     },
@@ -111,6 +114,8 @@ pub enum Query {
         index: Option<Index>,
         /// The folders to wait for.
         scope: Scope,
+        /// Only changes at or below this path count, and those of the directories above it.
+        below: RelPath,
         /// The longest wait, in milliseconds.
         timeout_ms: u64,
     },
@@ -138,6 +143,10 @@ pub enum Query {
     ChangeRules(RuleChange),
     /// Forget the old versions of all that was ever at a path or below it.
     Forget(RelPath, ForgetMode),
+    /// Keep the latest report of a hook.
+    SetHook(Box<HookStatus>),
+    /// Forget the hook with this name.
+    ClearHook(String),
 }
 
 impl Query {
@@ -248,6 +257,10 @@ pub enum Answer {
     RuleRefused(RuleRefusal),
     /// To [`Query::Forget`].
     Forgotten(Box<ForgetReport>),
+    /// To [`Query::SetHook`] and [`Query::ClearHook`].
+    HookNoted,
+    /// To [`Query::SetHook`]: this node has as many hooks as it can keep.
+    TooManyHooks,
 }
 
 /// A number of files, with the paths of some of them.

@@ -5,6 +5,7 @@ use pickbox_raft::core::ids::Index;
 use crate::counters::Counters;
 use crate::forget::ForgetProgress;
 use crate::history_status::HistoryStatus;
+use crate::hook_status::HookStatus;
 use crate::name::RelPath;
 use crate::node_status::{DiskSpace, HeldOverwrites, OverdueWork, ReplicationLatency, Rules};
 use crate::scrub::ScrubReport;
@@ -97,4 +98,6 @@ pub struct StoreStatus {
     pub rotten: u64,
     /// The last scrub that was ordered in this run.
     pub scrub: Option<ScrubReport>,
+    /// The hooks on this host, by name.
+    pub hooks: Vec<HookStatus>,
 }

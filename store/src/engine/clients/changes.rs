@@ -33,6 +33,8 @@ impl Engine {
         touched: &[Touched],
     ) {
         self.clients.changes.note(index, by, touched);
+        self.clients.hooks.note_entry(index, &self.clients.changes);
+        self.clients.changes.shrink();
     }
 
     /// Answers a client that follows a path: at once if something has changed there, else later.
@@ -93,6 +95,7 @@ impl Engine {
     /// A state was taken over from another node: the changes that led to it are unknown.
     pub(in crate::engine) fn forget_changes(&mut self) -> Result<(), Fatal> {
         self.clients.changes.begin_at(self.index.position().index);
+        self.clients.hooks.start_over(&self.clients.changes);
         let waiting = std::mem::take(&mut self.clients.changes.waiting);
         for LongPoll { below, after, request, .. } in waiting {
             self.watch_changes(request, below, after);

@@ -7,10 +7,15 @@
 //! is found equal to the log. The *log* has all of it at the index of the answer. Later edits do not
 //! delay a flush that has passed the watcher.
 //!
-//! One question to the watcher stands for all flushes that waited when it was asked, as with reads.
+//! One question to the watcher stands for all flushes that waited when it was asked, as with reads. A flush of one path
+//! waits only for the rows that concern it ([`super::awaited_files`]).
+
+use std::collections::BTreeSet;
 
 use crate::engine::clients::explain::PendingItem;
-use crate::engine::clients::flush_waits::{FLUSHES_MAX, NO_LEADER_MS, PendingFlush, reply_all};
+use crate::engine::clients::flush_waits::{
+    FLUSHES_MAX, NO_LEADER_MS, PendingFlush, by_path, reply_all,
+};
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::pending::Look;
@@ -35,7 +40,7 @@ impl Engine {
     }
 
     /// Accepts a flush.
-    pub(in crate::engine) fn flush(&mut self, request: Request, timeout_ms: u64) {
+    pub(in crate::engine) fn flush(&mut self, request: Request, below: RelPath, timeout_ms: u64) {
         self.is_short_of_space();
         if let Some(refusal) = self.halted_answer(Activity::Barrier) {
             (request.reply)(refusal);
@@ -43,7 +48,7 @@ impl Engine {
             (request.reply)(Answer::Busy);
         } else {
             let until_ms = self.clock.now_ms.saturating_add(timeout_ms);
-            self.clients.barriers.flushes.push(request, until_ms);
+            self.clients.barriers.flushes.push(request, below, until_ms);
         }
     }
 
@@ -78,7 +83,7 @@ impl Engine {
     }
 
     /// The watcher has reported everything that was written before it was asked.
-    pub(in crate::engine) fn flushed(&mut self, flushed: Flushed) -> Result<(), Fatal> {
+    pub(in crate::engine) fn flushed(&mut self, flushed: &Flushed) -> Result<(), Fatal> {
         let Some(question) = self.clients.barriers.flushes.take_question(flushed.id) else {
             return Ok(());
         };
@@ -96,7 +101,6 @@ impl Engine {
                 self.sweep_one(id, row)?;
             }
         }
-        let open = PathSample { count: flushed.open_count, paths: flushed.open };
         if self.pending.end_look(LocalId::ROOT) {
             self.ask_watch(WatchRequest::Rescan(RelPath::root()));
         }
@@ -110,11 +114,21 @@ impl Engine {
             .in_flight
             .as_ref()
             .map_or(self.outbound.last_serial, |it| it.proposal.serial);
-        // A snapshot that reached the log in this turn may be outdated. Its row is pending again before the turn ends.
-        let rows = self.pending.ids().chain(self.contents.snapshots.ended()).collect();
-        let flush =
-            PendingFlush { waiting: question.waiting, rows, question: flushed.id, serial, open };
-        self.clients.barriers.flushes.landing.push(flush);
+        for (below, waiting) in by_path(question.waiting) {
+            let mut rows = BTreeSet::new();
+            // A snapshot that reached the log in this turn may be outdated. Its row is pending again before the turn ends.
+            for id in self.pending.ids().chain(self.contents.snapshots.ended()) {
+                if self.row_concerns(id, &below)? {
+                    rows.insert(id);
+                }
+            }
+            let paths: Vec<_> =
+                flushed.open.iter().filter(|path| path.overlaps(&below)).cloned().collect();
+            let elsewhere = flushed.open.len() - paths.len();
+            let open = PathSample { count: flushed.open_count.saturating_sub(elsewhere), paths };
+            let flush = PendingFlush { waiting, below, rows, question: flushed.id, serial, open };
+            self.clients.barriers.flushes.landing.push(flush);
+        }
         Ok(())
     }
 
@@ -138,7 +152,7 @@ impl Engine {
                 self.clients.barriers.flushes.landing.push(landing);
                 continue;
             }
-            let answer = self.flush_answer(std::mem::take(&mut landing.open))?;
+            let answer = self.flush_answer(&landing.below, std::mem::take(&mut landing.open))?;
             landing.answer(&answer);
         }
         self.ask_for_flushes();
@@ -150,20 +164,36 @@ impl Engine {
         self.explain_row(id).map_or(FlushRule::Passes, |why| why.flush)
     }
 
-    fn flush_answer(&self, mut open: PathSample) -> Result<Answer, Fatal> {
+    fn flush_answer(&self, below: &RelPath, mut open: PathSample) -> Result<Answer, Fatal> {
         let mut unreadable = PathSample::default();
         for (path, why) in self.sightings.left_out.iter() {
-            if !matches!(why, LeftOut::Special | LeftOut::Beyond | LeftOut::Mounted) {
+            if path.overlaps(below)
+                && !matches!(why, LeftOut::Special | LeftOut::Beyond | LeftOut::Mounted)
+            {
                 unreadable.add(path.clone(), NAMED_MAX);
             }
         }
         open.paths.truncate(NAMED_MAX);
-        let (index, held) = (self.index.position().index, self.held_by_name(NAMED_MAX)?);
+        let (index, held) = (self.index.position().index, self.held_by_name(below)?);
         if open.count + held.count + unreadable.count == 0 {
             return Ok(Answer::Flushed(index));
         }
-        let has_overwrites = self.deletions.held.holds_overwrites(&self.pending);
+        let has_overwrites = held.count > 0 && self.deletions.held.holds_overwrites(&self.pending);
         Ok(Answer::Partial(Box::new(Partial { index, open, held, has_overwrites, unreadable })))
+    }
+
+    /// The held deletions and overwrites that concern a path.
+    fn held_by_name(&self, below: &RelPath) -> Result<PathSample, Fatal> {
+        let mut held = PathSample::default();
+        for id in self.pending.holds().flat_map(|number| self.pending.held_in(number)) {
+            if self.row_concerns(id, below)? {
+                held.count += 1;
+                if held.count <= NAMED_MAX {
+                    held.paths.extend(self.path_of_row(id)?);
+                }
+            }
+        }
+        Ok(held)
     }
 
     /// Ends the flushes that have waited too long, with the reason.
@@ -174,25 +204,26 @@ impl Engine {
             }
         }
         let late = self.clients.barriers.flushes.take_late(self.clock.now_ms);
-        if late.is_empty() {
-            return Ok(());
+        for (below, late) in by_path(late) {
+            reply_all(late, &Answer::TimedOut(self.flush_delay(&below)?));
         }
-        reply_all(late, &Answer::TimedOut(self.flush_delay()?));
         Ok(())
     }
 
     /// What a flush is waiting for.
-    fn flush_delay(&self) -> Result<String, Fatal> {
+    fn flush_delay(&self, below: &RelPath) -> Result<String, Fatal> {
         if let Err(halt) = self.gates().check(Activity::Propose) {
             return Ok(self.halt_line(halt));
         }
         if self.misses_rules() {
             return Ok(format!("a {IGNORE_FILE} file is still being received"));
         }
-        match self.pending_rows().find(|(_, why)| why.flush == FlushRule::Waits) {
-            Some((id, why)) => self.pending_line(PendingItem::Row(id), &why),
-            None => Ok("the folder is still being scanned".to_owned()),
+        for (id, why) in self.pending_rows().filter(|(_, why)| why.flush == FlushRule::Waits) {
+            if self.row_concerns(id, below)? {
+                return self.pending_line(PendingItem::Row(id), &why);
+            }
         }
+        Ok("the folder is still being scanned".to_owned())
     }
 
     /// Refuses all flushes.

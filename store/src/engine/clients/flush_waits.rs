@@ -1,10 +1,11 @@
 //! Flush requests from their arrival to their answer.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_raft::core::ids::Serial;
 
 use crate::engine::ports::{Answer, PathSample, Request};
+use crate::name::RelPath;
 use crate::placed::LocalId;
 
 /// Flushes that may wait; one more is answered `Busy`.
@@ -16,7 +17,18 @@ pub(in crate::engine) const NO_LEADER_MS: u64 = 3_000;
 #[derive(Debug)]
 pub(super) struct FlushRequest {
     request: Request,
+    /// Only changes that concern this path count.
+    below: RelPath,
     until_ms: u64,
+}
+
+/// Groups flushes by their paths.
+pub(super) fn by_path(flushes: Vec<FlushRequest>) -> BTreeMap<RelPath, Vec<FlushRequest>> {
+    let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for flush in flushes {
+        groups.entry(flush.below.clone()).or_default().push(flush);
+    }
+    groups
 }
 
 /// The question that is out to the watcher.
@@ -33,6 +45,8 @@ pub(super) struct WatcherQuestion {
 #[derive(Debug)]
 pub(super) struct PendingFlush {
     pub(super) waiting: Vec<FlushRequest>,
+    /// The path that they all have.
+    pub(super) below: RelPath,
     /// Rows that were undecided at the watcher's answer and still are.
     pub(super) rows: BTreeSet<LocalId>,
     /// The number of the question that the watcher answered.
@@ -69,8 +83,8 @@ impl Flushes {
         self.waiting.len() + asked + landing
     }
 
-    pub(super) fn push(&mut self, request: Request, until_ms: u64) {
-        self.waiting.push(FlushRequest { request, until_ms });
+    pub(super) fn push(&mut self, request: Request, below: RelPath, until_ms: u64) {
+        self.waiting.push(FlushRequest { request, below, until_ms });
     }
 
     /// The number of the next question to the watcher. `None` if no flush needs one, or one is out.

@@ -4,6 +4,7 @@
 //! proposal (`files.rs`, `large_transactions.rs`, `restore.rs`). `flush.rs`, `waits.rs` and `why.rs` wait for the log,
 //! the folder or the other nodes. The other files define the state of these requests.
 
+mod awaited_files;
 mod barriers;
 mod cat;
 mod changes;
@@ -16,6 +17,8 @@ mod file_version;
 mod files;
 mod flush;
 pub(super) mod flush_waits;
+mod hook_board;
+mod hooks;
 mod large_transactions;
 mod lock_clocks;
 mod locks;
@@ -43,6 +46,7 @@ use pickbox_raft::core::ids::Incarnation;
 use self::barriers::Barriers;
 use self::content_reads::ContentReads;
 use self::draft_files::Drafts;
+use self::hook_board::HookBoard;
 use self::lock_clocks::LockClocks;
 use self::read_queue::ReadQueue;
 use self::recent_changes::RecentChanges;
@@ -55,6 +59,7 @@ pub(super) struct Clients {
     pub(super) content_reads: ContentReads,
     pub(super) drafts: Drafts,
     pub(super) changes: RecentChanges,
+    hooks: HookBoard,
     lock_clocks: LockClocks,
 }
 
@@ -66,6 +71,7 @@ impl Clients {
             content_reads: ContentReads::default(),
             drafts: Drafts::default(),
             changes: RecentChanges::default(),
+            hooks: HookBoard::default(),
             lock_clocks: LockClocks::default(),
         }
     }

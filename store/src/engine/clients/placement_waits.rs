@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
 
-use crate::engine::cluster::peer_requests::PeerResponse;
+use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
 use crate::engine::ports::{Answer, Request};
+use crate::name::RelPath;
 use crate::record::FileId;
 
 /// Waits of clients at a time; one more is answered `Busy`.
@@ -30,11 +31,32 @@ struct PeerProgress {
     why: Option<String>,
 }
 
+/// What a wait needs of this node's folder.
+#[derive(Clone, Debug)]
+pub(super) struct WaitGoal {
+    pub(super) index: LogIndex,
+    /// Only changes that concern this path count.
+    pub(super) below: RelPath,
+    /// Some of the files that it waited for at the last look; unused for the whole folder.
+    pub(super) files: Vec<FileId>,
+}
+
+impl WaitGoal {
+    pub(super) fn new(index: LogIndex, below: RelPath) -> Self {
+        Self { index, below, files: Vec::new() }
+    }
+
+    /// The same question for another node.
+    pub(super) fn question(&self) -> PeerRequest {
+        PeerRequest::Placed { index: self.index, below: self.below.clone() }
+    }
+}
+
 /// A client's wait.
 #[derive(Debug)]
 pub(super) struct PlacementWait {
     request: Request,
-    pub(super) index: LogIndex,
+    pub(super) goal: WaitGoal,
     until_ms: u64,
     /// Whether this node's folder has the entry.
     pub(super) here: bool,
@@ -43,8 +65,12 @@ pub(super) struct PlacementWait {
 }
 
 impl PlacementWait {
-    pub(super) fn new(request: Request, index: LogIndex, until_ms: u64) -> Self {
-        Self { request, index, until_ms, here: false, missing: BTreeMap::new() }
+    pub(super) fn new(request: Request, goal: WaitGoal, until_ms: u64) -> Self {
+        Self { request, goal, until_ms, here: false, missing: BTreeMap::new() }
+    }
+
+    pub(super) fn answer(self, answer: Answer) {
+        (self.request.reply)(answer);
     }
 
     /// Waits for another node too, which is asked now.
@@ -93,8 +119,8 @@ impl PlacementWait {
 
 /// A question of another node that is answered once more when the entry is placed.
 #[derive(Debug)]
-struct OwedAnswer {
-    index: LogIndex,
+pub(super) struct OwedAnswer {
+    pub(super) goal: WaitGoal,
     asked_ms: u64,
 }
 
@@ -103,7 +129,7 @@ struct OwedAnswer {
 pub(in crate::engine) struct PlacementWaits {
     /// By number, which the questions to other nodes carry.
     pub(super) of_clients: BTreeMap<u64, PlacementWait>,
-    owed: BTreeMap<(NodeId, u64), OwedAnswer>,
+    pub(super) owed: BTreeMap<(NodeId, u64), OwedAnswer>,
     last: u64,
 }
 
@@ -131,7 +157,7 @@ impl PlacementWaits {
     /// Answers a client's wait.
     pub(super) fn end(&mut self, number: u64, answer: Answer) {
         if let Some(wait) = self.of_clients.remove(&number) {
-            (wait.request.reply)(answer);
+            wait.answer(answer);
         }
     }
 
@@ -153,7 +179,7 @@ impl PlacementWaits {
         let Some(wait) = self.of_clients.get_mut(&number) else { return };
         let Some(peer) = wait.missing.get_mut(&from) else { return };
         match response {
-            PeerResponse::Placed { index } if index >= wait.index => {
+            PeerResponse::Placed { index } if index >= wait.goal.index => {
                 wait.missing.remove(&from);
             }
             PeerResponse::Blocked { why } => self.end(number, Answer::Blocked(why)),
@@ -174,18 +200,23 @@ impl PlacementWaits {
     }
 
     /// Remembers a question of another node, within the bound for that node.
-    pub(super) fn owe(&mut self, from: NodeId, number: u64, index: LogIndex, now_ms: u64) {
+    pub(super) fn owe(&mut self, from: NodeId, number: u64, goal: WaitGoal, now_ms: u64) {
         let count = self.owed.range((from, 0)..=(from, u64::MAX)).count();
         if self.owed.contains_key(&(from, number)) || count < OWED_MAX {
-            self.owed.insert((from, number), OwedAnswer { index, asked_ms: now_ms });
+            self.owed.insert((from, number), OwedAnswer { goal, asked_ms: now_ms });
         }
     }
 
-    /// Removes the questions of other nodes that can be answered now, by node, number and entry.
-    pub(super) fn take_owed(&mut self, progress: FolderProgress) -> Vec<(NodeId, u64, LogIndex)> {
-        let is_new = |index| !matches!(progress.of(index), PlacementState::Waits);
-        let due = self.owed.extract_if(.., |_, owed| is_new(owed.index));
-        due.map(|((to, number), owed)| (to, number, owed.index)).collect()
+    /// Removes a question that another node has just repeated.
+    pub(super) fn take_repeated(
+        &mut self,
+        from: NodeId,
+        number: u64,
+        asked: &WaitGoal,
+    ) -> Option<WaitGoal> {
+        // A node that was restarted uses its numbers again.
+        let goal = self.owed.remove(&(from, number))?.goal;
+        (goal.index == asked.index && goal.below == asked.below).then_some(goal)
     }
 
     /// Forgets questions that other nodes no longer repeat.

@@ -161,6 +161,8 @@ impl Engine {
             | Query::Approve(_)
             | Query::Reject(_)
             | Query::Why(_)
+            | Query::SetHook(_)
+            | Query::ClearHook(_)
             | Query::Cluster => return Ok(()),
         };
         let found = !lines.is_empty();

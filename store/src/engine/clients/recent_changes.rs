@@ -75,10 +75,10 @@ impl PathChange {
     }
 }
 
-/// The properties of a record that clients see.
+/// The properties of a record whose change is reported.
 fn seen(record: &Record) -> impl PartialEq + use<'_> {
     let Record { parent, name, body, attributes, .. } = record;
-    (parent, name, body, record.made(), attributes.mode, attributes.mtime)
+    (parent, name, body, record.made(), attributes)
 }
 
 /// A request that waits until something changes at or below a path.
@@ -107,13 +107,12 @@ pub(in crate::engine) struct RecentChanges {
 }
 
 impl RecentChanges {
-    /// Adds the changes of an entry.
+    /// Adds the changes of an entry. [`Self::shrink`] has to follow.
     pub(super) fn note(&mut self, index: LogIndex, by: NodeId, touched: &[Touched]) {
         let touched = in_effect(touched);
         for change in touched.iter().filter_map(|touched| PathChange::of(touched, index, by)) {
             self.push(change);
         }
-        self.shrink();
     }
 
     pub(super) fn push(&mut self, change: PathChange) {
@@ -159,6 +158,21 @@ impl RecentChanges {
             }
         }
         (found, after.max(applied))
+    }
+
+    /// The newest entry from `first` on that changed something at or below a path.
+    pub(super) fn last_change(&self, below: &RelPath, first: LogIndex) -> Option<LogIndex> {
+        let mut newer = self.kept.iter().rev().take_while(|change| change.index >= first);
+        newer.find(|change| change.concerns(below)).map(|change| change.index)
+    }
+
+    /// The first entry after `after` that changed something at or below a path, if that is known.
+    pub(super) fn next_change(&self, below: &RelPath, after: LogIndex) -> Option<LogIndex> {
+        if after < self.floor {
+            return None;
+        }
+        let start = self.kept.partition_point(|change| change.index <= after);
+        self.kept.range(start..).find(|change| change.concerns(below)).map(|change| change.index)
     }
 
     /// The changes that the table does not have.

@@ -54,7 +54,9 @@ impl Engine {
             | Query::ChangeRules(_)
             | Query::Resolve { .. } => self.read(request)?,
             Query::Why(path) => self.why(request, &path)?,
-            Query::Flush { timeout_ms } => self.flush(request, timeout_ms),
+            Query::SetHook(status) => (request.reply)(self.set_hook(*status)),
+            Query::ClearHook(name) => (request.reply)(self.clear_hook(&name)),
+            Query::Flush { below, timeout_ms } => self.flush(request, below, timeout_ms),
             Query::Wait { index: Some(index), .. } => self.wait_for(request, index)?,
             Query::Wait { index: None, .. } => {
                 // Only a majority can say what is committed.

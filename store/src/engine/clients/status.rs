@@ -60,6 +60,7 @@ impl Engine {
     /// The part of the status that the store knows.
     pub(in crate::engine) fn store_status(&mut self) -> Result<StoreStatus, Fatal> {
         let (mut waiting, ignoring) = (self.waiting(NAMED_MAX)?, self.ignore_lines()?);
+        let hook_statuses = self.hook_statuses();
         let holds = self.holds()?;
         let mut alarms = self.alarms(&holds);
         let history_status = self.history_status()?;
@@ -114,6 +115,7 @@ impl Engine {
             history: history_status,
             rotten: self.scrubs.found(),
             scrub: self.scrub_report(),
+            hooks: hook_statuses,
         })
     }
 

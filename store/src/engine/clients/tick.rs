@@ -11,6 +11,7 @@ impl Engine {
         self.clients.content_reads.close_unused(now_ms);
         self.drafts_tick();
         self.count_locks();
+        self.clients.hooks.pass_time(now_ms);
         self.clients.reads.refuse_late(now_ms, applied);
         self.clients.barriers.decisions.give_up(|sent| sent.until_ms <= now_ms);
         self.flushes_tick()?;
@@ -19,15 +20,21 @@ impl Engine {
 
     /// The time when the next tick is needed.
     pub(in crate::engine) fn clients_deadline(&self) -> Option<u64> {
-        let Clients { reads, barriers, content_reads, drafts, changes, lock_clocks } =
+        let Clients { reads, barriers, content_reads, drafts, changes, hooks, lock_clocks } =
             &self.clients;
         let waits = content_reads.is_active()
             || reads.len() > 0
             || barriers.is_active()
             || lock_clocks.is_starting();
-        [self.next_tick(waits), drafts.due_ms(), changes.due_ms(), lock_clocks.due_ms()]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.next_tick(waits),
+            drafts.due_ms(),
+            changes.due_ms(),
+            hooks.due_ms(),
+            lock_clocks.due_ms(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 }

@@ -4,19 +4,22 @@
 //! that cannot confirm yet remembers the question and answers once more when it can, so no node polls in a
 //! loop. The question is repeated now and then to learn whether the node still lives. A wait that cannot
 //! succeed by itself is answered at once: when a person has to help, or a node cannot be reached.
+//!
+//! A wait for one path asks the same of fewer files ([`super::awaited_files`]).
 
 use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
 
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::clients::placement_waits::{
-    FolderProgress, PlacementState, PlacementWait, WAITS_MAX,
+    FolderProgress, PlacementState, PlacementWait, WAITS_MAX, WaitGoal,
 };
-use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
+use crate::engine::cluster::peer_requests::PeerResponse;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::pending::explanation::Explanation;
 use crate::engine::ports::{Answer, Query, Request, Scope};
 use crate::engine::state::Engine;
+use crate::name::RelPath;
 use crate::record::FileId;
 
 impl Engine {
@@ -26,18 +29,20 @@ impl Engine {
         request: Request,
         index: LogIndex,
     ) -> Result<(), Fatal> {
-        let Query::Wait { scope, timeout_ms, .. } = request.query else { return Ok(()) };
+        let Query::Wait { scope, below, timeout_ms, .. } = request.query.clone() else {
+            return Ok(());
+        };
         if self.clients.barriers.waits.of_clients.len() >= WAITS_MAX {
             (request.reply)(Answer::Busy);
             return Ok(());
         }
         let number = self.clients.barriers.waits.next_number();
         let until_ms = self.clock.now_ms.saturating_add(timeout_ms);
-        let mut wait = PlacementWait::new(request, index, until_ms);
+        let mut wait = PlacementWait::new(request, WaitGoal::new(index, below), until_ms);
         if scope == Scope::All {
             for id in self.peers() {
                 wait.await_peer(id, self.clock.now_ms);
-                self.ask_peer(id, number, PeerRequest::Placed { index })?;
+                self.ask_peer(id, number, wait.goal.question())?;
             }
         }
         self.clients.barriers.waits.of_clients.insert(number, wait);
@@ -57,6 +62,33 @@ impl Engine {
             Some((LogIndex::ZERO, None))
         };
         FolderProgress { placed: self.placed_index(), blocked }
+    }
+
+    /// Whether this folder shows what a wait needs.
+    fn placement_state(
+        &self,
+        goal: &mut WaitGoal,
+        progress: FolderProgress,
+    ) -> Result<PlacementState, Fatal> {
+        let index = goal.index;
+        let whole = progress.of(index);
+        if goal.below.is_root()
+            || matches!(whole, PlacementState::Placed | PlacementState::Blocked(None))
+        {
+            return Ok(whole);
+        }
+        if !self.is_live() || !self.may(Activity::Place) || self.index.position().index < index {
+            return Ok(PlacementState::Waits);
+        }
+        goal.files.retain(|id| self.is_awaited(*id, index));
+        if goal.files.is_empty() {
+            goal.files = self.awaited_files(&goal.below, index)?;
+        }
+        Ok(match goal.files.iter().find(|id| self.inbound.stuck.blocked().contains(*id)) {
+            Some(id) => PlacementState::Blocked(Some(*id)),
+            None if goal.files.is_empty() => PlacementState::Placed,
+            None => PlacementState::Waits,
+        })
     }
 
     /// The obstacle to a file, or to everything, and its path and node.
@@ -83,12 +115,16 @@ impl Engine {
     }
 
     /// The reason why an entry is not placed in this folder yet.
-    pub(in crate::engine) fn waits_words(&self, index: LogIndex) -> Result<String, Fatal> {
-        let applied = self.index.position().index;
+    fn waits_words(&self, goal: &WaitGoal) -> Result<String, Fatal> {
+        let (index, applied) = (goal.index, self.index.position().index);
         if applied < index {
             return Ok(format!("{} has only applied changes up to index {applied}", self.name));
         }
-        match self.pending_files(index).next() {
+        let files = || goal.files.iter().copied();
+        let own =
+            files().find(|id| self.inbound.stuck.get(*id).is_some()).or_else(|| files().next());
+        let own = own.and_then(|id| Some((id, self.explain_file(id)?)));
+        match own.or_else(|| self.pending_files(index).next()) {
             Some((id, why)) => self.file_words(id, &why),
             None => Ok(format!("{} has just started and is catching up", self.name)),
         }
@@ -102,50 +138,59 @@ impl Engine {
         let progress = self.folder_progress();
         self.answer_owed(progress)?;
         for number in self.clients.barriers.waits.numbers() {
-            let Some(wait) = self.clients.barriers.waits.of_clients.get_mut(&number) else {
+            let Some(mut wait) = self.clients.barriers.waits.of_clients.remove(&number) else {
                 continue;
             };
-            let index = wait.index;
-            match progress.of(index) {
-                PlacementState::Placed => wait.here = true,
-                _ if wait.here => {}
-                PlacementState::Waits => continue,
-                PlacementState::Blocked(file) => {
-                    let why = self.blocked_words(file)?;
-                    self.clients.barriers.waits.end(number, Answer::Blocked(why));
-                    continue;
+            let state = if wait.here {
+                PlacementState::Placed
+            } else {
+                self.placement_state(&mut wait.goal, progress)?
+            };
+            wait.here = matches!(state, PlacementState::Placed);
+            match state {
+                PlacementState::Placed if wait.is_elsewhere() => {
+                    let index = wait.goal.index;
+                    wait.answer(Answer::Placed(index));
                 }
-            }
-            if wait.is_elsewhere() {
-                self.clients.barriers.waits.end(number, Answer::Placed(index));
+                PlacementState::Blocked(file) => {
+                    wait.answer(Answer::Blocked(self.blocked_words(file)?))
+                }
+                PlacementState::Placed | PlacementState::Waits => {
+                    self.clients.barriers.waits.of_clients.insert(number, wait);
+                }
             }
         }
         Ok(())
     }
 
-    /// Another node asks whether everything up to `index` stands in this folder.
+    /// Another node asks whether everything up to `index` that concerns a path stands in this folder.
     pub(in crate::engine) fn placed_for(
         &mut self,
         from: NodeId,
         number: u64,
         index: LogIndex,
+        below: &RelPath,
     ) -> Result<PeerResponse, Fatal> {
         self.hurry_directory_times()?;
-        let response = self.placed_response(self.folder_progress(), index)?;
-        if matches!(response, PeerResponse::Waits { .. }) {
-            self.clients.barriers.waits.owe(from, number, index, self.clock.now_ms);
+        let asked = WaitGoal::new(index, below.clone());
+        let mut goal =
+            self.clients.barriers.waits.take_repeated(from, number, &asked).unwrap_or(asked);
+        let state = self.placement_state(&mut goal, self.folder_progress())?;
+        let response = self.placed_response(state, &goal)?;
+        if matches!(state, PlacementState::Waits) {
+            self.clients.barriers.waits.owe(from, number, goal, self.clock.now_ms);
         }
         Ok(response)
     }
 
     fn placed_response(
         &self,
-        progress: FolderProgress,
-        index: LogIndex,
+        state: PlacementState,
+        goal: &WaitGoal,
     ) -> Result<PeerResponse, Fatal> {
-        Ok(match progress.of(index) {
-            PlacementState::Placed => PeerResponse::Placed { index },
-            PlacementState::Waits => PeerResponse::Waits { why: self.waits_words(index)? },
+        Ok(match state {
+            PlacementState::Placed => PeerResponse::Placed { index: goal.index },
+            PlacementState::Waits => PeerResponse::Waits { why: self.waits_words(goal)? },
             PlacementState::Blocked(file) => {
                 PeerResponse::Blocked { why: self.blocked_words(file)? }
             }
@@ -154,9 +199,14 @@ impl Engine {
 
     /// Answers the remembered questions of other nodes whose answers have changed.
     fn answer_owed(&mut self, progress: FolderProgress) -> Result<(), Fatal> {
-        for (to, number, index) in self.clients.barriers.waits.take_owed(progress) {
-            let response = self.placed_response(progress, index)?;
-            self.respond_to_peer(to, number, response)?;
+        for ((to, number), mut owed) in std::mem::take(&mut self.clients.barriers.waits.owed) {
+            let state = self.placement_state(&mut owed.goal, progress)?;
+            if matches!(state, PlacementState::Waits) {
+                self.clients.barriers.waits.owed.insert((to, number), owed);
+            } else {
+                let response = self.placed_response(state, &owed.goal)?;
+                self.respond_to_peer(to, number, response)?;
+            }
         }
         Ok(())
     }
@@ -184,7 +234,7 @@ impl Engine {
                 continue;
             };
             wait.keep_members(&members);
-            let (index, is_late) = (wait.index, wait.is_late(now_ms));
+            let (question, is_late) = (wait.goal.question(), wait.is_late(now_ms));
             if let Some(id) = wait.silent_peer(now_ms) {
                 let why = format!("{} does not answer", self.member_name(id));
                 self.clients.barriers.waits.end(number, Answer::Unreachable(why));
@@ -193,7 +243,7 @@ impl Engine {
                 self.clients.barriers.waits.end(number, Answer::TimedOut(why));
             } else {
                 for id in wait.ask_again(now_ms) {
-                    self.ask_peer(id, number, PeerRequest::Placed { index })?;
+                    self.ask_peer(id, number, question.clone())?;
                 }
             }
         }
@@ -205,14 +255,14 @@ impl Engine {
         let Some(wait) = self.clients.barriers.waits.of_clients.get(&number) else {
             return Ok(String::new());
         };
-        let (index, here) = (wait.index, wait.here);
+        let (index, here) = (wait.goal.index, wait.here);
         let mut parts: Vec<String> = Vec::new();
         for (id, why) in wait.missing() {
             let name = self.member_name(id);
             parts.push(why.map_or_else(|| format!("{name} has not caught up yet"), str::to_owned));
         }
         if !here {
-            parts.insert(0, self.waits_words(index)?);
+            parts.insert(0, self.waits_words(&wait.goal)?);
         }
         Ok(format!(
             "the changes up to index {index} are not in every folder yet: {}",

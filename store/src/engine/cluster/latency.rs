@@ -10,6 +10,7 @@ use crate::engine::cluster::latency_tracker::FOLLOWS;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
+use crate::name::RelPath;
 use crate::placed::LocalId;
 
 impl Engine {
@@ -30,7 +31,11 @@ impl Engine {
         let (index, peers) = (self.index.position().index, self.peers());
         if self.metrics.latency.landed(rows, index, &peers) {
             for peer in peers {
-                self.ask_peer(peer, FOLLOWS, PeerRequest::Placed { index })?;
+                self.ask_peer(
+                    peer,
+                    FOLLOWS,
+                    PeerRequest::Placed { index, below: RelPath::root() },
+                )?;
             }
             self.follow_until(None);
         }

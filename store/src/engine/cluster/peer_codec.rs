@@ -6,6 +6,7 @@ use crate::content_id::ContentId;
 use crate::engine::cluster::pause_order::Order;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse, QUESTIONS_VERSION};
 use crate::engine::peer_message::PeerMessage;
+use crate::hook_status::HookStatus;
 use crate::name::RelPath;
 use crate::node_status::{NodeStatus, OverdueWork, WorkKind};
 use crate::why::PendingWork;
@@ -55,11 +56,13 @@ pub fn examples() -> Vec<Vec<u8>> {
     };
     let late =
         OverdueWork { for_ms: 12_000, what: WorkKind::Placing, detail: Some("docs/a".to_owned()) };
-    let vitals =
-        NodeStatus { late: Some(late), alarms: vec!["look".to_owned()], ..NodeStatus::default() };
+    let hook =
+        HookStatus { name: "a".to_owned(), path: Some(path.clone()), ..HookStatus::default() };
+    let (alarms, hooks) = (vec!["look".to_owned()], vec![hook]);
+    let vitals = NodeStatus { late: Some(late), alarms, hooks, ..NodeStatus::default() };
     let contents = vec![ContentId::of(b"a"), ContentId::of(b"b")];
     let asks = [
-        PeerRequest::Placed { index },
+        PeerRequest::Placed { index, below: path.clone() },
         PeerRequest::Why { path },
         PeerRequest::NodeStatus,
         PeerRequest::Contents { contents: contents.clone() },

@@ -44,7 +44,7 @@ impl Engine {
             return self.respond_to_peer(from, number, PeerResponse::Unknown);
         }
         let told = match question {
-            PeerRequest::Placed { index } => self.placed_for(from, number, *index)?,
+            PeerRequest::Placed { index, below } => self.placed_for(from, number, *index, below)?,
             PeerRequest::Why { path } => PeerResponse::Why(Box::new(self.facts_of(path)?)),
             PeerRequest::Contents { contents } => match self.lacks(contents)? {
                 Some(told) => told,

@@ -25,6 +25,8 @@ pub enum PeerRequest {
     Placed {
         /// The entry.
         index: LogIndex,
+        /// Only changes that concern this path count. Nodes up to 0.2.0 ignore it, and answer for the whole folder.
+        below: RelPath,
     },
     /// The facts about a path.
     Why {

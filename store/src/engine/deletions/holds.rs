@@ -8,7 +8,7 @@ use crate::engine::deletions::held_deletions::chosen;
 use crate::engine::disk::state_dir::files_called;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::wall_ms;
-use crate::engine::ports::{Answer, HoldChoice, HoldLine, PathSample};
+use crate::engine::ports::{Answer, HoldChoice, HoldLine};
 use crate::engine::state::Engine;
 use crate::folder::{FolderError, Kind, NewFile, Properties, Stat};
 use crate::name::Name;
@@ -185,16 +185,6 @@ impl Engine {
             lines.push(HoldLine { id, node, since_ms, files, directories, paths, overwrites });
         }
         Ok(lines)
-    }
-
-    /// The number of held deletions and some of their paths, for the answer to `flush`.
-    pub(in crate::engine) fn held_by_name(&self, most: usize) -> Result<PathSample, Fatal> {
-        let some = self.pending.holds().flat_map(|number| self.pending.held_in(number)).take(most);
-        let mut held = PathSample { count: self.pending.held_count(), paths: Vec::new() };
-        for id in some {
-            held.paths.extend(self.path_of_row(id)?);
-        }
-        Ok(held)
     }
 
     pub(super) fn chosen_rows(&self, choice: &HoldChoice) -> Result<BTreeSet<LocalId>, String> {

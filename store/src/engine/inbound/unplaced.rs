@@ -85,7 +85,9 @@ impl Unplaced {
     }
 
     /// All files that are not in the folder, whether they are in the queue or not, the one that waits longest first.
-    pub(in crate::engine) fn all(&self) -> impl ExactSizeIterator<Item = (LogIndex, FileId)> + '_ {
+    pub(in crate::engine) fn all(
+        &self,
+    ) -> impl ExactSizeIterator<Item = (LogIndex, FileId)> + DoubleEndedIterator + '_ {
         self.by_since.iter().copied()
     }
 

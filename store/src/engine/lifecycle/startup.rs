@@ -147,6 +147,7 @@ impl Engine {
         self.rules_changed()?;
         self.snapshots_changed();
         self.load_changes()?;
+        self.load_hooks()?;
         self.load_verdict()?;
         self.recover_staging(&before)?;
         self.recover_quarantine()?;

@@ -19,11 +19,14 @@ type Answers = Receiver<Answer>;
 const TIMEOUT_MS: u64 = 60_000;
 
 fn flush(fleet: &mut Fleet, at: usize) -> Answers {
-    fleet.ask_only(at, Query::Flush { timeout_ms: TIMEOUT_MS })
+    fleet.ask_only(at, Query::Flush { below: rel(""), timeout_ms: TIMEOUT_MS })
 }
 
 fn wait(fleet: &mut Fleet, at: usize, index: LogIndex, scope: Scope) -> Answers {
-    fleet.ask_only(at, Query::Wait { index: Some(index), scope, timeout_ms: TIMEOUT_MS })
+    fleet.ask_only(
+        at,
+        Query::Wait { index: Some(index), scope, below: rel(""), timeout_ms: TIMEOUT_MS },
+    )
 }
 
 fn is_waiting(answers: &Answers) -> bool {
@@ -238,7 +241,8 @@ fn a_wait_is_for_the_folder() {
 fn a_wait_without_an_index_asks_what_is_committed() {
     let (mut fleet, index) = lagging();
     fleet.commands.clear();
-    let query = Query::Wait { index: None, scope: Scope::Here, timeout_ms: TIMEOUT_MS };
+    let query =
+        Query::Wait { index: None, scope: Scope::Here, below: rel(""), timeout_ms: TIMEOUT_MS };
     let answers = fleet.ask_only(2, query);
     let read = fleet.commands.iter().find_map(|(at, command)| match command {
         Command::Read(id) if *at == 2 => Some(*id),

@@ -186,7 +186,7 @@ fn a_snapshot_gets_no_later_mode_or_name() {
 fn a_flush_waits_for_a_snapshot_that_began_after_it() {
     let (mut fleet, older) = changing();
     append(&mut fleet);
-    let answers = fleet.ask_only(0, Query::Flush { timeout_ms: 60_000 });
+    let answers = fleet.ask_only(0, Query::Flush { below: rel(""), timeout_ms: 60_000 });
     let Some(&WatchRequest::Flush(id)) = fleet.asked(0).last() else { panic!("a question") };
     fleet.sight(0, Sighting::Flushed(Flushed { id, open_count: 0, open: Vec::new() }));
     fleet.give(0, Event::Content(older.held));

@@ -115,7 +115,7 @@ fn a_move_above_held_deletions_asks_for_the_decision_and_lets_a_flush_pass() {
     move_out(&mut fleet, Hint::INCOMPLETE);
     fs::create_dir(fleet.hosts[0].path("private/sub")).unwrap();
     fleet.look(0);
-    let answer = fleet.ask(0, Query::Flush { timeout_ms: 60_000 });
+    let answer = fleet.ask(0, Query::Flush { below: rel(""), timeout_ms: 60_000 });
     assert!(matches!(&answer, Answer::Partial(partial) if partial.held.count == 121), "{answer:?}");
     assert!(!fleet.hosts[1].path("public").exists());
     let work = fleet.hosts[0].engine().facts_of(&rel("public")).unwrap().pending;

@@ -593,8 +593,13 @@ fn a_decision_is_not_sent_to_an_older_node() {
         else {
             panic!("no status")
         };
-        let later =
-            (status.accepts_decisions, status.overwrites, status.forgetting, status.history);
+        let later = (
+            status.accepts_decisions,
+            status.overwrites,
+            status.forgetting,
+            status.history,
+            status.hooks,
+        );
         bytes.truncate(bytes.len() - postcard::to_allocvec(&later).unwrap().len());
     });
     assert!(
@@ -631,7 +636,7 @@ fn a_flush_names_what_is_held() {
     let mut fleet = fleet();
     remove_all(&mut fleet);
     fleet.hosts[1].write("new", "new");
-    let answer = fleet.ask(1, Query::Flush { timeout_ms: 60_000 });
+    let answer = fleet.ask(1, Query::Flush { below: rel(""), timeout_ms: 60_000 });
     let Answer::Partial(partial) = answer else { panic!("{answer:?}") };
     assert_eq!((partial.held.count, partial.open.count), (11, 0), "{partial:?}");
     assert!(!partial.held.paths.is_empty());

@@ -36,7 +36,7 @@ fn unreadable(fleet: &mut Fleet, at: usize, path: &str) {
 }
 
 fn flush(fleet: &mut Fleet, at: usize) -> Answer {
-    let answers = fleet.ask_only(at, Query::Flush { timeout_ms: 60_000 });
+    let answers = fleet.ask_only(at, Query::Flush { below: rel(""), timeout_ms: 60_000 });
     fleet.settle();
     answers.try_recv().expect("an answer")
 }
@@ -261,7 +261,7 @@ fn a_flush_waits_for_rules_that_are_on_their_way() {
     fleet.settle();
     assert!(fleet.hosts[2].engine().misses_rules());
     fleet.hosts[2].write("mine", "is not ignored");
-    let answers = fleet.ask_only(2, Query::Flush { timeout_ms: 60_000 });
+    let answers = fleet.ask_only(2, Query::Flush { below: rel(""), timeout_ms: 60_000 });
     for _ in 0..20 {
         fleet.answer_asks(2);
         fleet.commit(2);

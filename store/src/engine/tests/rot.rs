@@ -426,7 +426,7 @@ fn a_change_of_a_rotten_file_waits_for_a_sound_copy_and_no_flush_waits_with_it()
         fleet.settle();
         let reason = FetchFailure::NobodyReachable;
         fleet.give(1, Event::Content(ContentEvent::FetchFailed { content, reason }));
-        let answer = fleet.ask(1, Query::Flush { timeout_ms: 60_000 });
+        let answer = fleet.ask(1, Query::Flush { below: rel(""), timeout_ms: 60_000 });
         let Answer::Partial(partial) = answer else { panic!("{answer:?}") };
         assert_eq!(partial.unreadable.paths, [rel("other")]);
         assert_eq!(fleet.hosts[0].read("other"), "other");

@@ -75,7 +75,8 @@ fn many_files_are_not_held() {
 fn a_wait_is_not_held() {
     let mut fleet = after_writes(20);
     let index = fleet.hosts[0].engine().index.position().index;
-    let wait = Query::Wait { index: Some(index), scope: Scope::All, timeout_ms: 1_000 };
+    let wait =
+        Query::Wait { index: Some(index), scope: Scope::All, below: rel(""), timeout_ms: 1_000 };
     let answer = fleet.ask_only(0, wait);
     assert_eq!((answer.try_recv(), placed(&fleet)), (Ok(Answer::Placed(index)), [20, 20]));
 }

@@ -39,7 +39,7 @@ fn a_node_stops_at_an_entry_of_a_later_version() {
         assert_eq!(status.applied, applied);
         assert!(status.alarms[0].contains("needs Pickbox 7.1.2 or later"), "{:?}", status.alarms);
         let put = Query::Put { path: rel("put"), data: b"x".to_vec() };
-        for query in [Query::Flush { timeout_ms: 9 }, put] {
+        for query in [Query::Flush { below: rel(""), timeout_ms: 9 }, put] {
             let answer = fleet.ask_only(1, query).try_recv();
             assert!(matches!(answer, Ok(Answer::Blocked(_))), "{answer:?}");
         }

@@ -1,0 +1,290 @@
+//! `pickbox wait --hooks`: waits until the hooks have run for the changes up to an index.
+
+use std::time::{Duration, Instant};
+
+use pickbox_admin::StatusReport;
+use pickbox_admin::client::Target;
+use pickbox_admin::hooks::{failure_words, state_word, trouble_words};
+use pickbox_admin::node::Scope;
+use pickbox_admin::node_report::{NodeReport, Reached};
+use pickbox_raft::clock;
+use pickbox_store::hook_status::{HookState, HookStatus, HookStep, HookTrigger};
+use pickbox_store::name::RelPath;
+
+use crate::client::ask::{ask_within, parse};
+use crate::exit::CliError;
+use crate::text::output::say;
+
+/// The pause between two looks.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The time for one status report. A node waits a second for the others.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// A node reuses the reports of the others for a moment. Even the shortest wait outlasts that.
+const SHORTEST: Duration = Duration::from_millis(400);
+
+/// The hooks to wait for.
+#[derive(Debug)]
+pub(super) struct HookGoal {
+    pub(super) index: u64,
+    /// Only hooks whose path overlaps this one count.
+    pub(super) below: RelPath,
+    pub(super) scope: Scope,
+}
+
+/// How far the hooks are, with a line for each that is not done.
+#[derive(Debug, PartialEq, Eq)]
+enum HookProgress {
+    Done,
+    Behind(Vec<String>),
+    Failed(Vec<String>),
+}
+
+pub(super) fn wait(target: &Target, goal: &HookGoal, until: Instant) -> Result<(), CliError> {
+    let (started, index) = (clock::now(), goal.index);
+    let until = until.max(started + SHORTEST);
+    loop {
+        let answer = ask_within(target.clone(), "STATUS json", PATIENCE);
+        let now = clock::now();
+        match answer.and_then(|answer| parse(&answer)).map(StatusReport::escaped) {
+            Ok(report) => {
+                let age = now.saturating_duration_since(started);
+                let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+                match progress(&report.nodes, &report.node_id, goal, age_ms) {
+                    HookProgress::Done => return check_versions(&report, goal.scope),
+                    HookProgress::Failed(lines) => {
+                        return Err(listed(
+                            &format!("The hooks did not succeed for index {index}"),
+                            &lines,
+                        ));
+                    }
+                    HookProgress::Behind(lines) if now >= until => {
+                        let text = format!(
+                            "Timed out: not all hooks have run for index {index} (timed-out)"
+                        );
+                        return Err(listed(&text, &lines));
+                    }
+                    HookProgress::Behind(_) => {}
+                }
+            }
+            // The daemon may be restarting.
+            Err(CliError::Unreachable { .. } | CliError::Refused { .. }) if now < until => {}
+            Err(error) => return Err(error),
+        }
+        std::thread::sleep(PAUSE);
+    }
+}
+
+fn listed(text: &str, lines: &[String]) -> CliError {
+    CliError::Cluster(format!("{text}:\n  {}", lines.join("\n  ")))
+}
+
+/// Up to 0.2.0, nodes know nothing of hooks. Another such node gets a warning, so that deployments go on during an
+/// upgrade.
+fn check_versions(report: &StatusReport, scope: Scope) -> Result<(), CliError> {
+    for NodeReport { node_id, vitals, .. } in &report.nodes {
+        let Some(vitals) = vitals.as_ref().filter(|vitals| vitals.history.is_none()) else {
+            continue;
+        };
+        let text =
+            format!("{node_id} runs version {}, which does not report hooks", vitals.version);
+        if *node_id == report.node_id {
+            return Err(CliError::Refused { code: "unsupported".to_owned(), text });
+        }
+        if scope == Scope::All {
+            say(format_args!("pickbox: warning: {text}."));
+        }
+    }
+    Ok(())
+}
+
+/// Decides how far the hooks are. A report that is older than `age_ms` may lack a hook that was just added.
+fn progress(nodes: &[NodeReport], own: &str, goal: &HookGoal, age_ms: u64) -> HookProgress {
+    let (mut failed, mut turns, mut behind) = (Vec::new(), Vec::new(), Vec::new());
+    for node in nodes.iter().filter(|node| goal.scope == Scope::All || node.node_id == own) {
+        let name = &node.node_id;
+        let Some(hooks) = current_hooks(node, age_ms) else {
+            behind.push(format!("{name}: does not answer, so the state of its hooks is unknown"));
+            continue;
+        };
+        for hook in hooks.iter().filter(|hook| is_behind(hook, goal)) {
+            let lacks_turn = hook.failure.as_ref().is_some_and(|it| it.step == HookStep::Turn);
+            if has_failed(hook, goal.index) {
+                failed.push(trouble_line(name, hook));
+            } else if lacks_turn && has_failed_anywhere(nodes, &hook.name, goal.index, age_ms) {
+                turns.push(trouble_line(name, hook));
+            } else {
+                behind.push(behind_line(name, hook));
+            }
+        }
+    }
+    if !failed.is_empty() || !turns.is_empty() {
+        HookProgress::Failed([failed, turns].concat())
+    } else if behind.is_empty() {
+        HookProgress::Done
+    } else {
+        HookProgress::Behind(behind)
+    }
+}
+
+fn current_hooks(node: &NodeReport, age_ms: u64) -> Option<&[HookStatus]> {
+    let is_current =
+        node.reached == Reached::Yes && node.heard_ms_ago.is_some_and(|ms| ms <= age_ms);
+    node.vitals.as_ref().filter(|_| is_current).map(|vitals| vitals.hooks.as_slice())
+}
+
+/// A hook whose path is hidden may be concerned.
+fn is_behind(hook: &HookStatus, goal: &HookGoal) -> bool {
+    hook.trigger == HookTrigger::Changes
+        && hook.path.as_ref().is_none_or(|path| path.overlaps(&goal.below))
+        && hook.done_index < goal.index
+}
+
+/// Whether a hook that is behind will stay so, for a reason of its own.
+fn has_failed(hook: &HookStatus, index: u64) -> bool {
+    hook.state == HookState::Stopped
+        || hook.failure.as_ref().is_some_and(|it| it.step != HookStep::Turn && it.index >= index)
+}
+
+/// Whether a host keeps the turn for good. One that is trying a newer change may be about to pass it on.
+fn has_failed_anywhere(nodes: &[NodeReport], name: &str, index: u64, age_ms: u64) -> bool {
+    let mut hooks = nodes.iter().filter_map(|node| current_hooks(node, age_ms)).flatten();
+    hooks.any(|hook| hook.name == name && hook.failure.is_some() && has_failed(hook, index))
+}
+
+fn trouble_line(node: &str, hook: &HookStatus) -> String {
+    let line = format!("{node}: {}", trouble_words(node, hook).unwrap_or_default());
+    match hook.failure.as_ref().filter(|failure| !failure.text.is_empty()) {
+        Some(failure) => format!("{line}\n    {}", failure.text),
+        None => line,
+    }
+}
+
+fn behind_line(node: &str, hook: &HookStatus) -> String {
+    let line = format!("{node}: hook {} is {}", hook.name, state_word(hook.state));
+    match &hook.failure {
+        Some(failure) => {
+            format!("{line}; it last {}\n    {}", failure_words(failure), failure.text)
+                .trim_end()
+                .to_owned()
+        }
+        None if hook.done_index == 0 => format!("{line}, and has not succeeded yet"),
+        None => format!("{line}, and has run for the changes up to index {}", hook.done_index),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pickbox_admin::status::MemberRole;
+    use pickbox_store::hook_status::HookFailure;
+    use pickbox_store::node_status::NodeStatus;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const INDEX: u64 = 10;
+
+    fn hook(done_index: u64, failure: Option<(HookStep, u64)>) -> HookStatus {
+        let failure = failure.map(|(step, index)| HookFailure {
+            step,
+            index,
+            count: 1,
+            text: format!("{step:?} text"),
+        });
+        let (name, path) = ("nginx".to_owned(), RelPath::new("conf/nginx").ok());
+        HookStatus {
+            name,
+            path,
+            state: HookState::Pending,
+            done_index,
+            failure,
+            ..HookStatus::default()
+        }
+    }
+
+    fn nodes(hooks: Vec<HookStatus>) -> Vec<NodeReport> {
+        let node = |(number, hook): (u64, HookStatus)| NodeReport {
+            node_id: format!("web{number}"),
+            reached: Reached::Yes,
+            leads: false,
+            member: MemberRole::Voter,
+            behind: None,
+            heard_ms_ago: Some(5),
+            vitals: Some(NodeStatus { hooks: vec![hook], ..NodeStatus::default() }),
+        };
+        (1..).zip(hooks).map(node).collect()
+    }
+
+    fn judged(nodes: &[NodeReport], scope: Scope, below: &str) -> HookProgress {
+        let goal = HookGoal { index: INDEX, below: RelPath::new(below).unwrap(), scope };
+        progress(nodes, "web1", &goal, 5)
+    }
+
+    #[test]
+    fn the_host_with_the_real_error_is_named_first() {
+        let nodes = nodes(vec![
+            hook(5, Some((HookStep::Turn, INDEX))),
+            hook(5, Some((HookStep::Command, INDEX))),
+        ]);
+        let HookProgress::Failed(lines) = judged(&nodes, Scope::All, "") else {
+            panic!("a failure")
+        };
+        assert!(
+            lines[0].starts_with("web2: hook nginx ") && lines[0].ends_with("Command text"),
+            "{lines:?}"
+        );
+        assert!(lines[1].starts_with("web1: hook nginx "), "{lines:?}");
+        assert!(
+            matches!(judged(&nodes, Scope::Here, ""), HookProgress::Failed(lines) if lines.len() == 1)
+        );
+    }
+
+    #[test]
+    fn the_failure_of_an_older_change_is_no_reason_to_give_up() {
+        let nodes = nodes(vec![
+            hook(5, Some((HookStep::Turn, INDEX))),
+            hook(5, Some((HookStep::Command, INDEX - 1))),
+        ]);
+        let HookProgress::Behind(lines) = judged(&nodes, Scope::All, "") else { panic!("a wait") };
+        assert!(lines[1].starts_with("web2: hook nginx is pending; it last failed"), "{lines:?}");
+    }
+
+    #[test]
+    fn only_the_hooks_of_the_path_and_the_scope_count() {
+        let stopped = HookStatus { state: HookState::Stopped, ..hook(5, None) };
+        let status = HookStatus { trigger: HookTrigger::Status, path: None, ..stopped.clone() };
+        let nodes = nodes(vec![status, stopped]);
+        for below in ["", "conf", "conf/nginx/a"] {
+            assert!(
+                matches!(judged(&nodes, Scope::All, below), HookProgress::Failed(_)),
+                "{below}"
+            );
+        }
+        assert_eq!(judged(&nodes, Scope::All, "conf/nginx2"), HookProgress::Done);
+        assert_eq!(judged(&nodes, Scope::Here, ""), HookProgress::Done);
+    }
+
+    proptest! {
+        #[test]
+        fn the_wait_succeeds_only_if_every_node_has_just_said_that_it_is_done(
+            all in prop::collection::vec(
+                (INDEX - 1..INDEX + 3, prop::option::of(INDEX - 1..INDEX + 2), 0..12_u8),
+                1..4,
+            ),
+        ) {
+            let failure = |index: &Option<u64>| index.map(|index| (HookStep::Check, index));
+            let mut nodes = nodes(all.iter().map(|(done, index, _)| hook(*done, failure(index))).collect());
+            for (node, (.., flaw)) in nodes.iter_mut().zip(&all) {
+                match flaw {
+                    0 => node.reached = Reached::Silent,
+                    1 => node.heard_ms_ago = Some(6),
+                    2 => node.vitals = None,
+                    _ => {}
+                }
+            }
+            let is_done = all.iter().all(|(done, _, flaw)| *done >= INDEX && *flaw > 2);
+            let fails = all.iter().any(|(done, index, flaw)| *done < INDEX && *index >= Some(INDEX) && *flaw > 2);
+            let found = judged(&nodes, Scope::All, "");
+            prop_assert_eq!((found == HookProgress::Done, matches!(found, HookProgress::Failed(_))), (is_done, fails));
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Finds the pending work that concerns one path: at or below it or in a directory above it, in the log or on this
+//! disk. So a rename counts at both of its ends.
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::name::RelPath;
+use crate::placed::LocalId;
+use crate::record::FileId;
+
+/// Files that one search returns. The next search follows when they are placed. They are the newest ones, which are
+/// placed last, so there are few searches however many files wait.
+const AWAITED_MAX: usize = 64;
+/// Up to this many pending files are looked at one by one, without a walk of the path.
+const FEW_FILES: usize = 16;
+
+impl Engine {
+    /// Whether a change of this disk concerns a path.
+    pub(super) fn row_concerns(&self, id: LocalId, below: &RelPath) -> Result<bool, Fatal> {
+        if below.is_root() || self.shown_path(id)?.overlaps(below) {
+            return Ok(true);
+        }
+        let Some(file) = self.file_of(id)? else { return Ok(false) };
+        Ok(self.index.path_of(file)?.is_some_and(|path| path.overlaps(below)))
+    }
+
+    fn file_concerns(&self, id: FileId, below: &RelPath) -> Result<bool, Fatal> {
+        if self.index.path_of(id)?.is_some_and(|path| path.overlaps(below)) {
+            return Ok(true);
+        }
+        let Some(row) = self.row_of(id)? else { return Ok(false) };
+        Ok(self.shown_path(row)?.overlaps(below))
+    }
+
+    /// Whether a file waits since an entry up to `index`.
+    pub(super) fn is_awaited(&self, id: FileId, index: LogIndex) -> bool {
+        self.inbound.unplaced.since_of(id).is_some_and(|since| since <= index)
+    }
+
+    /// Some of the files that keep a path from being complete up to an entry: the blocked ones, then the newest.
+    pub(super) fn awaited_files(
+        &self,
+        below: &RelPath,
+        index: LogIndex,
+    ) -> Result<Vec<FileId>, Fatal> {
+        let (unplaced, blocked) = (&self.inbound.unplaced, self.inbound.stuck.blocked());
+        let pending = unplaced.all().len();
+        let mut found = Vec::new();
+        // The cost follows the size of the path or the number of pending files, whichever is smaller.
+        if pending > FEW_FILES
+            && let Some(files) = self.files_around(below, pending)?
+        {
+            found.extend(files.into_iter().filter(|id| self.is_awaited(*id, index)));
+            found.sort_by_key(|id| {
+                std::cmp::Reverse((blocked.contains(id), unplaced.since_of(*id), *id))
+            });
+            found.dedup();
+            found.truncate(AWAITED_MAX);
+            return Ok(found);
+        }
+        let others = unplaced.all().rev().map(|(_, id)| id).filter(|id| !blocked.contains(id));
+        for id in blocked.iter().copied().chain(others) {
+            if found.len() == AWAITED_MAX {
+                break;
+            }
+            if self.is_awaited(id, index) && self.file_concerns(id, below)? {
+                found.push(id);
+            }
+        }
+        Ok(found)
+    }
+
+    /// The files at, below and above a path, in the log and on this disk; `None` if one of the two has more than `most`.
+    fn files_around(&self, below: &RelPath, most: usize) -> Result<Option<Vec<FileId>>, Fatal> {
+        let (index, tables) = (&self.index, self.tables()?);
+        let (mut files, mut rows) = (Vec::new(), Vec::new());
+        let (mut file, mut row) = (Some(FileId::ROOT), Some(LocalId::ROOT));
+        for name in below.names() {
+            files.extend(file);
+            rows.extend(row);
+            file = file.map_or(Ok(None), |parent| index.lookup(parent, &name))?;
+            row = row.map_or(Ok(None), |parent| tables.at(parent, &name))?;
+        }
+        let in_log = subtree(file, most, |id, limit| Ok(index.children(id, None, limit)?))?;
+        let Some(in_log) = in_log else { return Ok(None) };
+        let on_disk = subtree(row, most, |id, limit| Ok(tables.children(id, None, limit)?))?;
+        let Some(on_disk) = on_disk else { return Ok(None) };
+        files.extend(in_log);
+        for row in rows.into_iter().chain(on_disk) {
+            files.extend(self.file_of(row)?);
+        }
+        Ok(Some(files))
+    }
+}
+
+/// An entry and all below it; `None` if they are more than `most`.
+fn subtree<T: Copy, N>(
+    top: Option<T>,
+    most: usize,
+    children: impl Fn(T, usize) -> Result<Vec<(N, T)>, Fatal>,
+) -> Result<Option<Vec<T>>, Fatal> {
+    let (mut all, mut next) = (top.into_iter().collect::<Vec<_>>(), 0);
+    while let Some(id) = all.get(next).copied() {
+        if all.len() > most {
+            return Ok(None);
+        }
+        let found = children(id, most + 1 - all.len())?;
+        all.extend(found.into_iter().map(|(_, child)| child));
+        next += 1;
+    }
+    Ok(Some(all))
+}

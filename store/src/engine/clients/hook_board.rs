@@ -1,0 +1,264 @@
+//! The latest report of each hook on this host. Times are milliseconds of this run.
+
+use std::collections::BTreeMap;
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use crate::engine::clients::recent_changes::RecentChanges;
+use crate::hook_status::{FAILURE_BYTES_MAX, HOOKS_MAX, HookState, HookStatus, REPORT_EVERY_MS};
+use crate::why::cut_to;
+
+/// A hook without a report for so long is stopped.
+const SILENT_MS: u64 = 3 * REPORT_EVERY_MS;
+
+#[derive(Debug)]
+struct KnownHook {
+    status: HookStatus,
+    /// When it counts as stopped; `None` once it does.
+    until_ms: Option<u64>,
+    /// No later entry has changed anything at or below its path.
+    changed: LogIndex,
+}
+
+impl KnownHook {
+    fn new(status: HookStatus, now_ms: u64, changed: LogIndex) -> Self {
+        Self { status, until_ms: Some(now_ms + SILENT_MS), changed }
+    }
+
+    /// The last entry at which the hook's path is still as it was at `index`. A runner hears only of the changes of its
+    /// path, so it cannot know that.
+    fn advanced(&self, index: u64, changes: &RecentChanges, applied: LogIndex) -> u64 {
+        let Some(path) = &self.status.path else { return index };
+        if index >= self.changed.get() {
+            return index.max(applied.get());
+        }
+        changes.next_change(path, LogIndex::new(index)).map_or(index, |next| next.get() - 1)
+    }
+}
+
+/// The newest entry that may have changed the path of a hook.
+fn last_change(status: &HookStatus, changes: &RecentChanges) -> LogIndex {
+    let known = status.path.as_ref().and_then(|path| changes.last_change(path, LogIndex::ZERO));
+    known.unwrap_or(changes.floor)
+}
+
+/// The part of a report that is worth a write to the disk; `None` if the hook is not stored.
+fn stored_part(status: &HookStatus) -> Option<impl PartialEq + use<'_>> {
+    let failure = status.failure.as_ref().map(|failure| (failure.step, &failure.text));
+    (!status.is_transient).then_some((status.trigger, &status.path, failure))
+}
+
+/// The hooks of this host.
+#[derive(Debug, Default)]
+pub(super) struct HookBoard {
+    hooks: BTreeMap<String, KnownHook>,
+    /// When the time was last looked at.
+    now_ms: u64,
+    is_unsaved: bool,
+}
+
+impl HookBoard {
+    /// The hooks that a former run stored. They are pending until their runners report, or are late.
+    pub(super) fn of(stored: Vec<HookStatus>, changes: &RecentChanges) -> Self {
+        let known = |status: HookStatus| {
+            let (name, last) = (status.name.clone(), last_change(&status, changes));
+            (name, KnownHook::new(HookStatus { state: HookState::Pending, ..status }, 0, last))
+        };
+        Self { hooks: stored.into_iter().map(known).collect(), ..Self::default() }
+    }
+
+    /// Takes a report. Returns false if there is no room for another hook.
+    pub(super) fn set(
+        &mut self,
+        mut status: HookStatus,
+        now_ms: u64,
+        changes: &RecentChanges,
+    ) -> bool {
+        self.pass_time(now_ms);
+        let former = self.hooks.get(&status.name);
+        if former.is_none() && self.hooks.len() >= HOOKS_MAX {
+            return false;
+        }
+        if let Some(failure) = &mut status.failure {
+            // It is shown in one line.
+            failure.text = failure.text.split_ascii_whitespace().collect::<Vec<_>>().join(" ");
+            cut_to(&mut failure.text, FAILURE_BYTES_MAX);
+        }
+        self.is_unsaved |=
+            former.and_then(|hook| stored_part(&hook.status)) != stored_part(&status);
+        let same = former.filter(|hook| hook.status.path == status.path);
+        let last = same.map_or_else(|| last_change(&status, changes), |hook| hook.changed);
+        self.hooks.insert(status.name.clone(), KnownHook::new(status, now_ms, last));
+        true
+    }
+
+    pub(super) fn clear(&mut self, name: &str) {
+        self.is_unsaved |= self.hooks.remove(name).is_some_and(|hook| !hook.status.is_transient);
+    }
+
+    /// Notes which hooks an entry concerns. `changes` must still have its changes.
+    pub(super) fn note_entry(&mut self, index: LogIndex, changes: &RecentChanges) {
+        for KnownHook { status, changed, .. } in self.hooks.values_mut() {
+            let found = status.path.as_ref().and_then(|path| changes.last_change(path, index));
+            *changed = found.unwrap_or(*changed);
+        }
+    }
+
+    /// Entries were skipped, and any path may have changed.
+    pub(super) fn start_over(&mut self, changes: &RecentChanges) {
+        for hook in self.hooks.values_mut() {
+            hook.changed = last_change(&hook.status, changes);
+        }
+    }
+
+    /// Stops the hooks whose reports have ended, and forgets the transient ones among them.
+    pub(super) fn pass_time(&mut self, now_ms: u64) {
+        // A daemon that misses its own timer by far was frozen, and could not take reports.
+        let was_frozen = now_ms > self.now_ms + 2 * REPORT_EVERY_MS;
+        self.now_ms = now_ms;
+        self.hooks.retain(|_, hook| {
+            let until_ms = hook.until_ms.map(|ms| if was_frozen { now_ms + SILENT_MS } else { ms });
+            hook.until_ms = until_ms.filter(|until_ms| now_ms < *until_ms);
+            hook.until_ms.is_some() || !hook.status.is_transient
+        });
+    }
+
+    /// When [`Self::pass_time`] has to be called.
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        let expects_reports = self.hooks.values().any(|hook| hook.until_ms.is_some());
+        expects_reports.then_some(self.now_ms + REPORT_EVERY_MS)
+    }
+
+    /// The hooks as clients and other nodes see them.
+    pub(super) fn statuses(&self, changes: &RecentChanges, applied: LogIndex) -> Vec<HookStatus> {
+        let shown = |hook: &KnownHook| {
+            let mut status = hook.status.clone();
+            if hook.until_ms.is_none() {
+                status.state = HookState::Stopped;
+            }
+            if status.done_index > 0 {
+                status.done_index = hook.advanced(status.done_index, changes, applied);
+            }
+            if let Some(failure) = &mut status.failure {
+                failure.index = hook.advanced(failure.index, changes, applied);
+            }
+            status
+        };
+        self.hooks.values().map(shown).collect()
+    }
+
+    /// The hooks to store, if the stored ones are out of date.
+    pub(super) fn unsaved(&self) -> Option<Vec<&HookStatus>> {
+        let all = self.hooks.values().map(|hook| &hook.status);
+        self.is_unsaved.then(|| all.filter(|status| !status.is_transient).collect())
+    }
+
+    pub(super) fn mark_saved(&mut self) {
+        self.is_unsaved = false;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pickbox_raft::core::ids::NodeId;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::agreed::world::rel;
+    use crate::engine::clients::recent_changes::PathChange;
+    use crate::hook_status::{HookFailure, HookStep};
+
+    fn hook(name: &str) -> HookStatus {
+        let (name, path) = (name.to_owned(), Some(rel("site")));
+        HookStatus { name, path, state: HookState::Idle, ..HookStatus::default() }
+    }
+
+    fn failed(index: u64, text: &str) -> HookStatus {
+        let failure = HookFailure { step: HookStep::Check, index, count: 1, text: text.to_owned() };
+        HookStatus { failure: Some(failure), ..hook("a") }
+    }
+
+    fn states(board: &mut HookBoard, now_ms: u64) -> Vec<HookState> {
+        board.pass_time(now_ms);
+        let statuses = board.statuses(&RecentChanges::default(), LogIndex::ZERO);
+        statuses.iter().map(|status| status.state).collect()
+    }
+
+    #[test]
+    fn a_hook_stops_when_its_reports_end_but_not_while_the_daemon_is_frozen() {
+        use HookState::{Idle, Pending, Stopped};
+        let changes = RecentChanges::default();
+        let mut board = HookBoard::of(vec![hook("a")], &changes);
+        board.set(HookStatus { is_transient: true, ..hook("b") }, 0, &changes);
+        for now_ms in [0, 10, 11, 12].map(|count| count * REPORT_EVERY_MS) {
+            assert_eq!(states(&mut board, now_ms), [Pending, Idle], "{now_ms}");
+        }
+        assert_eq!(states(&mut board, 13 * REPORT_EVERY_MS), [Stopped]);
+        assert_eq!(
+            (states(&mut board, 99 * REPORT_EVERY_MS), board.due_ms()),
+            (vec![Stopped], None)
+        );
+        board.set(hook("a"), 200 * REPORT_EVERY_MS, &changes);
+        assert_eq!(states(&mut board, 201 * REPORT_EVERY_MS), [Idle]);
+    }
+
+    #[test]
+    fn only_other_hooks_and_other_failures_are_written() {
+        let (mut board, changes) = (HookBoard::default(), RecentChanges::default());
+        for (status, stored) in [
+            (HookStatus { is_transient: true, ..hook("b") }, None),
+            (hook("a"), Some(1)),
+            (HookStatus { done_index: 5, runs: 1, ..hook("a") }, None),
+            (failed(6, "bad\nline"), Some(1)),
+            (failed(7, "bad\nline"), None),
+            (hook("a"), Some(1)),
+        ] {
+            assert!(board.set(status.clone(), 0, &changes));
+            assert_eq!(board.unsaved().map(|hooks| hooks.len()), stored, "{status:?}");
+            board.mark_saved();
+        }
+        board.clear("b");
+        assert_eq!(board.unsaved(), None);
+        board.clear("a");
+        assert_eq!(board.unsaved(), Some(Vec::new()));
+    }
+
+    #[test]
+    fn the_number_of_hooks_is_limited() {
+        let (mut board, changes) = (HookBoard::default(), RecentChanges::default());
+        let taken = (0..=HOOKS_MAX).filter(|name| board.set(hook(&name.to_string()), 0, &changes));
+        assert_eq!(taken.count(), HOOKS_MAX);
+        assert!(board.set(hook("0"), 0, &changes));
+    }
+
+    proptest! {
+        #[test]
+        fn an_index_advances_up_to_the_next_change_of_the_path(
+            concerns in prop::collection::vec(prop::bool::weighted(0.2), 1..20),
+            done in 1..20_u64,
+            floor in 0..20_u64,
+        ) {
+            let (mut board, mut changes) = (HookBoard::default(), RecentChanges::default());
+            board.set(hook("a"), 0, &changes);
+            let (mut applied, mut next) = (0, None);
+            for is_mine in concerns {
+                applied += 1;
+                let (index, path) = (LogIndex::new(applied), rel(if is_mine { "site/f" } else { "site2" }));
+                changes.push(PathChange { index, path, from: None, there: None, by: NodeId::new(1) });
+                board.note_entry(index, &changes);
+                next = next.or((is_mine && applied > done).then_some(applied));
+            }
+            changes.begin_at(LogIndex::new(floor.min(applied)));
+            board.set(HookStatus { done_index: done, ..failed(done, "") }, 0, &changes);
+            board.set(hook("never"), 0, &changes);
+            let wanted = match next {
+                None => applied.max(done),
+                Some(_) if done < floor => done,
+                Some(next) => next - 1,
+            };
+            let shown = board.statuses(&changes, LogIndex::new(applied));
+            let failure = shown[0].failure.as_ref().unwrap();
+            prop_assert_eq!((shown[0].done_index, failure.index, shown[1].done_index), (wanted, wanted, 0));
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Takes the reports of hooks, and stores them for the next run.
+
+use crate::engine::clients::hook_board::HookBoard;
+use crate::engine::disk::state_file::{self, Survives};
+use crate::engine::fatal::Fatal;
+use crate::engine::ports::Answer;
+use crate::engine::state::Engine;
+use crate::hook_status::HookStatus;
+
+/// The file of the state directory with the hooks that are not transient.
+const HOOKS_FILE: &str = "hook-reports";
+
+impl Engine {
+    /// Reads the hooks of the former run.
+    pub(in crate::engine) fn load_hooks(&mut self) -> Result<(), Fatal> {
+        match state_file::load(&self.disk.state.dir()?, HOOKS_FILE)? {
+            Some(stored) => self.clients.hooks = HookBoard::of(stored, &self.clients.changes),
+            None => log::error!("event=hooks_damaged file={HOOKS_FILE}"),
+        }
+        Ok(())
+    }
+
+    pub(super) fn set_hook(&mut self, status: HookStatus) -> Answer {
+        if !self.clients.hooks.set(status, self.clock.now_ms, &self.clients.changes) {
+            return Answer::TooManyHooks;
+        }
+        self.save_hooks();
+        Answer::HookNoted
+    }
+
+    pub(super) fn clear_hook(&mut self, name: &str) -> Answer {
+        self.clients.hooks.clear(name);
+        self.save_hooks();
+        Answer::HookNoted
+    }
+
+    pub(super) fn hook_statuses(&mut self) -> Vec<HookStatus> {
+        self.clients.hooks.pass_time(self.clock.now_ms);
+        self.clients.hooks.statuses(&self.clients.changes, self.index.position().index)
+    }
+
+    /// Writes the hooks if that is needed. After a failure, the next report tries again.
+    fn save_hooks(&mut self) {
+        let Some(hooks) = self.clients.hooks.unsaved() else { return };
+        let save = |dir| state_file::save(&dir, HOOKS_FILE, &hooks, Survives::PowerCut);
+        match self.disk.state.dir().map_err(Into::into).and_then(save) {
+            Ok(()) => self.clients.hooks.mark_saved(),
+            Err(error) => {
+                if self.may_log() {
+                    log::error!("event=hooks_not_saved error=\"{error}\"");
+                }
+            }
+        }
+    }
+}
