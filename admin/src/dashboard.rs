@@ -161,10 +161,10 @@ fn metrics_json(get: &Get, result: Result<Reply, Refusal>) -> Answer {
     monitor::metrics(&Get { accepts_json: true, ..get.clone() }, result)
 }
 
-/// Only clients with full rights get answers with names of files.
+/// Only clients with read-only or full rights get answers with names of files.
 fn entrusted(get: &Get, ask: impl FnOnce() -> Result<Request, Refusal>) -> Question {
     if !get.is_trusted {
-        let text = "only the user that runs this node, root and members of its admin group may see \
+        let text = "only the user that runs this node, root and members of its reader or admin group may see \
              file names and contents: open this page as one of them, directly or through \
              `ssh -L`";
         return Question::Answered(Answer::text(Status::Forbidden, text));

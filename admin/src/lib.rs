@@ -15,7 +15,8 @@
 //!   [`limits`].
 //! - **Each command names the right that it needs.** The kernel identifies clients on this host when they are
 //!   accepted. Clients on other hosts must send the admin token first. *Full rights* belong to the user that
-//!   runs the node, root, the users of the admin group, and clients with the token.
+//!   runs the node, root, the users of the admin group, and clients with the token. Users of the reader group
+//!   may only read, and users who may write in the folder may flush and wait.
 //!
 //! # The way of a request
 //!
@@ -51,6 +52,8 @@ pub use protocol::{
 pub use report::status::StatusReport;
 pub use report::verdict::ClusterVerdict;
 pub use report::{history, hooks, node_report, status, transfers, verdict, why};
+pub use server::admin_group::{GroupSource, SystemGroups};
+pub use server::denial::{DEFAULT_ADMIN_GROUP, READER_GRANT, admin_grant};
 pub use server::limits::Limits;
 pub use server::listeners::AdminError;
 pub use server::socket_file::fits as fits_socket;

@@ -197,6 +197,7 @@ mod tests {
                     "the tool: whether a pattern names a directory of the folder",
                 ),
                 ("cli/src/client/running.rs", "reads the command lines of daemons below /proc"),
+                ("cli/src/daemon/accounts/groups.rs", "reads the groups of processes below /proc"),
                 ("cli/src/client/session.rs", "the tool: whether a name exists on the disk only"),
             ],
         },

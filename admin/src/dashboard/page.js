@@ -579,7 +579,7 @@ function show(report) {
   for (const part of document.querySelectorAll('[data-names]')) part.hidden = !report.entrusted;
   $('stranger').hidden = report.entrusted;
   if (report.entrusted) followChanges(report.applied_index);
-  else tell($('stranger'), `File names are hidden. They are shown only to the user that runs ${report.node_id}, root and members of its admin group: open this page as one of them, directly or through ssh -L.`);
+  else tell($('stranger'), `File names are hidden. They are shown only to the user that runs ${report.node_id}, root and members of its reader or admin group: open this page as one of them, directly or through ssh -L.`);
 }
 
 function connect() {

@@ -281,6 +281,30 @@ impl FileCommand {
         }
     }
 
+    /// Whether the read-only right is enough for it.
+    pub(crate) fn only_reads(&self) -> bool {
+        match self {
+            Self::Open { mode, .. } => *mode == Mode::Read,
+            // `CLOSE` changes something only through a handle that was opened for writing.
+            Self::Close { .. }
+            | Self::Read { .. }
+            | Self::Stat { .. }
+            | Self::List { .. }
+            | Self::History { .. }
+            | Self::Watch { .. } => true,
+            Self::Write { .. }
+            | Self::Put { .. }
+            | Self::Delete { .. }
+            | Self::MakeDirectory { .. }
+            | Self::Rename { .. }
+            | Self::Transact(_)
+            | Self::Lock { .. }
+            | Self::Once { .. }
+            | Self::Unlock { .. } => false,
+            Self::Past { query, .. } => !query.is_change(),
+        }
+    }
+
     /// Whether it changes what others see. (What is written has no effect until `CLOSE`.)
     pub(crate) fn is_change(&self) -> bool {
         match self {

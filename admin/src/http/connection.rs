@@ -64,7 +64,7 @@ pub(super) struct Visitor {
     pub(super) site: usize,
     /// The address that it connected to.
     pub(super) reached: IpAddr,
-    /// Whether it has full rights.
+    /// Whether it has read-only or full rights.
     pub(super) is_trusted: bool,
 }
 

@@ -73,7 +73,7 @@ pub struct Get {
     pub accepts_json: bool,
     /// The id of the last event that the client got, if it follows a stream.
     pub last_event_id: Option<String>,
-    /// Whether the client has full rights, which it needs to see names of files or to change something. Always
+    /// Whether the client has read-only or full rights, which it needs to see names of files. Always
     /// false where [`super::Site::visitors`] says that clients are not identified.
     pub is_trusted: bool,
 }

@@ -17,6 +17,7 @@ use super::route::{Answer, Status};
 use super::{Site, Taken, Visitors};
 use crate::protocol::node::{Answered, Node, Request, Ticket};
 use crate::server::admin_group::AdminGroup;
+use crate::server::authority::Need;
 use crate::server::listeners::{self, AdminError};
 
 /// Tokens of HTTP start here. Those of others grow from below and never get here.
@@ -229,7 +230,9 @@ impl Sites {
         // The client is identified before anything of it is read.
         let is_trusted = match site.visitors {
             Visitors::Anybody => false,
-            Visitors::Known => listeners::tcp_caller(&stream, from, admin_group, now).is_trusted(),
+            Visitors::Known => {
+                listeners::tcp_caller(&stream, from, admin_group, now).may(Need::Read)
+            }
         };
         let reached = stream.local_addr().map_or(Ipv4Addr::LOCALHOST.into(), |own| own.ip());
         let visitor = Visitor { site: place, reached: IpAddr::to_canonical(&reached), is_trusted };

@@ -80,8 +80,9 @@ LOCAL OPEN|STAT|LIST|HISTORY ...  read this node's copy; in all file commands, p
 SESSION                   as the first line: keep the connection open
 AUTH token                as the first line, from another host: authenticate with the admin token
 HELP                      show this text
-Every user of this host may run STATUS, MEMBERS and HELP. All other commands are only for the user that runs
-this node, root, and members of its admin group (pickbox by default).
+Every user of this host may run STATUS, MEMBERS and HELP, and users who may write in the folder also FLUSH and WAIT.
+Members of the node's reader group may run all commands that only read, for every file whatever its mode. The other
+commands are only for the user that runs this node, root, and members of its admin group (pickbox by default).
 ";
 
 /// The answer to `SESSION`.

@@ -41,6 +41,7 @@ impl AdminCommand {
         match self {
             Self::Help | Self::Session => Need::Local,
             Self::Auth(_) => Need::Nothing,
+            Self::File(command) if command.only_reads() => Need::Read,
             Self::File(_) => Need::Trust,
             Self::Ask(request, _) => request.needs(),
         }

@@ -43,6 +43,13 @@ pub trait Node {
     /// Accepts a request. Must not block, since the loop that serves all clients calls it. The answer
     /// goes to the ticket, now or later, from any thread.
     fn submit(&self, request: Request, ticket: Ticket);
+
+    /// Accepts a flush or a wait of a user who is in no group of the node. Unless that user may write somewhere in
+    /// the folder, the answer must be [`Code::Denied`]. It must not depend on names that the user cannot see. The
+    /// server replaces the texts of refusals.
+    fn submit_for_writer(&self, _uid: u32, _request: Request, ticket: Ticket) {
+        ticket.answer(Err(Refusal::new(Code::Denied, "")));
+    }
 }
 
 /// A request of a client to the node.

@@ -87,7 +87,7 @@ pub struct StatusReport {
     /// The resources that the daemon uses.
     #[serde(default)]
     pub process: ProcessReport,
-    /// Absolute path of the folder. None for clients without full rights, and if it is not UTF-8.
+    /// Absolute path of the folder. None for clients that may not read, and if it is not UTF-8.
     #[serde(default)]
     pub data_dir: Option<String>,
     /// The daemon's state directory, likewise.
@@ -96,7 +96,7 @@ pub struct StatusReport {
     /// Large files on their way to or from this node.
     #[serde(default)]
     pub transfers: Vec<TransferReport>,
-    /// The last `SCRUB` or `FSCK` of this run. None for clients without full rights.
+    /// The last `SCRUB` or `FSCK` of this run. None for clients that may not read.
     #[serde(default)]
     pub scrub: Option<ScrubReport>,
     /// How far back the history of the cluster is complete.
@@ -306,10 +306,10 @@ impl StatusReport {
         self.members.iter().filter(|member| member.connected).count()
     }
 
-    /// The report without names of files, for clients without full rights.
+    /// The report without names of files, for clients that may not read them.
     #[must_use]
     pub fn without_names(mut self) -> Self {
-        let words = "file names are shown only to the daemon's user, root and the admin group";
+        let words = "file names are shown only to the daemon's user, root, the reader group and the admin group";
         for lines in [&mut self.waiting, &mut self.notices] {
             if !lines.is_empty() {
                 *lines = vec![format!("{} ({words})", lines.len())];

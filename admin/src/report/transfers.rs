@@ -11,7 +11,7 @@ use crate::text::table::{Side, bytes_words, table};
 /// One file on its way.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransferReport {
-    /// The file. None for old versions, writes through the file API, and clients without full rights.
+    /// The file. None for old versions, writes through the file API, and clients that may not read.
     pub path: Option<String>,
     /// Whether it comes to this node or leaves it.
     pub direction: Direction,

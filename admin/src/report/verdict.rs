@@ -44,7 +44,7 @@ pub struct StatusReason {
     pub node_id: String,
     /// What is wrong and what to do, without names of files.
     pub text: String,
-    /// One of the files and what is wrong with it, or the error of a hook. None for clients without full rights.
+    /// One of the files and what is wrong with it, or the error of a hook. None for clients that may not read.
     pub detail: Option<String>,
 }
 

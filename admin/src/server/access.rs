@@ -11,9 +11,10 @@ use crate::protocol::node::Request;
 use crate::protocol::refusal::{Code, Refusal};
 use crate::server::admin_group::AdminGroup;
 use crate::server::audit::Audit;
-use crate::server::authority::{Caller, denial};
+use crate::server::authority::{Caller, Need};
 use crate::server::connection::{Connection, Line, LineEnd};
-use crate::server::limits::{LINE_BYTES_MAX, LINE_OF_STRANGER_BYTES_MAX};
+use crate::server::denial::denial;
+use crate::server::limits::LINE_BYTES_MAX;
 use crate::server::stream::Origin;
 use crate::server::token::{AdminToken, Failures, SentToken};
 
@@ -23,7 +24,7 @@ pub(crate) const AUTHENTICATED: &str = "OK authenticated\n";
 const NOT_HTTP: &str = "this is the admin port, which uses a line protocol and not HTTP; nothing was done. Send \
      HELP with nc for a list of commands";
 
-/// Knows who has full rights, and logs what is refused.
+/// Knows who has which rights, and logs what is refused.
 #[derive(Debug)]
 pub(crate) struct AccessControl {
     pub(crate) admin_group: AdminGroup,
@@ -62,8 +63,7 @@ impl From<Refusal> for LineError {
 }
 
 impl AccessControl {
-    pub(crate) fn new(group: Option<String>, token: Option<AdminToken>) -> Self {
-        let admin_group = AdminGroup::new(group);
+    pub(crate) fn new(admin_group: AdminGroup, token: Option<AdminToken>) -> Self {
         Self { admin_group, token, failures: Failures::default(), audit: Audit::new() }
     }
 
@@ -100,8 +100,9 @@ impl AccessControl {
             return connection.refuse(Code::TooLong, &text, now);
         }
         self.audit.denied("LINE", visitor.caller, &visitor.origin, now);
-        let what = format!("a line of more than {LINE_OF_STRANGER_BYTES_MAX} bytes");
-        let reason = denial(&what, visitor.caller, self.admin_group.name());
+        let what = format!("a line of more than {} bytes", connection.line_bytes_max());
+        let need = if visitor.caller.may(Need::Read) { Need::Trust } else { Need::Read };
+        let reason = denial(&what, need, visitor.caller, self.admin_group.names());
         connection.refuse(reason.code, &reason.text, now);
     }
 
@@ -125,19 +126,26 @@ impl AccessControl {
         let caller = connection.visitor.caller;
         if caller == Caller::Remote && !matches!(command, Ok(AdminCommand::Auth(_))) {
             let word = command.as_ref().map_or("-", AdminCommand::word);
-            return Err(LineError::Ended(self.deny(connection, word, now)));
+            return Err(LineError::Ended(self.deny(connection, word, Need::Local, now)));
         }
         let command = command?;
         if !caller.may(command.needs()) {
-            return Err(self.deny(connection, command.word(), now).into());
+            return Err(self.deny(connection, command.word(), command.needs(), now).into());
         }
         self.carry_out(connection, command, line.end, now)
     }
 
-    fn deny(&mut self, connection: &Connection, word: &str, now: Instant) -> Refusal {
+    /// Logs that a client lacks the right for a command, and returns its answer.
+    pub(crate) fn deny(
+        &mut self,
+        connection: &Connection,
+        word: &str,
+        need: Need,
+        now: Instant,
+    ) -> Refusal {
         let visitor = connection.visitor;
         self.audit.denied(word, visitor.caller, &visitor.origin, now);
-        denial(word, visitor.caller, self.admin_group.name())
+        denial(word, need, visitor.caller, self.admin_group.names())
     }
 
     fn carry_out(

@@ -33,7 +33,7 @@ impl ConnectionQuota {
     pub(crate) fn of(caller: Caller, origin: Origin) -> Self {
         match (caller, origin) {
             (Caller::Own(_) | Caller::Member(_) | Caller::Token, _) => Self::Trusted,
-            (Caller::Stranger(uid), _) => Self::User(uid.as_raw()),
+            (Caller::Reader(uid) | Caller::Stranger(uid), _) => Self::User(uid.as_raw()),
             (Caller::Remote, Origin::Tcp(from)) => Self::Elsewhere(network(from.ip())),
             (Caller::Gone | Caller::Unidentified | Caller::Remote, _) => Self::Unknown,
         }

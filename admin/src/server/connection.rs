@@ -12,8 +12,10 @@ use crate::files::FileSession;
 use crate::protocol::answer;
 use crate::protocol::command::Form;
 use crate::protocol::refusal::{Code, Refusal};
-use crate::server::authority::Caller;
-use crate::server::limits::{GUARANTEED_BYTES, LINE_BYTES_MAX, LINE_OF_STRANGER_BYTES_MAX, Limits};
+use crate::server::authority::{Caller, Need};
+use crate::server::limits::{
+    GUARANTEED_BYTES, LINE_BYTES_MAX, LINE_OF_READER_BYTES_MAX, LINE_OF_STRANGER_BYTES_MAX, Limits,
+};
 use crate::server::lines::{LineBuffer, TooLong};
 use crate::server::stream::{Origin, Stream};
 
@@ -254,7 +256,8 @@ impl Connection {
     /// Whether the client has taken too long.
     pub(crate) fn is_overdue(&self, limits: &Limits, now: Instant) -> bool {
         let waited = self.timeout_since.map(|since| now.saturating_duration_since(since));
-        let for_line = if self.visitor.caller.is_trusted() { limits.line } else { limits.greeting };
+        let for_line =
+            if self.visitor.caller.may(Need::Read) { limits.line } else { limits.greeting };
         let silent = now.saturating_duration_since(self.last_active);
         match self.phase {
             Phase::Client | Phase::Closing => {
@@ -266,9 +269,12 @@ impl Connection {
     }
 
     /// The longest line that this client may send.
-    fn line_bytes_max(&self) -> usize {
-        let is_trusted = self.visitor.caller.is_trusted();
-        if is_trusted { LINE_BYTES_MAX } else { LINE_OF_STRANGER_BYTES_MAX }
+    pub(crate) fn line_bytes_max(&self) -> usize {
+        match self.visitor.caller {
+            caller if caller.is_trusted() => LINE_BYTES_MAX,
+            Caller::Reader(_) => LINE_OF_READER_BYTES_MAX,
+            _ => LINE_OF_STRANGER_BYTES_MAX,
+        }
     }
 
     fn next_request(&mut self, chunk: &mut [u8], room: usize, now: Instant) -> io::Result<Turn> {
@@ -295,7 +301,7 @@ impl Connection {
         if self.mode == Mode::Once && self.lines.is_empty() && !self.files.is_open() {
             return self.shut(now);
         }
-        if self.lines.is_empty() && self.visitor.caller.is_trusted() {
+        if self.lines.is_empty() && self.visitor.caller.may(Need::Read) {
             // Empty lines show that the client is still there.
             self.timeout_since = None;
         }

@@ -21,10 +21,15 @@ use crate::protocol::command::Form;
 use crate::protocol::node::{Answered, Node, Reply, Request, Ticket};
 use crate::protocol::refusal::{Code, Refusal};
 use crate::server::access::{AccessControl, Work};
+use crate::server::admin_group::{AdminGroup, GroupSource, SystemGroups};
 use crate::server::admission::{self, Admission, ConnectionQuota, ConnectionSlot};
+use crate::server::authority::{Caller, Need};
 use crate::server::connection::{Connection, Phase, Turn, Visitor};
+use crate::server::denial::GroupNames;
 use crate::server::limits::{ACCEPTS_PER_TURN, CHUNK_BYTES, Limits};
 use crate::server::listeners::{AdminError, LISTENER_FIRST, LISTENERS_MAX, Listeners};
+use crate::server::nameless;
+use crate::server::shares::{Share, Shares};
 use crate::server::stream::Stream;
 use crate::server::token::AdminToken;
 
@@ -35,7 +40,7 @@ const EVENTS_PER_POLL: usize = 256;
 /// Pause after an accept failed for lack of descriptors: the listener reports no second event.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Where clients connect, and who has full rights besides root and the user that runs the node.
+/// Where clients connect, and who has rights besides root and the user that runs the node.
 #[derive(Debug)]
 pub struct ServerOptions {
     /// TCP addresses, at least one; port 0: any free one. Clients on this host are identified by their user,
@@ -45,6 +50,10 @@ pub struct ServerOptions {
     pub socket: Option<PathBuf>,
     /// The admin group, whose users have full rights. It need not exist.
     pub group: Option<String>,
+    /// The reader group, whose users may read everything and change nothing. It need not exist.
+    pub reader_group: Option<String>,
+    /// Tells who is in these groups.
+    pub group_source: Arc<dyn GroupSource>,
     /// The token for clients on other hosts. Without it only loopback addresses are allowed.
     pub token: Option<AdminToken>,
     /// The HTTP sites, each with its own port.
@@ -59,7 +68,8 @@ impl ServerOptions {
     pub fn at(address: SocketAddr) -> Self {
         let limits = Limits::default();
         let (socket, group, token, sites) = (None, None, None, Vec::new());
-        Self { addresses: vec![address], socket, group, token, sites, limits }
+        let (addresses, group_source) = (vec![address], Arc::new(SystemGroups));
+        Self { addresses, socket, group, reader_group: None, group_source, token, sites, limits }
     }
 }
 
@@ -96,6 +106,7 @@ pub struct Admin {
     active: BTreeSet<Token>,
     /// The size of each request that the node works on, even if its client is gone.
     in_flight: BTreeMap<Token, usize>,
+    shares: Shares,
     /// Bytes held by all connections and requests in flight.
     held_bytes: usize,
     /// Drafts of clients that are gone. The node is asked to drop them as soon as it takes more requests.
@@ -113,7 +124,16 @@ impl Admin {
     /// When an address is taken, is not one of this host, or is open to other hosts without a token; when the
     /// unix socket or the event queue cannot be made.
     pub fn bind(options: ServerOptions) -> Result<Self, AdminError> {
-        let ServerOptions { addresses, socket, group, token, sites, limits } = options;
+        let ServerOptions {
+            addresses,
+            socket,
+            group,
+            reader_group,
+            group_source,
+            token,
+            sites,
+            limits,
+        } = options;
         let open = addresses.iter().find(|address| !address.ip().to_canonical().is_loopback());
         if let (Some(&address), None) = (open, &token) {
             return Err(AdminError::Open { address });
@@ -124,10 +144,11 @@ impl Admin {
         let waker = Arc::new(Waker::new(poll.registry(), WAKER).map_err(AdminError::Poll)?);
         let mut sites = Sites::open(sites, Arc::clone(&waker))?;
         sites.register(poll.registry(), clock::now()).map_err(AdminError::Poll)?;
+        let names = GroupNames { admin: group, reader: reader_group };
         Ok(Self {
             listeners,
             sites,
-            gate: AccessControl::new(group, token),
+            gate: AccessControl::new(AdminGroup::new(names, group_source), token),
             limits,
             waker,
             stopping: Arc::default(),
@@ -135,6 +156,7 @@ impl Admin {
             connections: BTreeMap::new(),
             active: BTreeSet::new(),
             in_flight: BTreeMap::new(),
+            shares: Shares::default(),
             held_bytes: 0,
             dropped: Vec::new(),
             next_token: CONNECTION_FIRST,
@@ -287,6 +309,7 @@ impl Admin {
         for Answered { connection: token, result } in answers {
             let bytes = self.in_flight.remove(&token).unwrap_or(0);
             self.held_bytes = self.held_bytes.saturating_sub(bytes);
+            let barrier = self.shares.release(token).filter(|share| share.need == Need::Barrier);
             let connection = self.connections.get_mut(&token);
             let waiting = connection.filter(|client| matches!(client.phase, Phase::Node(_)));
             let Some(connection) = waiting else {
@@ -299,12 +322,17 @@ impl Admin {
                 let next = connection.files.take_answer(result);
                 self.follow(node, token, next, now);
             } else if let Phase::Node(Some(form)) = connection.phase {
-                let result = result.map(|reply| match reply {
-                    Reply::Status(report) if !connection.visitor.caller.is_trusted() => {
-                        Reply::Status(Box::new(report.without_names()))
+                let result = match (result, barrier) {
+                    (result, _) if connection.visitor.caller.may(Need::Read) => result,
+                    (Ok(Reply::Status(report)), _) => {
+                        Ok(Reply::Status(Box::new(report.without_names())))
                     }
-                    other => other,
-                });
+                    (Err(refusal), Some(share)) if refusal.code == Code::Denied => {
+                        Err(self.gate.deny(connection, share.word, share.need, now))
+                    }
+                    (Err(refusal), Some(_)) => Err(nameless::without_names(refusal)),
+                    (other, _) => other,
+                };
                 connection.answer(&answer::render(result, form), now);
                 connection.charge(&mut self.held_bytes);
                 self.active.insert(token);
@@ -369,9 +397,11 @@ impl Admin {
         now: Instant,
     ) {
         let Some(connection) = self.connections.get_mut(&token) else { return };
-        let is_trusted = connection.visitor.caller.is_trusted();
-        let most = self.limits.requests_max / if is_trusted { 1 } else { 2 };
-        if self.in_flight.len() >= most {
+        let caller = connection.visitor.caller;
+        let most = self.limits.requests_max / if caller.is_trusted() { 1 } else { 2 };
+        if self.in_flight.len() >= most
+            || Share::of(caller, &request).is_some_and(|share| !self.shares.take(token, share))
+        {
             let text = "the node is handling too many requests; try again";
             connection.refuse(Code::Busy, text, now);
             connection.charge(&mut self.held_bytes);
@@ -384,7 +414,13 @@ impl Admin {
         let bytes = request.held_bytes();
         self.in_flight.insert(token, bytes);
         self.held_bytes += bytes;
-        node.submit(request, Ticket::new(token, self.answers.0.clone(), Arc::clone(&self.waker)));
+        let ticket = Ticket::new(token, self.answers.0.clone(), Arc::clone(&self.waker));
+        match caller {
+            Caller::Stranger(uid) if request.needs() == Need::Barrier => {
+                node.submit_for_writer(uid.as_raw(), request, ticket);
+            }
+            _ => node.submit(request, ticket),
+        }
     }
 
     fn sweep_interval(&self) -> Duration {

@@ -15,7 +15,12 @@ pub const PIECE_BYTES_MAX: usize = 256 * 1024;
 pub const ANSWER_BYTES_MAX: usize = 1024 * 1024;
 /// Longest `node_id` field of a `FORWARD`, which is kept for the audit only.
 pub const ORIGIN_BYTES_MAX: usize = 64;
-/// Longest request line of a client without full rights, in bytes: its requests are short, and a token fits.
+/// Longest request line of a client with the read-only right, in bytes: two paths fit, with every byte escaped.
+pub const LINE_OF_READER_BYTES_MAX: usize = 34 * 1024;
+/// Flushes and waits of all users without full rights at a time, and likewise their reads and watches. This is half
+/// of the flushes, or of the waits, that a node takes.
+pub const SHARED_REQUESTS_MAX: usize = 128;
+/// Longest request line of any other client, in bytes: its requests are short, and a token fits.
 pub const LINE_OF_STRANGER_BYTES_MAX: usize = 1024;
 /// Connections from other hosts that have not sent the token yet.
 pub const REMOTE_MAX: usize = 64;

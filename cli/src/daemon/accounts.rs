@@ -7,6 +7,8 @@
 //! it write nothing, and with no descriptors but its two pipes. It ends with the daemon. Modules of the name
 //! service (nss(5)) are loaded there, not in the daemon.
 
+mod connection;
+mod groups;
 mod lookups;
 mod protocol;
 
@@ -18,8 +20,12 @@ use std::process::{Command, ExitCode, Stdio};
 
 use pickbox_store::folder::NameService;
 
-use self::lookups::{BackgroundLookups, Pipes, look_up_in_thread};
+pub(crate) use self::connection::HostGroups;
+use self::connection::Pipes;
+use self::groups::GroupQuery;
+use self::lookups::{BackgroundLookups, look_up_in_thread};
 use crate::daemon::sandbox::{self, Policy, SandboxMode};
+use crate::daemon::threads::start_detached;
 use crate::settings::options::DaemonOptions;
 use crate::text::output;
 
@@ -44,18 +50,33 @@ pub(crate) fn serve() -> ExitCode {
     // A module may keep its tables anywhere, so the process may read whatever the user nobody may.
     let policy = Policy { read: vec!["/".into()], ..Policy::default() };
     let confined = sandbox::enter(&policy, SandboxMode::Auto);
-    for query in protocol::lines(io::stdin().lock()).map_while(|it| protocol::parse_query(&it)) {
-        look_up_in_thread(&query, |(query, reply)| {
-            // It fails only when the daemon is gone, and then the queries end too.
-            let _ = output::show((protocol::reply_line(&query, &reply) + "\n").as_bytes());
-        });
+    for line in protocol::lines(io::stdin().lock()) {
+        if let Some(query) = GroupQuery::parse(&line) {
+            let empty = query.reply_line(&[]);
+            let answer = move || send_reply(&query.reply_line(&query.look_up()));
+            if start_detached("groups", answer).is_err() {
+                send_reply(&empty);
+            }
+        } else if let Some(query) = protocol::parse_query(&line) {
+            look_up_in_thread(&query, |(query, reply)| {
+                send_reply(&protocol::reply_line(&query, &reply));
+            });
+        } else {
+            break;
+        }
     }
     drop(confined);
     ExitCode::SUCCESS
 }
 
-/// The name service of the daemon. It uses a separate process if the daemon is root and enters the sandbox.
-pub(crate) fn service(options: &DaemonOptions) -> Box<dyn NameService> {
+/// Sends a reply. That fails only when the daemon is gone, and then the queries end too.
+fn send_reply(line: &str) {
+    let _ = output::show(format!("{line}\n").as_bytes());
+}
+
+/// The name service of the daemon, for its engine and for the rights of its clients. It uses a separate process if
+/// the daemon is root and enters the sandbox.
+pub(crate) fn service(options: &DaemonOptions) -> (Box<dyn NameService>, HostGroups) {
     let is_needed = options.sandbox != SandboxMode::Off && rustix::process::geteuid().is_root();
     let process = is_needed.then(start_process).transpose().unwrap_or_else(|error| {
         // A daemon that has restarted itself has given up the rights that this needs.
@@ -65,7 +86,9 @@ pub(crate) fn service(options: &DaemonOptions) -> Box<dyn NameService> {
         );
         None
     });
-    Box::new(BackgroundLookups::new(process))
+    let lookups = BackgroundLookups::new(process);
+    let groups = lookups.groups();
+    (Box::new(lookups), groups)
 }
 
 /// Starts the process. It ends when its standard input does. The daemon does not wait for it, since it ends at the
@@ -86,7 +109,7 @@ fn start_process() -> io::Result<Pipes> {
     let gone = || io::Error::from(io::ErrorKind::BrokenPipe);
     let queries = OwnedFd::from(child.stdin.take().ok_or_else(gone)?);
     let replies = OwnedFd::from(child.stdout.take().ok_or_else(gone)?);
-    Ok(Pipes { queries: queries.into(), replies: Some(replies.into()) })
+    Ok(Pipes { queries: queries.into(), replies: replies.into() })
 }
 
 #[cfg(test)]

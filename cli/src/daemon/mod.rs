@@ -22,6 +22,7 @@ mod store;
 pub(crate) mod threads;
 pub(crate) mod token_admin;
 pub(crate) mod watchdog;
+mod writers;
 
 use std::fs::File;
 use std::io;
@@ -84,7 +85,13 @@ pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyErr
         listed(admin.local_addresses()),
         listed(&admin.site_addresses(http_endpoints::MONITOR))
     );
-    let startup_admin = StartupAdmin::open(&mut threads, admin, doing)?;
+    let startup_admin = StartupAdmin::open(
+        &mut threads,
+        admin,
+        doing,
+        opened.folder.reopen()?,
+        opened.groups.clone(),
+    )?;
     let stopper = startup_admin.stopper.clone();
     let begun = start(options, opened, startup_admin, &mut threads, (&cancelled, &lost));
     if begun.is_err() {
@@ -174,7 +181,7 @@ fn start(
     threads: &mut ThreadGroup,
     (cancelled, lost): (&AtomicBool, &Arc<AtomicBool>),
 ) -> Result<Running, AnyError> {
-    let Opened { disk, keys, start, under_way, listener, folder, trace, accounts } = opened;
+    let Opened { disk, keys, start, under_way, listener, folder, trace, accounts, .. } = opened;
     let state = open_state_dir(options, &folder)?;
     let start = match under_way {
         None => start,

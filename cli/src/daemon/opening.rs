@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::net::TcpListener;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::after;
@@ -185,6 +186,7 @@ pub(super) struct Opened {
     pub(super) folder: Folder,
     pub(super) trace: Option<File>,
     pub(super) accounts: Accounts,
+    pub(super) groups: accounts::HostGroups,
 }
 
 impl Opened {
@@ -216,13 +218,14 @@ pub(super) fn open(
     let has_state = matches!(start, Start::Existing);
     let keys = joining::keys(&disk, has_state, options.rejoin)?;
     let listener = pickbox_raft::listen(options.listen_address)?;
-    let admin = admin_options(&options.admin, http_endpoints::of(options))?;
+    let (names, groups) = accounts::service(options);
+    let admin = admin_options(&options.admin, http_endpoints::of(options), groups.clone())?;
     let admin = Admin::bind(admin).map_err(http_endpoints::not_bound)?;
     let folder = await_folder(&options.data_dir, notifier)?;
     warn_of_hooks(options);
     let trace = options.trace.as_deref().map(open_trace).transpose()?;
-    let accounts = Accounts::new(accounts::service(options), options.account_mapping);
-    Ok((Opened { disk, keys, start, under_way, listener, folder, trace, accounts }, admin))
+    let accounts = Accounts::new(names, options.account_mapping);
+    Ok((Opened { disk, keys, start, under_way, listener, folder, trace, accounts, groups }, admin))
 }
 
 /// Warns if the sandbox cannot keep the daemon from the hooks. Released versions accept such directories, so it
@@ -282,6 +285,7 @@ fn open_trace(path: &Path) -> Result<File, AnyError> {
 fn admin_options(
     options: &AdminOptions,
     sites: Vec<Site>,
+    groups: accounts::HostGroups,
 ) -> Result<pickbox_admin::ServerOptions, AnyError> {
     let token = match &options.token_file {
         None => None,
@@ -313,6 +317,8 @@ fn admin_options(
         addresses,
         socket,
         group: Some(options.group.clone()),
+        reader_group: options.reader_group.clone(),
+        group_source: Arc::new(groups),
         token,
         sites,
         limits: Limits::default(),

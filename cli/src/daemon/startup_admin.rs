@@ -5,9 +5,12 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use pickbox_admin::{Admin, Code, Node, Refusal, Request, Stopper, Ticket};
+use pickbox_store::folder::Folder;
 
+use crate::daemon::accounts::HostGroups;
 use crate::daemon::node::DaemonNode;
 use crate::daemon::threads::ThreadGroup;
+use crate::daemon::writers::WriterGate;
 
 /// The admin server.
 #[derive(Debug)]
@@ -18,12 +21,17 @@ pub(crate) struct StartupAdmin {
 
 impl StartupAdmin {
     /// Starts to serve. `doing` is what the node does until it takes part, as a sentence without its end.
-    pub(crate) fn open(threads: &mut ThreadGroup, admin: Admin, doing: String) -> io::Result<Self> {
+    pub(crate) fn open(
+        threads: &mut ThreadGroup,
+        admin: Admin,
+        doing: String,
+        folder: Folder,
+        groups: HostGroups,
+    ) -> io::Result<Self> {
         let stopper = admin.stopper();
         let node = Arc::new(PendingNode { node: OnceLock::new(), doing });
-        let awaited = Arc::clone(&node);
-        threads
-            .start("admin", move || admin.run(&*awaited).err().map(|error| error.to_string()))?;
+        let gate = WriterGate::open(node.clone(), folder, groups)?;
+        threads.start("admin", move || admin.run(&gate).err().map(|error| error.to_string()))?;
         Ok(Self { stopper, node })
     }
 

@@ -67,10 +67,15 @@ pub(crate) struct DaemonArguments {
     #[argh(option)]
     admin_token_file: Option<PathBuf>,
 
-    /// group whose members have full access to the admin port, and so to all files in the folder (default
-    /// pickbox)
-    #[argh(option, default = "String::from(\"pickbox\")")]
+    /// group whose members can read and change every file in the folder, whatever its mode, and remove members.
+    /// The default, pickbox, grants this for every folder of the host that uses it, including root's private keys
+    #[argh(option, default = "String::from(pickbox_admin::DEFAULT_ADMIN_GROUP)")]
     admin_group: String,
+
+    /// group whose members can read and watch every file in the folder and its history, whatever its mode, but
+    /// change nothing (default: none)
+    #[argh(option)]
+    reader_group: Option<String>,
 
     /// path of the Unix socket for admin clients, or none (default: admin.sock in the state directory)
     #[argh(option)]
@@ -270,6 +275,8 @@ pub struct AdminOptions {
     pub token_file: Option<PathBuf>,
     /// The admin group, whose users have the rights of the daemon's user.
     pub group: String,
+    /// The reader group, whose users may read every file.
+    pub reader_group: Option<String>,
     /// The unix socket, if there is to be one.
     pub socket: Option<AdminSocket>,
 }
@@ -381,6 +388,7 @@ impl DaemonArguments {
                 addresses: admin_hosts.into_iter().map(|ip| (ip, admin_port).into()).collect(),
                 token_file,
                 group: self.admin_group,
+                reader_group: self.reader_group,
                 socket,
             },
             monitor: optional_port(self.monitor_port, port.checked_sub(MONITOR_PORT_BELOW)),

@@ -23,9 +23,11 @@ impl Admin {
         now: Instant,
     ) {
         let handles = self.connections.values().map(|client| client.files.handle_count());
-        let handles_left = HANDLES_OF_ALL_MAX.saturating_sub(handles.sum());
+        let handles: usize = handles.sum();
         let Some(connection) = self.connections.get_mut(&token) else { return };
-        let next = connection.files.begin(command, handles_left);
+        // Half of the handles are reserved for clients with full rights.
+        let most = HANDLES_OF_ALL_MAX / if connection.visitor.caller.is_trusted() { 1 } else { 2 };
+        let next = connection.files.begin(command, most.saturating_sub(handles));
         self.follow(node, token, next, now);
     }
 

@@ -1,6 +1,6 @@
 //! The name service as the engine sees it: look-ups run in other threads, or in the process for accounts.
 
-use std::io::{BufReader, PipeReader, PipeWriter, Write};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
@@ -8,6 +8,7 @@ use pickbox_raft::clock;
 use pickbox_store::folder::{AccountQuery, AccountReply, LOOKUPS_MAX, NameService, Patience};
 use rustix::io::Errno;
 
+use super::connection::{AccountsConnection, HostGroups, LookupMessage, Pipes};
 use super::protocol;
 use crate::daemon::threads::start_detached;
 
@@ -17,13 +18,6 @@ const PATIENCE: Duration = Duration::from_millis(50);
 const PERIOD: Duration = Duration::from_secs(1);
 
 type Reply = (AccountQuery, AccountReply);
-
-/// What the threads report to the engine.
-#[derive(Debug, PartialEq, Eq)]
-enum LookupMessage {
-    Reply(Reply),
-    ProcessEnded,
-}
 
 /// Looks up an account in a thread of its own, which passes the result to `done`.
 pub(super) fn look_up_in_thread(
@@ -40,18 +34,10 @@ pub(super) fn look_up_in_thread(
     }
 }
 
-/// The pipes to the process for accounts.
-#[derive(Debug)]
-pub(super) struct Pipes {
-    pub(super) queries: PipeWriter,
-    /// `None` once a thread reads them. It starts with the first query, and so inside the sandbox.
-    pub(super) replies: Option<PipeReader>,
-}
-
 /// Look-ups in the background.
 #[derive(Debug)]
 pub(super) struct BackgroundLookups {
-    process: Option<Pipes>,
+    process: Option<Arc<AccountsConnection>>,
     /// Queries that the process has not replied to.
     sent: Vec<AccountQuery>,
     replies: (Sender<LookupMessage>, Receiver<LookupMessage>),
@@ -61,31 +47,20 @@ pub(super) struct BackgroundLookups {
 
 impl BackgroundLookups {
     /// Uses the process behind these pipes, or else threads of the daemon.
-    pub(super) fn new(process: Option<Pipes>) -> Self {
+    pub(super) fn new(pipes: Option<Pipes>) -> Self {
+        let replies = bounded(LOOKUPS_MAX + 1);
         Self {
-            process,
+            process: pipes.map(|pipes| Arc::new(AccountsConnection::new(pipes, replies.0.clone()))),
             sent: Vec::new(),
-            replies: bounded(LOOKUPS_MAX + 1),
+            replies,
             period_began: clock::now(),
             waited: Duration::ZERO,
         }
     }
 
-    /// Sends a query to the process. The pipe never fills up, because the look-ups in progress are limited.
-    fn send(&mut self, query: &AccountQuery) -> std::io::Result<()> {
-        let Some(pipes) = &mut self.process else { return Ok(()) };
-        if let Some(replies) = pipes.replies.take() {
-            let sender = self.replies.0.clone();
-            start_detached("accounts", move || {
-                let lines = protocol::lines(BufReader::new(replies));
-                // The receiver is gone only when the daemon ends.
-                for reply in lines.map_while(|line| protocol::parse_reply(&line)) {
-                    let _ = sender.send(LookupMessage::Reply(reply));
-                }
-                let _ = sender.send(LookupMessage::ProcessEnded);
-            })?;
-        }
-        pipes.queries.write_all((protocol::query_line(query) + "\n").as_bytes())
+    /// The groups of users, from the same source.
+    pub(super) fn groups(&self) -> HostGroups {
+        HostGroups(self.process.clone())
     }
 
     /// The process has ended: the daemon does its look-ups itself, as far as the sandbox allows.
@@ -114,7 +89,8 @@ impl BackgroundLookups {
 
 impl NameService for BackgroundLookups {
     fn ask(&mut self, query: &AccountQuery) {
-        if self.send(query).is_err() {
+        let line = protocol::query_line(query);
+        if self.process.as_ref().is_some_and(|process| process.send(&line).is_err()) {
             self.lose_process();
         }
         if self.process.is_some() {

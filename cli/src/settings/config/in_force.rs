@@ -53,6 +53,7 @@ pub(super) fn settings(options: &DaemonOptions) -> Vec<(&'static str, Option<Val
         ("admin-host", addresses::given(&admin_hosts).as_ref().map(text)),
         ("admin-token-file", admin.token_file.as_deref().and_then(path)),
         ("admin-group", Some(text(&admin.group))),
+        ("reader-group", admin.reader_group.as_ref().map(text)),
         (
             "admin-socket",
             // There is no socket if the path of the state directory is too long for one.
