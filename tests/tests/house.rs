@@ -189,6 +189,10 @@ mod tests {
                     "cli/src/supervision/",
                     "the tool: processes below /proc, their marker, the terminal",
                 ),
+                (
+                    "cli/src/commands/hooks/",
+                    "the runner: definitions, its state, the copies of --copy-to",
+                ),
                 ("cli/src/daemon/logging.rs", "the metadata of a log record, not of a file"),
                 ("cli/src/client/folders.rs", "the tool: finds the folder that contains a path"),
                 ("cli/src/client/path_word.rs", "the tool: where a path on its command line leads"),
@@ -214,6 +218,14 @@ mod tests {
                 (
                     "cli/src/commands/doctor/disk.rs",
                     "tries them in a directory of its own, beside the folder",
+                ),
+                (
+                    "cli/src/commands/hooks/live_link.rs",
+                    "the runner: opens and syncs the directory of its copies",
+                ),
+                (
+                    "cli/src/commands/hooks/launcher.rs",
+                    "the runner: a file in memory for standard input",
                 ),
                 ("watch/src/source.rs", "takes an inotify watch off, by its number"),
                 (
@@ -355,6 +367,10 @@ mod tests {
                 ),
                 ("cli/src/commands/scrub.rs", "the tool, waiting for the end of a scrub"),
                 ("cli/src/commands/snapshot_bytes.rs", "the tool, waiting for nodes to copy"),
+                (
+                    "cli/src/commands/hooks/manage.rs",
+                    "the tool, waiting for the runner to end a hook",
+                ),
                 ("cli/src/commands/top.rs", "the tool, between two looks"),
                 ("cli/src/commands/setup/serving.rs", "the tool, waiting for the service to serve"),
                 (
@@ -398,6 +414,10 @@ mod tests {
                     "exec: the daemon becomes itself anew, no process is born",
                 ),
                 ("cli/src/commands/files/lock.rs", "the tool: the command that runs under a lock"),
+                (
+                    "cli/src/commands/hooks/launcher.rs",
+                    "the runner: the check and the command of a hook",
+                ),
                 ("cli/src/supervision/", "the tool: supervised commands and their guards"),
                 (
                     "cli/src/commands/setup/host.rs",

@@ -16,6 +16,7 @@ mod session;
 mod shared_flags;
 
 pub(crate) use node_client::{NodeClient, failed};
+pub(crate) use path_word::physical;
 pub(crate) use reading::Access;
 pub(crate) use session::Session;
 pub(crate) use shared_flags::SharedFlags;

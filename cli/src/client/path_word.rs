@@ -88,7 +88,7 @@ pub(super) fn shown(path: &Path) -> String {
 }
 
 /// An absolute path with the symlinks in its existing part followed. The rest may have been deleted.
-pub(super) fn physical(path: &Path) -> PathBuf {
+pub(crate) fn physical(path: &Path) -> PathBuf {
     let resolved =
         |above: &Path| Some(above.canonicalize().ok()?.join(path.strip_prefix(above).ok()?));
     lexical(&path.ancestors().find_map(resolved).unwrap_or_else(|| path.to_owned()))

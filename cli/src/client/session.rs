@@ -37,10 +37,7 @@ impl Session {
     /// folder, by the working directory, or else by the default address.
     pub(crate) fn choose(flags: &SharedFlags, paths: &[&str]) -> Result<Self, CliError> {
         let token_file = flags.token_file.as_deref();
-        let at_address = |addr: &str| -> Result<Self, CliError> {
-            let target = ask::target(addr, token_file)?;
-            Ok(Self { target, standpoint: None, status: OnceCell::new() })
-        };
+        let at_address = |addr: &str| ask::target(addr, token_file).map(Self::at);
         match (&flags.addr, &flags.folder) {
             (Some(_), Some(_)) => {
                 let text = "--addr and --folder both choose the node. Pass only one of them.";
@@ -58,6 +55,11 @@ impl Session {
         let target = Target { address: folder.address, token: ask::token(token_file)? };
         let standpoint = Some(Standpoint { folder: folder.path, directory });
         Ok(Self { target, standpoint, status: OnceCell::new() })
+    }
+
+    /// A session with this node, in which paths start at the top of its folder.
+    pub(crate) fn at(target: Target) -> Self {
+        Self { target, standpoint: None, status: OnceCell::new() }
     }
 
     /// Like [`Session::choose`]. If a person gets the default folder of a host that has several, it says which.

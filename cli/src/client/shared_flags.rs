@@ -47,6 +47,11 @@ impl SharedFlags {
         node.into_iter().chain(token).collect()
     }
 
+    /// Whether a flag names the folder or the node.
+    pub(crate) fn chooses_node(&self) -> bool {
+        self.folder.is_some() || self.addr.is_some()
+    }
+
     /// The form of standard output.
     pub(crate) fn output(&self) -> Output {
         Output::from(self.json)

@@ -1,7 +1,7 @@
 //! What the help says about the commands besides their own texts: their groups, and an example for each.
 
 /// The commands of `pickbox` as `pickbox --help` lists them.
-pub(super) const GROUPS: [(&str, &[&str]); 7] = [
+pub(super) const GROUPS: [(&str, &[&str]); 8] = [
     ("Check the cluster", &["status", "top", "why", "transfers", "flush", "wait"]),
     (
         "Look at the history and undo changes",
@@ -18,6 +18,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 7] = [
             "watch",
         ],
     ),
+    ("Run commands", &["run", "hook"]),
     ("Decide conflicts and held changes", &["conflicts", "resolve", "held", "approve", "reject"]),
     (
         "Read and write files through the cluster",
@@ -84,6 +85,13 @@ const EXAMPLES: &[&str] = &[
     "pickbox rm /srv/www/old.html",
     "echo '{\"do\":[{\"op\":\"rename\",\"path\":\"a\",\"to\":\"b\"}]}' | pickbox txn",
     "pickbox lock --wait 1m deploy -- ./deploy.sh",
+    "pickbox run site -- systemctl reload php-fpm",
+    "pickbox hook add nginx --on nginx --copy-to /etc/nginx/live \\\n    --check 'nginx -t -c {}/nginx.conf' -- systemctl reload nginx",
+    "pickbox hook list",
+    "pickbox hook remove nginx",
+    "pickbox hook run nginx",
+    "pickbox hook log nginx",
+    "pickbox hook serve",
     "pickbox setup /srv/www",
     "pickbox doctor",
     "pickbox rule set /sites-enabled conflicts=hidden",
@@ -141,6 +149,7 @@ pub(super) fn runs_command(path: &str) -> bool {
 /// Whether a command takes one of the shared flags.
 pub(super) fn takes_shared(path: &str, flag: &str) -> bool {
     let Some(word) = path.split(' ').nth(1) else { return false };
-    // The standard output of `lock` belongs to the command that it runs.
-    !WITHOUT_NODE.contains(&word) && (word, flag) != ("lock", "--json")
+    // The standard output of these belongs to the command that they run.
+    let has_no_output = ["lock", "once", "run"].contains(&word) && flag == "--json";
+    !WITHOUT_NODE.contains(&word) && !has_no_output && path != "pickbox hook serve"
 }

@@ -30,6 +30,7 @@ use crate::commands::files::{
 };
 use crate::commands::forget::ForgetArguments;
 use crate::commands::holds::{ApproveArguments, HeldArguments, RejectArguments};
+use crate::commands::hooks::{HookArguments, RunArguments};
 use crate::commands::member::MemberArguments;
 use crate::commands::past::{DiffArguments, ExportArguments, LogArguments};
 use crate::commands::pause::{PauseArguments, ResumeArguments};
@@ -83,6 +84,8 @@ pub(crate) enum ToolCommand {
     Transact(TransactArguments),
     Lock(LockArguments),
     Watch(WatchArguments),
+    Run(RunArguments),
+    Hook(HookArguments),
     Conflicts(ConflictsArguments),
     Resolve(ResolveArguments),
     Rule(RuleArguments),

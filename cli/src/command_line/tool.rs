@@ -13,8 +13,8 @@ use crate::command_line::{Tool, ToolCommand, commands};
 use crate::command_line::{catalog, completions, manual};
 use crate::commands::cluster::script;
 use crate::commands::{
-    barriers, cluster, conflicts, doctor, forget, holds, member, pause, recover, resolve, rules,
-    scrub, setup, snapshot, status, token, top, transfers, upgrade, versions, why,
+    barriers, cluster, conflicts, doctor, forget, holds, hooks, member, pause, recover, resolve,
+    rules, scrub, setup, snapshot, status, token, top, transfers, upgrade, versions, why,
 };
 use crate::commands::{files, past};
 use crate::daemon::{accounts, start};
@@ -118,6 +118,8 @@ fn dispatch(
         ToolCommand::Move(it) => files::move_to(&it, shared),
         ToolCommand::Transact(it) => files::transact(&it, shared),
         ToolCommand::Watch(it) => files::watch(&it, shared),
+        ToolCommand::Run(it) => hooks::run(&it, shared, to_run),
+        ToolCommand::Hook(it) => hooks::hook(&it, shared, to_run),
         ToolCommand::Conflicts(it) => conflicts::list_conflicts(&it, shared),
         ToolCommand::Resolve(it) => resolve::run(&it, shared),
         ToolCommand::Flush(it) => barriers::flush(&it, shared),

@@ -8,6 +8,7 @@ pub(crate) mod files;
 pub(crate) mod forget;
 pub(crate) mod holds;
 mod hook_waits;
+pub(crate) mod hooks;
 pub(crate) mod member;
 pub(crate) mod open_files;
 pub(crate) mod past;

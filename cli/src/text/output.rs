@@ -99,6 +99,11 @@ pub(crate) fn say(line: impl fmt::Display) {
     let _ = writeln!(io::stderr(), "{}", harmless(&line.to_string()));
 }
 
+/// Writes what another program printed to standard error, unchanged, and ignores errors.
+pub(crate) fn pass_on(bytes: &[u8]) {
+    let _ = io::stderr().write_all(bytes);
+}
+
 /// Whether a person sees the messages at a terminal.
 pub(crate) fn is_watched() -> bool {
     io::stderr().is_terminal()

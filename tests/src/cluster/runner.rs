@@ -59,8 +59,12 @@ impl HookRunner {
     #[must_use]
     pub fn hook(&self, words: &[&str]) -> (String, Option<i32>) {
         let mut command = self.command();
-        let output = command.args(["hook", "--addr", &self.address]).args(words).output().expect("pickbox");
-        (String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(), output.status.code())
+        let output =
+            command.args(["hook", "--addr", &self.address]).args(words).output().expect("pickbox");
+        (
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
+            output.status.code(),
+        )
     }
 
     /// Runs `pickbox hook add` with these words.
@@ -80,7 +84,8 @@ impl HookRunner {
     pub fn start(&mut self) {
         assert!(self.child.is_none(), "the runner is running");
         let log = File::options().append(true).create(true).open(&self.log).expect("a log");
-        self.child = Some(self.command().args(["hook", "serve"]).stderr(log).spawn().expect("pickbox"));
+        self.child =
+            Some(self.command().args(["hook", "serve"]).stderr(log).spawn().expect("pickbox"));
     }
 
     /// The id of its process, if it runs.
@@ -108,13 +113,14 @@ impl HookRunner {
 }
 
 impl Drop for HookRunner {
+    #[expect(clippy::print_stderr, reason = "a test that fails shows what the runner said")]
     fn drop(&mut self) {
         self.kill();
         if std::thread::panicking() {
             let text = std::fs::read_to_string(&self.log).unwrap_or_default();
             let lines: Vec<&str> = text.lines().collect();
             let end = lines.get(lines.len().saturating_sub(20)..).unwrap_or_default();
-            let _ = std::io::Write::write_all(&mut std::io::stderr(), format!("{}:\n{}\n", self.log.display(), end.join("\n")).as_bytes());
+            eprintln!("{}:\n{}", self.log.display(), end.join("\n"));
         }
     }
 }

@@ -13,12 +13,14 @@ use crate::command_line::{catalog, help};
 use crate::exit::CliError;
 
 /// Commands whose output is no answer about anything: there is no JSON of it.
-const NO_JSON: [&str; 6] = [
+const NO_JSON: [&str; 8] = [
     "pickbox completions",
+    "pickbox hook serve",
     "pickbox lock",
     "pickbox manual",
     "pickbox node start",
     "pickbox node multi",
+    "pickbox run",
     "pickboxd",
 ];
 
@@ -107,7 +109,8 @@ fn a_daemon_that_is_not_there_is_unreachable() {
     for command in of_tool() {
         // A lock wants a command first, behind `--`.
         let is_local = command.path.starts_with("pickbox cluster")
-            || ["pickbox doctor", "pickbox lock"].contains(&command.path.as_str());
+            || command.path == "pickbox doctor"
+            || catalog::runs_command(&command.path);
         if is_local || !command.flags.iter().any(|flag| flag.long == "--addr") {
             continue;
         }

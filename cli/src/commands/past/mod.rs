@@ -10,5 +10,6 @@ mod view;
 
 pub(crate) use self::log::{LogArguments, log};
 pub(crate) use diff::{DiffArguments, diff};
-pub(crate) use export::{ExportArguments, export};
+pub(crate) use export::{ExportArguments, export, write_tree};
 pub(crate) use look::{PastFile, list_at, stat_at};
+pub(crate) use view::PastView;

@@ -46,6 +46,11 @@ impl PastView {
         Ok(Self { path, moment, entry })
     }
 
+    /// The kind and content of the entry, if there is one.
+    pub(crate) fn body(&self) -> Option<&Body> {
+        self.entry.as_ref().map(|entry| &entry.body)
+    }
+
     pub(super) fn is_there(&self) -> bool {
         self.entry.is_some() || self.path.is_root()
     }

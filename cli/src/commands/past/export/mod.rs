@@ -69,9 +69,7 @@ pub(crate) fn export(arguments: &ExportArguments, shared: &SharedFlags) -> Resul
         return Err(top.not_found(&session));
     }
     let (index, name) = (top.moment.index, session.name(&top.path));
-    let own_name = top.path.split().filter(|_| to.is_none() || !top.is_directory());
-    let own_name = own_name.map_or_else(RelPath::root, |(_, name)| RelPath::root().join(&name));
-    let copy = TreeCopy { top, to: own_name };
+    let copy = if to.is_some() { into_directory(top) } else { with_own_name(top) };
     let mut missing = |path: &RelPath| say(format_args!("pickbox: content is gone: {path}"));
     let (tally, exit) = match to {
         None if is_terminal() => {
@@ -105,6 +103,37 @@ pub(crate) fn export(arguments: &ExportArguments, shared: &SharedFlags) -> Resul
         return Err(CliError::Refused { code: GONE.to_owned(), text });
     }
     Ok(exit)
+}
+
+/// Writes a tree into an empty directory, as `export --to` does. It fails unless every file has its content.
+pub(crate) fn write_tree(
+    session: &Session,
+    top: PastView,
+    directory: &Path,
+) -> Result<(), CliError> {
+    let (mut writer, mut gone) = (DirectoryWriter::create(directory)?, None);
+    let mut missing = |path: &RelPath| gone = gone.take().or_else(|| Some(path.clone()));
+    into_directory(top).run(session, &mut writer, &mut missing)?;
+    if let Some(path) = &writer.shortfalls().first {
+        say(format_args!(
+            "pickbox: warning: the copy of {path} lacks its owner, ACL or extended attributes: this host lacks the \
+             account, or the file system cannot store them"
+        ));
+    }
+    let Some(path) = gone else { return Ok(()) };
+    let text = format!("no node that is online has the content of {path}");
+    Err(CliError::Refused { code: GONE.to_owned(), text })
+}
+
+/// A copy whose top keeps its last name.
+fn with_own_name(top: PastView) -> TreeCopy {
+    let to = top.path.split().map_or_else(RelPath::root, |(_, name)| RelPath::root().join(&name));
+    TreeCopy { top, to }
+}
+
+/// A copy for a directory, which takes the place of the top unless that is a single file.
+fn into_directory(top: PastView) -> TreeCopy {
+    if top.is_directory() { TreeCopy { top, to: RelPath::root() } } else { with_own_name(top) }
 }
 
 fn files_words(count: u64) -> String {

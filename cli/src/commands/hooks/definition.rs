@@ -1,0 +1,166 @@
+//! The file that defines a hook.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use pickbox_admin::path_text;
+use pickbox_store::name::RelPath;
+use serde::{Deserialize, Serialize};
+
+use super::hook::HookJob;
+use crate::exit::CliError;
+use crate::text::duration;
+
+const HEAD: &str =
+    "# A hook, as `pickbox hook add` writes it. The runner notices when this file changes.\n";
+
+/// A hook as it is stored. The keys are the flags of `pickbox hook add`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub(super) struct HookDefinition {
+    /// The top of the folder.
+    pub(super) folder: PathBuf,
+    /// The admin address of its daemon, if the folder has no settings in /etc/pickbox.
+    pub(super) addr: Option<String>,
+    /// The path from the top of the folder, with the escapes of the protocol.
+    on: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    on_status: bool,
+    command: Vec<String>,
+    check: Option<String>,
+    copy_to: Option<PathBuf>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    one_at_a_time: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    null: bool,
+    quiet_time: Option<String>,
+    max_delay: Option<String>,
+    timeout: Option<String>,
+}
+
+impl HookDefinition {
+    pub(super) fn new(
+        folder: PathBuf,
+        addr: Option<String>,
+        job: &HookJob,
+    ) -> Result<Self, CliError> {
+        let command = job.command.iter().map(|word| word.to_str().map(str::to_owned));
+        let command = command.collect::<Option<_>>().ok_or_else(|| {
+            CliError::Usage(
+                "The command of a hook must be valid UTF-8. Put it into a script.".to_owned(),
+            )
+        })?;
+        let text = |duration: Option<Duration>| {
+            duration.map(|it| match it.subsec_millis() {
+                0 => format!("{}s", it.as_secs()),
+                _ => format!("{}ms", it.as_millis()),
+            })
+        };
+        Ok(Self {
+            folder,
+            addr,
+            on: job.path.as_ref().map(path_word),
+            on_status: job.path.is_none(),
+            command,
+            check: job.check.clone(),
+            copy_to: job.copy_to.clone(),
+            one_at_a_time: job.is_one_at_a_time,
+            null: job.is_null_separated,
+            quiet_time: text(job.quiet_time),
+            max_delay: text(job.max_delay),
+            timeout: text(job.timeout),
+        })
+    }
+
+    /// Reads a file. The error says what is wrong in it.
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let definition: Self = toml::from_str(text).map_err(|error| error.to_string())?;
+        definition.job().map(|_| definition)
+    }
+
+    pub(super) fn to_text(&self) -> Result<String, CliError> {
+        let text = toml::to_string(self).map_err(|error| {
+            CliError::Usage(format!("The hook cannot be stored: {error}. Choose another path."))
+        })?;
+        Ok(format!("{HEAD}{text}"))
+    }
+
+    pub(super) fn job(&self) -> Result<HookJob, String> {
+        let path = match (self.on.as_deref(), self.on_status) {
+            (None, true) => None,
+            (Some("."), false) => Some(RelPath::root()),
+            (Some(text), false) => {
+                let path = path_text::from_line(text.trim_end_matches('/').as_bytes());
+                Some(path.map_err(|error| format!("on: {error}"))?)
+            }
+            _ => return Err("it needs either `on` or `on-status = true`".to_owned()),
+        };
+        if self.folder.is_relative() {
+            return Err("folder: expected an absolute path".to_owned());
+        }
+        let duration = |key: &str, text: &Option<String>| {
+            text.as_deref().map(duration::parse).transpose().map_err(|why| format!("{key}: {why}"))
+        };
+        let job = HookJob {
+            path,
+            command: self.command.iter().map(Into::into).collect(),
+            check: self.check.clone(),
+            copy_to: self.copy_to.clone(),
+            is_one_at_a_time: self.one_at_a_time,
+            is_null_separated: self.null,
+            quiet_time: duration("quiet-time", &self.quiet_time)?,
+            max_delay: duration("max-delay", &self.max_delay)?,
+            timeout: duration("timeout", &self.timeout)?,
+        };
+        job.validate().map_err(|error| error.to_string())?;
+        Ok(job)
+    }
+}
+
+/// A path as users write it.
+pub(super) fn path_word(path: &RelPath) -> String {
+    if path.is_root() { ".".to_owned() } else { path.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const SMALLEST: &str = "folder = '/srv/www'\non = 'site/'\ncommand = ['true']\n";
+
+    #[test]
+    fn a_file_from_any_editor_is_read_and_a_mistake_is_named() {
+        for text in [SMALLEST.to_owned(), format!("\u{feff}{}", SMALLEST.replace('\n', "\r\n"))] {
+            assert_eq!(HookDefinition::parse(&text).unwrap().job(), Ok(HookJob::example("site")));
+        }
+        for (line, words) in [
+            ("chek = 'x'", "unknown field `chek`"),
+            ("on-status = true", "either"),
+            ("timeout = 'soon'", "timeout: expected a duration"),
+            ("copy-to = 'live'", "absolute path"),
+        ] {
+            let error = HookDefinition::parse(&format!("{SMALLEST}{line}")).unwrap_err();
+            assert!(error.contains(words), "{error}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_job_is_read_as_it_was_written(
+            path in prop::collection::vec(1_u8.., 0..12),
+            word in ".+",
+            quiet_ms in 0_u64..100_000,
+        ) {
+            let job = HookJob {
+                path: RelPath::new(path).ok(),
+                command: vec![word.into()],
+                quiet_time: Some(Duration::from_millis(quiet_ms)),
+                ..HookJob::example("")
+            };
+            let text = HookDefinition::new("/srv".into(), None, &job).unwrap().to_text().unwrap();
+            prop_assert_eq!(HookDefinition::parse(&text).unwrap().job(), Ok(job));
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The loop of an `--on-status` hook.
+
+use std::time::{Duration, Instant};
+
+use pickbox_admin::StatusReport;
+use pickbox_raft::clock;
+use pickbox_store::hook_status::{HookState, HookStep};
+
+use super::backlog::{Backlog, LogPlace};
+use super::journal::{HookJournal, RunRecord, StepFailure, wall_ms};
+use super::launcher::{CommandEnd, HookLauncher};
+use super::notices::{StatusSummary, VerdictFilter};
+use crate::client::ask::{ask_within, parse};
+use crate::exit::CliError;
+use crate::text::output::harmless;
+use crate::text::time_text;
+
+/// The shortest and the longest pause between two looks at the cluster.
+const LOOK_MIN: Duration = Duration::from_millis(100);
+const LOOK_MAX: Duration = Duration::from_secs(2);
+/// A daemon that takes longer for its status counts as unreachable.
+const PATIENCE: Duration = Duration::from_secs(8);
+
+/// A message that the command has not accepted yet.
+struct StatusNotice {
+    summary: StatusSummary,
+    subject: String,
+    body: String,
+    request: Option<u64>,
+    due: Instant,
+}
+
+/// Runs the command for each piece of news, until the order to stop. A message is repeated until the command accepts it.
+pub(super) fn notify(launcher: &HookLauncher<'_>, journal: &mut HookJournal<'_>) {
+    let (hook, inbox) = (launcher.hook, launcher.inbox);
+    let quiet_time = hook.job.quiet_time();
+    let (mut filter, mut pending) = (VerdictFilter::default(), None::<StatusNotice>);
+    let mut node = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    loop {
+        let request = inbox.with_backlog(Backlog::take_request);
+        if let Some(notice) = pending.as_mut().filter(|_| request.is_some()) {
+            (notice.request, notice.due) = (request, clock::now());
+        }
+        if pending.is_none() {
+            let report = look(launcher);
+            if let Ok(report) = &report {
+                node.clone_from(&report.node_id);
+            }
+            let notified = &journal.memory().notified;
+            let mut summary = notified.after(report.as_ref().ok(), &hook.name);
+            summary.verdict =
+                filter.pass((notified.verdict, summary.verdict), quiet_time, clock::now());
+            // After a restart, the failure of an earlier message is cleared by the next one that is accepted.
+            let is_owed = request.is_some() || journal.memory().failure.is_some();
+            if is_owed || !summary.events_since(notified).is_empty() {
+                let folder = hook.folder.clone().unwrap_or_default();
+                let subject = summary.subject(notified, &format!("{} on {node}", folder.display()));
+                let body = body(&summary, &report);
+                pending = Some(StatusNotice { summary, subject, body, request, due: clock::now() });
+            } else {
+                journal.remember(|memory| memory.notified = summary);
+            }
+        }
+        if let Some(notice) = pending.take_if(|notice| notice.due <= clock::now()) {
+            pending = deliver(launcher, journal, notice, &node);
+        }
+        journal.show_state(if pending.is_some() { HookState::Pending } else { HookState::Idle });
+        if !inbox.rest(quiet_time.clamp(LOOK_MIN, LOOK_MAX)) {
+            return;
+        }
+    }
+}
+
+fn look(launcher: &HookLauncher<'_>) -> Result<StatusReport, CliError> {
+    parse(&ask_within(&launcher.hook.target, "STATUS json", PATIENCE)?).map(StatusReport::escaped)
+}
+
+fn body(summary: &StatusSummary, report: &Result<StatusReport, CliError>) -> String {
+    let status = report.as_ref().map_or_else(ToString::to_string, StatusReport::verdict_text);
+    let mut lines = vec![time_text::local(wall_ms()), status.trim_end().to_owned()];
+    lines.extend(summary.decisions());
+    lines.join("\n")
+}
+
+/// Runs the command. Returns the notice if it must be tried again.
+fn deliver(
+    launcher: &HookLauncher<'_>,
+    journal: &mut HookJournal<'_>,
+    notice: StatusNotice,
+    node: &str,
+) -> Option<StatusNotice> {
+    let StatusNotice { summary, subject, body, request, .. } = &notice;
+    let notified = &journal.memory().notified;
+    let mut command = launcher.command();
+    command
+        .env("PICKBOX_NODE", node)
+        .env("PICKBOX_VERDICT", summary.verdict.word())
+        .env("PICKBOX_PREVIOUS_VERDICT", notified.verdict.word())
+        .env("PICKBOX_EVENTS", summary.events_since(notified).join(" "));
+    journal.show_state(HookState::Running);
+    let mut record = RunRecord::begin(0, subject.clone(), *request);
+    let finished =
+        launcher.run(command, harmless(&format!("{subject}\n\n{body}\n")).as_bytes(), None);
+    record.print(&finished.output);
+    let pause = match &finished.end {
+        CommandEnd::Succeeded => {
+            journal.remember(|memory| memory.notified = notice.summary);
+            journal.succeed(record, LogPlace::default());
+            return None;
+        }
+        CommandEnd::Interrupted => Duration::ZERO,
+        CommandEnd::Failed(how) => {
+            let text = format!("the command {how}{}", finished.quote());
+            journal.fail(record, StepFailure { step: HookStep::Command, text })
+        }
+    };
+    Some(StatusNotice { request: None, due: clock::now() + pause, ..notice })
+}

@@ -1,0 +1,296 @@
+//! The hooks that are defined on this host, and the guards on where they may come from.
+//!
+//! A definition is a command that root runs. So it counts only if no other user and no daemon can have written it.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use pickbox_admin::client::{Address, Target};
+use pickbox_raft::credentials::{Uid, is_self_or_root};
+use pickbox_raft::terminal::shell_path;
+use pickbox_store::hook_status::is_hook_name;
+
+use super::definition::HookDefinition;
+use super::hook::{Hook, HookHost, short_hash};
+use super::state_directory::{HookStateDirectory, create_private, replace_file};
+use crate::client::{ask, physical};
+use crate::commands::setup::{InstalledNode, installed_nodes};
+use crate::exit::CliError;
+
+const DEFINITIONS: &str = "/etc/pickbox/hooks";
+/// Not below /var/lib/pickbox, which daemons may write.
+const STATES: &str = "/var/lib/pickbox-hooks";
+/// The variable that names another directory for both.
+const VARIABLE: &str = "PICKBOX_HOOKS";
+
+/// The files of one hook.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct HookFiles {
+    pub(super) name: String,
+    pub(super) definition: PathBuf,
+    pub(super) state: HookStateDirectory,
+}
+
+/// The directories with the hooks of this host.
+#[derive(Debug)]
+pub(super) struct HookRegistry {
+    definitions: PathBuf,
+    states: PathBuf,
+    /// Whether they are those of the service.
+    pub(super) is_system: bool,
+}
+
+impl HookRegistry {
+    /// The registry, if this user may use it.
+    pub(super) fn open() -> Result<Self, CliError> {
+        if let Some(top) = std::env::var_os(VARIABLE).filter(|top| !top.is_empty()) {
+            let top = std::path::absolute(top)
+                .map_err(CliError::local(format!("Cannot use {VARIABLE}")))?;
+            return Ok(Self { states: top.join("state"), definitions: top, is_system: false });
+        }
+        if !rustix::process::geteuid().is_root() {
+            return Err(CliError::Cluster(
+                "Only root can manage the hooks of this host: run this command with sudo. `pickbox run` runs a \
+                 command after changes as your own user."
+                    .to_owned(),
+            ));
+        }
+        Ok(Self { definitions: DEFINITIONS.into(), states: STATES.into(), is_system: true })
+    }
+
+    pub(super) fn directory(&self) -> &Path {
+        &self.definitions
+    }
+
+    /// The place for a new hook. Each folder has a directory, so that two folders can have hooks of the same name.
+    pub(super) fn files_for(&self, folder: &Path, name: &str) -> HookFiles {
+        let last = folder.file_name().unwrap_or_default().to_string_lossy();
+        let plain: String = last.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
+        let hash = short_hash([folder.as_os_str().as_encoded_bytes()]);
+        self.files(Path::new(&format!("{plain}-{hash}")), name)
+    }
+
+    fn files(&self, group: &Path, name: &str) -> HookFiles {
+        HookFiles {
+            name: name.to_owned(),
+            definition: self.definitions.join(group).join(format!("{name}.toml")),
+            state: HookStateDirectory(self.states.join(group).join(name)),
+        }
+    }
+
+    /// All hooks: the files `NAME.toml` in the directory and in its subdirectories.
+    pub(super) fn all(&self) -> Result<Vec<HookFiles>, CliError> {
+        let list = || -> io::Result<Vec<HookFiles>> {
+            let mut all = Vec::new();
+            for group in [PathBuf::new()].into_iter().chain(names_in(&self.definitions)?) {
+                let names = names_in(&self.definitions.join(&group))?;
+                let names = names.iter().filter_map(|name| name.to_str()?.strip_suffix(".toml"));
+                all.extend(
+                    names.filter(|name| is_hook_name(name)).map(|name| self.files(&group, name)),
+                );
+            }
+            Ok(all)
+        };
+        list().map_err(CliError::local(format!("Cannot list {}", shell_path(&self.definitions))))
+    }
+
+    /// The valid hooks.
+    pub(super) fn definitions(&self) -> Result<Vec<(HookFiles, HookDefinition)>, CliError> {
+        let all = self.all()?.into_iter();
+        Ok(all
+            .filter_map(|files| files.read().ok().map(|definition| (files, definition)))
+            .collect())
+    }
+}
+
+/// The names in a directory, in order. What is missing or is no directory has none.
+fn names_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(directory) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return Ok(Vec::new());
+        }
+        entries => entries?,
+    };
+    let mut names =
+        entries.map(|entry| Ok(entry?.file_name().into())).collect::<io::Result<Vec<_>>>()?;
+    names.sort();
+    Ok(names)
+}
+
+impl HookFiles {
+    pub(super) fn exists(&self) -> bool {
+        self.definition.exists()
+    }
+
+    pub(super) fn read(&self) -> Result<HookDefinition, CliError> {
+        let shown = shell_path(&self.definition);
+        let text = fs::read_to_string(&self.definition);
+        let text = text.map_err(CliError::local(format!("Cannot read {shown}")))?;
+        HookDefinition::parse(&text).map_err(|why| {
+            CliError::Cluster(format!("{shown} is not a valid hook: {}", why.trim_end()))
+        })
+    }
+
+    pub(super) fn write(&self, definition: &HookDefinition) -> Result<(), CliError> {
+        let text = definition.to_text()?;
+        let write = || -> io::Result<()> {
+            // A new /etc/pickbox must not be private, since daemons read their settings there.
+            if let Some(top) =
+                Path::new(DEFINITIONS).parent().filter(|_| self.definition.starts_with(DEFINITIONS))
+            {
+                fs::create_dir_all(top)?;
+            }
+            self.definition.parent().map_or(Ok(()), create_private)?;
+            replace_file(&self.definition, text.as_bytes())
+        };
+        write().map_err(CliError::local(format!("Cannot write {}", shell_path(&self.definition))))
+    }
+
+    pub(super) fn delete(&self) -> Result<(), CliError> {
+        fs::remove_file(&self.definition)
+            .map_err(CliError::local(format!("Cannot remove {}", shell_path(&self.definition))))
+    }
+
+    /// The hook with this definition, if it is safe to run.
+    pub(super) fn hook(&self, definition: &HookDefinition) -> Result<Hook, CliError> {
+        let job = definition.job().map_err(CliError::Usage)?;
+        let (folder, installed) = (physical(&definition.folder), installed_nodes());
+        let folders = replicated_folders(Some(&folder), &installed);
+        for place in [&self.definition, &self.state.0] {
+            refuse_within(&folders, place, "Hooks are never taken from a replicated folder")?;
+            check_writers(place)?;
+        }
+        if let Some(program) = job.command.first().map(Path::new).filter(|it| it.is_absolute()) {
+            let why = "Every member could change this program, and so run anything on this host. Copy it to a \
+                       directory such as /usr/local/bin";
+            refuse_within(&folders, program, why)?;
+        }
+        job.copy_to.as_deref().map_or(Ok(()), |link| check_link(&folders, link))?;
+        let target = target_of(definition, &installed)?;
+        Ok(Hook {
+            name: self.name.clone(),
+            target,
+            folder: Some(folder),
+            job,
+            host: HookHost::Service,
+        })
+    }
+}
+
+/// The daemon of a hook. Its socket is preferred: while the daemon is stopped, any user could listen on its TCP port.
+pub(super) fn target_of(
+    definition: &HookDefinition,
+    installed: &[InstalledNode],
+) -> Result<Target, CliError> {
+    let folder = physical(&definition.folder);
+    match (installed.iter().find(|node| physical(&node.folder) == folder), &definition.addr) {
+        (_, Some(addr)) => ask::target(addr, None),
+        (Some(node), None) => {
+            let address = node.socket.clone().map_or(Address::Tcp(node.admin), Address::Unix);
+            Ok(Target { address, token: None })
+        }
+        (None, None) => Err(CliError::Cluster(format!(
+            "The folder {} is not set up on this host. Run `pickbox setup`, or remove the hook.",
+            shell_path(&folder)
+        ))),
+    }
+}
+
+/// The folder of a hook, and those that are set up on this host.
+pub(super) fn replicated_folders(own: Option<&Path>, installed: &[InstalledNode]) -> Vec<PathBuf> {
+    own.into_iter()
+        .chain(installed.iter().map(|node| node.folder.as_path()))
+        .map(physical)
+        .collect()
+}
+
+/// Refuses a link for `--copy-to` that would be replicated itself, with all copies.
+pub(super) fn check_link(folders: &[PathBuf], link: &Path) -> Result<(), CliError> {
+    let why = "The link of --copy-to and its copies belong to this host alone, so choose a path outside of the folder";
+    refuse_within(folders, link.parent().unwrap_or(link), why)?;
+    if folders.iter().any(|folder| folder.starts_with(link)) {
+        return Err(CliError::Usage(format!(
+            "{} leads to a replicated folder. {why}.",
+            shell_path(link)
+        )));
+    }
+    Ok(())
+}
+
+fn refuse_within(folders: &[PathBuf], path: &Path, why: &str) -> Result<(), CliError> {
+    // A symlink in a folder can be changed by every member, wherever it points now.
+    let places: Vec<PathBuf> = path.ancestors().map(physical).collect();
+    match folders.iter().find(|folder| places.iter().any(|place| place.starts_with(folder))) {
+        None => Ok(()),
+        Some(folder) => Err(CliError::Usage(format!(
+            "{} is in the replicated folder {}. {why}.",
+            shell_path(path),
+            shell_path(folder)
+        ))),
+    }
+}
+
+/// Refuses a path that another user could write or replace.
+fn check_writers(path: &Path) -> Result<(), CliError> {
+    let real = physical(path);
+    for place in path.ancestors().chain(real.ancestors()) {
+        let Ok(found) = fs::metadata(place) else { continue };
+        let is_shared = found.mode() & 0o022 != 0;
+        // In a sticky directory such as /tmp others cannot replace our entries, but they can add their own.
+        let is_sticky =
+            found.is_dir() && found.mode() & 0o1000 != 0 && place != path && place != real;
+        if !is_self_or_root(Uid::from_raw(found.uid())) || is_shared && !is_sticky {
+            return Err(CliError::Cluster(format!(
+                "Other users can write to {0}, so hooks are not run from there. Make it safe: chown root {0} && \
+                 chmod go-w {0}",
+                shell_path(place)
+            )));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt, symlink};
+
+    use super::super::hook::HookJob;
+    use super::*;
+
+    #[test]
+    fn a_hook_that_others_could_change_is_refused() {
+        let temporary = tempfile::tempdir().unwrap();
+        let top = temporary.path().canonicalize().unwrap();
+        let folder = top.join("www");
+        fs::create_dir(&folder).unwrap();
+        symlink(&folder, top.join("alias")).unwrap();
+        symlink("/bin/true", folder.join("link")).unwrap();
+        let refusal = |place: &str, job: &HookJob| {
+            let registry = HookRegistry {
+                definitions: top.join(place),
+                states: top.join("state"),
+                is_system: false,
+            };
+            let definition =
+                HookDefinition::new(folder.clone(), Some("unix:/a".into()), job).unwrap();
+            let files = registry.files_for(&folder, "a");
+            files.write(&definition).unwrap();
+            assert_eq!(registry.definitions().unwrap(), [(files.clone(), definition.clone())]);
+            files.hook(&definition).err().map(|error| error.to_string()).unwrap_or_default()
+        };
+        let job = HookJob::example("site");
+        fs::set_permissions(&top, fs::Permissions::from_mode(0o755)).unwrap();
+        assert_eq!(refusal("hooks", &job), "");
+        assert!(refusal("alias/hooks", &job).contains("never taken from a replicated folder"));
+        let command = vec![folder.join("link").into()];
+        assert!(refusal("hooks", &HookJob { command, ..job.clone() }).contains("Every member"));
+        let copy_to = Some(top.join("alias/live"));
+        assert!(
+            refusal("hooks", &HookJob { copy_to, ..job.clone() }).contains("outside of the folder")
+        );
+        fs::set_permissions(top.join("hooks"), fs::Permissions::from_mode(0o775)).unwrap();
+        assert!(refusal("hooks", &job).contains("Other users can write"));
+    }
+}

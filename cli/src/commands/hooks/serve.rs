@@ -1,0 +1,176 @@
+//! `pickbox hook serve`: runs each hook of this host on a thread, and follows changes of the definitions.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crossbeam_channel::{Receiver, bounded};
+use pickbox_raft::clock;
+use pickbox_raft::terminal::shell_path;
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use signal_hook::iterator::Signals;
+
+use super::definition::HookDefinition;
+use super::hook::Hook;
+use super::inbox::{HookInbox, StopOrder};
+use super::registry::{HookFiles, HookRegistry};
+use super::state_directory::HookStateDirectory;
+use super::worker;
+use crate::daemon::threads::{ThreadGroup, start_detached};
+use crate::exit::{CliError, Exit};
+use crate::text::output::say;
+
+/// How often the definitions and the requests are read.
+const LOOK: Duration = Duration::from_secs(1);
+/// How long a running command may go on when its hook is stopped.
+pub(super) const GRACE: Duration = Duration::from_secs(10);
+/// How long a worker may take to end after that.
+const END: Duration = Duration::from_secs(10);
+
+/// A hook whose worker runs on a thread.
+pub(super) struct RunningHook {
+    inbox: Arc<HookInbox>,
+    threads: ThreadGroup,
+    directory: Option<HookStateDirectory>,
+    /// The number of the latest request that the worker was given.
+    request: Option<u64>,
+}
+
+impl RunningHook {
+    /// Starts the worker. `None` if another process runs the hook.
+    pub(super) fn start(
+        hook: Hook,
+        directory: Option<HookStateDirectory>,
+    ) -> Result<Option<Self>, CliError> {
+        let lock = directory.as_ref().map(|directory| {
+            directory
+                .try_lock()
+                .map_err(CliError::local(format!("Cannot use {}", shell_path(&directory.0))))
+        });
+        let lock = match lock.transpose()? {
+            Some(None) => return Ok(None),
+            lock => lock,
+        };
+        let (inbox, mut threads) = (Arc::new(HookInbox::new(&hook.job)), ThreadGroup::new());
+        let (own_inbox, own_directory) = (Arc::clone(&inbox), directory.clone());
+        let work = move || {
+            let result = worker::work(&hook, own_directory.as_ref(), &own_inbox);
+            drop(lock);
+            result.err().map(|error| error.to_string())
+        };
+        threads.start("hook", work).map_err(CliError::local("Cannot start a thread"))?;
+        Ok(Some(Self { inbox, threads, directory, request: None }))
+    }
+
+    /// Gives the worker the request of `pickbox hook run`, if there is a new one.
+    pub(super) fn pass_request(&mut self) {
+        let request = self.directory.as_ref().and_then(HookStateDirectory::requested);
+        if let Some(number) = request.filter(|_| request != self.request) {
+            self.inbox.with_backlog(|backlog| backlog.request(number, clock::now()));
+        }
+        self.request = request;
+    }
+
+    pub(super) fn stop(&self, order: StopOrder) {
+        self.inbox.stop(order);
+    }
+
+    /// Why the worker has ended, if it has. The text is empty if it was ordered to.
+    pub(super) fn ending(&self) -> Option<String> {
+        self.threads.endings().try_recv().ok().map(|ended| ended.failure.unwrap_or_default())
+    }
+
+    pub(super) fn join(self) {
+        self.threads.join(GRACE + END);
+    }
+}
+
+/// A channel that gets a message when the process is asked to end.
+pub(super) fn stop_signals() -> Result<Receiver<()>, CliError> {
+    let failed = || CliError::local("Cannot handle signals");
+    let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP]).map_err(failed())?;
+    let (sender, receiver) = bounded(1);
+    let pass_on = move || {
+        for _ in signals.forever() {
+            let _ = sender.try_send(());
+        }
+    };
+    start_detached("signals", pass_on).map_err(failed())?;
+    Ok(receiver)
+}
+
+/// The hooks of the service, by the paths of their definitions.
+#[derive(Default)]
+struct HookService {
+    running: BTreeMap<PathBuf, (HookDefinition, RunningHook)>,
+    /// The problems that were reported, and that still exist.
+    problems: Vec<String>,
+}
+
+pub(super) fn serve() -> Result<Exit, CliError> {
+    let (registry, signals) = (HookRegistry::open()?, stop_signals()?);
+    say(format_args!("Running the hooks in {}", shell_path(registry.directory())));
+    let mut service = HookService::default();
+    loop {
+        service.update(&registry);
+        if signals.recv_timeout(LOOK).is_ok() {
+            break;
+        }
+    }
+    let order = StopOrder { deadline: clock::now() + GRACE, is_final: false };
+    for (_, hook) in service.running.values() {
+        hook.stop(order);
+    }
+    for (_, hook) in service.running.into_values() {
+        hook.join();
+    }
+    Ok(Exit::Ok)
+}
+
+impl HookService {
+    fn update(&mut self, registry: &HookRegistry) {
+        let mut problems = Vec::new();
+        self.running.retain(|_, (_, hook)| {
+            let ending = hook.ending();
+            problems.extend(ending.iter().filter(|text| !text.is_empty()).cloned());
+            ending.is_none()
+        });
+        match registry.all() {
+            Err(error) => problems.push(error.to_string()),
+            Ok(all) => {
+                for (path, (_, hook)) in &self.running {
+                    if !all.iter().any(|files| files.definition == *path) {
+                        hook.stop(StopOrder { deadline: clock::now() + GRACE, is_final: true });
+                    }
+                }
+                for files in &all {
+                    let result = self.update_hook(files);
+                    problems
+                        .extend(result.err().map(|error| format!("hook {}: {error}", files.name)));
+                }
+            }
+        }
+        problems.iter().filter(|text| !self.problems.contains(text)).for_each(say);
+        self.problems = problems;
+    }
+
+    /// Starts a hook that is new. One whose definition has changed is stopped, and started by a later call.
+    fn update_hook(&mut self, files: &HookFiles) -> Result<(), CliError> {
+        let definition = files.read();
+        if let Some((known, hook)) = self.running.get_mut(&files.definition) {
+            if definition.as_ref().ok() == Some(known) {
+                hook.pass_request();
+            } else {
+                hook.stop(StopOrder { deadline: clock::now() + GRACE, is_final: !files.exists() });
+            }
+            return definition.map(drop);
+        }
+        let definition = definition?;
+        let started = RunningHook::start(files.hook(&definition)?, Some(files.state.clone()))?;
+        let hook =
+            started.ok_or_else(|| CliError::Cluster("another process is running it".to_owned()))?;
+        self.running.insert(files.definition.clone(), (definition, hook));
+        Ok(())
+    }
+}

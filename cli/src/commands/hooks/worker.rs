@@ -1,0 +1,184 @@
+//! The loop of one hook.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pickbox_raft::clock;
+use pickbox_store::hook_status::{HookState, HookStep};
+use pickbox_store::name::RelPath;
+
+use super::attempt::{HookAttempt, Setback};
+use super::backlog::{Backlog, HookBatch, LogPlace};
+use super::follower::PathFollower;
+use super::hook::Hook;
+use super::inbox::HookInbox;
+use super::journal::{HookJournal, RunRecord};
+use super::launcher::HookLauncher;
+use super::live_link::{LiveLink, TreeName};
+use super::notifier;
+use super::state_directory::HookStateDirectory;
+use super::turn::HookTurn;
+use crate::client::barriers::flush_below;
+use crate::daemon::threads::start_detached;
+use crate::exit::CliError;
+
+/// How long the worker waits when nothing happens.
+const IDLE: Duration = Duration::from_secs(1);
+/// The pause after a run that was given up, so that a daemon in trouble is not asked without end.
+const POSTPONED: Duration = Duration::from_millis(50);
+/// How long the changes that a command made itself may take to be committed.
+const ECHO_SECONDS: u64 = 2;
+
+/// Runs a hook until `inbox` has the order to stop. The caller holds the lock of `directory`.
+pub(super) fn work(
+    hook: &Hook,
+    directory: Option<&HookStateDirectory>,
+    inbox: &Arc<HookInbox>,
+) -> Result<(), CliError> {
+    let mut journal = HookJournal::open(hook, directory)?;
+    let launcher =
+        HookLauncher { hook, inbox, marker: directory.map(HookStateDirectory::group_marker) };
+    let is_final = || inbox.stop_order().is_some_and(|order| order.is_final);
+    if let Some(below) = &hook.job.path {
+        resume(hook, &mut journal, inbox);
+        let (own_hook, own_below, own_inbox) = (hook.clone(), below.clone(), Arc::clone(inbox));
+        // It may wait for the daemon for some seconds more, and changes nothing.
+        start_detached("hook-follow", move || {
+            PathFollower { hook: &own_hook, below: &own_below, inbox: &own_inbox }.run();
+        })
+        .map_err(CliError::local("Cannot start a thread"))?;
+        let mut turn = HookTurn::new(hook, journal.memory().turn);
+        let (journal, rejected) = (&mut journal, BTreeSet::new());
+        PathWorker { launcher: &launcher, journal, turn: &mut turn, rejected, below }.run();
+        if is_final() {
+            turn.release();
+        }
+        turn.bequeath();
+    } else {
+        notifier::notify(&launcher, &mut journal);
+    }
+    if is_final() {
+        journal.close_for_good();
+    } else {
+        journal.close();
+    }
+    Ok(())
+}
+
+/// Lets the backlog begin where the former runner ended.
+fn resume(hook: &Hook, journal: &mut HookJournal<'_>, inbox: &HookInbox) {
+    let active = hook.job.copy_to.as_ref().map(|link| LiveLink::open(link).ok()?.active());
+    if let Some(active) = &active {
+        journal.show(|status| status.active_index = active.as_ref().and_then(TreeName::index));
+    }
+    if active == Some(None) {
+        journal.remember(|memory| memory.done_index = 0);
+    }
+    let memory = journal.memory();
+    let done = LogPlace { cluster_id: memory.cluster_id.clone(), index: memory.done_index };
+    inbox.with_backlog(|backlog| {
+        *backlog = Backlog::new(&hook.job, done);
+        if memory.failure.is_some() || memory.turn.is_some() {
+            backlog.retry_at(clock::now());
+        }
+    });
+}
+
+/// The worker of a hook that follows a path.
+struct PathWorker<'a, 'b> {
+    launcher: &'b HookLauncher<'a>,
+    journal: &'b mut HookJournal<'a>,
+    turn: &'b mut HookTurn<'a>,
+    rejected: BTreeSet<u64>,
+    below: &'b RelPath,
+}
+
+impl PathWorker<'_, '_> {
+    fn run(&mut self) {
+        let inbox = self.launcher.inbox;
+        while inbox.stop_order().is_none() {
+            self.report();
+            if let Some(batch) = inbox.next_batch(IDLE) {
+                self.handle(&batch);
+            }
+        }
+        self.report();
+    }
+
+    fn report(&mut self) {
+        let (upto, has_news, is_pending, is_looping) =
+            self.launcher.inbox.with_backlog(|backlog| {
+                (
+                    backlog.upto().clone(),
+                    backlog.has_news(),
+                    backlog.is_pending(),
+                    backlog.is_looping(),
+                )
+            });
+        let memory = self.journal.memory();
+        if !has_news && is_pending == memory.failure.is_some() && upto.index > memory.done_index {
+            self.journal.pass(&upto);
+        }
+        let is_idle = !is_pending && self.journal.memory().done_index > 0;
+        let state = if is_idle { HookState::Idle } else { HookState::Pending };
+        self.journal.show(|status| (status.state, status.is_looping) = (state, is_looping));
+    }
+
+    fn handle(&mut self, batch: &HookBatch) {
+        let inbox = self.launcher.inbox;
+        let mut record = RunRecord::begin(batch.upto.index, cause(batch), batch.request);
+        let result = HookAttempt {
+            launcher: self.launcher,
+            journal: self.journal,
+            turn: self.turn,
+            rejected: &mut self.rejected,
+            below: self.below,
+            batch,
+            record: &mut record,
+        }
+        .run();
+        if result.is_ok()
+            || matches!(&result, Err(Setback::Failed(it)) if it.step != HookStep::Wait)
+        {
+            self.look_for_echo(batch);
+        }
+        match result {
+            Ok(()) => self.journal.succeed(record, batch.upto.clone()),
+            Err(Setback::Failed(failure)) => {
+                let pause = self.journal.fail(record, failure);
+                inbox.with_backlog(|backlog| backlog.fail(batch, clock::now() + pause));
+            }
+            Err(Setback::Postponed) => {
+                inbox.with_backlog(|backlog| backlog.postpone(batch, clock::now()));
+                inbox.rest(POSTPONED);
+            }
+        }
+        self.report();
+        if self.journal.memory().failure.as_ref().is_none_or(|it| it.step != HookStep::Command) {
+            self.turn.release();
+            self.journal.remember(|memory| memory.turn = None);
+        }
+    }
+
+    /// Finds out which changes of this host were made until the end of the command. A hook that triggers itself always
+    /// has such changes in its batch, so other runs are spared the question.
+    fn look_for_echo(&self, batch: &HookBatch) {
+        if batch.own_change.is_some()
+            && let Ok(upto) = flush_below(&self.launcher.hook.target, self.below, ECHO_SECONDS)
+        {
+            self.launcher.inbox.with_backlog(|backlog| backlog.expect_echo(upto, clock::now()));
+        }
+    }
+}
+
+/// Why a run is made, in a few words.
+fn cause(batch: &HookBatch) -> String {
+    match batch.paths.listed().as_slice() {
+        _ if batch.request.is_some() => "by request".to_owned(),
+        _ if batch.paths.is_everything() => "all files".to_owned(),
+        [one] if !one.is_root() => one.to_string(),
+        [first, others @ ..] if !others.is_empty() => format!("{first} and {} more", others.len()),
+        _ => "all files".to_owned(),
+    }
+}
