@@ -34,6 +34,7 @@ mod glance;
 mod guards;
 mod hang;
 mod holds;
+mod hooks;
 mod hosts;
 mod ignoring;
 mod interfaces;
