@@ -53,7 +53,7 @@ TESTED = PICKBOXD=$(abspath $(or $(PROGRAMS),$(BIN))/pickboxd) PICKBOX=$(abspath
 DEB = $(or $(PACKAGE),$$(scripts/deb $(BIN) $(dir $(BIN))dist))
 OPTIMISED = --config tests/optimised.toml
 BENCH = $(if $(AGAINST),FORMER=$$(scripts/build-release $(AGAINST)) && export FORMER &&) \
-  PICKBOXD=$(abspath $(BIN)/pickboxd) cargo run $(OPTIMISED) -p pickbox-tests --bin bench --
+  PICKBOXD=$(abspath $(BIN)/pickboxd) PICKBOX=$(abspath $(BIN)/pickbox) cargo run $(OPTIMISED) -p pickbox-tests --bin bench --
 
 help: ## show this list
 	@grep -E '^[a-z-]+:.*## ' Makefile | sort | sed -E 's/:.*## /\t/' | expand -t 18
@@ -170,7 +170,10 @@ bench-transfers: build ## measure edits, copies and rotations of large files (BI
 	$(BENCH) transfers
 
 bench-past: build ## measure snapshots, listing the past and export with many files (FILES=1000000); needs 10 GB and 35 minutes
-	PICKBOX=$(abspath $(BIN)/pickbox) && export PICKBOX && $(BENCH) past
+	$(BENCH) past
+
+bench-hooks: build ## measure how soon a hook starts on the other nodes after a change (OPS=60)
+	$(BENCH) hooks
 
 bench-nodes: build ## measure an edit in a cluster of many nodes (NODES=20)
 	$(BENCH) nodes

@@ -13,6 +13,7 @@
 //! | `FORWARD`, `PUT`, 64 clients | the first request of the first one | the last `OK` of the last one |
 //! | `PUT`; `OPEN`, `READ`, `CLOSE` | before the (first) request for 1 KiB is sent | its (last) `OK` |
 //! | the log alone | a client of its own process asks the log, with nothing above it | the entry is applied at the leader |
+//! | hook start | the quiet time after a 1 KiB file was closed | the hook's command, `touch`, has made its file on both others |
 //! | large file | before `cp` of 1 GiB begins | both others have its full size |
 //!
 //! After each the folders are compared byte for byte, outside the timing.
@@ -24,6 +25,7 @@ mod figures;
 mod files;
 mod floor;
 mod growth;
+mod hooks;
 mod log;
 mod past;
 mod placed_log;
@@ -42,6 +44,7 @@ pub use against::comparison;
 pub use catch_up::catch_up;
 pub use figures::{Row, table};
 pub use growth::{growth, many_nodes};
+pub use hooks::hooks;
 pub use past::past;
 pub use scan::{ScanPlan, scan};
 pub use transfers::transfers;

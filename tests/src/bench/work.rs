@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use pickbox_raft::clock;
 
@@ -97,7 +97,7 @@ pub(super) fn deletions(cluster: &Cluster, count: usize, floor: &Sample) -> Row 
 }
 
 /// From before a file is written, or deleted for `None`, until all others show that.
-fn edit(cluster: &Cluster, number: usize, content: Option<&[u8]>) -> Duration {
+pub(super) fn edit(cluster: &Cluster, number: usize, content: Option<&[u8]>) -> Duration {
     let path = format!("edit{number:05}");
     let writer = number % cluster.count();
     let begun = clock::now();
@@ -106,15 +106,26 @@ fn edit(cluster: &Cluster, number: usize, content: Option<&[u8]>) -> Duration {
         None => fs::remove_file(cluster.path(writer, &path)).expect("a file"),
     }
     for node in (0..cluster.count()).filter(|&node| node != writer) {
-        while cluster.read(node, &path).as_deref() != content {
-            let elapsed = begun.elapsed();
-            assert!(elapsed < PATIENCE, "{path} does not arrive\n{}", cluster.describe());
-            // An error of at most one per cent, and a processor left to the daemons.
-            let pause = (elapsed / 100).clamp(Duration::from_micros(100), Duration::from_millis(5));
-            std::thread::sleep(pause);
-        }
+        let has_arrived = || cluster.read(node, &path).as_deref() == content;
+        await_soon(cluster, begun, "an edit does not arrive", has_arrived);
     }
     begun.elapsed()
+}
+
+/// Waits for the end of something that is being timed.
+pub(super) fn await_soon(
+    cluster: &Cluster,
+    begun: Instant,
+    failure: &str,
+    is_done: impl Fn() -> bool,
+) {
+    while !is_done() {
+        let elapsed = begun.elapsed();
+        assert!(elapsed < PATIENCE, "{failure}\n{}", cluster.describe());
+        // An error of at most one per cent, and a processor left to the daemons.
+        let pause = (elapsed / 100).clamp(Duration::from_micros(100), Duration::from_millis(5));
+        std::thread::sleep(pause);
+    }
 }
 
 /// Many files at once on one node.

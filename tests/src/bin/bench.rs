@@ -12,8 +12,8 @@ use std::process::{Command, Stdio};
 use std::{env, fs, io};
 
 use pickbox_tests::bench::{
-    Plan, Row, ScanPlan, catch_up, comparison, growth, many_nodes, past, run, scan, table,
-    transfers,
+    Parts, Plan, Row, ScanPlan, catch_up, comparison, growth, hooks, many_nodes, past, run, scan,
+    table, transfers,
 };
 use pickbox_tests::cluster::env_number;
 
@@ -35,7 +35,17 @@ fn measure(directory: &Path) -> Vec<Row> {
     let say = |step: &str| eprintln!("{step}");
     eprintln!("in {}", directory.display());
     match env::args().nth(1).as_deref() {
-        None => run(directory, Plan::from_environment(), say),
+        None => {
+            let plan = Plan::from_environment();
+            let mut rows = run(directory, plan, say);
+            // A comparison may be with a release that has no hooks.
+            if plan.parts == Parts::All && env::var_os(TURN).is_none() {
+                say("hooks");
+                rows.extend(hooks(directory, plan.edit_count.min(60)));
+            }
+            rows
+        }
+        Some("hooks") => hooks(directory, env_number("OPS", 60)),
         Some("scan") => scan(directory, ScanPlan::from_environment(), say),
         Some("catch-up") => {
             let most = env_number("FILES", 100_000);
@@ -47,7 +57,7 @@ fn measure(directory: &Path) -> Vec<Row> {
         Some("transfers") => transfers(directory, env_number("BIG_MIB", 1024), say),
         Some(other) => {
             eprintln!(
-                "bench: '{other}' is not known: say nothing, scan, catch-up, growth, nodes, past or transfers"
+                "bench: '{other}' is not known: say nothing, scan, catch-up, growth, hooks, nodes, past or transfers"
             );
             std::process::exit(2);
         }
