@@ -10,7 +10,8 @@ fn pages() -> Vec<PathBuf> {
     let top = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let folders = [".", "docs", "docs/decisions", "raft", "tests", "tests/planted"];
     let entries = folders.iter().flat_map(|folder| fs::read_dir(top.join(folder)).unwrap());
-    let paths = entries.map(|entry| entry.unwrap().path());
+    let examples = pickbox_tests::sources::files("examples").into_iter().map(|path| top.join(path));
+    let paths = entries.map(|entry| entry.unwrap().path()).chain(examples);
     paths.filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect()
 }
 
