@@ -17,6 +17,10 @@ tests:
       - {series: 'pickbox_commit_index', values: '9x120'}
       - {series: 'pickbox_placed_index', values: '8x120'}
       - {series: 'pickbox_alarms', values: '1x120'}
+      - {series: 'pickbox_node_info{instance="a",cluster="c"}', values: '1x120'}
+      - {series: 'pickbox_node_info{instance="b",cluster="c"}', values: '1x120'}
+      - {series: 'pickbox_hook_failing{instance="a",member="node2",hook="nginx"}', values: '1x120'}
+      - {series: 'pickbox_hook_failing{instance="b",member="node2",hook="nginx"}', values: '1x120'}
       - {series: 'pickbox_unwatched_directories', values: '5x120'}
       - {series: 'pickbox_log_sync_seconds_bucket{le="0.25"}', values: '0x120'}
       - {series: 'pickbox_log_sync_seconds_bucket{le="0.5"}', values: '0+9x120'}
@@ -35,6 +39,7 @@ tests:
           - {labels: '{alertname="PickboxDigestsDiffer"}', value: 1}
           - {labels: '{alertname="PickboxDiskFull"}', value: 1}
           - {labels: '{alertname="PickboxDown"}', value: 1}
+          - {labels: '{alertname="PickboxHookFailing"}', value: 1}
           - {labels: '{alertname="PickboxMemberUnreachable"}', value: 1}
           - {labels: '{alertname="PickboxNoLeader"}', value: 1}
           - {labels: '{alertname="PickboxNotReady"}', value: 1}
@@ -58,6 +63,8 @@ tests:
       - {series: 'pickbox_commit_index', values: '9+5x120'}
       - {series: 'pickbox_placed_index', values: '8+5x120'}
       - {series: 'pickbox_alarms', values: '0x120'}
+      - {series: 'pickbox_node_info{instance="a",cluster="c"}', values: '1x120'}
+      - {series: 'pickbox_hook_failing{instance="a",member="node2",hook="nginx"}', values: '0x120'}
       - {series: 'pickbox_unwatched_directories', values: '0x120'}
       - {series: 'pickbox_log_sync_seconds_bucket{le="0.25"}', values: '0+9x120'}
       - {series: 'pickbox_log_sync_seconds_bucket{le="0.5"}', values: '0+9x120'}

@@ -43,6 +43,16 @@ fn a_file_that_is_being_sent_is_shown_and_not_called_arrived() {
     cluster.write(0, ODD, noise(1, 16 << 20));
     browser.await_that("document.querySelector('#transfers td')?.textContent.startsWith('<img ')");
     browser.await_that(&format!("{verdict} === 'Changes are being replicated.'"));
+
+    // A failed hook of another node is shown too, with its path and its error as text.
+    let failure = serde_json::json!({ "step": "command", "index": 1, "count": 1, "text": ODD });
+    let hook =
+        serde_json::json!({ "name": "reload", "path": ODD, "state": "idle", "failure": failure });
+    assert_eq!(cluster.ask(1, &format!("HOOK SET {hook}")).unwrap(), "OK noted");
+    browser.await_that(
+        "/^reloadnode2(failed|stopped)<img /.test(document.querySelector('#hooks').textContent)",
+    );
+    browser.await_that("document.querySelector('#reasons').textContent.includes('<img ')");
 }
 
 /// One page tells how all nodes are while they come and go, also the one that serves it: another one takes the

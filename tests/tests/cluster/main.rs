@@ -34,6 +34,7 @@ mod glance;
 mod guards;
 mod hang;
 mod holds;
+mod hook_reports;
 mod hooks;
 mod hosts;
 mod ignoring;

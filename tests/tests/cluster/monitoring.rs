@@ -46,6 +46,8 @@ fn a_node_tells_how_it_is() {
     fs::remove_file(cluster.path(0, "short-lived")).unwrap();
     cluster.await_gone("short-lived");
     cluster.await_converged();
+    let hook = r#"HOOK SET {"name":"reload","path":"secret-plan","state":"idle","last_run_ms":1}"#;
+    assert_eq!(cluster.ask(1, hook).unwrap(), "OK noted");
     let text = metrics(&cluster, 1);
     for name in monitor::names() {
         assert!(text.contains(&format!("\n{name}")), "{name} is not told:\n{text}");

@@ -117,8 +117,7 @@ impl Engine {
                 };
             }
             Query::Conflicts(after) => {
-                let page = self.conflicts(*after)?;
-                (request.reply)(Answer::Conflicts(page));
+                (request.reply)(Answer::Conflicts(self.conflicts(*after)?));
                 return Ok(());
             }
             Query::Forget(..) => return self.forget_request(request),

@@ -153,7 +153,7 @@ impl Engine {
                     wait.answer(Answer::Placed(index));
                 }
                 PlacementState::Blocked(file) => {
-                    wait.answer(Answer::Blocked(self.blocked_words(file)?))
+                    wait.answer(Answer::Blocked(self.blocked_words(file)?));
                 }
                 PlacementState::Placed | PlacementState::Waits => {
                     self.clients.barriers.waits.of_clients.insert(number, wait);

@@ -640,6 +640,10 @@ fn a_flush_names_what_is_held() {
     let Answer::Partial(partial) = answer else { panic!("{answer:?}") };
     assert_eq!((partial.held.count, partial.open.count), (11, 0), "{partial:?}");
     assert!(!partial.held.paths.is_empty());
+    let answer = fleet.ask(1, Query::Flush { below: rel("d"), timeout_ms: 60_000 });
+    assert!(matches!(&answer, Answer::Partial(partial) if partial.held.count == 7), "{answer:?}");
+    let answer = fleet.ask(1, Query::Flush { below: rel("new"), timeout_ms: 60_000 });
+    assert!(matches!(answer, Answer::Flushed(_)), "{answer:?}");
 }
 
 /// The first file of `rm -r` was committed as a lone deletion. One that was deleted on purpose before stays deleted.

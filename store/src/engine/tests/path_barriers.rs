@@ -1,0 +1,145 @@
+//! `flush` and `wait` for one path.
+
+use std::fs;
+use std::process::Command as Program;
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use super::fleet::{Fleet, rel, share};
+use crate::engine::cluster::peer_requests::{PeerRequest, QUESTIONS_VERSION};
+use crate::engine::peer_message::PeerMessage;
+use crate::engine::ports::{Answer, Query, Scope};
+use crate::observation::{Flushed, Hint, Observation, Place, Seen, Sighting};
+
+/// The answer that a wait for the latest change in all folders gets at once.
+fn wait(fleet: &mut Fleet, at: usize, below: &str) -> Option<Answer> {
+    let index = Some(fleet.hosts[0].engine().index.position().index);
+    let query = Query::Wait { index, scope: Scope::All, below: rel(below), timeout_ms: 60_000 };
+    let answers = fleet.ask_only(at, query);
+    let answer = answers.try_recv().ok();
+    fleet.hosts[at].engine().give_up_requests();
+    answer
+}
+
+fn is_placed(fleet: &mut Fleet, below: &str) -> bool {
+    let [here, there] = [0, 1].map(|at| matches!(wait(fleet, at, below), Some(Answer::Placed(_))));
+    assert_eq!(here, there, "{below}");
+    here
+}
+
+/// Two nodes with `site/page`, `site/old` and `logs/log`.
+fn two_directories() -> Fleet {
+    let mut fleet = Fleet::new(2);
+    for directory in ["site", "logs"] {
+        fs::create_dir(fleet.hosts[0].path(directory)).unwrap();
+    }
+    for path in ["site/page", "site/old", "logs/log"] {
+        share(&mut fleet, 0, path, path);
+    }
+    fleet
+}
+
+/// Makes the second node unable to write these paths.
+fn block(fleet: &Fleet, paths: &[String]) {
+    let paths = paths.iter().map(|path| fleet.hosts[1].path(path));
+    assert!(Program::new("mkfifo").args(paths).status().unwrap().success());
+}
+
+/// With few blocked files these are searched, with many the path.
+#[test]
+fn blocked_files_elsewhere_do_not_fail_a_wait() {
+    for count in [1, 20] {
+        let mut fleet = two_directories();
+        let paths: Vec<String> = (0..count).map(|number| format!("logs/{number}")).collect();
+        block(&fleet, &paths);
+        for path in &paths {
+            fleet.hosts[0].write(path, "text");
+        }
+        share(&mut fleet, 0, "site/page", "new");
+        for below in ["site", "site/page", "logs/log", "log", "no/such/path"] {
+            assert!(is_placed(&mut fleet, below), "{count}: {below}");
+        }
+        for below in ["", "logs", "logs/0", "logs/0/below"] {
+            let answer = wait(&mut fleet, 0, below);
+            assert!(
+                matches!(&answer, Some(Answer::Blocked(why)) if why.starts_with("logs/")),
+                "{count}: {answer:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_rename_out_of_the_path_counts() {
+    for count in [1, 20] {
+        let mut fleet = two_directories();
+        let paths: Vec<String> = (0..count).map(|number| format!("logs/{number}")).collect();
+        block(&fleet, &paths);
+        for path in &paths[1..] {
+            fleet.hosts[0].write(path, "text");
+        }
+        share(&mut fleet, 0, "site/page", "new");
+        fs::rename(fleet.hosts[0].path("site/old"), fleet.hosts[0].path("logs/0")).unwrap();
+        let look = fleet.see_moved(0, &rel("logs/0")).unwrap();
+        fleet.tell(0, look);
+        // The second node keeps retrying the rename, so the fleet does not settle.
+        for _ in 0..5 {
+            fleet.answer_asks(0);
+            fleet.pass(0, 1_000);
+            fleet.commit(0);
+            while fleet.deliver(0) || fleet.deliver(1) {}
+        }
+        assert!(!is_placed(&mut fleet, "site") && fleet.hosts[1].path("site/old").exists());
+        assert!(is_placed(&mut fleet, "site/page"));
+        fs::remove_file(fleet.hosts[1].path("logs/0")).unwrap();
+        fleet.pass(1, 1_000);
+        fleet.settle();
+        assert!(is_placed(&mut fleet, "site") && !fleet.hosts[1].path("site/old").exists());
+    }
+}
+
+#[test]
+fn a_missing_content_delays_only_the_waits_for_its_path() {
+    let mut fleet = two_directories();
+    fleet.hosts[0].write("logs/large", &"x".repeat(40_000));
+    fleet.look(0);
+    fleet.commit(0);
+    fleet.lose_contents();
+    while fleet.deliver(0) {}
+    assert!(!is_placed(&mut fleet, "site"), "the entry is not applied there");
+    while fleet.deliver(1) {}
+    assert!(is_placed(&mut fleet, "site"));
+    assert_eq!(wait(&mut fleet, 0, "logs"), None);
+}
+
+#[test]
+fn a_flush_names_only_the_troubles_of_its_path() {
+    let mut fleet = two_directories();
+    fleet.hosts[0].write("logs/log", "not committed yet");
+    fleet.look(0);
+    let (place, path, hint) = (Place::Folder, rel("logs/secret"), Hint::SCANNED);
+    let seen = Seen::Unreadable(rustix::io::Errno::ACCESS);
+    fleet.sight(0, Sighting::Saw(Observation { place, path, dir_ino: 0, seen, hint }));
+    let [site, logs] = [(1, "site"), (2, "logs")].map(|(id, below)| {
+        let answers = fleet.ask_only(0, Query::Flush { below: rel(below), timeout_ms: 60_000 });
+        fleet.sight(
+            0,
+            Sighting::Flushed(Flushed { id, open_count: 1, open: vec![rel("logs/open")] }),
+        );
+        answers
+    });
+    assert!(matches!(site.try_recv(), Ok(Answer::Flushed(_))));
+    assert!(logs.try_recv().is_err());
+    fleet.commit(0);
+    while fleet.deliver(0) {}
+    let Ok(Answer::Partial(partial)) = logs.try_recv() else { panic!("an answer") };
+    assert_eq!((partial.open.count, partial.unreadable.count), (1, 1));
+}
+
+/// Source: the encoding of 0.2.0, whose question ends with the index.
+#[test]
+fn the_question_of_an_older_node_is_about_the_whole_folder() {
+    let question = PeerRequest::Placed { index: LogIndex::new(9), below: rel("") };
+    let wanted = PeerMessage::Ask { version: QUESTIONS_VERSION, number: 7, question };
+    assert_eq!(PeerMessage::read(&[5, 1, 7, 0, 9]), Ok(wanted));
+}
