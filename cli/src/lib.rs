@@ -43,6 +43,5 @@ pub mod entry;
 pub mod exit;
 pub mod program;
 pub mod settings;
-#[allow(dead_code, unused_imports, reason = "its users are being added")]
 mod supervision;
 mod text;

@@ -22,7 +22,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
     ("Decide conflicts and held changes", &["conflicts", "resolve", "held", "approve", "reject"]),
     (
         "Read and write files through the cluster",
-        &["ls", "stat", "get", "put", "mkdir", "mv", "rm", "txn", "lock"],
+        &["ls", "stat", "get", "put", "mkdir", "mv", "rm", "txn", "lock", "once"],
     ),
     (
         "Set up and maintain hosts",
@@ -85,6 +85,7 @@ const EXAMPLES: &[&str] = &[
     "pickbox rm /srv/www/old.html",
     "echo '{\"do\":[{\"op\":\"rename\",\"path\":\"a\",\"to\":\"b\"}]}' | pickbox txn",
     "pickbox lock --wait 1m deploy -- ./deploy.sh",
+    "pickbox once \"backup-$(date +%F)\" -- ./backup",
     "pickbox run site -- systemctl reload php-fpm",
     "pickbox hook add nginx --on nginx --copy-to /etc/nginx/live \\\n    --check 'nginx -t -c {}/nginx.conf' -- systemctl reload nginx",
     "pickbox hook list",

@@ -25,8 +25,8 @@ use crate::commands::conflicts::ConflictsArguments;
 use crate::commands::doctor::DoctorArguments;
 use crate::commands::files::{
     GetArguments, ListArguments, LockArguments, MakeDirectoryArguments, MoveArguments,
-    PutArguments, RemoveArguments, RestoreArguments, StatArguments, TransactArguments,
-    UndoArguments, WatchArguments,
+    OnceArguments, PutArguments, RemoveArguments, RestoreArguments, StatArguments,
+    TransactArguments, UndoArguments, WatchArguments,
 };
 use crate::commands::forget::ForgetArguments;
 use crate::commands::holds::{ApproveArguments, HeldArguments, RejectArguments};
@@ -83,6 +83,7 @@ pub(crate) enum ToolCommand {
     Move(MoveArguments),
     Transact(TransactArguments),
     Lock(LockArguments),
+    Once(OnceArguments),
     Watch(WatchArguments),
     Run(RunArguments),
     Hook(HookArguments),

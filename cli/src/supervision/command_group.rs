@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use pickbox_raft::clock;
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::process::{Pid, PidfdFlags, pidfd_open};
+use rustix::process::{Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, pidfd_open, waitid};
 use rustix::time::Timespec;
 
 use super::guard::{Deadlines, GroupGuard};
@@ -111,9 +111,30 @@ impl CommandGroup {
         }
     }
 
+    /// Sends a signal to the group.
+    pub(super) fn signal(&self, signal: Signal) {
+        self.groups().signal(signal);
+    }
+
+    /// The signal that has stopped the command since the last call.
+    pub(super) fn stopped_by(&self) -> Option<Signal> {
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG;
+        let status = waitid(WaitId::Pid(self.command_id()?), options).ok()??;
+        status.stopping_signal().and_then(Signal::from_named_raw)
+    }
+
+    /// The id of the group.
+    pub(super) fn id(&self) -> Pid {
+        self.guard.pid()
+    }
+
+    /// The process of the command.
+    pub(super) fn command_id(&self) -> Option<Pid> {
+        self.command.as_ref().map(Pid::from_child)
+    }
+
     fn groups(&self) -> ProcessGroups {
-        let command = self.command.as_ref().map(|child| Pid::from_child(child).as_raw_pid());
-        ProcessGroups::new(self.guard.pid().as_raw_pid(), command)
+        ProcessGroups::new(self.id().as_raw_pid(), self.command_id().map(Pid::as_raw_pid))
     }
 }
 

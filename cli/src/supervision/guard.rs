@@ -11,13 +11,14 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::{SigSet, SigmaskHow};
+use nix::sys::signal::SigSet;
 use pickbox_raft::clock;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, RawPid, getpgrp, getpid};
 use rustix::time::{ClockId, Timespec, clock_gettime};
 
 use super::processes::ProcessGroups;
+use super::signals::with_signals_blocked;
 
 /// The only argument of the process.
 const ARGUMENT: &str = "--guard-process-group";
@@ -74,19 +75,11 @@ impl GroupGuard {
         let (reader, writer) = io::pipe()?;
         // A guard that is stopped must not block its owner.
         rustix::io::ioctl_fionbio(&writer, true)?;
-        // The guard inherits the mask, so it is safe from its first instruction on.
-        let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK)?;
-        let process = Command::new("/proc/self/exe")
-            .arg0(NAME)
-            .arg(ARGUMENT)
-            .process_group(0)
-            .current_dir("/")
-            .stdin(reader)
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn();
-        mask.thread_set_mask()?;
-        Ok(Self { process: process?, orders: OwnedFd::from(writer).into() })
+        let mut command = Command::new("/proc/self/exe");
+        command.arg0(NAME).arg(ARGUMENT).process_group(0).current_dir("/");
+        command.stdin(reader).stdout(Stdio::null()).stderr(Stdio::null());
+        let process = with_signals_blocked(|| command.spawn())?;
+        Ok(Self { process, orders: OwnedFd::from(writer).into() })
     }
 
     /// The id of the guard and of its group.
@@ -105,7 +98,8 @@ impl GroupGuard {
         };
         let order = GuardOrder {
             command: command.unwrap_or(0).into(),
-            terminate_ms: deadlines.map_or(u64::MAX, |it| in_ms(it.terminate)),
+            // Not before the owner considers the group overdue, in spite of rounding.
+            terminate_ms: deadlines.map_or(u64::MAX, |it| in_ms(it.terminate).saturating_add(2)),
             kill_ms: deadlines.map_or(u64::MAX, |it| in_ms(it.kill)),
         };
         // If the guard was killed, the owner is left to keep the deadlines.

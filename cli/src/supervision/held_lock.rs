@@ -4,7 +4,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
-use nix::sys::signal::SigSet;
 use pickbox_admin::client::Target;
 use pickbox_admin::files::client::{Client, FileError};
 use pickbox_raft::clock;
@@ -13,8 +12,8 @@ use pickbox_store::ignored::OWN;
 use pickbox_store::name::RelPath;
 use twox_hash::XxHash3_64;
 
+use super::signals::start_without_signals;
 use crate::client::{NodeClient, failed};
-use crate::daemon::threads::start_detached;
 use crate::exit::CliError;
 
 /// A lock is renewed this often within its time, so that it survives an outage of nearly that time.
@@ -126,13 +125,10 @@ impl HeldLock {
         client.patience = Duration::ZERO;
         let renewer = LockRenewer { client, path, token, ttl, term: Arc::clone(&term) };
         let ((release, releases), (end, ended)) = (bounded(1), bounded::<()>(0));
-        let started = start_detached("lock", move || {
-            // Signals are for the thread that runs the command.
-            let _ = SigSet::all().thread_block();
+        start_without_signals("lock", move || {
             renewer.run(sent, &releases);
             drop(end);
-        });
-        started.map_err(CliError::local("Cannot start a thread"))?;
+        })?;
         Ok(Self { token, term, release: Some(release), ended })
     }
 

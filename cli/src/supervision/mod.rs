@@ -1,10 +1,17 @@
 //! Supervision of the commands that `pickbox` runs for its user: their processes, and the locks that they hold.
 
 mod command_group;
+mod foreground;
 pub(crate) mod guard;
 mod held_lock;
+mod lock_queue;
 mod marker;
 mod processes;
+mod signals;
+mod terminal;
 
 pub(crate) use command_group::CommandGroup;
+pub(crate) use foreground::{LockedEnd, run_while_held};
 pub(crate) use held_lock::{HeldLock, LockName};
+pub(crate) use lock_queue::take_in_turn;
+pub(crate) use signals::start_without_signals;

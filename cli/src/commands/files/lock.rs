@@ -1,32 +1,28 @@
 //! `pickbox lock`: runs a command while it holds a lock, like `flock(1)` but for the whole cluster.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitCode, ExitStatus};
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
-use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
-use pickbox_store::files::Index;
+use pickbox_raft::clock;
+use pickbox_raft::terminal::shell_word;
 use pickbox_store::name::RelPath;
-use signal_hook::consts::{SIGINT, SIGQUIT};
 
 use super::TOKENS;
-use crate::client::{Access, NodeClient, Session, SharedFlags};
-use crate::daemon::threads::ThreadGroup;
+use super::handover::{Handover, HandoverStep};
+use crate::client::{Access, Session, SharedFlags};
 use crate::exit::CliError;
+use crate::supervision::{HeldLock, LockedEnd, run_while_held, take_in_turn};
 use crate::text::duration::seconds;
 use crate::text::output::say;
-use pickbox_raft::terminal::shell_word;
 
-/// How long the last renewal may take after the command has ended.
-const END: Duration = Duration::from_secs(15);
-
-/// Run a command while holding a cluster-wide lock on a path. Meanwhile, other clients cannot take that lock, or
-/// change anything at or below the path with pickbox. Programs that write to the folder directly are not stopped.
-/// The command finds the token of the lock in `PICKBOX_LOCK`.
+/// Run a command while holding a cluster-wide lock on a path. The command sees the last holder's changes in the folder,
+/// and its own are sent before the lock is released. It is killed if the lock cannot be renewed. Meanwhile, other
+/// clients cannot take that lock, or change anything at or below the path with pickbox. Programs that write to the
+/// folder directly are not stopped. The command finds the token of the lock in `PICKBOX_LOCK`.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "lock")]
 pub(crate) struct LockArguments {
@@ -34,7 +30,8 @@ pub(crate) struct LockArguments {
     #[argh(positional)]
     path: String,
 
-    /// how long the lock lasts if this host fails; it is renewed while the command runs (default 30s)
+    /// how long the lock lasts if this host fails; it is renewed while the command runs. Also the longest
+    /// wait for the folder before and after the command (default 30s)
     #[argh(option, default = "30", arg_name = "duration", from_str_fn(seconds))]
     ttl: u64,
 
@@ -59,61 +56,105 @@ pub(crate) fn run_locked(
     let session = Session::open(shared, &[&arguments.path])?;
     let path = session.path(&arguments.path, Access::Change)?;
     let ttl = Duration::from_secs(arguments.ttl);
-    let mut node = session.client()?;
-    let token = take(&mut node, &path, ttl, arguments.wait)?;
-    // The terminal sends these to the command too, which decides what they mean.
-    for signal in [SIGINT, SIGQUIT] {
-        let ignored = signal_hook::flag::register(signal, Arc::new(AtomicBool::new(false)));
-        ignored.map_err(CliError::local("Cannot ignore signals"))?;
-    }
-    let (over, is_over) = bounded::<()>(0);
-    let mut threads = ThreadGroup::new();
-    let renewed = threads.start("lock", move || {
-        keep(node, &path, ttl, token, &is_over);
-        None
-    });
-    renewed.map_err(CliError::local("Cannot start a thread"))?;
+    let until = arguments.wait.and_then(|wait| clock::now().checked_add(Duration::from_secs(wait)));
+    let Some(lock) = take_in_turn(&mut session.client()?, &path, ttl, until)? else {
+        let text = format!(
+            "{path} is locked by another client, so the command was not run. Try again later, or pass a longer --wait"
+        );
+        return Err(CliError::Refused { code: "locked".to_owned(), text });
+    };
+    let turn = LockTurn { session, path, ttl, lock };
+    turn.wait()?;
     let held = std::env::var(TOKENS).unwrap_or_default();
-    let tokens = format!("{held} {token}");
-    let status = Command::new(program).args(words).env(TOKENS, tokens.trim()).status();
-    drop(over);
-    threads.join(END);
-    let shown = program.to_string_lossy().into_owned();
-    status.map(exit_code).map_err(CliError::local(format!("Cannot run {shown}")))
+    let tokens = format!("{held} {}", turn.lock.token());
+    let mut command = Command::new(program);
+    let end = run_while_held(command.args(words).env(TOKENS, tokens.trim()), &turn.lock, ttl);
+    let status = match end.map_err(CliError::local(format!("Cannot run {}", program.display())))? {
+        LockedEnd::Exited(status) => status,
+        LockedEnd::Killed => {
+            return Err(turn.lost("The command was killed before the lock could expire"));
+        }
+        LockedEnd::NotStarted => return Err(turn.lost("The command was not run")),
+    };
+    match turn.flush() {
+        Err(error) if status.success() => return Err(error),
+        Err(error) => say(format_args!("pickbox: {error}")),
+        Ok(()) => {}
+    }
+    Ok(exit_code(status))
 }
 
-/// Takes the lock as soon as it is free.
-fn take(
-    node: &mut NodeClient,
-    path: &RelPath,
+/// The time for which this process holds the lock. Dropping it releases the lock.
+struct LockTurn {
+    session: Session,
+    path: RelPath,
     ttl: Duration,
-    wait: Option<u64>,
-) -> Result<Index, CliError> {
-    let until =
-        wait.and_then(|wait| pickbox_raft::clock::now().checked_add(Duration::from_secs(wait)));
-    loop {
-        match node.ask(|client| client.lock(path, ttl, None)) {
-            Err(CliError::Refused { code, .. })
-                if code == "locked"
-                    && until.is_none_or(|until| pickbox_raft::clock::now() < until) =>
-            {
-                std::thread::sleep(Duration::from_millis(200));
-            }
-            other => return other,
-        }
-    }
+    lock: HeldLock,
 }
 
-/// Renews the lock until the command has ended, then releases it.
-fn keep(mut node: NodeClient, path: &RelPath, ttl: Duration, first: Index, is_over: &Receiver<()>) {
-    let token = first;
-    while is_over.recv_timeout(ttl / 3) == Err(RecvTimeoutError::Timeout) {
-        if let Err(error) = node.ask(|client| client.lock(path, ttl, Some(token))) {
-            say(format_args!("pickbox: the lock of {path} could not be renewed: {error}"));
+impl LockTurn {
+    /// Waits for the last holder's changes. They were committed before the entry that granted this lock.
+    fn wait(&self) -> Result<(), CliError> {
+        let step = HandoverStep::Wait(self.lock.token().get());
+        let trouble = self.hand_over(step, Some(&self.path)).inspect_err(|_| {
+            say("pickbox: the command was not run, because this host's folder is not up to date.");
+        })?;
+        if let Some(trouble) = trouble {
+            say(format_args!("pickbox: warning: some files are not up to date here: {trouble}"));
         }
+        Ok(())
     }
-    // An expired lock need not be released, and one that cannot be released expires.
-    let _ = node.ask(|client| client.unlock(path, token));
+
+    /// Sends the command's changes to the cluster.
+    fn flush(&self) -> Result<(), CliError> {
+        let locked = Some(&self.path).filter(|_| !self.has_output_below_path());
+        let trouble = self.hand_over(HandoverStep::Flush, locked).inspect_err(|_| {
+            say("pickbox: the command has ended, but the next holder of the lock may not see its changes.");
+        })?;
+        if let Some(trouble) = trouble {
+            say(format_args!(
+                "pickbox: warning: some changes are not on the other hosts yet: {trouble}"
+            ));
+        }
+        if self.lock.safe_until() <= clock::now() {
+            return Err(
+                self.lost("The command has ended, but the next holder may have missed its changes")
+            );
+        }
+        Ok(())
+    }
+
+    fn hand_over(
+        &self,
+        step: HandoverStep,
+        locked: Option<&RelPath>,
+    ) -> Result<Option<String>, CliError> {
+        let (target, until) = (self.session.target().clone(), clock::now() + self.ttl);
+        Handover { target, step, locked: locked.cloned(), until }.run()
+    }
+
+    /// Whether the caller has redirected the output into the locked path. That file is open until this process ends.
+    fn has_output_below_path(&self) -> bool {
+        let files = ["/proc/self/fd/1", "/proc/self/fd/2"].map(std::fs::read_link);
+        let is_file = |file: &std::path::PathBuf| file.is_absolute() && !file.starts_with("/dev");
+        files.into_iter().flatten().filter(is_file).any(|file| {
+            let path = OsStr::from_bytes(self.path.as_bytes());
+            self.session.folder().is_some_and(|folder| file.starts_with(folder.join(path)))
+        })
+    }
+
+    /// The error for a lock that was not renewed in time.
+    fn lost(&self, consequence: &str) -> CliError {
+        let why = self.lock.trouble().unwrap_or_else(|| {
+            "the daemon did not answer, or this process was suspended".to_owned()
+        });
+        CliError::Cluster(format!(
+            "The lock of {} could not be renewed within {} s: {why}. {consequence}. Check `pickbox status`; a \
+             longer --ttl survives longer outages.",
+            self.path,
+            self.ttl.as_secs()
+        ))
+    }
 }
 
 /// The exit code as a shell tells it: 128 and the signal, if one ended the command.

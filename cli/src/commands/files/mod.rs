@@ -1,5 +1,5 @@
 //! Commands for files without a folder: `get`, `put`, `ls`, `stat`, `rm`, `mkdir`, `mv`, `txn`,
-//! `lock`, `watch`, `restore` and `undo`.
+//! `lock`, `once`, `watch`, `restore` and `undo`.
 //!
 //! All of them use [`pickbox_admin::files::client`]. The [`Session`] reads their paths.
 //! A command under `pickbox lock`
@@ -8,9 +8,11 @@
 
 mod change;
 mod directory_log;
+mod handover;
 mod listing;
 mod local;
 mod lock;
+mod once;
 mod restore;
 mod revert;
 mod transfer;
@@ -33,6 +35,7 @@ pub(crate) use change::{
 pub(crate) use directory_log::{directory_log, lost_versions};
 pub(crate) use listing::{ListArguments, StatArguments, list, stat};
 pub(crate) use lock::{LockArguments, run_locked};
+pub(crate) use once::{OnceArguments, run_once};
 pub(crate) use restore::{RestoreArguments, Times, restore};
 pub(crate) use transfer::{GetArguments, PutArguments, get, put};
 pub(crate) use undo::{UndoArguments, undo};
