@@ -20,12 +20,13 @@ use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Network, Shell, tool_program};
 
 /// Pages with commands, from the top of the repository.
-const PAGES: [&str; 11] = [
+const PAGES: [&str; 12] = [
     "README.md",
     "docs/backups.md",
     "docs/history.md",
     "docs/installing.md",
     "docs/large-files.md",
+    "docs/locks.md",
     "docs/moving.md",
     "docs/operations.md",
     "docs/protocol.md",

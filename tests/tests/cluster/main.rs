@@ -42,6 +42,7 @@ mod interfaces;
 mod invisible;
 mod joining;
 mod kept_bytes;
+mod locks;
 mod lone;
 mod looking_back;
 mod members;
