@@ -10,8 +10,9 @@ use pickbox_tests::cluster::{Cluster, PATIENCE};
 
 use super::host::WebHost;
 
-/// A name that a shell would run and that ends a JSON string.
-const NAME: &str = "$(touch ran) \"é\" `touch ran`";
+/// Text that a shell would expand, and that would end a JSON string and a field of a mail.
+const SUBJECT: &str =
+    "$(echo a) `echo b` \"größer\" \\ 一二三四五六七八九十\rBcc: other@example.org";
 
 /// Answers a waiting request, and returns its JSON.
 fn receive(listener: &TcpListener) -> Option<serde_json::Value> {
@@ -48,7 +49,7 @@ fn mails(host: &WebHost) -> Vec<(String, String)> {
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
-fn a_conflict_is_mailed_and_posted_with_its_name_intact() {
+fn a_conflict_is_mailed_and_posted_and_any_text_arrives_intact() {
     let cluster = Cluster::start(2);
     let mut host = WebHost::all(&cluster).remove(0);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -57,26 +58,31 @@ fn a_conflict_is_mailed_and_posted_with_its_name_intact() {
     let _runner = host.start_runner();
     host.follow("alerts", "Mail");
     host.follow("alerts", "Web hook");
-    // Each hook runs once when it is added.
-    cluster.await_that("the first post", |_| receive(&listener).is_some());
-    cluster.await_that("the first mail", |_| !mails(&host).is_empty());
+    let await_post = |is_wanted: &dyn Fn(&serde_json::Value) -> bool| {
+        let mut post = None;
+        cluster.await_that("the post arrives", |_| {
+            post = receive(&listener).filter(is_wanted);
+            post.is_some()
+        });
+        post.unwrap()
+    };
 
-    cluster.make_conflicts(&[NAME], |node, path| cluster.write(node, path, node.to_string()));
-    let mut post = None;
-    cluster.await_that("the conflict is posted", |_| {
-        post = receive(&listener).filter(|post| post["text"].as_str().unwrap().contains(NAME));
-        post.is_some()
-    });
-    let post = post.unwrap();
+    cluster.make_conflicts(&["plan"], |node, path| cluster.write(node, path, node.to_string()));
+    let post = await_post(&|post| post["events"].as_array().unwrap().contains(&"conflict".into()));
     assert_eq!(post["node"], "node1");
-    assert!(post["events"].as_array().unwrap().contains(&"conflict".into()), "{post}");
+    assert!(post["text"].as_str().unwrap().contains("pickbox conflicts"), "{post}");
     cluster.await_that("the conflict is mailed", |_| {
-        mails(&host).iter().any(|(subject, body)| body.starts_with(subject) && body.contains(NAME))
+        mails(&host)
+            .iter()
+            .any(|(subject, body)| subject.contains("conflict") && body.starts_with(subject))
     });
 
-    let subject = "größer als 一二三四五六七八九十\rBcc: other@example.org";
-    let text = format!("{subject}\n.\nthe end\n");
+    let text = format!("{SUBJECT}\n.\nthe end\n");
     host.write("var/tmp/text", &text);
     host.run("mail-status ops@example.org < /var/tmp/text");
-    assert!(mails(&host).contains(&(subject.to_owned(), text)), "{:?}", mails(&host));
+    assert!(mails(&host).contains(&(SUBJECT.to_owned(), text.clone())), "{:?}", mails(&host));
+    std::thread::scope(|scope| {
+        scope.spawn(|| host.run("post-status /etc/pickbox-webhook.conf < /var/tmp/text"));
+        await_post(&|post| post["text"] == text);
+    });
 }

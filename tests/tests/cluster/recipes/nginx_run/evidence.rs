@@ -28,7 +28,8 @@ struct Active {
 
 impl Active {
     fn read(target: &Path, copy: &Path, log_bytes: usize) -> Self {
-        let index = target.file_name().and_then(|name| name.to_str()?.parse().ok());
+        let index =
+            target.file_name().and_then(|name| name.to_str()?.split('.').next()?.parse().ok());
         let (tree, page) = (read_tree(copy), Configuration::read(copy).page());
         Self { index: index.expect("an index"), tree, page, log_bytes }
     }
