@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use pickbox_admin::client::Target;
+use pickbox_admin::limits::LINE_OF_STRANGER_BYTES_MAX;
 use pickbox_store::name::RelPath;
 
 use crate::client::ask::{PATIENCE, ask_within, ok_of, parse, path_argument};
@@ -47,8 +48,12 @@ fn barrier(target: &Target, words: &str, below: &RelPath, seconds: u64) -> Resul
     if below.is_root() {
         return ask(&whole);
     }
-    match ask(&format!("{whole} path {}", path_argument(below))) {
+    let line = format!("{whole} path {}", path_argument(below));
+    // A user who may only flush and wait is limited to short lines.
+    let is_long = line.len() > LINE_OF_STRANGER_BYTES_MAX;
+    match ask(&line) {
         Err(CliError::Refused { code, .. }) if code == "bad-request" => ask(&whole),
+        Err(CliError::Refused { code, .. }) if code == "denied" && is_long => ask(&whole),
         answer => answer,
     }
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use pickbox_admin::client::Address;
 use pickbox_admin::{StatusReport, fits_socket};
 use pickbox_raft::credentials::{self, Uid};
+use pickbox_raft::terminal::shell_path;
 
 use crate::client::ask::{self, is_person};
 use crate::client::path_word::{physical, shown};
@@ -64,6 +65,46 @@ impl Folders {
         above.into_iter().rev().find_map(|top| recognise(top).transpose()).transpose()
     }
 
+    /// The folder of the daemon at this address, which shows it only to users who may read.
+    pub(super) fn served_at(&self, address: &Address) -> Option<PathBuf> {
+        let Address::Tcp(address) = address else { return None };
+        let installed = self.installed.iter().find(|node| node.admin == *address);
+        let folder = installed.map(|node| node.folder.clone());
+        folder.or_else(|| running::daemons().remove(address)?).map(|folder| physical(&folder))
+    }
+
+    /// The address of the only daemon besides `other` at which this user may flush and wait, if there is one.
+    ///
+    /// # Errors
+    /// If there may be several. A daemon that does not answer may be one of them.
+    pub(super) fn only_writable(&self, other: &Address) -> Result<Option<Address>, CliError> {
+        let mut all: Vec<SocketAddr> = self.installed.iter().map(|node| node.admin).collect();
+        all.extend(daemons(is_common).into_iter().map(|(address, _)| address));
+        all.sort_unstable();
+        all.dedup();
+        let (mut possible, mut is_allowed) = (Vec::new(), false);
+        for address in all.into_iter().filter(|address| Address::Tcp(*address) != *other) {
+            match ask::ask(address, "WAIT 0 timeout 1") {
+                Err(CliError::Refused { code, .. }) if code == "denied" => continue,
+                Err(CliError::Unreachable { .. }) => {}
+                _ => is_allowed = true,
+            }
+            possible.push(Address::Tcp(address));
+        }
+        if !is_allowed || possible.len() == 1 {
+            return Ok(possible.pop().filter(|_| is_allowed));
+        }
+        let flag = |address: &Address| match self.served_at(address) {
+            Some(folder) => format!("--folder {}", shell_path(&folder)),
+            None => format!("--addr {address}"),
+        };
+        let flags: Vec<String> = possible.iter().map(flag).collect();
+        Err(CliError::Usage(format!(
+            "This host has several folders in which you may have written. Pass {}.",
+            flags.join(" or ")
+        )))
+    }
+
     /// The folder that `--folder` names.
     pub(super) fn named(&self, name: &str, directory: &Path) -> Result<LocalFolder, CliError> {
         let installed = self.installed.iter().filter(|node| node.is_called(name));
@@ -113,7 +154,7 @@ fn recognise(top: &Path) -> Result<Option<LocalFolder>, CliError> {
     let Some(owner) = owner_of(top) else { return Ok(None) };
     let is_trusted = |uid: Uid| uid == owner || credentials::is_self_or_root(uid);
     let state = default_state_dir(top).ok().filter(|state| owner_of(state).is_some_and(is_trusted));
-    let cluster = marked_cluster(top);
+    let (cluster, node) = mark_of(top).unzip();
     if state.is_none() && cluster.is_none() {
         return Ok(None);
     }
@@ -127,8 +168,9 @@ fn recognise(top: &Path) -> Result<Option<LocalFolder>, CliError> {
         return folder(Address::Tcp(*address));
     }
     let mut of_cluster = daemons.iter().filter(|it| Some(&it.1.cluster_id) == cluster.as_ref());
-    // A daemon names its folder only to users with full rights, and only since 0.2.0.
-    if let Some((address, _)) = of_cluster.clone().find(|it| it.1.data_dir.is_none()) {
+    // A daemon names its folder only to users who may read, and only since 0.2.0.
+    let is_marked = |report: &StatusReport| report.data_dir.is_none() && has_number(report, node);
+    if let Some((address, _)) = of_cluster.clone().find(|it| is_marked(&it.1)) {
         return folder(Address::Tcp(*address));
     }
     // `cp -a` copies the mark, but a copy of a folder is an ordinary directory.
@@ -143,17 +185,29 @@ fn owner_of(directory: &Path) -> Option<Uid> {
     Some(Uid::from_raw(found.uid()))
 }
 
-/// The cluster that the mark on a directory names.
-fn marked_cluster(top: &Path) -> Option<String> {
+/// Whether the node of this report may be the member with this number. A host can have several of one cluster.
+fn has_number(report: &StatusReport, number: Option<u64>) -> bool {
+    let mut own = report.members.iter().filter(|it| it.node_id == report.node_id).peekable();
+    own.peek().is_none() || own.any(|member| Some(member.number) == number)
+}
+
+/// The cluster and the number of the member that the mark on a directory names.
+fn mark_of(top: &Path) -> Option<(String, u64)> {
     let mut mark = [0_u8; 256];
     let length = rustix::fs::lgetxattr(top, MARK, &mut mark).ok()?;
     let text = str::from_utf8(mark.get(..length)?).ok()?;
-    text.strip_prefix("pickbox 1 ")?.split(' ').next().map(str::to_owned)
+    let mut words = text.strip_prefix("pickbox 1 ")?.split(' ');
+    Some((words.next()?.to_owned(), words.next()?.parse().ok()?))
+}
+
+/// Whether a daemon of this user serves the whole host, or the user of this program.
+fn is_common(uid: Uid) -> bool {
+    credentials::is_self_or_root(uid) || !is_person(uid)
 }
 
 /// The folders of the running daemons, as far as they name them to this user.
 fn started_by_hand() -> Vec<LocalFolder> {
-    let daemons = daemons(|uid| credentials::is_self_or_root(uid) || !is_person(uid));
+    let daemons = daemons(is_common);
     let folder = |(address, report): (SocketAddr, StatusReport)| {
         Some(LocalFolder { path: folder_of(&report)?, address: Address::Tcp(address) })
     };
@@ -162,7 +216,8 @@ fn started_by_hand() -> Vec<LocalFolder> {
 
 /// The running daemons of trusted users, each with its status.
 fn daemons(is_trusted: impl Fn(Uid) -> bool) -> Vec<(SocketAddr, StatusReport)> {
-    let mut addresses = running::admin_addresses();
+    let running = running::daemons();
+    let mut addresses: Vec<SocketAddr> = running.keys().copied().collect();
     let default = ask::default_address();
     if !addresses.contains(&default) {
         addresses.insert(0, default);
@@ -170,7 +225,10 @@ fn daemons(is_trusted: impl Fn(Uid) -> bool) -> Vec<(SocketAddr, StatusReport)> 
     addresses.retain(|address| credentials::listener_at(*address).is_none_or(&is_trusted));
     let with_status = |address: SocketAddr| {
         let answer = ask::ask_within(address, "STATUS json", PROBE).ok()?;
-        Some((address, ask::parse(&answer).ok()?))
+        let mut report: StatusReport = ask::parse(&answer).ok()?;
+        let started_with = || running.get(&address)?.as_ref()?.to_str().map(str::to_owned);
+        report.data_dir = report.data_dir.or_else(started_with);
+        Some((address, report))
     };
     addresses.into_iter().filter_map(with_status).collect()
 }

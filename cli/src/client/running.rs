@@ -1,10 +1,14 @@
 //! Finds daemons that were started by hand, by their command lines in `/proc`.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use pickbox_raft::credentials::{self, Uid};
 
 use crate::command_line::arguments;
 use crate::settings::config::Configuration;
@@ -12,20 +16,28 @@ use crate::settings::config::Configuration;
 /// The flags of a daemon that decide its admin address.
 const ADDRESS_FLAGS: [&str; 3] = ["--host", "--port", "--admin-port"];
 
-/// The admin addresses of the daemons that run in this network namespace, as far as this user can tell.
-pub(super) fn admin_addresses() -> Vec<SocketAddr> {
+/// The admin addresses of the daemons that run in this network namespace, as far as this user can tell. Each comes
+/// with its folder, if the command line or the settings have that as an absolute path.
+pub(super) fn daemons() -> BTreeMap<SocketAddr, Option<PathBuf>> {
     let network = |process: &Path| fs::read_link(process.join("ns/net")).ok();
     let own = network(Path::new("/proc/self"));
-    let address = |process: &Path| {
+    let daemon = |process: &Path| {
         let words = daemon_words(&fs::read(process.join("cmdline")).ok()?)?;
         let is_elsewhere = network(process).is_some_and(|other| Some(other) != own);
-        admin_address(&words, &process.join("cwd")).filter(|_| !is_elsewhere)
+        let address = admin_address(&words, &process.join("cwd")).filter(|_| !is_elsewhere)?;
+        // Any user can start a program with such a command line.
+        let user = Uid::from_raw(fs::metadata(process).ok()?.uid());
+        let is_listener = credentials::listener_at(address) == Some(user);
+        Some((address, folder(&words, &process.join("cwd")).filter(|_| is_listener)))
     };
+    let mut found: BTreeMap<SocketAddr, Vec<PathBuf>> = BTreeMap::new();
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let mut addresses: Vec<_> = processes.filter_map(|process| address(&process.path())).collect();
-    addresses.sort_unstable();
-    addresses.dedup();
-    addresses
+    for (address, folder) in processes.filter_map(|process| daemon(&process.path())) {
+        found.entry(address).or_default().extend(folder);
+    }
+    // The network namespace of another user's process is hidden, so several may seem to have one address.
+    let only = |mut folders: Vec<PathBuf>| folders.pop().filter(|_| folders.is_empty());
+    found.into_iter().map(|(address, folders)| (address, only(folders))).collect()
 }
 
 /// The arguments in a command line, if it starts a daemon.
@@ -37,18 +49,35 @@ fn daemon_words(cmdline: &[u8]) -> Option<Vec<String>> {
     (program == "pickboxd" || runs_node).then_some(words)
 }
 
-fn admin_address(words: &[String], directory: &Path) -> Option<SocketAddr> {
-    let value = |flag: &str| words.iter().skip_while(|word| *word != flag).nth(1);
-    let file = value("--config").map(|file| match file.as_str() {
+fn value<'a>(words: &'a [String], flag: &str) -> Option<&'a String> {
+    words.iter().skip_while(|word| *word != flag).nth(1)
+}
+
+/// The settings of a daemon that runs in `directory`, with its address flags and these further ones.
+fn configuration(words: &[String], directory: &Path, more: &[&str]) -> Option<Configuration> {
+    let file = value(words, "--config").map(|file| match file.as_str() {
         "none" => file.clone(),
         file => directory.join(file).display().to_string(),
     });
     // The other settings must only pass the check, whoever runs this and wherever.
-    let fixed = ["--node-id", "a", "--owners", "own", "--data-dir", "/a", "--state-dir", "/b"];
-    let given = ADDRESS_FLAGS.iter().filter_map(|flag| Some([*flag, value(flag)?.as_str()]));
-    let words: Vec<String> = given.flatten().chain(fixed).map(str::to_owned).collect();
-    let options = Configuration::read(&words, file.as_deref()).ok()?.check(&["pickboxd"]).ok()?;
+    let fixed = ["--node-id", "a", "--owners", "own", "--state-dir", "/b"];
+    let given = ADDRESS_FLAGS.iter().filter_map(|flag| Some([*flag, value(words, flag)?.as_str()]));
+    let all = given.flatten().chain(fixed).chain(more.iter().copied());
+    Configuration::read(&all.map(str::to_owned).collect::<Vec<_>>(), file.as_deref()).ok()
+}
+
+fn admin_address(words: &[String], directory: &Path) -> Option<SocketAddr> {
+    let options = configuration(words, directory, &["--data-dir", "/a"])?.check(&["pickboxd"]).ok()?;
     options.admin.addresses.into_iter().find(|address| address.ip().is_loopback())
+}
+
+fn folder(words: &[String], directory: &Path) -> Option<PathBuf> {
+    let in_file = || {
+        let settings = configuration(words, directory, &[]).filter(|it| it.has("data-dir"))?;
+        Some(settings.check(&["pickboxd"]).ok()?.data_dir)
+    };
+    let named = value(words, "--data-dir").map(PathBuf::from).or_else(in_file);
+    named.filter(|folder| folder.is_absolute() && folder.is_dir())
 }
 
 #[cfg(test)]

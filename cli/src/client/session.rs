@@ -80,6 +80,13 @@ impl Session {
         self.standpoint.is_none() && flags.addr.is_none() && flags.token_file.is_none()
     }
 
+    /// For a user whom the default node does not let flush or wait: the only other folder that does, if there is one.
+    pub(crate) fn in_own_folder(&self) -> Result<Option<Self>, CliError> {
+        let address = Folders::of_this_host().only_writable(&self.target.address)?;
+        let target = address.map(|address| Target { address, token: None });
+        Ok(target.map(|target| Self { target, standpoint: None, status: OnceCell::new() }))
+    }
+
     /// A command line that works on the same folder from any directory. `words` must be quoted for a shell.
     pub(crate) fn suggestion(&self, flags: &SharedFlags, words: &str) -> String {
         let folder = self.standpoint.as_ref().map(|at| at.folder.as_path());
@@ -230,7 +237,10 @@ impl Session {
     pub(crate) fn folder(&self) -> Option<PathBuf> {
         match &self.standpoint {
             Some(at) => Some(at.folder.clone()),
-            None => self.status().ok()?.data_dir.as_ref().map(PathBuf::from),
+            None => {
+                let shown = self.status().ok()?.data_dir.as_ref().map(PathBuf::from);
+                shown.or_else(|| Folders::of_this_host().served_at(&self.target.address))
+            }
         }
     }
 

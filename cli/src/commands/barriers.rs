@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::client::Target;
 use pickbox_admin::node::Scope;
 use pickbox_raft::clock;
 use pickbox_store::name::RelPath;
@@ -66,9 +67,10 @@ struct UpTo {
 
 pub(crate) fn flush(arguments: &FlushArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let FlushArguments { path, timeout } = arguments;
-    let (session, below) = open(shared, path.as_deref())?;
-    let target = session.target();
-    show_index(with_progress(target, || flush_below(target, &below, *timeout))?, shared.json)
+    let index = in_folder(shared, path.as_deref(), |target, below| {
+        with_progress(target, || flush_below(target, below, *timeout))
+    })?;
+    show_index(index, shared.json)
 }
 
 /// Lets the cluster take this host's latest changes before a command works on the committed state. Changes that cannot be
@@ -87,15 +89,17 @@ pub(crate) fn flush_first(session: &Session, without: &str) -> Result<(), CliErr
 pub(crate) fn wait(arguments: &WaitArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let WaitArguments { words, all, hooks, timeout } = arguments;
     let (index, path) = index_and_path(words)?;
-    let (session, below) = open(shared, path)?;
-    let (target, started) = (session.target(), clock::now());
+    let started = clock::now();
     let ask = if *all { wait_everywhere } else { wait_below };
-    let index = with_progress(target, || ask(target, index, &below, *timeout))?;
-    if *hooks {
-        let scope = if *all { Scope::All } else { Scope::Here };
-        let goal = HookGoal { index, below, scope };
-        hook_waits::wait(target, &goal, started + Duration::from_secs(*timeout))?;
-    }
+    let index = in_folder(shared, path, |target, below| {
+        let index = with_progress(target, || ask(target, index, below, *timeout))?;
+        if *hooks {
+            let scope = if *all { Scope::All } else { Scope::Here };
+            let goal = HookGoal { index, below: below.clone(), scope };
+            hook_waits::wait(target, &goal, started + Duration::from_secs(*timeout))?;
+        }
+        Ok(index)
+    })?;
     show_index(index, shared.json)
 }
 
@@ -127,15 +131,28 @@ fn index_and_path(words: &[String]) -> Result<(Option<u64>, Option<&str>), CliEr
     }
 }
 
-/// The node, and the path to wait for; the top of the folder if there is none.
-fn open(shared: &SharedFlags, path: Option<&str>) -> Result<(Session, RelPath), CliError> {
+/// Calls `barrier` with the node and the path to wait for; the top of the folder if there is none.
+fn in_folder(
+    shared: &SharedFlags,
+    path: Option<&str>,
+    barrier: impl Fn(&Target, &RelPath) -> Result<u64, CliError>,
+) -> Result<u64, CliError> {
     if path == Some("") {
         let text = "PATH is empty. To wait for the whole folder, leave it out.";
         return Err(CliError::Usage(text.to_owned()));
     }
     let session = Session::open(shared, path.as_slice())?;
     let below = path.map(|path| session.path(path, Access::Await)).transpose()?;
-    Ok((session, below.unwrap_or_default()))
+    let below = below.unwrap_or_default();
+    let result = barrier(session.target(), &below);
+    let is_denied = matches!(&result, Err(CliError::Refused { code, .. }) if code == "denied");
+    if is_denied
+        && session.is_default(shared)
+        && let Some(own) = session.in_own_folder()?
+    {
+        return barrier(own.target(), &below);
+    }
+    result
 }
 
 fn show_index(index: u64, json: bool) -> Result<Exit, CliError> {

@@ -125,6 +125,7 @@ pub(crate) fn run(arguments: &DoctorArguments) -> Result<Exit, CliError> {
         )),
     }
     checks.extend(daemon::checks(&node, &report));
+    checks.extend(node.rights.iter().map(|sentence| Check::ok("rights", sentence)));
     checks.extend(conflict_copies(&node, &target, report.is_ok()));
     if arguments.json {
         show_json(&checks)?;

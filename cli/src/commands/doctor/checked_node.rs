@@ -25,6 +25,8 @@ pub(super) struct CheckedNode {
     pub(super) unit: String,
     /// Settings that should be changed.
     pub(super) warnings: Vec<String>,
+    /// Who has which rights according to its settings; empty if it has none.
+    pub(super) rights: Vec<String>,
 }
 
 impl CheckedNode {
@@ -55,7 +57,8 @@ impl CheckedNode {
         }
         let configuration = read(&words)?;
         let is_named = ["port", "data-dir", "state-dir"].iter().any(|it| configuration.has(it));
-        if !configuration.has("port") {
+        let has_settings = configuration.has("port");
+        if !has_settings {
             // Nothing is configured: these are the first values of `pickbox cluster start`.
             words.extend(["--port", "8001"].map(str::to_owned));
             if !configuration.has("node-id") {
@@ -70,6 +73,7 @@ impl CheckedNode {
         let is_node = is_named || holds_state(&options.state_dir);
         Ok(Self {
             warnings: configuration.warnings(&options),
+            rights: if has_settings { setup::rights_sentences(&options.admin) } else { Vec::new() },
             directories: is_node.then_some((options.data_dir, options.state_dir)),
             addr: addr.unwrap_or_else(|| ADDRESS_DEFAULT.to_owned()),
             ports: ports.into_iter().filter_map(|(what, port)| Some((what, port?))).collect(),

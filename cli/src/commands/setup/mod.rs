@@ -6,6 +6,7 @@
 
 mod addresses;
 mod confinement;
+mod groups;
 mod hook_runner;
 mod host;
 mod host_state;
@@ -30,6 +31,7 @@ use pickbox_raft::terminal::shell_path;
 use crate::commands::doctor;
 use crate::exit::{CliError, Exit};
 use crate::text::output::say;
+pub(crate) use groups::rights_sentences;
 use host::Host;
 use host_state::HostState;
 pub(crate) use installed::InstalledNode;
@@ -88,6 +90,16 @@ pub(crate) struct SetupArguments {
     /// containers) or own (default: files belong to the user pickbox). Pass the same on every host
     #[argh(option)]
     owners: Option<String>,
+
+    /// let this group read and watch every file of this folder, whatever its mode, but change nothing. The group is
+    /// created if it is missing. On an existing node this restarts the daemon
+    #[argh(option, arg_name = "group")]
+    reader_group: Option<String>,
+
+    /// let this group read and change every file of this folder and remove members, likewise. It replaces the
+    /// default group pickbox, which can do that in every folder that uses it, and so can read root's private keys
+    #[argh(option, arg_name = "group")]
+    admin_group: Option<String>,
 
     /// when joining with a folder that is not empty: add its files to the cluster. If a file differs, one
     /// version becomes a conflict copy
@@ -175,9 +187,11 @@ fn undo(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError> {
 }
 
 fn set_up(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError> {
-    let request = SetupRequest::parse(host, arguments)?;
+    let mut request = SetupRequest::parse(host, arguments)?;
+    groups::choose_node(host, arguments, &mut request);
     let found = HostState::look(host, &request)?;
     let mut plan = plan::plan(&request, &found)?;
+    groups::add_steps(host, arguments, &request.instance, &mut plan)?;
     for directory in [&plan.node.data_dir, &plan.node.state_dir] {
         confinement::check(&found.system, &host.without_links(directory))?;
     }

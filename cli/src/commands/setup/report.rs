@@ -8,6 +8,7 @@ use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_store::owner::AccountMapping;
 use serde::Serialize;
 
+use super::groups;
 use super::instance::Instance;
 use super::plan::Plan;
 use super::steps::ServiceUser;
@@ -34,6 +35,8 @@ pub(super) struct SetupReport {
     instance: Instance,
     #[serde(skip)]
     mapping: AccountMapping,
+    #[serde(skip)]
+    rights: Vec<String>,
     /// Whether anything was done.
     pub(super) changed: bool,
     /// Whether the node serves.
@@ -58,6 +61,7 @@ impl SetupReport {
             unit: instance.unit(),
             instance: instance.clone(),
             mapping: node.account_mapping,
+            rights: groups::rights_sentences(&node.admin),
             changed: false,
             serves: false,
             steps: Vec::new(),
@@ -81,6 +85,7 @@ impl SetupReport {
             "{nothing}{node} replicates {folder} and listens on {address}. {unit} starts it at boot.\n\
              Settings: {settings}. State: {state}.\n"
         );
+        text.extend(self.rights.iter().flat_map(|sentence| [sentence.as_str(), "\n"]));
         let count = report.members.len();
         if count > 1 && (!report.is_live || report.pending > 0) {
             // Writing to a String cannot fail.

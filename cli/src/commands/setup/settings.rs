@@ -68,10 +68,12 @@ pub(super) fn renamed(text: &str, name: &str) -> String {
 pub(super) fn with_value(text: &str, key: &str, value: &str) -> String {
     let is_name = |line: &&str| line.split_once('=').is_some_and(|(name, _)| name.trim() == key);
     let new = format!("{key} = {}", Value::String(value.to_owned()));
-    // If the key had its default, the new line comes first, before any table of the file.
+    // If the key had its default, the new line comes after the first comments, which may mark the file as ours.
     let first = text.lines().find(is_name).map_or(Some(new.as_str()), |_| None);
+    let head = text.lines().take_while(|line| line.starts_with('#'));
     let rest = text.lines().map(|line| if is_name(&line) { new.as_str() } else { line });
-    first.into_iter().chain(rest).flat_map(|line| [line, "\n"]).collect()
+    let rest = rest.skip(head.clone().count());
+    head.chain(first).chain(rest).flat_map(|line| [line, "\n"]).collect()
 }
 
 /// Whether this command wrote the file.

@@ -29,6 +29,8 @@ pub(super) enum ServiceUser {
 pub(super) enum SetupStep {
     /// Create the user `pickbox`.
     MakeUser,
+    /// Create a group without members.
+    MakeGroup(String),
     Make {
         path: PathBuf,
         owner: ServiceUser,
@@ -87,6 +89,7 @@ impl fmt::Display for SetupStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::MakeUser => write!(f, "create the user and group {NAME}"),
+            Self::MakeGroup(name) => write!(f, "create the group {name}"),
             Self::Make { path, owner, mode } => {
                 write!(
                     f,
@@ -155,6 +158,9 @@ impl Changes {
             SetupStep::MakeUser => {
                 let line = USER.lines().find(|line| line.starts_with('u')).unwrap_or_default();
                 host.run("systemd-sysusers", &["--inline", line])?;
+            }
+            SetupStep::MakeGroup(name) => {
+                host.run("systemd-sysusers", &["--inline", &format!("g {name} -")])?;
             }
             SetupStep::Make { path, owner, mode } => {
                 self.make(host, path, (account(host, *owner)?, *mode))?;

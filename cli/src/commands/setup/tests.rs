@@ -241,3 +241,33 @@ fn a_host_without_systemd_is_left_alone() {
     assert!(error.contains("systemd is not running"), "{error}");
     assert!(calls.all.borrow().is_empty());
 }
+
+#[test]
+fn groups_are_named_in_the_settings_of_a_new_node_and_of_an_existing_one() {
+    let (root, calls) = (root(), Calls::default());
+    let programs = |program: &str, words: &[&str]| calls.run(program, words);
+    let host = Host::in_directory(root.path(), &programs);
+    let set_up = |line: &str| {
+        let arguments = arguments(line);
+        let mut request = SetupRequest::parse(&host, &arguments)?;
+        super::groups::choose_node(&host, &arguments, &mut request);
+        let mut plan = plan::plan(&request, &HostState::look(&host, &request)?)?;
+        super::groups::add_steps(&host, &arguments, &request.instance, &mut plan)?;
+        carry_out(&host, &plan.steps).map(|_| plan)
+    };
+    set_up("/srv/www --name www --bootstrap --node-id a --reader-group www-read").unwrap();
+    fs::write(root.path().join("srv/.www.pickbox/identity"), "").unwrap();
+    let plan = set_up("/srv/www --admin-group www").unwrap();
+    let steps: Vec<String> = plan.steps.iter().map(ToString::to_string).collect();
+    assert_eq!(steps[0], "create the group www");
+    assert_eq!(steps.last().unwrap(), "run systemctl restart --no-block pickboxd@www.service");
+    let text = host.text("/etc/pickbox/www.toml");
+    assert!(text.contains("\nadmin-group = \"www\"\nreader-group = \"www-read\"\n"), "{text}");
+    assert!(super::settings::is_own(&text), "{text}");
+    let told = super::rights_sentences(&plan.node.admin).join("\n");
+    assert!(told.contains("usermod -aG www-read USER") && told.contains("remove members"), "{told}");
+    for wrong in ["/srv/www --reader-group www", "/srv/www --reader-group a:b"] {
+        assert!(set_up(wrong).is_err(), "{wrong}");
+    }
+    assert_eq!(host.text("/etc/pickbox/www.toml"), text);
+}
