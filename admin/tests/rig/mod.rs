@@ -23,6 +23,9 @@ use pickbox_admin::{
 /// How long "soon" may be.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
+/// The only user who may write in the folder of a [`FakeNode`].
+pub(crate) const WRITER: u32 = 4001;
+
 /// Answers what needs no majority; keeps the tickets of `FORWARD`s until the test releases them.
 #[derive(Default)]
 pub(crate) struct FakeNode {
@@ -211,6 +214,14 @@ pub(crate) struct SharedNode<'a>(pub(crate) &'a FakeNode);
 impl Node for SharedNode<'_> {
     fn submit(&self, request: Request, ticket: Ticket) {
         self.0.submit(request, ticket);
+    }
+
+    fn submit_for_writer(&self, uid: u32, request: Request, ticket: Ticket) {
+        if uid == WRITER {
+            self.0.submit(request, ticket);
+        } else {
+            ticket.answer(Err(Refusal::new(Code::Denied, "")));
+        }
     }
 }
 

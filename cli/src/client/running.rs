@@ -67,7 +67,8 @@ fn configuration(words: &[String], directory: &Path, more: &[&str]) -> Option<Co
 }
 
 fn admin_address(words: &[String], directory: &Path) -> Option<SocketAddr> {
-    let options = configuration(words, directory, &["--data-dir", "/a"])?.check(&["pickboxd"]).ok()?;
+    let options =
+        configuration(words, directory, &["--data-dir", "/a"])?.check(&["pickboxd"]).ok()?;
     options.admin.addresses.into_iter().find(|address| address.ip().is_loopback())
 }
 

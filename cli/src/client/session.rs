@@ -235,13 +235,11 @@ impl Session {
 
     /// The top of the folder on the node's host, if it is known.
     pub(crate) fn folder(&self) -> Option<PathBuf> {
-        match &self.standpoint {
-            Some(at) => Some(at.folder.clone()),
-            None => {
-                let shown = self.status().ok()?.data_dir.as_ref().map(PathBuf::from);
-                shown.or_else(|| Folders::of_this_host().served_at(&self.target.address))
-            }
+        if let Some(at) = &self.standpoint {
+            return Some(at.folder.clone());
         }
+        let shown = self.status().ok()?.data_dir.as_ref().map(PathBuf::from);
+        shown.or_else(|| Folders::of_this_host().served_at(&self.target.address))
     }
 
     /// The folder in words for a message.

@@ -59,6 +59,7 @@ mod recipes;
 mod recovery;
 mod released;
 mod restore;
+mod rights;
 mod rot;
 mod rotation;
 mod rules;

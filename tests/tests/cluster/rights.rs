@@ -52,15 +52,17 @@ fn start(flags: &[&[&str]]) -> Option<Cluster> {
     for flags in flags {
         let node = cluster.prepare_node();
         let daemon = cluster.daemon_mut(node);
-        daemon.launcher = ["unshare", "--mount", "sh", "-c", &script, "sh"].map(str::to_owned).into();
+        daemon.launcher =
+            ["unshare", "--mount", "sh", "-c", &script, "sh"].map(str::to_owned).into();
         daemon.entry.extend(flags.iter().map(ToString::to_string));
         cluster.restart(node);
         cluster.await_that("it serves", |it| it.status(node).is_some_and(|report| report.is_live));
     }
     cluster.await_members();
     set_mode(cluster.folder(0), 0o755);
-    cluster.write(0, "private/secret-key", "key");
+    fs::create_dir(cluster.path(0, "private")).unwrap();
     set_mode(&cluster.path(0, "private"), 0o700);
+    cluster.write(0, "private/secret-key", "key");
     Some(cluster)
 }
 
@@ -137,8 +139,9 @@ fn a_user_who_may_write_somewhere_may_flush_and_wait() {
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_writer_reaches_its_own_node_and_learns_no_names() {
     let Some(mut cluster) = start(&[&[], &[], &[]]) else { return };
-    cluster.write(0, "uploads/first", "1");
+    fs::create_dir(cluster.path(0, "uploads")).unwrap();
     chown(cluster.path(0, "uploads"), Some(WEB), None).unwrap();
+    cluster.ask(0, "FLUSH").unwrap();
     cluster.await_converged();
     for node in 0..3 {
         set_mode(cluster.folder(node), 0o755);
@@ -166,7 +169,6 @@ fn a_writer_reaches_its_own_node_and_learns_no_names() {
     drop(open);
 
     cluster.kill(2);
-    cluster.leader();
     cluster.await_that("the node is named", |it| {
         run(it, 1, WEB, "wait --all").is_err_and(|text| text.contains("node3"))
     });
@@ -185,7 +187,8 @@ fn groups_give_rights_at_their_own_daemon_without_a_restart() {
     cluster.await_that("it may read", |it| run(it, 0, WATCHER, "ls").is_ok());
     assert_eq!(run(&cluster, 0, WATCHER, "get private/secret-key").unwrap(), "key");
     assert!(run(&cluster, 0, WATCHER, "export private").unwrap().contains("secret-key"));
-    for line in ["flush", "wait --all", "log", "conflicts", "held", "why private", "snapshot list"] {
+    for line in ["flush", "wait --all", "log", "conflicts", "held", "why private", "snapshot list"]
+    {
         run(&cluster, 0, WATCHER, line).unwrap();
     }
     for line in ["rm private/secret-key", "member remove node2", "pause", "lock a -- true"] {

@@ -42,7 +42,9 @@ pub(super) fn add_steps(
     let known = &mut plan.node.admin;
     let changes = [
         admin.filter(|group| **group != known.group).map(|group| ("admin-group", group)),
-        reader.filter(|_| reader != known.reader_group.as_ref()).map(|group| ("reader-group", group)),
+        reader
+            .filter(|_| reader != known.reader_group.as_ref())
+            .map(|group| ("reader-group", group)),
     ];
     if let Some(group) = admin {
         known.group.clone_from(group);
@@ -125,9 +127,11 @@ pub(crate) fn rights_sentences(options: &AdminOptions) -> Vec<String> {
         "Users who may write in the folder can run `pickbox flush` and `pickbox wait`.".to_owned(),
         match &options.reader_group {
             Some(group) => members(group, READER_GRANT) + &add(group),
-            None => "To let a group read and watch every file of this folder only, pass --reader-group \
+            None => {
+                "To let a group read and watch every file of this folder only, pass --reader-group \
                      GROUP to `pickbox setup`."
-                .to_owned(),
+                    .to_owned()
+            }
         },
         if options.group == DEFAULT_ADMIN_GROUP {
             admin + " For a group of this folder only, pass --admin-group GROUP to `pickbox setup`."
