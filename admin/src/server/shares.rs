@@ -41,9 +41,9 @@ impl Shares {
     /// Takes a place, unless the user has as many as are still free. So one user gets half of them at most, and
     /// the next one half of the rest.
     pub(crate) fn take(&mut self, token: Token, share: Share) -> bool {
-        let taken = || self.0.values().filter(|other| other.need == share.need);
-        let own = taken().filter(|other| other.uid == share.uid).count();
-        let has_room = own + taken().count() < SHARED_REQUESTS_MAX;
+        let places = || self.0.values().filter(|other| other.need == share.need);
+        let own = places().filter(|other| other.uid == share.uid).count();
+        let has_room = own + places().count() < SHARED_REQUESTS_MAX;
         if has_room {
             self.0.insert(token, share);
         }

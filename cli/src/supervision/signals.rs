@@ -21,7 +21,7 @@ pub(super) const FATAL: [Signal; 6] =
     [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];
 /// Those of job control and of the terminal.
 const OTHERS: [Signal; 6] =
-    [Signal::TSTP, Signal::TTIN, Signal::TTOU, Signal::CONT, Signal::CHLD, Signal::WINCH];
+    [Signal::TSTP, Signal::TTIN, Signal::TTOU, Signal::CONT, Signal::CHILD, Signal::WINCH];
 
 /// The signals that this process has received. They are blocked and read from a descriptor, but only after the start of
 /// the command, which would inherit the mask. Until then, handlers note the fatal ones.
