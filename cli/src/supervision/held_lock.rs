@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
 use pickbox_admin::client::Target;
 use pickbox_admin::files::client::{Client, FileError};
 use pickbox_raft::clock;
@@ -37,7 +37,7 @@ pub(crate) enum LockName {
 impl LockName {
     /// The locked path. A name becomes a path in the directory that is never replicated, which every version of the
     /// daemon can lock.
-    fn path(&self) -> Result<RelPath, CliError> {
+    pub(super) fn path(&self) -> Result<RelPath, CliError> {
         match self {
             Self::Path(path) => Ok(path.clone()),
             Self::Named(name) => {
@@ -135,6 +135,11 @@ impl HeldLock {
     /// The lock cannot have expired before this time. It is in the past once the lock is lost.
     pub(crate) fn safe_until(&self) -> Instant {
         term_of(&self.term).safe_until
+    }
+
+    /// Whether the cluster has said that the lock has ended.
+    pub(super) fn is_lost(&self) -> bool {
+        self.ended.try_recv() == Err(TryRecvError::Disconnected)
     }
 
     /// Why the last renewal failed, if it did.

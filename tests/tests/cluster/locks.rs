@@ -166,23 +166,21 @@ fn scripts_keep_their_streams_signals_and_exit_codes() {
     run(r#"mkdir "$F/b"; "$P" lock $A b -- echo hello > "$F/b/output""#, 0, "");
 }
 
-/// The test plays the next in line, which holds the gate. A script that takes the lock again at once is such a newcomer.
+/// The test holds the ticket of a waiter. A script that takes the lock again at once is such a newcomer.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_waiter_gets_the_lock_before_a_newcomer() {
     let cluster = Cluster::start(1);
-    // The XXH3 of "gate a".
-    let hash = "efeea55e2ab85804";
-    let gate = format!("LOCK .pickbox-state/locks/{hash} 5m");
-    let token = cluster.ask(0, &gate).unwrap().replace("OK token ", "");
+    // The queue is named by the XXH3 of "queue a".
+    let ticket = ".pickbox-state/locks/1faff26a58732c99/waiter";
+    let token = cluster.ask(0, &format!("LOCK {ticket} 5m")).unwrap().replace("OK token ", "");
     let before = cluster.status(0).unwrap().applied_index;
     let newcomer = start(&cluster, 0, r#""$P" lock $A a -- cat first"#);
-    // It has taken the free lock, found the gate closed, released the lock and asked again.
-    cluster.await_that("its attempts", |it| {
-        it.status(0).is_some_and(|it| it.applied_index > before + 4)
-    });
+    // It has taken the free lock, seen the queue, released the lock and taken a ticket.
+    let has_queued = |it: &Cluster| it.status(0).is_some_and(|it| it.applied_index > before + 4);
+    cluster.await_that("its ticket", has_queued);
     finish(start(&cluster, 0, r#""$P" lock $A --wait 0 a -- sh -c 'echo waiter > first'"#), 0, "");
-    cluster.ask(0, &format!("UNLOCK .pickbox-state/locks/{hash} {token}")).unwrap();
+    cluster.ask(0, &format!("UNLOCK {ticket} {token}")).unwrap();
     assert_eq!(finish(newcomer, 0, ""), "waiter\n");
 }
 
