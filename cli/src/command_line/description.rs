@@ -118,7 +118,9 @@ pub(crate) fn flags_of(info: &CommandInfoWithArgs) -> Vec<Flag> {
             "--version" => Some("-V".to_owned()),
             _ => one.short.map(|letter| format!("-{letter}")),
         },
-        about: if one.long == "--help" { "print this help" } else { one.description }.to_owned(),
+        about: if one.long == "--help" { "print this help" } else { one.description }
+            // argh doubles braces for its own format string.
+            .replace("{{}}", "{}"),
         value: match one.kind {
             FlagInfoKind::Switch => None,
             FlagInfoKind::Option { arg_name } => Some(arg_name.to_uppercase().replace('_', "-")),

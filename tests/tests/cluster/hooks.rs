@@ -104,8 +104,10 @@ fn changes_are_run_as_data_and_none_is_forgotten_across_kills() {
     let (printed, code) = runner.hook(&["run", "site"]);
     assert!(code == Some(0) && printed.contains("by request"), "{printed}");
     assert_eq!(runs(&record)[before..], ["site"], "a restart without a change is no run");
+    runner.stop();
+    assert_eq!(runner.hook(&["run", "site"]).1, Some(0), "it needs no runner");
     let log: Value = serde_json::from_str(&runner.hook(&["log", "site", "--json"]).0).unwrap();
-    assert_eq!(log.as_array().unwrap().len(), before + 1);
+    assert_eq!(log.as_array().unwrap().len(), before + 2);
 
     let (listed, _) = runner.hook(&["list"]);
     assert!(

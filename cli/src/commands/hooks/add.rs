@@ -16,7 +16,7 @@ use super::definition::HookDefinition;
 use super::hook::HookJob;
 use super::journal::first_status;
 use super::live_link::LiveLink;
-use super::manage::folder_of;
+use super::manage::{await_replaced, folder_of};
 use super::registry::{HookFiles, HookRegistry};
 use crate::client::ask::fetch_status;
 use crate::client::{Access, Session, SharedFlags, hook_reports, physical};
@@ -63,16 +63,18 @@ pub(super) fn add(
         )));
     }
     if changed {
-        // From now on `pickbox wait --hooks` waits for it, even before the runner has seen it.
-        let announced = hook_reports::send(&hook.target, &first_status(&hook));
-        if let Err(error) = announced {
+        files.write(&definition)?;
+        if former.is_some() {
+            await_replaced(&files, &job.fingerprint());
+        }
+        // From now on `pickbox wait --hooks` waits for it. A runner that has taken it up reports by itself.
+        if files.state.load().fingerprint != job.fingerprint()
+            && let Err(error) = hook_reports::send(&hook.target, &first_status(&hook))
+        {
             say(format_args!(
                 "pickbox: warning: `pickbox status` will not show this hook: {error}"
             ));
         }
-        files.write(&definition).inspect_err(|_| {
-            let _ = hook_reports::clear(&hook.target, name);
-        })?;
     }
     let started = registry.is_system && start_hook_runner()?;
     if shared.json {

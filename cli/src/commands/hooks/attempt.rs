@@ -18,12 +18,13 @@ use super::backlog::HookBatch;
 use super::journal::{HookJournal, RunRecord, StepFailure};
 use super::launcher::{CommandEnd, FinishedCommand, HookLauncher};
 use super::live_link::{LiveLink, TreeName};
-use super::settled::settled_indices;
+use super::settled::earlier_trees;
 use super::turn::{HookTurn, TurnAnswer};
 use crate::client::Session;
 use crate::client::barriers::wait_below;
 use crate::commands::past::{PastView, write_tree};
 use crate::exit::{CliError, Exit};
+use crate::text::output::say;
 
 /// The folder is awaited in parts of so many seconds, to notice an order to stop.
 const WAIT_SECONDS: u64 = 2;
@@ -94,12 +95,18 @@ impl HookAttempt<'_, '_> {
         let before = live.active();
         let result = self.deploy(&live, link, good.as_ref());
         // Requests that began before the switch may still read the former copy.
-        let kept: Vec<_> = good.iter().chain(&before).collect();
-        if let Err(error) = live.prune(&kept) {
-            self.record.print(&error.to_string());
-        }
+        self.prune(&live, before.as_ref());
+
         self.journal.show(|status| status.active_index = live.active().and_then(|it| it.index()));
         result
+    }
+
+    /// Removes all copies but the active one, the last good one and this one.
+    fn prune(&self, live: &LiveLink, kept: Option<&TreeName>) {
+        let good = self.journal.memory().good_tree.clone().map(TreeName);
+        if let Err(error) = live.prune(&good.iter().chain(kept).collect::<Vec<_>>()) {
+            say(format_args!("hook {}: {error}", self.launcher.hook.name));
+        }
     }
 
     fn is_stopping(&self) -> bool {
@@ -156,6 +163,9 @@ impl HookAttempt<'_, '_> {
                     self.record.print(&format!("That failed too: {}", failure.text));
                 }
             }
+            (Err(Setback::Postponed), Some(good)) if self.journal.memory().is_command_failing => {
+                live.activate(good, former_file.as_deref()).map_err(Setback::of(HookStep::Copy))?;
+            }
             (Err(_), _) => {}
         }
         ran.and(result)
@@ -168,6 +178,7 @@ impl HookAttempt<'_, '_> {
         index: u64,
         last_change: u64,
     ) -> Result<StagedTree, Setback> {
+        self.prune(live, None);
         let (name, file) = self.copy(live, index).map_err(|error| {
             // A file that was overwritten again may have no old version.
             let has_news =
@@ -188,9 +199,7 @@ impl HookAttempt<'_, '_> {
         let (hook, active) = (self.launcher.hook, live.active());
         let since = active.as_ref().and_then(TreeName::index).unwrap_or(0);
         let range = (since.min(self.batch.upto.index), self.batch.upto.index);
-        let found = Session::at(hook.target.clone()).client().and_then(|mut node| {
-            settled_indices(&mut node, self.below, range, hook.job.quiet_time())
-        });
+        let found = earlier_trees(hook, self.below, range);
         let indices = found.map_err(Setback::of(HookStep::Copy))?;
         self.rejected.retain(|index| indices.contains(index));
         for index in indices {
@@ -266,6 +275,10 @@ impl HookAttempt<'_, '_> {
         // The way back to a good tree must stay open when the turn is lost.
         let turn = self.turn.held().filter(|_| rollback.is_none());
         let finished = self.launcher.run(command, &self.input(), turn);
+        if rollback.is_none() && finished.end != CommandEnd::Interrupted {
+            self.journal
+                .remember(|it| it.is_command_failing = finished.end != CommandEnd::Succeeded);
+        }
         self.conclude(HookStep::Command, "the command", &finished)
     }
 
@@ -312,8 +325,7 @@ impl HookAttempt<'_, '_> {
     fn queue(&mut self, last_change: u64) -> Result<(), Setback> {
         // A person's request goes ahead in spite of a host that failed and went down. So does a host that has failed
         // itself, or two of them would stop each other forever.
-        let has_failed =
-            self.journal.memory().failure.as_ref().is_some_and(|it| it.step == HookStep::Command);
+        let has_failed = self.journal.memory().is_command_failing;
         let heeded = Some(last_change).filter(|_| !has_failed && self.batch.request.is_none());
         let ([short, long], inbox) = (TURN_PAUSES, self.launcher.inbox);
         let mut was_stopped = false;

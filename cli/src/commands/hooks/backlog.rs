@@ -72,14 +72,14 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// The backlog of a hook that has handled all changes up to `done`.
-    pub(super) fn new(job: &HookJob, done: LogPlace) -> Self {
+    /// The backlog of a hook that has never run.
+    pub(super) fn new(job: &HookJob) -> Self {
         Self {
             quiet_time: job.quiet_time(),
             max_delay: job.max_delay(),
             paths: ChangedPaths::new(job.path.clone().unwrap_or_default()),
-            last_change: done.index,
-            upto: done,
+            last_change: 0,
+            upto: LogPlace::default(),
             own_change: None,
             is_following: false,
             burst: None,
@@ -88,6 +88,11 @@ impl Backlog {
             echo: None,
             echoes: 0,
         }
+    }
+
+    /// Goes on after an earlier runner, which handled all changes up to this place.
+    pub(super) fn resume(&mut self, done: LogPlace) {
+        (self.last_change, self.upto) = (done.index, done);
     }
 
     /// All changes up to here have been added.
@@ -244,7 +249,7 @@ mod tests {
 
     impl Timeline {
         fn new() -> Self {
-            let mut backlog = Backlog::new(&HookJob::example(""), LogPlace::default());
+            let mut backlog = Backlog::new(&HookJob::example(""));
             backlog.connect(clock::now());
             Self { backlog, now: clock::now(), index: 0 }
         }

@@ -11,10 +11,10 @@ use pickbox_store::name::RelPath;
 
 use super::add::absolute_link;
 use super::arguments::RunArguments;
+use super::guards::{check_link, replicated_folders};
 use super::hook::{Hook, HookHost, HookJob, short_hash};
 use super::inbox::StopOrder;
 use super::live_link::LiveLink;
-use super::registry::{check_link, replicated_folders};
 use super::serve::{RunningHook, stop_signals};
 use super::state_directory::{HookStateDirectory, create_private};
 use crate::client::{Access, Session, SharedFlags};

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use pickbox_raft::clock;
 
-use super::backlog::{Backlog, HookBatch, LogPlace};
+use super::backlog::{Backlog, HookBatch};
 use super::hook::HookJob;
 
 /// The order to end a worker.
@@ -32,7 +32,7 @@ pub(super) struct HookInbox {
 
 impl HookInbox {
     pub(super) fn new(job: &HookJob) -> Self {
-        let mail = Mail { backlog: Backlog::new(job, LogPlace::default()), stop: None };
+        let mail = Mail { backlog: Backlog::new(job), stop: None };
         Self { mail: Mutex::new(mail), changed: Condvar::new() }
     }
 

@@ -138,7 +138,7 @@ fn row(hook: &ListedHook) -> Vec<String> {
         HookState::Queued => "queued",
         _ if status.failure.is_some() => "failed",
         HookState::Pending => "pending",
-        HookState::Idle => "ok",
+        HookState::Idle => "idle",
     };
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let on = (status.trigger == HookTrigger::Status).then(|| "(status)".to_owned());

@@ -12,7 +12,9 @@ use std::path::{Path, PathBuf};
 
 use pickbox_raft::terminal::shell_path;
 use rustix::fs::{Mode, OFlags};
+use rustix::process::geteuid;
 
+use super::guards::check_writers;
 use crate::exit::CliError;
 
 /// The name of the next link, among the copies.
@@ -58,25 +60,30 @@ impl LiveLink {
         )))
     }
 
-    /// Opens the directory of the copies, which is created if it is missing.
+    /// Opens the directory of the copies, which is created if it is missing. Waits while another process uses it.
     pub(super) fn open(link: &Path) -> Result<Self, CliError> {
         let trees = trees_of(link);
         let open = || -> io::Result<Self> {
             let parent = link.parent().ok_or(ErrorKind::InvalidInput)?;
             DirBuilder::new().recursive(true).mode(0o755).create(parent)?;
-            let parent = File::open(parent)?;
+            let (named, parent) = (parent, File::open(parent)?);
+            if fs::read_link(held(&parent))? != named {
+                // Another user's symlink on the way could lead to any directory.
+                check_writers(&trees).map_err(|error| io::Error::other(error.to_string()))?;
+            }
             let name = trees.file_name().unwrap_or_default();
             let is_new = DirBuilder::new().mode(0o700).create(held(&parent).join(name)).is_ok();
             let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             let trees = File::from(rustix::fs::openat(&parent, name, flags, Mode::empty())?);
             let found = trees.metadata()?;
-            if found.uid() != rustix::process::geteuid().as_raw() || found.mode() & 0o022 != 0 {
+            if found.uid() != geteuid().as_raw() || found.mode() & 0o022 != 0 {
                 return Err(io::Error::other("other users can write to it"));
             }
             if is_new {
                 // The service must be able to enter it, whatever the umask is.
                 trees.set_permissions(Permissions::from_mode(0o755))?;
             }
+            trees.lock()?;
             Ok(Self { link: link.to_owned(), parent, trees })
         };
         open().map_err(CliError::local(format!("Cannot keep copies in {}", shell_path(&trees))))
@@ -108,7 +115,7 @@ impl LiveLink {
         let prepare = || -> io::Result<()> {
             DirBuilder::new().mode(0o700).create(&directory)?;
             let model = model.map(fs::metadata).transpose()?;
-            if let Some(model) = model.as_ref().filter(|_| rustix::process::geteuid().is_root()) {
+            if let Some(model) = model.as_ref().filter(|_| geteuid().is_root()) {
                 chown(&directory, Some(model.uid()), Some(model.gid()))?;
             }
             let mode = model.map_or(0o755, |model| model.mode() & 0o3777);
@@ -158,7 +165,7 @@ impl LiveLink {
                     && Some(&tree) != active.as_ref()
                     && !kept.contains(&&tree)
                 {
-                    fs::remove_dir_all(entry.path())?;
+                    remove_tree(&entry.path())?;
                 }
             }
             Ok(())
@@ -180,6 +187,23 @@ impl LiveLink {
             [held(&self.trees), trees_of(&self.link)].map(|it| it.display().to_string());
         CliError::Local { doing: doing.replacen(&held, &real, 1), source }
     }
+}
+
+/// Removes a copy. Other users than root must first make its read-only directories writable.
+fn remove_tree(top: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(top) {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied && !geteuid().is_root() => {}
+        other => return other,
+    }
+    let mut directories = vec![top.to_owned()];
+    while let Some(directory) = directories.pop() {
+        fs::set_permissions(&directory, Permissions::from_mode(0o700))?;
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            directories.extend(entry.file_type()?.is_dir().then(|| entry.path()));
+        }
+    }
+    fs::remove_dir_all(top)
 }
 
 /// The directory of the copies for a link.

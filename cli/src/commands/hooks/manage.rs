@@ -122,6 +122,16 @@ fn remove_files(files: &HookFiles) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Waits until a runner that has the former definition of a hook has ended it. Until then its reports would make
+/// `pickbox wait --hooks` take the new one for done.
+pub(super) fn await_replaced(files: &HookFiles, fingerprint: &str) {
+    let until = clock::now() + GRACE * 2;
+    let is_taken = || files.state.try_lock().is_ok_and(|lock| lock.is_none());
+    while is_taken() && files.state.load().fingerprint != fingerprint && clock::now() < until {
+        std::thread::sleep(LOOK);
+    }
+}
+
 /// Asks the runner for a run, or is the runner for that one run if there is none.
 pub(super) fn run_now(name: &str, shared: &SharedFlags) -> Result<Exit, CliError> {
     let files = find(name, shared)?.ok_or_else(|| not_found(name))?;

@@ -15,6 +15,7 @@ mod changed_paths;
 mod definition;
 mod follower;
 mod foreground;
+mod guards;
 mod hook;
 mod inbox;
 mod journal;

@@ -167,6 +167,15 @@ impl HookService {
             return definition.map(drop);
         }
         let definition = definition?;
+        let is_twin = |(path, (other, _)): &(&PathBuf, &(HookDefinition, _))| {
+            path.file_name() == files.definition.file_name() && other.folder == definition.folder
+        };
+        if let Some((twin, _)) = self.running.iter().find(is_twin) {
+            let [own, twin] = [&files.definition, twin].map(shell_path);
+            return Err(CliError::Cluster(format!(
+                "{own} is not run, since {twin} defines the same hook"
+            )));
+        }
         let started = RunningHook::start(files.hook(&definition)?, Some(files.state.clone()))?;
         let hook =
             started.ok_or_else(|| CliError::Cluster("another process is running it".to_owned()))?;

@@ -1,8 +1,8 @@
 //! Finds the earlier states of a path that a hook would have run with, had it been there.
 //!
 //! If the newest tree fails the check, a host that missed a good one before it must still get that. Otherwise hosts
-//! would serve different trees, depending on when their runners were up. States in the middle of a burst are no
-//! candidates, since they may be half of a change.
+//! would serve different trees, depending on when their runners were up. A state in the middle of a burst may be half of
+//! a change, so it is a candidate only if another host serves it.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{ChangeOrder, ChangeQuery};
 
-use crate::client::NodeClient;
+use super::hook::Hook;
+use crate::client::Session;
 use crate::exit::CliError;
 
 /// So many earlier states are tried.
@@ -19,14 +20,18 @@ const STATES_MAX: usize = 8;
 /// The search ends after so many pages of changes.
 const PAGES_MAX: usize = 200;
 
-/// The indices after `since` and before `until` at which the path then stayed unchanged for the quiet time, the newest
-/// first. There are none if the cluster has no exact past.
-pub(super) fn settled_indices(
-    node: &mut NodeClient,
+/// The indices of candidates after `since` and before the last change up to `until`, the newest first. There are none if
+/// the cluster has no exact past.
+pub(super) fn earlier_trees(
+    hook: &Hook,
     path: &RelPath,
     (since, until): (u64, u64),
-    quiet_time: Duration,
 ) -> Result<Vec<u64>, CliError> {
+    let session = Session::at(hook.target.clone());
+    let hooks =
+        session.status()?.nodes.iter().flat_map(|node| &node.vitals).flat_map(|it| &it.hooks);
+    let twins = hooks.filter(|other| other.name == hook.name && other.path.as_ref() == Some(path));
+    let served: Vec<u64> = twins.filter_map(|other| other.active_index).collect();
     let mut query = ChangeQuery {
         path: path.clone(),
         since: Some(Index::new(since)),
@@ -34,27 +39,29 @@ pub(super) fn settled_indices(
         order: ChangeOrder::NewestFirst,
         ..ChangeQuery::default()
     };
-    let mut changes: Vec<(u64, u64)> = Vec::new();
+    let (mut node, mut changes, mut found) = (session.client()?, Vec::new(), Vec::new());
     for _ in 0..PAGES_MAX {
         let page = match node.client.changes(&query, Freshness::Local) {
             Err(error) if error.is("blocked") || error.is("compacted") => break,
             page => node.ask(|_| page)?,
         };
         changes.extend(page.changes.iter().map(|change| (change.key.index.get(), change.wall_ms)));
-        changes.dedup();
+        changes.dedup_by_key(|(index, _)| *index);
+        found = candidates(&changes, hook.job.quiet_time(), &served);
         query.after = page.next;
-        if query.after.is_none() || ends_of_bursts(&changes, quiet_time).len() >= STATES_MAX {
+        if query.after.is_none() || found.len() >= STATES_MAX {
             break;
         }
     }
-    Ok(ends_of_bursts(&changes, quiet_time))
+    Ok(found)
 }
 
-/// Takes the indices and times of changes, the newest first.
-fn ends_of_bursts(changes: &[(u64, u64)], quiet_time: Duration) -> Vec<u64> {
+/// Takes the indices and times of changes, the newest first, and the indices of the trees that other hosts serve.
+fn candidates(changes: &[(u64, u64)], quiet_time: Duration, served: &[u64]) -> Vec<u64> {
     let pairs = changes.iter().zip(changes.iter().skip(1));
     let ends = pairs.filter(|((later, later_ms), (index, wall_ms))| {
-        later != index && Duration::from_millis(later_ms.saturating_sub(*wall_ms)) >= quiet_time
+        Duration::from_millis(later_ms.saturating_sub(*wall_ms)) >= quiet_time
+            || served.iter().any(|served| (index..later).contains(&served))
     });
     ends.map(|(_, (index, _))| *index).take(STATES_MAX).collect()
 }
@@ -64,9 +71,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_last_change_of_an_earlier_burst_is_a_candidate() {
-        let changes = [(9, 9_100), (8, 9_000), (6, 5_200), (5, 5_100), (4, 5_000), (2, 4_000)];
-        assert_eq!(ends_of_bursts(&changes, Duration::from_secs(1)), [6, 2]);
-        assert!(ends_of_bursts(&changes, Duration::from_secs(4)).is_empty());
+    fn a_candidate_ends_a_burst_or_is_served_elsewhere() {
+        let changes = [(19, 9_100), (18, 9_000), (16, 5_200), (14, 5_100), (13, 5_000), (2, 4_000)];
+        let found =
+            |seconds, served: &[u64]| candidates(&changes, Duration::from_secs(seconds), served);
+        assert_eq!(found(1, &[]), [16, 2]);
+        assert_eq!(found(4, &[1, 15, 19]), [14]);
     }
 }

@@ -30,6 +30,8 @@ pub(super) struct HookMemory {
     pub(super) failures: u64,
     pub(super) last_run_ms: Option<u64>,
     pub(super) failure: Option<HookFailure>,
+    /// Whether the command failed when it last ran, even if later runs failed before they got to it.
+    pub(super) is_command_failing: bool,
     /// The copy with which the command last succeeded.
     pub(super) good_tree: Option<String>,
     /// The token of the lock for `--one-at-a-time`, while this host has it.

@@ -9,7 +9,7 @@ use pickbox_store::hook_status::{HookState, HookStep};
 use pickbox_store::name::RelPath;
 
 use super::attempt::{HookAttempt, Setback};
-use super::backlog::{Backlog, HookBatch, LogPlace};
+use super::backlog::{HookBatch, LogPlace};
 use super::follower::PathFollower;
 use super::hook::Hook;
 use super::inbox::HookInbox;
@@ -22,6 +22,7 @@ use super::turn::HookTurn;
 use crate::client::barriers::flush_below;
 use crate::daemon::threads::start_detached;
 use crate::exit::CliError;
+use crate::text::output::say;
 
 /// How long the worker waits when nothing happens.
 const IDLE: Duration = Duration::from_secs(1);
@@ -68,21 +69,40 @@ pub(super) fn work(
 
 /// Lets the backlog begin where the former runner ended.
 fn resume(hook: &Hook, journal: &mut HookJournal<'_>, inbox: &HookInbox) {
-    let active = hook.job.copy_to.as_ref().map(|link| LiveLink::open(link).ok()?.active());
-    if let Some(active) = &active {
+    if let Some(link) = &hook.job.copy_to {
+        let active = LiveLink::open(link).ok().and_then(|live| resume_link(&live, journal));
         journal.show(|status| status.active_index = active.as_ref().and_then(TreeName::index));
-    }
-    if active == Some(None) {
-        journal.remember(|memory| memory.done_index = 0);
+        if active.is_none() {
+            journal.remember(|memory| memory.done_index = 0);
+        }
     }
     let memory = journal.memory();
     let done = LogPlace { cluster_id: memory.cluster_id.clone(), index: memory.done_index };
     inbox.with_backlog(|backlog| {
-        *backlog = Backlog::new(&hook.job, done);
+        backlog.resume(done);
         if memory.failure.is_some() || memory.turn.is_some() {
             backlog.retry_at(clock::now());
         }
     });
+}
+
+/// Makes the link and the memory agree on the last good copy. Returns the active one.
+fn resume_link(live: &LiveLink, journal: &mut HookJournal<'_>) -> Option<TreeName> {
+    let memory = journal.memory();
+    match memory.good_tree.clone().map(TreeName) {
+        // The former runner was killed while it tried a failed command again.
+        Some(good) if memory.is_command_failing && live.has(&good) => {
+            if let Err(error) = live.activate(&good, live.active_file().as_deref()) {
+                say(error);
+            }
+        }
+        // The service has been running with this copy, which a removed hook has left.
+        None if memory.runs == 0 => {
+            journal.remember(|memory| memory.good_tree = live.active().map(|tree| tree.0));
+        }
+        _ => {}
+    }
+    live.active()
 }
 
 /// The worker of a hook that follows a path.
@@ -116,6 +136,13 @@ impl PathWorker<'_, '_> {
                     backlog.is_looping(),
                 )
             });
+        self.journal.remember(|memory| {
+            // The cluster was created anew, or restored from a backup.
+            if upto.cluster_id != memory.cluster_id || upto.index < memory.done_index {
+                memory.cluster_id.clone_from(&upto.cluster_id);
+                (memory.done_index, memory.failure) = (0, None);
+            }
+        });
         let memory = self.journal.memory();
         if !has_news && is_pending == memory.failure.is_some() && upto.index > memory.done_index {
             self.journal.pass(&upto);
@@ -155,7 +182,7 @@ impl PathWorker<'_, '_> {
             }
         }
         self.report();
-        if self.journal.memory().failure.as_ref().is_none_or(|it| it.step != HookStep::Command) {
+        if !self.journal.memory().is_command_failing {
             self.turn.release();
             self.journal.remember(|memory| memory.turn = None);
         }
