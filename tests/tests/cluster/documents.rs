@@ -20,10 +20,11 @@ use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Network, Shell, tool_program};
 
 /// Pages with commands, from the top of the repository.
-const PAGES: [&str; 12] = [
+const PAGES: [&str; 13] = [
     "README.md",
     "docs/backups.md",
     "docs/history.md",
+    "docs/hooks.md",
     "docs/installing.md",
     "docs/large-files.md",
     "docs/locks.md",
