@@ -87,7 +87,7 @@ const EXAMPLES: &[&str] = &[
     "pickbox lock --wait 1m deploy -- ./deploy.sh",
     "pickbox once \"backup-$(date +%F)\" -- ./backup",
     "pickbox run site -- systemctl reload php-fpm",
-    "pickbox hook add nginx --on nginx --copy-to /etc/nginx/live \\\n    --check 'nginx -t -c {}/nginx.conf' -- systemctl reload nginx",
+    "pickbox hook add nginx --on nginx --copy-to /etc/nginx/live --check 'nginx -t -c {}/nginx.conf' -- systemctl reload nginx",
     "pickbox hook list",
     "pickbox hook remove nginx",
     "pickbox hook run nginx",
