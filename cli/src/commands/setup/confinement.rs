@@ -12,7 +12,7 @@ use super::instance::Instance;
 use super::steps::SetupStep;
 use super::{settings, unit};
 use crate::exit::CliError;
-use crate::settings::options::DaemonOptions;
+use crate::settings::options::{DaemonOptions, default_state_dir};
 use crate::settings::system_paths::SystemPaths;
 
 /// Why a daemon must not have this folder or state directory.
@@ -110,4 +110,18 @@ pub(super) fn exposure(host: &Host<'_>, node: &InstalledNode) -> Option<(String,
         )
     };
     Some((text, fix))
+}
+
+/// If a repair was interrupted after it had moved the state out of `/etc`: the problem, and the command that fixes it.
+pub(super) fn leftover(host: &Host<'_>, node: &InstalledNode) -> Option<(String, String)> {
+    let former = default_state_dir(&node.folder).ok().filter(|it| it.starts_with("/etc"))?;
+    let is_moved = host.without_links(&former) != host.without_links(&node.state_dir)
+        && [&former, &node.state_dir].iter().all(|state| host.has(&state.join("identity")));
+    let shown = shell_path(&former);
+    is_moved.then(|| {
+        let text = format!(
+            "{shown} is a former state of this node, with its key and old versions of files"
+        );
+        (text, format!("rm -r {shown}"))
+    })
 }

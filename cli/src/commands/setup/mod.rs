@@ -149,7 +149,8 @@ pub(crate) fn exposure(folder: &Path, state: &Path) -> Option<(String, String)> 
         return Some((why, fix.to_owned()));
     }
     let nodes = installed::find(&host);
-    confinement::exposure(&host, nodes.iter().find(|node| node.folder == folder)?)
+    let node = nodes.iter().find(|node| node.folder == folder)?;
+    confinement::exposure(&host, node).or_else(|| confinement::leftover(&host, node))
 }
 
 /// Enables and starts the service that runs the hooks, and installs its unit if that is missing. Returns false

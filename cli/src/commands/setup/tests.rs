@@ -208,6 +208,11 @@ fn a_service_that_may_write_a_system_directory_is_found_and_repaired() {
         assert_eq!(installed::find(&host)[0].state_dir, Path::new(state));
         let is_removed = calls.all.borrow().last().unwrap().starts_with("rm ");
         assert_eq!(is_removed, parent == "/etc");
+        // The programs are only recorded, so this host looks as if it had been interrupted before `rm`.
+        fs::create_dir_all(root.path().join(&state[1..])).unwrap();
+        fs::write(root.path().join(&state[1..]).join("identity"), "").unwrap();
+        let leftover = confinement::leftover(&host, &installed::find(&host)[0]).map(|(_, fix)| fix);
+        assert_eq!(leftover.as_deref(), is_removed.then_some("rm -r /etc/.app.pickbox"));
         assert!(plan_of(&host, &format!("{parent}/app")).steps.is_empty());
     }
 }
