@@ -193,7 +193,6 @@ mod tests {
                     "cli/src/commands/hooks/",
                     "the runner: definitions, its state, the copies of --copy-to",
                 ),
-                ("cli/src/commands/files/lock.rs", "the tool: where its own output leads"),
                 ("cli/src/daemon/logging.rs", "the metadata of a log record, not of a file"),
                 ("cli/src/client/folders.rs", "the tool: finds the folder that contains a path"),
                 ("cli/src/client/path_word.rs", "the tool: where a path on its command line leads"),

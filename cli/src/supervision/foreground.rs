@@ -13,6 +13,7 @@ use rustix::process::{Signal, getpgid, getpid, kill_current_process_group, kill_
 
 use super::command_group::CommandGroup;
 use super::held_lock::HeldLock;
+use super::processes::is_pending;
 use super::signals::{FATAL, SignalInbox};
 use super::terminal::LentTerminal;
 use crate::text::output::{self, say};
@@ -152,7 +153,13 @@ impl ForegroundJob {
     fn finish_at_terminal(&self, end: Option<LockedEnd>) {
         match end {
             Some(LockedEnd::Exited(status)) if !self.signals.has_seen_fatal() => {
-                let number = status.signal().or_else(|| status.code().map(|code| code - 128));
+                // A command that catches the signal exits with 128 more, but so may one that got none. The guard is
+                // in its group and blocks signals, so it still has those that the terminal sent.
+                let caught = status
+                    .code()
+                    .map(|code| code - 128)
+                    .filter(|it| is_pending(self.group.id(), *it));
+                let number = status.signal().or(caught);
                 let mut keys = [Signal::INT, Signal::QUIT].into_iter();
                 if let Some(signal) = keys.find(|signal| number == Some(signal.as_raw())) {
                     let _ = kill_current_process_group(signal);

@@ -52,6 +52,15 @@ impl ProcessStat {
     }
 }
 
+/// Whether a process that blocks this signal has been sent it (`ShdPnd` in `proc_pid_status(5)`).
+pub(super) fn is_pending(pid: Pid, signal: i32) -> bool {
+    let status =
+        fs::read_to_string(format!("/proc/{}/status", pid.as_raw_pid())).unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("ShdPnd:"));
+    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
+    (1..=64).contains(&signal) && (mask >> (signal - 1)) & 1 == 1
+}
+
 /// The process group of a command, and the groups that its descendants made, as `timeout` and shells do.
 #[derive(Debug)]
 pub(super) struct ProcessGroups {

@@ -162,7 +162,7 @@ fn scripts_keep_their_streams_signals_and_exit_codes() {
         0,
         "warning: some changes are not on the other hosts",
     );
-    run(r#""$P" lock $A logs -- true"#, 1, "logs/open");
+    run(r#""$P" lock $A logs -- true"#, 0, "logs/open");
     run(r#"mkdir "$F/b"; "$P" lock $A b -- echo hello > "$F/b/output""#, 0, "");
 }
 

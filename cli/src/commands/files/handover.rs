@@ -38,7 +38,7 @@ pub(super) struct Handover {
     pub(super) target: Target,
     pub(super) step: HandoverStep,
     /// The path at which trouble is an error.
-    pub(super) locked: Option<RelPath>,
+    pub(super) locked: RelPath,
     pub(super) until: Instant,
 }
 
@@ -59,11 +59,11 @@ impl Handover {
 
     /// `so_far` gets the trouble that counts if the time ends before this returns.
     fn ask_all(&self, so_far: &dyn Fn(&str)) -> Result<Option<String>, CliError> {
-        if let Some(path) = &self.locked {
-            match self.ask(path, u64::MAX) {
-                Err(CliError::Refused { code, .. }) if is_about_files(&code) && self.is_old() => {}
-                other => other?,
-            }
+        match self.ask(&self.locked, u64::MAX) {
+            // Everything is sent but open and held files. The command has ended, so the open ones are not its own.
+            Err(CliError::Refused { code, .. }) if code == "partial" => {}
+            Err(CliError::Refused { code, .. }) if is_about_files(&code) && self.is_old() => {}
+            other => other?,
         }
         let (mut progress, mut seconds) = ((None, clock::now()), 1_u64);
         loop {

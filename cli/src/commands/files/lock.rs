@@ -1,7 +1,6 @@
 //! `pickbox lock`: runs a command while it holds a lock, like `flock(1)` but for the whole cluster.
 
-use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt;
+use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitCode, ExitStatus};
 use std::time::Duration;
@@ -96,7 +95,7 @@ impl LockTurn {
     /// Waits for the last holder's changes. They were committed before the entry that granted this lock.
     fn wait(&self) -> Result<(), CliError> {
         let step = HandoverStep::Wait(self.lock.token().get());
-        let trouble = self.hand_over(step, Some(&self.path)).inspect_err(|_| {
+        let trouble = self.hand_over(step).inspect_err(|_| {
             say("pickbox: the command was not run, because this host's folder is not up to date.");
         })?;
         if let Some(trouble) = trouble {
@@ -107,8 +106,7 @@ impl LockTurn {
 
     /// Sends the command's changes to the cluster.
     fn flush(&self) -> Result<(), CliError> {
-        let locked = Some(&self.path).filter(|_| !self.has_output_below_path());
-        let trouble = self.hand_over(HandoverStep::Flush, locked).inspect_err(|_| {
+        let trouble = self.hand_over(HandoverStep::Flush).inspect_err(|_| {
             say("pickbox: the command has ended, but the next holder of the lock may not see its changes.");
         })?;
         if let Some(trouble) = trouble {
@@ -124,23 +122,9 @@ impl LockTurn {
         Ok(())
     }
 
-    fn hand_over(
-        &self,
-        step: HandoverStep,
-        locked: Option<&RelPath>,
-    ) -> Result<Option<String>, CliError> {
+    fn hand_over(&self, step: HandoverStep) -> Result<Option<String>, CliError> {
         let (target, until) = (self.session.target().clone(), clock::now() + self.ttl);
-        Handover { target, step, locked: locked.cloned(), until }.run()
-    }
-
-    /// Whether the caller has redirected the output into the locked path. That file is open until this process ends.
-    fn has_output_below_path(&self) -> bool {
-        let files = ["/proc/self/fd/1", "/proc/self/fd/2"].map(std::fs::read_link);
-        let is_file = |file: &std::path::PathBuf| file.is_absolute() && !file.starts_with("/dev");
-        files.into_iter().flatten().filter(is_file).any(|file| {
-            let path = OsStr::from_bytes(self.path.as_bytes());
-            self.session.folder().is_some_and(|folder| file.starts_with(folder.join(path)))
-        })
+        Handover { target, step, locked: self.path.clone(), until }.run()
     }
 
     /// The error for a lock that was not renewed in time.
