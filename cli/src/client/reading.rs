@@ -58,7 +58,7 @@ pub(super) fn choose(existing: Existing, access: Access) -> PathChoice {
         (true, true, Access::Change | Access::Revert) | (true, _, Access::MoveFromHere) => {
             PathChoice::Ambiguous
         }
-        (false, true, _) | (false, _, Access::MoveFromHere | Access::Await) => PathChoice::FromHere,
+        (false, true, _) | (false, _, Access::MoveFromHere) => PathChoice::FromHere,
         (true, true, _) => PathChoice::FromTopWithNote,
         (_, false, _) => PathChoice::FromTop,
     }

@@ -197,24 +197,22 @@ impl Session {
         here: RelPath,
         access: Access,
     ) -> Result<RelPath, CliError> {
-        let existing = if access == Access::Await {
-            // Only the first name of the word has to exist: the rest may be on its way.
-            let exists =
-                |directory: RelPath| self.is_on_disk(&directory.join_all(top.names().take(1)));
-            Existing {
-                from_top: !top.is_root() && exists(RelPath::root()),
-                from_here: exists(self.here()),
-            }
-        } else {
-            let mut node = self.client()?;
-            // An ignored file, or one that is not replicated yet, is only on the disk.
-            let mut exists = |path: &RelPath| -> Result<bool, CliError> {
-                Ok(self.is_on_disk(path)
-                    || node.knows(path, access.freshness())?
-                    || node.knew(path, access)?)
-            };
-            Existing { from_top: exists(&top)?, from_here: exists(&here)? }
+        if access == Access::Await {
+            // The path may be on its way, so neither reading can be ruled out if its first name exists at the top.
+            let may_be_top = top
+                .names()
+                .next()
+                .is_some_and(|first| self.is_on_disk(&RelPath::root().join(&first)));
+            return Ok(if may_be_top { RelPath::root() } else { here });
+        }
+        let mut node = self.client()?;
+        // An ignored file, or one that is not replicated yet, is only on the disk.
+        let mut exists = |path: &RelPath| -> Result<bool, CliError> {
+            Ok(self.is_on_disk(path)
+                || node.knows(path, access.freshness())?
+                || node.knew(path, access)?)
         };
+        let existing = Existing { from_top: exists(&top)?, from_here: exists(&here)? };
         let [at_top, at_here] = [&top, &here].map(|path| shell_word(self.name(path)));
         match choose(existing, access) {
             PathChoice::FromTop => Ok(top),

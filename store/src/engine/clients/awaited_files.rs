@@ -7,7 +7,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
 use crate::placed::LocalId;
-use crate::record::FileId;
+use crate::record::{Body, FileId};
 
 /// Files that one search returns. The next search follows when they are placed. They are the newest ones, which are
 /// placed last, so there are few searches however many files wait.
@@ -16,13 +16,32 @@ const AWAITED_MAX: usize = 64;
 const FEW_FILES: usize = 16;
 
 impl Engine {
+    /// The paths of a change of this disk: there, and in the log.
+    pub(super) fn paths_of_row(&self, id: LocalId) -> Result<Vec<RelPath>, Fatal> {
+        let in_log = self.file_of(id)?.map(|file| self.index.path_of(file)).transpose()?;
+        Ok([self.shown_path(id)?].into_iter().chain(in_log.flatten()).collect())
+    }
+
     /// Whether a change of this disk concerns a path.
     pub(super) fn row_concerns(&self, id: LocalId, below: &RelPath) -> Result<bool, Fatal> {
-        if below.is_root() || self.shown_path(id)?.overlaps(below) {
-            return Ok(true);
+        Ok(below.is_root() || self.paths_of_row(id)?.iter().any(|path| path.overlaps(below)))
+    }
+
+    /// Whether a path is a symlink or leads through one, in the log or on this disk. It can then mean any file.
+    pub(super) fn has_symlink(&self, path: &RelPath) -> Result<bool, Fatal> {
+        let (mut file, mut row) = (Some(FileId::ROOT), Some(LocalId::ROOT));
+        for name in path.names() {
+            file = file.map_or(Ok(None), |parent| self.index.lookup(parent, &name))?;
+            if let Some(parent) = row {
+                row = self.tables()?.at(parent, &name)?;
+            }
+            let in_log = file.map_or(Ok(None), |id| self.index.record(id))?.map(|it| it.body);
+            let on_disk = row.map_or(Ok(None), |id| self.row(id))?.and_then(|it| it.seen?.body);
+            if in_log.into_iter().chain(on_disk).any(|body| matches!(body, Body::Symlink { .. })) {
+                return Ok(true);
+            }
         }
-        let Some(file) = self.file_of(id)? else { return Ok(false) };
-        Ok(self.index.path_of(file)?.is_some_and(|path| path.overlaps(below)))
+        Ok(false)
     }
 
     fn file_concerns(&self, id: FileId, below: &RelPath) -> Result<bool, Fatal> {

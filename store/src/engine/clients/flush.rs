@@ -114,13 +114,27 @@ impl Engine {
             .in_flight
             .as_ref()
             .map_or(self.outbound.last_serial, |it| it.proposal.serial);
+        // A snapshot that reached the log in this turn may be outdated. Its row is pending again before the turn ends.
+        let pending: Vec<_> = self.pending.ids().chain(self.contents.snapshots.ended()).collect();
+        // They are looked up once, however many paths are flushed.
+        let mut paths_of = Vec::new();
         for (below, waiting) in by_path(question.waiting) {
-            let mut rows = BTreeSet::new();
-            // A snapshot that reached the log in this turn may be outdated. Its row is pending again before the turn ends.
-            for id in self.pending.ids().chain(self.contents.snapshots.ended()) {
-                if self.row_concerns(id, &below)? {
-                    rows.insert(id);
+            let below = if self.has_symlink(&below)? { RelPath::root() } else { below };
+            let mut rows: BTreeSet<LocalId> = BTreeSet::new();
+            if below.is_root() {
+                rows.extend(&pending);
+            } else {
+                if paths_of.is_empty() {
+                    paths_of = pending
+                        .iter()
+                        .map(|id| self.paths_of_row(*id))
+                        .collect::<Result<Vec<_>, _>>()?;
                 }
+                let concerned = pending
+                    .iter()
+                    .zip(&paths_of)
+                    .filter(|(_, paths)| paths.iter().any(|path| path.overlaps(&below)));
+                rows.extend(concerned.map(|(id, _)| id));
             }
             let paths: Vec<_> =
                 flushed.open.iter().filter(|path| path.overlaps(&below)).cloned().collect();

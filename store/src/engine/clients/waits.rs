@@ -82,6 +82,9 @@ impl Engine {
         }
         goal.files.retain(|id| self.is_awaited(*id, index));
         if goal.files.is_empty() {
+            if self.has_symlink(&goal.below)? {
+                return Ok(whole);
+            }
             goal.files = self.awaited_files(&goal.below, index)?;
         }
         Ok(match goal.files.iter().find(|id| self.inbound.stuck.blocked().contains(*id)) {

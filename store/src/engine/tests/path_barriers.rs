@@ -70,6 +70,18 @@ fn blocked_files_elsewhere_do_not_fail_a_wait() {
 }
 
 #[test]
+fn a_path_through_a_symlink_waits_for_its_target() {
+    let mut fleet = two_directories();
+    std::os::unix::fs::symlink("logs", fleet.hosts[0].path("current")).unwrap();
+    share(&mut fleet, 0, "site/page", "new");
+    block(&fleet, &["logs/0".to_owned()]);
+    fleet.hosts[0].write("logs/0", "text");
+    share(&mut fleet, 0, "site/page", "newer");
+    assert!(is_placed(&mut fleet, "site"));
+    assert!(!is_placed(&mut fleet, "current") && !is_placed(&mut fleet, "current/0"));
+}
+
+#[test]
 fn a_rename_out_of_the_path_counts() {
     for count in [1, 20] {
         let mut fleet = two_directories();
