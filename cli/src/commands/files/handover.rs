@@ -38,7 +38,7 @@ pub(super) struct Handover {
     pub(super) target: Target,
     pub(super) step: HandoverStep,
     /// The path at which trouble is an error.
-    pub(super) locked: RelPath,
+    pub(super) locked: Option<RelPath>,
     pub(super) until: Instant,
 }
 
@@ -59,7 +59,7 @@ impl Handover {
 
     /// `so_far` gets the trouble that counts if the time ends before this returns.
     fn ask_all(&self, so_far: &dyn Fn(&str)) -> Result<Option<String>, CliError> {
-        match self.ask(&self.locked, u64::MAX) {
+        match self.locked.as_ref().map_or(Ok(()), |path| self.ask(path, u64::MAX)) {
             // Everything is sent but open and held files. The command has ended, so the open ones are not its own.
             Err(CliError::Refused { code, .. }) if code == "partial" => {}
             Err(CliError::Refused { code, .. }) if is_about_files(&code) && self.is_old() => {}

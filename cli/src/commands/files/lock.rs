@@ -124,7 +124,7 @@ impl LockTurn {
 
     fn hand_over(&self, step: HandoverStep) -> Result<Option<String>, CliError> {
         let (target, until) = (self.session.target().clone(), clock::now() + self.ttl);
-        Handover { target, step, locked: self.path.clone(), until }.run()
+        Handover { target, step, locked: Some(self.path.clone()), until }.run()
     }
 
     /// The error for a lock that was not renewed in time.
