@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
 
 use pickbox_store::hook_status::{HookStatus, HookStep};
 use pickbox_tests::cluster::{Cluster, HookRunner, differences, env_number, read_whole_tree};
@@ -151,7 +152,7 @@ fn a_large_copy_causes_at_most_three_runs() {
     assert_eq!(run.0.try_wait().unwrap(), None);
 }
 
-struct KilledAtEnd(std::process::Child);
+struct KilledAtEnd(Child);
 
 impl Drop for KilledAtEnd {
     fn drop(&mut self) {
@@ -196,6 +197,10 @@ fn only_a_checked_tree_becomes_active_even_on_a_host_that_missed_it() {
     let link = cluster.root().join("etc/live");
     let check = "grep -q good {}/conf || { echo syntax error in {}/conf; false; }";
     let script = r#"cat "$PICKBOX_TREE/conf" >>"$0"; echo >>"$0""#;
+    // A file that is stuck elsewhere delays nothing.
+    assert!(Command::new("mkfifo").arg(cluster.path(1, "stuck")).status().unwrap().success());
+    cluster.write(0, "stuck", "");
+    cluster.await_that("it is stuck", |it| it.status(1).unwrap().pending_parts.blocked == 1);
     add(&runner, &["--copy-to", text(&link), "--check", check], script, &seen);
     runner.start();
     cluster.write(0, "site/key", "secret");
@@ -264,6 +269,46 @@ fn a_failing_command_stops_at_the_first_host() {
     let mut hosts = lines(&tried);
     hosts.dedup();
     assert_eq!(hosts.len(), 1, "{hosts:?}");
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_runner_that_was_killed_during_a_retry_goes_back_to_the_good_tree() {
+    let mut cluster = with_site(1);
+    let (mut runner, tried) = (HookRunner::new(&cluster, 0), cluster.root().join("tried"));
+    let link = cluster.root().join("live");
+    let script = r#"grep -q good "$PICKBOX_TREE/conf" && exit
+        [ ! -e "$0" ] || { touch "$0.again"; sleep 600; }; touch "$0"; false"#;
+    add(&runner, &["--copy-to", text(&link)], script, &tried);
+    runner.start();
+    await_hooks(&cluster);
+    deploy(&cluster, "bad 1");
+    cluster.await_that("the retry hangs", |_| tried.with_extension("again").exists());
+    runner.kill();
+    cluster.kill(0);
+    assert_eq!(conf(&link), "bad 1");
+    runner.start();
+    cluster.await_that("the link is back without the daemon", |_| conf(&link) == "good 0");
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn progress_in_another_cluster_does_not_count() {
+    let cluster = with_site(1);
+    let (mut runner, broken) = (HookRunner::new(&cluster, 0), cluster.root().join("broken"));
+    add(&runner, &[], r#"[ ! -e "$0" ]"#, &broken);
+    runner.start();
+    await_hooks(&cluster);
+    runner.stop();
+    let group = fs::read_dir(runner.directory().join("state")).unwrap().next().unwrap().unwrap();
+    let file = group.path().join("site/state.json");
+    let mut state: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+    (state["cluster_id"], state["done_index"]) = ("former".into(), 50_000.into());
+    fs::write(file, state.to_string()).unwrap();
+    fs::write(&broken, "").unwrap();
+    runner.start();
+    cluster.await_that("it runs again", |it| reported(it)[0].failure.is_some());
+    assert_eq!(reported(&cluster)[0].done_index, 0);
 }
 
 #[test]
