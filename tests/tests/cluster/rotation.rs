@@ -206,17 +206,17 @@ fn write_private(path: &PathBuf, content: &[u8]) {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_key_that_was_only_prepared_is_used_by_the_next_change() {
+    // A key that no member has ever listed. A node that restarts may still find its former one in its own list.
+    let other = Cluster::start(1);
+    let (file, prepared) = (fs::read(key_file(&other, 0)).unwrap(), keys(&other, 0).remove(0));
+    drop(other);
     let mut cluster = Cluster::start(3);
-    let file = fs::read(key_file(&cluster, 1)).unwrap();
-    let former = keys(&cluster, 0)[1].clone();
-    rotate(&cluster, 1);
     cluster.kill(1);
-    // A key that nobody lists: the former one will do.
     write_private(&next_file(&cluster, 1), &file);
     cluster.restart(1);
     await_connected(&cluster);
     assert!(next_file(&cluster, 1).exists());
-    assert_eq!(rotate(&cluster, 1), former, "it was prepared already");
+    assert_eq!(rotate(&cluster, 1), prepared, "it was prepared already");
     assert!(!next_file(&cluster, 1).exists());
     assert_eq!(fs::read(key_file(&cluster, 1)).unwrap(), file);
     restart_all(&mut cluster);
