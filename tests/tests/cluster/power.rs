@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use pickbox_tests::cluster::{Cluster, LOOK_AGAIN, Place, env_number};
+use pickbox_tests::cluster::{Cluster, LOOK_AGAIN, Place, differences, env_number};
 
 use super::files::noise;
 
@@ -69,6 +69,21 @@ impl Host {
         let copy = self.root.join("copy");
         run("cp", &["--sparse=always", self.image().to_str().unwrap(), copy.to_str().unwrap()]);
         fs::rename(copy, self.image()).unwrap();
+    }
+
+    /// Cuts the power, starts all nodes again, and waits until they agree.
+    fn cut_and_restart(&mut self, cluster: &mut Cluster) {
+        self.cut_power();
+        for node in 0..cluster.count() {
+            cluster.kill(node);
+        }
+        self.unmount();
+        self.power_on();
+        for node in 0..cluster.count() {
+            cluster.restart(node);
+        }
+        cluster.await_members();
+        cluster.await_converged();
     }
 
     fn place(&self) -> Place {
@@ -175,20 +190,52 @@ fn power_cuts_lose_and_empty_nothing() {
     for round in 0..env_number("CUTS", 5) {
         let lasting = Duration::from_millis(200 + u64::try_from(round * 137 % 900).unwrap());
         promised.work(&cluster, round, pickbox_raft::clock::now() + lasting);
-        host.cut_power();
-        for node in 0..cluster.count() {
-            cluster.kill(node);
-        }
-        host.unmount();
-        host.power_on();
-        for node in 0..cluster.count() {
-            cluster.restart(node);
-        }
-        cluster.await_members();
-        cluster.await_converged();
+        host.cut_and_restart(&mut cluster);
         for node in 0..cluster.count() {
             promised.check(cluster.folder(node));
         }
     }
     println!("{} promised contents are there", promised.0.len());
+}
+
+/// A file that is written again, as after `reject` or a repair, is older than the last checkpoint. A power cut left
+/// zeros in it, which were sent to all nodes as an edit.
+#[test]
+#[ignore = "needs built daemons and root: make test-cluster"]
+fn a_file_that_was_just_put_back_survives_a_power_cut() {
+    if !rustix::process::geteuid().is_root() {
+        println!("skipped: mounting needs root");
+        return;
+    }
+    let mut host = Host::new();
+    host.power_on();
+    let mut cluster = Cluster::start_in(host.place(), 2);
+    fs::create_dir(cluster.path(0, "d")).unwrap();
+    for number in 0..120 {
+        cluster.write(
+            0,
+            &format!("d/{number}"),
+            noise(number, if number < 3 { 50_000 } else { 9 }),
+        );
+    }
+    let before = cluster.await_converged();
+    for node in 0..cluster.count() {
+        // A clean stop makes a checkpoint.
+        cluster.terminate(node);
+        cluster.restart(node);
+    }
+    cluster.await_converged();
+    for number in 0..120 {
+        fs::remove_file(cluster.path(1, &format!("d/{number}"))).unwrap();
+    }
+    cluster.await_that("all are held", |it| {
+        it.status(1).is_some_and(|it| it.pending_parts.held == 120)
+    });
+    cluster.assert_prints(1, &["reject", "--all"], 0, &[]);
+    cluster.await_converged();
+    // This commits the file system's journal: the names are on the disk, and the bytes are not.
+    fs::File::create(host.disk().join("other")).unwrap().sync_all().unwrap();
+    host.cut_and_restart(&mut cluster);
+    let found = differences(&before, &cluster.await_converged());
+    assert!(found.is_empty(), "{}", found.join("\n"));
 }

@@ -285,7 +285,10 @@ impl Engine {
         }
         let whole = whole_name(content);
         if self.disk.staging.stat(&whole).is_ok_and(|stat| stat.size == size) {
-            match self.take_staged(&whole, name, (properties, xattrs), content) {
+            let synced = self.sync_old_version(&whole, record, size).map_err(WaitReason::Blocked);
+            match synced
+                .and_then(|()| self.take_staged(&whole, name, (properties, xattrs), content))
+            {
                 // RACE: the content worker removed it in between, for example because an offer was settled: it is
                 // fetched from another node, and nothing is blocked.
                 Err(WaitReason::Blocked(FolderError::Absent(_))) => {}
@@ -296,6 +299,24 @@ impl Engine {
         let form = if has_room { FetchForm::StagedOrBytes } else { FetchForm::Staged };
         self.fetch_as(content, size, vec![record.author], form);
         Err(WaitReason::Content(content))
+    }
+
+    /// Syncs a received content if its version is older than the last checkpoint. Its file was allocated beforehand, so
+    /// a power cut would leave zeros of the right size, which would then pass for an edit. A small file is left empty,
+    /// and `cut_recovery` recognises that at any age.
+    fn sync_old_version(
+        &self,
+        whole: &Name,
+        record: &Record,
+        size: u64,
+    ) -> Result<(), FolderError> {
+        if size <= INLINE_BYTES_MAX || !self.is_below_floor(record.changed) {
+            return Ok(());
+        }
+        self.disk.staging.open_read(whole)?.sync_data().map_err(|error| {
+            let errno = Errno::from_io_error(&error).unwrap_or(Errno::IO);
+            FolderError::Other { path: self.disk.staging.path().clone(), errno }
+        })
     }
 
     fn write_staged(&self, name: Name, new: NewFile<'_>) -> Result<Staged, WaitReason> {

@@ -7,6 +7,8 @@
 //! 3. The log may drop the entries before.
 //!
 //! Files that are placed later are perhaps not on the disk, so they are checked after a power cut (see `cut_recovery`).
+//! That check goes by the entry that changed a file, so a large version from before the checkpoint is synced before it is
+//! placed again.
 
 use pickbox_raft::core::ids::{Index as LogIndex, LogPosition};
 
@@ -18,6 +20,9 @@ use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::folder::FolderError;
 use crate::syncer::{SyncDone, SyncJob};
+
+/// While more files than this wait to be placed, the floor of checkpoints stays where it is.
+const LATE_FILES_MAX: usize = 256;
 
 impl Engine {
     pub(in crate::engine) fn wants_checkpoint(&self) -> bool {
@@ -60,10 +65,18 @@ impl Engine {
 
     /// The last entry up to which all files are placed.
     fn placed_before(&self) -> LogIndex {
-        match self.inbound.unplaced.since() {
-            Some(since) => LogIndex::new(since.get().saturating_sub(1)),
-            None => self.index.position().index,
-        }
+        let Some(since) = self.inbound.unplaced.since() else { return self.index.position().index };
+        let before = LogIndex::new(since.get().saturating_sub(1));
+        // The files of a state that was taken over are older than their wait. Below the floor, each would need a sync.
+        let is_many = self.inbound.unplaced.len() > LATE_FILES_MAX;
+        if is_many { before.min(self.lifecycle.checkpoint.floor.index) } else { before }
+    }
+
+    /// Whether a checkpoint vouches for the files that were last changed by this entry, or is about to. If one of them
+    /// is placed again, as in a repair, no check after a power cut would cover it.
+    pub(in crate::engine) fn is_below_floor(&self, changed: LogIndex) -> bool {
+        let checkpoint = &self.lifecycle.checkpoint;
+        changed <= checkpoint.floor.index.max(checkpoint.placed)
     }
 
     /// Begins a checkpoint and returns the sync that it needs. `None` if small contents could not be written to
