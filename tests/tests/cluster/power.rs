@@ -228,9 +228,8 @@ fn a_file_that_was_just_put_back_survives_a_power_cut() {
     for number in 0..120 {
         fs::remove_file(cluster.path(1, &format!("d/{number}"))).unwrap();
     }
-    cluster.await_that("all are held", |it| {
-        it.status(1).is_some_and(|it| it.pending_parts.held == 120)
-    });
+    // The first deletion may be replicated before the hold begins.
+    cluster.assert_prints(1, &["flush", "--timeout", "300"], 1, &["held"]);
     cluster.assert_prints(1, &["reject", "--all"], 0, &[]);
     cluster.await_converged();
     // This commits the file system's journal: the names are on the disk, and the bytes are not.
