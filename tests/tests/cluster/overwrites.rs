@@ -137,6 +137,19 @@ fn files_that_are_replaced_under_other_names_come_back_and_deployments_pass() {
     }
     assert!(hold(&cluster)["overwritten"].as_u64() > Some(0));
     take_back(&cluster);
+    // `undo` takes a snapshot if very many new files were replicated before the hold. Versions that a snapshot keeps
+    // do not count towards the next hold.
+    let listed = cluster.pickbox(0, &["snapshot", "list", "--json"]).0;
+    for snapshot in serde_json::from_str::<Value>(&listed).unwrap()["snapshots"].as_array().unwrap()
+    {
+        cluster.assert_prints(
+            0,
+            &["snapshot", "delete", snapshot["name"].as_str().unwrap()],
+            0,
+            &[],
+        );
+    }
+    settle(&cluster, 1);
 
     // Deployments that fit the history pass, however often they are repeated.
     for version in 3..6 {
