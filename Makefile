@@ -5,7 +5,7 @@ SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim model fuzz crash hammer bank \
   linearize lone recorder planted bench bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts \
-  test-snapshot test-nginx bench-hooks test-package dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
+  test-names test-snapshot test-nginx bench-hooks test-package dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
 N ?= 3
@@ -107,6 +107,10 @@ test-cluster: $(BUILT) ## run the tests with real daemons (T=part-of-a-name HOST
 	$(TESTED) NODES=$(N) HOSTS=$(HOSTS) \
 	  cargo test -p pickbox-tests --test cluster -- --ignored --test-threads=$(JOBS) \
 	  $(or $(T),$(if $(filter-out 3,$(N)),smoke))
+
+test-names: $(BUILT) ## root: stop three hosts with names, permute their addresses and start them; prints the slowest commit (ROUNDS=20)
+	$(TESTED) HOSTS=netns ROUNDS=$(or $(ROUNDS),20) \
+	  cargo test -p pickbox-tests --test cluster -- --ignored --nocapture names::a_cluster_with_names
 
 test-snapshot: ## root: a snapshot survives changes of ten times the size of a disk, and the loss of any node
 	DISKS=10 $(MAKE) test-cluster T=a_snapshot_survives_whole_disks

@@ -34,6 +34,7 @@
 //! and recovery of the log.
 pub use pickbox_raft_core as core;
 
+pub mod address;
 pub mod api;
 pub mod bulk;
 pub mod clock;
@@ -47,6 +48,7 @@ pub mod join;
 pub mod keys;
 pub mod log_writer;
 pub mod lost;
+pub mod names;
 pub mod net;
 mod open;
 pub mod recover;

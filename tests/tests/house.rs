@@ -393,6 +393,7 @@ mod tests {
             within: &ROOMS,
             at: &["cli/src/daemon/threads.rs"],
             except: &[
+                ("raft/src/names.rs", "one for each look-up of a host name, which may hang"),
                 ("store/src/engine/uneven_rows.rs", "they only read, and end within the call"),
                 (
                     "cli/src/commands/transfers.rs",
@@ -444,6 +445,8 @@ mod tests {
             within: &["raft/core", "raft", "store"],
             at: &["raft/src/net/"],
             except: &[
+                ("raft/src/address.rs", "parses addresses; opens no socket"),
+                ("raft/src/names.rs", "looks up host names"),
                 ("raft/src/bulk.rs", "the connections of contents, a loop of their own"),
                 ("raft/src/credentials.rs", "asks whose a socket is, by its addresses; opens none"),
                 ("raft/src/credentials/", "the same"),

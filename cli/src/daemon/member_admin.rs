@@ -255,7 +255,7 @@ fn not_changed(refusal: ChangeRefusal) -> Refusal {
         ChangeRefusal::Invalid => (
             Code::BadRequest,
             "the name or the address is not valid: a name has 1-64 letters, digits, dots, underscores or \
-             dashes, and an address is IP:PORT"
+             dashes, and an address is HOST:PORT"
                 .to_owned(),
         ),
         ChangeRefusal::TooMany => (

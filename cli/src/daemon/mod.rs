@@ -216,7 +216,8 @@ fn start(
         trace: start_trace(trace, threads)?,
         cancelled,
     });
-    let parts = opened.map_err(|error| log_error(error, &known, &state_loss))?;
+    let mut parts = opened.map_err(|error| log_error(error, &known, &state_loss))?;
+    parts.consensus.search_at(options.start_mode.addresses());
     state_loss.identity = Some(parts.me.identity());
     if is_anew {
         // It has its new identity.

@@ -155,7 +155,7 @@ fn is_no_members(options: &DaemonOptions) -> Result<(), AnyError> {
     let cluster = mark.split(' ').nth(2).unwrap_or_default();
     Err(format!(
         "the folder {} was used by a node of cluster {cluster}, but there is no state at {}. To return to \
-         that cluster, start with --join IP:PORT of a member instead of --bootstrap. To create a new \
+         that cluster, start with --join HOST:PORT of a member instead of --bootstrap. To create a new \
          cluster with these files, start once with --accept-folder",
         folder.display(),
         options.state_dir.display()
@@ -166,7 +166,7 @@ fn is_no_members(options: &DaemonOptions) -> Result<(), AnyError> {
 fn no_state(path: &Path) -> AnyError {
     format!(
         "there is no state at {}, so this is a new node. Start it with --bootstrap to create a cluster, or \
-         with --join IP:PORT or --token-file FILE to join one",
+         with --join HOST:PORT or --token-file FILE to join one",
         path.display()
     )
     .into()
@@ -217,7 +217,7 @@ pub(super) fn open(
     let under_way = readmission::under_way(options, &disk)?;
     let has_state = matches!(start, Start::Existing);
     let keys = joining::keys(&disk, has_state, options.rejoin)?;
-    let listener = pickbox_raft::listen(options.listen_address)?;
+    let listener = listen(options)?;
     let (names, groups) = accounts::service(options);
     let admin = admin_options(&options.admin, http_endpoints::of(options), groups.clone())?;
     let admin = Admin::bind(admin).map_err(http_endpoints::not_bound)?;
@@ -226,6 +226,14 @@ pub(super) fn open(
     let trace = options.trace.as_deref().map(open_trace).transpose()?;
     let accounts = Accounts::new(names, options.account_mapping);
     Ok((Opened { disk, keys, start, under_way, listener, folder, trace, accounts, groups }, admin))
+}
+
+/// Opens the port for peers. With a host name it is on all addresses, since the name may lead to another one at any
+/// time; on those of IPv4 if the host has no IPv6.
+fn listen(options: &DaemonOptions) -> Result<TcpListener, pickbox_raft::Error> {
+    let port = options.listen_address.port();
+    let both = options.host_name.as_ref().and_then(|_| addresses::listen_on_all(port).ok());
+    both.map_or_else(|| pickbox_raft::listen(options.listen_address), Ok)
 }
 
 /// Warns if the sandbox cannot keep the daemon from the hooks. Released versions accept such directories, so it

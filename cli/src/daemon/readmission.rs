@@ -192,7 +192,7 @@ fn ask(
         return Err(format!(
             "the state of this node cannot be trusted ({why}), and it knows no other member through which \
              it could rejoin. Nothing was changed. If other members are running, start it with --join \
-             IP:PORT. Otherwise see 'Lost majority' in docs/operations.md"
+             HOST:PORT. Otherwise see 'Lost majority' in docs/operations.md"
         )
         .into());
     }

@@ -15,7 +15,7 @@ use argh::{ArgsInfo, FlagInfo, FlagInfoKind, FromArgs, Optionality};
 
 use crate::commands::cluster::settings::Settings;
 use crate::exit::CliError;
-use crate::settings::options::{DaemonArguments, DaemonOptions, not_ip_port};
+use crate::settings::options::{DaemonArguments, DaemonOptions, not_host_port};
 use crate::text::text_input;
 pub(crate) use file::holds_state;
 use file::{ConfigError, Setting};
@@ -133,10 +133,10 @@ impl Configuration {
     /// With [`CliError::Usage`], which names the line if a setting of the file is wrong.
     pub(crate) fn check(&self, command: &[&str]) -> Result<DaemonOptions, CliError> {
         let options = self.arguments(command).and_then(DaemonArguments::check);
-        let options = options.and_then(|options| match options.start_mode.host_name() {
+        let options = options.and_then(|options| match options.start_mode.invalid_address() {
             // A node with state has always ignored `--join`, and must keep starting.
             Some(name) if options.rejoin || !holds_state(&options.state_dir) => {
-                Err(not_ip_port("--join", name))
+                Err(not_host_port("--join", name))
             }
             _ => Ok(options),
         });
@@ -145,8 +145,8 @@ impl Configuration {
 
     /// Settings that work for now, but should be changed.
     pub(crate) fn warnings(&self, options: &DaemonOptions) -> Vec<String> {
-        let join = options.start_mode.host_name().map(|name| {
-            let error = self.locate(not_ip_port("--join", name));
+        let join = options.start_mode.invalid_address().map(|name| {
+            let error = self.locate(not_host_port("--join", name));
             format!("{error} The node is already a member, so it starts anyway.")
         });
         self.path_warning.iter().cloned().chain(join).collect()

@@ -13,6 +13,7 @@ mod hosted;
 pub mod hosts;
 pub mod http;
 mod load;
+pub mod name_server;
 mod open_file;
 mod ports;
 mod rest;

@@ -19,6 +19,8 @@ pub(super) struct CheckedNode {
     pub(super) directories: Option<(PathBuf, PathBuf)>,
     /// The admin address of its daemon.
     pub(super) addr: String,
+    /// Where the other nodes reach it.
+    pub(super) peer_address: String,
     /// The ports that it needs, each with its purpose.
     pub(super) ports: Vec<(&'static str, SocketAddr)>,
     /// The name of its service, if it has one.
@@ -72,6 +74,7 @@ impl CheckedNode {
         let ports = [("port for peers", Some(options.listen_address)), ("admin port", admin)];
         let is_node = is_named || holds_state(&options.state_dir);
         Ok(Self {
+            peer_address: options.peer_address.to_string(),
             warnings: configuration.warnings(&options),
             rights: if has_settings { setup::rights_sentences(&options.admin) } else { Vec::new() },
             directories: is_node.then_some((options.data_dir, options.state_dir)),

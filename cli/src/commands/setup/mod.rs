@@ -62,8 +62,8 @@ pub(crate) struct SetupArguments {
     #[argh(option)]
     token_file: Option<PathBuf>,
 
-    /// IP address at which the other hosts reach this one (default: its only address, or the one in the
-    /// cluster's network)
+    /// IP address or host name at which the other hosts reach this one (default: its only address, or the one
+    /// in the cluster's network)
     #[argh(option)]
     host: Option<String>,
 
@@ -169,6 +169,7 @@ pub(crate) fn run(arguments: &SetupArguments) -> Result<Exit, CliError> {
                 .to_owned(),
         ));
     }
+    addresses::check_name(arguments.host.as_deref())?;
     let host = Host::real();
     if arguments.undo { undo(&host, arguments) } else { set_up(&host, arguments) }
 }

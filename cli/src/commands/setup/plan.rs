@@ -14,7 +14,7 @@ use super::settings::{self, Pair};
 use super::steps::{ServiceUser, SetupStep};
 use super::{addresses, confinement, unit};
 use crate::exit::CliError;
-use crate::settings::addresses::parse_ip;
+use crate::settings::addresses::{parse_ip, parse_name};
 use crate::settings::options::{ADMIN_PORT_ABOVE, DaemonOptions, default_state_dir};
 
 /// The steps of the setup and their result.
@@ -71,8 +71,9 @@ fn again(
             request.instance
         )));
     }
-    let (ip, port) = (options.listen_address.ip(), options.listen_address.port());
-    let other_host = request.host.as_ref().filter(|host| parse_ip(host) != Some(ip));
+    let (ip, port) = (options.host(), options.listen_address.port());
+    let plain = |host: &str| parse_name(host).or(parse_ip(host).map(|ip| ip.to_string()));
+    let other_host = request.host.as_ref().filter(|host| plain(host).as_ref() != Some(&ip));
     if other_host.is_some() || request.port.is_some_and(|requested| requested != port) {
         return Err(usage(format!(
             "This node is already set up with the address {ip} and port {port}. To change them, edit \
@@ -200,17 +201,17 @@ fn node(
         SetupMode::Join(token) => token.address.parse().ok(),
         SetupMode::Found => None,
     };
-    let ip = addresses::choose(
-        request.host.as_deref(),
-        &found.addresses,
-        member.map(|member| member.ip()),
-    )?;
+    let said = request.host.as_deref();
+    let host = match said.and_then(parse_name) {
+        Some(name) => name,
+        None => addresses::choose(said, &found.addresses, member.map(|at| at.ip()))?.to_string(),
+    };
     let is_beside = !found.folder.is_apart && unit::common(&found.system, folder).is_some();
     let state = if is_beside { default_state_dir(folder)? } else { request.instance.state() };
     let path = |path: &Path| path.display().to_string().into();
     let settings = |port: u16| {
         let mut pairs: Vec<Pair> = vec![
-            ("host", ip.to_string().into()),
+            ("host", host.clone().into()),
             ("port", i64::from(port).into()),
             ("data-dir", path(folder)),
             ("state-dir", path(&state)),
@@ -219,7 +220,12 @@ fn node(
         settings::check(&pairs)
     };
     // With the same port on all hosts, each firewall needs only one rule.
-    let first = member.map(|member| member.port());
+    let first = match entry {
+        SetupMode::Join(token) => {
+            token.address.rsplit(':').next().and_then(|it| it.parse::<u16>().ok())
+        }
+        SetupMode::Found => None,
+    };
     let first = first.filter(|port| port.checked_add(ADMIN_PORT_ABOVE).is_some());
     let first = first.unwrap_or(ports::PORT_DEFAULT);
     ports::choose(request.port, first, &taken(request, found), settings)

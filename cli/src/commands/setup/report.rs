@@ -151,7 +151,8 @@ fn join_command(
 /// an hour.
 pub(super) fn next(plan: &Plan, report: &StatusReport, instance: &Instance) -> Option<String> {
     let Plan { node, owner, .. } = plan;
-    let is_reached = !node.peer_address.ip().is_loopback();
+    let is_reached = !pickbox_raft::address::literal(node.peer_address.as_str())
+        .is_some_and(|at| at.ip().is_loopback());
     let admin = node.admin.local_address()?;
     let token = (is_reached && report.members.len() < HOSTS_ENOUGH)
         .then(|| ask::ask_ok(admin, "TOKEN CREATE").ok())??;

@@ -46,7 +46,7 @@ pub(super) fn settings(options: &DaemonOptions) -> Vec<(&'static str, Option<Val
     let admin_hosts: Vec<IpAddr> = admin.addresses.iter().map(SocketAddr::ip).collect();
     vec![
         ("node-id", Some(text(&options.node_id))),
-        ("host", Some(text(&options.listen_address.ip()))),
+        ("host", Some(text(&options.host()))),
         ("port", Some(Value::Integer(options.listen_address.port().into()))),
         ("advertise", Some(text(&options.peer_address))),
         ("admin-port", admin.addresses.first().map(|one| Value::Integer(one.port().into()))),

@@ -101,12 +101,12 @@ fn what_is_wrong_is_told_with_its_line() {
         ("hot = [1]", "f:1: hot cannot be"),
         ("log-level = 'loud'", "f:1: log-level cannot be 'loud' ("),
         ("port = 1\n\nowners = 'mine'", "f:3: owners 'mine' is not valid"),
-        ("port = 1\nhost = 'example.org'", "f:2: host 'example.org' is not an IP address"),
+        ("port = 1\nhost = '10.0.1'", "f:2: host '10.0.1' is not an IP address"),
         ("port = 1\nadmin-port = 1", "f:2: admin-port 1 is the same as port"),
         ("port = 1\nport = 2", "f:2: invalid TOML: duplicate key"),
         ("port = ", "f:1: invalid TOML: "),
         ("\nrejoin = true", "f:2: rejoin is not allowed in a settings file"),
-        ("port = 1\njoin = 'web1:8001'", "f:2: join 'web1:8001' is not IP:PORT"),
+        ("port = 1\njoin = '10.0.1:8001'", "f:2: join '10.0.1:8001' is not HOST:PORT"),
         ("scan-interval = 'soon'", "f:1: scan-interval cannot be 'soon' (expected a duration"),
         ("keep-owners = true", "write owners = \"keep\""),
         ("config = 'x'", "f:1: there is no setting 'config'"),
@@ -247,10 +247,10 @@ fn a_new_node_takes_relative_paths_only_in_the_directory_of_its_file() {
 
 /// Source: 0.1.0 and 0.2.0 never looked at the `join` of a node with state.
 #[test]
-fn a_member_starts_although_its_join_setting_has_a_host_name() {
+fn a_member_starts_although_its_join_setting_is_invalid() {
     let host = Installation::with(&[".d.pickbox/identity"]);
-    let (_, warning) = host.start("data-dir = 'ROOT/d'\njoin = 'web1:8001'").unwrap();
-    assert!(warning.contains("p.toml:2: join 'web1:8001' is not IP:PORT"), "{warning}");
+    let (_, warning) = host.start("data-dir = 'ROOT/d'\njoin = '10.0.1:8001'").unwrap();
+    assert!(warning.contains("p.toml:2: join '10.0.1:8001' is not HOST:PORT"), "{warning}");
 }
 
 /// Source: a daemon that begins anew must not be another one because its file was edited meanwhile.
