@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::identity::Identity;
 use crate::keys::KeyRing;
-use crate::names::{self, Lookup};
+use crate::names::{self, HostLookup};
 use crate::net::Vouched;
 use crate::net::frame::{Frame, FrameKind, Parser, Phase};
 use crate::net::hello::{self, HandshakeRefusal, Hello, JoinReply, LogStatus, Purpose, Welcome};
@@ -372,9 +372,9 @@ fn look_up(address: &str, cancelled: &AtomicBool) -> Result<Vec<SocketAddr>, Fai
     let deadline = clock::now() + LOOKUP_MAX;
     while clock::now() < deadline {
         match names::look_up(address) {
-            Lookup::Found(all) => return Ok(all),
-            Lookup::Failed(why) => return Err(Failure::Passing(why)),
-            Lookup::Pending => pause(LISTEN, cancelled).map_err(Failure::Final)?,
+            HostLookup::Found(all) => return Ok(all),
+            HostLookup::Failed(why) => return Err(Failure::Passing(why)),
+            HostLookup::Pending => pause(LISTEN, cancelled).map_err(Failure::Final)?,
         }
     }
     Err(Failure::Passing("the name server does not answer".to_owned()))

@@ -21,18 +21,18 @@ const NAMES_MAX: usize = 64;
 const ADDRESSES_MAX: usize = 8;
 
 /// The addresses of a host name, or why there are none.
-pub type Answer = Result<Vec<IpAddr>, String>;
+pub type HostAnswer = Result<Vec<IpAddr>, String>;
 
-type Source = Arc<dyn Fn(&str) -> Answer + Send + Sync>;
+type NameSource = Arc<dyn Fn(&str) -> HostAnswer + Send + Sync>;
 
-static SOURCE: OnceLock<Source> = OnceLock::new();
+static SOURCE: OnceLock<NameSource> = OnceLock::new();
 static NAMES: LazyLock<Names> = LazyLock::new(|| {
     Names::new(Arc::new(|name| SOURCE.get().map_or_else(|| ask_system(name), |ask| ask(name))))
 });
 
 /// What is known about an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Lookup {
+pub enum HostLookup {
     /// Where to dial; at least one.
     Found(Vec<SocketAddr>),
     /// The first look-up has not ended.
@@ -42,7 +42,7 @@ pub enum Lookup {
 }
 
 /// Makes this process look up names by `source`, which may block. Only the first call counts.
-pub fn set_source(source: impl Fn(&str) -> Answer + Send + Sync + 'static) {
+pub fn set_source(source: impl Fn(&str) -> HostAnswer + Send + Sync + 'static) {
     SOURCE.get_or_init(|| Arc::new(source));
 }
 
@@ -50,7 +50,7 @@ pub fn set_source(source: impl Fn(&str) -> Answer + Send + Sync + 'static) {
 ///
 /// # Errors
 /// When the name has no address, or no name server answers.
-pub fn ask_system(name: &str) -> Answer {
+pub fn ask_system(name: &str) -> HostAnswer {
     let found = (name, 0).to_socket_addrs().map_err(|error| {
         error.to_string().trim_start_matches("failed to lookup address information: ").to_owned()
     })?;
@@ -59,40 +59,40 @@ pub fn ask_system(name: &str) -> Answer {
 
 /// What is known about `HOST:PORT` now. A name is looked up again for later calls.
 #[must_use]
-pub fn look_up(address: &str) -> Lookup {
+pub fn look_up(address: &str) -> HostLookup {
     NAMES.look_up(address, clock::now())
 }
 
 /// Whether `HOST:PORT` is at this IP address, as far as is known. Starts no look-up.
 pub(crate) fn is_at(address: &str, ip: IpAddr) -> bool {
     let is_same = |at: &SocketAddr| at.ip().to_canonical() == ip.to_canonical();
-    matches!(NAMES.known(address), Lookup::Found(all) if all.iter().any(is_same))
+    matches!(NAMES.known(address), HostLookup::Found(all) if all.iter().any(is_same))
 }
 
 #[derive(Debug, Default)]
-struct Entry {
+struct NameEntry {
     /// The last addresses, or else the last error.
-    answer: Option<Answer>,
+    answer: Option<HostAnswer>,
     /// When the last look-up ended; `None` while one runs.
     ended: Option<Instant>,
 }
 
 #[derive(Clone)]
 struct Names {
-    source: Source,
-    table: Arc<Mutex<BTreeMap<String, Entry>>>,
+    source: NameSource,
+    table: Arc<Mutex<BTreeMap<String, NameEntry>>>,
 }
 
 impl Names {
-    fn new(source: Source) -> Self {
+    fn new(source: NameSource) -> Self {
         Self { source, table: Arc::default() }
     }
 
-    fn table(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
+    fn table(&self) -> MutexGuard<'_, BTreeMap<String, NameEntry>> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn look_up(&self, address: &str, now: Instant) -> Lookup {
+    fn look_up(&self, address: &str, now: Instant) -> HostLookup {
         if let Some((name, _)) = address::named(address).filter(|(name, _)| self.claim(name, now)) {
             let (names, asked) = (self.clone(), name.to_owned());
             let ask = move || names.record(&asked, (names.source)(&asked));
@@ -103,17 +103,17 @@ impl Names {
         self.known(address)
     }
 
-    fn known(&self, address: &str) -> Lookup {
+    fn known(&self, address: &str) -> HostLookup {
         if let Some(at) = address::literal(address) {
-            return Lookup::Found(vec![at]);
+            return HostLookup::Found(vec![at]);
         }
         let Some((name, port)) = address::named(address) else {
-            return Lookup::Failed("not an address of the form HOST:PORT".to_owned());
+            return HostLookup::Failed("not an address of the form HOST:PORT".to_owned());
         };
         match self.table().get(name).and_then(|entry| entry.answer.as_ref()) {
-            Some(Ok(all)) => Lookup::Found(all.iter().map(|ip| (*ip, port).into()).collect()),
-            Some(Err(why)) => Lookup::Failed(format!("cannot look up {name}: {why}")),
-            None => Lookup::Pending,
+            Some(Ok(all)) => HostLookup::Found(all.iter().map(|ip| (*ip, port).into()).collect()),
+            Some(Err(why)) => HostLookup::Failed(format!("cannot look up {name}: {why}")),
+            None => HostLookup::Pending,
         }
     }
 
@@ -128,11 +128,11 @@ impl Names {
             let Some(oldest) = idle.min().map(|(_, name)| name.clone()) else { return false };
             table.remove(&oldest);
         }
-        table.insert(name.to_owned(), Entry::default());
+        table.insert(name.to_owned(), NameEntry::default());
         true
     }
 
-    fn record(&self, name: &str, answer: Answer) {
+    fn record(&self, name: &str, answer: HostAnswer) {
         let answer = answer.and_then(|mut all| {
             all.retain(|ip| !ip.is_unspecified());
             if all.is_empty() { Err("it has no address".to_owned()) } else { Ok(all) }
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     /// Names whose look-ups wait for an answer from the test; that of `hangs` gets none.
-    fn names() -> (Names, Sender<Answer>) {
+    fn names() -> (Names, Sender<HostAnswer>) {
         let (answers, awaited) = unbounded();
         let source = move |name: &str| {
             if name == "hangs" {
@@ -166,7 +166,7 @@ mod tests {
         (Names::new(Arc::new(source)), answers)
     }
 
-    fn answered(names: &Names, answers: &Sender<Answer>, answer: Answer) -> Lookup {
+    fn answered(names: &Names, answers: &Sender<HostAnswer>, answer: HostAnswer) -> HostLookup {
         names.look_up("web:1", clock::now() + ASK_INTERVAL);
         answers.send(answer).unwrap();
         while names.table()["web"].ended.is_none() {
@@ -178,12 +178,12 @@ mod tests {
     #[test]
     fn a_name_follows_its_answers_while_another_hangs_and_outlasts_errors() {
         let (names, answers) = names();
-        assert_eq!(names.look_up("hangs:1", clock::now()), Lookup::Pending);
+        assert_eq!(names.look_up("hangs:1", clock::now()), HostLookup::Pending);
         let failed = answered(&names, &answers, Err("unknown".into()));
-        assert_eq!(failed, Lookup::Failed("cannot look up web: unknown".into()));
+        assert_eq!(failed, HostLookup::Failed("cannot look up web: unknown".into()));
         for last in [1, 2] {
             let ip = IpAddr::from([192, 0, 2, last]);
-            let found = Lookup::Found(vec![(ip, 1).into()]);
+            let found = HostLookup::Found(vec![(ip, 1).into()]);
             assert_eq!(answered(&names, &answers, Ok(vec![ip])), found);
             assert_eq!(answered(&names, &answers, Err("no server".into())), found);
         }

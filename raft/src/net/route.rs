@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-use crate::names::Lookup;
+use crate::names::HostLookup;
 
 /// Suggestions that are kept for the next round.
 const SUGGESTIONS_MAX: usize = 4;
@@ -38,17 +38,17 @@ impl Route {
         &mut self,
         address: &str,
         keys: usize,
-        look_up: impl Fn(&str) -> Lookup,
+        look_up: impl Fn(&str) -> HostLookup,
     ) -> Result<SocketAddr, Option<String>> {
         let (mut all, failure) = match look_up(address) {
-            Lookup::Found(all) => (all, None),
-            Lookup::Pending => (Vec::new(), None),
-            Lookup::Failed(why) => (Vec::new(), Some(why)),
+            HostLookup::Found(all) => (all, None),
+            HostLookup::Pending => (Vec::new(), None),
+            HostLookup::Failed(why) => (Vec::new(), Some(why)),
         };
         if self.round.is_empty() {
             all.sort_by_key(|at| Some(*at) != self.reached);
             for suggested in std::mem::take(&mut self.suggested) {
-                let Lookup::Found(mut more) = look_up(&suggested) else { continue };
+                let HostLookup::Found(mut more) = look_up(&suggested) else { continue };
                 more.retain(|at| !all.contains(at));
                 all.append(&mut more);
             }
@@ -75,13 +75,13 @@ impl Route {
 mod tests {
     use super::*;
 
-    fn look_up(address: &str) -> Lookup {
+    fn look_up(address: &str) -> HostLookup {
         let at = |ports: &[u16]| ports.iter().map(|port| ([192, 0, 2, 1], *port).into()).collect();
         match address {
-            "peer" => Lookup::Found(at(&[1, 2])),
-            "seed" => Lookup::Found(at(&[2, 3])),
-            "slow" => Lookup::Pending,
-            _ => Lookup::Failed("unknown".into()),
+            "peer" => HostLookup::Found(at(&[1, 2])),
+            "seed" => HostLookup::Found(at(&[2, 3])),
+            "slow" => HostLookup::Pending,
+            _ => HostLookup::Failed("unknown".into()),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use pickbox_admin::StatusReport;
 use pickbox_raft::address;
-use pickbox_raft::names::{self, Answer};
+use pickbox_raft::names::{self, HostAnswer};
 
 use super::{Check, CheckedNode};
 
@@ -24,7 +24,7 @@ pub(super) fn checks(node: &CheckedNode, report: Option<&StatusReport>) -> Vec<C
 }
 
 /// Looks up the host names among these addresses. Stops at the first failure, since each may take long.
-fn host_names(addresses: &[&str], look_up: impl Fn(&str) -> Answer) -> Option<Check> {
+fn host_names(addresses: &[&str], look_up: impl Fn(&str) -> HostAnswer) -> Option<Check> {
     let mut found = Vec::new();
     for (name, _) in addresses.iter().filter_map(|address| address::named(address)) {
         match look_up(name) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
 use pickbox_admin::GroupSource;
-use pickbox_raft::names::Answer;
+use pickbox_raft::names::HostAnswer;
 use pickbox_store::folder::{AccountQuery, AccountReply};
 
 use super::groups::{self, GroupQuery};
@@ -36,7 +36,7 @@ pub(super) struct Pipes {
 type OpenQueries = Mutex<Vec<(String, Sender<Vec<u32>>)>>;
 
 /// The same for host names.
-type OpenHosts = Mutex<Vec<(String, Sender<Answer>)>>;
+type OpenHosts = Mutex<Vec<(String, Sender<HostAnswer>)>>;
 
 /// The connection to the process.
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl AccountsConnection {
     }
 
     /// The addresses of a host, however long that takes. `None` if the process has ended.
-    pub(super) fn ask_host(&self, name: &str) -> Option<Answer> {
+    pub(super) fn ask_host(&self, name: &str) -> Option<HostAnswer> {
         let (result, awaited) = bounded(1);
         locked(&self.open_hosts).push((name.to_owned(), result));
         if self.send(&hosts::query_line(name)).is_err() {

@@ -2,7 +2,7 @@
 //!
 //! A query is `host NAME`. Its reply is `host NAME is ADDRESS...` or `host NAME error TEXT`.
 
-use pickbox_raft::names::Answer;
+use pickbox_raft::names::HostAnswer;
 
 /// The line of a query, without its newline. A host name has no blanks.
 pub(super) fn query_line(name: &str) -> String {
@@ -14,7 +14,7 @@ pub(super) fn parse_query(line: &str) -> Option<&str> {
 }
 
 /// The line of a reply, without its newline.
-pub(super) fn reply_line(name: &str, answer: &Answer) -> String {
+pub(super) fn reply_line(name: &str, answer: &HostAnswer) -> String {
     match answer {
         Ok(all) => {
             let all: Vec<String> = all.iter().map(ToString::to_string).collect();
@@ -24,7 +24,7 @@ pub(super) fn reply_line(name: &str, answer: &Answer) -> String {
     }
 }
 
-pub(super) fn parse_reply(line: &str) -> Option<(&str, Answer)> {
+pub(super) fn parse_reply(line: &str) -> Option<(&str, HostAnswer)> {
     let (name, result) = line.strip_prefix("host ")?.split_once(' ')?;
     let answer = match result.split_once(' ')? {
         ("is", all) => Ok(all.split(' ').filter_map(|word| word.parse().ok()).collect()),
