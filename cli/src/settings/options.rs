@@ -824,6 +824,17 @@ mod tests {
 
     /// Peers are met on any address, clients on this host alone.
     #[test]
+    fn a_node_with_a_host_name_listens_everywhere_for_peers_only() {
+        let options = check("--node-id a --port 1 --host Web1.lan --join web2:1").unwrap();
+        assert_eq!(options.peer_address.as_str(), "web1.lan:1");
+        assert!(options.listen_address.ip().is_unspecified());
+        assert_eq!(options.admin.addresses, ["127.0.0.1:1001".parse().unwrap()]);
+        assert_eq!(options.start_mode.addresses(), ["web2:1"]);
+        let options = check("--node-id a --port 1 --host 10.0.0.7 --advertise web1:9").unwrap();
+        assert_eq!((options.peer_address.as_str(), options.host_name), ("web1:9", None));
+    }
+
+    #[test]
     fn an_address_of_the_network_is_for_peers() {
         let options = check("--node-id a --port 1 --host 10.0.0.7").unwrap();
         assert_eq!(options.peer_address.as_str(), "10.0.0.7:1");

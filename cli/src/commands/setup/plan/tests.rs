@@ -281,3 +281,11 @@ fn what_is_missing_is_asked_for() {
     shared.node_id = None;
     assert!(told(&shared, &found).starts_with("create the user and group pickbox\n"));
 }
+
+#[test]
+fn a_host_name_is_written_as_it_is_and_the_port_is_that_of_the_token() {
+    let mut named = request("/srv/shared", joins("web1.lan:8005"));
+    named.host = Some("web2.lan".to_owned());
+    let steps = told(&named, &host());
+    assert!(steps.contains("host = \"web2.lan\"\n    port = 8005"), "{steps}");
+}
