@@ -933,7 +933,7 @@ mod tests {
             ("--node-id a --port 1 --owners mine", "Use keep"),
             ("--node-id a --port 1 --merge --discard-local", "cannot be combined"),
             ("--node-id a --port 1 --bootstrap --discard-local", "cannot be combined"),
-            ("--node-id a --port 1 --advertise web1:8001", "Host names other than localhost"),
+            ("--node-id a --port 1 --advertise 10.0.1:8001", "is not HOST:PORT"),
             ("--node-id a --port 1 --keep-owners --owners own", "not both"),
             ("--node-id a --port 1 --scan-interval 250ms", "from 5s to 365d"),
             ("--node-id a --port 1 --scan-interval soon", "such as 90s"),

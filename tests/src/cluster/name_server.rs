@@ -34,7 +34,7 @@ impl NameServer {
         socket.set_read_timeout(Some(super::LOOK_AGAIN)).expect("a socket");
         let server = Self { address: host.address, zone: Arc::default(), etc: root.join("etc") };
         let zone = Arc::downgrade(&server.zone);
-        std::thread::spawn(move || {
+        let serve = move || {
             let mut query = [0; 512];
             while let Some(zone) = zone.upgrade() {
                 let Ok((length, from)) = socket.recv_from(&mut query) else { continue };
@@ -43,7 +43,8 @@ impl NameServer {
                     let _ = socket.send_to(&reply, from);
                 }
             }
-        });
+        };
+        std::thread::Builder::new().name("name-server".to_owned()).spawn(serve).expect("a thread");
         fs::create_dir(&server.etc).expect("a directory");
         for file in ["passwd", "group"] {
             fs::copy(Path::new("/etc").join(file), server.etc.join(file)).expect("a copy");
