@@ -51,7 +51,7 @@ pub use protocol::{
 };
 pub use report::status::StatusReport;
 pub use report::verdict::ClusterVerdict;
-pub use report::{history, hooks, node_report, status, transfers, verdict, why};
+pub use report::{history, hooks, node_report, serving, status, transfers, verdict, why};
 pub use server::admin_group::{GroupSource, SystemGroups};
 pub use server::denial::{DEFAULT_ADMIN_GROUP, READER_GRANT, admin_grant};
 pub use server::limits::Limits;

@@ -4,6 +4,7 @@ mod escaping;
 pub mod history;
 pub mod hooks;
 pub mod node_report;
+pub mod serving;
 pub mod status;
 pub mod transfers;
 pub(crate) mod upgrade;

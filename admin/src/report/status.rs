@@ -10,13 +10,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::report::history::HistoryExtent;
 use crate::report::node_report::NodeReport;
+use crate::report::serving::Unservable;
 use crate::report::transfers::TransferReport;
 use crate::report::verdict::{ClusterVerdict, StatusReason, judge};
 use crate::text::path_text;
 use crate::text::table::bytes_words;
 
 /// How many entries a node may be behind and still count as caught up: under load there are always some.
-const BEHIND_MAX: u64 = 1024;
+pub(super) const BEHIND_MAX: u64 = 1024;
 
 /// One node's view at one moment. The fields have the same names in JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +80,9 @@ pub struct StatusReport {
     /// Whether the start is complete: the log has caught up, and the folder was scanned once.
     #[serde(default)]
     pub is_live: bool,
+    /// Why the folder must not be served, if so.
+    #[serde(default)]
+    pub unservable: Option<Unservable>,
     /// Counters; [`crate::monitor::METRICS`] explains them.
     pub counters: BTreeMap<String, u64>,
     /// How long things took since the start, explained there too.
@@ -296,7 +300,7 @@ impl StatusReport {
         }
     }
 
-    fn voters(&self) -> impl Iterator<Item = &MemberReport> {
+    pub(super) fn voters(&self) -> impl Iterator<Item = &MemberReport> {
         self.members.iter().filter(|member| member.role == MemberRole::Voter)
     }
 
@@ -339,7 +343,8 @@ impl StatusReport {
         let member = shell_word(member);
         format!(
             "this node was removed from the cluster, so its folder is no longer replicated \
-             in either direction. To rejoin, start its pickboxd once with --join {member} \
+             in either direction. To rejoin, run `pickbox setup FOLDER --token-file FILE` with a \
+             token from a member. Without a service, start its pickboxd once with --join {member} \
              --rejoin (add --token-file FILE if that member is on another host). Otherwise \
              stop the daemon; the files stay as they are"
         )
@@ -553,6 +558,7 @@ pub(crate) mod tests {
             root_digest: "9f3c21aa".repeat(4),
             members: (1..=3).map(member).collect(),
             is_live: true,
+            unservable: None,
             counters: BTreeMap::from([("wal_syncs".to_owned(), 12)]),
             histograms: BTreeMap::new(),
             process: ProcessReport::default(),

@@ -140,6 +140,7 @@ pub(crate) fn report() -> StatusReport {
             placed: Some(1),
         }],
         is_live: true,
+        unservable: None,
         data_dir: None,
         transfers: Vec::new(),
         scrub: None,

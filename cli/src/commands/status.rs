@@ -92,6 +92,9 @@ fn for_people(report: &StatusReport) -> String {
     if let Some(hooks) = report.hooks_text() {
         text.extend(["\n", &hooks]);
     }
+    if let Some(words) = report.two_voters_words() {
+        text.extend(["\ntwo voters: ", &words, "\n"]);
+    }
     if let Some(words) = &report.upgrade {
         text.extend(["\nupgrade: ", words, "\n"]);
     }

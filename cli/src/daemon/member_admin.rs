@@ -411,6 +411,7 @@ mod tests {
             tokens: Vec::new(),
             alarms: Vec::new(),
             is_removed: false,
+            is_excluded: false,
             counters: Counters::default(),
         }
     }

@@ -6,12 +6,13 @@ use std::time::Duration;
 use crossbeam_channel::{Sender, bounded};
 use pickbox_admin::history::HistoryExtent;
 use pickbox_admin::node_report::{NodeReport, Reached, name_order};
+use pickbox_admin::serving::Unservable;
 use pickbox_admin::status::{BusyPath, Distribution, MemberReport, Pending, Role as ShownRole};
 use pickbox_admin::{ClusterVerdict, Code, Refusal, Reply, StatusReport};
 use pickbox_raft::api::{Command, Role, Status};
 use pickbox_raft::histogram::{BOUNDS, Histogram};
 use pickbox_store::agreed::level::VERSION;
-use pickbox_store::engine::ports::{PeerReport, StoreStatus};
+use pickbox_store::engine::ports::{FolderCondition, PeerReport, StoreStatus};
 use pickbox_store::ignored::line_for;
 use pickbox_store::name::RelPath;
 use pickbox_store::node_status::{NodeStatus, Watcher};
@@ -128,6 +129,7 @@ fn report(
         root_digest: store.digest.clone(),
         members: log.members.iter().map(|known| member_report(known, log)).collect(),
         is_live: store.live,
+        unservable: unservable(store, log),
         counters: counters(store, log, watch),
         histograms: histograms(store, log),
         process: process_usage::report(started),
@@ -136,6 +138,15 @@ fn report(
         transfers: store.transfers.iter().map(Into::into).collect(),
         scrub: store.scrub.clone(),
         history: HistoryExtent::default(),
+    }
+}
+
+fn unservable(store: &StoreStatus, log: &Status) -> Option<Unservable> {
+    match store.folder {
+        _ if log.is_excluded => Some(Unservable::Excluded),
+        FolderCondition::Missing => Some(Unservable::Missing),
+        FolderCondition::Incomplete => Some(Unservable::Incomplete),
+        FolderCondition::Filled => None,
     }
 }
 

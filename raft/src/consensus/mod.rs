@@ -599,6 +599,7 @@ impl Consensus {
             tokens: self.core.members().tokens.clone(),
             alarms: self.alarms(),
             is_removed: self.is_removed(),
+            is_excluded: self.is_excluded(),
             counters: self.counters(),
         }
     }
@@ -607,6 +608,12 @@ impl Consensus {
     fn is_removed(&self) -> bool {
         let committed = self.core.committed_members().has_removed(self.core.id());
         committed || self.rejections.report_removal()
+    }
+
+    fn is_excluded(&self) -> bool {
+        let (me, follows) = (self.transport.me(), self.core.leader().is_some());
+        let context = RejectionContext { me, follows, now: clock::now() };
+        self.is_removed() || self.rejections.report_exclusion(context)
     }
 
     fn alarms(&self) -> Vec<String> {

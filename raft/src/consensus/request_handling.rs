@@ -252,7 +252,8 @@ impl Consensus {
             },
             Err(ChangeRefusal::NotLeader(leader)) => JoinReply::NotLeader(self.contact_of(leader)),
             Err(ChangeRefusal::Taken(member)) => JoinReply::Taken(format!(
-                "{} at {} is already a member: choose another name and address",
+                "{0} at {1} is already a member: choose another name and address, or take its \
+                 place with a token from `pickbox token create --node {0}`",
                 member.name, member.address
             )),
             Err(ChangeRefusal::Connected(member)) => JoinReply::Taken(format!(

@@ -30,6 +30,18 @@ pub struct HoldLine {
     pub overwrites: Option<HeldOverwrites>,
 }
 
+/// Whether a folder is a copy of the cluster's files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FolderCondition {
+    /// It has had all files at some time.
+    #[default]
+    Filled,
+    /// It has not had all files since the node joined, or since another folder was accepted.
+    Incomplete,
+    /// It was removed, moved or unmounted.
+    Missing,
+}
+
 /// The store's part of STATUS.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreStatus {
@@ -70,6 +82,8 @@ pub struct StoreStatus {
     pub busiest: Vec<(RelPath, u64)>,
     /// Whether the start is complete: the log is applied, and the folder was scanned once.
     pub live: bool,
+    /// Whether the folder is a copy of the cluster's files, if perhaps an outdated one.
+    pub folder: FolderCondition,
     /// Space on the disk, if that is limited.
     pub disk: Option<DiskSpace>,
     /// Work that has waited for long.

@@ -38,6 +38,11 @@ pub(super) fn checks(node: &CheckedNode, report: &Result<StatusReport, CliError>
         let fix = format!("{}    # shows the details", node.status_command());
         Check::finding("alarm", alarm.clone(), fix)
     }));
+    // Advice and no finding: two servers are a valid choice.
+    checks.extend(report.two_voters_words().map(|words| Check {
+        fix: Some(format!("{}    # shows the voters", node.status_command())),
+        ..Check::ok("two voters", words)
+    }));
     checks.push(versions(&found_versions(report), &node.unit));
     checks
 }
