@@ -396,6 +396,10 @@ mod tests {
                 ("raft/src/names.rs", "one for each look-up of a host name, which may hang"),
                 ("store/src/engine/uneven_rows.rs", "they only read, and end within the call"),
                 (
+                    "cli/src/commands/recover.rs",
+                    "the tool: one thread gives up root, the other not",
+                ),
+                (
                     "cli/src/commands/transfers.rs",
                     "the tool: shows progress beside a request that waits",
                 ),

@@ -141,7 +141,7 @@ pub(crate) fn mark_of(folder: &Folder) -> Result<Option<String>, Fatal> {
 }
 
 /// Reads the cluster in the mark of a folder, `pickbox 1 CLUSTER NODE` (see docs/format.md).
-fn cluster_of_mark(mark: &str) -> Option<ClusterId> {
+pub(crate) fn cluster_of_mark(mark: &str) -> Option<ClusterId> {
     let (digits, _) = mark.strip_prefix("pickbox 1 ")?.split_once(' ')?;
     let cluster = ClusterId(u128::from_str_radix(digits, 16).ok()?.to_be_bytes());
     // Only the exact text counts, as at the start.

@@ -9,6 +9,7 @@ mod logging;
 pub(crate) mod member_admin;
 pub(crate) mod node;
 pub(crate) mod notify;
+pub(crate) mod one_start;
 mod opening;
 pub(crate) mod process_usage;
 pub(crate) mod readmission;
@@ -34,6 +35,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crossbeam_channel::{Receiver, Sender, bounded, never, select, tick};
 use pickbox_raft::Start;
+use pickbox_raft::disk::RealDisk;
 use pickbox_raft::trace::{self, Tracer};
 use pickbox_store::engine::open_index;
 use pickbox_store::folder::Folder;
@@ -41,7 +43,8 @@ use pickbox_watch::Watch;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use self::opening::{Opened, open, open_state_dir, policy};
+use self::one_start::UsedFlags;
+use self::opening::{Opened, open, open_state, open_state_dir, policy};
 use self::running::{DaemonParts, END, Running, spawn, wait_for};
 use self::state_loss::{StateLoss, index_error, log_error};
 use self::store::Store;
@@ -67,8 +70,10 @@ const SIGHTINGS_MAX: usize = 256;
 pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyError> {
     heap::raise_trim_threshold();
     let notifier = Notifier::from_environment();
+    let state = open_state(options)?;
+    let (options, used) = &one_start::in_force(options, &state.disk)?;
     // Before any other thread: those that are born later are confined as this one is.
-    let (opened, admin) = open(options, &notifier)?;
+    let (opened, admin) = open(options, state, &notifier)?;
     let _confined = sandbox::enter(&policy(options), options.sandbox)?;
     let signals = Signals::new([SIGTERM, SIGINT])?;
     let cancelled = Arc::new(AtomicBool::new(false));
@@ -93,7 +98,7 @@ pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyErr
         opened.groups.clone(),
     )?;
     let stopper = startup_admin.stopper.clone();
-    let begun = start(options, opened, startup_admin, &mut threads, (&cancelled, &lost));
+    let begun = start((options, *used), opened, startup_admin, &mut threads, (&cancelled, &lost));
     if begun.is_err() {
         stopper.stop();
         wait_for(threads.endings(), "admin");
@@ -175,7 +180,7 @@ fn start_signals(
 }
 
 fn start(
-    options: &DaemonOptions,
+    (options, used): (&DaemonOptions, UsedFlags),
     opened: Opened,
     startup_admin: StartupAdmin,
     threads: &mut ThreadGroup,
@@ -193,7 +198,6 @@ fn start(
             (&keys, cancelled),
         )?),
     };
-    let is_anew = matches!(start, Start::Joined(_));
     let mut state_loss = StateLoss {
         disk: disk.clone(),
         identity: readmission::identity(options, &disk)?.into_identity(),
@@ -219,10 +223,7 @@ fn start(
     let mut parts = opened.map_err(|error| log_error(error, &known, &state_loss))?;
     parts.consensus.search_at(options.start_mode.addresses());
     state_loss.identity = Some(parts.me.identity());
-    if is_anew {
-        // It has its new identity.
-        Readmission::unmark(&state_loss.disk)?;
-    }
+    note_joined(&state_loss.disk, used)?;
     log::info!(
         "event=start node_id={} cluster={} key={} address={} folder=\"{}\"",
         parts.me.name,
@@ -235,6 +236,7 @@ fn start(
     let watched = folder.reopen()?;
     let quarantine = state.path_of("quarantine");
     let store = Store::open(options, folder, state, index, &parts, accounts)?;
+    used.store(&state_loss.disk)?;
     let (sightings, seen) = bounded(SIGHTINGS_MAX);
     let beside = Folder::open(&quarantine)?;
     let (watch, watch_handle) =
@@ -252,6 +254,13 @@ fn start(
         places: [options.data_dir.clone(), options.state_dir.clone()],
     };
     spawn(threads, daemon)
+}
+
+/// The node has its identity now: nothing must make it join again at the next start.
+fn note_joined(disk: &RealDisk, used: UsedFlags) -> Result<(), AnyError> {
+    used.store_joined(disk)?;
+    one_start::drop_left_token(disk)?;
+    Readmission::unmark(disk)
 }
 
 /// Starts the trace's thread, if a trace was asked for.

@@ -36,7 +36,7 @@ use crate::settings::system_paths::SystemPaths;
 const FOLDER_LOOK_EVERY: Duration = Duration::from_millis(500);
 const FOLDER_LOOKS_A_LINE: u32 = 20;
 
-/// Opens the state directory of a node that must not run. A process of root becomes the owner of the directory
+/// Opens the state directory of a node that must not run. A thread of root becomes the owner of the directory
 /// for good, so that the daemon can still read what it writes there.
 pub(crate) fn open_stopped(state_dir: &Path) -> Result<RealDisk, CliError> {
     if let KernelSupport::Missing(why) = KernelSupport::of_this_host() {
@@ -68,7 +68,12 @@ pub(crate) fn open_stopped(state_dir: &Path) -> Result<RealDisk, CliError> {
 
 /// Makes the folder and the state directory if this is a first start, never later: a folder that
 /// is not there may just not be mounted yet (trap T20).
-fn prepare(options: &DaemonOptions) -> Result<(RealDisk, Start), AnyError> {
+pub(super) fn open_state(options: &DaemonOptions) -> Result<OpenedState, AnyError> {
+    match KernelSupport::of_this_host() {
+        KernelSupport::Missing(why) => return Err(why.into()),
+        KernelSupport::Partial(why) => log::warn!("event=old_kernel note=\"{why}\""),
+        KernelSupport::Full(_) => {}
+    }
     let (folder, state) = (&options.data_dir, &options.state_dir);
     let (is_new, had_no_folder) = (!state.exists(), !folder.exists());
     if is_new && options.start_mode == StartMode::None {
@@ -95,6 +100,20 @@ fn prepare(options: &DaemonOptions) -> Result<(RealDisk, Start), AnyError> {
             error.to_string()
         }
     })?;
+    Ok(OpenedState { disk, had_no_folder })
+}
+
+/// The state directory, locked.
+pub(super) struct OpenedState {
+    pub(super) disk: RealDisk,
+    /// Whether the folder was missing before this start.
+    had_no_folder: bool,
+}
+
+/// Decides how the node begins.
+fn prepare(options: &DaemonOptions, opened: OpenedState) -> Result<(RealDisk, Start), AnyError> {
+    let OpenedState { disk, had_no_folder } = opened;
+    let (folder, state) = (&options.data_dir, &options.state_dir);
     let found = readmission::identity(options, &disk)?;
     let has_nothing = matches!(found, Found::Nothing) && Readmission::load(&disk)?.is_none();
     if has_nothing && options.start_mode == StartMode::None {
@@ -206,14 +225,10 @@ impl Opened {
 
 pub(super) fn open(
     options: &DaemonOptions,
+    state: OpenedState,
     notifier: &Notifier,
 ) -> Result<(Opened, Admin), AnyError> {
-    match KernelSupport::of_this_host() {
-        KernelSupport::Missing(why) => return Err(why.into()),
-        KernelSupport::Partial(why) => log::warn!("event=old_kernel note=\"{why}\""),
-        KernelSupport::Full(_) => {}
-    }
-    let (disk, start) = prepare(options)?;
+    let (disk, start) = prepare(options, state)?;
     let under_way = readmission::under_way(options, &disk)?;
     let has_state = matches!(start, Start::Existing);
     let keys = joining::keys(&disk, has_state, options.rejoin)?;

@@ -89,7 +89,8 @@ impl Readmission {
     }
 }
 
-fn remove<D: Disk>(disk: &D, path: &str) -> Result<(), DiskError> {
+/// Removes a file, if it exists.
+pub(super) fn remove<D: Disk>(disk: &D, path: &str) -> Result<(), DiskError> {
     match disk.remove(path) {
         Err(error) if !error.is_not_found() => Err(error),
         Ok(()) | Err(_) => Ok(()),

@@ -129,13 +129,14 @@ pub(crate) struct DaemonArguments {
     #[argh(option)]
     trace: Option<PathBuf>,
 
-    /// set the node's state aside and join again as a new member, keeping the folder. Use it for one start,
-    /// after the node was removed or the cluster was re-created; requires --join or --token-file
+    /// set the node's state aside and join again as a new member, keeping the folder, after the node was
+    /// removed or the cluster was re-created; requires --join or --token-file. It applies once, until a start
+    /// without it or with a new token
     #[argh(switch)]
     rejoin: bool,
 
     /// start although the folder is not the one this node used before, for example after a restore from a
-    /// backup. Missing files are fetched again, not treated as deleted. Use it for one start
+    /// backup. Missing files are fetched again, not treated as deleted. It applies once, until a start without it
     #[argh(switch)]
     accept_folder: bool,
 

@@ -47,12 +47,21 @@ pub(super) enum PlanKind {
 pub(super) fn plan(request: &SetupRequest, found: &HostState) -> Result<Plan, CliError> {
     let known = found.nodes.iter().find(|node| node.instance == request.instance);
     match known {
+        // It has lost its state. Its settings may have been edited, so they stay.
+        Some(known) if is_members_folder(request, found) && request.existing_files.is_none() => {
+            again(request, found, known)
+        }
         // A node that never became a member is set up again from the start.
         Some(known) if known.has_state || !known.is_own || request.entry.is_none() => {
             again(request, found, known)
         }
         _ => first(request, found),
     }
+}
+
+/// Whether a node of the token's cluster has used the folder. The daemon can then tell outdated files from edits.
+fn is_members_folder(request: &SetupRequest, found: &HostState) -> bool {
+    request.token().is_some_and(|token| found.folder.cluster == Some(token.cluster))
 }
 
 /// The plan for a node with settings: they stay, and the node runs in the end.
@@ -282,8 +291,8 @@ fn check_existing_files(
              the files of its first host.",
         ));
     }
-    if !joins || request.existing_files.is_some() || !found.folder.is_there || found.folder.is_empty
-    {
+    let is_decided = request.existing_files.is_some() || is_members_folder(request, found);
+    if !joins || is_decided || !found.folder.is_there || found.folder.is_empty {
         return Ok(());
     }
     Err(usage(

@@ -39,6 +39,7 @@ fn request(folder: &str, entry: Option<SetupMode>) -> SetupRequest {
         port: None,
         node_id: Some("a".to_owned()),
         files: OwnerPolicy::Own,
+        rejoin: false,
         existing_files: None,
     }
 }
@@ -51,7 +52,7 @@ fn joins(member: &str) -> Option<SetupMode> {
 
 fn folder(owners: &[u32], is_empty: bool) -> Folder {
     let owners = owners.iter().copied().collect();
-    Folder { is_there: true, is_empty, is_apart: false, owners }
+    Folder { is_there: true, is_empty, is_apart: false, owners, cluster: None }
 }
 
 /// A node that this host has already.
