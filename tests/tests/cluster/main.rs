@@ -51,6 +51,7 @@ mod notify;
 mod overflow;
 mod overwrites;
 mod owners;
+mod pairs;
 mod pause;
 mod peers;
 mod places;
