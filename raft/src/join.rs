@@ -209,8 +209,9 @@ pub fn join(options: &JoinOptions, cancelled: &AtomicBool) -> Result<Joined, Joi
     let mut wait = WAIT_MIN;
     let (mut redirects, mut refusals) = (0, 0);
     let (mut told, mut again) = (String::new(), clock::now());
+    let mut uses = uses_of(options);
     loop {
-        let answer = ask(&target, options, cancelled);
+        let answer = ask_with_each(&mut uses, &target, options, cancelled);
         let check = match answer {
             Err(Failure::Passing(_)) => {
                 "check that pickboxd is running there, that this is its --port, and that no \
@@ -394,9 +395,72 @@ fn pause(wait: Duration, cancelled: &AtomicBool) -> Result<(), JoinError> {
     }
 }
 
+/// The uses of the join token. Each node begins with another, so that few try the same.
+fn uses_of(options: &JoinOptions) -> Vec<Token> {
+    let mut uses = options.token.as_ref().map(Token::single_uses).unwrap_or_default();
+    let [first, ..] = options.keys.current().fingerprint().0;
+    let first = usize::from(first).checked_rem(uses.len()).unwrap_or_default();
+    uses.rotate_left(first);
+    uses
+}
+
+/// Asks one member with each use of the token, until one is not refused. That one stays the first: an attempt whose
+/// answer was lost must not spend another.
+fn ask_with_each(
+    uses: &mut [Token],
+    seed: &Seed,
+    options: &JoinOptions,
+    cancelled: &AtomicBool,
+) -> Result<JoinReply, Failure> {
+    let spent = HandshakeRefusal::NotAdmitted.to_string();
+    for _ in 1..uses.len() {
+        match ask(seed, options, uses.first(), cancelled) {
+            Ok(JoinReply::Taken(why)) | Err(Failure::Refused(why)) if why == spent => {
+                uses.rotate_left(1)
+            }
+            answer => return answer,
+        }
+    }
+    ask(seed, options, uses.first(), cancelled)
+}
+
+/// The cluster of whatever node is at this address. It is asked to admit a node of a cluster that does not exist, and
+/// every release names its own cluster in the refusal. The node's key is not checked.
+///
+/// # Errors
+/// Why there is no such answer, in words.
+pub fn cluster_at(address: SocketAddr, keys: &KeyRing) -> Result<ClusterId, String> {
+    let never = AtomicBool::new(false);
+    let asked = || {
+        let dialing = (keys, Pin::Any, tls::of_joiners());
+        let mut connection = BlockingConnection::dial(&address.to_string(), dialing, &never)?;
+        let request = JoinRequest {
+            cluster: ClusterId([u8::MAX; 16]),
+            token: [0; 32],
+            proof: [0; 64],
+            name: "new-node".to_owned(),
+            address: address.to_string(),
+        };
+        connection.write(&[&request.encode().ok_or_else(malformed)?])?;
+        let (kind, payload) = connection.receive(clock::now() + HANDSHAKE_MAX)?;
+        match hello::decode(&payload).filter(|_| kind == FrameKind::Refused) {
+            Some(HandshakeRefusal::WrongCluster { ours }) => Ok(ours),
+            _ => Err(malformed()),
+        }
+    };
+    asked().map_err(|failure| match failure {
+        Failure::Passing(reason) | Failure::Refused(reason) => reason,
+        Failure::Final(error) => error.to_string(),
+    })
+}
+
 /// One attempt at one member.
-fn ask(seed: &Seed, options: &JoinOptions, cancelled: &AtomicBool) -> Result<JoinReply, Failure> {
-    let token = options.token.as_ref();
+fn ask(
+    seed: &Seed,
+    options: &JoinOptions,
+    token: Option<&Token>,
+    cancelled: &AtomicBool,
+) -> Result<JoinReply, Failure> {
     let key = seed.key.or(token.map(|token| token.key));
     let pin = key.map_or(Pin::Any, |key| Pin::OneOf(vec![key]));
     let mut connection = BlockingConnection::dial(

@@ -395,6 +395,7 @@ mod tests {
             except: &[
                 ("raft/src/names.rs", "one for each look-up of a host name, which may hang"),
                 ("store/src/engine/uneven_rows.rs", "they only read, and end within the call"),
+                ("cli/src/daemon/founding.rs", "answers while it asks, and ends within the call"),
                 (
                     "cli/src/commands/recover.rs",
                     "the tool: one thread gives up root, the other not",

@@ -254,8 +254,7 @@ fn parse_decision(decision: HoldDecision, rest: &[u8]) -> Result<Request, Refusa
 fn parse_token(rest: &[u8]) -> Result<AdminCommand, Refusal> {
     let text = str::from_utf8(rest).unwrap_or_default();
     let words: Vec<&str> = text.split_ascii_whitespace().collect();
-    let usage =
-        "usage: TOKEN CREATE [for NAME] [ttl DURATION], TOKEN LIST [json] or TOKEN REVOKE id";
+    let usage = "usage: TOKEN CREATE [for NAME] [ttl DURATION] [uses N], TOKEN LIST [json] or TOKEN REVOKE id";
     let (word, rest) = words.split_first().ok_or_else(|| bad(usage))?;
     let (request, form) = match (word.to_ascii_uppercase().as_str(), rest) {
         ("CREATE", words) => (join_tokens::parse_create(words)?, Form::Text),

@@ -1,9 +1,10 @@
-//! `TOKEN`: join tokens, each of which lets one node become a member. See `pickbox_raft::token`.
+//! `TOKEN`: join tokens, each of which lets one node, or a stated number, become a member. See `pickbox_raft::token`.
 
 use std::fmt;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use pickbox_raft::token::USES_MAX;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -42,6 +43,8 @@ pub enum TokenRequest {
         name: Option<NodeName>,
         /// From [`LIFETIME_MIN`] to [`LIFETIME_MAX`].
         lifetime: Duration,
+        /// How many nodes it admits, from 1 to [`USES_MAX`]; 1 if it has a name.
+        uses: u8,
     },
     /// List the tokens.
     List,
@@ -70,13 +73,25 @@ pub struct TokenReport {
     pub issued_by: String,
     /// For how many more seconds it is valid, by the clock of the node that was asked.
     pub seconds_left: u64,
+    /// How many more nodes it admits.
+    #[serde(default = "one_use")]
+    pub uses_left: u8,
+}
+
+/// The tokens of version 0.2.0 have one use.
+const fn one_use() -> u8 {
+    1
 }
 
 impl fmt::Display for TokenReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { token_id, node_id, issued_by, seconds_left } = self;
+        let Self { token_id, node_id, issued_by, seconds_left, uses_left } = self;
         let name = node_id.as_deref().unwrap_or("-");
-        write!(f, "token.{token_id}: for {name} issued_by {issued_by} seconds_left {seconds_left}")
+        write!(
+            f,
+            "token.{token_id}: for {name} issued_by {issued_by} seconds_left {seconds_left}"
+        )?;
+        if *uses_left > 1 { write!(f, " uses_left {uses_left}") } else { Ok(()) }
     }
 }
 
@@ -93,10 +108,10 @@ pub(crate) fn list_text(tokens: &[TokenReport]) -> String {
 /// Parses the arguments of `TOKEN CREATE`.
 pub(crate) fn parse_create(words: &[&str]) -> Result<TokenRequest, Refusal> {
     let usage = || {
-        bad("usage: TOKEN CREATE [for NAME] [ttl DURATION], for example TOKEN CREATE for \
+        bad("usage: TOKEN CREATE [for NAME] [ttl DURATION] [uses N], for example TOKEN CREATE for \
              node4 ttl 30m")
     };
-    let (mut name, mut lifetime) = (None, None);
+    let (mut name, mut lifetime, mut uses) = (None, None, None);
     let (pairs, rest) = words.as_chunks::<2>();
     if !rest.is_empty() {
         return Err(usage());
@@ -106,11 +121,21 @@ pub(crate) fn parse_create(words: &[&str]) -> Result<TokenRequest, Refusal> {
             name = Some(parse_name(value)?);
         } else if word.eq_ignore_ascii_case("ttl") && lifetime.is_none() {
             lifetime = Some(parse_lifetime(value)?);
+        } else if word.eq_ignore_ascii_case("uses") && uses.is_none() {
+            let number = value.parse().ok().filter(|uses| (1..=USES_MAX).contains(uses));
+            uses =
+                Some(number.ok_or_else(|| bad(format!("uses: must be between 1 and {USES_MAX}")))?);
         } else {
             return Err(usage());
         }
     }
-    Ok(TokenRequest::Create { name, lifetime: lifetime.unwrap_or(LIFETIME_DEFAULT) })
+    let uses = uses.unwrap_or(1);
+    if name.is_some() && uses > 1 {
+        return Err(bad(
+            "uses: a token for one name admits one node; leave out the name or the uses",
+        ));
+    }
+    Ok(TokenRequest::Create { name, lifetime: lifetime.unwrap_or(LIFETIME_DEFAULT), uses })
 }
 
 /// Parses the arguments of `TOKEN REVOKE`.
@@ -166,7 +191,7 @@ mod tests {
     fn create(words: &str) -> Result<(Option<String>, u64), Refusal> {
         let words: Vec<&str> = words.split_ascii_whitespace().collect();
         match parse_create(&words)? {
-            TokenRequest::Create { name, lifetime } => {
+            TokenRequest::Create { name, lifetime, .. } => {
                 Ok((name.map(|name| name.to_string()), lifetime.as_secs()))
             }
             other => panic!("{other:?}"),
@@ -198,6 +223,10 @@ mod tests {
             "ttl 18446744073709551615h",
             "ttl 1h ttl 1h",
             "for a for b",
+            "uses 0",
+            "uses 33",
+            "uses 2 uses 2",
+            "uses 2 for a",
             "for ../a",
             "for node4 1h",
         ] {
@@ -222,6 +251,7 @@ mod tests {
             node_id: None,
             issued_by: "node1".to_owned(),
             seconds_left: 59,
+            uses_left: 1,
         };
         assert_eq!(
             list_text(&[report]),

@@ -18,7 +18,7 @@ use crate::settings::secret_file::NewFile;
 use crate::text::duration::seconds;
 use crate::text::output::{say, show, show_json, table};
 
-/// Create, list or revoke join tokens. Each token lets one new host join the cluster, once.
+/// Create, list or revoke join tokens. A token lets one new host join the cluster, or as many as --uses says.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "token")]
 pub(crate) struct TokenArguments {
@@ -47,6 +47,10 @@ struct Create {
     /// how long the token is valid, from 1m to 24h (default 1h)
     #[argh(option, arg_name = "duration", from_str_fn(seconds))]
     ttl: Option<u64>,
+
+    /// how many hosts can join with the token, at most 32 (default 1)
+    #[argh(option, arg_name = "n")]
+    uses: Option<u32>,
 
     /// write the token to this new file, which only you can read, instead of printing it
     #[argh(option, short = 'o', arg_name = "file")]
@@ -83,10 +87,12 @@ struct Created<'a> {
 }
 
 fn create(arguments: &Create, target: &Target, form: Output) -> Result<Exit, CliError> {
-    let Create { node, ttl, output } = arguments;
+    let Create { node, ttl, uses, output } = arguments;
+    // Version 0.2.0 does not know the word.
+    let uses = &uses.filter(|uses| *uses != 1).map(|uses| uses.to_string());
     let ttl = &ttl.map(|seconds| format!("{seconds}s"));
     let mut line = "TOKEN CREATE".to_owned();
-    for (word, value) in [("for", node), ("ttl", ttl)] {
+    for (word, value) in [("for", node), ("ttl", ttl), ("uses", uses)] {
         if let Some(value) = value {
             line.extend([" ", word, " ", one_word(value)?]);
         }
@@ -133,13 +139,15 @@ fn list(target: &Target, output: Output) -> Result<Exit, CliError> {
 }
 
 fn token_table(tokens: &[TokenReport]) -> String {
-    let mut rows = vec![["TOKEN", "FOR", "MADE BY", "TIME LEFT"].map(str::to_owned).to_vec()];
-    for TokenReport { token_id, node_id, issued_by, seconds_left } in tokens {
+    let mut rows =
+        vec![["TOKEN", "FOR", "MADE BY", "TIME LEFT", "USES LEFT"].map(str::to_owned).to_vec()];
+    for TokenReport { token_id, node_id, issued_by, seconds_left, uses_left } in tokens {
         rows.push(vec![
             token_id.clone(),
             node_id.clone().unwrap_or_else(|| "any name".to_owned()),
             issued_by.clone(),
             format!("{} min {} s", seconds_left / 60, seconds_left % 60),
+            uses_left.to_string(),
         ]);
     }
     table(&rows)
@@ -179,10 +187,11 @@ mod tests {
             node_id: node_id.map(str::to_owned),
             issued_by: "node1".to_owned(),
             seconds_left: 61,
+            uses_left: 2,
         };
         let text = token_table(&[token("0011223344556677", None), token("ff", Some("node4"))]);
         let lines: Vec<&str> = text.lines().collect();
-        assert_eq!(lines[1], "0011223344556677  any name  node1    1 min 1 s");
+        assert_eq!(lines[1], "0011223344556677  any name  node1    1 min 1 s  2");
         assert!(lines[2].starts_with("ff                node4     node1"), "{text}");
     }
 }

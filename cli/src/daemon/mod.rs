@@ -1,6 +1,7 @@
 //! The daemon: opens the disk, starts a thread for each part, connects them by channels, and ends them in order.
 
 pub(crate) mod accounts;
+mod founding;
 mod heap;
 pub(crate) mod http_endpoints;
 pub(crate) mod joining;
@@ -22,6 +23,7 @@ pub(crate) mod status_report;
 mod store;
 pub(crate) mod threads;
 pub(crate) mod token_admin;
+mod token_uses;
 pub(crate) mod watchdog;
 mod writers;
 
@@ -70,12 +72,19 @@ const SIGHTINGS_MAX: usize = 256;
 pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyError> {
     heap::raise_trim_threshold();
     let notifier = Notifier::from_environment();
+    // The first process of a container ignores a signal without a handler, and the start may wait for long.
+    let is_opening = Arc::new(AtomicBool::new(true));
+    for signal in [SIGTERM, SIGINT] {
+        signal_hook::flag::register_conditional_shutdown(signal, 0, Arc::clone(&is_opening))?;
+    }
+    let options = &founding::settle(options, &notifier)?;
     let state = open_state(options)?;
     let (options, used) = &one_start::in_force(options, &state.disk)?;
     // Before any other thread: those that are born later are confined as this one is.
     let (opened, admin) = open(options, state, &notifier)?;
     let _confined = sandbox::enter(&policy(options), options.sandbox)?;
     let signals = Signals::new([SIGTERM, SIGINT])?;
+    is_opening.store(false, Ordering::SeqCst);
     let cancelled = Arc::new(AtomicBool::new(false));
     let (stop, stops) = bounded(1);
     let mut threads = ThreadGroup::new();

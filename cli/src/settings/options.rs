@@ -124,6 +124,12 @@ pub(crate) struct DaemonArguments {
     #[argh(option)]
     token_file: Option<PathBuf>,
 
+    /// HOST:PORT of another node of the cluster; repeat it for each. With --bootstrap, a node without state then
+    /// creates a cluster only after all of them have answered that they have none. With --token-file, it waits
+    /// for the cluster and for that file. Ignored once the node has state
+    #[argh(option)]
+    peer: Vec<String>,
+
     /// for debugging: append a line of JSON to this file for each step of the Raft protocol; the file grows
     /// quickly
     #[argh(option)]
@@ -200,7 +206,8 @@ pub(crate) struct DaemonArguments {
     #[argh(option, default = "SandboxMode::default()")]
     sandbox: SandboxMode,
 
-    /// settings file, whose keys are the names of these flags; flags override it. none reads no file
+    /// settings file, whose keys are the names of these flags; flags and variables such as PICKBOX_PORT
+    /// override it. none reads no file
     /// (default: /etc/pickbox/pickbox.toml if it exists)
     #[argh(option)]
     pub(crate) config: Option<String>,
@@ -241,6 +248,8 @@ pub struct DaemonOptions {
     pub state_dir: PathBuf,
     /// How a node without state begins.
     pub start_mode: StartMode,
+    /// The nodes that a node without state asks whether the cluster exists.
+    pub peers: Vec<PeerAddress>,
     /// The file for a trace of the consensus, if there is to be one.
     pub trace: Option<PathBuf>,
     /// The file with the join token; `-` for standard input.
@@ -386,7 +395,10 @@ impl DaemonArguments {
         check_apart(&data_dir, &state_dir)?;
         let socket = admin_socket(self.admin_socket.as_deref(), &data_dir, &state_dir)?;
         let member = self.join.as_deref().map(|text| parse_member(text, host)).transpose()?;
-        let start_mode = parse_start_mode(self.bootstrap, member, self.token_file.as_deref())?;
+        // With peers, the first node may turn out to be one that joins.
+        let only_founds = self.bootstrap && self.peer.is_empty();
+        let to_join = self.token_file.as_deref().filter(|_| only_founds || !self.bootstrap);
+        let start_mode = parse_start_mode(self.bootstrap, member, to_join)?;
         if self.rejoin && !matches!(start_mode, StartMode::Join(_)) {
             return Err(usage(
                 "--rejoin needs --join HOST:PORT or --token-file FILE, to know which member to ask.",
@@ -422,11 +434,12 @@ impl DaemonArguments {
             data_dir,
             state_dir,
             start_mode,
+            peers: self.peer.iter().map(|text| parse_peer(text)).collect::<Result<_, _>>()?,
             token_file: self.token_file,
             trace: self.trace.as_deref().map(|path| absolute("--trace", path)).transpose()?,
             rejoin: self.rejoin,
             folder_rule: if self.accept_folder { FolderRule::Accept } else { FolderRule::Marked },
-            existing_files: parse_existing_files(self.bootstrap, self.merge, self.discard_local)?,
+            existing_files: parse_existing_files(only_founds, self.merge, self.discard_local)?,
             hold_rule: parse_holds(self.hold_deletes.as_deref())?,
             brake_rule: parse_brake(self.hold_overwrites.as_deref())?,
             owner_rule: parse_owners(owners, geteuid())?,
@@ -635,6 +648,15 @@ pub(super) fn not_host_port(flag: &str, text: &str) -> CliError {
         "{flag} '{}' is not HOST:PORT, such as web1.example.org:8001, 10.0.0.1:8001 or [fd00::1]:8001.",
         text.escape_debug()
     ))
+}
+
+fn parse_peer(text: &str) -> Result<PeerAddress, CliError> {
+    PeerAddress::parse(text).ok_or_else(|| {
+        usage(format!(
+            "--peer '{}' is not HOST:PORT, such as node2:8001, 10.0.0.2:8001 or [fd00::2]:8001.",
+            text.escape_debug()
+        ))
+    })
 }
 
 fn admin_port(port: u16, given: Option<u16>) -> Result<u16, CliError> {

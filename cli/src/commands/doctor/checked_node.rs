@@ -10,7 +10,7 @@ use super::DoctorArguments;
 use crate::client::ask::ADDRESS_DEFAULT;
 use crate::commands::setup::{self, InstalledNode};
 use crate::exit::CliError;
-use crate::settings::config::{Configuration, holds_state};
+use crate::settings::config::{Configuration, Variables, holds_state};
 
 /// The files and addresses of a node, which may not exist yet.
 #[derive(Debug)]
@@ -47,7 +47,11 @@ impl CheckedNode {
     fn of(arguments: &DoctorArguments, installed: Option<InstalledNode>) -> Result<Self, CliError> {
         let read = |words: &[String]| match &installed {
             Some(node) => Configuration::read_as_service(words, &node.settings),
-            None => Configuration::read(words, arguments.config.as_deref()),
+            None => Configuration::read_with(
+                words,
+                arguments.config.as_deref(),
+                &Variables::of_this_process(),
+            ),
         };
         // `owners = "keep"` is only valid for root. The daemon may run as root while this command does not.
         let mut words = ["--owners", "own"].map(str::to_owned).to_vec();

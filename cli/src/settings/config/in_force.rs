@@ -71,6 +71,7 @@ pub(super) fn settings(options: &DaemonOptions) -> Vec<(&'static str, Option<Val
         ("bootstrap", Some(Value::Boolean(*start_mode == StartMode::Bootstrap))),
         ("join", member),
         ("token-file", options.token_file.as_deref().and_then(path)),
+        ("peer", Some(Value::Array(options.peers.iter().map(text).collect()))),
         ("trace", options.trace.as_deref().and_then(path)),
         ("hold-deletes", Some(text(&hold_deletes(options.hold_rule)))),
         ("hold-overwrites", Some(text(&options.brake_rule))),

@@ -59,6 +59,66 @@ fn the_command_line_wins() {
     assert_eq!(options.watch.hot.text(), ["y=skip"], "a list is replaced whole");
 }
 
+/// The report of a daemon with these variables, as `NAME=value` without the prefix.
+fn report_with(line: &str, variables: &[&str], text: &str) -> Result<String, String> {
+    let pairs = variables.iter().map(|pair| pair.split_once('=').unwrap());
+    let variables =
+        Variables::of(pairs.map(|(name, value)| (format!("PICKBOX_{name}").into(), value.into())));
+    let read = Configuration::of_text_in(
+        Path::new("."),
+        (&words(line), &variables),
+        Some("f".into()),
+        text,
+    );
+    let report = read.and_then(|it| {
+        let options = it.check(&["pickboxd"])?;
+        Ok(it.report(&options) + &it.warnings(&options).concat())
+    });
+    let tidy = |text: String| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    report.map(tidy).map_err(|error| error.to_string())
+}
+
+#[test]
+fn flags_override_variables_and_variables_the_file() {
+    let file = "port = 1\nnode-id = 'a'\nadmin-port = 7\nbootstrap = true\nhot = ['x=skip']";
+    for (line, variables, expected) in [
+        ("", &["PORT=2"][..], "port = 2 # PICKBOX_PORT"),
+        ("--port 3", &["PORT=2"], "port = 3 # --port"),
+        ("", &["PORT="], "port = 1 # f:1"),
+        ("", &["PORT=tcp://10.0.0.1:8001"], "port = 1 # f:1"),
+        ("", &["BOOTSTRAP=False"], "bootstrap = false # PICKBOX_BOOTSTRAP"),
+        ("", &["TOKEN_FILE=/t"], "bootstrap = false # default"),
+        ("--bootstrap", &["TOKEN_FILE=/t"], "#token-file # not set"),
+        ("", &["BOOTSTRAP=1", "TOKEN_FILE=/t", "PEER=b:1"], "bootstrap = true # PICKBOX_BOOTSTRAP"),
+        ("", &["PEER=[::1]:1, b:2"], r#"peer = ["[::1]:1", "b:2"]"#),
+        ("", &["HOT=['a,b=skip']"], r#"hot = ["a,b=skip"]"#),
+        ("", &["HOT=[]"], "hot = [] # PICKBOX_HOT"),
+        ("", &["DATADIR=/a"], "did you mean PICKBOX_DATA_DIR?"),
+    ] {
+        let report = report_with(line, variables, file).unwrap();
+        assert!(report.contains(expected), "{variables:?}: {report}");
+    }
+    let report = report_with("", &["BOOTSTRAP=no"], "port = 1\ntoken-file = '/t'").unwrap();
+    assert!(report.contains(r#"token-file = "/t""#), "{report}");
+}
+
+#[test]
+fn a_wrong_variable_is_named() {
+    for wrong in ["PORT=x", "BOOTSTRAP=maybe", "HOT=['a", "REJOIN=1", "NODE_ID=a b", "PEER=b"] {
+        let error = report_with("", &[wrong], "port = 1").unwrap_err();
+        let name = format!("PICKBOX_{} ", wrong.split('=').next().unwrap());
+        assert!(error.starts_with(&name), "{error}");
+    }
+}
+
+/// A hook may start a daemon, and the service has `PICKBOX_FLAGS`.
+#[test]
+fn no_setting_has_the_name_of_another_variable() {
+    assert!(Variables::names().all(|name| !variables::OTHER_USES.contains(&name.as_str())));
+    let others = report_with("", &["HOOK=a", "NODE=b", "FOLDER=/c", "FLAGS=--merge"], "port = 1");
+    assert_eq!(others, report_with("", &[], "port = 1"));
+}
+
 /// `--check-config` prints a configuration that says the same.
 #[test]
 fn what_is_in_force_can_be_written_into_a_file() {
@@ -180,8 +240,12 @@ impl Installation {
     fn start(&self, text: &str) -> Result<(DaemonOptions, String), CliError> {
         let text = text.replace("ROOT/", self.path("").to_str().unwrap());
         let file = Some(self.path("etc/p.toml").display().to_string());
-        let settings =
-            Configuration::of_text_in(&self.path("run"), &words("--port 1"), file, &text)?;
+        let settings = Configuration::of_text_in(
+            &self.path("run"),
+            (&words("--port 1"), &Variables::default()),
+            file,
+            &text,
+        )?;
         let options = settings.check(&["pickboxd"])?;
         let (_, again) = configure(&settings.words_again().join(" "), "")?;
         assert_eq!(again, options, "a daemon that restarts itself stays the same node");
