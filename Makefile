@@ -5,7 +5,7 @@ SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim model fuzz crash hammer bank \
   linearize lone recorder planted bench bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts \
-  test-names test-snapshot test-nginx bench-hooks test-package dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
+  test-names test-snapshot test-nginx bench-hooks test-package test-containers image dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
 N ?= 3
@@ -73,6 +73,9 @@ dist: build ## build an archive for any distribution in target/dist
 
 deb: build ## build the package for Debian and Ubuntu in target/dist
 	scripts/deb $(BIN) $(dir $(BIN))dist
+
+image: $(BUILT) ## build an OCI image for Podman or Docker in target/dist (PROGRAMS=DIR takes built programs)
+	scripts/image $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
 
 demo-programs:
 	cargo build --release --config scripts/demo.toml -p pickbox-cli --bin pickbox
@@ -145,6 +148,9 @@ test-hosts: $(if $(PACKAGE),,build) ## test upgrading from the latest release (o
 
 test-package: test-hosts ## install, boot, upgrade, remove and purge the package in Debian containers; needs root
 	scripts/try-package "$(DEB)" $(dir $(BIN))package
+
+test-containers: $(BUILT) ## run the compose file and the Ansible role, and wipe their first node (T=compose or T=ansible); needs root
+	PACKAGE=$(PACKAGE) scripts/try-containers $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))package $(T)
 
 linearize: $(BUILT) ## check that the file API is linearizable (OPS=100000 NODES=3 SEED=1); as root also under network faults
 	$(TESTED) OPS=$(OPS) \
