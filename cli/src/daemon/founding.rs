@@ -87,7 +87,7 @@ pub(super) fn settle(
         return Ok(settled);
     }
     let keys = KeyRing::ephemeral()?;
-    let listener = pickbox_raft::listen(options.listen_address)?;
+    let listener = super::opening::listen(options)?;
     listener.set_nonblocking(true)?;
     let founds = options.start_mode == StartMode::Bootstrap;
     let answer =

@@ -230,7 +230,7 @@ fn start(
         cancelled,
     });
     let mut parts = opened.map_err(|error| log_error(error, &known, &state_loss))?;
-    parts.consensus.search_at(options.start_mode.addresses());
+    parts.consensus.search_at(options.other_nodes());
     state_loss.identity = Some(parts.me.identity());
     note_joined(&state_loss.disk, used)?;
     log::info!(

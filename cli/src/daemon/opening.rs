@@ -245,7 +245,7 @@ pub(super) fn open(
 
 /// Opens the port for peers. With a host name it is on all addresses, since the name may lead to another one at any
 /// time; on those of IPv4 if the host has no IPv6.
-fn listen(options: &DaemonOptions) -> Result<TcpListener, pickbox_raft::Error> {
+pub(super) fn listen(options: &DaemonOptions) -> Result<TcpListener, pickbox_raft::Error> {
     let port = options.listen_address.port();
     let both = options.host_name.as_ref().and_then(|_| addresses::listen_on_all(port).ok());
     both.map_or_else(|| pickbox_raft::listen(options.listen_address), Ok)

@@ -126,7 +126,7 @@ pub(crate) struct DaemonArguments {
 
     /// HOST:PORT of another node of the cluster; repeat it for each. With --bootstrap, a node without state then
     /// creates a cluster only after all of them have answered that they have none. With --token-file, it waits
-    /// for the cluster and for that file. Ignored once the node has state
+    /// for the cluster and for that file. A node with state looks there for members whose address has changed
     #[argh(option)]
     peer: Vec<String>,
 
@@ -366,6 +366,12 @@ impl StartMode {
 }
 
 impl DaemonOptions {
+    /// The addresses of other nodes in the settings: those of `--join` and `--peer`.
+    pub(crate) fn other_nodes(&self) -> Vec<String> {
+        let peers = self.peers.iter().filter(|peer| **peer != self.peer_address);
+        self.start_mode.addresses().into_iter().chain(peers.map(ToString::to_string)).collect()
+    }
+
     /// The value of `--host`.
     pub(crate) fn host(&self) -> String {
         self.host_name.clone().unwrap_or_else(|| self.listen_address.ip().to_string())
@@ -434,7 +440,7 @@ impl DaemonArguments {
             data_dir,
             state_dir,
             start_mode,
-            peers: self.peer.iter().map(|text| parse_peer(text)).collect::<Result<_, _>>()?,
+            peers: self.peer.iter().map(|text| parse_other_node(text)).collect::<Result<_, _>>()?,
             token_file: self.token_file,
             trace: self.trace.as_deref().map(|path| absolute("--trace", path)).transpose()?,
             rejoin: self.rejoin,
@@ -650,7 +656,7 @@ pub(super) fn not_host_port(flag: &str, text: &str) -> CliError {
     ))
 }
 
-fn parse_peer(text: &str) -> Result<PeerAddress, CliError> {
+fn parse_other_node(text: &str) -> Result<PeerAddress, CliError> {
     PeerAddress::parse(text).ok_or_else(|| {
         usage(format!(
             "--peer '{}' is not HOST:PORT, such as node2:8001, 10.0.0.2:8001 or [fd00::2]:8001.",

@@ -56,6 +56,7 @@ mod pause;
 mod peers;
 mod places;
 mod power;
+mod provisioning;
 mod recipes;
 mod recovery;
 mod released;
