@@ -23,6 +23,7 @@ use pickbox_tests::cluster::{Network, Shell, tool_program};
 const PAGES: [&str; 14] = [
     "README.md",
     "docs/backups.md",
+    "docs/containers.md",
     "docs/history.md",
     "docs/hooks.md",
     "docs/installing.md",
