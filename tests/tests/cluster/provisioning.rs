@@ -66,7 +66,7 @@ fn the_uses_of_a_token_are_listed_and_revoked_together() {
 
 /// Three nodes with the same peers and token file, of which the first may create the cluster. None runs yet.
 fn told_of_each_other() -> (Cluster, String) {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::start(0);
     let nodes = [(); 3].map(|()| cluster.prepare_node());
     let file = cluster.root().join("token").display().to_string();
     let mut flags =
