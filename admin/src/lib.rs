@@ -37,6 +37,7 @@ pub mod client;
 pub mod dashboard;
 pub mod files;
 pub mod http;
+pub mod mirror;
 pub mod monitor;
 mod protocol;
 mod report;
