@@ -165,6 +165,8 @@ pub enum Role {
     Candidate,
     /// It follows and does not vote.
     Learner,
+    /// It is no member, and only receives. Only the socket of a mirror gives this answer.
+    Mirror,
 }
 
 impl fmt::Display for Role {
@@ -173,6 +175,7 @@ impl fmt::Display for Role {
             Self::Leader => "leader",
             Self::Follower => "follower",
             Self::Candidate => "candidate",
+            Self::Mirror => "mirror",
             Self::Learner => "learner",
         })
     }
@@ -348,6 +351,12 @@ impl StatusReport {
     /// The first line of `STATUS`.
     #[must_use]
     pub fn verdict_line(&self) -> String {
+        if self.role == Role::Mirror {
+            return format!(
+                "{}  mirror {}  index {}",
+                self.verdict, self.node_id, self.placed_index
+            );
+        }
         let digest =
             self.root_digest.get(..8).map_or(self.root_digest.clone(), |head| format!("{head}.."));
         if self.is_removed {

@@ -10,6 +10,7 @@ pub(crate) mod holds;
 mod hook_waits;
 pub(crate) mod hooks;
 pub(crate) mod member;
+pub(crate) mod mirror;
 pub(crate) mod open_files;
 pub(crate) mod past;
 pub(crate) mod pause;
