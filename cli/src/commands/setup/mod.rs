@@ -11,7 +11,9 @@ mod hook_runner;
 mod host;
 mod host_state;
 mod installed;
+mod installed_mirror;
 mod instance;
+mod mirror;
 mod plan;
 mod ports;
 mod rename;
@@ -27,6 +29,7 @@ use std::path::{Path, PathBuf};
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_raft::terminal::shell_path;
+use pickbox_raft::token::TokenKind;
 
 use crate::commands::doctor;
 use crate::exit::{CliError, Exit};
@@ -35,9 +38,10 @@ pub(crate) use groups::rights_sentences;
 use host::Host;
 use host_state::HostState;
 pub(crate) use installed::InstalledNode;
+pub(crate) use installed_mirror::InstalledMirror;
 use plan::{Plan, PlanKind};
 use report::SetupReport;
-use request::SetupRequest;
+use request::{SetupMode, SetupRequest};
 use serving::StartOutcome;
 use steps::SetupStep;
 
@@ -58,7 +62,7 @@ pub(crate) struct SetupArguments {
     bootstrap: bool,
 
     /// join a cluster with the token in this file (- for standard input); `pickbox token create` on a member
-    /// prints one
+    /// prints one. With the token of a mirror, the directory becomes a mirror
     #[argh(option)]
     token_file: Option<PathBuf>,
 
@@ -129,6 +133,11 @@ pub(crate) fn installed_nodes() -> Vec<InstalledNode> {
     installed::find(&Host::real())
 }
 
+/// The mirrors that have a service on this host.
+pub(crate) fn installed_mirrors() -> Vec<InstalledMirror> {
+    InstalledMirror::all(&Host::real())
+}
+
 /// The installed node that `--folder` names, or else the one whose folder contains the working directory, or
 /// else the only one.
 ///
@@ -176,6 +185,9 @@ pub(crate) fn run(arguments: &SetupArguments) -> Result<Exit, CliError> {
 fn undo(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError> {
     let SetupArguments { folder, name, dry_run, json, .. } = arguments;
     let folder = folder.as_deref().map(|path| request::folder(host, path)).transpose()?;
+    if let Some(mirror) = folder.as_ref().and_then(|it| InstalledMirror::of_folder(host, it)) {
+        return mirror::undo(host, arguments, &mirror);
+    }
     let (node, is_changed) = undo::undo(host, name.as_deref(), folder.as_deref(), *dry_run)?;
     let mut output = SetupReport::new(&node.instance, &node.options);
     if is_changed {
@@ -189,6 +201,15 @@ fn undo(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError> {
 
 fn set_up(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError> {
     let mut request = SetupRequest::parse(host, arguments)?;
+    let known = request.folder.as_ref().and_then(|it| InstalledMirror::of_folder(host, it));
+    match (&request.entry, known) {
+        (Some(SetupMode::Join(token)), _) if token.kind() == TokenKind::Mirror => {
+            return mirror::set_up(host, arguments, &request, Some(token));
+        }
+        (None, Some(_)) => return mirror::set_up(host, arguments, &request, None),
+        (Some(_), Some(known)) => return Err(mirror::is_taken(&known)),
+        (_, None) => {}
+    }
     groups::choose_node(host, arguments, &mut request);
     let found = HostState::look(host, &request)?;
     let mut plan = plan::plan(&request, &found)?;
