@@ -40,6 +40,7 @@ pub mod clock;
 pub mod consensus;
 pub mod credentials;
 pub mod disk;
+pub mod guest;
 pub mod handoff;
 pub mod histogram;
 pub mod identity;

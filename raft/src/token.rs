@@ -21,13 +21,40 @@ use crate::identity::random_bytes;
 
 /// The beginning of the line: name and version of the format.
 const PREFIX: &str = "pickbox-join-1";
+const MIRROR_PREFIX: &str = "pickbox-mirror-1";
 /// Longest line; longer ones are refused.
 pub const LINE_BYTES_MAX: usize = 512;
 /// Longest address in it.
 const ADDRESS_BYTES_MAX: usize = 256;
 /// Labels that distinguish these hashes and signatures from all others.
 const SEED_LABEL: &[u8] = b"pickbox join token seed 1";
+const MIRROR_SEED_LABEL: &[u8] = b"pickbox mirror token seed 1";
 const PROOF_LABEL: &[u8] = b"pickbox join proof 1";
+
+/// What a token admits. The same secret gives another key for each kind, so one cannot pass for the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenKind {
+    /// A member of the cluster.
+    Member,
+    /// A mirror.
+    Mirror,
+}
+
+impl TokenKind {
+    const fn prefix(self) -> &'static str {
+        match self {
+            Self::Member => PREFIX,
+            Self::Mirror => MIRROR_PREFIX,
+        }
+    }
+
+    const fn seed_label(self) -> &'static [u8] {
+        match self {
+            Self::Member => SEED_LABEL,
+            Self::Mirror => MIRROR_SEED_LABEL,
+        }
+    }
+}
 
 /// A token with its secret. Only [`Token::line`] shows the secret.
 #[derive(Clone)]
@@ -38,6 +65,7 @@ pub struct Token {
     pub key: Fingerprint,
     /// The cluster.
     pub cluster: ClusterId,
+    kind: TokenKind,
     secret: Zeroizing<[u8; 16]>,
 }
 
@@ -57,14 +85,28 @@ impl Token {
     /// # Errors
     /// When the kernel has no random bytes to give.
     pub fn generate(address: String, key: Fingerprint, cluster: ClusterId) -> io::Result<Self> {
-        Ok(Self { address, key, cluster, secret: Zeroizing::new(random_bytes()?) })
+        let secret = Zeroizing::new(random_bytes()?);
+        Ok(Self { address, key, cluster, kind: TokenKind::Member, secret })
+    }
+
+    /// Turns a new token into one for mirrors.
+    #[must_use]
+    pub fn for_mirrors(self) -> Self {
+        Self { kind: TokenKind::Mirror, ..self }
+    }
+
+    /// What it admits.
+    #[must_use]
+    pub fn kind(&self) -> TokenKind {
+        self.kind
     }
 
     /// The line for the joining node.
     #[must_use]
     pub fn line(&self) -> Zeroizing<String> {
-        let Self { address, key, cluster, secret } = self;
-        Zeroizing::new(format!("{PREFIX}/{address}/{key}/{cluster}/{}", *hex(&secret[..])))
+        let Self { address, key, cluster, kind, secret } = self;
+        let prefix = kind.prefix();
+        Zeroizing::new(format!("{prefix}/{address}/{key}/{cluster}/{}", *hex(&secret[..])))
     }
 
     /// Parses such a line; surrounding spaces and line ends are ignored. `None` if it is invalid or
@@ -74,7 +116,9 @@ impl Token {
         if line.len() > LINE_BYTES_MAX {
             return None;
         }
-        let rest = line.trim().strip_prefix(PREFIX)?.strip_prefix('/')?;
+        let (prefix, rest) = line.trim().split_once('/')?;
+        let kinds = [TokenKind::Member, TokenKind::Mirror];
+        let kind = kinds.into_iter().find(|kind| kind.prefix() == prefix)?;
         let mut parts = rest.split('/');
         let address = parts.next().filter(|address| !address.is_empty())?.to_owned();
         let key = Fingerprint(unhex(parts.next()?)?);
@@ -83,7 +127,7 @@ impl Token {
         let plain =
             address.len() <= ADDRESS_BYTES_MAX && address.bytes().all(|b| b.is_ascii_graphic());
         let is_whole = parts.next().is_none() && plain;
-        is_whole.then_some(Self { address, key, cluster, secret })
+        is_whole.then_some(Self { address, key, cluster, kind, secret })
     }
 
     /// The public key, as stored in the log.
@@ -102,7 +146,7 @@ impl Token {
 
     fn pair(&self) -> Option<Ed25519KeyPair> {
         let mut hasher = Sha256::new();
-        hasher.update(SEED_LABEL);
+        hasher.update(self.kind.seed_label());
         hasher.update(&self.secret[..]);
         let seed: Zeroizing<[u8; 32]> = Zeroizing::new(hasher.finalize().into());
         Ed25519KeyPair::from_seed_unchecked(&seed[..]).ok()
@@ -115,9 +159,19 @@ pub(crate) fn proves(
     token: &JoinToken,
     proof: &[u8; 64],
     exporter: &[u8; 32],
+    of: (Fingerprint, ClusterId),
+) -> bool {
+    is_proof(&token.public_key, proof, exporter, of)
+}
+
+/// [`proves`] for the token with this public key.
+pub(crate) fn is_proof(
+    public_key: &[u8; 32],
+    proof: &[u8; 64],
+    exporter: &[u8; 32],
     (key, cluster): (Fingerprint, ClusterId),
 ) -> bool {
-    let public = UnparsedPublicKey::new(&ED25519, &token.public_key);
+    let public = UnparsedPublicKey::new(&ED25519, public_key);
     public.verify(&statement(exporter, key, cluster), proof).is_ok()
 }
 
