@@ -40,7 +40,11 @@ impl Gate {
         Token::generate(self.address.clone(), key(1), CLUSTER).unwrap().for_mirrors()
     }
 
-    fn dial(&self, number: u64, token: Option<&Token>) -> JoinHandle<Result<GuestStream, DialError>> {
+    fn dial(
+        &self,
+        number: u64,
+        token: Option<&Token>,
+    ) -> JoinHandle<Result<GuestStream, DialError>> {
         let (address, token) = (self.address.clone(), token.cloned());
         let guest = GuestKey(keys(number).current());
         spawn(move || dial(&address, &guest, &[key(1)], token.as_ref().map(|it| (it, "edge"))))

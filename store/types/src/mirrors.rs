@@ -212,7 +212,11 @@ impl MirrorSet {
     ///
     /// # Errors
     /// When the change is not possible.
-    pub fn changed(&self, change: &MirrorChange, (index, wall_ms): (Index, u64)) -> Result<Self, MirrorRefusal> {
+    pub fn changed(
+        &self,
+        change: &MirrorChange,
+        (index, wall_ms): (Index, u64),
+    ) -> Result<Self, MirrorRefusal> {
         let tokens = self.tokens(wall_ms).cloned().collect();
         let mut set = Self { mirrors: self.mirrors.clone(), tokens };
         match change {
