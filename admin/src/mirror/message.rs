@@ -11,7 +11,7 @@ use pickbox_types::record::{Attributes, Body};
 use serde::{Deserialize, Serialize};
 
 /// The longest time for which a node keeps back its answer to [`Request::Next`].
-pub const NEXT_WAIT: Duration = Duration::from_secs(5);
+pub const NEXT_WAIT: Duration = Duration::from_secs(1);
 /// Most paths in [`Changed::Paths`].
 pub const CHANGED_PATHS_MAX: usize = 256;
 /// Most chunks in [`Response::Chunks`].
@@ -173,7 +173,7 @@ pub struct Part {
 pub enum Refusal {
     /// The request is malformed or too large.
     Invalid,
-    /// The node has not reached that index yet.
+    /// The node has not reached that index yet, or has nothing new and cannot reach a majority.
     Behind,
     /// That index is before the mirror's enrolment or before the exact past.
     TooEarly,
@@ -189,7 +189,7 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Invalid => "the node did not understand the request",
-            Self::Behind => "the node is behind this mirror",
+            Self::Behind => "the node is behind this mirror, or cut off from the other nodes",
             Self::TooEarly => "the node no longer serves that state of the directory",
             Self::NotFound => "the node has no such file in that state of the directory",
             Self::Unavailable => "the node cannot get the content of a file from any node",
