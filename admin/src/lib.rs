@@ -48,8 +48,9 @@ pub use protocol::content_hash::ContentHash;
 pub use protocol::node::{Node, Reply, Request, Ticket};
 pub use protocol::refusal::{Code, Refusal};
 pub use protocol::{
-    conflicts, engine_request, forward, holds, join_tokens, members, node, probe, rules,
+    conflicts, engine_request, forward, holds, join_tokens, members, mirrors, node, probe, rules,
 };
+pub use report::mirrors as mirror_report;
 pub use report::status::StatusReport;
 pub use report::verdict::ClusterVerdict;
 pub use report::{history, hooks, node_report, status, transfers, verdict, why};

@@ -340,6 +340,7 @@ mod tests {
             at: &[],
             except: &[
                 ("raft/src/join.rs", "waits to be let in, before any thread is born"),
+                ("raft/src/guest/dial.rs", "a mirror, before it dials a crowded node again"),
                 (
                     "cli/src/daemon/threads.rs",
                     "waits for threads that have no channel left, at the end",
@@ -362,6 +363,7 @@ mod tests {
                 ("admin/src/files/client/watching.rs", "the same"),
                 ("cli/src/commands/pause.rs", "the tool, waiting for nodes to confirm"),
                 ("cli/src/commands/hook_waits.rs", "the tool, waiting for hooks to run"),
+                ("cli/src/commands/mirror_waits.rs", "the tool, waiting for mirrors to follow"),
                 (
                     "cli/src/commands/forget.rs",
                     "the tool, waiting for nodes to remove old versions",
@@ -448,6 +450,7 @@ mod tests {
                 ("raft/src/credentials.rs", "asks whose a socket is, by its addresses; opens none"),
                 ("raft/src/credentials/", "the same"),
                 ("raft/src/join.rs", "one connection, before there is a loop"),
+                ("raft/src/guest/", "the connection of a mirror, which has a thread of its own"),
                 ("raft/src/open.rs", "listens: the port must be had before anything is written"),
             ],
         },

@@ -14,6 +14,7 @@ use crate::protocol::content_hash::ContentHash;
 use crate::protocol::forward::Forward;
 use crate::protocol::holds::{self, HoldDecision};
 use crate::protocol::join_tokens::{self, TokenRequest};
+use crate::protocol::mirrors::{self, MirrorRequest};
 use crate::protocol::node::{AbsentMembers, Freshness, Lookup, PauseReason, Request, Scope, Take};
 use crate::protocol::refusal::{Code, Refusal, bad};
 use crate::protocol::{hooks, members, rules};
@@ -80,6 +81,8 @@ impl AdminCommand {
             Self::Ask(Request::Forget(..), _) => "FORGET",
             Self::Ask(Request::SetHook(_), _) => "HOOK SET",
             Self::Ask(Request::ClearHook(_), _) => "HOOK CLEAR",
+            Self::Ask(Request::Mirror(MirrorRequest::Token(_)), _) => "MIRROR TOKEN",
+            Self::Ask(Request::Mirror(MirrorRequest::Revoke(_)), _) => "MIRROR REVOKE",
             Self::Ask(Request::Held, _) => "HELD",
             Self::Ask(Request::Rules, _) => "RULE LIST",
             Self::Ask(Request::ChangeRules(RuleChange::Set(..)), _) => "RULE SET",
@@ -122,6 +125,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<AdminCommand, Refusal> {
         b"RESUME" => ask(parse_resume(rest)?),
         b"FORGET" => ask(parse_forget(rest)?),
         b"HOOK" => ask(hooks::parse(rest)?),
+        b"MIRROR" => ask(Request::Mirror(mirrors::parse(rest)?)),
         b"HELD" => parse_held(rest),
         b"RULE" => parse_rule(rest),
         b"APPROVE" => ask(parse_decision(HoldDecision::Approve, rest)?),

@@ -4,12 +4,13 @@ use std::fmt;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use pickbox_types::name::RelPath;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::protocol::members::NodeName;
 use crate::protocol::refusal::{Refusal, bad};
-use crate::text::path_text::hex_byte;
+use crate::text::path_text::{self, hex_byte};
 
 /// How long a join token is valid by default.
 pub const LIFETIME_DEFAULT: Duration = Duration::from_hours(1);
@@ -70,13 +71,38 @@ pub struct TokenReport {
     pub issued_by: String,
     /// For how many more seconds it is valid, by the clock of the node that was asked.
     pub seconds_left: u64,
+    /// What it admits, if it is a token for mirrors.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<MirrorTerms>,
+}
+
+/// What a valid mirror token admits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorTerms {
+    /// The directory that its mirrors receive; empty for the whole folder.
+    #[serde(with = "path_text::json")]
+    pub directory: RelPath,
+    /// How many more mirrors it admits.
+    pub uses_left: u32,
+}
+
+impl fmt::Display for MirrorTerms {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { directory, uses_left } = self;
+        write!(f, "{uses_left} mirror{} of ", if *uses_left == 1 { "" } else { "s" })?;
+        if directory.is_root() { f.write_str("the whole folder") } else { directory.fmt(f) }
+    }
 }
 
 impl fmt::Display for TokenReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { token_id, node_id, issued_by, seconds_left } = self;
+        let Self { token_id, node_id, issued_by, seconds_left, mirror } = self;
         let name = node_id.as_deref().unwrap_or("-");
-        write!(f, "token.{token_id}: for {name} issued_by {issued_by} seconds_left {seconds_left}")
+        write!(
+            f,
+            "token.{token_id}: for {name} issued_by {issued_by} seconds_left {seconds_left}"
+        )?;
+        mirror.iter().try_for_each(|terms| write!(f, " admits {terms}"))
     }
 }
 
@@ -130,14 +156,14 @@ fn parse_id(text: &str) -> Option<TokenId> {
     rest.is_empty().then_some(TokenId(id))
 }
 
-fn parse_name(text: &str) -> Result<NodeName, Refusal> {
+pub(crate) fn parse_name(text: &str) -> Result<NodeName, Refusal> {
     NodeName::parse(text).ok_or_else(|| {
         bad("for: a node name has 1-64 letters, digits, dots, underscores or dashes, and \
              must not start with a dot or dash")
     })
 }
 
-fn parse_lifetime(text: &str) -> Result<Duration, Refusal> {
+pub(crate) fn parse_lifetime(text: &str) -> Result<Duration, Refusal> {
     let shape =
         || bad("ttl: expected a number followed by s, m or h, such as 90s, 30m or 2h; at most 24h");
     let (digits, unit) = text.split_at_checked(text.len().saturating_sub(1)).ok_or_else(shape)?;
@@ -218,6 +244,7 @@ mod tests {
     #[test]
     fn tokens_are_listed_a_line_each() {
         let report = TokenReport {
+            mirror: None,
             token_id: "001f0203040506ff".to_owned(),
             node_id: None,
             issued_by: "node1".to_owned(),

@@ -150,6 +150,7 @@ fn say(request: &Request, form: Form) -> String {
         Request::SetHook(status) => {
             format!("HOOK SET {}", answer::json(status).unwrap_or_default())
         }
+        Request::Mirror(request) => request.to_string(),
         Request::ClearHook(name) => format!("HOOK CLEAR {name}"),
         Request::Forget(path, mode) => {
             let option = if *mode == ForgetMode::DryRun { "+dry-run " } else { "" };

@@ -3,6 +3,7 @@
 mod escaping;
 pub mod history;
 pub mod hooks;
+pub mod mirrors;
 pub mod node_report;
 pub mod status;
 pub mod transfers;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
+use pickbox_types::mirror_status::MirrorStatus;
 use pickbox_types::name::RelPath;
 use pickbox_types::scrub::ScrubReport;
 use pickbox_types::terminal::{escaped, shell_word};
@@ -102,6 +103,9 @@ pub struct StatusReport {
     /// How far back the history of the cluster is complete.
     #[serde(default)]
     pub history: HistoryExtent,
+    /// All mirrors, by name, whichever node serves them.
+    #[serde(default)]
+    pub mirrors: Vec<MirrorStatus>,
 }
 
 /// A histogram of durations.
@@ -322,6 +326,10 @@ impl StatusReport {
         self.busiest.clear();
         self.transfers.iter_mut().for_each(|transfer| transfer.path = None);
         self.scrub = None;
+        for mirror in &mut self.mirrors {
+            mirror.directory = None;
+            mirror.texts().for_each(|text| *text = "failed (details are hidden)".to_owned());
+        }
         (self.data_dir, self.state_dir) = (None, None);
         for vitals in self.nodes.iter_mut().filter_map(|node| node.vitals.as_mut()) {
             vitals.waits = None;
@@ -405,6 +413,7 @@ impl StatusReport {
         // No line is empty: in a session an empty line ends the answer.
         let mut text = self.verdict_text() + &self.nodes_text();
         text.extend(self.hooks_text());
+        text.extend(self.mirrors_text());
         // Writing to a String cannot fail.
         let _ = self.write_lines(&mut text);
         text
@@ -570,6 +579,7 @@ pub(crate) mod tests {
             transfers: Vec::new(),
             scrub: None,
             history: HistoryExtent::default(),
+            mirrors: Vec::new(),
         }
     }
 

@@ -67,7 +67,10 @@ impl Node for FakeNode {
             Request::Read(Lookup::Conflicts(_), _) => {
                 ticket.answer(Ok(Reply::Conflicts(ConflictList::default())));
             }
-            Request::Resolve { .. } | Request::FinishUpgrade | Request::ChangeRules(_) => {
+            Request::Resolve { .. }
+            | Request::FinishUpgrade
+            | Request::ChangeRules(_)
+            | Request::Mirror(_) => {
                 ticket.answer(Ok(Reply::Committed { index: 5 }));
             }
             Request::Flush { .. } => ticket.answer(Ok(Reply::UpTo { index: 7 })),

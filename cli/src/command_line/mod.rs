@@ -32,6 +32,7 @@ use crate::commands::forget::ForgetArguments;
 use crate::commands::holds::{ApproveArguments, HeldArguments, RejectArguments};
 use crate::commands::hooks::{HookArguments, RunArguments};
 use crate::commands::member::MemberArguments;
+use crate::commands::mirrors::MirrorsArguments;
 use crate::commands::past::{DiffArguments, ExportArguments, LogArguments};
 use crate::commands::pause::{PauseArguments, ResumeArguments};
 use crate::commands::recover::RecoverArguments;
@@ -94,6 +95,7 @@ pub(crate) enum ToolCommand {
     Wait(WaitArguments),
     Why(WhyArguments),
     Member(MemberArguments),
+    Mirrors(MirrorsArguments),
     Token(TokenArguments),
     FinishUpgrade(FinishUpgradeArguments),
     Cluster(ClusterArguments),

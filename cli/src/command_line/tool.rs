@@ -13,8 +13,8 @@ use crate::command_line::{Tool, ToolCommand, commands};
 use crate::command_line::{catalog, completions, manual};
 use crate::commands::cluster::script;
 use crate::commands::{
-    barriers, cluster, conflicts, doctor, forget, holds, hooks, member, pause, recover, resolve,
-    rules, scrub, setup, snapshot, status, token, top, transfers, upgrade, versions, why,
+    barriers, cluster, conflicts, doctor, forget, holds, hooks, member, mirrors, pause, recover,
+    resolve, rules, scrub, setup, snapshot, status, token, top, transfers, upgrade, versions, why,
 };
 use crate::commands::{files, past};
 use crate::daemon::{accounts, start};
@@ -127,6 +127,7 @@ fn dispatch(
         ToolCommand::Wait(it) => barriers::wait(&it, shared),
         ToolCommand::Why(it) => why::why(&it, shared),
         ToolCommand::Member(it) => member::run(&it, shared),
+        ToolCommand::Mirrors(it) => mirrors::run(&it, shared),
         ToolCommand::Rule(it) => rules::run(&it, shared),
         ToolCommand::Token(it) => token::run(&it, shared),
         ToolCommand::FinishUpgrade(_) => upgrade::finish(shared),

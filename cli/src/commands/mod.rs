@@ -11,6 +11,8 @@ mod hook_waits;
 pub(crate) mod hooks;
 pub(crate) mod member;
 pub(crate) mod mirror;
+mod mirror_waits;
+pub(crate) mod mirrors;
 pub(crate) mod open_files;
 pub(crate) mod past;
 pub(crate) mod pause;

@@ -92,6 +92,9 @@ fn for_people(report: &StatusReport) -> String {
     if let Some(hooks) = report.hooks_text() {
         text.extend(["\n", &hooks]);
     }
+    if let Some(mirrors) = report.mirrors_text() {
+        text.extend(["\n", &mirrors]);
+    }
     if let Some(words) = &report.upgrade {
         text.extend(["\nupgrade: ", words, "\n"]);
     }

@@ -7,7 +7,7 @@ use pickbox_raft::core::ids::ClusterId;
 use pickbox_raft::disk::Disk;
 use pickbox_raft::join::Seed;
 use pickbox_raft::keys::{KeyError, KeyRing};
-use pickbox_raft::token::{LINE_BYTES_MAX, Token};
+use pickbox_raft::token::{LINE_BYTES_MAX, Token, TokenKind};
 use pickbox_store::engine::{Fatal, FolderRule};
 use pickbox_store::folder::Folder;
 use pickbox_store::ignored::OWN;
@@ -157,6 +157,14 @@ fn read_token(path: &Path) -> Result<Token, AnyError> {
     };
     let line = Zeroizing::new(line);
     let token = str::from_utf8(&line).ok().and_then(Token::parse);
+    if token.as_ref().is_some_and(|token| token.kind() == TokenKind::Mirror) {
+        let path = path.display();
+        return Err(format!(
+            "{path} contains a token for a mirror, which cannot join as a member. Pass it to `pickbox mirror DIR \
+             --token-file FILE`, or create a token without --mirror"
+        )
+        .into());
+    }
     token.ok_or_else(|| {
         format!(
             "{} does not contain a complete join token. Copy the whole line that `pickbox token create` \

@@ -7,6 +7,7 @@ pub(crate) mod joining;
 pub(crate) mod kernel;
 mod logging;
 pub(crate) mod member_admin;
+pub(crate) mod mirrors;
 pub(crate) mod node;
 pub(crate) mod notify;
 mod opening;

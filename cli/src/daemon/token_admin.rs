@@ -114,7 +114,7 @@ fn settle<D: Disk>(keys: &KeyRing, disk: &D) {
     }
 }
 
-fn own_entry(status: &Status) -> Result<&Member, Refusal> {
+pub(crate) fn own_entry(status: &Status) -> Result<&Member, Refusal> {
     let own = status.members.iter().find(|known| known.member.id == status.node);
     own.map(|known| &known.member).ok_or_else(|| {
         Refusal::new(
@@ -165,6 +165,7 @@ fn list(status: &Status) -> Vec<TokenReport> {
             node_id: token.name.clone(),
             issued_by: name_of(token.issued_by, &status.members),
             seconds_left,
+            mirror: None,
         })
     };
     status.tokens.iter().filter_map(report).collect()

@@ -4,6 +4,7 @@
 //! keeps that in memory.
 
 use std::fmt;
+use std::sync::Arc;
 
 use pickbox_raft::core::ids::{Fingerprint, Index, NodeId, TokenId};
 use pickbox_raft::identity::check_name;
@@ -120,6 +121,19 @@ pub enum MirrorChange {
     Revoke(String),
 }
 
+/// A request about mirrors to the store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MirrorQuery {
+    /// The list.
+    List,
+    /// The list, as soon as it differs from this one. Only the newest such request is kept.
+    Follow(Arc<MirrorSet>),
+    /// Change the list.
+    Change(MirrorChange),
+    /// Keep the report of the mirror with this key; `None`: its connection has ended.
+    Report(Fingerprint, Option<Box<MirrorReport>>),
+}
+
 /// Why the mirrors were not changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MirrorRefusal {
@@ -195,6 +209,12 @@ impl MirrorSet {
     #[must_use]
     pub fn all(&self) -> &[Mirror] {
         &self.mirrors
+    }
+
+    /// The mirror with this name.
+    #[must_use]
+    pub fn named(&self, name: &str) -> Option<&Mirror> {
+        self.mirrors.get(self.position(name).ok()?)
     }
 
     /// The mirror with this key.
@@ -290,5 +310,91 @@ impl MirrorSet {
             && self.mirrors.is_sorted_by(|a, b| a.name < b.name)
             && self.mirrors.iter().all(is_sound)
             && self.tokens.iter().all(MirrorToken::is_sound)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const NOW: (Index, u64) = (Index::MAX, 0);
+
+    fn issue(token: u8, directory: &str, name: Option<&str>, uses: u32) -> MirrorChange {
+        MirrorChange::IssueToken(MirrorToken {
+            public_key: [token; 32],
+            directory: RelPath::new(directory).unwrap(),
+            name: name.map(str::to_owned),
+            uses,
+            expires_ms: 100,
+            issued_by: NodeId::new(1),
+        })
+    }
+
+    fn enrol(token: u8, name: &str, key: usize) -> MirrorChange {
+        let mut bytes = [0; 32];
+        bytes[..size_of::<usize>()].copy_from_slice(&key.to_le_bytes());
+        MirrorChange::Enrol { token: [token; 32], name: name.to_owned(), key: Fingerprint(bytes) }
+    }
+
+    fn after(changes: &[MirrorChange]) -> MirrorSet {
+        changes.iter().fold(MirrorSet::default(), |set, change| set.changed(change, NOW).unwrap())
+    }
+
+    #[test]
+    fn a_token_admits_its_number_of_keys_in_its_time_under_free_names() {
+        let set = after(&[issue(1, "a", None, 2), enrol(1, "x", 1), enrol(1, "again", 1)]);
+        assert_eq!(set.changed(&enrol(1, "x", 2), NOW), Err(MirrorRefusal::Taken("x".into())));
+        assert_eq!(set.changed(&enrol(1, "a b", 2), NOW), Err(MirrorRefusal::Invalid));
+        assert_eq!(set.changed(&enrol(1, "y", 2), (NOW.0, 100)), Err(MirrorRefusal::NoToken));
+        let set = set.changed(&enrol(1, "y", 2), NOW).unwrap();
+        assert_eq!(set.changed(&enrol(1, "z", 3), NOW), Err(MirrorRefusal::NoToken));
+        let named = after(&[issue(1, "a", Some("x"), 1)]).changed(&enrol(1, "y", 1), NOW);
+        assert_eq!(named, Err(MirrorRefusal::OtherName("x".into())));
+    }
+
+    #[test]
+    fn a_listed_key_keeps_its_directory_and_a_revoked_one_loses_its_token() {
+        let set = after(&[issue(1, "a", None, 9), issue(2, "", None, 1), enrol(1, "x", 1)]);
+        assert_eq!(set.changed(&enrol(2, "x", 1), NOW).as_ref(), Ok(&set));
+        let set = set.changed(&MirrorChange::Revoke("x".into()), NOW).unwrap();
+        assert_eq!(set.changed(&enrol(1, "x", 1), NOW), Err(MirrorRefusal::NoToken));
+        assert_eq!((set.all().len(), set.tokens(0).count()), (0, 1));
+    }
+
+    #[test]
+    fn a_full_list_stays_within_its_bytes() {
+        for (length, is_complete) in [(20, true), (250, false)] {
+            let mut set = after(&[issue(1, &"d".repeat(length), None, u32::MAX)]);
+            for count in 0..=MIRRORS_MAX {
+                let Ok(more) = set.changed(&enrol(1, &format!("{count:064}"), count), NOW) else {
+                    break;
+                };
+                set = more;
+            }
+            assert_eq!(set.all().len() == MIRRORS_MAX, is_complete);
+            assert!(postcard::to_allocvec(&set).unwrap().len() <= MIRRORS_BYTES_MAX);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn every_change_keeps_the_set_sound(
+            steps in prop::collection::vec((0..4_u8, 0..3_u8, 0..4_usize, "[ab ]{0,2}"), 0..30),
+        ) {
+            let mut set = MirrorSet::default();
+            for (kind, token, key, name) in steps {
+                let change = match kind {
+                    0 => issue(token, "a", None, u32::from(token)),
+                    1 => MirrorChange::RevokeToken(TokenId([token; 8])),
+                    2 => enrol(token, &name, key),
+                    _ => MirrorChange::Revoke(name),
+                };
+                set = set.changed(&change, NOW).unwrap_or(set);
+                prop_assert!(set.is_sound());
+                prop_assert!(set.all().iter().all(|it| set.with_key(it.key) == Some(it)));
+            }
+        }
     }
 }

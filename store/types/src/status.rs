@@ -6,6 +6,7 @@ use crate::counters::Counters;
 use crate::forget::ForgetProgress;
 use crate::history_status::HistoryStatus;
 use crate::hook_status::HookStatus;
+use crate::mirror_status::MirrorStatus;
 use crate::name::RelPath;
 use crate::node_status::{DiskSpace, HeldOverwrites, OverdueWork, ReplicationLatency, Rules};
 use crate::scrub::ScrubReport;
@@ -100,4 +101,6 @@ pub struct StoreStatus {
     pub scrub: Option<ScrubReport>,
     /// The hooks on this host, by name.
     pub hooks: Vec<HookStatus>,
+    /// All listed mirrors, by name, with what this node has heard of them.
+    pub mirrors: Vec<MirrorStatus>,
 }

@@ -46,6 +46,7 @@ mod locks;
 mod lone;
 mod looking_back;
 mod members;
+mod mirror_admission;
 mod monitoring;
 mod notify;
 mod overflow;

@@ -127,6 +127,10 @@ impl Engine {
                 self.rules_request(request);
                 return Ok(());
             }
+            Query::Mirrors(_) => {
+                self.answer_mirror_read(request);
+                return Ok(());
+            }
             Query::RaiseLevel | Query::CompareClocks => {
                 return self.request_cluster_status(request);
             }

@@ -116,6 +116,7 @@ impl Engine {
             rotten: self.scrubs.found(),
             scrub: self.scrub_report(),
             hooks: hook_statuses,
+            mirrors: self.mirror_statuses(),
         })
     }
 

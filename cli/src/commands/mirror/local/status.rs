@@ -69,6 +69,7 @@ pub(super) fn report(
         transfers: Vec::new(),
         scrub: None,
         history: HistoryExtent::default(),
+        mirrors: Vec::new(),
     }
     .escaped()
 }
