@@ -147,6 +147,7 @@ pub(crate) fn report() -> StatusReport {
         transfers: Vec::new(),
         scrub: None,
         history: pickbox_admin::history::HistoryExtent::default(),
+        mirrors: Vec::new(),
         state_dir: None,
         counters: std::collections::BTreeMap::new(),
         histograms: std::collections::BTreeMap::new(),
