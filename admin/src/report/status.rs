@@ -328,7 +328,7 @@ impl StatusReport {
         self.scrub = None;
         for mirror in &mut self.mirrors {
             mirror.directory = None;
-            mirror.texts().for_each(|text| *text = "failed (details are hidden)".to_owned());
+            mirror.texts().for_each(|text| "failed (details are hidden)".clone_into(text));
         }
         (self.data_dir, self.state_dir) = (None, None);
         for vitals in self.nodes.iter_mut().filter_map(|node| node.vitals.as_mut()) {

@@ -1,7 +1,7 @@
 //! Admission of guests, with a real acceptor on loopback.
 
 use std::io::{Read as _, Write as _};
-use std::thread::{JoinHandle, scope, spawn};
+use std::thread::{Builder, JoinHandle, scope};
 
 use mio::Poll;
 use pickbox_raft_core::ids::{ClusterId, Epoch};
@@ -17,6 +17,10 @@ use crate::net::transport::WAKER;
 use crate::token::{Token, TokenKind};
 
 const CLUSTER: ClusterId = ClusterId([7; 16]);
+
+fn spawn<T: Send + 'static>(body: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    Builder::new().spawn(body).unwrap()
+}
 
 struct Gate {
     address: String,
