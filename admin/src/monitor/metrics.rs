@@ -536,6 +536,8 @@ mod tests {
         let counters = counted.iter().map(|metric| (metric.key.to_owned(), 7)).collect();
         let mut report = healthy();
         report.nodes[1].vitals.as_mut().unwrap().hooks = vec![failing()];
+        let name = "edge".to_owned();
+        report.mirrors = vec![MirrorStatus { name, behind: Some(2), ..MirrorStatus::default() }];
         StatusReport { counters, histograms: timed.collect::<BTreeMap<_, _>>(), ..report }
     }
 

@@ -38,7 +38,7 @@ impl Node for DaemonNode {
             Request::Transfer(to) => self.change_members(MemberOperation::Transfer(to), ticket),
             Request::Token(request) => self.change_members(MemberOperation::Token(request), ticket),
             Request::Mirror(request) => {
-                self.change_members(MemberOperation::Mirror(request), ticket)
+                self.change_members(MemberOperation::Mirror(request), ticket);
             }
             Request::RotateKey(absent) => {
                 self.change_members(MemberOperation::RotateKey(absent), ticket);

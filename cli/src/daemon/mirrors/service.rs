@@ -60,9 +60,10 @@ impl MirrorService {
                     self.receive(guest);
                     look.get_or_insert_with(|| after(LOOK_EVERY));
                 }
-                recv(news) -> answered => match answered {
-                    Ok(()) => news = self.follow(),
-                    Err(_) => (news, follow_again) = (never(), after(FOLLOW_AGAIN)),
+                recv(news) -> answered => if answered.is_ok() {
+                    news = self.follow();
+                } else {
+                    (news, follow_again) = (never(), after(FOLLOW_AGAIN));
                 },
                 recv(follow_again) -> _ => news = self.follow(),
                 recv(doubts) -> _ => {
@@ -132,7 +133,7 @@ impl MirrorService {
             let change = MirrorChange::Enrol { token, name: name.clone(), key };
             match self.list.change(change).map_err(|why| *why) {
                 Ok(_) => {
-                    log::info!(target: "audit", "event=mirror_enrolled name={name} key={key} peer={peer}")
+                    log::info!(target: "audit", "event=mirror_enrolled name={name} key={key} peer={peer}");
                 }
                 Err(Answer::MirrorRefused(why)) => return guest.refuse(why.to_string()),
                 Err(other) => return guest.put_off(engine_request::refusal(other).text),
