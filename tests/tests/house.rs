@@ -279,7 +279,10 @@ mod tests {
             words: &["RealDisk::open("],
             within: &ROOMS,
             at: &["cli/src/daemon/opening.rs"],
-            except: &[],
+            except: &[(
+                "raft/src/guest/dial.rs",
+                "the directory of a mirror's key; a mirror has no log",
+            )],
         },
         Door {
             of: "the index file",

@@ -64,7 +64,8 @@ pub(crate) fn parse(text: &[u8]) -> Result<MirrorRequest, Refusal> {
         b"TOKEN" => parse_terms(rest).map(MirrorRequest::Token),
         b"REVOKE" => {
             let name = str::from_utf8(rest).ok();
-            let name = name.filter(|name| pickbox_raft::identity::check_name(name).is_ok());
+            let name = name
+                .filter(|name| !name.is_empty() && name.bytes().all(|it| it.is_ascii_graphic()));
             let why = "expected the name of a mirror, as `pickbox mirrors` shows it";
             name.map(|name| MirrorRequest::Revoke(name.to_owned())).ok_or_else(|| bad(why))
         }

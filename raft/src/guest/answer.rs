@@ -7,7 +7,7 @@ const TEXT_BYTES_MAX: usize = 1024;
 
 /// Whether a guest is let in.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum Admission {
     Welcome,
     /// No node will let it in.
     Refused(String),
@@ -15,7 +15,7 @@ pub(super) enum Answer {
     Later(String),
 }
 
-impl Answer {
+impl Admission {
     pub(super) fn encode(&self) -> Vec<u8> {
         let (kind, text) = match self {
             Self::Welcome => (0, ""),

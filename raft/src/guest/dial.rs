@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use pickbox_raft_core::ids::{ClusterId, Fingerprint};
 
-use super::answer::Answer;
+use super::answer::Admission;
 use super::stream::{GuestStream, SharedSocket, timed_out};
 use crate::disk::RealDisk;
 use crate::identity::{check_name, random_u64};
@@ -99,9 +99,9 @@ pub fn dial(
     let mut attempts = 1;
     loop {
         let reason = match attempt(address, key, node_keys, enrol) {
-            Ok((Answer::Welcome, stream)) => return Ok(stream),
-            Ok((Answer::Refused(reason), _)) => return Err(DialError::Refused(reason)),
-            Ok((Answer::Later(reason), _)) => reason,
+            Ok((Admission::Welcome, stream)) => return Ok(stream),
+            Ok((Admission::Refused(reason), _)) => return Err(DialError::Refused(reason)),
+            Ok((Admission::Later(reason), _)) => reason,
             Err(error) if is_closed(&error) && attempts < ATTEMPTS_MAX => {
                 let pause = random_u64().unwrap_or_default() % (attempts * PAUSE_STEP_MS);
                 std::thread::sleep(Duration::from_millis(pause));
@@ -125,7 +125,7 @@ fn attempt(
     key: &GuestKey,
     node_keys: &[Fingerprint],
     enrol: Option<(&Token, &str)>,
-) -> io::Result<(Answer, GuestStream)> {
+) -> io::Result<(Admission, GuestStream)> {
     let pin = Pin::OneOf(node_keys.to_vec());
     let dialer = tls::dialer(&key.0, pin, vec![tls::MIRROR.to_vec()]).map_err(io::Error::other)?;
     let mut stream = GuestStream::new(Secured::new(SharedSocket::new(connect(address)?), dialer))?;
@@ -143,7 +143,7 @@ fn attempt(
     };
     stream.write_all(&request.encode().ok_or(ErrorKind::InvalidInput)?)?;
     stream.set_timeout(ANSWER_MAX)?;
-    Ok((Answer::read(&mut stream)?, stream))
+    Ok((Admission::read(&mut stream)?, stream))
 }
 
 fn connect(address: &str) -> io::Result<TcpStream> {

@@ -12,7 +12,7 @@ use std::time::Instant;
 use crossbeam_channel::{Receiver, Sender, bounded};
 use pickbox_raft_core::ids::{ClusterId, Fingerprint};
 
-use super::answer::Answer;
+use super::answer::Admission;
 use super::stream::{Closer, GuestStream, SharedSocket};
 use crate::net::Waker;
 use crate::net::join_request::JoinRequest;
@@ -118,21 +118,21 @@ impl Guest {
     /// # Errors
     /// When the connection is lost.
     pub fn welcome(mut self) -> io::Result<GuestStream> {
-        self.stream.write_all(&Answer::Welcome.encode())?;
+        self.stream.write_all(&Admission::Welcome.encode())?;
         Ok(self.stream)
     }
 
     /// Tells it that no node will let it in.
     pub fn refuse(self, reason: String) {
-        self.part(&Answer::Refused(reason));
+        self.part(&Admission::Refused(reason));
     }
 
     /// Tells it to try another node, or again later.
     pub fn put_off(self, reason: String) {
-        self.part(&Answer::Later(reason));
+        self.part(&Admission::Later(reason));
     }
 
-    fn part(mut self, answer: &Answer) {
+    fn part(mut self, answer: &Admission) {
         // Without the answer it tries again.
         let _ = self.stream.write_all(&answer.encode());
     }
@@ -208,13 +208,13 @@ impl Reception {
 
     /// Sends a final refusal, without waiting.
     pub(crate) fn refuse(stream: &mut Stream, reason: &str) {
-        let _ = stream.write_vectored(&[IoSlice::new(&Answer::Refused(reason.into()).encode())]);
+        let _ = stream.write_vectored(&[IoSlice::new(&Admission::Refused(reason.into()).encode())]);
     }
 
     /// Tells a guest that has waited in vain to try again.
     pub(crate) fn put_off(stream: &mut Stream) {
         let reason =
             "the node does not know this mirror, and cannot confirm that with the cluster now";
-        let _ = stream.write_vectored(&[IoSlice::new(&Answer::Later(reason.into()).encode())]);
+        let _ = stream.write_vectored(&[IoSlice::new(&Admission::Later(reason.into()).encode())]);
     }
 }

@@ -6,7 +6,7 @@ use std::thread::{Builder, JoinHandle, scope};
 use mio::Poll;
 use pickbox_raft_core::ids::{ClusterId, Epoch};
 
-use super::answer::Answer;
+use super::answer::Admission;
 use super::*;
 use crate::clock;
 use crate::join::{JoinError, JoinOptions, Seed, join};
@@ -155,9 +155,12 @@ fn the_key_and_token_of_a_mirror_admit_no_member() {
 
 #[test]
 fn an_answer_is_bounded_and_harmless() {
-    let read = |bytes: &[u8]| Answer::read(&mut &*bytes).ok();
-    let long = Answer::Refused("ä".repeat(2_000)).encode();
-    assert_eq!(read(&long), Some(Answer::Refused("ä".repeat(512))));
-    assert_eq!(read(&Answer::Later("a\x1bb".into()).encode()), Some(Answer::Later("a b".into())));
+    let read = |bytes: &[u8]| Admission::read(&mut &*bytes).ok();
+    let long = Admission::Refused("ä".repeat(2_000)).encode();
+    assert_eq!(read(&long), Some(Admission::Refused("ä".repeat(512))));
+    assert_eq!(
+        read(&Admission::Later("a\x1bb".into()).encode()),
+        Some(Admission::Later("a b".into()))
+    );
     assert_eq!([read(&[3, 0, 0]), read(&[1, 255, 255]), read(&[1, 1, 0])], [None, None, None]);
 }

@@ -19,7 +19,7 @@ const THREADS_PER_KEY_MAX: usize = 3;
 const UNLISTED_MAX: usize = 64;
 
 #[derive(Debug)]
-struct Connection {
+struct MirrorConnection {
     /// The number of its [`Seat`].
     seat: u64,
     mirror: Mirror,
@@ -32,7 +32,7 @@ struct Books {
     set: Arc<MirrorSet>,
     index: Index,
     confirmed: Option<Instant>,
-    open: BTreeMap<Fingerprint, Connection>,
+    open: BTreeMap<Fingerprint, MirrorConnection>,
     /// The key of each thread, and whether it was listed when the thread began.
     seats: BTreeMap<u64, (Fingerprint, bool)>,
     next_seat: u64,
@@ -71,7 +71,7 @@ impl Register {
     pub(super) fn update(&self, index: Index, set: Arc<MirrorSet>, confirmed: Option<Instant>) {
         let mut books = self.books();
         if index >= books.index {
-            books.open.retain(|_, Connection { mirror, closer, .. }| {
+            books.open.retain(|_, MirrorConnection { mirror, closer, .. }| {
                 let stays = set.named(&mirror.name) == Some(mirror);
                 if !stays {
                     closer.close();
@@ -121,7 +121,7 @@ impl Seat {
         let mut books = self.register.books();
         let mirror = books.set.with_key(self.key)?.clone();
         books.seats.insert(self.number, (self.key, true));
-        let connection = Connection { seat: self.number, mirror: mirror.clone(), closer };
+        let connection = MirrorConnection { seat: self.number, mirror: mirror.clone(), closer };
         if let Some(former) = books.open.insert(self.key, connection) {
             former.closer.close();
         }
