@@ -28,6 +28,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
         "Set up and maintain hosts",
         &[
             "setup",
+            "mirror",
             "doctor",
             "rule",
             "member",
@@ -46,8 +47,8 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
 ];
 
 /// The commands that do not work on a running node's folder, and so lack the shared flags.
-const WITHOUT_NODE: [&str; 8] =
-    ["setup", "doctor", "recover", "cluster", "script", "node", "completions", "manual"];
+const WITHOUT_NODE: [&str; 9] =
+    ["setup", "mirror", "doctor", "recover", "cluster", "script", "node", "completions", "manual"];
 
 /// An example for each command. It contains the command's words.
 const EXAMPLES: &[&str] = &[
@@ -96,6 +97,7 @@ const EXAMPLES: &[&str] = &[
     "pickbox hook log nginx",
     "pickbox hook serve",
     "pickbox setup /srv/www",
+    "pickbox mirror /var/www/shop --token-file token",
     "pickbox doctor",
     "pickbox rule set /sites-enabled conflicts=hidden",
     "pickbox rule list",

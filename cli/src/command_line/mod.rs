@@ -32,6 +32,7 @@ use crate::commands::forget::ForgetArguments;
 use crate::commands::holds::{ApproveArguments, HeldArguments, RejectArguments};
 use crate::commands::hooks::{HookArguments, RunArguments};
 use crate::commands::member::MemberArguments;
+use crate::commands::mirror::MirrorArguments;
 use crate::commands::mirrors::MirrorsArguments;
 use crate::commands::past::{DiffArguments, ExportArguments, LogArguments};
 use crate::commands::pause::{PauseArguments, ResumeArguments};
@@ -112,6 +113,7 @@ pub(crate) enum ToolCommand {
     Reject(RejectArguments),
     Doctor(DoctorArguments),
     Setup(SetupArguments),
+    Mirror(MirrorArguments),
     Script(ScriptArguments),
     Completions(CompletionsArguments),
     Manual(ManualArguments),

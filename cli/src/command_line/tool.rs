@@ -16,7 +16,7 @@ use crate::commands::{
     barriers, cluster, conflicts, doctor, forget, holds, hooks, member, mirrors, pause, recover,
     resolve, rules, scrub, setup, snapshot, status, token, top, transfers, upgrade, versions, why,
 };
-use crate::commands::{files, past};
+use crate::commands::{files, mirror, past};
 use crate::daemon::{accounts, start};
 use crate::exit::CliError;
 use crate::supervision::guard;
@@ -144,6 +144,7 @@ fn dispatch(
         ToolCommand::Reject(it) => holds::reject(&it, shared),
         ToolCommand::Doctor(it) => doctor::run(&it),
         ToolCommand::Setup(it) => setup::run(&it),
+        ToolCommand::Mirror(it) => mirror::run(&it),
         ToolCommand::Script(it) => script::run(&it),
         ToolCommand::Completions(it) => completions::run(&it, &commands()),
         ToolCommand::Manual(it) => manual::run(&it, &commands()),

@@ -175,7 +175,7 @@ fn read_token(path: &Path) -> Result<Token, AnyError> {
     })
 }
 
-fn from_stdin() -> Result<Vec<u8>, AnyError> {
+pub(crate) fn from_stdin() -> Result<Vec<u8>, AnyError> {
     let limit = u64::try_from(LINE_BYTES_MAX).unwrap_or(u64::MAX) + 1;
     let mut line = Vec::new();
     let read = io::stdin().lock().take(limit).read_to_end(&mut line);

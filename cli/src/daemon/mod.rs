@@ -5,7 +5,7 @@ mod heap;
 pub(crate) mod http_endpoints;
 pub(crate) mod joining;
 pub(crate) mod kernel;
-mod logging;
+pub(crate) mod logging;
 pub(crate) mod member_admin;
 pub(crate) mod mirrors;
 pub(crate) mod node;

@@ -457,7 +457,7 @@ fn usage(text: impl Into<String>) -> CliError {
     CliError::Usage(text.into())
 }
 
-fn parse_node_id(text: Option<&str>) -> Result<NodeName, CliError> {
+pub(crate) fn parse_node_id(text: Option<&str>) -> Result<NodeName, CliError> {
     let Some(text) = text else {
         return NodeName::parse(&short_host_name()).ok_or_else(|| {
             usage(
