@@ -20,7 +20,7 @@ use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Network, Shell, tool_program};
 
 /// Pages with commands, from the top of the repository.
-const PAGES: [&str; 13] = [
+const PAGES: [&str; 14] = [
     "README.md",
     "docs/backups.md",
     "docs/history.md",
@@ -28,6 +28,7 @@ const PAGES: [&str; 13] = [
     "docs/installing.md",
     "docs/large-files.md",
     "docs/locks.md",
+    "docs/mirrors.md",
     "docs/moving.md",
     "docs/operations.md",
     "docs/protocol.md",

@@ -47,6 +47,7 @@ mod lone;
 mod looking_back;
 mod members;
 mod mirror_admission;
+mod mirrors;
 mod monitoring;
 mod notify;
 mod overflow;

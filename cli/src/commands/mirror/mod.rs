@@ -18,6 +18,8 @@ mod shared;
 mod stage;
 mod state;
 mod survey;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod uplink;
 mod watching;
