@@ -46,6 +46,8 @@ mod locks;
 mod lone;
 mod looking_back;
 mod members;
+mod mirror_admission;
+mod mirrors;
 mod monitoring;
 mod notify;
 mod overflow;
