@@ -5,7 +5,7 @@ SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim model fuzz crash hammer bank \
   linearize lone recorder planted bench bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts \
-  test-snapshot test-nginx bench-hooks test-package dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
+  test-snapshot test-nginx bench-hooks bench-mirrors test-package dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
 N ?= 3
@@ -174,6 +174,9 @@ bench-past: build ## measure snapshots, listing the past and export with many fi
 
 bench-hooks: build ## measure how soon a hook starts on the other nodes after a change (OPS=60)
 	$(BENCH) hooks
+
+bench-mirrors: build ## measure a release and edits with many mirrors (MIRRORS=100 FILES=500 OPS=30); needs 1 GB
+	$(BENCH) mirrors
 
 bench-nodes: build ## measure an edit in a cluster of many nodes (NODES=20)
 	$(BENCH) nodes

@@ -47,6 +47,7 @@ mod lone;
 mod looking_back;
 mod members;
 mod mirror_admission;
+mod mirror_border;
 mod monitoring;
 mod notify;
 mod overflow;
