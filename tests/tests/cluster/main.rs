@@ -48,6 +48,7 @@ mod looking_back;
 mod members;
 mod mirror_admission;
 mod mirrors;
+mod mirror_border;
 mod monitoring;
 mod notify;
 mod overflow;
