@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
+use pickbox_types::mirror_status::MirrorStatus;
 use pickbox_types::name::RelPath;
 use pickbox_types::scrub::ScrubReport;
 use pickbox_types::terminal::{escaped, shell_word};
@@ -106,6 +107,9 @@ pub struct StatusReport {
     /// How far back the history of the cluster is complete.
     #[serde(default)]
     pub history: HistoryExtent,
+    /// All mirrors, by name, whichever node serves them.
+    #[serde(default)]
+    pub mirrors: Vec<MirrorStatus>,
 }
 
 /// A histogram of durations.
@@ -169,6 +173,8 @@ pub enum Role {
     Candidate,
     /// It follows and does not vote.
     Learner,
+    /// It is no member, and only receives. Only the socket of a mirror gives this answer.
+    Mirror,
 }
 
 impl fmt::Display for Role {
@@ -177,6 +183,7 @@ impl fmt::Display for Role {
             Self::Leader => "leader",
             Self::Follower => "follower",
             Self::Candidate => "candidate",
+            Self::Mirror => "mirror",
             Self::Learner => "learner",
         })
     }
@@ -323,6 +330,10 @@ impl StatusReport {
         self.busiest.clear();
         self.transfers.iter_mut().for_each(|transfer| transfer.path = None);
         self.scrub = None;
+        for mirror in &mut self.mirrors {
+            mirror.directory = None;
+            mirror.texts().for_each(|text| "failed (details are hidden)".clone_into(text));
+        }
         (self.data_dir, self.state_dir) = (None, None);
         for vitals in self.nodes.iter_mut().filter_map(|node| node.vitals.as_mut()) {
             vitals.waits = None;
@@ -353,6 +364,12 @@ impl StatusReport {
     /// The first line of `STATUS`.
     #[must_use]
     pub fn verdict_line(&self) -> String {
+        if self.role == Role::Mirror {
+            return format!(
+                "{}  mirror {}  index {}",
+                self.verdict, self.node_id, self.placed_index
+            );
+        }
         let digest =
             self.root_digest.get(..8).map_or(self.root_digest.clone(), |head| format!("{head}.."));
         if self.is_removed {
@@ -401,6 +418,7 @@ impl StatusReport {
         // No line is empty: in a session an empty line ends the answer.
         let mut text = self.verdict_text() + &self.nodes_text();
         text.extend(self.hooks_text());
+        text.extend(self.mirrors_text());
         // Writing to a String cannot fail.
         let _ = self.write_lines(&mut text);
         text
@@ -567,6 +585,7 @@ pub(crate) mod tests {
             transfers: Vec::new(),
             scrub: None,
             history: HistoryExtent::default(),
+            mirrors: Vec::new(),
         }
     }
 

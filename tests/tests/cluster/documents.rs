@@ -29,6 +29,7 @@ const PAGES: [&str; 14] = [
     "docs/installing.md",
     "docs/large-files.md",
     "docs/locks.md",
+    "docs/mirrors.md",
     "docs/moving.md",
     "docs/operations.md",
     "docs/protocol.md",
