@@ -5,7 +5,7 @@ SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim model fuzz crash hammer bank \
   linearize lone recorder planted bench bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts \
-  test-snapshot test-nginx bench-hooks test-package dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
+  test-names test-snapshot test-nginx bench-hooks bench-mirrors test-package test-containers image dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
 N ?= 3
@@ -74,6 +74,9 @@ dist: build ## build an archive for any distribution in target/dist
 deb: build ## build the package for Debian and Ubuntu in target/dist
 	scripts/deb $(BIN) $(dir $(BIN))dist
 
+image: $(BUILT) ## build an OCI image for Podman or Docker in target/dist (PROGRAMS=DIR takes built programs)
+	scripts/image $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+
 demo-programs:
 	cargo build --release --config scripts/demo.toml -p pickbox-cli --bin pickbox
 	ln -f $(BIN)/pickbox $(BIN)/pickboxd
@@ -107,6 +110,10 @@ test-cluster: $(BUILT) ## run the tests with real daemons (T=part-of-a-name HOST
 	$(TESTED) NODES=$(N) HOSTS=$(HOSTS) \
 	  cargo test -p pickbox-tests --test cluster -- --ignored --test-threads=$(JOBS) \
 	  $(or $(T),$(if $(filter-out 3,$(N)),smoke))
+
+test-names: $(BUILT) ## root: stop three hosts with names, permute their addresses and start them; prints the slowest commit (ROUNDS=20)
+	$(TESTED) HOSTS=netns ROUNDS=$(or $(ROUNDS),20) \
+	  cargo test -p pickbox-tests --test cluster -- --ignored --nocapture names::a_cluster_with_names
 
 test-snapshot: ## root: a snapshot survives changes of ten times the size of a disk, and the loss of any node
 	DISKS=10 $(MAKE) test-cluster T=a_snapshot_survives_whole_disks
@@ -142,6 +149,9 @@ test-hosts: $(if $(PACKAGE),,build) ## test upgrading from the latest release (o
 test-package: test-hosts ## install, boot, upgrade, remove and purge the package in Debian containers; needs root
 	scripts/try-package "$(DEB)" $(dir $(BIN))package
 
+test-containers: $(BUILT) ## run the compose file and the Ansible role, and wipe their first node (T=compose or T=ansible); needs root
+	PACKAGE=$(PACKAGE) scripts/try-containers $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))package $(T)
+
 linearize: $(BUILT) ## check that the file API is linearizable (OPS=100000 NODES=3 SEED=1); as root also under network faults
 	$(TESTED) OPS=$(OPS) \
 	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) \
@@ -174,6 +184,9 @@ bench-past: build ## measure snapshots, listing the past and export with many fi
 
 bench-hooks: build ## measure how soon a hook starts on the other nodes after a change (OPS=60)
 	$(BENCH) hooks
+
+bench-mirrors: build ## measure a release and edits with many mirrors (MIRRORS=100 FILES=500 OPS=30); needs 1 GB
+	$(BENCH) mirrors
 
 bench-nodes: build ## measure an edit in a cluster of many nodes (NODES=20)
 	$(BENCH) nodes

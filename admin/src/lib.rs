@@ -37,6 +37,7 @@ pub mod client;
 pub mod dashboard;
 pub mod files;
 pub mod http;
+pub mod mirror;
 pub mod monitor;
 mod protocol;
 mod report;
@@ -47,11 +48,12 @@ pub use protocol::content_hash::ContentHash;
 pub use protocol::node::{Node, Reply, Request, Ticket};
 pub use protocol::refusal::{Code, Refusal};
 pub use protocol::{
-    conflicts, engine_request, forward, holds, join_tokens, members, node, probe, rules,
+    conflicts, engine_request, forward, holds, join_tokens, members, mirrors, node, probe, rules,
 };
+pub use report::mirrors as mirror_report;
 pub use report::status::StatusReport;
 pub use report::verdict::ClusterVerdict;
-pub use report::{history, hooks, node_report, status, transfers, verdict, why};
+pub use report::{history, hooks, node_report, serving, status, transfers, verdict, why};
 pub use server::admin_group::{GroupSource, SystemGroups};
 pub use server::denial::{DEFAULT_ADMIN_GROUP, READER_GRANT, admin_grant};
 pub use server::limits::Limits;

@@ -178,6 +178,9 @@ pub struct Status {
     /// Whether this node was removed for good. False for a node that still catches up with the log
     /// in which it joined.
     pub is_removed: bool,
+    /// Whether it must rejoin to take part again: it was removed, the cluster was re-created without
+    /// it, or a member does not know its key.
+    pub is_excluded: bool,
     /// Counters since the start.
     pub counters: Counters,
 }

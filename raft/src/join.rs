@@ -14,20 +14,23 @@ use serde::{Deserialize, Serialize};
 
 use crate::identity::Identity;
 use crate::keys::KeyRing;
+use crate::names::{self, HostLookup};
 use crate::net::Vouched;
 use crate::net::frame::{Frame, FrameKind, Parser, Phase};
 use crate::net::hello::{self, HandshakeRefusal, Hello, JoinReply, LogStatus, Purpose, Welcome};
 use crate::net::join_request::JoinRequest;
-use crate::net::link::{HANDSHAKE_MAX, resolve};
+use crate::net::link::HANDSHAKE_MAX;
 use crate::net::secured::Secured;
 use crate::net::tls::{self, Pin};
 use crate::runs::Lineage;
 use crate::terminal::shell_word;
 use crate::token::Token;
-use crate::{clock, credentials};
+use crate::{address, clock, credentials};
 
 /// Time limit for connecting.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
+/// Time limit for looking up a host name: enough for a resolver to turn to its third server.
+const LOOKUP_MAX: Duration = Duration::from_secs(15);
 /// Time limit for an answer. The change has to be committed first.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 /// The longest delay until a cancellation is noticed.
@@ -67,7 +70,7 @@ pub struct JoinOptions {
 /// A member that can be asked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed {
-    /// Its address, `IP:PORT`.
+    /// Its address, `HOST:PORT`.
     pub address: String,
     /// The key that it must prove. If `None`, it must prove the key in the join token, or run on
     /// this host as this user or root.
@@ -90,7 +93,7 @@ pub struct Joined {
 /// Why a node cannot join.
 #[derive(Debug, PartialEq, Eq)]
 pub enum JoinError {
-    /// Not an address of the form `IP:PORT`.
+    /// Not an address of the form `HOST:PORT`.
     Address(String),
     /// It is not known which key the node at this address must prove.
     Unverified(String),
@@ -125,7 +128,7 @@ impl std::fmt::Display for JoinError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Address(address) => {
-                write!(f, "{address:?} is not an address of the form IP:PORT")
+                write!(f, "{address:?} is not an address of the form HOST:PORT")
             }
             Self::Unverified(address) => write!(
                 f,
@@ -206,8 +209,9 @@ pub fn join(options: &JoinOptions, cancelled: &AtomicBool) -> Result<Joined, Joi
     let mut wait = WAIT_MIN;
     let (mut redirects, mut refusals) = (0, 0);
     let (mut told, mut again) = (String::new(), clock::now());
+    let mut uses = uses_of(options);
     loop {
-        let answer = ask(&target, options, cancelled);
+        let answer = ask_with_each(&mut uses, &target, options, cancelled);
         let check = match answer {
             Err(Failure::Passing(_)) => {
                 "check that pickboxd is running there, that this is its --port, and that no \
@@ -358,8 +362,23 @@ impl std::fmt::Display for SurveyError {
 
 impl std::error::Error for SurveyError {}
 
-fn check(address: &str) -> Result<SocketAddr, JoinError> {
-    resolve(address).ok_or_else(|| JoinError::Address(address.to_owned()))
+fn check(address: &str) -> Result<(), JoinError> {
+    let is_address = address::literal(address).is_some() || address::named(address).is_some();
+    if is_address { Ok(()) } else { Err(JoinError::Address(address.to_owned())) }
+}
+
+/// Waits for the IP addresses of `HOST:PORT`.
+fn look_up(address: &str, cancelled: &AtomicBool) -> Result<Vec<SocketAddr>, Failure> {
+    check(address).map_err(Failure::Final)?;
+    let deadline = clock::now() + LOOKUP_MAX;
+    while clock::now() < deadline {
+        match names::look_up(address) {
+            HostLookup::Found(all) => return Ok(all),
+            HostLookup::Failed(why) => return Err(Failure::Passing(why)),
+            HostLookup::Pending => pause(LISTEN, cancelled).map_err(Failure::Final)?,
+        }
+    }
+    Err(Failure::Passing("the name server does not answer".to_owned()))
 }
 
 fn pause(wait: Duration, cancelled: &AtomicBool) -> Result<(), JoinError> {
@@ -376,9 +395,72 @@ fn pause(wait: Duration, cancelled: &AtomicBool) -> Result<(), JoinError> {
     }
 }
 
+/// The uses of the join token. Each node begins with another, so that few try the same.
+fn uses_of(options: &JoinOptions) -> Vec<Token> {
+    let mut uses = options.token.as_ref().map(Token::single_uses).unwrap_or_default();
+    let [first, ..] = options.keys.current().fingerprint().0;
+    let first = usize::from(first).checked_rem(uses.len()).unwrap_or_default();
+    uses.rotate_left(first);
+    uses
+}
+
+/// Asks one member with each use of the token, until one is not refused. That one stays the first: an attempt whose
+/// answer was lost must not spend another.
+fn ask_with_each(
+    uses: &mut [Token],
+    seed: &Seed,
+    options: &JoinOptions,
+    cancelled: &AtomicBool,
+) -> Result<JoinReply, Failure> {
+    let spent = HandshakeRefusal::NotAdmitted.to_string();
+    for _ in 1..uses.len() {
+        match ask(seed, options, uses.first(), cancelled) {
+            Ok(JoinReply::Taken(why)) | Err(Failure::Refused(why)) if why == spent => {
+                uses.rotate_left(1)
+            }
+            answer => return answer,
+        }
+    }
+    ask(seed, options, uses.first(), cancelled)
+}
+
+/// The cluster of whatever node is at this address. It is asked to admit a node of a cluster that does not exist, and
+/// every release names its own cluster in the refusal. The node's key is not checked.
+///
+/// # Errors
+/// Why there is no such answer, in words.
+pub fn cluster_at(address: SocketAddr, keys: &KeyRing) -> Result<ClusterId, String> {
+    let never = AtomicBool::new(false);
+    let asked = || {
+        let dialing = (keys, Pin::Any, tls::of_joiners());
+        let mut connection = BlockingConnection::dial(&address.to_string(), dialing, &never)?;
+        let request = JoinRequest {
+            cluster: ClusterId([u8::MAX; 16]),
+            token: [0; 32],
+            proof: [0; 64],
+            name: "new-node".to_owned(),
+            address: address.to_string(),
+        };
+        connection.write(&[&request.encode().ok_or_else(malformed)?])?;
+        let (kind, payload) = connection.receive(clock::now() + HANDSHAKE_MAX)?;
+        match hello::decode(&payload).filter(|_| kind == FrameKind::Refused) {
+            Some(HandshakeRefusal::WrongCluster { ours }) => Ok(ours),
+            _ => Err(malformed()),
+        }
+    };
+    asked().map_err(|failure| match failure {
+        Failure::Passing(reason) | Failure::Refused(reason) => reason,
+        Failure::Final(error) => error.to_string(),
+    })
+}
+
 /// One attempt at one member.
-fn ask(seed: &Seed, options: &JoinOptions, cancelled: &AtomicBool) -> Result<JoinReply, Failure> {
-    let token = options.token.as_ref();
+fn ask(
+    seed: &Seed,
+    options: &JoinOptions,
+    token: Option<&Token>,
+    cancelled: &AtomicBool,
+) -> Result<JoinReply, Failure> {
     let key = seed.key.or(token.map(|token| token.key));
     let pin = key.map_or(Pin::Any, |key| Pin::OneOf(vec![key]));
     let mut connection = BlockingConnection::dial(
@@ -393,7 +475,7 @@ fn ask(seed: &Seed, options: &JoinOptions, cancelled: &AtomicBool) -> Result<Joi
     let (own, member) = (socket.local_addr()?.ip(), socket.peer_addr()?.ip());
     let is_loopback = |ip: IpAddr| ip.to_canonical().is_loopback();
     let is_elsewhere = own != member && !is_loopback(member);
-    if is_elsewhere && resolve(&options.address).is_some_and(|at| is_loopback(at.ip())) {
+    if is_elsewhere && address::literal(&options.address).is_some_and(|at| is_loopback(at.ip())) {
         return Err(Failure::Final(JoinError::Loopback(own)));
     }
     let mine = options.keys.current().fingerprint();
@@ -440,13 +522,28 @@ struct BlockingConnection<'a> {
 }
 
 impl<'a> BlockingConnection<'a> {
-    /// Connects and completes the TLS handshake.
+    /// Connects to the first of the host's addresses at which the TLS handshake succeeds.
     fn dial(
         address: &str,
         (keys, pin, alpn): (&KeyRing, Pin, Vec<Vec<u8>>),
         cancelled: &'a AtomicBool,
     ) -> Result<Self, Failure> {
-        let to = check(address).map_err(Failure::Final)?;
+        let mut outcome = Err(malformed());
+        for to in look_up(address, cancelled)? {
+            outcome = Self::dial_at(to, (keys, pin.clone(), alpn.clone()), cancelled);
+            if matches!(outcome, Ok(_) | Err(Failure::Final(JoinError::Cancelled))) {
+                break;
+            }
+        }
+        outcome
+    }
+
+    /// Connects and completes the TLS handshake.
+    fn dial_at(
+        to: SocketAddr,
+        (keys, pin, alpn): (&KeyRing, Pin, Vec<Vec<u8>>),
+        cancelled: &'a AtomicBool,
+    ) -> Result<Self, Failure> {
         let socket = TcpStream::connect_timeout(&to, CONNECT_MAX)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(LISTEN))?;

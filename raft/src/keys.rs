@@ -235,6 +235,16 @@ impl KeyRing {
         Self::of(Keys { current, next: None, former: None })
     }
 
+    /// A key that is stored nowhere, for questions that need no identity.
+    ///
+    /// # Errors
+    /// When the kernel has no random bytes to give.
+    pub fn ephemeral() -> std::io::Result<Self> {
+        let made = NodeKey::from_seed(&crate::identity::random_bytes()?);
+        let (current, _) = made.map_err(std::io::Error::other)?;
+        Ok(Self::of(Keys { current, next: None, former: None }))
+    }
+
     /// The key in force.
     #[must_use]
     pub fn current(&self) -> NodeKey {

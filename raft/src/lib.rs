@@ -34,12 +34,14 @@
 //! and recovery of the log.
 pub use pickbox_raft_core as core;
 
+pub mod address;
 pub mod api;
 pub mod bulk;
 pub mod clock;
 pub mod consensus;
 pub mod credentials;
 pub mod disk;
+pub mod guest;
 pub mod handoff;
 pub mod histogram;
 pub mod identity;
@@ -47,6 +49,7 @@ pub mod join;
 pub mod keys;
 pub mod log_writer;
 pub mod lost;
+pub mod names;
 pub mod net;
 mod open;
 pub mod recover;

@@ -73,7 +73,7 @@ pub struct Options<'a, D> {
     pub keys: KeyRing,
     /// The name of this node.
     pub name: String,
-    /// Where peers reach it, `IP:PORT`.
+    /// Where peers reach it, `HOST:PORT`.
     pub address: String,
     /// How to begin without state.
     pub start: Start,
@@ -170,7 +170,8 @@ impl fmt::Display for Error {
                 write!(
                     f,
                     "cannot listen at {address} (--host must be an address of this host; use \
-                     --advertise for an address that is forwarded to it)"
+                     --advertise for an address that is forwarded to it; if the address of this \
+                     host has changed, set host to the new one or to a host name)"
                 )
             }
             Self::Listen { address, .. } => write!(f, "cannot listen at {address}"),
@@ -348,7 +349,7 @@ fn recall_or_begin<D: Disk + Clone>(
         return Err(Error::OtherName { found, wanted });
     }
     if !matches!(options.start, Start::Existing) {
-        log::info!("this node already has state, so --bootstrap and --join are ignored");
+        log::info!("this node already has state, so it neither creates nor joins a cluster");
     }
     let mut restored = Restored::default();
     match Wal::open(options.disk.clone(), wal_options, &mut |op| restored.replay(op)) {

@@ -46,6 +46,7 @@ use crate::agreed::directory_cache::DirectoryCache;
 use crate::agreed::level::Level;
 use crate::digest::Digest;
 use crate::locks::Locks;
+use crate::mirrors::MirrorSet;
 use crate::once::{KeyHash, TakenKey};
 use crate::placed::schema::PlacedCache;
 use crate::record::{FileId, Record};
@@ -193,6 +194,22 @@ impl Index {
     #[must_use]
     pub fn digest(&self) -> Digest {
         self.state.digest
+    }
+
+    /// The digest that nodes compare: of all records, and of the mirrors if there are any.
+    #[must_use]
+    pub fn compared_digest(&self) -> Digest {
+        let mut digest = self.state.digest;
+        if let Some(hash) = self.state.mirrors_hash {
+            digest.add(b"mirrors", &hash.0);
+        }
+        digest
+    }
+
+    /// The mirrors and their tokens.
+    #[must_use]
+    pub fn mirrors(&self) -> &std::sync::Arc<MirrorSet> {
+        &self.state.mirrors
     }
 
     /// How many records there are.

@@ -193,6 +193,11 @@ mod tests {
                     "cli/src/commands/hooks/",
                     "the runner: definitions, its state, the copies of --copy-to",
                 ),
+                (
+                    "cli/src/commands/mirror/state.rs",
+                    "a mirror: makes its directories, keeps its state",
+                ),
+                ("cli/src/commands/mirror/ledger.rs", "a mirror: the list of what it wrote"),
                 ("cli/src/daemon/logging.rs", "the metadata of a log record, not of a file"),
                 ("cli/src/client/folders.rs", "the tool: finds the folder that contains a path"),
                 ("cli/src/client/path_word.rs", "the tool: where a path on its command line leads"),
@@ -271,6 +276,7 @@ mod tests {
                     "cli/src/commands/doctor/attributes.rs",
                     "the tool: reads the folder as a daemon would",
                 ),
+                ("cli/src/commands/mirror/state.rs", "a mirror: its directory and its state"),
                 ("cli/src/commands/past/export/", "the tool: reads the folder, and writes a copy"),
             ],
         },
@@ -279,7 +285,10 @@ mod tests {
             words: &["RealDisk::open("],
             within: &ROOMS,
             at: &["cli/src/daemon/opening.rs"],
-            except: &[],
+            except: &[(
+                "raft/src/guest/dial.rs",
+                "the directory of a mirror's key; a mirror has no log",
+            )],
         },
         Door {
             of: "the index file",
@@ -340,6 +349,7 @@ mod tests {
             at: &[],
             except: &[
                 ("raft/src/join.rs", "waits to be let in, before any thread is born"),
+                ("raft/src/guest/dial.rs", "a mirror, before it dials a crowded node again"),
                 (
                     "cli/src/daemon/threads.rs",
                     "waits for threads that have no channel left, at the end",
@@ -362,6 +372,7 @@ mod tests {
                 ("admin/src/files/client/watching.rs", "the same"),
                 ("cli/src/commands/pause.rs", "the tool, waiting for nodes to confirm"),
                 ("cli/src/commands/hook_waits.rs", "the tool, waiting for hooks to run"),
+                ("cli/src/commands/mirror_waits.rs", "the tool, waiting for mirrors to follow"),
                 (
                     "cli/src/commands/forget.rs",
                     "the tool, waiting for nodes to remove old versions",
@@ -393,7 +404,13 @@ mod tests {
             within: &ROOMS,
             at: &["cli/src/daemon/threads.rs"],
             except: &[
+                ("raft/src/names.rs", "one for each look-up of a host name, which may hang"),
                 ("store/src/engine/uneven_rows.rs", "they only read, and end within the call"),
+                ("cli/src/daemon/founding.rs", "answers while it asks, and ends within the call"),
+                (
+                    "cli/src/commands/recover.rs",
+                    "the tool: one thread gives up root, the other not",
+                ),
                 (
                     "cli/src/commands/transfers.rs",
                     "the tool: shows progress beside a request that waits",
@@ -444,10 +461,13 @@ mod tests {
             within: &["raft/core", "raft", "store"],
             at: &["raft/src/net/"],
             except: &[
+                ("raft/src/address.rs", "parses addresses; opens no socket"),
+                ("raft/src/names.rs", "looks up host names"),
                 ("raft/src/bulk.rs", "the connections of contents, a loop of their own"),
                 ("raft/src/credentials.rs", "asks whose a socket is, by its addresses; opens none"),
                 ("raft/src/credentials/", "the same"),
                 ("raft/src/join.rs", "one connection, before there is a loop"),
+                ("raft/src/guest/", "the connection of a mirror, which has a thread of its own"),
                 ("raft/src/open.rs", "listens: the port must be had before anything is written"),
             ],
         },

@@ -4,6 +4,7 @@ use std::fmt::{self, Write};
 use std::time::Duration;
 
 use pickbox_types::hook_status::HookStatus;
+use pickbox_types::mirror_status::MirrorStatus;
 
 use crate::report::node_report::Reached;
 use crate::report::status::{Distribution, StatusReport};
@@ -378,6 +379,24 @@ const REPORT_METRICS: &[ReportMetric] = &[
         },
     },
     ReportMetric {
+        name: "pickbox_mirror_connected",
+        kind: MetricKind::Gauge,
+        help: "Whether a node is serving the mirror.",
+        values: |report| of_mirrors(report, |mirror| Some(u64::from(mirror.served_by.is_some()))),
+    },
+    ReportMetric {
+        name: "pickbox_mirror_behind_entries",
+        kind: MetricKind::Gauge,
+        help: "Entries of the log from the first change that the mirror lacks.",
+        values: |report| of_mirrors(report, |mirror| mirror.behind),
+    },
+    ReportMetric {
+        name: "pickbox_mirror_failing",
+        kind: MetricKind::Gauge,
+        help: "Whether the mirror reports a problem or a failed hook.",
+        values: |report| of_mirrors(report, |mirror| Some(u64::from(mirror.is_failing()))),
+    },
+    ReportMetric {
         name: "pickbox_threads",
         kind: MetricKind::Gauge,
         help: "Threads of the daemon.",
@@ -418,6 +437,17 @@ fn of_hooks(
         }
     }
     values
+}
+
+/// A value for each mirror.
+fn of_mirrors(
+    report: &StatusReport,
+    count: fn(&MirrorStatus) -> Option<u64>,
+) -> Vec<(String, Value)> {
+    let value = |mirror: &MirrorStatus| {
+        Some((format!("{{mirror=\"{}\"}}", mirror.name), Value::Count(count(mirror)?)))
+    };
+    report.mirrors.iter().filter_map(value).collect()
 }
 
 fn member(name: &str) -> String {
@@ -506,6 +536,8 @@ mod tests {
         let counters = counted.iter().map(|metric| (metric.key.to_owned(), 7)).collect();
         let mut report = healthy();
         report.nodes[1].vitals.as_mut().unwrap().hooks = vec![failing()];
+        let name = "edge".to_owned();
+        report.mirrors = vec![MirrorStatus { name, behind: Some(2), ..MirrorStatus::default() }];
         StatusReport { counters, histograms: timed.collect::<BTreeMap<_, _>>(), ..report }
     }
 

@@ -36,6 +36,11 @@ pub const ROUTES: &[Route] = &[
         act: Act::Ask { ask: status, render: ready },
     },
     Route {
+        path: "/serving",
+        about: "200 if this host's folder may be served, also without a majority, otherwise 503 with the reason",
+        act: Act::Ask { ask: status, render: serving },
+    },
+    Route {
         path: "/live",
         about: "200 if the node is responding, otherwise 503",
         act: Act::Ask { ask: status, render: live },
@@ -85,6 +90,14 @@ pub(crate) fn health(_: &Get, result: Result<Reply, Refusal>) -> Answer {
 fn ready(_: &Get, result: Result<Reply, Refusal>) -> Answer {
     let told = report(result).map(|report| match report.unready() {
         None => Answer::text(Status::Ok, "ready"),
+        Some(why) => Answer::text(Status::Unavailable, &why),
+    });
+    told.unwrap_or_else(|answer| answer)
+}
+
+fn serving(_: &Get, result: Result<Reply, Refusal>) -> Answer {
+    let told = report(result).map(|report| match report.unserving() {
+        None => Answer::text(Status::Ok, "serving"),
         Some(why) => Answer::text(Status::Unavailable, &why),
     });
     told.unwrap_or_else(|answer| answer)

@@ -32,6 +32,8 @@ TRANSFER [id]             transfer leadership to another voter
 TOKEN CREATE [for NAME] [ttl DURATION]  create a token that lets one node join; valid for 1h by default
 TOKEN LIST                list the unused join tokens; TOKEN LIST json prints JSON
 TOKEN REVOKE id           revoke a join token
+MIRROR TOKEN [for NAME] [ttl DURATION] [uses N] [path PATH]  create a token that admits mirrors of a directory
+MIRROR REVOKE name        remove a mirror, and close its connections
 ROTATE_KEY                replace this node's key; the old key stops working
 FINISH_UPGRADE            switch to the new version's format; a downgrade is not possible afterwards
 LOG path                  list the versions of a file

@@ -14,6 +14,7 @@ use crate::protocol::content_hash::ContentHash;
 use crate::protocol::forward::Forward;
 use crate::protocol::holds::{self, HoldDecision};
 use crate::protocol::join_tokens::{self, TokenRequest};
+use crate::protocol::mirrors::{self, MirrorRequest};
 use crate::protocol::node::{AbsentMembers, Freshness, Lookup, PauseReason, Request, Scope, Take};
 use crate::protocol::refusal::{Code, Refusal, bad};
 use crate::protocol::{hooks, members, rules};
@@ -80,6 +81,8 @@ impl AdminCommand {
             Self::Ask(Request::Forget(..), _) => "FORGET",
             Self::Ask(Request::SetHook(_), _) => "HOOK SET",
             Self::Ask(Request::ClearHook(_), _) => "HOOK CLEAR",
+            Self::Ask(Request::Mirror(MirrorRequest::Token(_)), _) => "MIRROR TOKEN",
+            Self::Ask(Request::Mirror(MirrorRequest::Revoke(_)), _) => "MIRROR REVOKE",
             Self::Ask(Request::Held, _) => "HELD",
             Self::Ask(Request::Rules, _) => "RULE LIST",
             Self::Ask(Request::ChangeRules(RuleChange::Set(..)), _) => "RULE SET",
@@ -122,6 +125,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<AdminCommand, Refusal> {
         b"RESUME" => ask(parse_resume(rest)?),
         b"FORGET" => ask(parse_forget(rest)?),
         b"HOOK" => ask(hooks::parse(rest)?),
+        b"MIRROR" => ask(Request::Mirror(mirrors::parse(rest)?)),
         b"HELD" => parse_held(rest),
         b"RULE" => parse_rule(rest),
         b"APPROVE" => ask(parse_decision(HoldDecision::Approve, rest)?),
@@ -254,8 +258,7 @@ fn parse_decision(decision: HoldDecision, rest: &[u8]) -> Result<Request, Refusa
 fn parse_token(rest: &[u8]) -> Result<AdminCommand, Refusal> {
     let text = str::from_utf8(rest).unwrap_or_default();
     let words: Vec<&str> = text.split_ascii_whitespace().collect();
-    let usage =
-        "usage: TOKEN CREATE [for NAME] [ttl DURATION], TOKEN LIST [json] or TOKEN REVOKE id";
+    let usage = "usage: TOKEN CREATE [for NAME] [ttl DURATION] [uses N], TOKEN LIST [json] or TOKEN REVOKE id";
     let (word, rest) = words.split_first().ok_or_else(|| bad(usage))?;
     let (request, form) = match (word.to_ascii_uppercase().as_str(), rest) {
         ("CREATE", words) => (join_tokens::parse_create(words)?, Form::Text),

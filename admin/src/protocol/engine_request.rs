@@ -24,7 +24,7 @@ use crate::protocol::forward::Operation;
 use crate::protocol::holds::{HoldDecision, HoldReport, ReportedPath};
 use crate::protocol::node::{Lookup, Piece, Reply, Request, VersionReport, VersionState};
 use crate::protocol::refusal::{Code, Refusal};
-use crate::protocol::rules;
+use crate::protocol::{mirrors, rules};
 
 /// Turns an answer of the engine into a reply.
 type Read = Box<dyn FnOnce(Answer) -> Result<Reply, Refusal> + Send>;
@@ -121,6 +121,7 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         | Request::Change(_)
         | Request::Transfer(_)
         | Request::Token(_)
+        | Request::Mirror(_)
         | Request::RotateKey(_) => return None,
     };
     Some(EngineRequest { query, freshness: wanted, read })
@@ -244,6 +245,7 @@ pub fn refusal(answer: Answer) -> Refusal {
         ),
         Answer::NotFound => Refusal::new(Code::NotFound, "no such file, version or content"),
         Answer::RuleRefused(reason) => rules::refusal(reason),
+        Answer::MirrorRefused(reason) => mirrors::refusal(&reason),
         Answer::NoHold(why) => Refusal::new(Code::NotFound, why),
         Answer::Blocked(why) => Refusal::new(Code::Blocked, why),
         Answer::Unavailable(why) => Refusal::new(Code::Gone, why),

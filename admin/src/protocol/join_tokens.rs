@@ -1,15 +1,17 @@
-//! `TOKEN`: join tokens, each of which lets one node become a member. See `pickbox_raft::token`.
+//! `TOKEN`: join tokens, each of which lets one node, or a stated number, become a member. See `pickbox_raft::token`.
 
 use std::fmt;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use pickbox_raft::token::USES_MAX;
+use pickbox_types::name::RelPath;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::protocol::members::NodeName;
 use crate::protocol::refusal::{Refusal, bad};
-use crate::text::path_text::hex_byte;
+use crate::text::path_text::{self, hex_byte};
 
 /// How long a join token is valid by default.
 pub const LIFETIME_DEFAULT: Duration = Duration::from_hours(1);
@@ -42,6 +44,8 @@ pub enum TokenRequest {
         name: Option<NodeName>,
         /// From [`LIFETIME_MIN`] to [`LIFETIME_MAX`].
         lifetime: Duration,
+        /// How many nodes it admits, from 1 to [`USES_MAX`]; 1 if it has a name.
+        uses: u8,
     },
     /// List the tokens.
     List,
@@ -70,13 +74,50 @@ pub struct TokenReport {
     pub issued_by: String,
     /// For how many more seconds it is valid, by the clock of the node that was asked.
     pub seconds_left: u64,
+    /// How many more hosts it admits.
+    #[serde(default = "one_use")]
+    pub uses_left: u32,
+    /// What it admits, if it is a token for mirrors.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<MirrorTerms>,
+}
+
+/// The tokens of version 0.2.0 have one use.
+const fn one_use() -> u32 {
+    1
+}
+
+/// What a valid mirror token admits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorTerms {
+    /// The directory that its mirrors receive; empty for the whole folder.
+    #[serde(with = "path_text::json")]
+    pub directory: RelPath,
+}
+
+impl fmt::Display for MirrorTerms {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("mirrors of ")?;
+        if self.directory.is_root() {
+            f.write_str("the whole folder")
+        } else {
+            self.directory.fmt(f)
+        }
+    }
 }
 
 impl fmt::Display for TokenReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { token_id, node_id, issued_by, seconds_left } = self;
+        let Self { token_id, node_id, issued_by, seconds_left, uses_left, mirror } = self;
         let name = node_id.as_deref().unwrap_or("-");
-        write!(f, "token.{token_id}: for {name} issued_by {issued_by} seconds_left {seconds_left}")
+        write!(
+            f,
+            "token.{token_id}: for {name} issued_by {issued_by} seconds_left {seconds_left}"
+        )?;
+        if *uses_left > 1 {
+            write!(f, " uses_left {uses_left}")?;
+        }
+        mirror.iter().try_for_each(|terms| write!(f, " admits {terms}"))
     }
 }
 
@@ -93,10 +134,10 @@ pub(crate) fn list_text(tokens: &[TokenReport]) -> String {
 /// Parses the arguments of `TOKEN CREATE`.
 pub(crate) fn parse_create(words: &[&str]) -> Result<TokenRequest, Refusal> {
     let usage = || {
-        bad("usage: TOKEN CREATE [for NAME] [ttl DURATION], for example TOKEN CREATE for \
+        bad("usage: TOKEN CREATE [for NAME] [ttl DURATION] [uses N], for example TOKEN CREATE for \
              node4 ttl 30m")
     };
-    let (mut name, mut lifetime) = (None, None);
+    let (mut name, mut lifetime, mut uses) = (None, None, None);
     let (pairs, rest) = words.as_chunks::<2>();
     if !rest.is_empty() {
         return Err(usage());
@@ -106,11 +147,21 @@ pub(crate) fn parse_create(words: &[&str]) -> Result<TokenRequest, Refusal> {
             name = Some(parse_name(value)?);
         } else if word.eq_ignore_ascii_case("ttl") && lifetime.is_none() {
             lifetime = Some(parse_lifetime(value)?);
+        } else if word.eq_ignore_ascii_case("uses") && uses.is_none() {
+            let number = value.parse().ok().filter(|uses| (1..=USES_MAX).contains(uses));
+            uses =
+                Some(number.ok_or_else(|| bad(format!("uses: must be between 1 and {USES_MAX}")))?);
         } else {
             return Err(usage());
         }
     }
-    Ok(TokenRequest::Create { name, lifetime: lifetime.unwrap_or(LIFETIME_DEFAULT) })
+    let uses = uses.unwrap_or(1);
+    if name.is_some() && uses > 1 {
+        return Err(bad(
+            "uses: a token for one name admits one node; leave out the name or the uses",
+        ));
+    }
+    Ok(TokenRequest::Create { name, lifetime: lifetime.unwrap_or(LIFETIME_DEFAULT), uses })
 }
 
 /// Parses the arguments of `TOKEN REVOKE`.
@@ -130,14 +181,14 @@ fn parse_id(text: &str) -> Option<TokenId> {
     rest.is_empty().then_some(TokenId(id))
 }
 
-fn parse_name(text: &str) -> Result<NodeName, Refusal> {
+pub(crate) fn parse_name(text: &str) -> Result<NodeName, Refusal> {
     NodeName::parse(text).ok_or_else(|| {
         bad("for: a node name has 1-64 letters, digits, dots, underscores or dashes, and \
              must not start with a dot or dash")
     })
 }
 
-fn parse_lifetime(text: &str) -> Result<Duration, Refusal> {
+pub(crate) fn parse_lifetime(text: &str) -> Result<Duration, Refusal> {
     let shape =
         || bad("ttl: expected a number followed by s, m or h, such as 90s, 30m or 2h; at most 24h");
     let (digits, unit) = text.split_at_checked(text.len().saturating_sub(1)).ok_or_else(shape)?;
@@ -166,7 +217,7 @@ mod tests {
     fn create(words: &str) -> Result<(Option<String>, u64), Refusal> {
         let words: Vec<&str> = words.split_ascii_whitespace().collect();
         match parse_create(&words)? {
-            TokenRequest::Create { name, lifetime } => {
+            TokenRequest::Create { name, lifetime, .. } => {
                 Ok((name.map(|name| name.to_string()), lifetime.as_secs()))
             }
             other => panic!("{other:?}"),
@@ -198,6 +249,10 @@ mod tests {
             "ttl 18446744073709551615h",
             "ttl 1h ttl 1h",
             "for a for b",
+            "uses 0",
+            "uses 33",
+            "uses 2 uses 2",
+            "uses 2 for a",
             "for ../a",
             "for node4 1h",
         ] {
@@ -218,10 +273,12 @@ mod tests {
     #[test]
     fn tokens_are_listed_a_line_each() {
         let report = TokenReport {
+            mirror: None,
             token_id: "001f0203040506ff".to_owned(),
             node_id: None,
             issued_by: "node1".to_owned(),
             seconds_left: 59,
+            uses_left: 1,
         };
         assert_eq!(
             list_text(&[report]),

@@ -11,6 +11,7 @@ pub mod holds;
 mod hooks;
 pub mod join_tokens;
 pub mod members;
+pub mod mirrors;
 pub mod node;
 #[doc(hidden)]
 pub mod probe;

@@ -25,6 +25,7 @@ use crate::protocol::forward::Forward;
 use crate::protocol::holds::{HoldDecision, HoldReport};
 use crate::protocol::join_tokens::{JoinLine, TokenId, TokenReport, TokenRequest};
 use crate::protocol::members::{MemberChange, NodeName};
+use crate::protocol::mirrors::MirrorRequest;
 use crate::protocol::refusal::{Code, Refusal};
 use crate::report::status::StatusReport;
 use crate::text::path_text;
@@ -125,6 +126,8 @@ pub enum Request {
     SetHook(Box<HookStatus>),
     /// Forget the hook with this name.
     ClearHook(String),
+    /// Create a mirror token, or revoke a mirror.
+    Mirror(MirrorRequest),
 }
 
 /// What to do if some members cannot be reached, and would not learn of a change now.
@@ -222,6 +225,7 @@ impl Request {
             | Self::Forget(_, ForgetMode::Remove)
             | Self::SetHook(_)
             | Self::ClearHook(_)
+            | Self::Mirror(_)
             | Self::Decide(..) => true,
         }
     }

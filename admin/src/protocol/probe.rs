@@ -150,6 +150,7 @@ fn say(request: &Request, form: Form) -> String {
         Request::SetHook(status) => {
             format!("HOOK SET {}", answer::json(status).unwrap_or_default())
         }
+        Request::Mirror(request) => request.to_string(),
         Request::ClearHook(name) => format!("HOOK CLEAR {name}"),
         Request::Forget(path, mode) => {
             let option = if *mode == ForgetMode::DryRun { "+dry-run " } else { "" };
@@ -192,9 +193,9 @@ fn say_path(path: &RelPath) -> String {
 
 fn say_token(request: &TokenRequest, form: Form) -> String {
     match request {
-        TokenRequest::Create { name, lifetime } => {
+        TokenRequest::Create { name, lifetime, uses } => {
             let name = name.as_ref().map(|name| format!(" for {name}")).unwrap_or_default();
-            format!("TOKEN CREATE{name} ttl {}s", lifetime.as_secs())
+            format!("TOKEN CREATE{name} ttl {}s uses {uses}", lifetime.as_secs())
         }
         TokenRequest::List if form == Form::Json => "TOKEN LIST json".into(),
         TokenRequest::List => "TOKEN LIST".into(),

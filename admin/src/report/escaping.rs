@@ -24,6 +24,10 @@ impl StatusReport {
         for member in &mut self.members {
             escape([&mut member.node_id, &mut member.address]);
         }
+        for mirror in &mut self.mirrors {
+            escape(mirror.served_by.iter_mut().chain([&mut mirror.name]));
+            escape(mirror.texts());
+        }
         for transfer in &mut self.transfers {
             escape(&mut transfer.nodes);
         }

@@ -3,7 +3,9 @@
 mod escaping;
 pub mod history;
 pub mod hooks;
+pub mod mirrors;
 pub mod node_report;
+pub mod serving;
 pub mod status;
 pub mod transfers;
 pub(crate) mod upgrade;

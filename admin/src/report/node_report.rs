@@ -5,7 +5,7 @@ use std::fmt::Write;
 use pickbox_types::node_status::{NodeStatus, Watcher};
 use serde::{Deserialize, Serialize};
 
-use crate::report::status::{MemberRole, StatusReport};
+use crate::report::status::{MemberRole, Role, StatusReport};
 use crate::text::table::{Side, bytes_words, table};
 
 /// One node: what it reports itself, or what others know about it.
@@ -113,7 +113,7 @@ impl StatusReport {
     /// down.
     #[must_use]
     pub fn nodes_text(&self) -> String {
-        if self.is_removed {
+        if self.is_removed || self.role == Role::Mirror {
             return String::new();
         }
         let head = [

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
+use pickbox_types::mirror_status::MirrorStatus;
 use pickbox_types::name::RelPath;
 use pickbox_types::scrub::ScrubReport;
 use pickbox_types::terminal::{escaped, shell_word};
@@ -10,13 +11,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::report::history::HistoryExtent;
 use crate::report::node_report::NodeReport;
+use crate::report::serving::Unservable;
 use crate::report::transfers::TransferReport;
 use crate::report::verdict::{ClusterVerdict, StatusReason, judge};
 use crate::text::path_text;
 use crate::text::table::bytes_words;
 
 /// How many entries a node may be behind and still count as caught up: under load there are always some.
-const BEHIND_MAX: u64 = 1024;
+pub(super) const BEHIND_MAX: u64 = 1024;
 
 /// One node's view at one moment. The fields have the same names in JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +81,9 @@ pub struct StatusReport {
     /// Whether the start is complete: the log has caught up, and the folder was scanned once.
     #[serde(default)]
     pub is_live: bool,
+    /// Why the folder must not be served, if so.
+    #[serde(default)]
+    pub unservable: Option<Unservable>,
     /// Counters; [`crate::monitor::METRICS`] explains them.
     pub counters: BTreeMap<String, u64>,
     /// How long things took since the start, explained there too.
@@ -102,6 +107,9 @@ pub struct StatusReport {
     /// How far back the history of the cluster is complete.
     #[serde(default)]
     pub history: HistoryExtent,
+    /// All mirrors, by name, whichever node serves them.
+    #[serde(default)]
+    pub mirrors: Vec<MirrorStatus>,
 }
 
 /// A histogram of durations.
@@ -165,6 +173,8 @@ pub enum Role {
     Candidate,
     /// It follows and does not vote.
     Learner,
+    /// It is no member, and only receives. Only the socket of a mirror gives this answer.
+    Mirror,
 }
 
 impl fmt::Display for Role {
@@ -173,6 +183,7 @@ impl fmt::Display for Role {
             Self::Leader => "leader",
             Self::Follower => "follower",
             Self::Candidate => "candidate",
+            Self::Mirror => "mirror",
             Self::Learner => "learner",
         })
     }
@@ -296,7 +307,7 @@ impl StatusReport {
         }
     }
 
-    fn voters(&self) -> impl Iterator<Item = &MemberReport> {
+    pub(super) fn voters(&self) -> impl Iterator<Item = &MemberReport> {
         self.members.iter().filter(|member| member.role == MemberRole::Voter)
     }
 
@@ -319,6 +330,10 @@ impl StatusReport {
         self.busiest.clear();
         self.transfers.iter_mut().for_each(|transfer| transfer.path = None);
         self.scrub = None;
+        for mirror in &mut self.mirrors {
+            mirror.directory = None;
+            mirror.texts().for_each(|text| "failed (details are hidden)".clone_into(text));
+        }
         (self.data_dir, self.state_dir) = (None, None);
         for vitals in self.nodes.iter_mut().filter_map(|node| node.vitals.as_mut()) {
             vitals.waits = None;
@@ -339,7 +354,8 @@ impl StatusReport {
         let member = shell_word(member);
         format!(
             "this node was removed from the cluster, so its folder is no longer replicated \
-             in either direction. To rejoin, start its pickboxd once with --join {member} \
+             in either direction. To rejoin, run `pickbox setup FOLDER --token-file FILE` with a \
+             token from a member. Without a service, start its pickboxd once with --join {member} \
              --rejoin (add --token-file FILE if that member is on another host). Otherwise \
              stop the daemon; the files stay as they are"
         )
@@ -348,6 +364,12 @@ impl StatusReport {
     /// The first line of `STATUS`.
     #[must_use]
     pub fn verdict_line(&self) -> String {
+        if self.role == Role::Mirror {
+            return format!(
+                "{}  mirror {}  index {}",
+                self.verdict, self.node_id, self.placed_index
+            );
+        }
         let digest =
             self.root_digest.get(..8).map_or(self.root_digest.clone(), |head| format!("{head}.."));
         if self.is_removed {
@@ -396,6 +418,7 @@ impl StatusReport {
         // No line is empty: in a session an empty line ends the answer.
         let mut text = self.verdict_text() + &self.nodes_text();
         text.extend(self.hooks_text());
+        text.extend(self.mirrors_text());
         // Writing to a String cannot fail.
         let _ = self.write_lines(&mut text);
         text
@@ -553,6 +576,7 @@ pub(crate) mod tests {
             root_digest: "9f3c21aa".repeat(4),
             members: (1..=3).map(member).collect(),
             is_live: true,
+            unservable: None,
             counters: BTreeMap::from([("wal_syncs".to_owned(), 12)]),
             histograms: BTreeMap::new(),
             process: ProcessReport::default(),
@@ -561,6 +585,7 @@ pub(crate) mod tests {
             transfers: Vec::new(),
             scrub: None,
             history: HistoryExtent::default(),
+            mirrors: Vec::new(),
         }
     }
 

@@ -116,10 +116,17 @@ fn reasons_of(node: &NodeReport, report: &StatusReport) -> Vec<StatusReason> {
         Reached::No => {
             let found = report.members.iter().find(|member| member.node_id == node.node_id);
             let address = found.map_or("its address", |MemberReport { address, .. }| address);
+            // With a leader, a node that has moved finds the others by itself.
+            let moved = if report.leader_id.is_none() {
+                ". If it runs at another address now, set join = \"HOST:PORT\" to that in this \
+                 node's settings, and restart this node"
+            } else {
+                ""
+            };
             reasons.push(reason(
                 format!(
                     "cannot be reached from {} at {address}: check that the host is up, and \
-                     that pickboxd is running there with the same --data-dir as before",
+                     that pickboxd is running there with the same --data-dir as before{moved}",
                     report.node_id
                 ),
                 None,

@@ -48,6 +48,7 @@ impl Request {
             | Self::Forget(..)
             | Self::SetHook(_)
             | Self::ClearHook(_)
+            | Self::Mirror(_)
             | Self::Decide(..) => Need::Trust,
         }
     }
@@ -162,6 +163,8 @@ mod tests {
         ("TOKEN LIST", "omt-----"),
         ("TOKEN LIST json", "omt-----"),
         ("TOKEN REVOKE 0123456789abcdef", "omt-----"),
+        ("MIRROR TOKEN uses 2 path a", "omt-----"),
+        ("MIRROR REVOKE edge", "omt-----"),
         ("ROTATE_KEY", "omt-----"),
         ("FINISH_UPGRADE", "omt-----"),
         ("PAUSE all a new kernel", "omt-----"),

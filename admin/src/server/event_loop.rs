@@ -43,7 +43,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Where clients connect, and who has rights besides root and the user that runs the node.
 #[derive(Debug)]
 pub struct ServerOptions {
-    /// TCP addresses, at least one; port 0: any free one. Clients on this host are identified by their user,
+    /// TCP addresses, at least one unless there is a socket; port 0: any free one. Clients on this host are identified by their user,
     /// all others need the token.
     pub addresses: Vec<SocketAddr>,
     /// Path of the unix socket, if there is to be one.

@@ -114,7 +114,7 @@ impl Listeners {
         socket: Option<PathBuf>,
         group: Option<&str>,
     ) -> Result<Self, AdminError> {
-        if !(1..LISTENERS_MAX).contains(&addresses.len()) {
+        if addresses.len() >= LISTENERS_MAX || addresses.is_empty() && socket.is_none() {
             return Err(AdminError::Count);
         }
         let mut listeners = Self { all: Vec::new(), addresses: Vec::new() };

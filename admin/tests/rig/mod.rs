@@ -67,7 +67,10 @@ impl Node for FakeNode {
             Request::Read(Lookup::Conflicts(_), _) => {
                 ticket.answer(Ok(Reply::Conflicts(ConflictList::default())));
             }
-            Request::Resolve { .. } | Request::FinishUpgrade | Request::ChangeRules(_) => {
+            Request::Resolve { .. }
+            | Request::FinishUpgrade
+            | Request::ChangeRules(_)
+            | Request::Mirror(_) => {
                 ticket.answer(Ok(Reply::Committed { index: 5 }));
             }
             Request::Flush { .. } => ticket.answer(Ok(Reply::UpTo { index: 7 })),
@@ -140,10 +143,12 @@ pub(crate) fn report() -> StatusReport {
             placed: Some(1),
         }],
         is_live: true,
+        unservable: None,
         data_dir: None,
         transfers: Vec::new(),
         scrub: None,
         history: pickbox_admin::history::HistoryExtent::default(),
+        mirrors: Vec::new(),
         state_dir: None,
         counters: std::collections::BTreeMap::new(),
         histograms: std::collections::BTreeMap::new(),

@@ -18,7 +18,7 @@ use pickbox_raft::terminal::shell_path;
 use crate::client::ask::{self, is_person};
 use crate::client::path_word::{physical, shown};
 use crate::client::running;
-use crate::commands::setup::{self, InstalledNode};
+use crate::commands::setup::{self, InstalledMirror, InstalledNode};
 use crate::exit::CliError;
 use crate::settings::options::default_state_dir;
 
@@ -39,11 +39,26 @@ pub(super) struct LocalFolder {
 /// The folders of this host.
 pub(super) struct Folders {
     installed: Vec<InstalledNode>,
+    mirrors: Vec<InstalledMirror>,
 }
 
 impl Folders {
     pub(super) fn of_this_host() -> Self {
-        Self { installed: setup::installed_nodes() }
+        Self { installed: setup::installed_nodes(), mirrors: setup::installed_mirrors() }
+    }
+
+    /// The folders and mirrors that `pickbox setup` has made.
+    fn set_up(&self) -> impl Iterator<Item = LocalFolder> {
+        let mirrors = self.mirrors.iter().map(LocalFolder::from);
+        self.installed.iter().map(LocalFolder::from).chain(mirrors)
+    }
+
+    /// The mirror of a host that has nothing else.
+    pub(super) fn only_mirror(&self) -> Option<LocalFolder> {
+        let ([], [mirror]) = (self.installed.as_slice(), self.mirrors.as_slice()) else {
+            return None;
+        };
+        Some(mirror.into())
     }
 
     /// How many folders have settings on this host.
@@ -56,8 +71,7 @@ impl Folders {
     /// # Errors
     /// If it is in a folder whose daemon is not running: another folder must not be used in its place.
     pub(super) fn containing(&self, place: &Path) -> Result<Option<LocalFolder>, CliError> {
-        let mut installed = self.installed.iter().map(LocalFolder::from);
-        if let Some(folder) = installed.find(|folder| place.starts_with(&folder.path)) {
+        if let Some(folder) = self.set_up().find(|folder| place.starts_with(&folder.path)) {
             return Ok(Some(folder));
         }
         // From the top down: whatever looks like a folder inside of one is only its content.
@@ -109,6 +123,7 @@ impl Folders {
     pub(super) fn named(&self, name: &str, directory: &Path) -> Result<LocalFolder, CliError> {
         let installed = self.installed.iter().filter(|node| node.is_called(name));
         let mut found: Vec<LocalFolder> = installed.map(LocalFolder::from).collect();
+        found.extend(self.mirrors.iter().filter(|it| it.name == name).map(LocalFolder::from));
         let is_path = name.contains('/') || [".", ".."].contains(&name);
         if found.is_empty() && is_path {
             found.extend(self.containing(&physical(&directory.join(name)))?);
@@ -118,7 +133,7 @@ impl Folders {
         match found.as_slice() {
             [one] => Ok(one.clone()),
             [] => {
-                let mut all: Vec<_> = self.installed.iter().map(LocalFolder::from).collect();
+                let mut all: Vec<_> = self.set_up().collect();
                 all.extend(started_by_hand());
                 let known = match listed(&all).as_str() {
                     "" => "This user can see none: `pickbox setup` creates one".to_owned(),
@@ -139,6 +154,12 @@ impl Folders {
 impl From<&InstalledNode> for LocalFolder {
     fn from(node: &InstalledNode) -> Self {
         Self { path: physical(&node.folder), address: Address::Tcp(node.admin) }
+    }
+}
+
+impl From<&InstalledMirror> for LocalFolder {
+    fn from(mirror: &InstalledMirror) -> Self {
+        Self { path: mirror.folder.clone(), address: Address::Unix(mirror.socket()) }
     }
 }
 
@@ -258,7 +279,7 @@ mod tests {
         let root = temporary.path().canonicalize().unwrap();
         let (_www, www) = served(&root.join("www"));
         let _content = served(&root.join("www/blog"));
-        let folders = Folders { installed: Vec::new() };
+        let folders = Folders { installed: Vec::new(), mirrors: Vec::new() };
         for place in ["www", "www/blog/deleted/file"] {
             assert_eq!(folders.containing(&root.join(place)).unwrap().as_ref(), Some(&www));
         }

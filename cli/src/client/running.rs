@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use pickbox_raft::credentials::{self, Uid};
 
 use crate::command_line::arguments;
-use crate::settings::config::Configuration;
+use crate::settings::config::{Configuration, Variables};
 
 /// The flags of a daemon that decide its admin address.
 const ADDRESS_FLAGS: [&str; 3] = ["--host", "--port", "--admin-port"];
@@ -24,11 +24,11 @@ pub(super) fn daemons() -> BTreeMap<SocketAddr, Option<PathBuf>> {
     let daemon = |process: &Path| {
         let words = daemon_words(&fs::read(process.join("cmdline")).ok()?)?;
         let is_elsewhere = network(process).is_some_and(|other| Some(other) != own);
-        let address = admin_address(&words, &process.join("cwd")).filter(|_| !is_elsewhere)?;
+        let address = admin_address(&words, process).filter(|_| !is_elsewhere)?;
         // Any user can start a program with such a command line.
         let user = Uid::from_raw(fs::metadata(process).ok()?.uid());
         let is_listener = credentials::listener_at(address) == Some(user);
-        Some((address, folder(&words, &process.join("cwd")).filter(|_| is_listener)))
+        Some((address, folder(&words, process).filter(|_| is_listener)))
     };
     let mut found: BTreeMap<SocketAddr, Vec<PathBuf>> = BTreeMap::new();
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -53,28 +53,46 @@ fn value<'a>(words: &'a [String], flag: &str) -> Option<&'a String> {
     words.iter().skip_while(|word| *word != flag).nth(1)
 }
 
-/// The settings of a daemon that runs in `directory`, with its address flags and these further ones.
-fn configuration(words: &[String], directory: &Path, more: &[&str]) -> Option<Configuration> {
-    let file = value(words, "--config").map(|file| match file.as_str() {
-        "none" => file.clone(),
-        file => directory.join(file).display().to_string(),
+/// The variables of a process, if this user may read them.
+fn variables(process: &Path) -> Variables {
+    let all = fs::read(process.join("environ")).unwrap_or_default();
+    let pair = |entry: &[u8]| {
+        let mut parts =
+            entry.splitn(2, |byte| *byte == b'=').map(|part| OsStr::from_bytes(part).to_owned());
+        parts.next().zip(parts.next())
+    };
+    Variables::of(all.split(|byte| *byte == 0).filter_map(pair))
+}
+
+/// The settings of a daemon by its directory in `/proc`, with its address flags and these further ones.
+fn configuration(words: &[String], process: &Path, more: &[&str]) -> Option<Configuration> {
+    let variables = variables(process);
+    let named = value(words, "--config").map(String::as_str).or(variables.config().ok()?);
+    let file = named.map(|file| match file {
+        "none" => file.to_owned(),
+        file => process.join("cwd").join(file).display().to_string(),
     });
     // The other settings must only pass the check, whoever runs this and wherever.
     let fixed = ["--node-id", "a", "--owners", "own", "--state-dir", "/b"];
     let given = ADDRESS_FLAGS.iter().filter_map(|flag| Some([*flag, value(words, flag)?.as_str()]));
     let all = given.flatten().chain(fixed).chain(more.iter().copied());
-    Configuration::read(&all.map(str::to_owned).collect::<Vec<_>>(), file.as_deref()).ok()
+    Configuration::read_with(
+        &all.map(str::to_owned).collect::<Vec<_>>(),
+        file.as_deref(),
+        &variables,
+    )
+    .ok()
 }
 
-fn admin_address(words: &[String], directory: &Path) -> Option<SocketAddr> {
+fn admin_address(words: &[String], process: &Path) -> Option<SocketAddr> {
     let options =
-        configuration(words, directory, &["--data-dir", "/a"])?.check(&["pickboxd"]).ok()?;
+        configuration(words, process, &["--data-dir", "/a"])?.check(&["pickboxd"]).ok()?;
     options.admin.addresses.into_iter().find(|address| address.ip().is_loopback())
 }
 
-fn folder(words: &[String], directory: &Path) -> Option<PathBuf> {
+fn folder(words: &[String], process: &Path) -> Option<PathBuf> {
     let in_file = || {
-        let settings = configuration(words, directory, &[]).filter(|it| it.has("data-dir"))?;
+        let settings = configuration(words, process, &[]).filter(|it| it.has("data-dir"))?;
         Some(settings.check(&["pickboxd"]).ok()?.data_dir)
     };
     let named = value(words, "--data-dir").map(PathBuf::from).or_else(in_file);
@@ -88,7 +106,8 @@ mod tests {
     #[test]
     fn a_command_line_gives_the_admin_address() {
         let directory = tempfile::tempdir().unwrap();
-        fs::write(directory.path().join("n.toml"), "port = 8005\nadmin-port = 7000\n").unwrap();
+        fs::create_dir(directory.path().join("cwd")).unwrap();
+        fs::write(directory.path().join("cwd/n.toml"), "port = 8005\nadmin-port = 7000\n").unwrap();
         let port = |line: &str| {
             let words = daemon_words(line.replace(' ', "\0").as_bytes())?;
             admin_address(&words, directory.path()).map(|address| address.port())
@@ -100,5 +119,11 @@ mod tests {
             (port("pickbox cluster start --port 8001"), port("vim --port 8001")),
             (None, None)
         );
+        fs::write(
+            directory.path().join("environ"),
+            "A=b\0PICKBOX_CONFIG=none\0PICKBOX_PORT=8003\0",
+        )
+        .unwrap();
+        assert_eq!(port("pickboxd"), Some(9003));
     }
 }

@@ -48,8 +48,8 @@ impl Session {
         }
         let directory = path_word::working_directory().unwrap_or_else(|| PathBuf::from("/"));
         let folders = Folders::of_this_host();
-        let Some(folder) = choose_folder(&folders, flags.folder.as_deref(), paths, &directory)?
-        else {
+        let chosen = choose_folder(&folders, flags.folder.as_deref(), paths, &directory)?;
+        let Some(folder) = chosen.or_else(|| folders.only_mirror()) else {
             return at_address(ADDRESS_DEFAULT);
         };
         let target = Target { address: folder.address, token: ask::token(token_file)? };

@@ -28,9 +28,11 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
         "Set up and maintain hosts",
         &[
             "setup",
+            "mirror",
             "doctor",
             "rule",
             "member",
+            "mirrors",
             "token",
             "pause",
             "resume",
@@ -45,8 +47,8 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
 ];
 
 /// The commands that do not work on a running node's folder, and so lack the shared flags.
-const WITHOUT_NODE: [&str; 8] =
-    ["setup", "doctor", "recover", "cluster", "script", "node", "completions", "manual"];
+const WITHOUT_NODE: [&str; 9] =
+    ["setup", "mirror", "doctor", "recover", "cluster", "script", "node", "completions", "manual"];
 
 /// An example for each command. It contains the command's words.
 const EXAMPLES: &[&str] = &[
@@ -58,6 +60,7 @@ const EXAMPLES: &[&str] = &[
     "pickbox flush nginx",
     "pickbox wait --all --timeout 2m",
     "pickbox wait --all --hooks nginx",
+    "pickbox wait --all --mirrors",
     "pickbox log /srv/www --node web2 --since 2h",
     "pickbox diff /srv/www/blog --at @before-upgrade",
     "pickbox export /srv/www/blog --at 10:00 > blog.tar",
@@ -94,6 +97,7 @@ const EXAMPLES: &[&str] = &[
     "pickbox hook log nginx",
     "pickbox hook serve",
     "pickbox setup /srv/www",
+    "pickbox mirror /var/www/shop --token-file token",
     "pickbox doctor",
     "pickbox rule set /sites-enabled conflicts=hidden",
     "pickbox rule list",
@@ -108,6 +112,10 @@ const EXAMPLES: &[&str] = &[
     "pickbox member transfer web2",
     "pickbox member rotate-key",
     "pickbox token create --ttl 30m -o join.token",
+    "pickbox token create --mirror sites/shop --uses 10 -o token",
+    "pickbox mirrors",
+    "pickbox mirrors list",
+    "pickbox mirrors revoke edge1",
     "pickbox token list",
     "pickbox token revoke 5f1c9a7be2d04c18",
     "pickbox pause --all 'replacing the disk of web2'",

@@ -32,6 +32,8 @@ use crate::commands::forget::ForgetArguments;
 use crate::commands::holds::{ApproveArguments, HeldArguments, RejectArguments};
 use crate::commands::hooks::{HookArguments, RunArguments};
 use crate::commands::member::MemberArguments;
+use crate::commands::mirror::MirrorArguments;
+use crate::commands::mirrors::MirrorsArguments;
 use crate::commands::past::{DiffArguments, ExportArguments, LogArguments};
 use crate::commands::pause::{PauseArguments, ResumeArguments};
 use crate::commands::recover::RecoverArguments;
@@ -94,6 +96,7 @@ pub(crate) enum ToolCommand {
     Wait(WaitArguments),
     Why(WhyArguments),
     Member(MemberArguments),
+    Mirrors(MirrorsArguments),
     Token(TokenArguments),
     FinishUpgrade(FinishUpgradeArguments),
     Cluster(ClusterArguments),
@@ -110,6 +113,7 @@ pub(crate) enum ToolCommand {
     Reject(RejectArguments),
     Doctor(DoctorArguments),
     Setup(SetupArguments),
+    Mirror(MirrorArguments),
     Script(ScriptArguments),
     Completions(CompletionsArguments),
     Manual(ManualArguments),

@@ -7,6 +7,9 @@ use crate::command_line::description::{Command, Flag, subcommands};
 use crate::command_line::mistakes;
 use crate::exit::CliError;
 
+/// The commands that also run without one of their subcommands.
+const WITH_DEFAULT: [&str; 1] = ["pickbox mirrors"];
+
 /// What a command line asks for.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Scanned<'a> {
@@ -135,7 +138,7 @@ impl SortedLine<'_> {
     /// Checks that nothing is missing.
     fn check_complete(&self, all: &[Command], given: &[&Flag]) -> Result<(), CliError> {
         let command = self.command;
-        if command.has_commands {
+        if command.has_commands && !WITH_DEFAULT.contains(&command.path.as_str()) {
             return Err(mistakes::missing_command(all, command));
         }
         if let Some(operand) = command.operands.get(self.operands.len()).filter(|it| it.is_needed) {

@@ -13,10 +13,10 @@ use crate::command_line::{Tool, ToolCommand, commands};
 use crate::command_line::{catalog, completions, manual};
 use crate::commands::cluster::script;
 use crate::commands::{
-    barriers, cluster, conflicts, doctor, forget, holds, hooks, member, pause, recover, resolve,
-    rules, scrub, setup, snapshot, status, token, top, transfers, upgrade, versions, why,
+    barriers, cluster, conflicts, doctor, forget, holds, hooks, member, mirrors, pause, recover,
+    resolve, rules, scrub, setup, snapshot, status, token, top, transfers, upgrade, versions, why,
 };
-use crate::commands::{files, past};
+use crate::commands::{files, mirror, past};
 use crate::daemon::{accounts, start};
 use crate::exit::CliError;
 use crate::supervision::guard;
@@ -127,6 +127,7 @@ fn dispatch(
         ToolCommand::Wait(it) => barriers::wait(&it, shared),
         ToolCommand::Why(it) => why::why(&it, shared),
         ToolCommand::Member(it) => member::run(&it, shared),
+        ToolCommand::Mirrors(it) => mirrors::run(&it, shared),
         ToolCommand::Rule(it) => rules::run(&it, shared),
         ToolCommand::Token(it) => token::run(&it, shared),
         ToolCommand::FinishUpgrade(_) => upgrade::finish(shared),
@@ -143,6 +144,7 @@ fn dispatch(
         ToolCommand::Reject(it) => holds::reject(&it, shared),
         ToolCommand::Doctor(it) => doctor::run(&it),
         ToolCommand::Setup(it) => setup::run(&it),
+        ToolCommand::Mirror(it) => mirror::run(&it),
         ToolCommand::Script(it) => script::run(&it),
         ToolCommand::Completions(it) => completions::run(&it, &commands()),
         ToolCommand::Manual(it) => manual::run(&it, &commands()),

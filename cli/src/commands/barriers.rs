@@ -12,6 +12,7 @@ use serde::Serialize;
 use crate::client::barriers::{flush_below, wait_below, wait_everywhere};
 use crate::client::{Access, Session, SharedFlags};
 use crate::commands::hook_waits::{self, HookGoal};
+use crate::commands::mirror_waits::{self, MirrorGoal};
 use crate::commands::transfers::with_progress;
 use crate::exit::{CliError, Exit};
 use crate::text::duration::seconds;
@@ -54,6 +55,10 @@ pub(crate) struct WaitArguments {
     #[argh(switch)]
     hooks: bool,
 
+    /// also wait for all mirrors that receive these changes, and with --hooks for their hooks
+    #[argh(switch)]
+    mirrors: bool,
+
     /// give up after this long, such as 90s or 5m (default 30s)
     #[argh(option, default = "TIMEOUT_SECONDS", arg_name = "duration", from_str_fn(seconds))]
     timeout: u64,
@@ -87,7 +92,7 @@ pub(crate) fn flush_first(session: &Session, without: &str) -> Result<(), CliErr
 }
 
 pub(crate) fn wait(arguments: &WaitArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let WaitArguments { words, all, hooks, timeout } = arguments;
+    let WaitArguments { words, all, hooks, mirrors, timeout } = arguments;
     let (index, path) = index_and_path(words)?;
     let started = clock::now();
     let ask = if *all { wait_everywhere } else { wait_below };
@@ -97,6 +102,10 @@ pub(crate) fn wait(arguments: &WaitArguments, shared: &SharedFlags) -> Result<Ex
             let scope = if *all { Scope::All } else { Scope::Here };
             let goal = HookGoal { index, below: below.clone(), scope };
             hook_waits::wait(target, &goal, started + Duration::from_secs(*timeout))?;
+        }
+        if *mirrors {
+            let goal = MirrorGoal { index, below: below.clone(), needs_hooks: *hooks };
+            mirror_waits::wait(target, &goal, started + Duration::from_secs(*timeout))?;
         }
         Ok(index)
     })?;

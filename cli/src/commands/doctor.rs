@@ -3,6 +3,7 @@
 //! It works without a daemon, so it can be used before the first start. The folder and the ports come from the
 //! daemon's configuration, or from the same flags.
 
+mod addresses;
 mod attributes;
 mod checked_node;
 mod daemon;
@@ -125,6 +126,7 @@ pub(crate) fn run(arguments: &DoctorArguments) -> Result<Exit, CliError> {
         )),
     }
     checks.extend(daemon::checks(&node, &report));
+    checks.extend(addresses::checks(&node, report.as_ref().ok()));
     checks.extend(node.rights.iter().map(|sentence| Check::ok("rights", sentence)));
     checks.extend(conflict_copies(&node, &target, report.is_ok()));
     if arguments.json {

@@ -57,7 +57,7 @@ struct Add {
     #[argh(positional)]
     name: String,
 
-    /// where the other nodes will reach the new node, IP:PORT
+    /// where the other nodes will reach the new node, HOST:PORT
     #[argh(positional)]
     address: String,
 
@@ -91,7 +91,7 @@ struct Replace {
     #[argh(option)]
     node_id: String,
 
-    /// where the other nodes will reach the new node, IP:PORT
+    /// where the other nodes will reach the new node, HOST:PORT
     #[argh(option)]
     node_addr: String,
 
@@ -130,7 +130,7 @@ struct Move {
     #[argh(positional)]
     name: String,
 
-    /// where the other nodes reach it now, IP:PORT
+    /// where the other nodes reach it now, HOST:PORT
     #[argh(positional)]
     address: String,
 }

@@ -1,8 +1,10 @@
 //! `pickbox recover`: for a cluster that has lost its majority for good.
 
 use std::path::{Path, PathBuf};
+use std::thread;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::ClusterVerdict;
 use pickbox_raft::core::ids::{LogPosition, NodeId};
 use pickbox_raft::core::members::{Member, Members};
 use pickbox_raft::disk::RealDisk;
@@ -15,16 +17,17 @@ use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_store::engine::{StateDir, open_index};
 use serde_json::json;
 
-use crate::commands::setup::{self, InstalledNode};
-use crate::daemon;
+use crate::client::ask::fetch_status;
+use crate::commands::setup::{self, InstalledNode, NodeService};
 use crate::daemon::readmission::Readmission;
+use crate::daemon::{self, one_start};
 use crate::exit::{AnyError, CliError, Exit};
 use crate::text::output;
 
-/// Restart a cluster that has permanently lost its majority. Stop pickboxd on every remaining host and run this
-/// command on each: it shows how up to date the node is, and changes nothing. Then run it with
-/// --force-new-cluster on the most up-to-date node. Start that node, and join each other node to it again with
-/// --rejoin: they do not do so by themselves.
+/// Go on with a cluster that has permanently lost its majority. Without --force-new-cluster this shows how up to
+/// date the node is, and changes nothing. With it, the node becomes the only member: use the most up-to-date one.
+/// As root it stops and starts the service, and prints the line that adds or takes back the next host. A daemon
+/// without a service must be stopped first.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "recover")]
 pub(crate) struct RecoverArguments {
@@ -75,17 +78,6 @@ enum Advice {
     Here,
 }
 
-/// The state directory to recover, and the service that uses it if that is known.
-fn find_state(arguments: &RecoverArguments) -> Result<(PathBuf, Option<String>), CliError> {
-    if let Some(state_dir) = &arguments.state_dir {
-        return Ok((state_dir.clone(), None));
-    }
-    match setup::chosen_node(arguments.folder.as_deref())? {
-        Some(node) => Ok((node.state_dir, Some(node.unit))),
-        None => Err(no_node(&setup::installed_nodes())),
-    }
-}
-
 /// The error if nothing selects one of these nodes. The command never guesses, since it can discard changes.
 fn no_node(installed: &[InstalledNode]) -> CliError {
     let command =
@@ -101,8 +93,76 @@ fn no_node(installed: &[InstalledNode]) -> CliError {
 }
 
 pub(crate) fn run(arguments: &RecoverArguments) -> Result<Exit, CliError> {
-    let (state_dir, unit) = find_state(arguments)?;
-    let survivor = open(&state_dir)?;
+    let (state_dir, unit) = if let Some(state_dir) = &arguments.state_dir {
+        (state_dir.clone(), None)
+    } else {
+        let node = setup::chosen_node(arguments.folder.as_deref())?;
+        let node = node.ok_or_else(|| no_node(&setup::installed_nodes()))?;
+        if let Some(service) = NodeService::of(&node) {
+            return with_service(arguments, &node, &service);
+        }
+        (node.state_dir, Some(node.unit))
+    };
+    if let Some(Recreated { done, address }) = recover(arguments, &state_dir)?
+        && !arguments.json
+    {
+        let start =
+            unit.map_or("as usual".to_owned(), |unit| format!("with `systemctl start {unit}`"));
+        let address = shell_word(&address);
+        output::say(format_args!(
+            "{done} Start it {start}. Then start each remaining node once with --join {address} --rejoin; a \
+             node on another host also needs --token-file with a token from `pickbox token create`. Their \
+             folders are kept, and files that differ become conflict copies."
+        ));
+    }
+    Ok(Exit::Ok)
+}
+
+/// The same for a node with a service, which is stopped meanwhile.
+fn with_service(
+    arguments: &RecoverArguments,
+    node: &InstalledNode,
+    service: &NodeService,
+) -> Result<Exit, CliError> {
+    // Stopping a node of a working cluster could take its majority away.
+    let report = fetch_status(node.admin).ok();
+    if report.is_some_and(|it| it.verdict != ClusterVerdict::NoQuorum && !it.is_excluded()) {
+        return Err(CliError::Cluster(
+            "The majority is not lost: the cluster has a leader. No recovery is needed.".to_owned(),
+        ));
+    }
+    service.stop()?;
+    // The recovery gives up root for good, but only in its own thread.
+    let result = thread::scope(|scope| scope.spawn(|| recover(arguments, &node.state_dir)).join());
+    let result = result.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    let Ok(Some(Recreated { done, .. })) = result else {
+        let resumed = service.resume();
+        return result.and(resumed).map(|()| Exit::Ok);
+    };
+    output::say(done);
+    let report = service.start()?;
+    if !arguments.json {
+        let next = service.command_for_next_host(&report).map_or_else(
+            || "pass a token from `pickbox token create` to `pickbox setup` there.\n".to_owned(),
+            |command| format!("run this there as root within an hour:\n\n  {command}\n\n"),
+        );
+        let text = format!("{} is running. To add a host, or to take one back, {next}", node.unit);
+        output::show(text.as_bytes())?;
+    }
+    Ok(Exit::Ok)
+}
+
+/// A cluster that was re-created.
+struct Recreated {
+    /// The sentence that says so.
+    done: String,
+    /// The address of its only member.
+    address: String,
+}
+
+/// Shows the state of a stopped node and its members, and re-creates the cluster if that is requested and right.
+fn recover(arguments: &RecoverArguments, state_dir: &Path) -> Result<Option<Recreated>, CliError> {
+    let survivor = open(state_dir)?;
     let (me, last) = (survivor.identity(), survivor.last());
     let keys = KeyRing::load_or_create(survivor.disk());
     let keys = keys.map_err(|error| CliError::Cluster(error.to_string()))?;
@@ -133,16 +193,14 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<Exit, CliError> {
              recovery is needed; start this node."
         ))),
         Advice::Rejoin(name) => Err(CliError::Cluster(format!(
-            "The cluster was already re-created, and {name} is a member of it. Start this node once with \
+            "The cluster was already re-created, and {name} is a member of it. Run `pickbox setup FOLDER \
+             --token-file FILE` here with a token from there. Without a service, start this node once with \
              --rejoin and --join with the address of {name}."
         ))),
         Advice::Other(name) => Err(CliError::Cluster(format!(
-            "{name} has changes that this node lacks. Stop pickboxd on that node and run `pickbox recover` \
-             there."
+            "{name} has changes that this node lacks. Run `pickbox recover` there."
         ))),
-        Advice::Here if arguments.force_new_cluster => {
-            found_anew(survivor, arguments, unit.as_deref())
-        }
+        Advice::Here if arguments.force_new_cluster => found_anew(survivor).map(Some),
         Advice::Here => {
             output::say(
                 "Nothing was changed. To re-create the cluster from this node, run this command again with \
@@ -150,7 +208,7 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<Exit, CliError> {
                  stopped and less up to date (`pickbox recover` there shows it: compare TERM, then LAST). \
                  Changes that only they have will be lost.",
             );
-            Ok(Exit::Ok)
+            Ok(None)
         }
     }
 }
@@ -242,11 +300,7 @@ fn advise(
     }
 }
 
-fn found_anew(
-    survivor: Survivor<RealDisk>,
-    arguments: &RecoverArguments,
-    unit: Option<&str>,
-) -> Result<Exit, CliError> {
+fn found_anew(survivor: Survivor<RealDisk>) -> Result<Recreated, CliError> {
     let (me, members) = (survivor.identity().node, survivor.members());
     let name = survivor.identity().name.clone();
     let listed = members.peers().find(|member| member.id == me);
@@ -254,23 +308,14 @@ fn found_anew(
     let disk = survivor.disk().clone();
     let founded = survivor.found_anew(&address).map_err(AnyError::from);
     let founded = founded.and_then(|epoch| Readmission::unmark(&disk).map(|()| epoch));
+    let founded = founded.and_then(|epoch| one_start::drop_left_token(&disk).map(|()| epoch));
     let epoch = founded.map_err(|error| {
         CliError::Cluster(format!(
             "The recovery did not finish: {error}. Run this command again before you start {name}."
         ))
     })?;
-    if !arguments.json {
-        let start =
-            unit.map_or("as usual".to_owned(), |unit| format!("with `systemctl start {unit}`"));
-        let address = shell_word(&address);
-        output::say(format_args!(
-            "{name} is now the only member of the cluster (epoch {epoch}). Start it {start}. Then start \
-             each remaining node once with --join {address} --rejoin; a node on another host also needs \
-             --token-file with a token from `pickbox token create`. Their folders are kept, and files that \
-             differ become conflict copies."
-        ));
-    }
-    Ok(Exit::Ok)
+    let done = format!("{name} is now the only member of the cluster (epoch {epoch}).");
+    Ok(Recreated { done, address })
 }
 
 fn in_words(survivor: &Survivor<RealDisk>, answers: &[(&Member, SurveyResult)]) -> String {

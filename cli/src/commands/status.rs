@@ -1,11 +1,12 @@
 //! `pickbox status`: the state of the cluster, for each node of this host.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::client::{Address, Target};
 use pickbox_admin::{ClusterVerdict, StatusReport};
 
 use crate::client::ask::{ask, fetch_status, parse};
 use crate::client::{Session, SharedFlags};
-use crate::commands::setup::{self, InstalledNode};
+use crate::commands::setup::{self, InstalledMirror, InstalledNode};
 use crate::exit::{CliError, Exit};
 use crate::text::output::show_text;
 use crate::text::time_text;
@@ -33,7 +34,8 @@ pub(crate) fn status(shared: &SharedFlags) -> Result<Exit, CliError> {
     let report_of = |node: &InstalledNode| {
         fetch_status(node.admin).map(|report| (for_people(&report), exit_of(report.verdict())))
     };
-    if let Some((text, exit)) = of_host(&nodes, report_of) {
+    let mirrors = if shows_all { setup::installed_mirrors() } else { Vec::new() };
+    if let Some((text, exit)) = of_host(&nodes, &mirrors, report_of) {
         show_text(&text)?;
         return Ok(exit);
     }
@@ -48,16 +50,25 @@ pub(crate) fn status(shared: &SharedFlags) -> Result<Exit, CliError> {
 /// code. None if there are not several: then the default address is asked.
 fn of_host(
     nodes: &[InstalledNode],
+    mirrors: &[InstalledMirror],
     report_of: impl Fn(&InstalledNode) -> Result<(String, Exit), CliError>,
 ) -> Option<(String, Exit)> {
-    if nodes.len() < 2 {
+    if nodes.len() + mirrors.len() < 2 {
         return None;
     }
+    let of_node = nodes.iter().map(|node| {
+        let head = format!("{} (--addr {})", node.folder.display(), node.admin);
+        (head, node.unit.clone(), report_of(node))
+    });
+    let of_mirror = mirrors.iter().map(|mirror| {
+        let head = format!("{} (--folder {})", mirror.folder.display(), mirror.name);
+        let report = fetch_status(Target { address: Address::Unix(mirror.socket()), token: None });
+        (head, mirror.unit(), report.map(|it| (for_people(&it), exit_of(it.verdict()))))
+    });
     let (mut texts, mut worst) = (Vec::new(), Exit::Ok);
-    for node in nodes {
-        let report = report_of(node);
-        let (text, exit) = report.unwrap_or_else(|error| (no_report(node, &error), error.exit()));
-        texts.push(format!("{} (--addr {})\n{text}", node.folder.display(), node.admin));
+    for (head, unit, report) in of_node.chain(of_mirror) {
+        let (text, exit) = report.unwrap_or_else(|error| (no_report(&unit, &error), error.exit()));
+        texts.push(format!("{head}\n{text}"));
         if exit.number() > worst.number() {
             worst = exit;
         }
@@ -66,10 +77,10 @@ fn of_host(
 }
 
 /// The line in place of a report.
-fn no_report(node: &InstalledNode, error: &CliError) -> String {
+fn no_report(unit: &str, error: &CliError) -> String {
     match error {
         CliError::Unreachable { source, .. } => {
-            format!("no daemon answers ({source}): `systemctl status {}` shows why\n", node.unit)
+            format!("no daemon answers ({source}): `systemctl status {unit}` shows why\n")
         }
         error => format!("{error}\n"),
     }
@@ -91,6 +102,12 @@ fn for_people(report: &StatusReport) -> String {
     let mut text = format!("{}\n{}", report.verdict_text(), report.nodes_text());
     if let Some(hooks) = report.hooks_text() {
         text.extend(["\n", &hooks]);
+    }
+    if let Some(mirrors) = report.mirrors_text() {
+        text.extend(["\n", &mirrors]);
+    }
+    if let Some(words) = report.two_voters_words() {
+        text.extend(["\ntwo voters: ", &words, "\n"]);
     }
     if let Some(words) = &report.upgrade {
         text.extend(["\nupgrade: ", words, "\n"]);
@@ -126,7 +143,7 @@ mod tests {
     #[test]
     fn every_node_of_a_host_is_reported_under_its_folder() {
         let nodes = [node("shared", 9001), node("www", 9002), node("mail", 9003)];
-        let (text, exit) = of_host(&nodes, |node| match node.admin.port() {
+        let (text, exit) = of_host(&nodes, &[], |node| match node.admin.port() {
             9001 => Ok(("OK  3/3 nodes\n".to_owned(), Exit::Ok)),
             9002 => Ok(("NO-QUORUM  1/3 nodes\n".to_owned(), Exit::NoQuorum)),
             _ => {
@@ -147,7 +164,7 @@ mod tests {
     #[test]
     fn a_node_that_does_not_answer_is_one_line() {
         let nodes = [node("shared", 9001), node("www", 9002)];
-        let (text, exit) = of_host(&nodes, |node| match node.admin.port() {
+        let (text, exit) = of_host(&nodes, &[], |node| match node.admin.port() {
             9001 => {
                 let (address, source) =
                     (node.admin.to_string(), ErrorKind::ConnectionRefused.into());
@@ -168,7 +185,7 @@ mod tests {
             panic!("it is asked at its own address");
         }
 
-        assert_eq!(of_host(&[], report_of), None);
-        assert_eq!(of_host(&[node("www", 9002)], report_of), None);
+        assert_eq!(of_host(&[], &[], report_of), None);
+        assert_eq!(of_host(&[node("www", 9002)], &[], report_of), None);
     }
 }

@@ -5,20 +5,21 @@ use std::path::PathBuf;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::client::Target;
-use pickbox_admin::join_tokens::TokenReport;
+use pickbox_admin::join_tokens::{MirrorTerms, TokenReport};
+use pickbox_admin::mirrors::path_words;
 use pickbox_raft::token::Token;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
 use crate::client::ask::{self, Output};
-use crate::client::{Session, SharedFlags};
+use crate::client::{Access, Session, SharedFlags};
 use crate::commands::member::one_word;
 use crate::exit::{CliError, Exit};
 use crate::settings::secret_file::NewFile;
 use crate::text::duration::seconds;
 use crate::text::output::{say, show, show_json, table};
 
-/// Create, list or revoke join tokens. Each token lets one new host join the cluster, once.
+/// Create, list or revoke join tokens. A token lets a new host join the cluster, or become a mirror.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "token")]
 pub(crate) struct TokenArguments {
@@ -48,6 +49,14 @@ struct Create {
     #[argh(option, arg_name = "duration", from_str_fn(seconds))]
     ttl: Option<u64>,
 
+    /// admit a mirror instead of a member: a host that only receives this directory of the folder (/ for all of it)
+    #[argh(option, arg_name = "dir")]
+    mirror: Option<String>,
+
+    /// how many hosts the token admits: at most 32 members, or 1024 mirrors (default 1)
+    #[argh(option, arg_name = "n")]
+    uses: Option<u32>,
+
     /// write the token to this new file, which only you can read, instead of printing it
     #[argh(option, short = 'o', arg_name = "file")]
     output: Option<PathBuf>,
@@ -68,9 +77,11 @@ struct Revoke {
 }
 
 pub(crate) fn run(arguments: &TokenArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let session = Session::open(shared, &[])?;
+    let directory =
+        if let Action::Create(it) = &arguments.action { it.mirror.as_deref() } else { None };
+    let session = Session::open(shared, directory.as_slice())?;
     match &arguments.action {
-        Action::Create(arguments) => create(arguments, session.target(), shared.output()),
+        Action::Create(arguments) => create(arguments, &session, shared.output()),
         Action::List(_) => list(session.target(), shared.output()),
         Action::Revoke(Revoke { id }) => revoke(id, &session, shared.output()),
     }
@@ -82,15 +93,20 @@ struct Created<'a> {
     token: Option<&'a str>,
 }
 
-fn create(arguments: &Create, target: &Target, form: Output) -> Result<Exit, CliError> {
-    let Create { node, ttl, output } = arguments;
+fn create(arguments: &Create, session: &Session, form: Output) -> Result<Exit, CliError> {
+    let Create { node, ttl, mirror, uses, output } = arguments;
+    let target = session.target();
+    let terms = mirror.as_deref().map(|dir| mirror_terms(dir, session)).transpose()?;
+    // Version 0.2.0 does not know the word.
+    let uses = &uses.filter(|uses| *uses != 1).map(|uses| uses.to_string());
     let ttl = &ttl.map(|seconds| format!("{seconds}s"));
-    let mut line = "TOKEN CREATE".to_owned();
-    for (word, value) in [("for", node), ("ttl", ttl)] {
+    let mut line = if terms.is_some() { "MIRROR TOKEN" } else { "TOKEN CREATE" }.to_owned();
+    for (word, value) in [("for", node), ("ttl", ttl), ("uses", uses)] {
         if let Some(value) = value {
             line.extend([" ", word, " ", one_word(value)?]);
         }
     }
+    line.extend(terms.as_ref().map(|terms| path_words(&terms.directory)));
     // The file comes before the token: a token that cannot be saved would have to be revoked.
     let file = output.as_deref().map(NewFile::create).transpose()?;
     let token = match ask::ask_ok(target, &line) {
@@ -108,6 +124,11 @@ fn create(arguments: &Create, target: &Target, form: Output) -> Result<Exit, Cli
         Output::Json => show_json(&Created { token: printed.map(str::trim_end) })?,
         Output::People => show(printed.unwrap_or_default().as_bytes())?,
     }
+    if let Some(terms) = terms {
+        say(format_args!(
+            "pickbox: the token admits {terms}. On each host, run `pickbox mirror DIR --token-file FILE`."
+        ));
+    }
     if let Some(address) = Token::parse(&token).and_then(|token| this_host(&token.address)) {
         say(format_args!(
             "pickbox: the token names {address}, which only this host can reach. To let other hosts join, \
@@ -115,6 +136,15 @@ fn create(arguments: &Create, target: &Target, form: Output) -> Result<Exit, Cli
         ));
     }
     Ok(Exit::Ok)
+}
+
+/// What a mirror token is to admit. An empty word, as from an unset variable, must not grant the whole folder.
+fn mirror_terms(dir: &str, session: &Session) -> Result<MirrorTerms, CliError> {
+    if dir.is_empty() {
+        let text = "The directory after --mirror is empty. For the whole folder, pass --mirror /.";
+        return Err(CliError::Usage(text.to_owned()));
+    }
+    Ok(MirrorTerms { directory: session.path(dir, Access::Change)? })
 }
 
 /// The address, if no other host can reach it.
@@ -133,13 +163,20 @@ fn list(target: &Target, output: Output) -> Result<Exit, CliError> {
 }
 
 fn token_table(tokens: &[TokenReport]) -> String {
-    let mut rows = vec![["TOKEN", "FOR", "MADE BY", "TIME LEFT"].map(str::to_owned).to_vec()];
-    for TokenReport { token_id, node_id, issued_by, seconds_left } in tokens {
+    let mut rows =
+        vec![["TOKEN", "FOR", "MADE BY", "TIME LEFT", "USES LEFT"].map(str::to_owned).to_vec()];
+    for TokenReport { token_id, node_id, issued_by, seconds_left, uses_left, mirror } in tokens {
+        let whom = match (node_id, mirror) {
+            (Some(name), Some(terms)) => format!("{name}, {terms}"),
+            (None, Some(terms)) => terms.to_string(),
+            (name, None) => name.clone().unwrap_or_else(|| "any name".to_owned()),
+        };
         rows.push(vec![
             token_id.clone(),
-            node_id.clone().unwrap_or_else(|| "any name".to_owned()),
+            whom,
             issued_by.clone(),
             format!("{} min {} s", seconds_left / 60, seconds_left % 60),
+            uses_left.to_string(),
         ]);
     }
     table(&rows)
@@ -175,14 +212,16 @@ mod tests {
     #[test]
     fn tokens_are_listed_for_people() {
         let token = |id: &str, node_id: Option<&str>| TokenReport {
+            mirror: None,
             token_id: id.to_owned(),
             node_id: node_id.map(str::to_owned),
             issued_by: "node1".to_owned(),
             seconds_left: 61,
+            uses_left: 2,
         };
         let text = token_table(&[token("0011223344556677", None), token("ff", Some("node4"))]);
         let lines: Vec<&str> = text.lines().collect();
-        assert_eq!(lines[1], "0011223344556677  any name  node1    1 min 1 s");
+        assert_eq!(lines[1], "0011223344556677  any name  node1    1 min 1 s  2");
         assert!(lines[2].starts_with("ff                node4     node1"), "{text}");
     }
 }

@@ -6,9 +6,12 @@
 //! answers questions about accounts: as the user nobody, without capabilities, in a sandbox of its own that lets
 //! it write nothing, and with no descriptors but its two pipes. It ends with the daemon. Modules of the name
 //! service (nss(5)) are loaded there, not in the daemon.
+//!
+//! The same holds for `/etc/resolv.conf` and `/etc/hosts`, so the process also looks up host names.
 
 mod connection;
 mod groups;
+mod hosts;
 mod lookups;
 mod protocol;
 
@@ -18,6 +21,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode, Stdio};
 
+use pickbox_raft::names;
 use pickbox_store::folder::NameService;
 
 pub(crate) use self::connection::HostGroups;
@@ -57,6 +61,12 @@ pub(crate) fn serve() -> ExitCode {
             if start_detached("groups", answer).is_err() {
                 send_reply(&empty);
             }
+        } else if let Some(name) = hosts::parse_query(&line) {
+            let asked = name.to_owned();
+            let answer = move || send_reply(&hosts::reply_line(&asked, &names::ask_system(&asked)));
+            if let Err(error) = start_detached("host", answer) {
+                send_reply(&hosts::reply_line(name, &Err(error.to_string())));
+            }
         } else if let Some(query) = protocol::parse_query(&line) {
             look_up_in_thread(&query, |(query, reply)| {
                 send_reply(&protocol::reply_line(&query, &reply));
@@ -88,6 +98,11 @@ pub(crate) fn service(options: &DaemonOptions) -> (Box<dyn NameService>, HostGro
     });
     let lookups = BackgroundLookups::new(process);
     let groups = lookups.groups();
+    if let Some(process) = groups.0.clone() {
+        names::set_source(move |name| {
+            process.ask_host(name).unwrap_or_else(|| names::ask_system(name))
+        });
+    }
     (Box::new(lookups), groups)
 }
 

@@ -7,7 +7,7 @@ use pickbox_raft::core::ids::ClusterId;
 use pickbox_raft::disk::Disk;
 use pickbox_raft::join::Seed;
 use pickbox_raft::keys::{KeyError, KeyRing};
-use pickbox_raft::token::{LINE_BYTES_MAX, Token};
+use pickbox_raft::token::{LINE_BYTES_MAX, Token, TokenKind};
 use pickbox_store::engine::{Fatal, FolderRule};
 use pickbox_store::folder::Folder;
 use pickbox_store::ignored::OWN;
@@ -141,7 +141,7 @@ pub(crate) fn mark_of(folder: &Folder) -> Result<Option<String>, Fatal> {
 }
 
 /// Reads the cluster in the mark of a folder, `pickbox 1 CLUSTER NODE` (see docs/format.md).
-fn cluster_of_mark(mark: &str) -> Option<ClusterId> {
+pub(crate) fn cluster_of_mark(mark: &str) -> Option<ClusterId> {
     let (digits, _) = mark.strip_prefix("pickbox 1 ")?.split_once(' ')?;
     let cluster = ClusterId(u128::from_str_radix(digits, 16).ok()?.to_be_bytes());
     // Only the exact text counts, as at the start.
@@ -157,6 +157,14 @@ fn read_token(path: &Path) -> Result<Token, AnyError> {
     };
     let line = Zeroizing::new(line);
     let token = str::from_utf8(&line).ok().and_then(Token::parse);
+    if token.as_ref().is_some_and(|token| token.kind() == TokenKind::Mirror) {
+        let path = path.display();
+        return Err(format!(
+            "{path} contains a token for a mirror, which cannot join as a member. Pass it to `pickbox mirror DIR \
+             --token-file FILE`, or create a token without --mirror"
+        )
+        .into());
+    }
     token.ok_or_else(|| {
         format!(
             "{} does not contain a complete join token. Copy the whole line that `pickbox token create` \
@@ -167,7 +175,7 @@ fn read_token(path: &Path) -> Result<Token, AnyError> {
     })
 }
 
-fn from_stdin() -> Result<Vec<u8>, AnyError> {
+pub(crate) fn from_stdin() -> Result<Vec<u8>, AnyError> {
     let limit = u64::try_from(LINE_BYTES_MAX).unwrap_or(u64::MAX) + 1;
     let mut line = Vec::new();
     let read = io::stdin().lock().take(limit).read_to_end(&mut line);

@@ -4,7 +4,7 @@ use log::{LevelFilter, Log, Metadata, Record};
 use pickbox_raft::terminal::escaped;
 
 /// Starts logging at this level. Does nothing if the process has a logger already.
-pub(super) fn start(level: LevelFilter) {
+pub(crate) fn start(level: LevelFilter) {
     let logger = env_logger::Builder::new().filter_level(level).format_timestamp_millis().build();
     if log::set_boxed_logger(Box::new(Escaping(logger))).is_ok() {
         log::set_max_level(level);

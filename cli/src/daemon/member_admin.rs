@@ -6,6 +6,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, bounded, select};
 use pickbox_admin::join_tokens::TokenRequest;
 use pickbox_admin::members::{Aim as Wanted, MemberChange, NodeName};
+use pickbox_admin::mirrors::MirrorRequest;
 use pickbox_admin::node::AbsentMembers;
 use pickbox_admin::status::{MemberReport, MemberRole};
 use pickbox_admin::{Code, Refusal, Reply, Ticket};
@@ -18,6 +19,7 @@ use pickbox_raft::core::ids::NodeId;
 use pickbox_raft::core::limits::{MEMBERS_MAX, TOKENS_MAX};
 use pickbox_raft::core::members::{Member, MemberRole as RaftRole};
 
+use crate::daemon::mirrors::list::MirrorList;
 use crate::daemon::status_report::tell;
 use crate::daemon::token_admin::KeyAdmin;
 
@@ -45,18 +47,24 @@ pub(crate) enum MemberOperation {
     Transfer(Option<NodeName>),
     /// Something about join tokens.
     Token(TokenRequest),
+    /// Something about mirrors.
+    Mirror(MirrorRequest),
     /// A new key for this node.
     RotateKey(AbsentMembers),
 }
 
 /// The body of the thread `members`. It handles one request at a time, and in between it updates the files of
 /// the keys when the log has changed them.
-pub(crate) fn serve_requests(requests: &Receiver<MemberRequest>, own: &KeyAdmin) {
+pub(crate) fn serve_requests(
+    requests: &Receiver<MemberRequest>,
+    own: &KeyAdmin,
+    mirrors: &MirrorList,
+) {
     let news = own.keys.news();
     loop {
         select! {
             recv(requests) -> request => match request {
-                Ok(MemberRequest { what, ticket }) => ticket.answer(handle(what, own)),
+                Ok(MemberRequest { what, ticket }) => ticket.answer(handle(what, own, mirrors)),
                 Err(_) => return,
             },
             recv(news) -> _ => own.settle(),
@@ -64,11 +72,12 @@ pub(crate) fn serve_requests(requests: &Receiver<MemberRequest>, own: &KeyAdmin)
     }
 }
 
-fn handle(what: MemberOperation, own: &KeyAdmin) -> Result<Reply, Refusal> {
+fn handle(what: MemberOperation, own: &KeyAdmin, mirrors: &MirrorList) -> Result<Reply, Refusal> {
     match what {
         MemberOperation::Change(change) => change_members(change, &own.log),
         MemberOperation::Transfer(to) => transfer(to.as_ref(), &own.log),
-        MemberOperation::Token(request) => own.tokens(request),
+        MemberOperation::Token(request) => mirrors.tokens(request, own),
+        MemberOperation::Mirror(request) => mirrors.handle(request, own),
         MemberOperation::RotateKey(absent) => own.rotate(absent),
     }
 }
@@ -255,7 +264,7 @@ fn not_changed(refusal: ChangeRefusal) -> Refusal {
         ChangeRefusal::Invalid => (
             Code::BadRequest,
             "the name or the address is not valid: a name has 1-64 letters, digits, dots, underscores or \
-             dashes, and an address is IP:PORT"
+             dashes, and an address is HOST:PORT"
                 .to_owned(),
         ),
         ChangeRefusal::TooMany => (
@@ -411,6 +420,7 @@ mod tests {
             tokens: Vec::new(),
             alarms: Vec::new(),
             is_removed: false,
+            is_excluded: false,
             counters: Counters::default(),
         }
     }

@@ -1,14 +1,17 @@
 //! The daemon: opens the disk, starts a thread for each part, connects them by channels, and ends them in order.
 
 pub(crate) mod accounts;
+mod founding;
 mod heap;
 pub(crate) mod http_endpoints;
 pub(crate) mod joining;
 pub(crate) mod kernel;
-mod logging;
+pub(crate) mod logging;
 pub(crate) mod member_admin;
+pub(crate) mod mirrors;
 pub(crate) mod node;
 pub(crate) mod notify;
+pub(crate) mod one_start;
 mod opening;
 pub(crate) mod process_usage;
 pub(crate) mod readmission;
@@ -21,6 +24,7 @@ pub(crate) mod status_report;
 mod store;
 pub(crate) mod threads;
 pub(crate) mod token_admin;
+mod token_uses;
 pub(crate) mod watchdog;
 mod writers;
 
@@ -34,6 +38,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crossbeam_channel::{Receiver, Sender, bounded, never, select, tick};
 use pickbox_raft::Start;
+use pickbox_raft::disk::RealDisk;
 use pickbox_raft::trace::{self, Tracer};
 use pickbox_store::engine::open_index;
 use pickbox_store::folder::Folder;
@@ -41,7 +46,8 @@ use pickbox_watch::Watch;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use self::opening::{Opened, open, open_state_dir, policy};
+use self::one_start::UsedFlags;
+use self::opening::{Opened, open, open_state, open_state_dir, policy};
 use self::running::{DaemonParts, END, Running, spawn, wait_for};
 use self::state_loss::{StateLoss, index_error, log_error};
 use self::store::Store;
@@ -67,10 +73,19 @@ const SIGHTINGS_MAX: usize = 256;
 pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyError> {
     heap::raise_trim_threshold();
     let notifier = Notifier::from_environment();
+    // The first process of a container ignores a signal without a handler, and the start may wait for long.
+    let is_opening = Arc::new(AtomicBool::new(true));
+    for signal in [SIGTERM, SIGINT] {
+        signal_hook::flag::register_conditional_shutdown(signal, 0, Arc::clone(&is_opening))?;
+    }
+    let options = &founding::settle(options, &notifier)?;
+    let state = open_state(options)?;
+    let (options, used) = &one_start::in_force(options, &state.disk)?;
     // Before any other thread: those that are born later are confined as this one is.
-    let (opened, admin) = open(options, &notifier)?;
+    let (opened, admin) = open(options, state, &notifier)?;
     let _confined = sandbox::enter(&policy(options), options.sandbox)?;
     let signals = Signals::new([SIGTERM, SIGINT])?;
+    is_opening.store(false, Ordering::SeqCst);
     let cancelled = Arc::new(AtomicBool::new(false));
     let (stop, stops) = bounded(1);
     let mut threads = ThreadGroup::new();
@@ -93,7 +108,7 @@ pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyErr
         opened.groups.clone(),
     )?;
     let stopper = startup_admin.stopper.clone();
-    let begun = start(options, opened, startup_admin, &mut threads, (&cancelled, &lost));
+    let begun = start((options, *used), opened, startup_admin, &mut threads, (&cancelled, &lost));
     if begun.is_err() {
         stopper.stop();
         wait_for(threads.endings(), "admin");
@@ -175,7 +190,7 @@ fn start_signals(
 }
 
 fn start(
-    options: &DaemonOptions,
+    (options, used): (&DaemonOptions, UsedFlags),
     opened: Opened,
     startup_admin: StartupAdmin,
     threads: &mut ThreadGroup,
@@ -193,7 +208,6 @@ fn start(
             (&keys, cancelled),
         )?),
     };
-    let is_anew = matches!(start, Start::Joined(_));
     let mut state_loss = StateLoss {
         disk: disk.clone(),
         identity: readmission::identity(options, &disk)?.into_identity(),
@@ -216,12 +230,10 @@ fn start(
         trace: start_trace(trace, threads)?,
         cancelled,
     });
-    let parts = opened.map_err(|error| log_error(error, &known, &state_loss))?;
+    let mut parts = opened.map_err(|error| log_error(error, &known, &state_loss))?;
+    parts.consensus.search_at(options.other_nodes());
     state_loss.identity = Some(parts.me.identity());
-    if is_anew {
-        // It has its new identity.
-        Readmission::unmark(&state_loss.disk)?;
-    }
+    note_joined(&state_loss.disk, used)?;
     log::info!(
         "event=start node_id={} cluster={} key={} address={} folder=\"{}\"",
         parts.me.name,
@@ -234,6 +246,7 @@ fn start(
     let watched = folder.reopen()?;
     let quarantine = state.path_of("quarantine");
     let store = Store::open(options, folder, state, index, &parts, accounts)?;
+    used.store(&state_loss.disk)?;
     let (sightings, seen) = bounded(SIGHTINGS_MAX);
     let beside = Folder::open(&quarantine)?;
     let (watch, watch_handle) =
@@ -251,6 +264,13 @@ fn start(
         places: [options.data_dir.clone(), options.state_dir.clone()],
     };
     spawn(threads, daemon)
+}
+
+/// The node has its identity now: nothing must make it join again at the next start.
+fn note_joined(disk: &RealDisk, used: UsedFlags) -> Result<(), AnyError> {
+    used.store_joined(disk)?;
+    one_start::drop_left_token(disk)?;
+    Readmission::unmark(disk)
 }
 
 /// Starts the trace's thread, if a trace was asked for.

@@ -37,6 +37,9 @@ impl Node for DaemonNode {
             Request::Change(change) => self.change_members(MemberOperation::Change(change), ticket),
             Request::Transfer(to) => self.change_members(MemberOperation::Transfer(to), ticket),
             Request::Token(request) => self.change_members(MemberOperation::Token(request), ticket),
+            Request::Mirror(request) => {
+                self.change_members(MemberOperation::Mirror(request), ticket);
+            }
             Request::RotateKey(absent) => {
                 self.change_members(MemberOperation::RotateKey(absent), ticket);
             }

@@ -36,7 +36,7 @@ use crate::settings::system_paths::SystemPaths;
 const FOLDER_LOOK_EVERY: Duration = Duration::from_millis(500);
 const FOLDER_LOOKS_A_LINE: u32 = 20;
 
-/// Opens the state directory of a node that must not run. A process of root becomes the owner of the directory
+/// Opens the state directory of a node that must not run. A thread of root becomes the owner of the directory
 /// for good, so that the daemon can still read what it writes there.
 pub(crate) fn open_stopped(state_dir: &Path) -> Result<RealDisk, CliError> {
     if let KernelSupport::Missing(why) = KernelSupport::of_this_host() {
@@ -68,7 +68,12 @@ pub(crate) fn open_stopped(state_dir: &Path) -> Result<RealDisk, CliError> {
 
 /// Makes the folder and the state directory if this is a first start, never later: a folder that
 /// is not there may just not be mounted yet (trap T20).
-fn prepare(options: &DaemonOptions) -> Result<(RealDisk, Start), AnyError> {
+pub(super) fn open_state(options: &DaemonOptions) -> Result<OpenedState, AnyError> {
+    match KernelSupport::of_this_host() {
+        KernelSupport::Missing(why) => return Err(why.into()),
+        KernelSupport::Partial(why) => log::warn!("event=old_kernel note=\"{why}\""),
+        KernelSupport::Full(_) => {}
+    }
     let (folder, state) = (&options.data_dir, &options.state_dir);
     let (is_new, had_no_folder) = (!state.exists(), !folder.exists());
     if is_new && options.start_mode == StartMode::None {
@@ -95,6 +100,20 @@ fn prepare(options: &DaemonOptions) -> Result<(RealDisk, Start), AnyError> {
             error.to_string()
         }
     })?;
+    Ok(OpenedState { disk, had_no_folder })
+}
+
+/// The state directory, locked.
+pub(super) struct OpenedState {
+    pub(super) disk: RealDisk,
+    /// Whether the folder was missing before this start.
+    had_no_folder: bool,
+}
+
+/// Decides how the node begins.
+fn prepare(options: &DaemonOptions, opened: OpenedState) -> Result<(RealDisk, Start), AnyError> {
+    let OpenedState { disk, had_no_folder } = opened;
+    let (folder, state) = (&options.data_dir, &options.state_dir);
     let found = readmission::identity(options, &disk)?;
     let has_nothing = matches!(found, Found::Nothing) && Readmission::load(&disk)?.is_none();
     if has_nothing && options.start_mode == StartMode::None {
@@ -155,7 +174,7 @@ fn is_no_members(options: &DaemonOptions) -> Result<(), AnyError> {
     let cluster = mark.split(' ').nth(2).unwrap_or_default();
     Err(format!(
         "the folder {} was used by a node of cluster {cluster}, but there is no state at {}. To return to \
-         that cluster, start with --join IP:PORT of a member instead of --bootstrap. To create a new \
+         that cluster, start with --join HOST:PORT of a member instead of --bootstrap. To create a new \
          cluster with these files, start once with --accept-folder",
         folder.display(),
         options.state_dir.display()
@@ -166,7 +185,7 @@ fn is_no_members(options: &DaemonOptions) -> Result<(), AnyError> {
 fn no_state(path: &Path) -> AnyError {
     format!(
         "there is no state at {}, so this is a new node. Start it with --bootstrap to create a cluster, or \
-         with --join IP:PORT or --token-file FILE to join one",
+         with --join HOST:PORT or --token-file FILE to join one",
         path.display()
     )
     .into()
@@ -206,18 +225,14 @@ impl Opened {
 
 pub(super) fn open(
     options: &DaemonOptions,
+    state: OpenedState,
     notifier: &Notifier,
 ) -> Result<(Opened, Admin), AnyError> {
-    match KernelSupport::of_this_host() {
-        KernelSupport::Missing(why) => return Err(why.into()),
-        KernelSupport::Partial(why) => log::warn!("event=old_kernel note=\"{why}\""),
-        KernelSupport::Full(_) => {}
-    }
-    let (disk, start) = prepare(options)?;
+    let (disk, start) = prepare(options, state)?;
     let under_way = readmission::under_way(options, &disk)?;
     let has_state = matches!(start, Start::Existing);
     let keys = joining::keys(&disk, has_state, options.rejoin)?;
-    let listener = pickbox_raft::listen(options.listen_address)?;
+    let listener = listen(options)?;
     let (names, groups) = accounts::service(options);
     let admin = admin_options(&options.admin, http_endpoints::of(options), groups.clone())?;
     let admin = Admin::bind(admin).map_err(http_endpoints::not_bound)?;
@@ -226,6 +241,14 @@ pub(super) fn open(
     let trace = options.trace.as_deref().map(open_trace).transpose()?;
     let accounts = Accounts::new(names, options.account_mapping);
     Ok((Opened { disk, keys, start, under_way, listener, folder, trace, accounts, groups }, admin))
+}
+
+/// Opens the port for peers. With a host name it is on all addresses, since the name may lead to another one at any
+/// time; on those of IPv4 if the host has no IPv6.
+pub(super) fn listen(options: &DaemonOptions) -> Result<TcpListener, pickbox_raft::Error> {
+    let port = options.listen_address.port();
+    let both = options.host_name.as_ref().and_then(|_| addresses::listen_on_all(port).ok());
+    both.map_or_else(|| pickbox_raft::listen(options.listen_address), Ok)
 }
 
 /// Warns if the sandbox cannot keep the daemon from the hooks. Released versions accept such directories, so it

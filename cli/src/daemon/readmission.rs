@@ -89,7 +89,8 @@ impl Readmission {
     }
 }
 
-fn remove<D: Disk>(disk: &D, path: &str) -> Result<(), DiskError> {
+/// Removes a file, if it exists.
+pub(super) fn remove<D: Disk>(disk: &D, path: &str) -> Result<(), DiskError> {
     match disk.remove(path) {
         Err(error) if !error.is_not_found() => Err(error),
         Ok(()) | Err(_) => Ok(()),
@@ -192,7 +193,7 @@ fn ask(
         return Err(format!(
             "the state of this node cannot be trusted ({why}), and it knows no other member through which \
              it could rejoin. Nothing was changed. If other members are running, start it with --join \
-             IP:PORT. Otherwise see 'Lost majority' in docs/operations.md"
+             HOST:PORT. Otherwise see 'Lost majority' in docs/operations.md"
         )
         .into());
     }

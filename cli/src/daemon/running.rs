@@ -21,6 +21,8 @@ use pickbox_watch::{Ask, Watch, WatchError};
 use super::state_loss::StateLoss;
 use super::store::{Store, store_failure};
 use crate::daemon::member_admin::{MemberRequest, serve_requests};
+use crate::daemon::mirrors::list::MirrorList;
+use crate::daemon::mirrors::service::MirrorService;
 use crate::daemon::node::DaemonNode;
 use crate::daemon::startup_admin::StartupAdmin;
 use crate::daemon::status_report;
@@ -114,6 +116,7 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
         store,
         StoreChannels { seen, asked, stop: engine_stops, watch: watch_handle.clone() },
     )?;
+    let mirrors = spawn_mirrors(threads, &parts, &requests)?;
     let Parts { consensus, log_writer, gate, bulk, .. } = parts;
     let again = Arc::clone(&state_loss.lost);
     threads.start("consensus", move || match consensus.run() {
@@ -140,7 +143,7 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
     let (engine, channels) = channels;
     threads
         .start("apply", move || engine.run(&channels).err().map(|error| store_failure(&error)))?;
-    let member_requests = spawn_members(threads, own)?;
+    let member_requests = spawn_members(threads, own, mirrors)?;
     startup_admin.hand_over_to(DaemonNode {
         engine: requests,
         member_requests,
@@ -227,11 +230,31 @@ fn send_page(bulk: &BulkHandle, to: pickbox_raft::core::ids::NodeId, bytes: &[u8
     if sent == Err(BulkError::Unreachable) { Reached::No } else { Reached::Yes }
 }
 
+/// Starts what serves the mirrors.
+fn spawn_mirrors(
+    threads: &mut ThreadGroup,
+    parts: &Parts<RealDisk>,
+    engine: &Sender<Request>,
+) -> io::Result<MirrorList> {
+    let list = MirrorList(engine.clone());
+    let service =
+        MirrorService::new(parts.gate.guests(), list.clone(), parts.handle.clone(), parts.me.epoch);
+    threads.start("mirrors", move || {
+        service.run();
+        None
+    })?;
+    Ok(list)
+}
+
 /// Starts what changes the members and the keys.
-fn spawn_members(threads: &mut ThreadGroup, own: KeyAdmin) -> io::Result<Sender<MemberRequest>> {
+fn spawn_members(
+    threads: &mut ThreadGroup,
+    own: KeyAdmin,
+    mirrors: MirrorList,
+) -> io::Result<Sender<MemberRequest>> {
     let (sender, requests) = bounded(MEMBER_REQUESTS_MAX);
     threads.start("members", move || {
-        serve_requests(&requests, &own);
+        serve_requests(&requests, &own, &mirrors);
         None
     })?;
     Ok(sender)

@@ -9,7 +9,7 @@ use crate::command_line::arguments::{self, Parsed};
 use crate::daemon;
 use crate::daemon::accounts;
 use crate::exit::{CliError, Exit, with_causes};
-use crate::settings::config::Configuration;
+use crate::settings::config::{Configuration, Variables};
 use crate::settings::options::DaemonArguments;
 use crate::text::output;
 
@@ -35,7 +35,8 @@ pub(crate) fn run(command: &[&str], words: &[String]) -> Result<ExitCode, CliErr
         output::show(arguments::version_line("pickboxd").as_bytes())?;
         return Ok(Exit::Ok.into());
     }
-    let configuration = Configuration::read(words, arguments.config.as_deref())?;
+    let variables = Variables::of_this_process();
+    let configuration = Configuration::read_with(words, arguments.config.as_deref(), &variables)?;
     let options = configuration.check(command)?;
     let warnings = configuration.warnings(&options);
     if arguments.check_config {

@@ -69,7 +69,7 @@ pub(super) fn index_error(error: &Fatal, state_loss: &StateLoss) -> AnyError {
     }
     format!(
         "{why}, and this node cannot ask another member for a new state. The folder was not changed. If the \
-         cluster has other members, start once with --join IP:PORT --rejoin. Otherwise move the state directory \
+         cluster has other members, start once with --join HOST:PORT --rejoin. Otherwise move the state directory \
          away and start once with --bootstrap --accept-folder: the files stay, but their history is lost"
     )
     .into()

@@ -6,13 +6,15 @@ use std::time::Duration;
 use crossbeam_channel::{Sender, bounded};
 use pickbox_admin::history::HistoryExtent;
 use pickbox_admin::node_report::{NodeReport, Reached, name_order};
+use pickbox_admin::serving::Unservable;
 use pickbox_admin::status::{BusyPath, Distribution, MemberReport, Pending, Role as ShownRole};
 use pickbox_admin::{ClusterVerdict, Code, Refusal, Reply, StatusReport};
 use pickbox_raft::api::{Command, Role, Status};
 use pickbox_raft::histogram::{BOUNDS, Histogram};
 use pickbox_store::agreed::level::VERSION;
-use pickbox_store::engine::ports::{PeerReport, StoreStatus};
+use pickbox_store::engine::ports::{FolderCondition, PeerReport, StoreStatus};
 use pickbox_store::ignored::line_for;
+use pickbox_store::mirror_status::{self, MirrorStatus};
 use pickbox_store::name::RelPath;
 use pickbox_store::node_status::{NodeStatus, Watcher};
 use pickbox_watch::{Ask, Counts, HotPolicy};
@@ -45,11 +47,13 @@ pub(crate) fn of(
     };
     let report = report(own, store, &log, watch.as_ref());
     let vitals = || own_node_status(store, Some(&log), watch.as_ref());
-    let nodes = others.map(|others| nodes(&report, &log, vitals(), others)).unwrap_or_default();
+    let mut nodes = others.map(|others| nodes(&report, &log, vitals(), others)).unwrap_or_default();
+    let mirrors =
+        mirror_status::merged(store.mirrors.clone(), take_mirrors(&mut nodes), log.commit);
     let members = with_what_they_say(report.members, &nodes);
     let [data_dir, state_dir] = places;
     let history = HistoryExtent::of(&nodes);
-    let report = StatusReport { nodes, members, data_dir, state_dir, history, ..report };
+    let report = StatusReport { nodes, members, data_dir, state_dir, history, mirrors, ..report };
     Ok(Reply::Status(Box::new(report.judged())))
 }
 
@@ -128,6 +132,7 @@ fn report(
         root_digest: store.digest.clone(),
         members: log.members.iter().map(|known| member_report(known, log)).collect(),
         is_live: store.live,
+        unservable: unservable(store, log),
         counters: counters(store, log, watch),
         histograms: histograms(store, log),
         process: process_usage::report(started),
@@ -136,6 +141,16 @@ fn report(
         transfers: store.transfers.iter().map(Into::into).collect(),
         scrub: store.scrub.clone(),
         history: HistoryExtent::default(),
+        mirrors: Vec::new(),
+    }
+}
+
+fn unservable(store: &StoreStatus, log: &Status) -> Option<Unservable> {
+    match store.folder {
+        _ if log.is_excluded => Some(Unservable::Excluded),
+        FolderCondition::Missing => Some(Unservable::Missing),
+        FolderCondition::Incomplete => Some(Unservable::Incomplete),
+        FolderCondition::Filled => None,
     }
 }
 
@@ -210,6 +225,20 @@ fn nodes(
     let mut nodes: Vec<NodeReport> = report.members.iter().map(node).collect();
     nodes.sort_by_cached_key(|node| name_order(&node.node_id));
     nodes
+}
+
+/// Takes out what the nodes have heard of mirrors. A node that does not answer serves none, as far as is known.
+fn take_mirrors(nodes: &mut [NodeReport]) -> Vec<MirrorStatus> {
+    let mut all = Vec::new();
+    for NodeReport { vitals, reached, heard_ms_ago, .. } in nodes {
+        for mut mirror in vitals.iter_mut().flat_map(|vitals| std::mem::take(&mut vitals.mirrors)) {
+            let delay_ms = heard_ms_ago.unwrap_or_default();
+            mirror.heard_ms_ago = mirror.heard_ms_ago.map(|ms| ms.saturating_add(delay_ms));
+            mirror.served_by.take_if(|_| *reached != Reached::Yes);
+            all.push(mirror);
+        }
+    }
+    all
 }
 
 /// How far the members are: where this node does not know by its part, by what they say themselves. What is

@@ -64,7 +64,7 @@ impl ThreadGroup {
     }
 }
 
-/// Starts a thread that nobody joins, for a call that may never return and changes nothing.
+/// Starts a thread that nobody joins, for work that may never end and may be cut off at any point.
 pub(crate) fn start_detached(name: &str, body: impl FnOnce() + Send + 'static) -> io::Result<()> {
     Builder::new().name(name.to_owned()).spawn(body).map(drop)
 }

@@ -10,12 +10,14 @@ use pickbox_raft::Handle;
 use pickbox_raft::api::{Change, MemberStatus, Status};
 use pickbox_raft::clock;
 use pickbox_raft::core::ids::{Fingerprint, TokenId};
+use pickbox_raft::core::limits::TOKENS_MAX;
 use pickbox_raft::core::members::{JoinToken, Member};
 use pickbox_raft::disk::{Disk, RealDisk};
 use pickbox_raft::keys::{KeyError, KeyRing};
 use pickbox_raft::token::Token;
 
 use crate::daemon::member_admin::{CHANGE, await_status, change, name_of, status};
+use crate::daemon::token_uses;
 
 /// What is needed to make tokens and to change this node's key.
 #[derive(Debug)]
@@ -29,14 +31,21 @@ impl KeyAdmin {
     /// Makes, lists or revokes join tokens.
     pub(crate) fn tokens(&self, request: TokenRequest) -> Result<Reply, Refusal> {
         match request {
-            TokenRequest::Create { name, lifetime } => self.create(name.as_ref(), lifetime),
+            TokenRequest::Create { name, lifetime, uses } => {
+                self.create(name.as_ref(), lifetime, uses)
+            }
             TokenRequest::List => status(&self.log).map(|status| Reply::Tokens(list(&status))),
             TokenRequest::Revoke(id) => self.revoke(id),
         }
     }
 
     /// Makes a join token that names this node. Its secret exists in this answer only.
-    fn create(&self, name: Option<&NodeName>, lifetime: Duration) -> Result<Reply, Refusal> {
+    fn create(
+        &self,
+        name: Option<&NodeName>,
+        lifetime: Duration,
+        uses: u8,
+    ) -> Result<Reply, Refusal> {
         let status = status(&self.log)?;
         let me = own_entry(&status)?;
         let key = self.keys.current().fingerprint();
@@ -54,15 +63,48 @@ impl KeyAdmin {
             expires_at: now.saturating_add(lifetime).as_secs(),
             issued_by: me.id,
         };
-        let id = listed.id();
-        change(&self.log, Change::IssueToken(listed))?;
+        let (token, listed) =
+            (token.with_uses(uses), token_uses::set_apart(listed, &status.tokens));
+        let valid = status.tokens.iter().filter(|key| key.expires_at > listed.issued_at).count();
+        if uses > 1 && valid + usize::from(uses) > TOKENS_MAX {
+            return Err(Refusal::new(
+                Code::TooMany,
+                format!(
+                    "all join tokens together can have {TOKENS_MAX} uses, and they have {valid}; ask for fewer, \
+                     or see TOKEN LIST and end one with TOKEN REVOKE"
+                ),
+            ));
+        }
+        let mut id = listed.id();
+        // If this fails midway, nobody ever learns the secret of the keys that are listed.
+        for single in token.single_uses() {
+            let key = JoinToken { public_key: single.public_key(), ..listed.clone() };
+            id = key.id();
+            change(&self.log, Change::IssueToken(key))?;
+        }
         // The leader has the token, but the new node asks this one first.
         await_status(&self.log, |status| status.tokens.iter().any(|token| token.id() == id));
         Ok(Reply::Token(JoinLine(token.line())))
     }
 
+    /// Revokes all uses of a token. The named one goes last, so that an interrupted request can be repeated.
     fn revoke(&self, id: ShownId) -> Result<Reply, Refusal> {
-        change(&self.log, Change::RevokeToken(TokenId(id.0))).map(|_| Reply::Revoked(id))
+        let (named, listed) = (TokenId(id.0), status(&self.log)?.tokens);
+        let token = listed.iter().find(|key| key.id() == named);
+        let is_other_use = |key: &&JoinToken| {
+            key.id() != named && token.is_some_and(|token| token_uses::are_of_one_token(token, key))
+        };
+        let mut outcome = Ok(Reply::Revoked(id));
+        let mut has_revoked = false;
+        for key in listed.iter().filter(is_other_use).map(JoinToken::id).chain([named]) {
+            match change(&self.log, Change::RevokeToken(key)) {
+                Ok(_) => has_revoked = true,
+                // A node has just joined with it.
+                Err(refusal) if refusal.code == Code::NotFound => outcome = Err(refusal),
+                Err(refusal) => return Err(refusal),
+            }
+        }
+        if has_revoked { Ok(Reply::Revoked(id)) } else { outcome }
     }
 
     /// Gives this node a new key. Each step is durable before the next one, and a step that was taken is not
@@ -114,7 +156,7 @@ fn settle<D: Disk>(keys: &KeyRing, disk: &D) {
     }
 }
 
-fn own_entry(status: &Status) -> Result<&Member, Refusal> {
+pub(crate) fn own_entry(status: &Status) -> Result<&Member, Refusal> {
     let own = status.members.iter().find(|known| known.member.id == status.node);
     own.map(|known| &known.member).ok_or_else(|| {
         Refusal::new(
@@ -158,14 +200,16 @@ fn not_settled(error: &KeyError) -> Refusal {
 /// The join tokens that are still valid.
 fn list(status: &Status) -> Vec<TokenReport> {
     let now = clock::wall().as_secs();
-    let report = |token: &JoinToken| {
+    let report = |(token, uses_left): (&JoinToken, u8)| {
         let seconds_left = token.expires_at.checked_sub(now).filter(|left| *left > 0)?;
         Some(TokenReport {
             token_id: token.id().to_string(),
             node_id: token.name.clone(),
             issued_by: name_of(token.issued_by, &status.members),
             seconds_left,
+            uses_left: uses_left.into(),
+            mirror: None,
         })
     };
-    status.tokens.iter().filter_map(report).collect()
+    token_uses::tokens(&status.tokens).into_iter().filter_map(report).collect()
 }

@@ -1,7 +1,12 @@
 //! IP addresses in settings: how they are written, and which loopback addresses a daemon listens on.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+
+use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
+
+/// Connections that may wait to be accepted, as for a `TcpListener`.
+const BACKLOG: i32 = 128;
 
 const LOOPBACK_V4: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 const LOOPBACK_V6: IpAddr = IpAddr::V6(Ipv6Addr::LOCALHOST);
@@ -45,6 +50,23 @@ pub(super) fn for_clients(peers: IpAddr, given: Option<IpAddr>) -> Vec<IpAddr> {
 /// The value of `given` for which [`for_clients`] returns this list, if there is one.
 pub(super) fn given(for_clients: &[IpAddr]) -> Option<IpAddr> {
     for_clients.last().copied().filter(|_| for_clients != [LOOPBACK_V6, LOOPBACK_V4])
+}
+
+/// Listens on all addresses of IPv4 and IPv6, whatever `net.ipv6.bindv6only` says.
+pub(crate) fn listen_on_all(port: u16) -> io::Result<TcpListener> {
+    let socket =
+        net::socket_with(AddressFamily::INET6, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    sockopt::set_ipv6_v6only(&socket, false)?;
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    net::bind(&socket, &SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)))?;
+    net::listen(&socket, BACKLOG)?;
+    Ok(socket.into())
+}
+
+/// The host name in the value of `--host`, in lower case. `None` for `localhost`, which is an IP address here.
+pub(crate) fn parse_name(text: &str) -> Option<String> {
+    let is_name = parse_ip(text).is_none() && pickbox_raft::address::is_host_name(text);
+    is_name.then(|| text.to_ascii_lowercase())
 }
 
 /// Whether a program can listen on an address.

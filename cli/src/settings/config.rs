@@ -1,12 +1,13 @@
 //! The configuration file of a daemon. Every flag of the command line can stand in it, under the same name.
 //!
-//! The settings of the file become words of a command line, unless the same flag was given there. All words are
-//! then parsed and checked together, so there is one set of names, rules and messages. The file is remembered
-//! only to tell where a value comes from.
+//! The settings of the file and of the environment become words of a command line, unless the same flag was given
+//! there; a variable overrides the file. All words are then parsed and checked together, so there is one set of
+//! names, rules and messages. The sources are remembered only to tell where a value comes from.
 
 mod file;
 mod in_force;
 mod relative_paths;
+mod variables;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,11 +16,13 @@ use argh::{ArgsInfo, FlagInfo, FlagInfoKind, FromArgs, Optionality};
 
 use crate::commands::cluster::settings::Settings;
 use crate::exit::CliError;
-use crate::settings::options::{DaemonArguments, DaemonOptions, not_ip_port};
+use crate::settings::options::{DaemonArguments, DaemonOptions, not_host_port};
 use crate::text::text_input;
 pub(crate) use file::holds_state;
 use file::{ConfigError, Setting};
 use relative_paths::{FoundNode, PathBase, Tilde};
+pub(crate) use variables::Variables;
+use variables::variable_of;
 
 /// Read if it exists and no other file is named.
 pub(crate) const FILE_DEFAULT: &str = "/etc/pickbox/pickbox.toml";
@@ -38,7 +41,7 @@ const ONCE: [&str; 4] = ["rejoin", "accept-folder", "merge", "discard-local"];
 const NO_SETTINGS: [&str; 5] = ["config", "check-config", "help", "version", "keep-owners"];
 /// Settings that take a number of seconds, or a text with units.
 const DURATIONS: [&str; 2] = ["scan-interval", "scrub-interval"];
-/// The first of each, given on the command line, also overrides the others in the file.
+/// The first of each, also overrides the others in a weaker source.
 const RIVALS: [(&str, &[&str]); 4] = [
     ("keep-owners", &["owners"]),
     ("bootstrap", &["join", "token-file"]),
@@ -51,6 +54,10 @@ const RIVALS: [(&str, &[&str]); 4] = [
 pub(crate) struct Configuration {
     /// The settings of the file that are in force, by name.
     from_file: BTreeMap<&'static str, Setting>,
+    /// The settings of the environment that are in force, by name.
+    from_variables: BTreeMap<&'static str, Setting>,
+    /// What the user should know about variables that are ignored.
+    variable_warnings: Vec<String>,
     /// The names of the flags on the command line.
     said: Vec<&'static str>,
     /// The name of the file; `None` if none was read.
@@ -67,13 +74,25 @@ impl Configuration {
     /// # Errors
     /// With [`CliError::Usage`] about the file, and with [`CliError::Local`] if it cannot be read.
     pub(crate) fn read(words: &[String], named: Option<&str>) -> Result<Self, CliError> {
-        let (file, text) = match named {
+        Self::read_with(words, named, &Variables::default())
+    }
+
+    /// The same for a daemon that has these variables.
+    ///
+    /// # Errors
+    /// As [`Self::read`], and with [`CliError::Usage`] about a variable.
+    pub(crate) fn read_with(
+        words: &[String],
+        named: Option<&str>,
+        variables: &Variables,
+    ) -> Result<Self, CliError> {
+        let (file, text) = match named.or(variables.config()?) {
             Some(NO_FILE) => (None, String::new()),
             Some(path) => (Some(path.to_owned()), file::read(Path::new(path))?),
             None => file::read_if_there(Path::new(FILE_DEFAULT))?
                 .map_or((None, String::new()), |text| (Some(FILE_DEFAULT.to_owned()), text)),
         };
-        Self::of_text(words, file, &text)
+        Self::of_text_in(Path::new("."), (words, variables), file, &text)
     }
 
     /// Reads the file as its service does, whatever the working directory of this program is.
@@ -82,44 +101,50 @@ impl Configuration {
     /// As [`Self::read`].
     pub(crate) fn read_as_service(words: &[String], path: &Path) -> Result<Self, CliError> {
         let name = Some(path.display().to_string());
-        Self::of_text_in(Path::new(SERVICE_DIR), words, name, &file::read(path)?)
+        Self::of_text_in(
+            Path::new(SERVICE_DIR),
+            (words, &Variables::default()),
+            name,
+            &file::read(path)?,
+        )
     }
 
     fn of_text(words: &[String], file: Option<String>, text: &str) -> Result<Self, CliError> {
-        Self::of_text_in(Path::new("."), words, file, text)
+        Self::of_text_in(Path::new("."), (words, &Variables::default()), file, text)
     }
 
     /// `here` is the working directory of the daemon.
     fn of_text_in(
         here: &Path,
-        words: &[String],
+        (words, variables): (&[String], &Variables),
         file: Option<String>,
         text: &str,
     ) -> Result<Self, CliError> {
         let shown = file.as_deref().unwrap_or(NO_FILE);
         let settings = parse(&text_input::tidy(text))
             .map_err(|flaw| CliError::Usage(format!("{shown}:{}: {}", flaw.line, flaw.text)))?;
-        Self::combine(words, settings, file).resolve_paths(here)
-    }
-
-    fn combine(words: &[String], settings: Vec<Setting>, file: Option<String>) -> Self {
         let said = said(words);
-        let is_answered = |name: &str| {
-            said.contains(&name)
-                || RIVALS.iter().any(|(one, rivals)| said.contains(one) && rivals.contains(&name))
+        let from_variables = not_overridden(variables.settings()?, &said, &said);
+        let named: Vec<&str> = from_variables.keys().chain(&said).copied().collect();
+        // `PICKBOX_BOOTSTRAP=false` has no rivals.
+        let is_on = |name: &&str| from_variables.get(name).is_none_or(|it| !it.words.is_empty());
+        let active: Vec<&str> = named.iter().copied().filter(is_on).collect();
+        let combined = Self {
+            from_file: not_overridden(settings, &named, &active),
+            from_variables,
+            variable_warnings: variables.slips(),
+            said,
+            file,
+            command_line: words.to_vec(),
+            path_warning: None,
         };
-        let from_file: BTreeMap<_, _> = settings
-            .into_iter()
-            .filter(|setting| !is_answered(setting.name))
-            .map(|setting| (setting.name, setting))
-            .collect();
-        Self { from_file, said, file, command_line: words.to_vec(), path_warning: None }
+        combined.resolve_paths(here)
     }
 
     /// All settings as one command line.
     fn words(&self) -> impl Iterator<Item = &str> {
-        let of_file = self.from_file.values().flat_map(|setting| &setting.words);
-        of_file.chain(&self.command_line).map(String::as_str)
+        let settings = self.from_file.values().chain(self.from_variables.values());
+        settings.flat_map(|setting| &setting.words).chain(&self.command_line).map(String::as_str)
     }
 
     fn arguments(&self, command: &[&str]) -> Result<DaemonArguments, CliError> {
@@ -133,10 +158,10 @@ impl Configuration {
     /// With [`CliError::Usage`], which names the line if a setting of the file is wrong.
     pub(crate) fn check(&self, command: &[&str]) -> Result<DaemonOptions, CliError> {
         let options = self.arguments(command).and_then(DaemonArguments::check);
-        let options = options.and_then(|options| match options.start_mode.host_name() {
+        let options = options.and_then(|options| match options.start_mode.invalid_address() {
             // A node with state has always ignored `--join`, and must keep starting.
             Some(name) if options.rejoin || !holds_state(&options.state_dir) => {
-                Err(not_ip_port("--join", name))
+                Err(not_host_port("--join", name))
             }
             _ => Ok(options),
         });
@@ -145,11 +170,11 @@ impl Configuration {
 
     /// Settings that work for now, but should be changed.
     pub(crate) fn warnings(&self, options: &DaemonOptions) -> Vec<String> {
-        let join = options.start_mode.host_name().map(|name| {
-            let error = self.locate(not_ip_port("--join", name));
+        let join = options.start_mode.invalid_address().map(|name| {
+            let error = self.locate(not_host_port("--join", name));
             format!("{error} The node is already a member, so it starts anyway.")
         });
-        self.path_warning.iter().cloned().chain(join).collect()
+        self.path_warning.iter().chain(&self.variable_warnings).cloned().chain(join).collect()
     }
 
     /// The settings of the file whose paths are not absolute, each with its path.
@@ -236,9 +261,11 @@ impl Configuration {
         })
     }
 
-    /// Whether the file or the command line sets this.
+    /// Whether the file, a variable or the command line sets this.
     pub(crate) fn has(&self, name: &str) -> bool {
-        self.from_file.contains_key(name) || self.said.contains(&name)
+        self.from_file.contains_key(name)
+            || self.from_variables.contains_key(name)
+            || self.said.contains(&name)
     }
 
     /// The words that start a daemon with the same settings, whatever the file says by then.
@@ -255,18 +282,35 @@ impl Configuration {
         words
     }
 
-    /// Adds the line to an error about a setting of the file, and names the setting as the file does.
+    /// Adds the line to an error about a setting of the file, and names the setting as the file or the
+    /// environment does.
     fn locate(&self, error: CliError) -> CliError {
         let CliError::Usage(text) = &error else { return error };
+        let text = self.with_variables(text);
         let flags = text.split("--").skip(1).filter_map(|rest| {
             let end = rest.find(|char: char| !(char.is_ascii_lowercase() || char == '-'));
             self.from_file.get(end.map_or(rest, |end| rest.split_at(end).0))
         });
-        let Some(setting) = flags.into_iter().next() else { return error };
+        let Some(setting) = flags.into_iter().next() else { return CliError::Usage(text) };
         let file = self.file.as_deref().unwrap_or(NO_FILE);
         let plain = |text: String, name: &&str| text.replace(&format!("--{name}"), name);
         let text = self.from_file.keys().fold(text.clone(), plain);
         CliError::Usage(format!("{file}:{}: {text}", setting.line))
+    }
+
+    /// The text, with the variable in place of each flag that a variable has set.
+    fn with_variables(&self, text: &str) -> String {
+        let mut parts = text.split("--");
+        let first = parts.next().unwrap_or_default().to_owned();
+        parts.fold(first, |text, part| {
+            let end = part.find(|char: char| !(char.is_ascii_lowercase() || char == '-'));
+            let (name, rest) = part.split_at(end.unwrap_or(part.len()));
+            if self.from_variables.contains_key(name) {
+                text + &variable_of(name) + rest
+            } else {
+                text + "--" + part
+            }
+        })
     }
 
     /// The settings in force as a configuration file, and where each value came from.
@@ -277,6 +321,7 @@ impl Configuration {
     fn origin(&self, name: &str) -> String {
         match (self.from_file.get(name), &self.file) {
             (Some(setting), Some(file)) => format!("{file}:{}", setting.line),
+            _ if self.from_variables.contains_key(name) => variable_of(name),
             _ if self.said.contains(&name) => format!("--{name}"),
             _ if name == "owners" && self.said.contains(&"keep-owners") => {
                 "--keep-owners".to_owned()
@@ -284,6 +329,20 @@ impl Configuration {
             _ => "default".to_owned(),
         }
     }
+}
+
+/// The settings that a stronger source leaves in force. It sets those that are `named`, and turns on the `active`.
+fn not_overridden(
+    settings: Vec<Setting>,
+    named: &[&str],
+    active: &[&str],
+) -> BTreeMap<&'static str, Setting> {
+    let is_overridden = |name: &str| {
+        named.contains(&name)
+            || RIVALS.iter().any(|(one, rivals)| active.contains(one) && rivals.contains(&name))
+    };
+    let left = settings.into_iter().filter(|setting| !is_overridden(setting.name));
+    left.map(|setting| (setting.name, setting)).collect()
 }
 
 /// Parses a configuration. Returns the settings, or the first error.
@@ -321,15 +380,20 @@ pub(crate) fn settings() -> impl Iterator<Item = (&'static str, &'static str, &'
 
 /// Checks whether a value can be parsed. Combinations are checked later.
 fn check_alone(setting: &Setting) -> Result<(), ConfigError> {
-    let words: Vec<&str> = setting.words.iter().map(String::as_str).collect();
-    DaemonArguments::from_args(&["pickboxd"], &words).map(drop).map_err(|early| {
-        // The message of argh begins with the flag.
-        let why = early.output.trim().rsplit("': ").next().unwrap_or_default().to_owned();
+    parse_error(&setting.words).map_or(Ok(()), Err).map_err(|why| {
         let value = setting.words.get(1).map(|value| value.escape_debug().to_string());
         let (name, value) = (setting.name, value.unwrap_or_default());
         let text = format!("{name} cannot be '{value}' ({why}). Example: {}", example(name));
         ConfigError { line: setting.line, text }
     })
+}
+
+/// Why the words of one setting cannot be parsed.
+fn parse_error(words: &[String]) -> Option<String> {
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let early = DaemonArguments::from_args(&["pickboxd"], &words).err()?;
+    // The message of argh begins with the flag.
+    Some(early.output.trim().rsplit("': ").next().unwrap_or_default().to_owned())
 }
 
 /// The flags that can stand in a file.

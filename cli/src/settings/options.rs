@@ -1,12 +1,13 @@
 //! The command line of a daemon, and the options that it becomes after all checks.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
 use log::LevelFilter;
 use pickbox_admin::members::{NodeName, PeerAddress};
+use pickbox_raft::address;
 use pickbox_store::brake::BrakeRule;
 use pickbox_store::breaker::HoldRule;
 use pickbox_store::engine::{ExistingFilesPolicy, FolderRule};
@@ -41,7 +42,8 @@ pub(crate) struct DaemonArguments {
     #[argh(option)]
     node_id: Option<String>,
 
-    /// IP address of this host on which to listen for the other nodes, IPv4 or IPv6 (default 127.0.0.1)
+    /// IP address or host name at which the other nodes reach this host. With a name, the node listens on all
+    /// addresses of the host (default 127.0.0.1)
     #[argh(option, default = "String::from(\"127.0.0.1\")")]
     host: String,
 
@@ -49,7 +51,7 @@ pub(crate) struct DaemonArguments {
     #[argh(option)]
     port: Option<u16>,
 
-    /// IP:PORT at which the other nodes reach this one, if that differs from --host and --port, for example
+    /// HOST:PORT at which the other nodes reach this one, if that differs from --host and --port, for example
     /// behind NAT
     #[argh(option)]
     advertise: Option<String>,
@@ -112,8 +114,8 @@ pub(crate) struct DaemonArguments {
     #[argh(switch)]
     bootstrap: bool,
 
-    /// join the cluster of the node at IP:PORT or localhost:PORT; ignored once the node has state. Unless
-    /// that node runs on this host as the same user, --token-file is required
+    /// join the cluster of the node at HOST:PORT. Unless that node runs on this host as the same user,
+    /// --token-file is required. A node with state only looks for members there while it has no leader
     #[argh(option)]
     join: Option<String>,
 
@@ -122,18 +124,25 @@ pub(crate) struct DaemonArguments {
     #[argh(option)]
     token_file: Option<PathBuf>,
 
+    /// HOST:PORT of another node of the cluster; repeat it for each. With --bootstrap, a node without state then
+    /// creates a cluster only after all of them have answered that they have none. With --token-file, it waits
+    /// for the cluster and for that file. A node with state looks there for members whose address has changed
+    #[argh(option)]
+    peer: Vec<String>,
+
     /// for debugging: append a line of JSON to this file for each step of the Raft protocol; the file grows
     /// quickly
     #[argh(option)]
     trace: Option<PathBuf>,
 
-    /// set the node's state aside and join again as a new member, keeping the folder. Use it for one start,
-    /// after the node was removed or the cluster was re-created; requires --join or --token-file
+    /// set the node's state aside and join again as a new member, keeping the folder, after the node was
+    /// removed or the cluster was re-created; requires --join or --token-file. It applies once, until a start
+    /// without it or with a new token
     #[argh(switch)]
     rejoin: bool,
 
     /// start although the folder is not the one this node used before, for example after a restore from a
-    /// backup. Missing files are fetched again, not treated as deleted. Use it for one start
+    /// backup. Missing files are fetched again, not treated as deleted. It applies once, until a start without it
     #[argh(switch)]
     accept_folder: bool,
 
@@ -197,7 +206,8 @@ pub(crate) struct DaemonArguments {
     #[argh(option, default = "SandboxMode::default()")]
     sandbox: SandboxMode,
 
-    /// settings file, whose keys are the names of these flags; flags override it. none reads no file
+    /// settings file, whose keys are the names of these flags; flags and variables such as PICKBOX_PORT
+    /// override it. none reads no file
     /// (default: /etc/pickbox/pickbox.toml if it exists)
     #[argh(option)]
     pub(crate) config: Option<String>,
@@ -217,7 +227,9 @@ pub struct DaemonOptions {
     /// The node's name.
     pub node_id: NodeName,
     /// Where peers reach it.
-    pub peer_address: SocketAddr,
+    pub peer_address: PeerAddress,
+    /// The value of `--host`, if it is a host name. The node then listens on all addresses.
+    pub host_name: Option<String>,
     /// Where it listens for peers.
     pub listen_address: SocketAddr,
     /// The TCP addresses of the admin protocol, loopback first, and who may use it.
@@ -236,6 +248,8 @@ pub struct DaemonOptions {
     pub state_dir: PathBuf,
     /// How a node without state begins.
     pub start_mode: StartMode,
+    /// The nodes that a node without state asks whether the cluster exists.
+    pub peers: Vec<PeerAddress>,
     /// The file for a trace of the consensus, if there is to be one.
     pub trace: Option<PathBuf>,
     /// The file with the join token; `-` for standard input.
@@ -337,10 +351,30 @@ pub enum StartMode {
 }
 
 impl StartMode {
-    /// The value of `--join`, if it has a host name instead of an IP address. No node can join by it.
-    pub(super) fn host_name(&self) -> Option<&str> {
+    /// The value of `--join`, if no node can be at such an address.
+    pub(super) fn invalid_address(&self) -> Option<&str> {
         let Self::Join(Some(member)) = self else { return None };
-        Some(member.as_str()).filter(|text| text.parse::<SocketAddr>().is_err())
+        let is_invalid = |text: &&str| address::literal(text).is_none() && !address::is_valid(text);
+        Some(member.as_str()).filter(is_invalid)
+    }
+
+    /// The addresses of members that `--join` names.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        let Self::Join(member) = self else { return Vec::new() };
+        member.iter().map(ToString::to_string).collect()
+    }
+}
+
+impl DaemonOptions {
+    /// The addresses of other nodes in the settings: those of `--join` and `--peer`.
+    pub(crate) fn other_nodes(&self) -> Vec<String> {
+        let peers = self.peers.iter().filter(|peer| **peer != self.peer_address);
+        self.start_mode.addresses().into_iter().chain(peers.map(ToString::to_string)).collect()
+    }
+
+    /// The value of `--host`.
+    pub(crate) fn host(&self) -> String {
+        self.host_name.clone().unwrap_or_else(|| self.listen_address.ip().to_string())
     }
 }
 
@@ -351,7 +385,7 @@ impl DaemonArguments {
     /// With [`CliError::Usage`], whose text is a sentence.
     pub(crate) fn check(self) -> Result<DaemonOptions, CliError> {
         let node_id = parse_node_id(self.node_id.as_deref())?;
-        let host = parse_address("--host", &self.host)?;
+        let (host, host_name) = parse_host(&self.host)?;
         let port = self.port.filter(|&port| port != 0).ok_or_else(|| {
             usage(
                 "--port PORT is missing. It is the port on which the other nodes reach this one, for \
@@ -367,10 +401,13 @@ impl DaemonArguments {
         check_apart(&data_dir, &state_dir)?;
         let socket = admin_socket(self.admin_socket.as_deref(), &data_dir, &state_dir)?;
         let member = self.join.as_deref().map(|text| parse_member(text, host)).transpose()?;
-        let start_mode = parse_start_mode(self.bootstrap, member, self.token_file.as_deref())?;
+        // With peers, the first node may turn out to be one that joins.
+        let only_founds = self.bootstrap && self.peer.is_empty();
+        let to_join = self.token_file.as_deref().filter(|_| only_founds || !self.bootstrap);
+        let start_mode = parse_start_mode(self.bootstrap, member, to_join)?;
         if self.rejoin && !matches!(start_mode, StartMode::Join(_)) {
             return Err(usage(
-                "--rejoin needs --join IP:PORT or --token-file FILE, to know which member to ask.",
+                "--rejoin needs --join HOST:PORT or --token-file FILE, to know which member to ask.",
             ));
         }
         let owners = match (self.keep_owners, self.owners.as_deref()) {
@@ -382,7 +419,12 @@ impl DaemonArguments {
         };
         Ok(DaemonOptions {
             node_id,
-            peer_address: advertised(SocketAddr::new(host, port), self.advertise.as_deref())?,
+            peer_address: advertised(
+                (host, port).into(),
+                host_name.as_deref(),
+                self.advertise.as_deref(),
+            )?,
+            host_name,
             listen_address: SocketAddr::new(host, port),
             admin: AdminOptions {
                 addresses: admin_hosts.into_iter().map(|ip| (ip, admin_port).into()).collect(),
@@ -398,11 +440,12 @@ impl DaemonArguments {
             data_dir,
             state_dir,
             start_mode,
+            peers: self.peer.iter().map(|text| parse_other_node(text)).collect::<Result<_, _>>()?,
             token_file: self.token_file,
             trace: self.trace.as_deref().map(|path| absolute("--trace", path)).transpose()?,
             rejoin: self.rejoin,
             folder_rule: if self.accept_folder { FolderRule::Accept } else { FolderRule::Marked },
-            existing_files: parse_existing_files(self.bootstrap, self.merge, self.discard_local)?,
+            existing_files: parse_existing_files(only_founds, self.merge, self.discard_local)?,
             hold_rule: parse_holds(self.hold_deletes.as_deref())?,
             brake_rule: parse_brake(self.hold_overwrites.as_deref())?,
             owner_rule: parse_owners(owners, geteuid())?,
@@ -457,7 +500,7 @@ fn usage(text: impl Into<String>) -> CliError {
     CliError::Usage(text.into())
 }
 
-fn parse_node_id(text: Option<&str>) -> Result<NodeName, CliError> {
+pub(crate) fn parse_node_id(text: Option<&str>) -> Result<NodeName, CliError> {
     let Some(text) = text else {
         return NodeName::parse(&short_host_name()).ok_or_else(|| {
             usage(
@@ -479,6 +522,23 @@ fn parse_node_id(text: Option<&str>) -> Result<NodeName, CliError> {
 fn short_host_name() -> String {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     name.split('.').next().unwrap_or_default().to_owned()
+}
+
+/// The IP address to listen on, and the host name if `--host` is one. It is not looked up: a node starts without a
+/// name server, and many hosts have their own name at a loopback address.
+fn parse_host(text: &str) -> Result<(IpAddr, Option<String>), CliError> {
+    let name = addresses::parse_name(text);
+    let ip = addresses::parse_ip(text).or(name.as_ref().map(|_| Ipv4Addr::UNSPECIFIED.into()));
+    Ok((ip.ok_or_else(|| not_a_host(text))?, name))
+}
+
+/// The error for a bad value of `--host`.
+pub(crate) fn not_a_host(text: &str) -> CliError {
+    usage(format!(
+        "--host '{}' is not an IP address or a host name. Pass one without a port, such as 10.0.0.1, fd00::1 \
+         or web1.example.org.",
+        text.escape_debug()
+    ))
 }
 
 fn parse_address(flag: &str, text: &str) -> Result<IpAddr, CliError> {
@@ -556,38 +616,53 @@ fn admin_socket(
 }
 
 /// The address that peers use for a node that listens there.
-fn advertised(listen: SocketAddr, given: Option<&str>) -> Result<SocketAddr, CliError> {
-    let Some(text) = given else {
-        if listen.ip().is_unspecified() {
+fn advertised(
+    listen: SocketAddr,
+    name: Option<&str>,
+    given: Option<&str>,
+) -> Result<PeerAddress, CliError> {
+    let (flag, text) = match (given, name) {
+        (Some(text), _) => ("--advertise", text.to_owned()),
+        (None, Some(name)) => ("--host", format!("{name}:{}", listen.port())),
+        (None, None) if listen.ip().is_unspecified() => {
             return Err(usage(format!(
                 "--host {} listens on all addresses of this host, but the other nodes need one to connect \
-                 to. Also pass --advertise IP:PORT.",
+                 to. Also pass --advertise HOST:PORT.",
                 listen.ip()
             )));
         }
-        return Ok(listen);
+        (None, None) => ("--host", listen.to_string()),
     };
-    let address = addresses::parse_peer(text, listen.ip());
-    address
-        .filter(|address| !address.ip().is_unspecified())
-        .ok_or_else(|| not_ip_port("--advertise", text))
+    let is_valid = |peer: &PeerAddress| address::is_valid(peer.as_str());
+    parse_peer(&text, listen.ip()).filter(is_valid).ok_or_else(|| not_host_port(flag, &text))
 }
 
-/// Parses `--join`. A host name passes here, because a node with state ignores the flag: see
-/// [`StartMode::host_name`].
+/// Parses `--join`. An invalid host name passes here, because a node with state starts with it: see
+/// [`StartMode::invalid_address`].
 fn parse_member(text: &str, own: IpAddr) -> Result<PeerAddress, CliError> {
-    let address = addresses::parse_peer(text, own).map(|address| address.to_string());
-    PeerAddress::parse(address.as_deref().unwrap_or(text))
-        .ok_or_else(|| not_ip_port("--join", text))
+    parse_peer(text, own).ok_or_else(|| not_host_port("--join", text))
+}
+
+fn parse_peer(text: &str, own: IpAddr) -> Option<PeerAddress> {
+    let literal = addresses::parse_peer(text, own).map(|address| address.to_string());
+    PeerAddress::parse(&literal.unwrap_or_else(|| text.to_ascii_lowercase()))
 }
 
 /// The error for a flag whose value is not the address of a node.
-pub(super) fn not_ip_port(flag: &str, text: &str) -> CliError {
+pub(super) fn not_host_port(flag: &str, text: &str) -> CliError {
     usage(format!(
-        "{flag} '{}' is not IP:PORT, such as 10.0.0.1:8001 or [fd00::1]:8001. Host names other than localhost \
-         are not supported.",
+        "{flag} '{}' is not HOST:PORT, such as web1.example.org:8001, 10.0.0.1:8001 or [fd00::1]:8001.",
         text.escape_debug()
     ))
+}
+
+fn parse_other_node(text: &str) -> Result<PeerAddress, CliError> {
+    PeerAddress::parse(text).ok_or_else(|| {
+        usage(format!(
+            "--peer '{}' is not HOST:PORT, such as node2:8001, 10.0.0.2:8001 or [fd00::2]:8001.",
+            text.escape_debug()
+        ))
+    })
 }
 
 fn admin_port(port: u16, given: Option<u16>) -> Result<u16, CliError> {
@@ -622,7 +697,7 @@ fn parse_start_mode(
         (true, None, None) => Ok(StartMode::Bootstrap),
         (true, ..) => Err(usage(
             "--bootstrap cannot be combined with --join or --token-file. Start the first node of a cluster \
-             with --bootstrap, and the others with --join IP:PORT or --token-file FILE.",
+             with --bootstrap, and the others with --join HOST:PORT or --token-file FILE.",
         )),
         (false, Some(member), _) => Ok(StartMode::Join(Some(member))),
     }
@@ -763,7 +838,7 @@ mod tests {
     #[test]
     fn few_flags_are_enough() {
         let options = check("--node-id node2 --port 8002 --join 127.0.0.1:8001").unwrap();
-        assert_eq!(options.peer_address, "127.0.0.1:8002".parse().unwrap());
+        assert_eq!(options.peer_address.as_str(), "127.0.0.1:8002");
         assert_eq!(options.admin.addresses, ["127.0.0.1:9002".parse().unwrap()]);
         assert_eq!(options.admin.group, "pickbox");
         let socket = options.admin.socket.unwrap();
@@ -778,14 +853,25 @@ mod tests {
 
     /// Peers are met on any address, clients on this host alone.
     #[test]
+    fn a_node_with_a_host_name_listens_everywhere_for_peers_only() {
+        let options = check("--node-id a --port 1 --host Web1.lan --join web2:1").unwrap();
+        assert_eq!(options.peer_address.as_str(), "web1.lan:1");
+        assert!(options.listen_address.ip().is_unspecified());
+        assert_eq!(options.admin.addresses, ["127.0.0.1:1001".parse().unwrap()]);
+        assert_eq!(options.start_mode.addresses(), ["web2:1"]);
+        let options = check("--node-id a --port 1 --host 10.0.0.7 --advertise web1:9").unwrap();
+        assert_eq!((options.peer_address.as_str(), options.host_name), ("web1:9", None));
+    }
+
+    #[test]
     fn an_address_of_the_network_is_for_peers() {
         let options = check("--node-id a --port 1 --host 10.0.0.7").unwrap();
-        assert_eq!(options.peer_address, "10.0.0.7:1".parse().unwrap());
+        assert_eq!(options.peer_address.as_str(), "10.0.0.7:1");
         assert_eq!(options.admin.addresses, ["127.0.0.1:1001".parse().unwrap()]);
         let line = "--node-id a --port 1 --host 0.0.0.0 --advertise 10.0.0.7:9 --token-file t";
         let options = check(line).unwrap();
         assert_eq!(options.listen_address, "0.0.0.0:1".parse().unwrap());
-        assert_eq!(options.peer_address, "10.0.0.7:9".parse().unwrap());
+        assert_eq!(options.peer_address.as_str(), "10.0.0.7:9");
         assert_eq!(
             (options.start_mode, options.token_file),
             (StartMode::Join(None), Some("t".into()))
@@ -855,10 +941,10 @@ mod tests {
             ("--node-id a --port 1 --bootstrap --join b:1", "combined with --join"),
             ("--node-id a --port 1 --bootstrap --token-file t", "combined with --join"),
             ("--node-id a --port 1 --rejoin", "--rejoin needs"),
-            ("--node-id a --port 1 --advertise b", "is not IP:PORT"),
-            ("--node-id a --port 1 --join b", "is not IP:PORT"),
+            ("--node-id a --port 1 --advertise b", "is not HOST:PORT"),
+            ("--node-id a --port 1 --join b", "is not HOST:PORT"),
             ("--node-id a --port 1 --host 0.0.0.0", "--advertise"),
-            ("--node-id a --port 1 --host example.org", "is not an IP address"),
+            ("--node-id a --port 1 --host example.org:1", "is not an IP address"),
             ("--node-id a --port 1 --admin-host 0.0.0.0", "requires --admin-token-file"),
             ("--node-id a --port 1 --admin-host 10.0.0.5", "requires --admin-token-file"),
             ("--node-id a --port 1 --admin-host x", "--admin-host 'x' is not an IP address"),
@@ -876,7 +962,7 @@ mod tests {
             ("--node-id a --port 1 --owners mine", "Use keep"),
             ("--node-id a --port 1 --merge --discard-local", "cannot be combined"),
             ("--node-id a --port 1 --bootstrap --discard-local", "cannot be combined"),
-            ("--node-id a --port 1 --advertise web1:8001", "Host names other than localhost"),
+            ("--node-id a --port 1 --advertise 10.0.1:8001", "is not HOST:PORT"),
             ("--node-id a --port 1 --keep-owners --owners own", "not both"),
             ("--node-id a --port 1 --scan-interval 250ms", "from 5s to 365d"),
             ("--node-id a --port 1 --scan-interval soon", "such as 90s"),
@@ -896,7 +982,7 @@ mod tests {
         let line =
             "--node-id a --port 2 --host localhost --advertise localhost:3 --join localhost:1";
         let options = check(line).unwrap();
-        assert_eq!(options.peer_address, "127.0.0.1:3".parse().unwrap());
+        assert_eq!(options.peer_address.as_str(), "127.0.0.1:3");
         assert_eq!(options.start_mode, StartMode::Join(PeerAddress::parse("127.0.0.1:1")));
     }
 

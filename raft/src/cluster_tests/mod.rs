@@ -192,7 +192,7 @@ fn adding_a_member_works_on_any_node() {
     assert_eq!(member.member.role, MemberRole::Staging { replaces: None });
     assert!(!member.connected);
     assert!(matches!(nodes[1].add("node9", "127.0.0.1:2"), Err(ChangeRefusal::Taken(_))));
-    for (name, address) in [("a b", "127.0.0.1:2"), ("node8", "0.0.0.0:2"), ("node8", "no:2")] {
+    for (name, address) in [("a b", "127.0.0.1:2"), ("node8", "0.0.0.0:2"), ("node8", "10.0.1:2")] {
         assert_eq!(nodes[1].add(name, address), Err(ChangeRefusal::Invalid), "{name} {address}");
     }
 }
@@ -222,7 +222,7 @@ fn joining_can_be_refused_and_cancelled() {
     let stray = JoinOptions { cluster, name: "node2".to_owned(), ..taken.clone() };
     let refused = join(&stray, &AtomicBool::new(false));
     assert!(matches!(refused, Err(JoinError::WrongCluster { .. })), "{refused:?}");
-    let far = JoinOptions { seeds: vec![seed("no:1")], ..taken.clone() };
+    let far = JoinOptions { seeds: vec![seed("10.0.1:1")], ..taken.clone() };
     let refused = join(&far, &AtomicBool::new(false));
     assert!(matches!(refused, Err(JoinError::Address(_))), "{refused:?}");
     let cancelled = AtomicBool::new(false);

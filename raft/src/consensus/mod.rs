@@ -40,6 +40,7 @@ mod commit_notices;
 mod handle;
 pub(crate) mod membership_requests;
 mod metrics;
+mod moves;
 mod outstanding;
 pub(crate) mod port;
 mod rejections;
@@ -51,6 +52,7 @@ use commit_notices::CommitNotices;
 pub use handle::{Closed, Handle};
 use membership_requests::{MembershipRequests, Outcome, RequestedAction, Requester};
 use metrics::Metrics;
+use moves::Moves;
 use outstanding::{Attempt, Outstanding};
 use port::LogPort;
 use rejections::{RejectionContext, Rejections};
@@ -118,6 +120,7 @@ pub struct Consensus {
     notices: CommitNotices,
     requests: MembershipRequests,
     rejections: Rejections,
+    moves: Moves,
     tracer: Option<Tracer>,
     applied: Index,
     placed: Index,
@@ -164,6 +167,7 @@ impl Consensus {
             notices: CommitNotices::default(),
             requests: MembershipRequests::default(),
             rejections: Rejections::default(),
+            moves: Moves::default(),
             tracer: parts.tracer,
             applied: parts.applied,
             placed: parts.applied,
@@ -212,6 +216,7 @@ impl Consensus {
         }
         self.carry_out_output()?;
         self.propose();
+        self.follow_moves();
         self.poll_requests();
         self.carry_out_output()?;
         self.measure_latency();
@@ -594,6 +599,7 @@ impl Consensus {
             tokens: self.core.members().tokens.clone(),
             alarms: self.alarms(),
             is_removed: self.is_removed(),
+            is_excluded: self.is_excluded(),
             counters: self.counters(),
         }
     }
@@ -602,6 +608,12 @@ impl Consensus {
     fn is_removed(&self) -> bool {
         let committed = self.core.committed_members().has_removed(self.core.id());
         committed || self.rejections.report_removal()
+    }
+
+    fn is_excluded(&self) -> bool {
+        let (me, follows) = (self.transport.me(), self.core.leader().is_some());
+        let context = RejectionContext { me, follows, now: clock::now() };
+        self.is_removed() || self.rejections.report_exclusion(context)
     }
 
     fn alarms(&self) -> Vec<String> {

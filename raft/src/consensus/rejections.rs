@@ -76,6 +76,14 @@ impl Rejections {
         self.0.values().any(|rejection| matches!(rejection.why, PermanentRejection::Removed(_)))
     }
 
+    /// Whether a member refuses this node for a reason that only a rejoin ends.
+    pub(crate) fn report_exclusion(&self, context: RejectionContext) -> bool {
+        self.0.values().any(|rejection| {
+            !matches!(rejection.why, PermanentRejection::Twin | PermanentRejection::OldState)
+                && rejection.in_words(context).is_some()
+        })
+    }
+
     /// Drops the refusals of former members.
     pub(crate) fn keep(&mut self, members: &Members) {
         self.0.retain(|id, _| members.peers().any(|member| member.id == *id));
@@ -120,9 +128,10 @@ fn in_words(why: PermanentRejection, me: &LocalNode) -> Option<String> {
         )),
         PermanentRejection::OtherEpoch(theirs) if theirs > me.epoch => Some(format!(
             "the cluster was re-created without this node (the cluster is at epoch {theirs}, \
-             this node at {}), so its folder is no longer replicated. To rejoin, start it \
-             once with --join HOST:PORT --rejoin (add --token-file FILE if that member is on \
-             another host)",
+             this node at {}), so its folder is no longer replicated. To rejoin, run \
+             `pickbox setup FOLDER --token-file FILE` with a token from a member. Without a \
+             service, start it once with --join HOST:PORT --rejoin (add --token-file FILE if \
+             that member is on another host)",
             me.epoch
         )),
         PermanentRejection::Twin => Some(format!(

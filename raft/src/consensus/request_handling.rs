@@ -12,14 +12,13 @@ use pickbox_raft_core::members::Member;
 
 use super::Consensus;
 use super::membership_requests::{ForwardedRequest, Outcome, RequestedAction, Requester, unknown};
-use crate::clock;
 use crate::identity::check_name;
 use crate::net::Vouched;
 use crate::net::frame::FrameKind;
 use crate::net::hello::{self, HandshakeRefusal, JoinReply, LogStatus};
 use crate::net::join_request::JoinRequest;
-use crate::net::link::resolve;
 use crate::net::transport::ConnectionId;
+use crate::{address, clock};
 
 /// The shortest time between two requests for the list of members.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,7 +36,7 @@ impl Consensus {
     }
 
     /// Asks the peers for the list of members, because this node refused a connection that may have
-    /// come from a new member.
+    /// come from a new member, or because it cannot find a leader.
     pub(super) fn ask_for_peers(&mut self) {
         let now = clock::now();
         if now < self.ask_again {
@@ -87,12 +86,14 @@ impl Consensus {
                 }
             }
             Some(ForwardedRequest::AskPeers) => {
-                let vouched = self.vouched();
+                let mut vouched = self.vouched();
+                self.correct_addresses(&mut vouched.members);
                 self.send_forwarded(from, &ForwardedRequest::Peers(vouched));
             }
             Some(ForwardedRequest::Peers(vouched)) => {
                 // Unrequested lists are ignored.
                 if self.asked.remove(&from) {
+                    self.note_addresses(&vouched.members);
                     self.transport.vouch(from, vouched, &mut self.incoming);
                 }
             }
@@ -115,19 +116,6 @@ impl Consensus {
     pub(super) fn fail_forwarded_requests(&mut self, member: NodeId) {
         for (id, outcome) in self.requests.lost(member, clock::now()) {
             self.finish_request(id, outcome);
-        }
-    }
-
-    /// Announces this node's address if the list of members has an old one.
-    pub(super) fn update_own_address(&mut self) {
-        let (id, address) = (self.core.id(), self.transport.me().address.clone());
-        let listed = self.core.members().get(id).map(|member| member.address.as_str());
-        let moved = listed.is_some_and(|listed| listed != address);
-        if moved && self.core.leader().is_some() && !self.requests.is_announcing_address() {
-            self.submit_request(
-                Requester::ThisNode,
-                RequestedAction::Change(Change::Readdress { id, address }),
-            );
         }
     }
 
@@ -233,7 +221,9 @@ impl Consensus {
                 self.transport.answer(connection, &reply);
             }
             (Requester::ThisNode, Outcome::Changed(Err(refusal))) => {
-                log::warn!("event=move_not_listed reason=\"{refusal:?}\"");
+                if self.moves.refusals.allow(clock::now()).is_some() {
+                    log::warn!("event=move_not_listed reason=\"{refusal:?}\"");
+                }
             }
             // A peer's answer does not match the request.
             (
@@ -262,7 +252,8 @@ impl Consensus {
             },
             Err(ChangeRefusal::NotLeader(leader)) => JoinReply::NotLeader(self.contact_of(leader)),
             Err(ChangeRefusal::Taken(member)) => JoinReply::Taken(format!(
-                "{} at {} is already a member: choose another name and address",
+                "{0} at {1} is already a member: choose another name and address, or take its \
+                 place with a token from `pickbox token create --node {0}`",
                 member.name, member.address
             )),
             Err(ChangeRefusal::Connected(member)) => JoinReply::Taken(format!(
@@ -308,10 +299,8 @@ fn is_allowed(requester: &Requester, order: &RequestedAction) -> bool {
 
 /// Whether the names and addresses in a request are valid.
 fn is_sound(order: &RequestedAction) -> bool {
-    let is_address = |address: &str| {
-        address.len() <= hello::ADDRESS_BYTES_MAX
-            && resolve(address).is_some_and(|address| !address.ip().is_unspecified())
-    };
+    let is_address =
+        |address: &str| address.len() <= hello::ADDRESS_BYTES_MAX && address::is_valid(address);
     match order {
         RequestedAction::Change(
             Change::Add { name, address, .. }

@@ -2,7 +2,7 @@
 //!
 //! Anyone may connect. Only this thread reads data from unknown nodes, and only two things: the TLS
 //! handshake, by rustls, and one message of fixed size (`JoinRequest`). A node may send more only
-//! after it has proved a member's key.
+//! after it has proved a member's key. Mirrors leave this thread by another way than members ([`crate::guest`]).
 //!
 //! A pending connection costs one descriptor and small buffers, and lives no longer than
 //! `HANDSHAKE_MAX`. Their number is small. When there are too many, the oldest is closed, since an
@@ -36,6 +36,7 @@ use super::trust::{SharedTrust, Trust};
 use super::waker::Waker;
 use crate::clock;
 use crate::credentials;
+use crate::guest::{Caller, Decision, Enrolment, GuestDoor, Reception};
 use crate::keys::KeyRing;
 
 /// The token of the waker.
@@ -104,6 +105,13 @@ enum Stage {
         key: Fingerprint,
         request: Vec<u8>,
     },
+    /// It is a guest; its request is awaited.
+    Guest {
+        key: Fingerprint,
+        request: Vec<u8>,
+    },
+    /// It is a guest that the list does not have; a confirmed list is awaited.
+    Doubted(Caller),
 }
 
 #[derive(Debug)]
@@ -123,6 +131,8 @@ struct PendingConnection {
 enum CloseReason {
     /// Sent to the peer.
     Refused(HandshakeRefusal),
+    /// Sent to a guest.
+    NoGuest(&'static str),
     /// The peer gets no answer.
     Words(String),
 }
@@ -204,6 +214,7 @@ pub struct HandshakeAcceptor {
     arrivals: Sender<Arrival>,
     /// Wakes the consensus thread.
     consensus: Waker,
+    guests: Reception,
     /// Oldest first.
     pending: VecDeque<PendingConnection>,
     /// Whether more connections may wait to be accepted.
@@ -239,6 +250,7 @@ impl HandshakeAcceptor {
         let acceptor = Self {
             poll,
             events: Events::with_capacity(EVENTS_MAX),
+            guests: Reception::new(waker.clone()),
             waker,
             tokens: Tokens::from(LISTENER.0),
             listener,
@@ -259,6 +271,12 @@ impl HandshakeAcceptor {
         Ok((acceptor, handle))
     }
 
+    /// Where the connections of guests arrive.
+    #[must_use]
+    pub fn guests(&self) -> GuestDoor {
+        self.guests.door.clone()
+    }
+
     /// Runs until the consensus thread ends.
     ///
     /// # Errors
@@ -268,6 +286,9 @@ impl HandshakeAcceptor {
             self.waker.may_sleep();
             if self.shared.stop.load(Ordering::SeqCst) {
                 return Ok(());
+            }
+            if self.guests.refresh() {
+                self.judge_doubted(clock::now());
             }
             let timeout = self.timeout(clock::now());
             match self.poll.poll(&mut self.events, timeout) {
@@ -295,6 +316,14 @@ impl HandshakeAcceptor {
         self.rest_until.take_if(|until| *until <= now);
         if self.wants_turn() {
             self.accept(now);
+        }
+    }
+
+    /// Judges the guests that wait, by a new list.
+    fn judge_doubted(&mut self, now: Instant) {
+        let doubted = self.pending.iter().filter(|it| matches!(it.stage, Stage::Doubted(_)));
+        for token in doubted.map(|pending| pending.token).collect::<Vec<_>>() {
+            self.ready(token, now);
         }
     }
 
@@ -393,7 +422,7 @@ impl HandshakeAcceptor {
         let at = self.pending.iter().position(|pending| pending.token == token);
         let Some(mut pending) = at.and_then(|at| self.pending.remove(at)) else { return };
         let trust = self.shared.trust.get();
-        let arrival = match pending.advance(&trust, (self.cluster, self.epoch)) {
+        let arrival = match pending.advance(&trust, &self.guests, (self.cluster, self.epoch)) {
             Ok(None) => {
                 // It keeps its place, because the oldest must stay in front.
                 self.pending.insert(at.unwrap_or_default(), pending);
@@ -403,7 +432,8 @@ impl HandshakeAcceptor {
                 if pending.stream.deregister(self.poll.registry()).is_err() {
                     return;
                 }
-                pending.pass(authenticated)
+                let Some(arrival) = pending.pass(authenticated, &self.guests) else { return };
+                arrival
             }
             Err(reason) => {
                 self.pending.push_front(pending);
@@ -439,7 +469,21 @@ impl HandshakeAcceptor {
                     );
                 }
             }
+            CloseReason::NoGuest(reason) => {
+                Reception::refuse(&mut pending.stream, reason);
+                let key = pending.stream.peer_key().unwrap_or_default();
+                let source = (origin(peer.ip()), HandshakeRefusal::NotAdmitted.kind());
+                if let Some(held_back) = self.audit_limiter.allow(source, now) {
+                    log::warn!(
+                        target: "audit",
+                        "event=mirror_refused peer={peer} key={key} reason=\"{reason}\" held_back={held_back}"
+                    );
+                }
+            }
             CloseReason::Words(reason) => {
+                if matches!(pending.stage, Stage::Doubted(_)) {
+                    Reception::put_off(&mut pending.stream);
+                }
                 if let Some(held_back) = self.log_limiter.allow(now) {
                     log::info!(
                         "connection rejected: peer={peer} reason=\"{reason}\" \
@@ -456,6 +500,7 @@ impl HandshakeAcceptor {
 enum Authenticated {
     Member(Fingerprint, Greeting<Hello>),
     Joiner(Fingerprint, JoinRequest, JoinAuthorization),
+    Guest(Fingerprint, Option<Enrolment>),
 }
 
 impl PendingConnection {
@@ -463,6 +508,7 @@ impl PendingConnection {
     fn advance(
         &mut self,
         trust: &Trust,
+        guests: &Reception,
         (cluster, epoch): (ClusterId, Epoch),
     ) -> Result<Option<Authenticated>, CloseReason> {
         if matches!(self.stage, Stage::ShakingHands) {
@@ -471,8 +517,20 @@ impl PendingConnection {
             }
             self.stage = self.met(trust, epoch)?;
         }
+        if let Stage::Guest { key, request } = &mut self.stage
+            && let Some(request) = read_request(&mut self.stream, request)?
+        {
+            let exporter = self.stream.exporter().unwrap_or_default();
+            let caller = Caller::new(request, &exporter, (*key, cluster), clock::now());
+            self.stage = Stage::Doubted(caller);
+        }
         match &mut self.stage {
-            Stage::ShakingHands => Ok(None),
+            Stage::ShakingHands | Stage::Guest { .. } => Ok(None),
+            Stage::Doubted(caller) => match guests.decide(caller) {
+                Decision::Pass(enrolment) => Ok(Some(Authenticated::Guest(caller.key, enrolment))),
+                Decision::Wait => Ok(None),
+                Decision::Refuse(reason) => Err(CloseReason::NoGuest(reason)),
+            },
             Stage::Member { key, protocol, parser } => {
                 let (key, hello) = (*key, read_hello(&mut self.stream, parser, *protocol)?);
                 Ok(hello.map(|hello| Authenticated::Member(key, hello)))
@@ -500,6 +558,9 @@ impl PendingConnection {
         if self.stream.protocol() == Some(tls::JOIN) {
             return Ok(Stage::Joiner { key, request: Vec::with_capacity(JOIN_REQUEST_BYTES) });
         }
+        if self.stream.protocol() == Some(tls::MIRROR) {
+            return Ok(Stage::Guest { key, request: Vec::with_capacity(JOIN_REQUEST_BYTES) });
+        }
         let Some(protocol) = self.stream.agreed() else {
             return Err(CloseReason::Words(
                 "the client does not use the Pickbox peer protocol".to_owned(),
@@ -513,19 +574,25 @@ impl PendingConnection {
         Err(CloseReason::Refused(departed.unwrap_or(HandshakeRefusal::UnknownKey)))
     }
 
-    fn pass(self, authenticated: Authenticated) -> Arrival {
+    /// Returns what the consensus thread gets. It never gets a guest.
+    fn pass(self, authenticated: Authenticated, guests: &Reception) -> Option<Arrival> {
         let Self { stream, peer, stage, .. } = self;
         let parser = match stage {
             Stage::Member { parser, .. } => parser,
-            Stage::ShakingHands | Stage::Joiner { .. } => Parser::new(Phase::AwaitHello),
+            _ => Parser::new(Phase::AwaitHello),
         };
         match authenticated {
             Authenticated::Member(key, Greeting { protocol, said: hello, version }) => {
                 let greeted = Greeted { stream, parser, peer, key, protocol, hello, version };
-                Arrival::Member(Box::new(greeted))
+                Some(Arrival::Member(Box::new(greeted)))
             }
             Authenticated::Joiner(key, request, warrant) => {
-                Arrival::Joiner(Box::new(JoinCandidate { stream, peer, request, key, warrant }))
+                let candidate = JoinCandidate { stream, peer, request, key, warrant };
+                Some(Arrival::Joiner(Box::new(candidate)))
+            }
+            Authenticated::Guest(key, enrolment) => {
+                guests.pass(stream, (key, peer), enrolment);
+                None
             }
         }
     }

@@ -8,8 +8,8 @@ use pickbox_raft_core::members::JoinToken;
 
 use super::hello::HandshakeRefusal;
 use super::join_request::JoinRequest;
-use super::link::resolve;
 use super::trust::Trust;
+use crate::address::literal;
 use crate::token;
 
 /// A node that wants to join.
@@ -56,8 +56,9 @@ pub(crate) fn authorize(
     if is_listed {
         return Ok(JoinAuthorization::Listed);
     }
-    // A node with an address elsewhere has come through a forwarded port.
-    let is_here = resolve(&request.address).is_some_and(|at| at.ip().to_canonical().is_loopback());
+    // A node with an address elsewhere has come through a forwarded port. A host name counts
+    // as elsewhere, whatever a name server says.
+    let is_here = literal(&request.address).is_some_and(|at| at.ip().to_canonical().is_loopback());
     if applicant.is_own && is_here {
         return Ok(JoinAuthorization::SameUser);
     }

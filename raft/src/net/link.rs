@@ -4,7 +4,6 @@
 //! only writes. It reads nothing but the answer to its greeting and the end of the connection.
 
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use log::Level;
@@ -16,12 +15,13 @@ use super::frame::{Frame, FrameError, FrameKind, Parser, Phase};
 use super::hello::{self, Greeting, HandshakeRefusal, Hello, LocalNode, Purpose, Welcome};
 use super::outbox::Outbox;
 use super::protocol::{ProgramVersion, Protocol};
+use super::route::Route;
 use super::stream::Stream;
 use super::tls::{self, Pin};
 use super::trust::Contact;
-use crate::clock;
 use crate::identity::check_name;
 use crate::keys::KeyRing;
+use crate::{clock, names};
 
 /// Time limit for connecting and the handshake together.
 pub(crate) const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
@@ -29,6 +29,8 @@ pub(crate) const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 const PATIENCE_CONSENSUS_MS: u32 = 5_000;
 /// The same for contents, which a peer with a slow disk may leave unread for longer.
 const PATIENCE_BULK_MS: u32 = 60_000;
+/// The pause before the next address of a peer is dialed.
+const NEXT_ADDRESS_WAIT: Duration = Duration::from_millis(50);
 /// Bytes written to one link before the next one is served.
 const FLUSH_BYTES: usize = 8 * 1024 * 1024;
 
@@ -111,6 +113,8 @@ enum LinkError {
     Tls(rustls::Error),
     Refused(HandshakeRefusal),
     Address,
+    /// The peer's host name has no known address. Has the reason.
+    Lookup(String),
     Closed,
     Slow,
     Moved,
@@ -132,7 +136,8 @@ impl std::fmt::Display for LinkError {
             Self::Frame(error) => error.fmt(f),
             Self::Tls(error) => error.fmt(f),
             Self::Refused(refusal) => write!(f, "refused: {refusal}"),
-            Self::Address => write!(f, "not an address of the form IP:PORT"),
+            Self::Address => write!(f, "not an address of the form HOST:PORT"),
+            Self::Lookup(why) => f.write_str(why),
             Self::Closed => write!(f, "closed by the peer"),
             Self::Slow => write!(f, "the handshake timed out"),
             Self::Moved => write!(f, "the address changed"),
@@ -191,6 +196,7 @@ pub(crate) struct PeerLink {
     /// The address to dial: the one that the peer last announced, else the one in the list of
     /// members.
     address: String,
+    route: Route,
     purpose: Purpose,
     state: State,
     outbox: Outbox,
@@ -213,6 +219,7 @@ impl PeerLink {
             shown: Fingerprint::default(),
             unknown: Vec::new(),
             address,
+            route: Route::default(),
             purpose: options.purpose,
             state: State::Waiting(options.now),
             outbox: Outbox::new(options.queue_bytes_max),
@@ -246,6 +253,13 @@ impl PeerLink {
 
     pub(crate) fn address(&self) -> &str {
         &self.address
+    }
+
+    /// Also dials this address once, unless the link is up.
+    pub(crate) fn suggest(&mut self, address: &str) {
+        if !self.is_up() && address != self.address {
+            self.route.suggest(address);
+        }
     }
 
     /// When to call [`PeerLink::tick`] next.
@@ -317,6 +331,7 @@ impl PeerLink {
             return None;
         }
         address.clone_into(&mut self.address);
+        self.route = Route::default();
         self.round_trip = None;
         self.backoff.reset();
         self.fail(cx, &LinkError::Moved)
@@ -362,7 +377,14 @@ impl PeerLink {
     }
 
     fn dial(&mut self, cx: &mut Context<'_>) -> Result<(), LinkError> {
-        let address: SocketAddr = resolve(&self.address).ok_or(LinkError::Address)?;
+        let address = match self.route.next(&self.address, self.keys.len(), names::look_up) {
+            Ok(address) => address,
+            Err(Some(why)) => return Err(LinkError::Lookup(why)),
+            Err(None) => {
+                self.state = State::Waiting(cx.now + self.backoff.next_wait());
+                return Ok(());
+            }
+        };
         let pin = Pin::OneOf(self.keys.clone());
         let mine = cx.keys.other_than(&self.unknown).unwrap_or_else(|| cx.keys.current());
         self.shown = mine.fingerprint();
@@ -455,6 +477,7 @@ impl PeerLink {
                     self.round_trip = Some(self.round_trip.map_or(took, |known| known.min(took)));
                 }
                 conn.version = version;
+                self.route.arrive();
                 self.backoff.reset();
                 let level = if self.log_limiter.reset() { Level::Info } else { Level::Debug };
                 log::log!(
@@ -489,7 +512,10 @@ impl PeerLink {
         }
         self.outbox.clear();
         self.writable = false;
-        self.state = State::Waiting(cx.now + self.backoff.next_wait());
+        // The name may have a new address, which the next attempt should know.
+        drop(names::look_up(&self.address));
+        let wait = if self.route.has_more() { NEXT_ADDRESS_WAIT } else { self.backoff.next_wait() };
+        self.state = State::Waiting(cx.now + wait);
         if let Some(held_back) = self.log_limiter.allow(cx.now) {
             log::info!(
                 "no link to a peer: purpose={:?} peer={} address={} reason={error:?} text=\"{error}\" \
@@ -549,16 +575,6 @@ pub(crate) fn say(stream: &mut Stream, frame: Option<Frame>) -> bool {
     let Some(frame) = frame else { return false };
     let mut outbox = Outbox::new(frame.len());
     outbox.push(frame).is_ok() && outbox.write(stream).is_ok() && outbox.is_empty()
-}
-
-/// Parses an address of the form `IP:PORT` or `localhost:PORT`.
-///
-/// Other names are not looked up, because this thread must never wait for a name server.
-pub(crate) fn resolve(address: &str) -> Option<SocketAddr> {
-    match address.strip_prefix("localhost:") {
-        Some(port) => Some(SocketAddr::from(([127, 0, 0, 1], port.parse().ok()?))),
-        None => address.parse().ok(),
-    }
 }
 
 #[cfg(test)]

@@ -53,6 +53,20 @@ impl Links {
         self.by_id.get_mut(&hello.from)?.heard(cx, &hello.address)
     }
 
+    /// Also dials this peer at this address once.
+    pub(crate) fn suggest(&mut self, id: NodeId, address: &str) {
+        if let Some(link) = self.by_id.get_mut(&id) {
+            link.suggest(address);
+        }
+    }
+
+    /// Also dials all missing peers at this address once, unless a connected one has it.
+    pub(crate) fn suggest_to_all(&mut self, address: &str) {
+        if !self.by_id.values().any(|link| link.is_up() && link.address() == address) {
+            self.by_id.values_mut().for_each(|link| link.suggest(address));
+        }
+    }
+
     fn meet(&mut self, cx: &mut Context<'_>, contact: Contact) -> Option<LinkChange> {
         if let Some(link) = self.by_id.get_mut(&contact.id) {
             return link.list(cx, contact);

@@ -25,6 +25,7 @@ mod outbox;
 #[doc(hidden)]
 pub mod probe;
 pub(crate) mod protocol;
+mod route;
 pub(crate) mod secured;
 pub(crate) mod stream;
 pub(crate) mod tls;

@@ -37,6 +37,12 @@ impl<S: Read + Write> Secured<S> {
         Self { socket, tls, staged: vec![0; READ_BYTES], read: 0, taken: 0 }
     }
 
+    /// The same connection over another type of socket.
+    pub(crate) fn map_socket<T>(self, convert: impl FnOnce(S) -> T) -> Secured<T> {
+        let Self { socket, tls, staged, read, taken } = self;
+        Secured { socket: convert(socket), tls, staged, read, taken }
+    }
+
     /// Continues the handshake as far as the socket allows. Returns whether it is complete.
     ///
     /// # Errors

@@ -31,6 +31,8 @@ use crate::keys::{KeyRing, NodeKey, fingerprint};
 
 /// The protocol name of joining nodes.
 pub(crate) const JOIN: &[u8] = b"pickbox-join/1";
+/// The protocol name of mirrors.
+pub(crate) const MIRROR: &[u8] = b"pickbox-mirror/1";
 
 /// The protocols that members offer each other (RFC 7301), the newest first.
 pub(crate) fn of_members() -> Vec<Vec<u8>> {
@@ -66,7 +68,7 @@ pub(crate) fn acceptor(keys: &KeyRing) -> Result<Arc<ServerConfig>, Error> {
         .with_client_cert_verifier(Arc::new(verifier))
         .with_cert_resolver(Arc::new(WantedKey(keys.clone())));
     // rustls chooses the first of these that the dialer also has, whatever the dialer's order.
-    config.alpn_protocols = [of_members(), of_joiners()].concat();
+    config.alpn_protocols = [of_members(), of_joiners(), vec![MIRROR.to_vec()]].concat();
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.max_early_data_size = 0;

@@ -175,6 +175,16 @@ impl Transport {
         self.links.is_up(to)
     }
 
+    /// The address of this member, if it is connected.
+    pub(crate) fn reached_at(&self, id: NodeId) -> Option<&str> {
+        self.links.address(id).filter(|_| self.links.is_up(id))
+    }
+
+    /// The outgoing links.
+    pub(crate) fn links_mut(&mut self) -> &mut Links {
+        &mut self.links
+    }
+
     /// The program version of this node, or of a connected member that has sent it.
     pub(crate) fn version(&self, of: NodeId) -> Option<String> {
         if of == self.me.node {

@@ -18,7 +18,7 @@ use pickbox_raft_core::ids::{Fingerprint, Index, NodeId};
 use pickbox_raft_core::members::{Departed, JoinToken, Member, Members};
 use serde::{Deserialize, Serialize};
 
-use super::link::resolve;
+use crate::names;
 
 /// The committed members as of an index, as reported by another member or stored in the state
 /// directory.
@@ -160,10 +160,10 @@ impl Trust {
         self.all().any(|member| member.name == name && member.key.is_some())
     }
 
-    /// Whether this is the address of a member.
+    /// Whether this is the address of a member. That may be a name server's word, so it must only
+    /// decide whose handshake waits when there are too many.
     pub(crate) fn is_address(&self, ip: IpAddr) -> bool {
-        let at = |member: &Member| resolve(&member.address).is_some_and(|at| at.ip() == ip);
-        self.all().any(at)
+        self.all().any(|member| names::is_at(&member.address, ip))
     }
 
     /// All members to dial, except `me`. Those without a key have not joined yet, and those only in

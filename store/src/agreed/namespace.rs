@@ -15,6 +15,7 @@ use crate::index::once_keys::claim_key;
 use crate::index::state::State;
 use crate::index::tables::{self, Tables};
 use crate::locks::{LockOp, Locks};
+use crate::mirrors::{MirrorChange, MirrorRefusal};
 use crate::name::{Name, RelPath};
 use crate::op::{Change, Note, Op, Outcome, Refusal};
 use crate::record::{Body, FileId, Record};
@@ -107,6 +108,7 @@ impl<'a, 't> Namespace<'a, 't> {
                 Ok(Outcome::Forgotten(path.clone()))
             }
             Op::KeepIgnored { .. } | Op::Note(_) | Op::Forget(_) => Ok(Outcome::Nothing),
+            Op::Mirror(change) => Ok(Outcome::Mirrors(self.change_mirrors(change)?)),
             Op::Snapshot(change) => self.change_snapshots(change),
             Op::PruneChanges { before_wall_ms, rows_max } => {
                 Ok(self.prune_changes(*before_wall_ms, *rows_max)?)
@@ -288,6 +290,19 @@ impl<'a, 't> Namespace<'a, 't> {
         }
         self.state.rules = Arc::new(self.state.rules.changed(change)?);
         Ok(())
+    }
+
+    fn change_mirrors(
+        &mut self,
+        change: &MirrorChange,
+    ) -> Result<Result<(), MirrorRefusal>, IndexError> {
+        if self.context.level < Level::RULES {
+            return Ok(Err(MirrorRefusal::NeedsUpgrade));
+        }
+        match self.state.mirrors.changed(change, (self.context.index, self.context.wall_ms)) {
+            Ok(set) => self.state.set_mirrors(set).map(Ok),
+            Err(refusal) => Ok(Err(refusal)),
+        }
     }
 
     /// The name of a node, as it appears in the names of conflict copies.

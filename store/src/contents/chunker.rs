@@ -3,8 +3,11 @@
 //! Finding a cut and naming a chunk cost more than hashing the content. In an edited or copied file, a known chunk is
 //! mostly followed by the same chunks as before. So those are tried first, by their checksums (as in `RapidCDC`).
 
+use std::io::{self, Read};
+
 use fastcdc::v2020::FastCDC;
 
+use super::PIECE_BYTES_U64;
 use super::chunks::{CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, CHUNK_BYTES_NORMAL, Chunk};
 use crate::content_id::ContentId;
 use crate::hasher::Hasher;
@@ -75,6 +78,25 @@ impl Chunker {
     }
 }
 
+/// The chunks and the hash of the first `size` bytes of a reader, cut where every node cuts them.
+///
+/// # Errors
+/// When the reader fails or ends early.
+pub fn list_chunks(mut reader: impl Read, size: u64) -> io::Result<(Vec<Chunk>, ContentId)> {
+    let (mut chunker, mut bytes, mut unread) = (Chunker::new(size), Vec::new(), size);
+    while unread > 0 {
+        let (wanted, start) = (unread.min(PIECE_BYTES_U64), chunker.offset());
+        let count = reader.by_ref().take(wanted).read_to_end(&mut bytes)?;
+        if u64::try_from(count) != Ok(wanted) {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        unread -= wanted;
+        chunker.take(&bytes, |_| Vec::new());
+        bytes.drain(..usize::try_from(chunker.offset() - start).unwrap_or(bytes.len()));
+    }
+    Ok((chunker.chunks, chunker.hasher.finish()))
+}
+
 /// The bytes up to the first cut.
 fn first_chunk(bytes: &[u8]) -> &[u8] {
     let cutter = FastCDC::new(bytes, CHUNK_BYTES_MIN, CHUNK_BYTES_NORMAL, CHUNK_BYTES_MAX);
@@ -107,6 +129,10 @@ mod tests {
         }
         assert_eq!(chunker.chunks, cut(bytes, usize::MAX));
         assert_eq!(chunker.content(), Some(ContentId::of(bytes)));
+        assert_eq!(
+            list_chunks(bytes, chunker.size).unwrap(),
+            (chunker.chunks, ContentId::of(bytes))
+        );
         cuts
     }
 

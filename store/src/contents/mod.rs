@@ -27,6 +27,7 @@
 //!   has a chunk.
 //! - [`worker`]: the thread that connects them, and scrubs the disk.
 
+pub use self::chunker::list_chunks;
 pub use crate::hasher;
 pub mod chunk_index;
 mod chunker;

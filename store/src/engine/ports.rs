@@ -11,7 +11,7 @@ use crate::syncer::{SyncDone, SyncJob};
 
 pub use crate::observation::WatchRequest;
 pub use crate::requests::*;
-pub use crate::status::{HoldLine, StoreStatus};
+pub use crate::status::{FolderCondition, HoldLine, StoreStatus};
 
 /// A message from the engine.
 #[derive(Debug)]

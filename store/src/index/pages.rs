@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::error::IndexError;
 use super::tables::{self, LIVE, STATE};
 use super::{Index, STATE_ROW, state::State};
+use crate::mirrors::MIRRORS_BYTES_MAX;
 use crate::record::FileId;
 
 /// Maximum size of a page.
@@ -23,8 +24,10 @@ pub(crate) const PAGE_MAGIC: [u8; 4] = *b"PBNP";
 pub(crate) const PAGE_FORMAT: u16 = 3;
 /// Length of the magic bytes, the format and the checksum.
 pub(crate) const PAGE_HEAD_BYTES: usize = 10;
-/// Maximum size of a row. The largest is the state row with its locks, rules and snapshots.
-pub(crate) const ROW_BYTES_MAX: usize = 256 * 1024;
+/// Maximum size of a row. The largest is the state row with its locks, rules, snapshots and mirrors.
+pub(crate) const ROW_BYTES_MAX: usize = 256 * 1024 + MIRRORS_BYTES_MAX;
+/// Upper bound for the size of a [`PageInfo`].
+const PAGE_INFO_BYTES_MAX: usize = 64;
 
 const _: () = assert!(PAGE_HEAD_BYTES + ROW_BYTES_MAX < PAGE_BYTES_MAX / 2);
 
@@ -236,7 +239,7 @@ struct PageBuilder {
 
 impl PageBuilder {
     fn new(bytes_max: usize) -> Self {
-        let room = PAGE_BYTES_MAX - PAGE_HEAD_BYTES - 2 * ROW_BYTES_MAX;
+        let room = PAGE_BYTES_MAX - PAGE_HEAD_BYTES - PAGE_INFO_BYTES_MAX - ROW_BYTES_MAX;
         Self { body: Vec::new(), rows: 0, bytes_max: bytes_max.clamp(1, room) }
     }
 

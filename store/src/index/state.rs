@@ -9,8 +9,10 @@ use serde::{Deserialize, Serialize};
 use super::IndexError;
 use super::tables::{decode, encode};
 use crate::agreed::level::{self, EDITIONS, Level};
+use crate::content_id::ContentId;
 use crate::digest::Digest;
 use crate::locks::Locks;
+use crate::mirrors::MirrorSet;
 use crate::past::PastExtent;
 use crate::record::{Body, Record};
 use crate::rules::RuleSet;
@@ -113,6 +115,12 @@ pub(crate) struct State {
     /// The last entry that ordered something to be forgotten.
     #[serde(skip)]
     pub(crate) last_forget: Index,
+    /// The mirrors and their tokens; see [`State::set_mirrors`].
+    #[serde(skip)]
+    pub(crate) mirrors: Arc<MirrorSet>,
+    /// The hash of their encoding; `None` if there are none.
+    #[serde(skip)]
+    pub(crate) mirrors_hash: Option<ContentId>,
 }
 
 impl Default for State {
@@ -133,6 +141,8 @@ impl Default for State {
             past: PastExtent::default(),
             snapshots: Arc::default(),
             last_forget: Index::ZERO,
+            mirrors: Arc::default(),
+            mirrors_hash: None,
         }
     }
 }
@@ -148,6 +158,14 @@ impl State {
         }
     }
 
+    /// Replaces the mirrors as a whole.
+    pub(crate) fn set_mirrors(&mut self, set: MirrorSet) -> Result<(), IndexError> {
+        let is_empty = set == MirrorSet::default();
+        self.mirrors_hash = if is_empty { None } else { Some(ContentId::of(&encode(&set)?)) };
+        self.mirrors = Arc::new(set);
+        Ok(())
+    }
+
     /// Encodes the state row.
     pub(crate) fn to_row(&self) -> Result<Vec<u8>, IndexError> {
         let mut row = encode(self)?;
@@ -157,6 +175,9 @@ impl State {
         if self.format >= RULES_FORMAT {
             row.extend(encode(&(self.rules.as_ref(), self.past, self.snapshots.as_ref()))?);
             row.extend(encode(&self.last_forget)?);
+            if self.mirrors_hash.is_some() {
+                row.extend(encode(self.mirrors.as_ref())?);
+            }
         }
         Ok(row)
     }
@@ -175,7 +196,11 @@ impl State {
             return Err(IndexError::Level { found: state.level });
         }
         if format >= RULES_FORMAT {
-            let (raised, rules, past, snapshots, last_forget) = decode(rest, WHAT)?;
+            let ((raised, rules, past, snapshots, last_forget), rest) =
+                postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
+            if !rest.is_empty() {
+                state.set_mirrors(decode(rest, WHAT)?)?;
+            }
             state.last_forget = last_forget;
             (state.past, state.snapshots) = (past, Arc::new(snapshots));
             (state.raised, state.rules) = (raised, Arc::new(rules));

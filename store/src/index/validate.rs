@@ -39,6 +39,7 @@ pub(super) fn check_head(head: &State) -> Result<(), ImportError> {
     require(head.rules.fits(), "the rules")?;
     require(head.last_forget <= position.index, "the last entry that forgot something")?;
     require(head.snapshots.is_sound(position.index), "the snapshots")?;
+    require(head.mirrors.is_sound(), "the mirrors")?;
     require(head.past.exact_since() <= position.index, "the extent of the past")?;
     require(head.locks.are_sound(position.index), "the locks")
 }

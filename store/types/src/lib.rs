@@ -48,6 +48,8 @@ pub mod ignored;
 pub mod json_path;
 pub mod level;
 pub mod locks;
+pub mod mirror_status;
+pub mod mirrors;
 pub mod name;
 pub mod node_status;
 pub mod observation;

@@ -6,6 +6,7 @@ use crate::forget::ForgetProgress;
 use crate::history_status::{GAPS_MAX, HistoryStatus};
 use crate::hook_status::{self, HookStatus};
 use crate::level::Level;
+use crate::mirror_status::{self, MirrorStatus};
 use crate::status::{HoldLine, StoreStatus};
 use crate::why::cut_to;
 
@@ -80,6 +81,9 @@ pub struct NodeStatus {
     /// The hooks on its host, by name. Not reported up to 0.2.0.
     #[serde(default)]
     pub hooks: Vec<HookStatus>,
+    /// The mirrors that have reported to it. Not reported up to 0.2.0. A status report moves them to its own list.
+    #[serde(default)]
+    pub mirrors: Vec<MirrorStatus>,
 }
 
 /// The levels that a node uses and supports.
@@ -229,6 +233,8 @@ impl NodeStatus {
     pub fn of(store: &StoreStatus) -> Self {
         let mut hooks = store.hooks.clone();
         hook_status::bound(&mut hooks);
+        let heard = store.mirrors.iter().filter(|mirror| mirror.heard_ms_ago.is_some());
+        let mirrors = heard.map(|it| MirrorStatus { directory: None, ..it.clone() }).collect();
         Self {
             applied_index: store.applied.get(),
             placed_index: store.placed.get(),
@@ -254,6 +260,7 @@ impl NodeStatus {
                 .collect(),
             history: Some(store.history.clone()),
             hooks,
+            mirrors,
             ..Self::default()
         }
     }
@@ -262,6 +269,7 @@ impl NodeStatus {
     pub fn bound(&mut self) {
         self.alarms.truncate(ALARMS_MAX);
         hook_status::bound(&mut self.hooks);
+        mirror_status::bound(&mut self.mirrors);
         if let Some(history) = &mut self.history {
             history.gaps.truncate(GAPS_MAX);
         }

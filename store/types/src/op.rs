@@ -14,6 +14,7 @@ use crate::files::{FileRefusal, Step, Transaction};
 use crate::history_rows::HistoryKey;
 use crate::level::Level;
 use crate::locks::LockOp;
+use crate::mirrors::{MirrorChange, MirrorRefusal};
 use crate::name::{Name, PATH_BYTES_MAX, RelPath};
 use crate::once::KeyClaim;
 use crate::record::{Attributes, Body, FileId, VersionVector};
@@ -260,6 +261,8 @@ pub enum Op {
     ThinHistory(Vec<HistoryKey>),
     /// Takes the key of a job that runs on one host, unless it is taken.
     Once(KeyClaim),
+    /// Changes the mirrors or their tokens.
+    Mirror(MirrorChange),
 }
 
 /// What the origin of an operation knows, and the log cannot find out.
@@ -289,6 +292,7 @@ impl Op {
             | Self::PruneChanges { .. }
             | Self::ThinHistory(_)
             | Self::Once(_)
+            | Self::Mirror(_)
             | Self::CreateApart { .. }
             | Self::CopyEdit { .. }
             | Self::DirectoryTime { .. } => Level::RULES,
@@ -403,6 +407,8 @@ pub enum Outcome {
     Not(FileRefusal),
     /// The rules by pattern were changed, or not for this reason.
     Rules(Result<(), RuleRefusal>),
+    /// The mirrors were changed, or not for this reason.
+    Mirrors(Result<(), MirrorRefusal>),
     /// The snapshots were changed. A new one has this index.
     SnapshotsChanged(Index),
     /// The old versions of this path are forgotten.

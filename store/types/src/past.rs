@@ -227,7 +227,7 @@ pub struct PastEntry {
 }
 
 /// How much of a tree to list.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Depth {
     /// Only the path itself.
     Zero,

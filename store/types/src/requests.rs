@@ -1,6 +1,7 @@
 //! Requests of clients to a node, and the answers.
 
 use std::fmt;
+use std::sync::Arc;
 
 use pickbox_raft::core::ids::{Index, NodeId};
 
@@ -10,6 +11,7 @@ use crate::forget::{ForgetMode, ForgetReport};
 use crate::history_rows::HistoryKey;
 use crate::hook_status::HookStatus;
 use crate::ignored::RuleRef;
+use crate::mirrors::{MirrorQuery, MirrorRefusal, MirrorSet};
 use crate::name::RelPath;
 use crate::node_status::NodeStatus;
 use crate::op::{Refusal, Take};
@@ -147,6 +149,8 @@ pub enum Query {
     SetHook(Box<HookStatus>),
     /// Forget the hook with this name.
     ClearHook(String),
+    /// A request about mirrors.
+    Mirrors(MirrorQuery),
 }
 
 impl Query {
@@ -261,6 +265,10 @@ pub enum Answer {
     HookNoted,
     /// To [`Query::SetHook`]: this node has as many hooks as it can keep.
     TooManyHooks,
+    /// To [`Query::Mirrors`]: the list as of this entry.
+    Mirrors(Index, Arc<MirrorSet>),
+    /// To [`MirrorQuery::Change`]: nothing was changed.
+    MirrorRefused(MirrorRefusal),
 }
 
 /// A number of files, with the paths of some of them.

@@ -6,6 +6,7 @@ use crate::counters::Counters;
 use crate::forget::ForgetProgress;
 use crate::history_status::HistoryStatus;
 use crate::hook_status::HookStatus;
+use crate::mirror_status::MirrorStatus;
 use crate::name::RelPath;
 use crate::node_status::{DiskSpace, HeldOverwrites, OverdueWork, ReplicationLatency, Rules};
 use crate::scrub::ScrubReport;
@@ -28,6 +29,18 @@ pub struct HoldLine {
     pub paths: Vec<RelPath>,
     /// The overwrites among them.
     pub overwrites: Option<HeldOverwrites>,
+}
+
+/// Whether a folder is a copy of the cluster's files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FolderCondition {
+    /// It has had all files at some time.
+    #[default]
+    Filled,
+    /// It has not had all files since the node joined, or since another folder was accepted.
+    Incomplete,
+    /// It was removed, moved or unmounted.
+    Missing,
 }
 
 /// The store's part of STATUS.
@@ -70,6 +83,8 @@ pub struct StoreStatus {
     pub busiest: Vec<(RelPath, u64)>,
     /// Whether the start is complete: the log is applied, and the folder was scanned once.
     pub live: bool,
+    /// Whether the folder is a copy of the cluster's files, if perhaps an outdated one.
+    pub folder: FolderCondition,
     /// Space on the disk, if that is limited.
     pub disk: Option<DiskSpace>,
     /// Work that has waited for long.
@@ -100,4 +115,6 @@ pub struct StoreStatus {
     pub scrub: Option<ScrubReport>,
     /// The hooks on this host, by name.
     pub hooks: Vec<HookStatus>,
+    /// All listed mirrors, by name, with what this node has heard of them.
+    pub mirrors: Vec<MirrorStatus>,
 }

@@ -12,8 +12,8 @@ use std::process::{Command, Stdio};
 use std::{env, fs, io};
 
 use pickbox_tests::bench::{
-    Parts, Plan, Row, ScanPlan, catch_up, comparison, growth, hooks, many_nodes, past, run, scan,
-    table, transfers,
+    Parts, Plan, Row, ScanPlan, catch_up, comparison, growth, hooks, many_nodes, mirrors, past,
+    run, scan, table, transfers,
 };
 use pickbox_tests::cluster::env_number;
 
@@ -52,12 +52,18 @@ fn measure(directory: &Path) -> Vec<Row> {
             catch_up(directory, &[most / 10, most], say)
         }
         Some("growth") => growth(directory, env_number("FILES", 1_000_000), say),
+        Some("mirrors") => mirrors(
+            directory,
+            env_number("MIRRORS", 100),
+            env_number("FILES", 500),
+            env_number("OPS", 30),
+        ),
         Some("nodes") => many_nodes(directory, env_number("NODES", 20), env_number("OPS", 60)),
         Some("past") => past(directory, env_number("FILES", 1_000_000), say),
         Some("transfers") => transfers(directory, env_number("BIG_MIB", 1024), say),
         Some(other) => {
             eprintln!(
-                "bench: '{other}' is not known: say nothing, scan, catch-up, growth, hooks, nodes, past or transfers"
+                "bench: '{other}' is not known: say nothing, scan, catch-up, growth, hooks, mirrors, nodes, past or transfers"
             );
             std::process::exit(2);
         }

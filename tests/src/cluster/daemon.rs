@@ -43,6 +43,8 @@ pub struct Daemon {
     pub program: PathBuf,
     /// The host that it runs on; this machine, if none.
     pub host: Option<Host>,
+    /// Its `--host`, if that is not the address of its host.
+    pub host_name: Option<String>,
     child: Option<Child>,
 }
 
@@ -59,6 +61,7 @@ impl Daemon {
             launcher: place.launcher.clone(),
             program: daemon_program(),
             host: None,
+            host_name: None,
             child: None,
             name,
             port,
@@ -113,8 +116,9 @@ impl Daemon {
         let mut command = Command::new(&words[0]);
         command.args(&words[1..]);
         command.arg("--config=none").arg(format!("--node-id={}", self.name));
-        if let Some(host) = &self.host {
-            command.arg(format!("--host={}", host.address));
+        let address = self.host.as_ref().map(|host| host.address.to_string());
+        if let Some(host) = self.host_name.clone().or(address) {
+            command.arg(format!("--host={host}"));
         }
         command.arg(format!("--port={}", self.port));
         command.arg(format!("--admin-port={}", self.admin_port));

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{Cluster, Host, tool_program};
+use super::{Cluster, Host, MirrorProcess, tool_program};
 
 /// The hooks of one node, and the process `pickbox hook serve` that runs them.
 #[derive(Debug)]
@@ -28,6 +28,18 @@ impl HookRunner {
             address: daemon.admin_address().to_string(),
             log: daemon.log.with_extension("hooks.log"),
             host: daemon.host.clone(),
+            child: None,
+        }
+    }
+
+    /// The same for a mirror.
+    #[must_use]
+    pub fn of_mirror(mirror: &MirrorProcess) -> Self {
+        Self {
+            directory: mirror.folder.with_file_name("hooks"),
+            address: format!("unix:{}", mirror.state.join("admin.sock").display()),
+            log: mirror.folder.with_file_name("hooks.log"),
+            host: None,
             child: None,
         }
     }

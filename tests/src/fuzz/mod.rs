@@ -14,6 +14,7 @@ mod hard_state;
 mod http;
 mod journal;
 mod log;
+mod mirror;
 mod operation;
 mod pack;
 mod page;
@@ -42,7 +43,7 @@ pub struct Target {
 }
 
 /// All of them.
-pub const TARGETS: [Target; 18] = [
+pub const TARGETS: [Target; 19] = [
     Target { name: "admin", run: admin::lines, examples: admin::examples },
     Target { name: "config", run: config::take, examples: config::examples },
     Target { name: "content", run: content::take, examples: content::examples },
@@ -54,6 +55,7 @@ pub const TARGETS: [Target; 18] = [
     Target { name: "join", run: token::request, examples: token::requests },
     Target { name: "journal", run: journal::read, examples: journal::examples },
     Target { name: "log", run: log::recover, examples: log::examples },
+    Target { name: "mirror", run: mirror::take, examples: mirror::examples },
     Target { name: "operation", run: operation::apply, examples: operation::examples },
     Target { name: "pack", run: pack::read, examples: pack::examples },
     Target { name: "page", run: page::import, examples: page::examples },

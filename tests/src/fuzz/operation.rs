@@ -82,6 +82,7 @@ fn check(change: &Change) {
             | Op::PruneChanges { .. }
             | Op::ThinHistory(_)
             | Op::Once(_)
+            | Op::Mirror(_)
             | Op::Raise(_) => {}
         }
     }

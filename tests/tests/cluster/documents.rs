@@ -20,20 +20,23 @@ use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Network, Shell, tool_program};
 
 /// Pages with commands, from the top of the repository.
-const PAGES: [&str; 13] = [
+const PAGES: [&str; 14] = [
     "README.md",
     "docs/backups.md",
+    "docs/containers.md",
     "docs/history.md",
     "docs/hooks.md",
     "docs/installing.md",
     "docs/large-files.md",
     "docs/locks.md",
+    "docs/mirrors.md",
     "docs/moving.md",
     "docs/operations.md",
     "docs/protocol.md",
     "docs/rules.md",
     "docs/settings.md",
     "docs/tour.md",
+    "docs/two-servers.md",
 ];
 /// How often a daemon is asked whether it is ready, ten times a second.
 const READY_TRIES: u32 = 600;

@@ -99,7 +99,7 @@ fn a_founder_without_its_state_founds_nothing_anew() {
     let output = cluster.daemon(0).command().stdin(Stdio::null()).output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let words = text(&output.stderr);
-    assert!(words.contains("--join IP:PORT") && words.contains("no state"), "{words}");
+    assert!(words.contains("--join HOST:PORT") && words.contains("no state"), "{words}");
     // As it is told to do.
     let member = cluster.daemon(1).peer_address();
     cluster.daemon_mut(0).entry = vec![format!("--join={member}")];

@@ -59,6 +59,10 @@ pub(crate) fn spawn(node: &LocalNode, mode: LaunchMode) -> Result<Started, CliEr
         log.map_err(CliError::local(format!("Cannot write the log {}", node.log_file.display())))?;
     let mut command = Command::new(&program);
     command.args(arguments(&program, node, mode));
+    // Such a variable would give all nodes the same value.
+    for name in crate::settings::config::Variables::names() {
+        command.env_remove(name);
+    }
     // Its own process group, so that Ctrl-C in this terminal does not reach it.
     command.stdin(Stdio::null()).stdout(out).stderr(err).process_group(0);
     let child =

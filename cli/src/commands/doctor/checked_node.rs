@@ -10,7 +10,7 @@ use super::DoctorArguments;
 use crate::client::ask::ADDRESS_DEFAULT;
 use crate::commands::setup::{self, InstalledNode};
 use crate::exit::CliError;
-use crate::settings::config::{Configuration, holds_state};
+use crate::settings::config::{Configuration, Variables, holds_state};
 
 /// The files and addresses of a node, which may not exist yet.
 #[derive(Debug)]
@@ -19,6 +19,8 @@ pub(super) struct CheckedNode {
     pub(super) directories: Option<(PathBuf, PathBuf)>,
     /// The admin address of its daemon.
     pub(super) addr: String,
+    /// Where the other nodes reach it.
+    pub(super) peer_address: String,
     /// The ports that it needs, each with its purpose.
     pub(super) ports: Vec<(&'static str, SocketAddr)>,
     /// The name of its service, if it has one.
@@ -45,7 +47,11 @@ impl CheckedNode {
     fn of(arguments: &DoctorArguments, installed: Option<InstalledNode>) -> Result<Self, CliError> {
         let read = |words: &[String]| match &installed {
             Some(node) => Configuration::read_as_service(words, &node.settings),
-            None => Configuration::read(words, arguments.config.as_deref()),
+            None => Configuration::read_with(
+                words,
+                arguments.config.as_deref(),
+                &Variables::of_this_process(),
+            ),
         };
         // `owners = "keep"` is only valid for root. The daemon may run as root while this command does not.
         let mut words = ["--owners", "own"].map(str::to_owned).to_vec();
@@ -72,6 +78,7 @@ impl CheckedNode {
         let ports = [("port for peers", Some(options.listen_address)), ("admin port", admin)];
         let is_node = is_named || holds_state(&options.state_dir);
         Ok(Self {
+            peer_address: options.peer_address.to_string(),
             warnings: configuration.warnings(&options),
             rights: if has_settings { setup::rights_sentences(&options.admin) } else { Vec::new() },
             directories: is_node.then_some((options.data_dir, options.state_dir)),

@@ -1,5 +1,6 @@
 //! Checks the daemon, or the ports that it will need; what it reports; and the versions of the nodes.
 
+use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
@@ -36,6 +37,11 @@ pub(super) fn checks(node: &CheckedNode, report: &Result<StatusReport, CliError>
     checks.extend(report.alarms.iter().map(|alarm| {
         let fix = format!("{}    # shows the details", node.status_command());
         Check::finding("alarm", alarm.clone(), fix)
+    }));
+    // Advice and no finding: two servers are a valid choice.
+    checks.extend(report.two_voters_words().map(|words| Check {
+        fix: Some(format!("{}    # shows the voters", node.status_command())),
+        ..Check::ok("two voters", words)
     }));
     checks.push(versions(&found_versions(report), &node.unit));
     checks
@@ -74,6 +80,15 @@ fn judge_time(here: Duration, others: &[(Duration, &str)]) -> Option<Check> {
 fn port(what: &'static str, address: SocketAddr) -> Check {
     match TcpListener::bind(address) {
         Ok(_) => Check::ok(what, format!("{address} is free")),
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => Check::finding(
+            what,
+            format!(
+                "{} is not an address of this host. If that has changed, write the new address or a host name \
+                 into the settings, and restart the daemon",
+                address.ip()
+            ),
+            "ip -brief address    # shows the addresses of this host",
+        ),
         Err(error) => Check::finding(
             what,
             format!("cannot listen on {address}: {error}"),
@@ -131,6 +146,15 @@ mod tests {
         assert_eq!(port("port for peers", address).verdict, CheckResult::Finding);
         drop(taken);
         assert_eq!(port("port for peers", address).verdict, CheckResult::Ok);
+    }
+
+    /// Source: after a new address from DHCP, the advice was to look for another program.
+    #[test]
+    fn an_address_that_the_host_has_lost_is_named() {
+        let check = port("port for peers", "192.0.2.1:0".parse().unwrap());
+        // Some hosts let programs listen on any address (`ip_nonlocal_bind`).
+        let is_told = check.text.contains("not an address of this host");
+        assert!(is_told || check.verdict == CheckResult::Ok, "{}", check.text);
     }
 
     /// Source: a host whose clock was hours off, which nobody said.

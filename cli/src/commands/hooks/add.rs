@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use pickbox_admin::client::{Address, Target};
 use pickbox_admin::node::Freshness;
+use pickbox_admin::status::Role;
 use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_store::hook_status::HOOKS_MAX;
 use pickbox_store::name::RelPath;
@@ -44,6 +45,13 @@ pub(super) fn add(
     let registry = HookRegistry::open()?;
     let session = Session::open(shared, arguments.on.as_deref().as_slice())?;
     let folder = folder_of(&session)?;
+    if job.is_one_at_a_time && session.status().is_ok_and(|it| it.role == Role::Mirror) {
+        return Err(CliError::Usage(
+            "--one-at-a-time needs a lock in the cluster, and a mirror cannot take one. Leave the flag out; --check \
+             still keeps a bad change from going live."
+                .to_owned(),
+        ));
+    }
     if let Some(word) = &arguments.on {
         let path = session.path(word, Access::Change)?;
         if session.client()?.kind_at(&path, Freshness::Local)?.1.is_none() {

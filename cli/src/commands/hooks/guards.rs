@@ -8,7 +8,7 @@ use pickbox_raft::credentials::{Uid, is_self_or_root};
 use pickbox_raft::terminal::shell_path;
 
 use crate::client::physical;
-use crate::commands::setup::InstalledNode;
+use crate::commands::setup::{InstalledNode, installed_mirrors};
 use crate::exit::CliError;
 
 /// The folder of a hook, and those that are set up on this host.
@@ -16,6 +16,7 @@ pub(super) fn replicated_folders(own: Option<&Path>, installed: &[InstalledNode]
     own.into_iter()
         .chain(installed.iter().map(|node| node.folder.as_path()))
         .map(physical)
+        .chain(installed_mirrors().into_iter().map(|mirror| mirror.folder))
         .collect()
 }
 

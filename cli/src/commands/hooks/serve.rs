@@ -87,7 +87,7 @@ impl RunningHook {
 }
 
 /// A channel that gets a message when the process is asked to end.
-pub(super) fn stop_signals() -> Result<Receiver<()>, CliError> {
+pub(crate) fn stop_signals() -> Result<Receiver<()>, CliError> {
     let failed = || CliError::local("Cannot handle signals");
     let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP]).map_err(failed())?;
     let (sender, receiver) = bounded(1);

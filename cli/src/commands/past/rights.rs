@@ -89,7 +89,7 @@ fn qualifier(who: &Principal) -> String {
 
 /// The mode of a copy. It is private if the access lists were too long to be replicated, since they may have
 /// denied access.
-pub(super) fn safe_mode(attributes: &Attributes) -> u16 {
+pub(crate) fn safe_mode(attributes: &Attributes) -> u16 {
     if attributes.xattrs.has_long_lists() { attributes.mode & !0o077 } else { attributes.mode }
 }
 

@@ -3,7 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use crate::exit::CliError;
-use crate::settings::addresses::parse_ip;
+use crate::settings::addresses::{parse_ip, parse_name};
+use crate::settings::options::not_a_host;
 
 /// Interfaces that containers and virtual machines of this host have to themselves.
 const INSIDE: [&str; 11] = [
@@ -135,12 +136,20 @@ pub(super) fn choose(
     }
 }
 
+/// Refuses a `--host` with a name that has no address: the cluster would get a member that nobody can reach.
+pub(super) fn check_name(said: Option<&str>) -> Result<(), CliError> {
+    let Some(name) = said.and_then(parse_name) else { return Ok(()) };
+    pickbox_raft::names::ask_system(&name).map(drop).map_err(|why| {
+        CliError::Usage(format!(
+            "--host {name} cannot be looked up: {why}. Add the name to DNS or to /etc/hosts of every host, or \
+             pass an IP address."
+        ))
+    })
+}
+
 fn check(text: &str, all: &[Address]) -> Result<IpAddr, CliError> {
     let shown = text.escape_debug();
-    let ip = parse_ip(text).ok_or_else(|| {
-        CliError::Usage(format!("--host '{shown}' is not an IP address, such as 10.0.0.1 or fd00::1. Host names other than \
-             localhost are not supported."))
-    })?;
+    let ip = parse_ip(text).ok_or_else(|| not_a_host(text))?;
     if ip.is_loopback() || all.is_empty() || all.iter().any(|one| one.ip == ip) {
         return Ok(ip);
     }

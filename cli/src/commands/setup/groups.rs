@@ -15,10 +15,10 @@ use crate::settings::options::AdminOptions;
 /// Longest name that `systemd-sysusers` accepts.
 const NAME_BYTES_MAX: usize = 31;
 
-/// If groups are given for a folder that is set up already, its path is enough to choose the node.
+/// If groups or a token are given for a folder that is set up already, its path is enough to choose the node.
 pub(super) fn choose_node(host: &Host<'_>, arguments: &SetupArguments, request: &mut SetupRequest) {
     let has_groups = arguments.admin_group.is_some() || arguments.reader_group.is_some();
-    if !has_groups || arguments.name.is_some() {
+    if !(has_groups || request.token().is_some()) || arguments.name.is_some() {
         return;
     }
     let mut nodes = installed::find(host).into_iter();

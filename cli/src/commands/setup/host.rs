@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown};
+use std::os::unix::fs::{
+    MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown, fchown,
+};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use pickbox_raft::core::ids::ClusterId;
 use pickbox_raft::terminal::shell_word;
 
 use crate::exit::CliError;
@@ -48,6 +51,8 @@ pub(super) struct Folder {
     pub(super) is_apart: bool,
     /// The owners of the directory and of everything in it.
     pub(super) owners: BTreeSet<u32>,
+    /// The cluster whose node used it last.
+    pub(super) cluster: Option<ClusterId>,
 }
 
 /// The state of something before it was changed.
@@ -139,7 +144,7 @@ impl Host<'_> {
         let is_apart = around.is_some_and(|around| around.dev() != found.dev());
         let mut owners = BTreeSet::from([found.uid()]);
         let is_empty = owners_below(&place, &mut owners).map_err(doing())? == 0;
-        Ok(Folder { is_there: true, is_empty, is_apart, owners })
+        Ok(Folder { is_there: true, is_empty, is_apart, owners, cluster: None })
     }
 
     /// Makes a directory, and those around it for all to enter.
@@ -191,7 +196,7 @@ impl Host<'_> {
             file.write_all(text)?;
             file.set_permissions(Permissions::from_mode(mode))?;
             if owner != ROOT {
-                chown(&new, Some(owner.uid), Some(owner.gid))?;
+                fchown(&file, Some(owner.uid), Some(owner.gid))?;
             }
             file.sync_all()?;
             fs::rename(&new, &place)

@@ -4,12 +4,15 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use pickbox_raft::core::ids::ClusterId;
+
 use super::addresses::{self, Address};
 use super::host::{Account, Folder, Host, IDENTITY};
 use super::instance::{Instance, SETTINGS_DIR};
 use super::request::SetupRequest;
 use super::unit::{self, Unit};
 use super::{ports, settings, steps};
+use crate::daemon::joining;
 use crate::exit::CliError;
 use crate::settings::config::Configuration;
 use crate::settings::options::DaemonOptions;
@@ -51,7 +54,8 @@ impl HostState {
     pub(super) fn look(host: &Host<'_>, request: &SetupRequest) -> Result<Self, CliError> {
         check(host)?;
         let folder = request.folder.as_deref().map(|path| host.folder(path)).transpose()?;
-        let folder = folder.unwrap_or_default();
+        let mut folder = folder.unwrap_or_default();
+        folder.cluster = request.folder.as_deref().and_then(|path| cluster_of_folder(host, path));
         let user = steps::user(host);
         let own = user.map(|user| user.uid);
         let others = folder.owners.iter().filter(|uid| Some(**uid) != own);
@@ -75,6 +79,13 @@ impl HostState {
             system: system_paths(host),
         })
     }
+}
+
+/// The cluster whose node used this folder last, by the mark on it.
+fn cluster_of_folder(host: &Host<'_>, folder: &Path) -> Option<ClusterId> {
+    let mark =
+        joining::mark_of(&pickbox_store::folder::Folder::open(&host.at(folder)).ok()?).ok()??;
+    joining::cluster_of_mark(&mark)
 }
 
 /// The directories of this host that no daemon may get.
@@ -101,7 +112,8 @@ pub(super) fn nodes(host: &Host<'_>) -> Result<Vec<ExistingNode>, CliError> {
     instances.map(|instance| known(host, instance)).collect()
 }
 
-fn known(host: &Host<'_>, instance: Instance) -> Result<ExistingNode, CliError> {
+/// The node with these settings.
+pub(super) fn known(host: &Host<'_>, instance: Instance) -> Result<ExistingNode, CliError> {
     let configuration = Configuration::read_as_service(&[], &host.at(&instance.settings()))?;
     let options = configuration.check(&["pickbox", "setup"])?;
     let has_state = host.has(&options.state_dir.join(IDENTITY));

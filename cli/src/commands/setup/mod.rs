@@ -11,12 +11,16 @@ mod hook_runner;
 mod host;
 mod host_state;
 mod installed;
+mod installed_mirror;
 mod instance;
+mod mirror;
 mod plan;
 mod ports;
+mod rejoin;
 mod rename;
 mod report;
 mod request;
+mod service;
 mod serving;
 mod settings;
 mod steps;
@@ -27,6 +31,7 @@ use std::path::{Path, PathBuf};
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_raft::terminal::shell_path;
+use pickbox_raft::token::TokenKind;
 
 use crate::commands::doctor;
 use crate::exit::{CliError, Exit};
@@ -35,15 +40,18 @@ pub(crate) use groups::rights_sentences;
 use host::Host;
 use host_state::HostState;
 pub(crate) use installed::InstalledNode;
+pub(crate) use installed_mirror::InstalledMirror;
 use plan::{Plan, PlanKind};
 use report::SetupReport;
-use request::SetupRequest;
+use request::{SetupMode, SetupRequest};
+pub(crate) use service::NodeService;
 use serving::StartOutcome;
 use steps::SetupStep;
 
 /// Set up a replicated folder as a systemd service. This creates the user, the directories, the settings and
 /// the service, starts it, and enables it at boot. On the first host pass --bootstrap; the command then
-/// prints the line to run on the next host. It is safe to repeat, and then also repairs a service that
+/// prints the line to run on the next host. With a token it also takes back a host that was removed, missed a
+/// recovery or lost its state. It is safe to repeat, and then also repairs a service that
 /// version 0.2.0 allowed to write a system directory such as /etc.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "setup")]
@@ -58,12 +66,12 @@ pub(crate) struct SetupArguments {
     bootstrap: bool,
 
     /// join a cluster with the token in this file (- for standard input); `pickbox token create` on a member
-    /// prints one
+    /// prints one. With the token of a mirror, the directory becomes a mirror
     #[argh(option)]
     token_file: Option<PathBuf>,
 
-    /// IP address at which the other hosts reach this one (default: its only address, or the one in the
-    /// cluster's network)
+    /// IP address or host name at which the other hosts reach this one (default: its only address, or the one
+    /// in the cluster's network)
     #[argh(option)]
     host: Option<String>,
 
@@ -111,6 +119,11 @@ pub(crate) struct SetupArguments {
     #[argh(switch)]
     discard_local: bool,
 
+    /// with --token-file: join again as a new member although no member has refused this node, for example
+    /// after its key was lost or all other hosts were replaced. The folder and its edits are kept
+    #[argh(switch)]
+    rejoin: bool,
+
     /// stop the service and disable it at boot; files, state and settings are kept
     #[argh(switch)]
     undo: bool,
@@ -127,6 +140,11 @@ pub(crate) struct SetupArguments {
 /// The nodes that have settings on this host, as far as this user can read them.
 pub(crate) fn installed_nodes() -> Vec<InstalledNode> {
     installed::find(&Host::real())
+}
+
+/// The mirrors that have a service on this host.
+pub(crate) fn installed_mirrors() -> Vec<InstalledMirror> {
+    InstalledMirror::all(&Host::real())
 }
 
 /// The installed node that `--folder` names, or else the one whose folder contains the working directory, or
@@ -169,6 +187,7 @@ pub(crate) fn run(arguments: &SetupArguments) -> Result<Exit, CliError> {
                 .to_owned(),
         ));
     }
+    addresses::check_name(arguments.host.as_deref())?;
     let host = Host::real();
     if arguments.undo { undo(&host, arguments) } else { set_up(&host, arguments) }
 }
@@ -176,6 +195,9 @@ pub(crate) fn run(arguments: &SetupArguments) -> Result<Exit, CliError> {
 fn undo(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError> {
     let SetupArguments { folder, name, dry_run, json, .. } = arguments;
     let folder = folder.as_deref().map(|path| request::folder(host, path)).transpose()?;
+    if let Some(mirror) = folder.as_ref().and_then(|it| InstalledMirror::of_folder(host, it)) {
+        return mirror::undo(host, arguments, &mirror);
+    }
     let (node, is_changed) = undo::undo(host, name.as_deref(), folder.as_deref(), *dry_run)?;
     let mut output = SetupReport::new(&node.instance, &node.options);
     if is_changed {
@@ -189,6 +211,15 @@ fn undo(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError> {
 
 fn set_up(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError> {
     let mut request = SetupRequest::parse(host, arguments)?;
+    let known = request.folder.as_ref().and_then(|it| InstalledMirror::of_folder(host, it));
+    match (&request.entry, known) {
+        (Some(SetupMode::Join(token)), _) if token.kind() == TokenKind::Mirror => {
+            return mirror::set_up(host, arguments, &request, Some(token));
+        }
+        (None, Some(_)) => return mirror::set_up(host, arguments, &request, None),
+        (Some(_), Some(known)) => return Err(mirror::is_taken(&known)),
+        (_, None) => {}
+    }
     groups::choose_node(host, arguments, &mut request);
     let found = HostState::look(host, &request)?;
     let mut plan = plan::plan(&request, &found)?;
@@ -203,7 +234,8 @@ fn set_up(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError>
             plan.steps = rename::steps(host, &request.instance, &plan)?;
         }
     }
-    output.steps.extend(plan.steps.iter().map(SetupStep::to_string));
+    let rejoining = rejoin::planned(host, &request, &found, &mut plan)?;
+    output.steps.extend(plan.steps.iter().chain(&rejoining).map(SetupStep::to_string));
     if plan.kind == PlanKind::New {
         for finding in doctor::findings(&plan.node.data_dir, &plan.node.state_dir) {
             say(format_args!("Warning: {finding}"));
@@ -213,18 +245,24 @@ fn set_up(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError>
         let text = listed(&output.steps);
         return output.show(arguments.json, &text).map(|()| Exit::Ok);
     }
-    output.changed = !plan.steps.is_empty();
-    match begin(host, &request, &plan)? {
+    let outcome = start(host, (&request, &plan), &rejoining, &mut output.steps)?;
+    output.changed = !output.steps.is_empty();
+    match outcome {
         StartOutcome::Waits(why) => {
             output.show(arguments.json, "")?;
-            say(waits(&request, &plan.node.data_dir, &why));
+            say(waits(&request, &plan, &why));
+            Ok(Exit::Failed)
+        }
+        StartOutcome::Excluded(why) => {
+            output.show(arguments.json, "")?;
+            say(format_args!("pickbox: {why}."));
             Ok(Exit::Failed)
         }
         StartOutcome::Serves(report) => {
             clear(host, &request);
             output.serves = true;
             if plan.kind == PlanKind::New {
-                output.next = report::next(&plan, &report, &request.instance);
+                output.next = report::next(&plan.node, plan.owner, &report, &request.instance);
             }
             output.show(arguments.json, &output.text(&report, plan.owner))?;
             for alarm in &report.alarms {
@@ -233,6 +271,29 @@ fn set_up(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError>
             Ok(Exit::Ok)
         }
     }
+}
+
+/// Starts the node, and lets it rejoin if that is planned or turns out to be necessary. Adds further steps to `done`.
+fn start(
+    host: &Host<'_>,
+    (request, plan): (&SetupRequest, &Plan),
+    rejoining: &[SetupStep],
+    done: &mut Vec<String>,
+) -> Result<StartOutcome, CliError> {
+    let mut outcome = if rejoining.is_empty() {
+        begin(host, request, plan)?
+    } else {
+        steps::carry_out(host, &plan.steps)?;
+        rejoin::carry_out(host, &request.instance, plan, rejoining)?
+    };
+    // Only the word of a member makes a node give up its membership: the same line must stay safe to repeat.
+    if let (StartOutcome::Excluded(_), Some(token)) = (&outcome, request.token()) {
+        say("The cluster has gone on without this node. It joins again, and keeps its folder.");
+        let steps = rejoin::steps(&request.instance, plan, token);
+        done.extend(steps.iter().map(SetupStep::to_string));
+        outcome = rejoin::carry_out(host, &request.instance, plan, &steps)?;
+    }
+    Ok(outcome)
 }
 
 /// Carries out the plan, and waits for the node. If a new node fails, everything is undone.
@@ -255,8 +316,15 @@ fn begin(host: &Host<'_>, request: &SetupRequest, plan: &Plan) -> Result<StartOu
 }
 
 /// The message about a node that runs but does not serve yet.
-fn waits(request: &SetupRequest, folder: &Path, why: &str) -> String {
-    let instance = &request.instance;
+fn waits(request: &SetupRequest, plan: &Plan, why: &str) -> String {
+    let (instance, folder) = (&request.instance, &plan.node.data_dir);
+    if plan.kind == PlanKind::Known {
+        return format!(
+            "pickbox: the node is not ready yet: {why}. It keeps trying; see `journalctl -u {instance}`. Check \
+             that this host can reach the others. If they have a majority without it, run this command with \
+             --rejoin and a new token."
+        );
+    }
     format!(
         "pickbox: the node is not ready yet: {why}. It keeps trying; see `journalctl -u {instance}`. Check \
          that this host can reach the other one, and that the token is unused and has not expired. To use a \

@@ -14,7 +14,7 @@ use super::settings::{self, Pair};
 use super::steps::{ServiceUser, SetupStep};
 use super::{addresses, confinement, unit};
 use crate::exit::CliError;
-use crate::settings::addresses::parse_ip;
+use crate::settings::addresses::{parse_ip, parse_name};
 use crate::settings::options::{ADMIN_PORT_ABOVE, DaemonOptions, default_state_dir};
 
 /// The steps of the setup and their result.
@@ -47,12 +47,21 @@ pub(super) enum PlanKind {
 pub(super) fn plan(request: &SetupRequest, found: &HostState) -> Result<Plan, CliError> {
     let known = found.nodes.iter().find(|node| node.instance == request.instance);
     match known {
+        // It has lost its state. Its settings may have been edited, so they stay.
+        Some(known) if is_members_folder(request, found) && request.existing_files.is_none() => {
+            again(request, found, known)
+        }
         // A node that never became a member is set up again from the start.
         Some(known) if known.has_state || !known.is_own || request.entry.is_none() => {
             again(request, found, known)
         }
         _ => first(request, found),
     }
+}
+
+/// Whether a node of the token's cluster has used the folder. The daemon can then tell outdated files from edits.
+fn is_members_folder(request: &SetupRequest, found: &HostState) -> bool {
+    request.token().is_some_and(|token| found.folder.cluster == Some(token.cluster))
 }
 
 /// The plan for a node with settings: they stay, and the node runs in the end.
@@ -71,8 +80,9 @@ fn again(
             request.instance
         )));
     }
-    let (ip, port) = (options.listen_address.ip(), options.listen_address.port());
-    let other_host = request.host.as_ref().filter(|host| parse_ip(host) != Some(ip));
+    let (ip, port) = (options.host(), options.listen_address.port());
+    let plain = |host: &str| parse_name(host).or(parse_ip(host).map(|ip| ip.to_string()));
+    let other_host = request.host.as_ref().filter(|host| plain(host).as_ref() != Some(&ip));
     if other_host.is_some() || request.port.is_some_and(|requested| requested != port) {
         return Err(usage(format!(
             "This node is already set up with the address {ip} and port {port}. To change them, edit \
@@ -200,17 +210,17 @@ fn node(
         SetupMode::Join(token) => token.address.parse().ok(),
         SetupMode::Found => None,
     };
-    let ip = addresses::choose(
-        request.host.as_deref(),
-        &found.addresses,
-        member.map(|member| member.ip()),
-    )?;
+    let said = request.host.as_deref();
+    let host = match said.and_then(parse_name) {
+        Some(name) => name,
+        None => addresses::choose(said, &found.addresses, member.map(|at| at.ip()))?.to_string(),
+    };
     let is_beside = !found.folder.is_apart && unit::common(&found.system, folder).is_some();
     let state = if is_beside { default_state_dir(folder)? } else { request.instance.state() };
     let path = |path: &Path| path.display().to_string().into();
     let settings = |port: u16| {
         let mut pairs: Vec<Pair> = vec![
-            ("host", ip.to_string().into()),
+            ("host", host.clone().into()),
             ("port", i64::from(port).into()),
             ("data-dir", path(folder)),
             ("state-dir", path(&state)),
@@ -219,7 +229,12 @@ fn node(
         settings::check(&pairs)
     };
     // With the same port on all hosts, each firewall needs only one rule.
-    let first = member.map(|member| member.port());
+    let first = match entry {
+        SetupMode::Join(token) => {
+            token.address.rsplit(':').next().and_then(|it| it.parse::<u16>().ok())
+        }
+        SetupMode::Found => None,
+    };
     let first = first.filter(|port| port.checked_add(ADMIN_PORT_ABOVE).is_some());
     let first = first.unwrap_or(ports::PORT_DEFAULT);
     ports::choose(request.port, first, &taken(request, found), settings)
@@ -276,8 +291,8 @@ fn check_existing_files(
              the files of its first host.",
         ));
     }
-    if !joins || request.existing_files.is_some() || !found.folder.is_there || found.folder.is_empty
-    {
+    let is_decided = request.existing_files.is_some() || is_members_folder(request, found);
+    if !joins || is_decided || !found.folder.is_there || found.folder.is_empty {
         return Ok(());
     }
     Err(usage(

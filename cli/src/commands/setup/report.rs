@@ -10,7 +10,6 @@ use serde::Serialize;
 
 use super::groups;
 use super::instance::Instance;
-use super::plan::Plan;
 use super::steps::ServiceUser;
 use crate::client::ask::{self, ADDRESS_DEFAULT, Output};
 use crate::commands::rules;
@@ -149,13 +148,18 @@ fn join_command(
 
 /// The command for the next host, if the cluster needs one. Creates a join token that is valid for
 /// an hour.
-pub(super) fn next(plan: &Plan, report: &StatusReport, instance: &Instance) -> Option<String> {
-    let Plan { node, owner, .. } = plan;
-    let is_reached = !node.peer_address.ip().is_loopback();
+pub(super) fn next(
+    node: &DaemonOptions,
+    owner: ServiceUser,
+    report: &StatusReport,
+    instance: &Instance,
+) -> Option<String> {
+    let is_reached = !pickbox_raft::address::literal(node.peer_address.as_str())
+        .is_some_and(|at| at.ip().is_loopback());
     let admin = node.admin.local_address()?;
     let token = (is_reached && report.members.len() < HOSTS_ENOUGH)
         .then(|| ask::ask_ok(admin, "TOKEN CREATE").ok())??;
-    let command = join_command(&node.data_dir, instance, (*owner, node.account_mapping));
+    let command = join_command(&node.data_dir, instance, (owner, node.account_mapping));
     Some(format!("echo {} | {command}", shell_word(token.trim())))
 }
 

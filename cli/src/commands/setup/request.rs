@@ -60,11 +60,21 @@ pub(super) struct SetupRequest {
     pub(super) port: Option<u16>,
     pub(super) node_id: Option<String>,
     pub(super) files: OwnerPolicy,
+    /// Whether the node must join again, whatever its members say.
+    pub(super) rejoin: bool,
     /// The daemon's flag for files that are in the folder before it joins.
     pub(super) existing_files: Option<&'static str>,
 }
 
 impl SetupRequest {
+    /// The join token, if one was given.
+    pub(super) fn token(&self) -> Option<&Token> {
+        match &self.entry {
+            Some(SetupMode::Join(token)) => Some(token),
+            Some(SetupMode::Found) | None => None,
+        }
+    }
+
     pub(super) fn parse(host: &Host<'_>, arguments: &SetupArguments) -> Result<Self, CliError> {
         let instance = Instance::parse(arguments.name.as_deref())?;
         let existing_files = match (arguments.merge, arguments.discard_local) {
@@ -87,6 +97,7 @@ impl SetupRequest {
             port: arguments.port,
             node_id: arguments.node_id.clone(),
             files: OwnerPolicy::parse(arguments)?,
+            rejoin: arguments.rejoin,
             existing_files,
         })
     }

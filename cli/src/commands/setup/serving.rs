@@ -26,6 +26,8 @@ pub(super) enum StartOutcome {
     Serves(Box<StatusReport>),
     /// The node does not serve yet, for this reason, and continues to try.
     Waits(String),
+    /// The cluster goes on without the node, as these alarms say.
+    Excluded(String),
 }
 
 /// Waits until the node serves.
@@ -45,6 +47,9 @@ pub(super) fn wait(
             // A node that is about to be restarted may still answer under its old name.
             Ok(report) if report.node_id != node.node_id.as_str() => {
                 format!("{instance} is starting")
+            }
+            Ok(report) if report.is_excluded() => {
+                return Ok(StartOutcome::Excluded(report.alarms.join("; ")));
             }
             Ok(report) if report.leader_id.is_some() => {
                 return Ok(StartOutcome::Serves(Box::new(report)));

@@ -38,7 +38,7 @@ pub(super) fn text(options: &DaemonOptions, entry: Pair, instance: &Instance) ->
     let path = |path: &std::path::Path| Value::String(path.display().to_string());
     let pairs = [
         ("node-id", Value::String(options.node_id.as_str().to_owned())),
-        ("host", Value::String(options.listen_address.ip().to_string())),
+        ("host", Value::String(options.host())),
         ("port", Value::Integer(options.listen_address.port().into())),
         ("data-dir", path(&options.data_dir)),
         ("state-dir", path(&options.state_dir)),

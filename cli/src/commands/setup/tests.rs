@@ -5,6 +5,9 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
+use pickbox_raft::core::ids::{ClusterId, Fingerprint};
+use pickbox_raft::token::Token;
+
 use super::*;
 use crate::commands::setup::steps::carry_out;
 
@@ -278,4 +281,27 @@ fn groups_are_named_in_the_settings_of_a_new_node_and_of_an_existing_one() {
         assert!(set_up(wrong).is_err(), "{wrong}");
     }
     assert_eq!(host.text("/etc/pickbox/www.toml"), text);
+}
+
+#[test]
+fn a_node_without_its_state_gets_the_token_before_it_is_started() {
+    let (root, calls) = (root(), Calls::default());
+    let programs = |program: &str, words: &[&str]| calls.run(program, words);
+    let host = Host::in_directory(root.path(), &programs);
+    fs::create_dir(root.path().join("etc/pickbox")).unwrap();
+    let settings = "node-id = 'a'\nport = 8001\ndata-dir = '/srv/shared'\nbootstrap = true\n";
+    fs::write(root.path().join("etc/pickbox/pickbox.toml"), settings).unwrap();
+    let planned = |request: &SetupRequest| {
+        let found = HostState::look(&host, request).unwrap();
+        let mut plan = plan::plan(request, &found).unwrap();
+        let steps = rejoin::planned(&host, request, &found, &mut plan)?;
+        Ok::<Vec<_>, CliError>(plan.steps.iter().chain(&steps).map(SetupStep::to_string).collect())
+    };
+    let request = SetupRequest::parse(&host, &arguments("/srv/shared --rejoin")).unwrap();
+    assert!(planned(&request).unwrap_err().to_string().contains("needs --token-file"));
+    let token = Token::generate("10.0.0.2:8001".into(), Fingerprint([1; 32]), ClusterId([2; 16]));
+    let entry = Some(request::SetupMode::Join(token.unwrap()));
+    let steps = planned(&SetupRequest { entry, rejoin: false, ..request }).unwrap();
+    let at = |words: &str| steps.iter().position(|step| step.contains(words)).unwrap();
+    assert!(at("/srv/.shared.pickbox/rejoin.token") < at("restart"), "{steps:?}");
 }

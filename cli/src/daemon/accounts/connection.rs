@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use crossbeam_channel::{RecvTimeoutError, Sender, bounded};
 use pickbox_admin::GroupSource;
+use pickbox_raft::names::HostAnswer;
 use pickbox_store::folder::{AccountQuery, AccountReply};
 
 use super::groups::{self, GroupQuery};
-use super::protocol;
+use super::{hosts, protocol};
 use crate::daemon::threads::start_detached;
 
 /// How long a look-up of groups is waited for.
@@ -34,6 +35,9 @@ pub(super) struct Pipes {
 /// The lines of the queries about groups that have no reply yet, each with the place for its result.
 type OpenQueries = Mutex<Vec<(String, Sender<Vec<u32>>)>>;
 
+/// The same for host names.
+type OpenHosts = Mutex<Vec<(String, Sender<HostAnswer>)>>;
+
 /// The connection to the process.
 #[derive(Debug)]
 pub(super) struct AccountsConnection {
@@ -41,24 +45,35 @@ pub(super) struct AccountsConnection {
     /// `None` once a thread reads the replies. It starts with the first query, and so inside the sandbox.
     unread: Mutex<Option<(PipeReader, Sender<LookupMessage>)>>,
     open: Arc<OpenQueries>,
+    open_hosts: Arc<OpenHosts>,
 }
 
 impl AccountsConnection {
     /// The replies about accounts go to `engine`.
     pub(super) fn new(pipes: Pipes, engine: Sender<LookupMessage>) -> Self {
         let unread = Mutex::new(Some((pipes.replies, engine)));
-        Self { queries: pipes.queries, unread, open: Arc::default() }
+        Self { queries: pipes.queries, unread, open: Arc::default(), open_hosts: Arc::default() }
     }
 
     /// Sends a query. The pipe never fills up, because the look-ups in progress are limited.
     pub(super) fn send(&self, line: &str) -> io::Result<()> {
         let mut unread = locked(&self.unread);
         if let Some((replies, engine)) = unread.take() {
-            let open = Arc::clone(&self.open);
-            start_detached("accounts", move || read_replies(replies, &engine, &open))?;
+            let (open, hosts) = (Arc::clone(&self.open), Arc::clone(&self.open_hosts));
+            start_detached("accounts", move || read_replies(replies, &engine, &open, &hosts))?;
         }
         // The lock keeps the lines of two threads apart.
         (&self.queries).write_all(format!("{line}\n").as_bytes())
+    }
+
+    /// The addresses of a host, however long that takes. `None` if the process has ended.
+    pub(super) fn ask_host(&self, name: &str) -> Option<HostAnswer> {
+        let (result, awaited) = bounded(1);
+        locked(&self.open_hosts).push((name.to_owned(), result));
+        if self.send(&hosts::query_line(name)).is_err() {
+            locked(&self.open_hosts).clear();
+        }
+        awaited.recv().ok()
     }
 
     /// The groups; none if the name service hangs. `None` if the process has ended.
@@ -82,12 +97,21 @@ impl AccountsConnection {
     }
 }
 
-fn read_replies(replies: PipeReader, engine: &Sender<LookupMessage>, open: &OpenQueries) {
+fn read_replies(
+    replies: PipeReader,
+    engine: &Sender<LookupMessage>,
+    open: &OpenQueries,
+    open_hosts: &OpenHosts,
+) {
     // A receiver is gone only when the daemon ends, or when it has given up waiting.
     for line in protocol::lines(BufReader::new(replies)) {
         if let Some((query, groups)) = groups::parse_reply(&line) {
             for (_, result) in locked(open).extract_if(.., |(sent, _)| sent == query) {
                 let _ = result.send(groups.clone());
+            }
+        } else if let Some((name, answer)) = hosts::parse_reply(&line) {
+            for (_, result) in locked(open_hosts).extract_if(.., |(sent, _)| sent == name) {
+                let _ = result.send(answer.clone());
             }
         } else if let Some(reply) = protocol::parse_reply(&line) {
             let _ = engine.send(LookupMessage::Reply(reply));
@@ -96,6 +120,7 @@ fn read_replies(replies: PipeReader, engine: &Sender<LookupMessage>, open: &Open
         }
     }
     locked(open).clear();
+    locked(open_hosts).clear();
     let _ = engine.send(LookupMessage::ProcessEnded);
 }
 

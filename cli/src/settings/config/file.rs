@@ -21,7 +21,7 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 pub(super) struct Setting {
     /// The name of the flag, without its dashes.
     pub(super) name: &'static str,
-    /// Its line, from 1.
+    /// Its line, from 1; 0 for a variable.
     pub(super) line: usize,
     /// The same setting as words of a command line.
     pub(super) words: Vec<String>,

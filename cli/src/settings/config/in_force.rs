@@ -46,7 +46,7 @@ pub(super) fn settings(options: &DaemonOptions) -> Vec<(&'static str, Option<Val
     let admin_hosts: Vec<IpAddr> = admin.addresses.iter().map(SocketAddr::ip).collect();
     vec![
         ("node-id", Some(text(&options.node_id))),
-        ("host", Some(text(&options.listen_address.ip()))),
+        ("host", Some(text(&options.host()))),
         ("port", Some(Value::Integer(options.listen_address.port().into()))),
         ("advertise", Some(text(&options.peer_address))),
         ("admin-port", admin.addresses.first().map(|one| Value::Integer(one.port().into()))),
@@ -71,6 +71,7 @@ pub(super) fn settings(options: &DaemonOptions) -> Vec<(&'static str, Option<Val
         ("bootstrap", Some(Value::Boolean(*start_mode == StartMode::Bootstrap))),
         ("join", member),
         ("token-file", options.token_file.as_deref().and_then(path)),
+        ("peer", Some(Value::Array(options.peers.iter().map(text).collect()))),
         ("trace", options.trace.as_deref().and_then(path)),
         ("hold-deletes", Some(text(&hold_deletes(options.hold_rule)))),
         ("hold-overwrites", Some(text(&options.brake_rule))),

@@ -59,6 +59,66 @@ fn the_command_line_wins() {
     assert_eq!(options.watch.hot.text(), ["y=skip"], "a list is replaced whole");
 }
 
+/// The report of a daemon with these variables, as `NAME=value` without the prefix.
+fn report_with(line: &str, variables: &[&str], text: &str) -> Result<String, String> {
+    let pairs = variables.iter().map(|pair| pair.split_once('=').unwrap());
+    let variables =
+        Variables::of(pairs.map(|(name, value)| (format!("PICKBOX_{name}").into(), value.into())));
+    let read = Configuration::of_text_in(
+        Path::new("."),
+        (&words(line), &variables),
+        Some("f".into()),
+        text,
+    );
+    let report = read.and_then(|it| {
+        let options = it.check(&["pickboxd"])?;
+        Ok(it.report(&options) + &it.warnings(&options).concat())
+    });
+    let tidy = |text: String| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    report.map(tidy).map_err(|error| error.to_string())
+}
+
+#[test]
+fn flags_override_variables_and_variables_the_file() {
+    let file = "port = 1\nnode-id = 'a'\nadmin-port = 7\nbootstrap = true\nhot = ['x=skip']";
+    for (line, variables, expected) in [
+        ("", &["PORT=2"][..], "port = 2 # PICKBOX_PORT"),
+        ("--port 3", &["PORT=2"], "port = 3 # --port"),
+        ("", &["PORT="], "port = 1 # f:1"),
+        ("", &["PORT=tcp://10.0.0.1:8001"], "port = 1 # f:1"),
+        ("", &["BOOTSTRAP=False"], "bootstrap = false # PICKBOX_BOOTSTRAP"),
+        ("", &["TOKEN_FILE=/t"], "bootstrap = false # default"),
+        ("--bootstrap", &["TOKEN_FILE=/t"], "#token-file # not set"),
+        ("", &["BOOTSTRAP=1", "TOKEN_FILE=/t", "PEER=b:1"], "bootstrap = true # PICKBOX_BOOTSTRAP"),
+        ("", &["PEER=[::1]:1, b:2"], r#"peer = ["[::1]:1", "b:2"]"#),
+        ("", &["HOT=['a,b=skip']"], r#"hot = ["a,b=skip"]"#),
+        ("", &["HOT=[]"], "hot = [] # PICKBOX_HOT"),
+        ("", &["DATADIR=/a"], "did you mean PICKBOX_DATA_DIR?"),
+    ] {
+        let report = report_with(line, variables, file).unwrap();
+        assert!(report.contains(expected), "{variables:?}: {report}");
+    }
+    let report = report_with("", &["BOOTSTRAP=no"], "port = 1\ntoken-file = '/t'").unwrap();
+    assert!(report.contains(r#"token-file = "/t""#), "{report}");
+}
+
+#[test]
+fn a_wrong_variable_is_named() {
+    for wrong in ["PORT=x", "BOOTSTRAP=maybe", "HOT=['a", "REJOIN=1", "NODE_ID=a b", "PEER=b"] {
+        let error = report_with("", &[wrong], "port = 1").unwrap_err();
+        let name = format!("PICKBOX_{} ", wrong.split('=').next().unwrap());
+        assert!(error.starts_with(&name), "{error}");
+    }
+}
+
+/// A hook may start a daemon, and the service has `PICKBOX_FLAGS`.
+#[test]
+fn no_setting_has_the_name_of_another_variable() {
+    assert!(Variables::names().all(|name| !variables::OTHER_USES.contains(&name.as_str())));
+    let others = report_with("", &["HOOK=a", "NODE=b", "FOLDER=/c", "FLAGS=--merge"], "port = 1");
+    assert_eq!(others, report_with("", &[], "port = 1"));
+}
+
 /// `--check-config` prints a configuration that says the same.
 #[test]
 fn what_is_in_force_can_be_written_into_a_file() {
@@ -101,12 +161,12 @@ fn what_is_wrong_is_told_with_its_line() {
         ("hot = [1]", "f:1: hot cannot be"),
         ("log-level = 'loud'", "f:1: log-level cannot be 'loud' ("),
         ("port = 1\n\nowners = 'mine'", "f:3: owners 'mine' is not valid"),
-        ("port = 1\nhost = 'example.org'", "f:2: host 'example.org' is not an IP address"),
+        ("port = 1\nhost = '10.0.1'", "f:2: host '10.0.1' is not an IP address"),
         ("port = 1\nadmin-port = 1", "f:2: admin-port 1 is the same as port"),
         ("port = 1\nport = 2", "f:2: invalid TOML: duplicate key"),
         ("port = ", "f:1: invalid TOML: "),
         ("\nrejoin = true", "f:2: rejoin is not allowed in a settings file"),
-        ("port = 1\njoin = 'web1:8001'", "f:2: join 'web1:8001' is not IP:PORT"),
+        ("port = 1\njoin = '10.0.1:8001'", "f:2: join '10.0.1:8001' is not HOST:PORT"),
         ("scan-interval = 'soon'", "f:1: scan-interval cannot be 'soon' (expected a duration"),
         ("keep-owners = true", "write owners = \"keep\""),
         ("config = 'x'", "f:1: there is no setting 'config'"),
@@ -180,8 +240,12 @@ impl Installation {
     fn start(&self, text: &str) -> Result<(DaemonOptions, String), CliError> {
         let text = text.replace("ROOT/", self.path("").to_str().unwrap());
         let file = Some(self.path("etc/p.toml").display().to_string());
-        let settings =
-            Configuration::of_text_in(&self.path("run"), &words("--port 1"), file, &text)?;
+        let settings = Configuration::of_text_in(
+            &self.path("run"),
+            (&words("--port 1"), &Variables::default()),
+            file,
+            &text,
+        )?;
         let options = settings.check(&["pickboxd"])?;
         let (_, again) = configure(&settings.words_again().join(" "), "")?;
         assert_eq!(again, options, "a daemon that restarts itself stays the same node");
@@ -247,10 +311,10 @@ fn a_new_node_takes_relative_paths_only_in_the_directory_of_its_file() {
 
 /// Source: 0.1.0 and 0.2.0 never looked at the `join` of a node with state.
 #[test]
-fn a_member_starts_although_its_join_setting_has_a_host_name() {
+fn a_member_starts_although_its_join_setting_is_invalid() {
     let host = Installation::with(&[".d.pickbox/identity"]);
-    let (_, warning) = host.start("data-dir = 'ROOT/d'\njoin = 'web1:8001'").unwrap();
-    assert!(warning.contains("p.toml:2: join 'web1:8001' is not IP:PORT"), "{warning}");
+    let (_, warning) = host.start("data-dir = 'ROOT/d'\njoin = '10.0.1:8001'").unwrap();
+    assert!(warning.contains("p.toml:2: join '10.0.1:8001' is not HOST:PORT"), "{warning}");
 }
 
 /// Source: a daemon that begins anew must not be another one because its file was edited meanwhile.

@@ -22,6 +22,8 @@ mod hooks;
 mod large_transactions;
 mod lock_clocks;
 mod locks;
+mod mirror_board;
+mod mirrors;
 mod once;
 pub(super) mod path_reports;
 pub(super) mod pending_restores;
@@ -48,8 +50,10 @@ use self::content_reads::ContentReads;
 use self::draft_files::Drafts;
 use self::hook_board::HookBoard;
 use self::lock_clocks::LockClocks;
+use self::mirror_board::MirrorBoard;
 use self::read_queue::ReadQueue;
 use self::recent_changes::RecentChanges;
+use crate::engine::ports::Request;
 
 /// The requests that wait for an answer, and the clocks of their locks.
 #[derive(Debug)]
@@ -60,6 +64,9 @@ pub(super) struct Clients {
     pub(super) drafts: Drafts,
     pub(super) changes: RecentChanges,
     hooks: HookBoard,
+    mirrors: MirrorBoard,
+    /// The request that waits for the next change of the mirrors.
+    mirror_follower: Option<Request>,
     lock_clocks: LockClocks,
 }
 
@@ -72,6 +79,8 @@ impl Clients {
             drafts: Drafts::default(),
             changes: RecentChanges::default(),
             hooks: HookBoard::default(),
+            mirrors: MirrorBoard::default(),
+            mirror_follower: None,
             lock_clocks: LockClocks::default(),
         }
     }

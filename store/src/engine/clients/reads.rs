@@ -94,6 +94,15 @@ impl Engine {
         self.clients.reads.give_up(answer);
     }
 
+    /// Reads or changes one of the agreed lists.
+    fn answer_list_request(&mut self, request: Request) {
+        if matches!(request.query, Query::Mirrors(_)) {
+            self.answer_mirror_read(request);
+        } else {
+            self.rules_request(request);
+        }
+    }
+
     fn answer_read(&mut self, request: Request) -> Result<(), Fatal> {
         let lines = match &request.query {
             Query::Log(path) => self.versions(path)?,
@@ -123,8 +132,8 @@ impl Engine {
             Query::Forget(..) => return self.forget_request(request),
             Query::Resolve { .. } => return self.resolve(request),
             // A change waits for the read too, because another node may have raised the level a moment ago.
-            Query::Rules | Query::ChangeRules(_) => {
-                self.rules_request(request);
+            Query::Rules | Query::ChangeRules(_) | Query::Mirrors(_) => {
+                self.answer_list_request(request);
                 return Ok(());
             }
             Query::RaiseLevel | Query::CompareClocks => {

@@ -53,6 +53,7 @@ impl Engine {
             | Query::Forget(..)
             | Query::ChangeRules(_)
             | Query::Resolve { .. } => self.read(request)?,
+            Query::Mirrors(query) => self.mirror_request(request, query)?,
             Query::Why(path) => self.why(request, &path)?,
             Query::SetHook(status) => (request.reply)(self.set_hook(*status)),
             Query::ClearHook(name) => (request.reply)(self.clear_hook(&name)),

@@ -40,6 +40,7 @@ impl Engine {
         let applied = self.index.position().index;
         let placed = self.placed_index();
         self.inbound.unplaced.floor = placed;
+        self.advance_filling(placed);
         if self.metrics.reported != (applied, placed) {
             self.metrics.reported = (applied, placed);
             self.out.push_back(Outgoing::Log(Command::Progress { applied, placed }));
@@ -101,6 +102,7 @@ impl Engine {
             holds,
             busiest: self.outbound.traffic.busiest.top(self.clock.now_ms),
             live: self.has_scanned(),
+            folder: self.folder_condition(),
             disk: self.disk(),
             late: self.late()?,
             counters: self.metrics.counters,
@@ -116,6 +118,7 @@ impl Engine {
             rotten: self.scrubs.found(),
             scrub: self.scrub_report(),
             hooks: hook_statuses,
+            mirrors: self.mirror_statuses(),
         })
     }
 

@@ -20,8 +20,17 @@ impl Engine {
 
     /// The time when the next tick is needed.
     pub(in crate::engine) fn clients_deadline(&self) -> Option<u64> {
-        let Clients { reads, barriers, content_reads, drafts, changes, hooks, lock_clocks } =
-            &self.clients;
+        let Clients {
+            reads,
+            barriers,
+            content_reads,
+            drafts,
+            changes,
+            hooks,
+            mirrors: _,
+            mirror_follower: _,
+            lock_clocks,
+        } = &self.clients;
         let waits = content_reads.is_active()
             || reads.len() > 0
             || barriers.is_active()

@@ -21,7 +21,7 @@ const OUTVOTED_ROW: &str = "outvoted";
 
 impl Engine {
     fn state_digest(&self) -> StateDigest {
-        let (position, digest) = (self.index.position(), self.index.digest());
+        let (position, digest) = (self.index.position(), self.index.compared_digest());
         StateDigest { level: self.index.level(), position, digest }
     }
 

@@ -64,6 +64,9 @@ impl Engine {
                 if outcomes.iter().any(|outcome| matches!(outcome, Outcome::SnapshotsChanged(_))) {
                     self.snapshots_changed();
                 }
+                if outcomes.contains(&Outcome::Mirrors(Ok(()))) {
+                    self.mirrors_changed();
+                }
                 if origin == self.me {
                     self.claim_large(&change, &outcomes);
                 }

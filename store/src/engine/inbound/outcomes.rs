@@ -359,6 +359,7 @@ fn api_answer(index: Index, outcome: &Outcome) -> Answer {
         Outcome::Locked { token } => Answer::File(FileAnswer::Locked { token: *token }),
         Outcome::SnapshotsChanged(at) => Answer::File(FileAnswer::Done(*at)),
         Outcome::Rules(Err(refusal)) => Answer::RuleRefused(*refusal),
+        Outcome::Mirrors(Err(refusal)) => Answer::MirrorRefused(refusal.clone()),
         Outcome::Not(refusal) => Answer::File(FileAnswer::Not(refusal.clone())),
         _ => Answer::Committed(index),
     }

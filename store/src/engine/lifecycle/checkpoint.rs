@@ -194,6 +194,7 @@ impl Engine {
             self.drop_meta(ADOPTING_ROW)?;
             self.lifecycle.adoption = None;
         }
+        self.store_filling()?;
         // The index has the rows now, but only the journal has the proposal in flight.
         let flight = self.outbound.in_flight.take();
         self.note_flight(flight.as_ref());

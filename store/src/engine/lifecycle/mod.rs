@@ -2,7 +2,8 @@
 //!
 //! - `startup` opens the engine. [`folder_identity`](crate::engine::disk::folder_identity) accepts or refuses the
 //!   folder, `file_recovery` and `cut_recovery` repair what the last run left behind.
-//! - `adopt` and `existing_files` compare the files of a folder that is new to this node.
+//! - `adopt` and `existing_files` compare the files of a folder that is new to this node; `filling` knows when
+//!   it has had all files.
 //! - `checkpoint` makes the index and the files durable.
 //! - [`catchup`] transfers the whole tree to a node that was away for too long.
 
@@ -17,6 +18,7 @@ mod cut_verdict;
 pub(super) mod engine_tables;
 mod existing_files;
 mod file_recovery;
+mod filling;
 pub(super) mod lost;
 pub(super) mod open_index;
 pub(super) mod options;
@@ -28,6 +30,8 @@ mod startup;
 mod tick;
 
 use std::collections::{BTreeSet, HashSet};
+
+use pickbox_raft::core::ids::Index as LogIndex;
 
 use self::adoption::Adoption;
 use self::catchup::StateTransfer;
@@ -50,12 +54,27 @@ pub(super) enum StartPhase {
     Live,
 }
 
+/// How far the first filling of the folder is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Filling {
+    /// The node has not caught up and compared its folder yet.
+    Starting,
+    /// The files up to this entry are on their way.
+    Until(LogIndex),
+    /// It is over, but the index does not say so yet.
+    Ending,
+    /// It is over.
+    #[default]
+    Over,
+}
+
 /// The state of start, checkpoints and state transfer.
 #[derive(Debug, Default)]
 pub(super) struct Lifecycle {
     pub(super) phase: StartPhase,
     /// The adoption of existing files, while it is in progress.
     pub(super) adoption: Option<Adoption>,
+    filling: Filling,
     /// Offers to no other node: their files are only read.
     reading: HashSet<Ticket>,
 

@@ -26,6 +26,7 @@ use crate::engine::git::LostLists;
 use crate::engine::inbound::Inbound;
 use crate::engine::keeping::Keeping;
 use crate::engine::lifecycle::adoption::ExistingFilesPolicy;
+use crate::engine::lifecycle::filling;
 use crate::engine::lifecycle::lost::was_set_aside;
 use crate::engine::lifecycle::options::EngineOptions;
 use crate::engine::lifecycle::power_cut::PowerCut;
@@ -55,6 +56,9 @@ impl Engine {
         let rules =
             FolderOptions { folder: options.folder_rule, existing_files: options.existing_files };
         let (standing, mark) = folder_identity::check(&index, &options.folder, owner, rules)?;
+        if matches!(standing, Standing::First | Standing::Anew) {
+            filling::note(&index)?;
+        }
         let (journal, former) = JournalFile::open(&state.dir()?)?;
         // The former journals describe the former folder.
         let former = if standing == Standing::Anew { Vec::new() } else { former };
@@ -137,6 +141,7 @@ impl Engine {
         }
         self.rows.resume(&self.index)?;
         self.load_folder_mode()?;
+        self.load_filling()?;
         self.load_pause()?;
         self.load_hold_number()?;
         self.load_overwrites()?;

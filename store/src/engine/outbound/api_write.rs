@@ -54,7 +54,7 @@ impl ApiWrite {
             Op::Forget(path) => path.as_bytes().len(),
             Op::Rule(change) => change.pattern().as_str().len(),
             Op::Snapshot(_) => SNAPSHOT_NAME_BYTES_MAX,
-            Op::Resolve { .. } | Op::Delete { .. } => VERSIONS_BYTES,
+            Op::Resolve { .. } | Op::Delete { .. } | Op::Mirror(_) => VERSIONS_BYTES,
             _ => 0,
         }
     }

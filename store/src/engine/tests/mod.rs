@@ -35,6 +35,7 @@ mod interactions;
 mod keeping;
 mod locks;
 mod lookups;
+mod mirrors;
 mod mistaken_identity;
 mod nowhere;
 mod offers;

@@ -4,6 +4,7 @@
 //! integration runs them.
 
 mod identity;
+mod names;
 mod partitions;
 
 use std::fs;

@@ -39,6 +39,7 @@ fn request(folder: &str, entry: Option<SetupMode>) -> SetupRequest {
         port: None,
         node_id: Some("a".to_owned()),
         files: OwnerPolicy::Own,
+        rejoin: false,
         existing_files: None,
     }
 }
@@ -51,7 +52,7 @@ fn joins(member: &str) -> Option<SetupMode> {
 
 fn folder(owners: &[u32], is_empty: bool) -> Folder {
     let owners = owners.iter().copied().collect();
-    Folder { is_there: true, is_empty, is_apart: false, owners }
+    Folder { is_there: true, is_empty, is_apart: false, owners, cluster: None }
 }
 
 /// A node that this host has already.
@@ -280,4 +281,12 @@ fn what_is_missing_is_asked_for() {
     found.user = None;
     shared.node_id = None;
     assert!(told(&shared, &found).starts_with("create the user and group pickbox\n"));
+}
+
+#[test]
+fn a_host_name_is_written_as_it_is_and_the_port_is_that_of_the_token() {
+    let mut named = request("/srv/shared", joins("web1.lan:8005"));
+    named.host = Some("web2.lan".to_owned());
+    let steps = told(&named, &host());
+    assert!(steps.contains("host = \"web2.lan\"\n    port = 8005"), "{steps}");
 }

@@ -129,6 +129,7 @@ impl Engine {
         self.rules_changed()?;
         self.keeping.start_over();
         self.snapshots_changed();
+        self.mirrors_changed();
         let (at, members) = (self.index.position(), self.index.members().clone());
         // Files of the new state may be as old as the last one that was placed.
         self.inbound.unplaced.begin(LogIndex::ZERO);

@@ -1,0 +1,16 @@
+//! The protocol between a mirror and a node: its messages, their frames, and the mirror's end of a connection.
+//!
+//! The mirror sends a [`Request`] and the node sends one [`Response`]. No request changes the folder. All paths are
+//! relative to the mirror's directory, and contents are named by path and index, so a mirror has no way to name
+//! anything outside that directory. `docs/format.md` has the bytes.
+
+mod client;
+pub mod frame;
+mod message;
+
+pub use client::{Client, Error};
+pub use message::{
+    CHANGED_PATHS_MAX, Changed, Chunk, Entry, Hello, ListQuery, NEXT_WAIT, NodeAddress,
+    PAGE_CHUNKS_MAX, Page, Part, READ_BYTES_MAX, READ_PARTS_MAX, Refusal, Request, Response, Step,
+};
+pub use pickbox_types::past::Depth;

@@ -1,0 +1,109 @@
+//! What a host can still do without a majority: serve its folder. And what a cluster of two voters should know
+//! about that beforehand.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::report::status::{BEHIND_MAX, Role, StatusReport};
+
+/// Why a folder is not a usable copy of the cluster's files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Unservable {
+    /// The node must rejoin: the cluster goes on without it.
+    Excluded,
+    /// The folder was removed, moved or unmounted.
+    Missing,
+    /// The folder has not had all files since the node joined.
+    Incomplete,
+    /// A reason of a later version.
+    #[serde(other)]
+    Other,
+}
+
+impl fmt::Display for Unservable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Excluded => {
+                "the cluster goes on without this node, so its folder is outdated: see `pickbox status`"
+            }
+            Self::Missing => "the folder is missing",
+            Self::Incomplete => "the folder has not received all files since this node joined",
+            Self::Other => "see `pickbox status`",
+        })
+    }
+}
+
+impl StatusReport {
+    /// Why a load balancer should not send requests to this host, if so. Neither a lost majority nor the scan after a
+    /// restart is a reason: either would take the last server out of service.
+    #[must_use]
+    pub fn unserving(&self) -> Option<String> {
+        let behind = self.commit_index.saturating_sub(self.applied_index);
+        let follows = self.leader_id.is_some() && self.role != Role::Leader;
+        let late = (follows && behind > BEHIND_MAX)
+            .then(|| format!("the node is catching up: it is {behind} log entries behind"));
+        self.unservable.map(|why| why.to_string()).or(late)
+    }
+
+    /// Whether the node must rejoin to take part again.
+    #[must_use]
+    pub fn is_excluded(&self) -> bool {
+        self.is_removed || self.unservable == Some(Unservable::Excluded)
+    }
+
+    /// For a cluster with exactly two voters: what stops without one of them, and how to go on.
+    #[must_use]
+    pub fn two_voters_words(&self) -> Option<String> {
+        let voters: Vec<_> = self.voters().collect();
+        let ([one, other], false) = (voters.as_slice(), self.is_excluded()) else { return None };
+        let stops = "replication, flush, wait, lock, log, restore and membership changes stop, and /ready fails";
+        let stays = "The folder stays readable and writable, and /serving still succeeds";
+        Some(match [one, other].into_iter().find(|voter| !voter.connected) {
+            None => format!(
+                "if {} or {} fails, {stops}. {stays}. With a third voter nothing stops",
+                one.node_id, other.node_id
+            ),
+            Some(lost) => format!(
+                "without {0}, {stops}. {stays}. Only if {0} is lost for good, run `pickbox recover \
+                 --force-new-cluster` on the other voter",
+                lost.node_id
+            ),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::status::MemberRole;
+    use crate::report::status::tests::healthy;
+    use crate::report::verdict::ClusterVerdict;
+
+    #[test]
+    fn only_an_unusable_or_lagging_folder_is_not_served() {
+        let restarted_alone = StatusReport { leader_id: None, is_live: false, ..healthy() };
+        assert!(restarted_alone.unready().is_some() && restarted_alone.unserving().is_none());
+        let replaying = StatusReport { applied_index: 100, ..healthy() };
+        assert_eq!(replaying.unserving(), None, "no folder is newer than the leader's");
+        assert!(StatusReport { role: Role::Follower, ..replaying }.unserving().is_some());
+        for why in [Unservable::Excluded, Unservable::Missing, Unservable::Incomplete] {
+            assert!(StatusReport { unservable: Some(why), ..healthy() }.unserving().is_some());
+        }
+        assert_eq!(serde_json::from_str::<Unservable>("\"new\"").unwrap(), Unservable::Other);
+    }
+
+    #[test]
+    fn two_voters_are_warned_and_stay_ok() {
+        let mut report = healthy();
+        assert_eq!(report.two_voters_words(), None);
+        report.members[2].role = MemberRole::Learner;
+        assert!(report.two_voters_words().unwrap().starts_with("if node1 or node2 fails"));
+        assert_eq!(report.clone().judged().verdict, ClusterVerdict::Ok);
+        report.members[1].connected = false;
+        assert!(report.two_voters_words().unwrap().contains("if node2 is lost for good"));
+        report.unservable = Some(Unservable::Excluded);
+        assert_eq!(report.two_voters_words(), None, "a recovery here would split the cluster");
+    }
+}

@@ -1,0 +1,104 @@
+//! The status report of a mirror. It knows only itself, so the fields about consensus are empty.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Instant;
+
+use pickbox_admin::history::HistoryExtent;
+use pickbox_admin::hooks::trouble_words;
+use pickbox_admin::node_report::{NodeReport, Reached};
+use pickbox_admin::status::{MemberRole, Pending, ProcessReport, Role};
+use pickbox_admin::verdict::StatusReason;
+use pickbox_admin::{ClusterVerdict, StatusReport};
+use pickbox_store::hook_status::HookStatus;
+use pickbox_store::node_status::NodeStatus;
+
+use crate::commands::mirror::shared::{BoardState, MirrorFacts};
+
+pub(super) fn report(
+    state: &BoardState,
+    folder: &Path,
+    state_dir: &Path,
+    now: Instant,
+) -> StatusReport {
+    let (facts, hooks) = (&state.facts, state.hooks(now));
+    let index = state.tree.as_ref().map_or(0, |tree| tree.index().get());
+    let reasons = reasons(state, &hooks);
+    let vitals = NodeStatus { placed_index: index, hooks, ..NodeStatus::default() };
+    let own = NodeReport {
+        node_id: facts.name.clone(),
+        reached: Reached::Yes,
+        leads: false,
+        member: MemberRole::Learner,
+        behind: None,
+        heard_ms_ago: Some(0),
+        vitals: Some(vitals),
+    };
+    StatusReport {
+        verdict: if reasons.is_empty() { ClusterVerdict::Ok } else { ClusterVerdict::Degraded },
+        reasons,
+        node_id: facts.name.clone(),
+        cluster_id: facts.cluster_id.clone(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        role: Role::Mirror,
+        is_removed: false,
+        is_changing: false,
+        leader_id: None,
+        term: 0,
+        commit_index: index,
+        applied_index: index,
+        placed_index: index,
+        pending: 0,
+        pending_parts: Pending::default(),
+        waiting: Vec::new(),
+        ignoring: Vec::new(),
+        busiest: Vec::new(),
+        alarms: Vec::new(),
+        notices: origin(facts).into_iter().collect(),
+        upgrade: None,
+        conflicts: 0,
+        root_digest: String::new(),
+        members: Vec::new(),
+        nodes: vec![own],
+        is_live: state.tree.is_some(),
+        unservable: None,
+        counters: BTreeMap::new(),
+        histograms: BTreeMap::new(),
+        process: ProcessReport::default(),
+        data_dir: folder.to_str().map(str::to_owned),
+        state_dir: state_dir.to_str().map(str::to_owned),
+        transfers: Vec::new(),
+        scrub: None,
+        history: HistoryExtent::default(),
+        mirrors: Vec::new(),
+    }
+    .escaped()
+}
+
+fn origin(facts: &MirrorFacts) -> Option<String> {
+    let source = facts.source.as_ref()?;
+    Some(if facts.directory.is_root() {
+        format!("it receives the whole folder from {source}")
+    } else {
+        format!("it receives {} from {source}", facts.directory)
+    })
+}
+
+fn reasons(state: &BoardState, hooks: &[HookStatus]) -> Vec<StatusReason> {
+    let facts = &state.facts;
+    let reason = |text: &str, detail: Option<String>| StatusReason {
+        node_id: facts.name.clone(),
+        text: text.to_owned(),
+        detail,
+    };
+    let own = match (&facts.problem, &state.tree) {
+        (Some(problem), _) => Some(reason("its files may be outdated", Some(problem.clone()))),
+        (None, None) => Some(reason("it is starting, and compares its files", None)),
+        (None, Some(_)) => None,
+    };
+    let of_hook = |hook: &HookStatus| {
+        let detail = hook.failure.as_ref().map(|failure| failure.text.clone());
+        Some(reason(&trouble_words(&facts.name, hook)?, detail))
+    };
+    own.into_iter().chain(hooks.iter().filter_map(of_hook)).collect()
+}

@@ -1,0 +1,216 @@
+//! Carries out a plan whose new entries are staged. Only this file changes the mirror's directory.
+
+use pickbox_store::folder::{Dir, Folder, FolderError, Kind, Stat};
+use pickbox_store::name::{Name, RelPath};
+use pickbox_store::past::Depth;
+use pickbox_store::record::Body;
+
+use super::attributes::HostAccounts;
+use super::failure::MirrorFailure;
+use super::ledger::WrittenFiles;
+use super::plan::{Findings, FoundEntry, MirrorPlan};
+use super::stage::{ReadyEntries, ReadyEntry};
+use super::tree::{WantedTree, below};
+use super::work_area::{OWNER_WRITES, WorkArea, grant, names};
+
+type Outcome = Result<(), MirrorFailure>;
+
+pub(super) struct MirrorPlacer<'a> {
+    pub(super) folder: &'a Folder,
+    pub(super) area: &'a mut WorkArea,
+    pub(super) wanted: &'a WantedTree,
+    pub(super) findings: &'a Findings,
+    pub(super) ledger: &'a mut WrittenFiles,
+    pub(super) ready: &'a mut ReadyEntries,
+    pub(super) accounts: &'a mut HostAccounts,
+}
+
+impl<'a> MirrorPlacer<'a> {
+    /// Does all of the plan. If a file cannot be written, links and deletions wait for it.
+    pub(super) fn carry_out(&mut self, plan: &MirrorPlan) -> Outcome {
+        let evicted = self.each(&plan.strangers, Self::evict);
+        let placed = self.each(&plan.finished, Self::restrict).and_then(|()| {
+            let directories = self.each(&plan.directories, Self::put);
+            let files = self.each(&plan.files, Self::put);
+            directories.and(files).and(self.each(&plan.adjusted, Self::adjust))
+        });
+        let completed = placed
+            .and_then(|()| self.each(&plan.links, Self::put))
+            .and_then(|()| self.each(&plan.deleted, Self::delete))
+            .and_then(|()| self.each(&plan.finished, Self::finish));
+        evicted.and(completed)
+    }
+
+    /// Only moves local additions aside, which needs no node.
+    pub(super) fn evict_strangers(&mut self, plan: &MirrorPlan) -> Outcome {
+        self.each(&plan.strangers, Self::evict)
+    }
+
+    /// Goes on after a failure, and returns the first one.
+    fn each(&mut self, paths: &[RelPath], action: fn(&mut Self, &RelPath) -> Outcome) -> Outcome {
+        let mut outcome = Ok(());
+        for path in paths {
+            outcome = outcome.and(action(self, path));
+        }
+        outcome
+    }
+
+    fn found(&self, path: &RelPath) -> Option<&'a FoundEntry> {
+        self.findings.get(path)?.as_ref()
+    }
+
+    /// Opens a directory to change it. [`Self::finish`] takes back the permissions that this adds.
+    fn writable(&self, path: &RelPath) -> Result<Dir, FolderError> {
+        let dir = self.folder.dir(path)?;
+        let (user, stat) = (rustix::process::geteuid(), dir.stat_self()?);
+        if !user.is_root() && stat.uid == user.as_raw() && stat.mode & OWNER_WRITES != OWNER_WRITES
+        {
+            dir.set_own_mode(stat.mode | OWNER_WRITES)?;
+        }
+        Ok(dir)
+    }
+
+    fn parent(&self, path: &RelPath) -> Result<(Dir, Name), FolderError> {
+        let (parent, name) = path.split().ok_or_else(|| FolderError::WrongKind(path.clone()))?;
+        Ok((self.writable(&parent)?, name))
+    }
+
+    fn evict(&mut self, path: &RelPath) -> Outcome {
+        match self.parent(path).and_then(|(dir, name)| self.area.move_aside(&dir, &name, path)) {
+            Err(FolderError::Absent(_)) => Ok(()),
+            moved => Ok(moved?),
+        }
+    }
+
+    /// Takes permissions from a directory before new files arrive in it. It gains others only at the end.
+    fn restrict(&mut self, path: &RelPath) -> Outcome {
+        let found = self
+            .found(path)
+            .filter(|found| found.stat.kind == Kind::Directory && !found.is_settled);
+        let Some((found, entry)) = found.zip(self.wanted.get(path)) else { return Ok(()) };
+        // With an ACL the group's bits are its mask, which only `finish` can judge.
+        let mask = if entry.attributes.xattrs.lists().access.is_some() { 0o070 } else { 0 };
+        let mode = found.stat.mode & (self.accounts.properties(entry)?.mode | mask | !0o077);
+        if mode == found.stat.mode {
+            return Ok(());
+        }
+        unless_foreign_top(self.folder.dir(path)?.set_own_mode(mode).map(drop))
+    }
+
+    fn put(&mut self, path: &RelPath) -> Outcome {
+        let (dir, name) = self.parent(path)?;
+        let Some(ReadyEntry { name: staged, stat, entry }) = self.ready.by_path.get(path).cloned()
+        else {
+            return Err(FolderError::Absent(path.clone()).into());
+        };
+        let found = self.found(path).filter(|found| found.body.is_some());
+        let present = match dir.stat(&name) {
+            Err(FolderError::Absent(_)) => None,
+            present => Some(present?),
+        };
+        match present {
+            Some(present) if found.is_some_and(|found| is_same(&found.stat, &present)) => {
+                grant(&dir, &name, present, OWNER_WRITES)?;
+                self.area.staging.exchange(&staged, &dir, &name)?;
+                self.discard(&self.area.staging.reopen()?, &staged, path)?;
+            }
+            Some(_) => {
+                self.area.move_aside(&dir, &name, path)?;
+                self.area.staging.rename_no_replace(&staged, &dir, &name)?;
+            }
+            None => self.area.staging.rename_no_replace(&staged, &dir, &name)?,
+        }
+        let inside: Vec<RelPath> =
+            below(self.ledger.entries(), path, Depth::All).cloned().collect();
+        for path in &inside {
+            self.ledger.forget(path);
+        }
+        let now = dir.stat(&name)?;
+        if entry.body == Body::Directory {
+            self.ledger.note(path, &entry.body, now);
+        } else if is_same(&stat, &now) && (stat.mode, stat.ids()) == (now.mode, now.ids()) {
+            self.ledger.settle(path, &entry.body, now);
+        }
+        self.ready.by_path.remove(path);
+        Ok(())
+    }
+
+    fn adjust(&mut self, path: &RelPath) -> Outcome {
+        let (Some(found), Some(entry), Some((parent, name))) =
+            (self.found(path), self.wanted.get(path), path.split())
+        else {
+            return Ok(());
+        };
+        let stat = self.accounts.adjust((&self.folder.dir(&parent)?, &name), &found.stat, entry)?;
+        self.ledger.settle(path, &entry.body, stat);
+        Ok(())
+    }
+
+    fn delete(&mut self, path: &RelPath) -> Outcome {
+        match self.parent(path).and_then(|(dir, name)| self.discard(&dir, &name, path)) {
+            Ok(()) | Err(FolderError::Absent(_)) => self.ledger.forget(path),
+            Err(error) => return Err(error.into()),
+        }
+        Ok(())
+    }
+
+    /// Deletes the entry that is or was at `path`. Whatever has changed since the survey is moved aside instead.
+    fn discard(&mut self, dir: &Dir, name: &Name, path: &RelPath) -> Result<(), FolderError> {
+        let present = dir.stat(name)?;
+        if !self
+            .found(path)
+            .is_some_and(|found| found.body.is_some() && is_same(&found.stat, &present))
+        {
+            return self.area.move_aside(dir, name, path);
+        }
+        if present.kind != Kind::Directory {
+            // RACE: a local write after the last look is lost instead of moved aside.
+            return dir.unlink(name);
+        }
+        grant(dir, name, present, OWNER_WRITES)?;
+        let inner = dir.open_dir(name)?;
+        names(&inner)?.iter().try_for_each(|name| self.discard(&inner, name, &path.join(name)))?;
+        dir.rmdir(name)
+    }
+
+    fn finish(&mut self, path: &RelPath) -> Outcome {
+        let Some(entry) = self.wanted.get(path) else { return Ok(()) };
+        let (properties, wanted) = (self.accounts.properties(entry)?, &entry.attributes.xattrs);
+        let dir = self.folder.dir(path)?;
+        let finished = dir.own_user_attributes().and_then(|present| {
+            let present = present.kept.xattrs;
+            if !present.of_users().eq(wanted.of_users()) {
+                let stat = self.writable(path)?.stat_self()?;
+                match path.split() {
+                    Some((parent, name)) => {
+                        self.folder
+                            .dir(&parent)?
+                            .change_user_attributes(&name, &stat, &present, wanted)?;
+                    }
+                    None => dir.set_own_user_attributes(wanted)?,
+                }
+            }
+            dir.set_own_properties(properties).map(drop)
+        });
+        unless_foreign_top(finished)?;
+        self.ledger.settle(path, &entry.body, dir.stat_self()?);
+        Ok(())
+    }
+}
+
+/// Whether an entry is still what was examined. A directory may have other entries.
+fn is_same(examined: &Stat, now: &Stat) -> bool {
+    if now.kind == Kind::Directory {
+        now.same_inode(examined)
+    } else {
+        now.same_content_hint(examined)
+    }
+}
+
+/// The top may belong to another user, who only lets the mirror write in it.
+fn unless_foreign_top(changed: Result<(), FolderError>) -> Outcome {
+    match changed {
+        Err(FolderError::Blocked { path, .. }) if path.is_root() => Ok(()),
+        changed => Ok(changed?),
+    }
+}

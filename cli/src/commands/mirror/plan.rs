@@ -1,0 +1,121 @@
+//! Compares the wanted tree with what was found on the disk, and decides what to do in which order. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pickbox_store::folder::{Kind, Stat};
+use pickbox_store::name::RelPath;
+use pickbox_store::record::Body;
+
+use super::tree::WantedTree;
+
+/// The set-user-ID, set-group-ID and sticky bits.
+const SPECIAL_BITS: u16 = 0o7000;
+
+/// What is at a path on the disk.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct FoundEntry {
+    pub(super) stat: Stat,
+    /// Its content if that came from the cluster. `None` is a local change, which is never just deleted.
+    pub(super) body: Option<Body>,
+    /// Whether it got the wanted attributes and was not touched since.
+    pub(super) is_settled: bool,
+}
+
+/// The paths that were examined, with all their parents. `None`: nothing is there.
+pub(super) type Findings = BTreeMap<RelPath, Option<FoundEntry>>;
+
+/// The work of one pass, in the order of the fields.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct MirrorPlan {
+    /// Local additions, to be moved aside.
+    pub(super) strangers: Vec<RelPath>,
+    /// Directories to create, parents first.
+    pub(super) directories: Vec<RelPath>,
+    pub(super) files: Vec<RelPath>,
+    /// Files and links that have the right content and may have wrong attributes.
+    pub(super) adjusted: Vec<RelPath>,
+    /// After the files, so that a link never leads to an incomplete release.
+    pub(super) links: Vec<RelPath>,
+    /// Entries that the cluster has deleted, parents last.
+    pub(super) deleted: Vec<RelPath>,
+    /// Directories that get their attributes, parents last.
+    pub(super) finished: Vec<RelPath>,
+}
+
+impl MirrorPlan {
+    /// Plans for a mirror that runs as `user`.
+    pub(super) fn of(wanted: &WantedTree, findings: &Findings, user: u32) -> Self {
+        let (mut plan, mut finished) = (Self::default(), BTreeSet::new());
+        // Directories that give way to a file or a link. Their entries leave with them.
+        let mut replaced = BTreeSet::new();
+        for (path, found) in findings {
+            let parent = path.split().map(|(parent, _)| parent);
+            let is_replaced = parent.as_ref().is_some_and(|parent| replaced.contains(parent));
+            let list = match (wanted.get(path).map(|entry| &entry.body), found) {
+                (None, None) => continue,
+                (None, Some(_)) if path.is_root() => continue,
+                (None, Some(FoundEntry { body: None, .. })) => &mut plan.strangers,
+                (None, Some(_)) if is_replaced => {
+                    replaced.insert(path.clone());
+                    continue;
+                }
+                (None, Some(_)) => &mut plan.deleted,
+                (Some(body), Some(found))
+                    if found.body.as_ref() == Some(body) && found.is_settled =>
+                {
+                    continue;
+                }
+                (Some(Body::Directory), found) => {
+                    finished.insert(path.clone());
+                    if found.as_ref().is_some_and(|found| found.stat.kind == Kind::Directory) {
+                        continue;
+                    }
+                    &mut plan.directories
+                }
+                (Some(body), Some(found))
+                    if found.body.as_ref() == Some(body) && can_adjust(&found.stat, user) =>
+                {
+                    plan.adjusted.push(path.clone());
+                    continue;
+                }
+                (Some(body), _) => {
+                    replaced.insert(path.clone());
+                    if matches!(body, Body::File { .. }) {
+                        &mut plan.files
+                    } else {
+                        &mut plan.links
+                    }
+                }
+            };
+            list.push(path.clone());
+            // A change of its entries changes a directory's time.
+            finished.extend(parent);
+        }
+        plan.deleted.reverse();
+        let is_directory =
+            |path: &RelPath| wanted.get(path).is_some_and(|it| it.body == Body::Directory);
+        plan.finished = finished.into_iter().rev().filter(is_directory).collect();
+        plan
+    }
+
+    /// The paths that get a new entry.
+    pub(super) fn created(&self) -> impl Iterator<Item = &RelPath> {
+        self.directories.iter().chain(&self.files).chain(&self.links)
+    }
+
+    /// The local additions and changes that the plan moves aside.
+    pub(super) fn local_changes<'a>(
+        &'a self,
+        findings: &'a Findings,
+    ) -> impl Iterator<Item = &'a RelPath> {
+        let is_local = |path: &&RelPath| {
+            matches!(findings.get(path), Some(Some(FoundEntry { body: None, .. })))
+        };
+        self.strangers.iter().chain(self.created().filter(is_local))
+    }
+}
+
+/// A file with a second name is replaced instead: new attributes would apply to that name too.
+fn can_adjust(stat: &Stat, user: u32) -> bool {
+    stat.nlink == 1 && stat.mode & SPECIAL_BITS == 0 && (user == 0 || user == stat.uid)
+}

@@ -1,0 +1,126 @@
+//! What the thread that keeps a mirror shares with the mirror's admin socket.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use pickbox_admin::Ticket;
+use pickbox_raft::clock;
+use pickbox_store::files::Index;
+use pickbox_store::hook_status::{HOOKS_MAX, HookState, HookStatus, REPORT_EVERY_MS};
+use pickbox_store::name::RelPath;
+use pickbox_store::record::{Attributes, Body};
+
+use super::local::{ParkedRequest, PlacedTree};
+
+/// A hook without a report for so long is stopped.
+const SILENT: Duration = Duration::from_millis(3 * REPORT_EVERY_MS);
+
+/// What `pickbox status` says about a mirror.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct MirrorFacts {
+    /// The mirror's name.
+    pub(crate) name: String,
+    /// Its cluster, in hex.
+    pub(crate) cluster_id: String,
+    /// The directory of the cluster's folder that it receives.
+    pub(crate) directory: RelPath,
+    /// The address of the node that serves it now.
+    pub(crate) source: Option<String>,
+    /// Why it does not follow the cluster, as a sentence without its end.
+    pub(crate) problem: Option<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct BoardState {
+    pub(super) facts: MirrorFacts,
+    /// `None` until the first tree is in place.
+    pub(super) tree: Option<PlacedTree>,
+    /// The requests that wait for the next tree.
+    pub(super) parked: VecDeque<(ParkedRequest, Ticket)>,
+    /// The latest report of each hook, and when it came.
+    hooks: BTreeMap<String, (HookStatus, Instant)>,
+}
+
+impl BoardState {
+    /// Takes the report of a hook. Returns false if there is no room for another one.
+    pub(super) fn set_hook(&mut self, status: HookStatus, now: Instant) -> bool {
+        self.hooks.retain(|_, (hook, heard)| !hook.is_transient || now < *heard + SILENT);
+        let has_room = self.hooks.len() < HOOKS_MAX || self.hooks.contains_key(&status.name);
+        if has_room {
+            self.hooks.insert(status.name.clone(), (status, now));
+        }
+        has_room
+    }
+
+    pub(super) fn clear_hook(&mut self, name: &str) {
+        self.hooks.remove(name);
+    }
+
+    pub(super) fn hooks(&self, now: Instant) -> Vec<HookStatus> {
+        let shown = |(hook, heard): &(HookStatus, Instant)| match *heard + SILENT {
+            until if now < until => Some(hook.clone()),
+            _ if hook.is_transient => None,
+            _ => Some(HookStatus { state: HookState::Stopped, ..hook.clone() }),
+        };
+        self.hooks.values().filter_map(shown).collect()
+    }
+
+    /// Answers the parked requests that need not wait any longer.
+    pub(super) fn answer_parked(&mut self, now: Instant) {
+        for (request, ticket) in std::mem::take(&mut self.parked) {
+            match request.answer(self.tree.as_ref(), now) {
+                Some(answer) => ticket.answer(answer),
+                None => self.parked.push_back((request, ticket)),
+            }
+        }
+    }
+}
+
+/// The state of a running mirror, for `status`, `wait` and hooks on its host. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MirrorBoard(Arc<Mutex<BoardState>>);
+
+impl MirrorBoard {
+    pub(super) fn state(&self) -> MutexGuard<'_, BoardState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Changes what `status` says.
+    pub(crate) fn update(&self, change: impl FnOnce(&mut MirrorFacts)) {
+        change(&mut self.state().facts);
+    }
+
+    /// Says that the tree of `index` is in place, and has exactly these entries.
+    pub(crate) fn publish_tree(
+        &self,
+        index: Index,
+        entries: impl IntoIterator<Item = (RelPath, Body, Attributes)>,
+    ) {
+        let mut state = self.state();
+        match &mut state.tree {
+            Some(tree) => tree.replace(index, entries),
+            none => *none = Some(PlacedTree::new(index, entries)),
+        }
+        state.answer_parked(clock::now());
+    }
+
+    /// Says that the tree of `index` is in place. It differs from the former one at most at these paths, in this order;
+    /// `None` removes a path with everything below it. Does nothing before the first [`Self::publish_tree`].
+    pub(crate) fn publish_step(
+        &self,
+        index: Index,
+        changes: impl IntoIterator<Item = (RelPath, Option<(Body, Attributes)>)>,
+    ) {
+        let mut state = self.state();
+        if let Some(tree) = &mut state.tree {
+            tree.step(index, changes);
+        }
+        state.answer_parked(clock::now());
+    }
+
+    /// The hooks of this host, for the report to the cluster.
+    pub(crate) fn hooks(&self) -> Vec<HookStatus> {
+        self.state().hooks(clock::now())
+    }
+}

@@ -1,0 +1,153 @@
+//! The mirror's state directory: its lock, its key, and what it knows about its cluster.
+
+use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use pickbox_admin::mirror::Hello;
+use pickbox_raft::guest::GuestKey;
+use pickbox_raft::terminal::shell_path;
+use pickbox_raft::token::Token;
+use pickbox_store::folder::Folder;
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+use crate::daemon::joining::from_stdin;
+use crate::exit::CliError;
+use crate::settings::secret_file;
+
+const CLUSTER: &str = "mirror.json";
+const KEY_DIRECTORY: &str = "key";
+/// A file that only the state of a member has.
+const MEMBER_IDENTITY: &str = "identity";
+/// The mode of a directory that the mirror creates, until the cluster has one for it.
+const PUBLIC: u32 = 0o755;
+
+/// What a mirror remembers of its cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct KnownCluster {
+    /// The latest answer of a node. `None` while the key is not enrolled.
+    pub(super) hello: Option<Hello>,
+    /// The public key of the last token that the mirror had while it was enrolled. That token never enrols it again, so
+    /// a revocation holds even if the token has uses left.
+    pub(super) spent_token: Option<[u8; 32]>,
+}
+
+/// The state directory, locked until this is dropped.
+#[derive(Debug)]
+pub(super) struct MirrorStateDirectory {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl MirrorStateDirectory {
+    pub(super) fn lock(path: &Path) -> Result<Self, CliError> {
+        let shown = shell_path(path);
+        let failed = || CliError::local(format!("Cannot use the state directory {shown}"));
+        if path.join(MEMBER_IDENTITY).exists() {
+            return Err(CliError::Usage(format!(
+                "{shown} is the state of a member of a cluster, not of a mirror. Choose another directory for the \
+                 mirror, or remove the member first and delete its state."
+            )));
+        }
+        path.parent().map_or(Ok(()), create_public).map_err(failed())?;
+        DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(failed())?;
+        let lock = File::open(path).map_err(failed())?;
+        match lock.try_lock() {
+            Ok(()) => Ok(Self { path: path.to_owned(), _lock: lock }),
+            Err(TryLockError::WouldBlock) => Err(CliError::Cluster(format!(
+                "Another mirror is running with the state directory {shown}. Stop it first."
+            ))),
+            Err(TryLockError::Error(error)) => Err(failed()(error)),
+        }
+    }
+
+    pub(super) fn key(&self) -> Result<GuestKey, CliError> {
+        GuestKey::load_or_create(&self.path.join(KEY_DIRECTORY))
+            .map_err(CliError::local("Cannot use the mirror's key"))
+    }
+
+    /// Replaces a revoked key: whoever has a copy of it must not get back in.
+    pub(super) fn new_key(&self) -> Result<GuestKey, CliError> {
+        fs::remove_dir_all(self.path.join(KEY_DIRECTORY))
+            .map_err(CliError::local("Cannot remove the revoked key"))?;
+        self.key()
+    }
+
+    pub(super) fn store(&self, known: &KnownCluster) -> io::Result<()> {
+        replace_file(&self.path.join(CLUSTER), &serde_json::to_vec(known)?).map(drop)
+    }
+}
+
+/// Reads what the mirror with this state directory knows.
+pub(super) fn load(state: &Path) -> Result<KnownCluster, CliError> {
+    let path = state.join(CLUSTER);
+    let shown = shell_path(&path);
+    match fs::read(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(KnownCluster::default()),
+        Err(error) => Err(CliError::local(format!("Cannot read {shown}"))(error)),
+        Ok(bytes) => serde_json::from_slice(&bytes).map_err(|error| {
+            CliError::Usage(format!(
+                "{shown} is damaged ({error}). Delete it, and start the mirror with a new token."
+            ))
+        }),
+    }
+}
+
+/// Reads the token. An enrolled mirror needs none, so its file may be gone.
+pub(super) fn token(file: &Path, known: &KnownCluster) -> Result<Option<Token>, CliError> {
+    let line = if file == Path::new("-") {
+        from_stdin().map(secret_file::plain).map_err(|error| error.to_string())
+    } else if known.hello.is_some() && !file.exists() {
+        return Ok(None);
+    } else {
+        secret_file::read(file).map_err(|error| error.to_string())
+    };
+    let line = Zeroizing::new(line.map_err(CliError::Usage)?);
+    str::from_utf8(&line).ok().and_then(Token::parse).map(Some).ok_or_else(|| {
+        CliError::Usage(format!(
+            "{} does not contain a complete token. Copy the whole line that `pickbox token create --mirror` printed.",
+            shell_path(file)
+        ))
+    })
+}
+
+/// An absolute path without symlinks, as far as it exists.
+pub(super) fn resolved(path: &Path) -> io::Result<PathBuf> {
+    let path = std::path::absolute(path)?;
+    match (fs::canonicalize(&path), path.parent().zip(path.file_name())) {
+        (Err(error), Some((parent, name))) if error.kind() == ErrorKind::NotFound => {
+            Ok(resolved(parent)?.join(name))
+        }
+        (real, _) => real,
+    }
+}
+
+/// Opens a directory, and creates it if it is missing.
+pub(super) fn open_directory(path: &Path) -> io::Result<Folder> {
+    create_public(path)?;
+    Folder::open(path).map_err(|error| error.errno().into())
+}
+
+/// Creates the missing directories of a path so that a web server can enter them, whatever the umask is.
+fn create_public(path: &Path) -> io::Result<()> {
+    let missing: Vec<&Path> = path.ancestors().take_while(|path| !path.exists()).collect();
+    missing.into_iter().rev().try_for_each(|path| match fs::create_dir(path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        made => made.and_then(|()| fs::set_permissions(path, Permissions::from_mode(PUBLIC))),
+    })
+}
+
+/// Replaces a private file durably, and returns it open at its end.
+pub(super) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<File> {
+    let mut unfinished = path.as_os_str().to_owned();
+    unfinished.push(".tmp");
+    let mut file =
+        File::options().write(true).create(true).truncate(true).mode(0o600).open(&unfinished)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(unfinished, path)?;
+    path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())?;
+    Ok(file)
+}

@@ -1,0 +1,152 @@
+//! Examines the suspect paths on the disk.
+
+use pickbox_store::content_id::ContentId;
+use pickbox_store::folder::{Dir, File, Folder, FolderError, Kind, Stat};
+use pickbox_store::hasher::Hasher;
+use pickbox_store::name::{Name, RelPath};
+use pickbox_store::past::Depth;
+use pickbox_store::record::Body;
+
+use super::ledger::WrittenFiles;
+use super::plan::{Findings, FoundEntry};
+use super::tree::{Suspects, WantedTree, below};
+use super::work_area::{INSIDE, OWNER_READS, grant};
+
+/// Files are read in pieces of this size.
+pub(super) const PIECE_BYTES: usize = 1 << 20;
+
+/// Examines the suspects, and everything below a directory that is new or must go.
+pub(super) fn survey(
+    folder: &Folder,
+    wanted: &WantedTree,
+    ledger: &mut WrittenFiles,
+    mut suspects: Suspects,
+) -> Result<Findings, FolderError> {
+    let mut findings = Findings::new();
+    let mut current = folder.root().reopen()?;
+    while let Some((path, mut depth)) = suspects.pop() {
+        let wanted_body = wanted.get(&path).map(|entry| &entry.body);
+        if is_reserved(&path, wanted_body) {
+            continue;
+        }
+        let found = match path.split() {
+            None => Some(directory(&path, folder.root().stat_self()?, wanted_body, ledger)),
+            Some((parent, name)) => match findings.get(&parent) {
+                Some(Some(FoundEntry { body: Some(Body::Directory), .. })) => {
+                    if *current.path() != parent {
+                        current = folder.dir(&parent)?;
+                    }
+                    examine(&current, &name, wanted_body, ledger)?
+                }
+                // Whatever is in a local directory is moved aside with it.
+                _ => None,
+            },
+        };
+        let is_directory = found.as_ref().is_some_and(|it| it.body == Some(Body::Directory));
+        let known = ledger.entries().get(&path).zip(found.as_ref());
+        let is_known = known.is_some_and(|(known, found)| known.stat.same_inode(&found.stat));
+        if !(is_directory && is_known && (path.is_root() || wanted_body == Some(&Body::Directory)))
+        {
+            depth = Depth::All;
+        }
+        let next = if depth == Depth::All { Depth::All } else { Depth::Zero };
+        let level = if depth == Depth::Zero { Depth::Zero } else { Depth::One };
+        for child in below(wanted, &path, level).chain(below(ledger.entries(), &path, level)) {
+            suspects.mark_alone(child.clone(), next);
+        }
+        if is_directory && depth != Depth::Zero {
+            for entry in folder.dir(&path)?.list()? {
+                suspects.mark_alone(path.join(&entry?.name), next);
+            }
+        }
+        match &found {
+            // The top is recorded only once the mirror has taken it over.
+            _ if path.is_root() => {}
+            Some(FoundEntry { body: Some(body), stat, .. }) => ledger.note(&path, body, *stat),
+            _ => ledger.forget(&path),
+        }
+        findings.insert(path, found);
+    }
+    Ok(findings)
+}
+
+/// Whether a path belongs to the file system or to the mirror's own work.
+fn is_reserved(path: &RelPath, wanted: Option<&Body>) -> bool {
+    let top = path.as_bytes().split(|byte| *byte == b'/').next().unwrap_or_default();
+    top == INSIDE.as_bytes() || path.as_bytes() == b"lost+found" && wanted.is_none()
+}
+
+fn directory(
+    path: &RelPath,
+    stat: Stat,
+    wanted: Option<&Body>,
+    ledger: &WrittenFiles,
+) -> FoundEntry {
+    let is_ours =
+        path.is_root() || ledger.bodies(path).chain(wanted).any(|it| *it == Body::Directory);
+    let known = ledger.entries().get(path).filter(|known| is_untouched(&known.stat, &stat));
+    let is_settled = known.is_some_and(|known| known.has_attributes);
+    FoundEntry { stat, body: is_ours.then_some(Body::Directory), is_settled }
+}
+
+/// The clock of `ctime` is coarse, so mode and owner are compared too.
+fn is_untouched(known: &Stat, now: &Stat) -> bool {
+    known.same_to_ctime(now) && (known.mode, known.ids()) == (now.mode, now.ids())
+}
+
+fn examine(
+    dir: &Dir,
+    name: &Name,
+    wanted: Option<&Body>,
+    ledger: &WrittenFiles,
+) -> Result<Option<FoundEntry>, FolderError> {
+    let path = dir.path().join(name);
+    let stat = match dir.stat(name) {
+        Err(FolderError::Absent(_)) => return Ok(None),
+        stat => stat?,
+    };
+    if stat.kind == Kind::Directory {
+        let stat = grant(dir, name, stat, OWNER_READS)?;
+        return Ok(Some(directory(&path, stat, wanted, ledger)));
+    }
+    if let Some(known) = ledger.entries().get(&path).filter(|it| is_untouched(&it.stat, &stat)) {
+        let (body, is_settled) = (Some(known.body.clone()), known.has_attributes);
+        return Ok(Some(FoundEntry { stat, body, is_settled }));
+    }
+    let candidates = || ledger.bodies(&path).chain(wanted);
+    let has_size = |body: &Body| matches!(body, Body::File { size, .. } if *size == stat.size);
+    let body = match stat.kind {
+        Kind::Symlink => dir.read_link(name).ok().map(|(_, target)| Body::Symlink { target }),
+        Kind::File if candidates().any(has_size) => {
+            let content = dir.open_read(name).ok().and_then(|file| hash(&file, stat.size));
+            content.map(|content| Body::File { size: stat.size, content })
+        }
+        _ => None,
+    };
+    let body = body.filter(|body| candidates().any(|candidate| candidate == body));
+    Ok(Some(FoundEntry { stat, body, is_settled: false }))
+}
+
+fn hash(file: &File, size: u64) -> Option<ContentId> {
+    let mut hasher = Hasher::default();
+    let read = read_pieces(file, size, |piece| {
+        hasher.update(piece);
+        Ok(())
+    });
+    read.ok().map(|()| hasher.finish())
+}
+
+/// Reads the first `size` bytes of a file, piece by piece.
+pub(super) fn read_pieces(
+    file: &File,
+    size: u64,
+    mut take: impl FnMut(&[u8]) -> std::io::Result<()>,
+) -> std::io::Result<()> {
+    let mut buffer = Vec::new();
+    for offset in (0..size).step_by(PIECE_BYTES) {
+        buffer.resize(usize::try_from(size - offset).unwrap_or(PIECE_BYTES).min(PIECE_BYTES), 0);
+        file.read_exact_at(&mut buffer, offset)?;
+        take(&buffer)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,220 @@
+//! The mirror's connection to one node at a time: enrolment, the choice of a node, and the requests.
+
+use std::time::{Duration, Instant};
+
+use pickbox_admin::mirror::{Changed, Chunk, Client, Entry, Hello, NodeAddress, Part};
+use pickbox_raft::clock;
+use pickbox_raft::guest::{DialError, GuestKey, GuestStream, dial};
+use pickbox_raft::token::Token;
+use pickbox_store::files::Index;
+use pickbox_store::mirrors::MirrorReport;
+use pickbox_store::name::RelPath;
+use pickbox_store::past::Depth;
+use pickbox_store::record::Body;
+
+use super::failure::MirrorFailure;
+use super::fetch::Supplier;
+use super::ledger::TreePosition;
+use super::state::{KnownCluster, MirrorStateDirectory};
+use super::tree::{ListedPart, WantedEntry};
+use crate::exit::CliError;
+
+/// How long a node may be silent during a transfer.
+const TRANSFER_PATIENCE: Duration = Duration::from_secs(30);
+/// How long it may be silent when it is asked for the next tree.
+const NEXT_PATIENCE: Duration = Duration::from_secs(10);
+/// How often the list of nodes is read again.
+const HELLO_EVERY: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+struct NodeConnection {
+    client: Client<GuestStream>,
+    address: String,
+    greeted: Instant,
+}
+
+#[derive(Debug)]
+pub(super) struct Uplink {
+    state: MirrorStateDirectory,
+    key: GuestKey,
+    known: KnownCluster,
+    token: Option<Token>,
+    name: String,
+    connection: Option<NodeConnection>,
+    /// Counts the attempts, and so chooses the next node.
+    turn: usize,
+}
+
+impl Uplink {
+    pub(super) fn new(
+        state: MirrorStateDirectory,
+        known: KnownCluster,
+        token: Option<Token>,
+        name: String,
+    ) -> Result<Self, CliError> {
+        let key = state.key()?;
+        // Mirrors spread over the nodes by their keys.
+        let turn = key.fingerprint().0.first().copied().map_or(0, usize::from);
+        Ok(Self { state, key, known, token, name, connection: None, turn })
+    }
+
+    pub(super) fn hello(&self) -> Option<&Hello> {
+        self.known.hello.as_ref()
+    }
+
+    /// The address of the node that is connected.
+    pub(super) fn address(&self) -> Option<&str> {
+        self.connection.as_ref().map(|connection| connection.address.as_str())
+    }
+
+    pub(super) fn node_count(&self) -> usize {
+        self.hello().map_or(1, |hello| hello.nodes.len())
+    }
+
+    pub(super) fn disconnect(&mut self) {
+        self.connection = None;
+    }
+
+    /// Asks for the tree after `have`, and lists what differs. It never returns a tree older than `floor`.
+    pub(super) fn next(
+        &mut self,
+        (have, floor): (Option<TreePosition>, Option<TreePosition>),
+        report: &MirrorReport,
+    ) -> Result<(TreePosition, Vec<ListedPart>), MirrorFailure> {
+        if self.connection.as_ref().is_none_or(|it| clock::now() >= it.greeted + HELLO_EVERY) {
+            self.greet()?;
+        }
+        let (Some(hello), Some(NodeConnection { client, .. })) =
+            (&self.known.hello, &mut self.connection)
+        else {
+            return Err(offline());
+        };
+        let at = |index| TreePosition { cluster: hello.cluster, epoch: hello.epoch, index };
+        let have = have.filter(|have| *have == at(have.index)).map(|have| have.index);
+        client.stream().set_timeout(NEXT_PATIENCE)?;
+        let step = client.next(have, report)?;
+        client.stream().set_timeout(TRANSFER_PATIENCE)?;
+        let position = at(step.index);
+        if floor.is_some_and(|floor| position.is_before(floor)) {
+            return Err(MirrorFailure::Node("the node is behind this mirror".to_owned()));
+        }
+        let paths = match step.changed {
+            Changed::Paths(paths) if have.is_some() => paths,
+            _ => vec![(RelPath::root(), Depth::All)],
+        };
+        let mut parts = Vec::new();
+        for (path, depth) in paths {
+            let listed = client.list_all(&path, step.index, depth)?.into_iter();
+            let entries = listed
+                .filter(|entry| !entry.path.is_root() || entry.body == Body::Directory)
+                .map(|Entry { path, body, attributes }| (path, WantedEntry { body, attributes }));
+            parts.push(ListedPart { path, depth, entries: entries.collect() });
+        }
+        Ok((position, parts))
+    }
+
+    /// Sends a last report. It is only for `status`, so a failure does not matter.
+    pub(super) fn report(&mut self, report: &MirrorReport) {
+        if let Some(connection) = &mut self.connection {
+            let _ = connection.client.next(None, report);
+        }
+    }
+
+    /// The contents of the tree of `index`.
+    pub(super) fn supplier(&mut self, index: Index) -> impl Supplier + use<'_> {
+        NodeSupplier { client: self.connection.as_mut().map(|it| &mut it.client), index }
+    }
+
+    /// Connects if necessary, and stores what the node says about the cluster.
+    fn greet(&mut self) -> Result<(), MirrorFailure> {
+        let mut connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => self.connect()?,
+        };
+        connection.client.stream().set_timeout(NEXT_PATIENCE)?;
+        let mut hello = connection.client.hello()?;
+        let former = self.hello().filter(|former| former.cluster == hello.cluster);
+        if former.is_some_and(|former| hello.epoch < former.epoch) {
+            return Err(MirrorFailure::Node(
+                "the node has missed a recovery of the cluster".to_owned(),
+            ));
+        }
+        if let Some(former) = former.filter(|_| hello.nodes.is_empty()) {
+            hello.nodes.clone_from(&former.nodes);
+        }
+        let spent_token = self.token.as_ref().map(Token::public_key).or(self.known.spent_token);
+        let known = KnownCluster { hello: Some(hello), spent_token };
+        if known != self.known {
+            self.state.store(&known)?;
+            self.known = known;
+        }
+        self.connection = Some(NodeConnection { greeted: clock::now(), ..connection });
+        Ok(())
+    }
+
+    /// Tries the next node. The node of the token is one of them: all other addresses may be out of date.
+    fn connect(&mut self) -> Result<NodeConnection, MirrorFailure> {
+        let mut nodes = self.hello().map(|hello| hello.nodes.clone()).unwrap_or_default();
+        let listed_count = nodes.len();
+        let of_token =
+            self.token.as_ref().map(|it| NodeAddress { address: it.address.clone(), key: it.key });
+        nodes.extend(of_token.filter(|node| !nodes.contains(node)));
+        self.turn = self.turn.wrapping_add(1);
+        let chosen = self.turn.checked_rem(nodes.len()).unwrap_or(0);
+        let Some(NodeAddress { address, key }) = nodes.get(chosen) else { return Err(offline()) };
+        // Nodes may have swapped their addresses.
+        let others =
+            nodes.iter().take(listed_count).map(|node| node.key).filter(|other| other != key);
+        let keys: Vec<_> = [*key].into_iter().chain(others).collect();
+        let new_token =
+            self.token.as_ref().filter(|token| Some(token.public_key()) != self.known.spent_token);
+        let is_listed = chosen < listed_count;
+        let enrol = new_token.filter(|_| !is_listed).map(|token| (token, self.name.as_str()));
+        match dial(address, &self.key, &keys, enrol) {
+            Ok(stream) => {
+                log::info!("event=connected node={address}");
+                Ok(NodeConnection {
+                    client: Client::new(stream),
+                    address: address.clone(),
+                    greeted: clock::now(),
+                })
+            }
+            Err(DialError::Refused(_)) if is_listed && new_token.is_some() => {
+                log::info!("event=enrolling why=\"the mirror was revoked and has a new token\"");
+                self.key = self.state.new_key().map_err(MirrorFailure::Final)?;
+                self.known.hello = None;
+                self.state.store(&self.known)?;
+                self.connect()
+            }
+            Err(DialError::Refused(reason)) if is_listed || listed_count == 0 => {
+                Err(MirrorFailure::Final(CliError::Usage(format!(
+                    "{address} refused this mirror: {}. The files stay as they are.",
+                    reason.trim_end_matches('.')
+                ))))
+            }
+            Err(error) => Err(MirrorFailure::Node(format!("cannot connect to {address}: {error}"))),
+        }
+    }
+}
+
+fn offline() -> MirrorFailure {
+    MirrorFailure::Node("no node is connected".to_owned())
+}
+
+struct NodeSupplier<'a> {
+    client: Option<&'a mut Client<GuestStream>>,
+    index: Index,
+}
+
+impl Supplier for NodeSupplier<'_> {
+    fn chunks(&mut self, path: &RelPath) -> Result<Vec<Chunk>, MirrorFailure> {
+        Ok(self.client.as_mut().ok_or_else(offline)?.chunks(path, self.index)?)
+    }
+
+    fn read(&mut self, parts: &[Part]) -> Result<Vec<Vec<u8>>, MirrorFailure> {
+        let bytes: u64 = parts.iter().map(|part| u64::from(part.len)).sum();
+        let read = self.client.as_mut().ok_or_else(offline)?.read(self.index, parts)?;
+        log::debug!("event=fetched parts={} bytes={bytes}", parts.len());
+        Ok(read)
+    }
+}

@@ -1,0 +1,189 @@
+//! The mirror's private directories on the file system of its directory: one for entries that wait to be renamed
+//! into place, and one for the local changes that were moved aside.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use pickbox_raft::clock;
+use pickbox_store::folder::{Dir, Folder, FolderError, Kind, Properties, Stat};
+use pickbox_store::name::{Name, RelPath};
+use rustix::io::Errno;
+
+/// Where these directories are if the state directory is on another mount.
+pub(super) const INSIDE: &str = ".pickbox-mirror";
+const STAGING: &str = "staging";
+/// The owner may list and enter a directory.
+pub(super) const OWNER_READS: u16 = 0o500;
+/// The owner may also change it.
+pub(super) const OWNER_WRITES: u16 = 0o700;
+/// Most sets of local changes that are kept. The oldest go first, and the newest always stays.
+const SETS_MAX: usize = 1000;
+/// Most bytes in them.
+const ASIDE_BYTES_MAX: u64 = 1 << 30;
+/// What an entry counts at least, so that empty files are bounded too.
+const ENTRY_BYTES: u64 = 4096;
+/// Levels of directories that are measured or deleted. Each takes a file descriptor.
+const LEVELS_MAX: usize = 512;
+
+/// Why an entry is moved aside, which decides how long it is kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Shelf {
+    /// It was in the directory before the mirror. It is never deleted.
+    Original,
+    /// It is a local change.
+    Changed,
+}
+
+impl Shelf {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Original => "original",
+            Self::Changed => "aside",
+        }
+    }
+}
+
+/// The directories, open for one pass: `rm -rf` may remove them at any time.
+#[derive(Debug)]
+pub(super) struct WorkArea {
+    top: Dir,
+    shown: PathBuf,
+    pub(super) staging: Dir,
+    shelf: Shelf,
+    /// The directory for what this pass moves aside.
+    set: Option<(Name, Dir)>,
+}
+
+impl WorkArea {
+    pub(super) fn open(
+        (folder, folder_path): (&Folder, &Path),
+        (state, state_path): (&Folder, &Path),
+        shelf: Shelf,
+    ) -> Result<Self, FolderError> {
+        // rename(2) compares the mounts before it looks for the name.
+        let absent = Name::made("never-created".to_owned());
+        let probe = state.root().rename_no_replace(&absent, folder.root(), &absent);
+        let is_apart = state.identity().dev != folder.identity().dev
+            || probe.is_err_and(|error| error.errno() == Errno::XDEV);
+        let (top, shown) = if is_apart {
+            (private(folder.root(), &Name::made(INSIDE.to_owned()))?, folder_path.join(INSIDE))
+        } else {
+            (state.root().reopen()?, state_path.to_owned())
+        };
+        let staging = private(&top, &Name::made(STAGING.to_owned()))?;
+        Ok(Self { top, shown, staging, shelf, set: None })
+    }
+
+    /// Moves the entry that is or was at `path` to the same path in this pass's set.
+    pub(super) fn move_aside(
+        &mut self,
+        from: &Dir,
+        name: &Name,
+        path: &RelPath,
+    ) -> Result<(), FolderError> {
+        let Some((parent, last)) = path.split() else { return Ok(()) };
+        // Moving a directory changes its entry `..`.
+        grant(from, name, from.stat(name)?, OWNER_WRITES)?;
+        let (mut set, mut into) = self.directory_for(&parent)?;
+        if into.stat(&last).is_ok() {
+            self.set = None;
+            (set, into) = self.directory_for(&parent)?;
+        }
+        from.rename_no_replace(name, &into, &last)?;
+        let shelf = self.shown.join(self.shelf.name());
+        log::warn!("event=moved_aside path=\"{path}\" to=\"{}/{set}/{path}\"", shelf.display());
+        Ok(())
+    }
+
+    fn directory_for(&mut self, parent: &RelPath) -> Result<(Name, Dir), FolderError> {
+        let (name, set) = if let Some(set) = self.set.take() {
+            set
+        } else {
+            let now = jiff::Timestamp::UNIX_EPOCH.saturating_add(clock::wall()).unwrap_or_default();
+            let name = Name::made(now.strftime("%Y%m%dT%H%M%S%.6fZ").to_string());
+            let set = private(&self.shelf_directory()?, &name)?;
+            (name, set)
+        };
+        let into = parent.names().try_fold(set.reopen()?, |dir, name| private(&dir, &name))?;
+        self.set = Some((name.clone(), set));
+        Ok((name, into))
+    }
+
+    fn shelf_directory(&self) -> Result<Dir, FolderError> {
+        private(&self.top, &Name::made(self.shelf.name().to_owned()))
+    }
+
+    /// Deletes the oldest local changes if this pass has added some. `sizes` remembers the sets' sizes.
+    pub(super) fn prune(&self, sizes: &mut BTreeMap<Name, u64>) -> Result<(), FolderError> {
+        let Some((newest, _)) = self.set.as_ref().filter(|_| self.shelf == Shelf::Changed) else {
+            return Ok(());
+        };
+        let (shelf, known) = (self.shelf_directory()?, std::mem::take(sizes));
+        for name in names(&shelf)? {
+            let bytes =
+                known.get(&name).copied().unwrap_or_else(|| measure(&shelf, &name, LEVELS_MAX));
+            sizes.insert(name, bytes);
+        }
+        let mut bytes = sizes.values().copied().fold(0, u64::saturating_add);
+        while (sizes.len() > SETS_MAX || bytes > ASIDE_BYTES_MAX)
+            && let Some(oldest) = sizes.keys().find(|name| *name != newest).cloned()
+        {
+            bytes = bytes.saturating_sub(sizes.remove(&oldest).unwrap_or(0));
+            remove_tree(&shelf, &oldest)?;
+            log::info!("event=aside_deleted set={oldest}");
+        }
+        Ok(())
+    }
+}
+
+/// Opens a directory that only this user may enter, and creates it if necessary.
+fn private(dir: &Dir, name: &Name) -> Result<Dir, FolderError> {
+    let opened = match dir.open_dir(name) {
+        Err(FolderError::Absent(_)) => return dir.mkdir(name, OWNER_WRITES),
+        opened => opened?,
+    };
+    if opened.stat_self()?.uid != rustix::process::geteuid().as_raw() {
+        return Err(FolderError::from_errno(opened.path().clone(), Errno::ACCESS));
+    }
+    Ok(opened)
+}
+
+pub(super) fn names(dir: &Dir) -> Result<Vec<Name>, FolderError> {
+    dir.list()?.map(|entry| entry.map(|entry| entry.name)).collect()
+}
+
+/// Adds permissions for the owner to a directory, unless this process needs none.
+pub(super) fn grant(dir: &Dir, name: &Name, stat: Stat, bits: u16) -> Result<Stat, FolderError> {
+    if stat.kind != Kind::Directory
+        || stat.mode & bits == bits
+        || rustix::process::geteuid().is_root()
+    {
+        return Ok(stat);
+    }
+    dir.set_properties(name, &stat, Properties { mode: stat.mode | bits, ..Properties::OURS })
+}
+
+fn measure(dir: &Dir, name: &Name, levels: usize) -> u64 {
+    let own = dir.allocated_bytes(name).unwrap_or(0).max(ENTRY_BYTES);
+    let Some((inner, levels)) = dir.open_dir(name).ok().zip(levels.checked_sub(1)) else {
+        return own;
+    };
+    let entries = names(&inner).unwrap_or_default();
+    entries.iter().map(|name| measure(&inner, name, levels)).fold(own, u64::saturating_add)
+}
+
+/// Deletes an entry with everything in it.
+pub(super) fn remove_tree(dir: &Dir, name: &Name) -> Result<(), FolderError> {
+    remove_levels(dir, name, LEVELS_MAX)
+}
+
+fn remove_levels(dir: &Dir, name: &Name, levels: usize) -> Result<(), FolderError> {
+    if grant(dir, name, dir.stat(name)?, OWNER_WRITES)?.kind != Kind::Directory {
+        return dir.unlink(name);
+    }
+    if let Some(levels) = levels.checked_sub(1) {
+        let inner = dir.open_dir(name)?;
+        names(&inner)?.iter().try_for_each(|name| remove_levels(&inner, name, levels))?;
+    }
+    dir.rmdir(name)
+}

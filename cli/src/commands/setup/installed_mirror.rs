@@ -1,0 +1,77 @@
+//! The mirrors that `pickbox setup` has made on this host, found by their drop-in files.
+
+use std::path::{Path, PathBuf};
+
+use super::host::Host;
+
+const UNITS: &str = "/etc/systemd/system";
+
+/// A mirror that has a service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct InstalledMirror {
+    /// The instance of its unit, which `--folder` accepts.
+    pub(crate) name: String,
+    /// Its directory, without symlinks.
+    pub(crate) folder: PathBuf,
+    pub(super) state_dir: PathBuf,
+}
+
+impl InstalledMirror {
+    pub(super) fn all(host: &Host<'_>) -> Vec<Self> {
+        let read = |entry: String| {
+            let name = entry.strip_prefix("pickbox-mirror@")?.strip_suffix(".service.d")?;
+            Self::parse(name, &host.text(&format!("{UNITS}/{entry}/setup.conf")))
+        };
+        host.names(UNITS).into_iter().filter_map(read).collect()
+    }
+
+    pub(super) fn of_folder(host: &Host<'_>, folder: &Path) -> Option<Self> {
+        Self::all(host).into_iter().find(|mirror| mirror.folder == folder)
+    }
+
+    fn parse(name: &str, drop_in: &str) -> Option<Self> {
+        let value = |key: &str| {
+            let quoted = drop_in.lines().find_map(|line| line.strip_prefix(key))?;
+            serde_json::from_str::<PathBuf>(quoted).ok()
+        };
+        Some(Self { name: name.to_owned(), folder: value("Folder=")?, state_dir: value("State=")? })
+    }
+
+    /// The part of the drop-in file that names the directories. systemd ignores a section that begins with `X-`.
+    pub(super) fn section(&self) -> String {
+        let quoted = |path: &Path| serde_json::Value::from(path.to_string_lossy());
+        format!("[X-Pickbox]\nFolder={}\nState={}\n", quoted(&self.folder), quoted(&self.state_dir))
+    }
+
+    /// The name of its service.
+    pub(crate) fn unit(&self) -> String {
+        format!("pickbox-mirror@{}.service", self.name)
+    }
+
+    /// Its admin socket.
+    pub(crate) fn socket(&self) -> PathBuf {
+        self.state_dir.join("admin.sock")
+    }
+
+    pub(super) fn drop_in(&self) -> PathBuf {
+        Path::new(UNITS).join(format!("{}.d/setup.conf", self.unit()))
+    }
+
+    /// Where the token is until the mirror has enrolled.
+    pub(super) fn token(&self) -> PathBuf {
+        self.state_dir.join("token")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_drop_in_file_gives_back_any_path() {
+        let (folder, state_dir) = ("/srv/a \"b\" %i\\".into(), "/srv/.a $b.pickbox".into());
+        let mirror = InstalledMirror { name: "a".to_owned(), folder, state_dir };
+        assert_eq!(InstalledMirror::parse("a", &mirror.section()), Some(mirror));
+        assert_eq!(InstalledMirror::parse("a", "[Service]\nNice=5\n"), None);
+    }
+}

@@ -1,0 +1,88 @@
+//! Serves mirrors: answers the requests of [`pickbox_admin::mirror`] from the exact past.
+//!
+//! Each connection has a thread, which is a client of the engine. What many mirrors ask alike, the engine answers
+//! once: all connections share one `journal` of changes, and the caches of `reading`. `border` decides what a mirror
+//! may see.
+
+mod border;
+mod cache;
+mod journal;
+mod reading;
+mod session;
+mod source;
+#[cfg(test)]
+mod tests;
+
+use std::io::{self, ErrorKind, Read, Write};
+
+use crossbeam_channel::Sender;
+use pickbox_admin::mirror::{Hello, Refusal, Request, Response, frame};
+use pickbox_store::engine::ports;
+use pickbox_store::mirrors::MirrorReport;
+
+pub(crate) use self::border::Guest;
+use self::journal::Journal;
+use self::reading::Reader;
+use self::session::Session;
+use self::source::{Pulse, Source};
+
+/// What the connections of all mirrors share.
+#[derive(Debug)]
+pub(crate) struct Feed {
+    source: Box<dyn Source>,
+    journal: Journal,
+    caches: reading::Caches,
+}
+
+impl Feed {
+    /// A feed from this engine. It asks nothing until a mirror does.
+    pub(crate) fn new(engine: Sender<ports::Request>) -> Self {
+        Self::from_source(Box::new(engine))
+    }
+
+    fn from_source(source: Box<dyn Source>) -> Self {
+        Self { source, journal: Journal::default(), caches: reading::Caches::default() }
+    }
+
+    /// Answers the requests of an admitted mirror until it closes the connection.
+    ///
+    /// # Errors
+    /// When the connection fails, or the mirror sends anything but a request.
+    pub(crate) fn serve(
+        &self,
+        stream: &mut (impl Read + Write),
+        guest: Guest<'_>,
+        mut hello: impl FnMut() -> Option<Hello>,
+        mut on_report: impl FnMut(MirrorReport),
+    ) -> io::Result<()> {
+        let mut session = Session::new(guest, Reader::new(&*self.source, &self.caches));
+        loop {
+            let request = match frame::read_request(stream) {
+                Ok(request) => request,
+                Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(()),
+                Err(error) if error.kind() == ErrorKind::InvalidData => {
+                    frame::write_response(stream, &Response::Refused(Refusal::Invalid))?;
+                    return Err(error);
+                }
+                Err(error) => return Err(error),
+            };
+            let pulse = &mut Pulse::new(stream);
+            let response = match request {
+                Request::Hello => hello().map(Response::Hello).ok_or(Refusal::Busy),
+                Request::Next { have, report } => {
+                    on_report(report.bounded());
+                    self.caches.expire();
+                    session.next(&self.journal, &*self.source, have).map(Response::Step)
+                }
+                Request::List(query) => session.list(&query, pulse).map(Response::Page),
+                Request::Chunks { path, index, from } => {
+                    session.chunks(&path, index, from, pulse).map(Response::Chunks)
+                }
+                Request::Read { index, parts } => {
+                    session.read(index, &parts, pulse).map(Response::Bytes)
+                }
+            };
+            frame::write_response(stream, &response.unwrap_or_else(Response::Refused))?;
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! Reads trees and contents of the whole folder, through caches that all mirrors share.
+//!
+//! The engine finds a content by its hash, possibly in a file outside the mirror's directory, and does not verify a
+//! piece of a large one. If that file has just been changed, the piece holds bytes that the mirror must not see. So no
+//! byte leaves here unless it is proven to belong to the content.
+
+use std::io::{self, Cursor, Read};
+use std::sync::Arc;
+use std::time::Duration;
+
+use pickbox_admin::mirror::{Chunk, Depth, Refusal};
+use pickbox_raft::core::ids::Index;
+use pickbox_store::content_id::ContentId;
+use pickbox_store::contents::list_chunks;
+use pickbox_store::files::FileAnswer;
+use pickbox_store::hasher::Hasher;
+use pickbox_store::name::RelPath;
+use pickbox_store::past::{CONTENT_PIECE_BYTES, PastAnswer, PastEntry, TreePage, TreeQuery};
+use pickbox_store::record::Body;
+
+use super::cache::Cache;
+use super::source::{Pulse, Question, Source, ask};
+
+/// Memory for each of the caches.
+const TREES_BYTES_MAX: usize = 16 * 1024 * 1024;
+const OUTLINES_BYTES_MAX: usize = 16 * 1024 * 1024;
+const PIECES_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// How long trees and pieces are kept. This also limits how long a version is served after `pickbox forget`.
+const KEPT: Duration = Duration::from_secs(30);
+/// How long outlines are kept. Making one means reading the whole content.
+const OUTLINES_KEPT: Duration = Duration::from_hours(1);
+/// The length of every piece of a content but the last.
+const PIECE_BYTES: u64 = 256 * 1024;
+
+const _: () = assert!(CONTENT_PIECE_BYTES == 1 << PIECE_BYTES.ilog2());
+
+/// The hash and the size of a content.
+pub(super) type Content = (ContentId, u64);
+
+/// What is known of a content after all of it was read and verified.
+#[derive(Debug)]
+pub(super) struct Outline {
+    pub(super) chunks: Vec<Chunk>,
+    /// The hash of each piece.
+    pieces: Vec<ContentId>,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Caches {
+    trees: Cache<(Index, RelPath, Depth, Option<RelPath>), TreePage>,
+    outlines: Cache<Content, Outline>,
+    /// By their own hash.
+    pieces: Cache<ContentId, Vec<u8>>,
+}
+
+impl Default for Caches {
+    fn default() -> Self {
+        Self {
+            trees: Cache::new(TREES_BYTES_MAX, KEPT),
+            outlines: Cache::new(OUTLINES_BYTES_MAX, OUTLINES_KEPT),
+            pieces: Cache::new(PIECES_BYTES_MAX, KEPT),
+        }
+    }
+}
+
+impl Caches {
+    /// Frees what is too old.
+    pub(super) fn expire(&self) {
+        self.trees.expire();
+        self.outlines.expire();
+        self.pieces.expire();
+    }
+}
+
+/// The reader of one connection.
+#[derive(Debug)]
+pub(super) struct Reader<'a> {
+    source: &'a dyn Source,
+    caches: &'a Caches,
+    /// The outline that was used last. The cache may drop it during a long transfer.
+    current: Option<(Content, Arc<Outline>)>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(source: &'a dyn Source, caches: &'a Caches) -> Self {
+        Self { source, caches, current: None }
+    }
+
+    /// One page of a tree.
+    pub(super) fn tree(
+        &self,
+        query: TreeQuery,
+        pulse: &mut Pulse<'_>,
+    ) -> Result<Arc<TreePage>, Refusal> {
+        let key = (query.index, query.path.clone(), query.depth, query.after.clone());
+        let key_bytes = key.1.as_bytes().len() + key.3.as_ref().map_or(0, |it| it.as_bytes().len());
+        self.caches.trees.get(&key, pulse, |pulse| {
+            let answer = ask(self.source, Question::Tree(query), || pulse.beat())?;
+            let FileAnswer::Past(PastAnswer::Tree(page)) = answer else {
+                return Err(Refusal::Busy);
+            };
+            let bytes = 2 * key_bytes + page.entries.iter().map(entry_bytes).sum::<usize>();
+            Ok((page, bytes))
+        })
+    }
+
+    /// The outline of a content.
+    pub(super) fn outline(
+        &mut self,
+        content: Content,
+        pulse: &mut Pulse<'_>,
+    ) -> Result<Arc<Outline>, Refusal> {
+        if let Some((_, outline)) = self.current.as_ref().filter(|(it, _)| *it == content) {
+            return Ok(outline.clone());
+        }
+        let outline = self.caches.outlines.get(&content, pulse, |pulse| {
+            let (mut pieces, mut offset) = (Vec::new(), 0);
+            let next = || {
+                let piece = self.unverified_piece(content, offset, pulse)?;
+                pieces.push(hash(&piece));
+                offset += PIECE_BYTES;
+                Ok(piece)
+            };
+            let mut stream =
+                Pieces { next, piece: Cursor::default(), refusal: Refusal::Unavailable };
+            let listed = list_chunks(&mut stream, content.1).ok();
+            let (chunks, _) = listed.filter(|(_, id)| *id == content.0).ok_or(stream.refusal)?;
+            let chunks: Vec<_> = chunks.iter().map(|it| Chunk { len: it.len, id: it.id }).collect();
+            let bytes = size_of_val(chunks.as_slice()) + size_of_val(pieces.as_slice());
+            Ok((Outline { chunks, pieces }, bytes))
+        })?;
+        self.current = Some((content, outline.clone()));
+        Ok(outline)
+    }
+
+    /// Appends a range of a content to `out`.
+    pub(super) fn read(
+        &mut self,
+        content: Content,
+        (mut offset, len): (u64, u32),
+        out: &mut Vec<u8>,
+        pulse: &mut Pulse<'_>,
+    ) -> Result<(), Refusal> {
+        let end = offset.checked_add(len.into()).filter(|end| *end <= content.1);
+        let end = end.ok_or(Refusal::NotFound)?;
+        while offset < end {
+            let start = offset - offset % PIECE_BYTES;
+            let piece = self.piece(content, start, pulse)?;
+            let stop = end.min(start.saturating_add(PIECE_BYTES));
+            let bytes = piece.get(position(offset - start)..position(stop - start));
+            out.extend_from_slice(bytes.ok_or(Refusal::Unavailable)?);
+            offset = stop;
+        }
+        Ok(())
+    }
+
+    fn piece(
+        &mut self,
+        content: Content,
+        offset: u64,
+        pulse: &mut Pulse<'_>,
+    ) -> Result<Arc<Vec<u8>>, Refusal> {
+        let expected = if content.1 <= PIECE_BYTES {
+            content.0
+        } else {
+            let outline = self.outline(content, pulse)?;
+            *outline.pieces.get(position(offset / PIECE_BYTES)).ok_or(Refusal::Unavailable)?
+        };
+        self.caches.pieces.get(&expected, pulse, |pulse| {
+            let piece = self.unverified_piece(content, offset, pulse)?;
+            let bytes = piece.len();
+            if hash(&piece) == expected { Ok((piece, bytes)) } else { Err(Refusal::Unavailable) }
+        })
+    }
+
+    fn unverified_piece(
+        &self,
+        (content, size): Content,
+        offset: u64,
+        pulse: &mut Pulse<'_>,
+    ) -> Result<Vec<u8>, Refusal> {
+        match ask(self.source, Question::Piece { content, size, offset }, || pulse.beat())? {
+            FileAnswer::Bytes(bytes) => Ok(bytes),
+            _ => Err(Refusal::Unavailable),
+        }
+    }
+}
+
+/// The pieces of a content as one stream.
+struct Pieces<F> {
+    next: F,
+    piece: Cursor<Vec<u8>>,
+    /// Why the stream is not the content, if it is not.
+    refusal: Refusal,
+}
+
+impl<F: FnMut() -> Result<Vec<u8>, Refusal>> Read for Pieces<F> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if position(self.piece.position()) >= self.piece.get_ref().len() {
+            let next = (self.next)().inspect_err(|refusal| self.refusal = *refusal);
+            self.piece = Cursor::new(next.unwrap_or_default());
+        }
+        self.piece.read(buffer)
+    }
+}
+
+/// A number as a position in a slice.
+pub(super) fn position(number: u64) -> usize {
+    usize::try_from(number).unwrap_or(usize::MAX)
+}
+
+fn hash(bytes: &[u8]) -> ContentId {
+    let mut hasher = Hasher::default();
+    hasher.update(bytes);
+    hasher.finish()
+}
+
+fn entry_bytes(item: &(RelPath, PastEntry)) -> usize {
+    let (path, PastEntry { body, attributes, author, .. }) = item;
+    let target = if let Body::Symlink { target } = body { target.len() } else { 0 };
+    size_of_val(item) + path.as_bytes().len() + target + attributes.bytes() + author.len()
+}

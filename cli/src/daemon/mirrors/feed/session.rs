@@ -1,0 +1,156 @@
+//! The answers to one mirror.
+
+use std::time::Duration;
+
+use pickbox_admin::mirror::{
+    Changed, Chunk, Depth, Entry, ListQuery, NEXT_WAIT, PAGE_CHUNKS_MAX, Page, Part, Refusal, Step,
+};
+use pickbox_raft::clock;
+use pickbox_raft::core::ids::Index;
+use pickbox_store::name::RelPath;
+use pickbox_store::past::TreeQuery;
+use pickbox_store::record::Body;
+
+use super::border::{self, Guest};
+use super::journal::Journal;
+use super::reading::{Content, Reader, position};
+use super::source::{Pulse, Source};
+
+/// A mirror hears of entries that leave its directory alone after this time. It has to hear of them, because
+/// `pickbox wait --mirrors` compares indices.
+const UNRELATED_WAIT: Duration = Duration::from_millis(500);
+
+/// One connection.
+#[derive(Debug)]
+pub(super) struct Session<'a> {
+    guest: Guest<'a>,
+    reader: Reader<'a>,
+    /// The newest entry that this connection knows the journal to have.
+    known: Option<Index>,
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(guest: Guest<'a>, reader: Reader<'a>) -> Self {
+        Self { guest, reader, known: None }
+    }
+
+    /// The step from the tree that the mirror has to the newest one.
+    pub(super) fn next(
+        &mut self,
+        journal: &Journal,
+        source: &dyn Source,
+        have: Option<Index>,
+    ) -> Result<Step, Refusal> {
+        let have = have.filter(|have| *have >= self.guest.enrolled);
+        if have.is_none() || have > self.known {
+            let newest = journal.catch_up(source)?;
+            if newest < have.unwrap_or(self.guest.enrolled) {
+                return Err(Refusal::Behind);
+            }
+            self.known = Some(newest);
+            if have.is_none() {
+                return Ok(Step { index: newest, changed: Changed::Everything });
+            }
+        }
+        let (start, mut seen) = (clock::now(), have.unwrap_or_default());
+        let mut until = start + NEXT_WAIT;
+        loop {
+            let news = journal.wait(source, (self.guest.directory, seen), until)?;
+            if news.newest > seen {
+                (seen, until) = (news.newest, start + UNRELATED_WAIT);
+                self.known = Some(seen);
+            } else if news.is_cut_off && Some(seen) == have {
+                return Err(Refusal::Behind);
+            }
+            if !news.places.is_empty() || clock::now() >= until {
+                return Ok(Step { index: seen, changed: border::summary(news.places) });
+            }
+        }
+    }
+
+    /// One page of a tree.
+    pub(super) fn list(&self, query: &ListQuery, pulse: &mut Pulse<'_>) -> Result<Page, Refusal> {
+        let (directory, index, depth) = (self.guest.directory, query.index, query.depth);
+        let top = self.entry(&query.path, index, pulse)?;
+        let is_folder = directory.is_root() && query.path.is_root();
+        let is_directory = is_folder || top.as_ref().is_some_and(|top| top.body == Body::Directory);
+        let mut entries = Vec::from_iter(top.filter(|_| query.after.is_none()));
+        if !is_directory || depth == Depth::Zero {
+            return Ok(Page { entries, next: None });
+        }
+        let in_folder = |path| border::in_folder(directory, path).ok_or(Refusal::Invalid);
+        let path = in_folder(&query.path)?;
+        let mut after = query.after.as_ref().map(in_folder).transpose()?;
+        loop {
+            let page =
+                self.reader.tree(TreeQuery { path: path.clone(), index, depth, after }, pulse)?;
+            let shown =
+                page.entries.iter().filter_map(|(path, it)| border::shown(directory, path, it));
+            entries.extend(shown);
+            // The engine's cursor may be a name that a directory had while it was outside. So the mirror's cursor is
+            // the last entry, and a page without one is skipped.
+            if page.next.is_none() || !page.entries.is_empty() {
+                let next = page.next.as_ref().and(entries.last()).map(|last| last.path.clone());
+                return Ok(Page { entries, next });
+            }
+            after = page.next.clone();
+        }
+    }
+
+    /// One page of the chunks of a file.
+    pub(super) fn chunks(
+        &mut self,
+        path: &RelPath,
+        index: Index,
+        from: u64,
+        pulse: &mut Pulse<'_>,
+    ) -> Result<Vec<Chunk>, Refusal> {
+        let content = self.content(path, index, pulse)?;
+        let outline = self.reader.outline(content, pulse)?;
+        Ok(outline.chunks.iter().skip(position(from)).take(PAGE_CHUNKS_MAX).copied().collect())
+    }
+
+    /// The bytes of all parts.
+    pub(super) fn read(
+        &mut self,
+        index: Index,
+        parts: &[Part],
+        pulse: &mut Pulse<'_>,
+    ) -> Result<Vec<u8>, Refusal> {
+        let mut bytes = Vec::new();
+        for part in parts {
+            let content = self.content(&part.path, index, pulse)?;
+            self.reader.read(content, (part.offset, part.len), &mut bytes, pulse)?;
+        }
+        Ok(bytes)
+    }
+
+    fn content(
+        &self,
+        path: &RelPath,
+        index: Index,
+        pulse: &mut Pulse<'_>,
+    ) -> Result<Content, Refusal> {
+        match self.entry(path, index, pulse)?.map(|entry| entry.body) {
+            Some(Body::File { size, content }) => Ok((content, size)),
+            _ => Err(Refusal::NotFound),
+        }
+    }
+
+    /// What the mirror has at a path. Every request about a tree begins here.
+    fn entry(
+        &self,
+        path: &RelPath,
+        index: Index,
+        pulse: &mut Pulse<'_>,
+    ) -> Result<Option<Entry>, Refusal> {
+        let Guest { directory, enrolled } = self.guest;
+        if index < enrolled {
+            return Err(Refusal::TooEarly);
+        }
+        let Some(path) = border::in_folder(directory, path) else { return Ok(None) };
+        let query = TreeQuery { path, index, depth: Depth::Zero, after: None };
+        let page = self.reader.tree(query, pulse)?;
+        Ok(page.entries.first().and_then(|(path, entry)| border::shown(directory, path, entry)))
+    }
+}

@@ -1,0 +1,120 @@
+//! The engine as the feed sees it: it can only be asked to read.
+
+use std::fmt::Debug;
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use pickbox_admin::mirror::{Refusal, Response, frame};
+use pickbox_raft::clock;
+use pickbox_raft::core::ids::Index;
+use pickbox_store::content_id::ContentId;
+use pickbox_store::engine::ports::{Answer, Freshness, Query, Request};
+use pickbox_store::files::{FileAnswer, FileQuery, FileRefusal};
+use pickbox_store::name::RelPath;
+use pickbox_store::past::{ChangeQuery, PastQuery, PastRefusal, TreeQuery};
+
+/// A mirror that waits for an answer hears this often that the node is alive.
+pub(super) const PULSE_EVERY: Duration = Duration::from_secs(1);
+/// The longest wait for an answer that the engine has at hand.
+const ANSWER_WAIT: Duration = Duration::from_secs(10);
+/// The longest wait for a content, which may have to come from another node first.
+const CONTENT_WAIT: Duration = Duration::from_mins(10);
+
+/// All that the feed can ask.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Question {
+    /// The newest entry. Only this question can be asked of a majority.
+    Newest(Freshness),
+    /// Answered when a file has changed after this entry, or after some seconds.
+    Watch(Index),
+    Changes(ChangeQuery),
+    Tree(TreeQuery),
+    Piece {
+        content: ContentId,
+        size: u64,
+        offset: u64,
+    },
+}
+
+/// What answers the feed.
+pub(super) trait Source: Debug + Send + Sync {
+    /// Asks without waiting. The channel closes if there will be no answer.
+    fn submit(&self, question: Question) -> Receiver<Answer>;
+}
+
+impl Source for Sender<Request> {
+    fn submit(&self, question: Question) -> Receiver<Answer> {
+        let freshness = if let Question::Newest(it) = question { it } else { Freshness::Local };
+        let query = Query::File(match question {
+            Question::Newest(_) => FileQuery::Changes { below: RelPath::root(), after: None },
+            Question::Watch(at) => FileQuery::Changes { below: RelPath::root(), after: Some(at) },
+            Question::Changes(query) => FileQuery::Past(PastQuery::Changes(query)),
+            Question::Tree(query) => FileQuery::Past(PastQuery::Tree(query)),
+            Question::Piece { content, size, offset } => {
+                FileQuery::Past(PastQuery::Content { content, size, offset })
+            }
+        });
+        let (sender, answer) = bounded(1);
+        let reply = Box::new(move |answer| drop(sender.try_send(answer)));
+        // A request that the engine does not take is dropped, which closes the channel.
+        drop(self.send_timeout(Request { query, freshness, reply }, PULSE_EVERY));
+        answer
+    }
+}
+
+/// Asks, and calls `beat` while it waits.
+pub(super) fn ask(
+    source: &dyn Source,
+    question: Question,
+    mut beat: impl FnMut() -> Result<(), Refusal>,
+) -> Result<FileAnswer, Refusal> {
+    let is_content = matches!(question, Question::Piece { .. });
+    let until = clock::now() + if is_content { CONTENT_WAIT } else { ANSWER_WAIT };
+    let answer = source.submit(question);
+    loop {
+        beat()?;
+        match answer.recv_timeout(PULSE_EVERY) {
+            Ok(answer) => return without_text(answer),
+            Err(RecvTimeoutError::Timeout) if clock::now() < until => {}
+            Err(_) => return Err(Refusal::Busy),
+        }
+    }
+}
+
+/// The engine's refusals name paths of the whole folder, so only their kind is passed on.
+fn without_text(answer: Answer) -> Result<FileAnswer, Refusal> {
+    match answer {
+        Answer::File(FileAnswer::Not(refusal)) => Err(match refusal {
+            FileRefusal::Past(PastRefusal::TooLate(_)) => Refusal::Behind,
+            FileRefusal::Past(PastRefusal::TooEarly(..)) => Refusal::TooEarly,
+            FileRefusal::NotFound(_) | FileRefusal::Cannot(..) => Refusal::NotFound,
+            _ => Refusal::Busy,
+        }),
+        Answer::File(answer) => Ok(answer),
+        Answer::Unavailable(_) => Err(Refusal::Unavailable),
+        _ => Err(Refusal::Busy),
+    }
+}
+
+/// Keeps a mirror waiting during long work, and ends that work when the mirror is gone.
+pub(super) struct Pulse<'a> {
+    stream: &'a mut dyn Write,
+    due: Instant,
+}
+
+impl<'a> Pulse<'a> {
+    pub(super) fn new(stream: &'a mut dyn Write) -> Self {
+        Self { stream, due: clock::now() + PULSE_EVERY }
+    }
+
+    /// Sends [`Response::Working`] if that is due.
+    pub(super) fn beat(&mut self) -> Result<(), Refusal> {
+        let now = clock::now();
+        if now < self.due {
+            return Ok(());
+        }
+        self.due = now + PULSE_EVERY;
+        frame::write_response(&mut self.stream, &Response::Working).map_err(|_| Refusal::Busy)
+    }
+}

@@ -1,0 +1,42 @@
+- name: Copy the package
+  ansible.builtin.copy:
+    src: "{{ pickbox_package }}"
+    dest: /var/cache/pickbox.deb
+    mode: "0644"
+
+# An upgrade restarts the daemon, so the hosts take turns.
+- name: Install the package
+  ansible.builtin.apt:
+    deb: /var/cache/pickbox.deb
+  throttle: 1
+
+# The daemon creates the folder and the state in it.
+- name: Create the directories
+  ansible.builtin.file:
+    path: "{{ item.path }}"
+    state: directory
+    owner: "{{ item.owner }}"
+  loop:
+    - {path: "{{ pickbox_directory }}", owner: "{{ pickbox_user }}"}
+    - {path: /etc/systemd/system/pickboxd.service.d, owner: root}
+
+- name: Read the unit settings for a daemon that keeps owners
+  ansible.builtin.slurp:
+    src: /usr/share/pickbox/pickboxd-root.conf
+  register: pickbox_root_unit
+  when: pickbox_user == 'root'
+
+- name: Write the unit settings
+  ansible.builtin.template:
+    src: service.conf.j2
+    dest: /etc/systemd/system/pickboxd.service.d/ansible.conf
+    mode: "0644"
+  register: pickbox_unit
+
+- name: Write the settings
+  ansible.builtin.template:
+    src: pickbox.toml.j2
+    dest: /etc/pickbox/pickbox.toml
+    mode: "0644"
+    validate: pickboxd --check-config --config %s
+  register: pickbox_config

@@ -1,0 +1,75 @@
+//! Requests about the list of mirrors, and the reports of those that this node serves.
+
+use std::sync::Arc;
+
+use crate::agreed::level::Level;
+use crate::engine::fatal::Fatal;
+use crate::engine::outbound::api_write::ApiWrite;
+use crate::engine::ports::{Answer, Query, Request};
+use crate::engine::state::Engine;
+use crate::mirror_status::MirrorStatus;
+use crate::mirrors::{MirrorChange, MirrorQuery, MirrorRefusal};
+use crate::op::Op;
+
+impl Engine {
+    /// Accepts a request about mirrors.
+    pub(super) fn mirror_request(
+        &mut self,
+        request: Request,
+        query: MirrorQuery,
+    ) -> Result<(), Fatal> {
+        match query {
+            MirrorQuery::List | MirrorQuery::Change(_) => return self.read(request),
+            MirrorQuery::Follow(known) if known == *self.index.mirrors() => {
+                self.clients.mirror_follower = Some(request);
+            }
+            MirrorQuery::Follow(_) => (request.reply)(self.mirror_list()),
+            MirrorQuery::Report(key, report) => {
+                if let Some(mirror) = self.index.mirrors().with_key(key) {
+                    let report = report.map(|report| report.bounded());
+                    self.clients.mirrors.note(mirror, report, self.clock.now_ms);
+                }
+                (request.reply)(self.mirror_list());
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists the mirrors or proposes a change, once this node has applied what the cluster had committed.
+    pub(super) fn answer_mirror_read(&mut self, request: Request) {
+        let Query::Mirrors(MirrorQuery::Change(change)) = request.query.clone() else {
+            return (request.reply)(self.mirror_list());
+        };
+        match self.check_mirror_change(&change) {
+            Ok(()) => self.take_write(ApiWrite::new(request, Op::Mirror(change))),
+            Err(refusal) => (request.reply)(Answer::MirrorRefused(refusal)),
+        }
+    }
+
+    /// Keeps hopeless changes out of the log: a host with a token could repeat them at will.
+    fn check_mirror_change(&self, change: &MirrorChange) -> Result<(), MirrorRefusal> {
+        // The entry would stop every member that runs a former version.
+        if self.index.level() < Level::RULES {
+            return Err(MirrorRefusal::NeedsUpgrade);
+        }
+        let now = (self.index.position().index.next(), self.wall_now_ms());
+        self.index.mirrors().changed(change, now).map(drop)
+    }
+
+    fn mirror_list(&self) -> Answer {
+        Answer::Mirrors(self.index.position().index, Arc::clone(self.index.mirrors()))
+    }
+
+    /// Called after a state was taken over, and after each entry that changed the mirrors.
+    pub(in crate::engine) fn mirrors_changed(&mut self) {
+        self.clients.mirrors.keep(self.index.mirrors());
+        if let Some(follower) = self.clients.mirror_follower.take() {
+            (follower.reply)(self.mirror_list());
+        }
+    }
+
+    pub(super) fn mirror_statuses(&self) -> Vec<MirrorStatus> {
+        let log = (&self.clients.changes, self.index.position().index);
+        self.clients.mirrors.statuses(self.index.mirrors(), log, (&self.name, self.clock.now_ms))
+    }
+}

@@ -1,0 +1,63 @@
+//! Whether a folder that is new to this node has had all files yet. Until then nobody should serve it. The answer is
+//! stored, because a node that restarts without a majority cannot find it out.
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use crate::engine::disk::folder_identity::Standing;
+use crate::engine::fatal::Fatal;
+use crate::engine::lifecycle::Filling;
+use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
+use crate::engine::ports::FolderCondition;
+use crate::engine::state::Engine;
+use crate::index::Index;
+
+/// The row of the engine's table that exists until the folder is filled.
+const FILLING_ROW: &str = "filling";
+
+/// Stores that the folder must be filled; durable with the next checkpoint.
+pub(super) fn note(index: &Index) -> Result<(), Fatal> {
+    set_meta_of(index, FILLING_ROW, &[])
+}
+
+impl Engine {
+    pub(super) fn load_filling(&mut self) -> Result<(), Fatal> {
+        if meta_of(&self.index, FILLING_ROW)?.is_some() {
+            self.lifecycle.filling = Filling::Starting;
+        }
+        Ok(())
+    }
+
+    /// Ends the filling once the folder has the files that the cluster had at this start.
+    pub(in crate::engine) fn advance_filling(&mut self, placed: LogIndex) {
+        if self.lifecycle.filling == Filling::Starting
+            && self.has_scanned()
+            && !self.awaits_adoption_decision()
+        {
+            self.lifecycle.filling = Filling::Until(self.index.position().index);
+        }
+        let Filling::Until(last) = self.lifecycle.filling else { return };
+        // A few files that wait for a person must not keep the host out of service.
+        let (unplaced, blocked) = (self.inbound.unplaced.len(), self.inbound.stuck.blocked().len());
+        if placed >= last || unplaced <= blocked {
+            self.lifecycle.filling = Filling::Ending;
+            self.lifecycle.bytes_since_checkpoint = self.lifecycle.bytes_since_checkpoint.max(1);
+        }
+    }
+
+    /// Adds the end of the filling to the checkpoint that is being written.
+    pub(super) fn store_filling(&mut self) -> Result<(), Fatal> {
+        if self.lifecycle.filling == Filling::Ending {
+            self.drop_meta(FILLING_ROW)?;
+            self.lifecycle.filling = Filling::Over;
+        }
+        Ok(())
+    }
+
+    pub(in crate::engine) fn folder_condition(&self) -> FolderCondition {
+        match self.lifecycle.filling {
+            _ if self.disk.standing == Standing::Gone => FolderCondition::Missing,
+            Filling::Starting | Filling::Until(_) => FolderCondition::Incomplete,
+            Filling::Ending | Filling::Over => FolderCondition::Filled,
+        }
+    }
+}

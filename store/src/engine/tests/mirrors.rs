@@ -1,0 +1,91 @@
+//! The agreed list of mirrors, and how far the status says that they are.
+
+use std::fs;
+use std::sync::Arc;
+
+use pickbox_raft::core::ids::{Fingerprint, NodeId};
+
+use super::fleet::{Fleet, rel, share};
+use crate::agreed::level::Level;
+use crate::engine::ports::{Answer, Query};
+use crate::mirrors::{MirrorChange, MirrorQuery, MirrorRefusal, MirrorReport, MirrorToken};
+
+const KEY: Fingerprint = Fingerprint([9; 32]);
+
+fn change(fleet: &mut Fleet, change: MirrorChange) -> Answer {
+    fleet.ask(0, Query::Mirrors(MirrorQuery::Change(change)))
+}
+
+fn token() -> MirrorChange {
+    MirrorChange::IssueToken(MirrorToken {
+        public_key: [1; 32],
+        directory: rel("site"),
+        name: None,
+        uses: 2,
+        expires_ms: u64::MAX,
+        issued_by: NodeId::new(1),
+    })
+}
+
+fn enrol(fleet: &mut Fleet) {
+    for step in [token(), MirrorChange::Enrol { token: [1; 32], name: "edge".into(), key: KEY }] {
+        assert!(matches!(change(fleet, step), Answer::Committed(_)));
+    }
+}
+
+#[test]
+fn the_list_survives_a_restart_and_a_state_transfer_and_is_compared() {
+    let mut fleet = Fleet::of(3, Level::RULES);
+    fleet.settle();
+    fleet.stop(2);
+    enrol(&mut fleet);
+    fleet.checkpoint(1);
+    fleet.stop(1);
+    fleet.start(1);
+    fleet.start(2);
+    fleet.need_state(2, 0);
+    fleet.settle();
+    let index = &fleet.hosts[0].engine().index;
+    let (set, digest) = (Arc::clone(index.mirrors()), index.compared_digest());
+    assert_eq!((set.all().len(), set.tokens(0).count()), (1, 1));
+    assert_ne!(digest, index.digest());
+    for host in &mut fleet.hosts {
+        let index = &host.engine().index;
+        assert_eq!((index.mirrors(), index.compared_digest()), (&set, digest));
+    }
+}
+
+#[test]
+fn a_change_that_cannot_succeed_stays_out_of_the_log() {
+    let unknown = MirrorRefusal::Unknown("edge".into());
+    for (level, step, why) in [
+        (Level::LISTS, token(), MirrorRefusal::NeedsUpgrade),
+        (Level::RULES, MirrorChange::Revoke("edge".into()), unknown),
+    ] {
+        let mut fleet = Fleet::of(2, level);
+        fleet.settle();
+        let entries = fleet.log_len();
+        assert_eq!(change(&mut fleet, step), Answer::MirrorRefused(why));
+        assert_eq!(fleet.log_len(), entries);
+    }
+}
+
+#[test]
+fn only_changes_of_its_directory_put_a_mirror_behind() {
+    let mut fleet = Fleet::of(2, Level::RULES);
+    fleet.settle();
+    fs::create_dir(fleet.hosts[0].path("site")).unwrap();
+    share(&mut fleet, 0, "site/a", "one");
+    enrol(&mut fleet);
+    let placed_index = fleet.hosts[0].engine().index.position().index;
+    let report = Box::new(MirrorReport { placed_index, ..MirrorReport::default() });
+    fleet.ask(0, Query::Mirrors(MirrorQuery::Report(KEY, Some(report))));
+    let is_current = |fleet: &mut Fleet| {
+        let status = fleet.hosts[0].engine().store_status().unwrap();
+        status.mirrors[0].placed_index == status.applied.get()
+    };
+    share(&mut fleet, 1, "elsewhere", "two");
+    assert!(is_current(&mut fleet));
+    share(&mut fleet, 1, "site/b", "three");
+    assert!(!is_current(&mut fleet));
+}
