@@ -20,7 +20,7 @@ use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Network, Shell, tool_program};
 
 /// Pages with commands, from the top of the repository.
-const PAGES: [&str; 14] = [
+const PAGES: [&str; 16] = [
     "README.md",
     "docs/backups.md",
     "docs/containers.md",
