@@ -70,6 +70,12 @@ shut_down() {
   unset "nspawn[$1]"
 }
 
+power_cut() {
+  kill -KILL "$(init "$1")"
+  wait "${nspawn[$1]}" || true
+  unset "nspawn[$1]"
+}
+
 fail() { echo "FAIL: $*" >&2; exit 1; }
 
 step() { echo "=== $*"; }

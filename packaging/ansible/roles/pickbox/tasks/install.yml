@@ -10,7 +10,6 @@
     deb: /var/cache/pickbox.deb
   throttle: 1
 
-# The daemon creates the folder and the state in it.
 - name: Create the directories
   ansible.builtin.file:
     path: "{{ item.path }}"
@@ -19,6 +18,13 @@
   loop:
     - {path: "{{ pickbox_directory }}", owner: "{{ pickbox_user }}"}
     - {path: /etc/systemd/system/pickboxd.service.d, owner: root}
+
+# The daemon would make it private. A member's folder is never created: it may only be unmounted.
+- name: Create the folder of a new node
+  ansible.builtin.command:
+    argv: [install, -d, -m, "755", -o, "{{ pickbox_user }}", -g, "{{ pickbox_user }}", "{{ pickbox_directory }}/folder"]
+    creates: "{{ pickbox_directory }}/folder"
+  when: not pickbox_state.stat.exists
 
 - name: Read the unit settings for a daemon that keeps owners
   ansible.builtin.slurp:

@@ -1,9 +1,3 @@
-- name: See whether the node has state
-  ansible.builtin.stat:
-    path: "{{ pickbox_directory }}/state/identity"
-    get_checksum: false
-  register: pickbox_state
-
 # A member is restarted while the others run. A new node waits for its peers, so nothing waits for it here.
 - name: Start the daemon
   ansible.builtin.systemd:
@@ -18,6 +12,7 @@
   when: not pickbox_state.stat.exists
   block:
     # The daemons decide whether a cluster is created, so --limit or an unreachable host cannot cause a second one.
+    # With run_once this would be skipped for all hosts if the first one has state.
     - name: Look for a member
       ansible.builtin.command: pickbox member list --addr {{ pickbox_socket }}
       delegate_to: "{{ item }}"
@@ -26,7 +21,6 @@
       changed_when: false
       failed_when: false
       ignore_unreachable: true
-      run_once: true
 
     - name: Choose the member that creates the tokens
       ansible.builtin.set_fact:
