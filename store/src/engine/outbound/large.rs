@@ -219,7 +219,7 @@ impl Engine {
     }
 
     /// A version was superseded before this node placed it. If its bytes are in staging, they become history. If they
-    /// are on their way, they are not needed any more.
+    /// are on their way, the fetch ends, unless a client waits for it: nothing else would answer that client.
     pub(in crate::engine) fn release_superseded(&mut self, touch: &Touched) -> Result<(), Fatal> {
         let author = touch.before.as_ref().map(|record| record.author);
         let Some((content, author)) = content_of(touch.before.as_ref()).zip(author) else {
@@ -230,7 +230,8 @@ impl Engine {
         }
         let staged = whole_name(content);
         let is_here = self.disk.staging.stat(&staged).is_ok();
-        if !is_here && !self.contents.transfers.fetching.contains(&content)
+        let is_coming = self.contents.transfers.fetching.contains(&content);
+        if !is_here && (!is_coming || self.is_wanted_in_staging(content))
             || !self.index.holders_of_content(content, 1)?.is_empty()
             || self.scrubs.wants(content)
         {
