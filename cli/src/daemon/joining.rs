@@ -148,16 +148,10 @@ pub(crate) fn cluster_of_mark(mark: &str) -> Option<ClusterId> {
     (cluster.to_string() == digits).then_some(cluster)
 }
 
-/// Reads a join token; `-` is standard input.
+/// Reads the token of a member.
 fn read_token(path: &Path) -> Result<Token, AnyError> {
-    let line = if path == Path::new("-") {
-        secret_file::plain(from_stdin()?)
-    } else {
-        secret_file::read(path)?
-    };
-    let line = Zeroizing::new(line);
-    let token = str::from_utf8(&line).ok().and_then(Token::parse);
-    if token.as_ref().is_some_and(|token| token.kind() == TokenKind::Mirror) {
+    let token = read_any_token(path)?;
+    if token.kind() == TokenKind::Mirror {
         let path = path.display();
         return Err(format!(
             "{path} contains a token for a mirror, which cannot join as a member. Pass it to `pickbox mirror DIR \
@@ -165,7 +159,18 @@ fn read_token(path: &Path) -> Result<Token, AnyError> {
         )
         .into());
     }
-    token.ok_or_else(|| {
+    Ok(token)
+}
+
+/// Reads the token of a member or of a mirror; `-` is standard input.
+pub(crate) fn read_any_token(path: &Path) -> Result<Token, AnyError> {
+    let line = if path == Path::new("-") {
+        secret_file::plain(from_stdin()?)
+    } else {
+        secret_file::read(path)?
+    };
+    let line = Zeroizing::new(line);
+    str::from_utf8(&line).ok().and_then(Token::parse).ok_or_else(|| {
         format!(
             "{} does not contain a complete join token. Copy the whole line that `pickbox token create` \
              printed",

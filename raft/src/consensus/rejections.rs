@@ -122,8 +122,9 @@ fn in_words(why: PermanentRejection, me: &LocalNode) -> Option<String> {
         PermanentRejection::UnknownKey => Some(format!(
             "a member does not recognize the key of {} (fingerprint {}): either this node \
              was removed long ago, or its node.key differs from the key that `pickbox member \
-             list` shows on a member. To rejoin, start it once with --join HOST:PORT \
-             --rejoin --token-file FILE",
+             list` shows on a member. To rejoin, run `pickbox setup FOLDER --token-file FILE` \
+             with a token from a member. Without a service, start it once with --join \
+             HOST:PORT --rejoin --token-file FILE",
             me.name, me.key
         )),
         PermanentRejection::OtherEpoch(theirs) if theirs > me.epoch => Some(format!(
@@ -154,7 +155,8 @@ pub(crate) fn removed(me: &LocalNode, at: Index) -> String {
     let entry = if at == Index::ZERO { String::new() } else { format!(" at index {at}") };
     format!(
         "{} (number {}) was removed from the cluster{entry}, so its folder is no longer \
-         replicated. To rejoin, start it once with --join HOST:PORT --rejoin (add \
+         replicated. To rejoin, run `pickbox setup FOLDER --token-file FILE` with a token from a \
+         member. Without a service, start it once with --join HOST:PORT --rejoin (add \
          --token-file FILE if that member is on another host)",
         me.name, me.node
     )

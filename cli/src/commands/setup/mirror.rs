@@ -22,6 +22,8 @@ use crate::text::output::{say, show_json, show_text};
 const TEMPLATE: &str = "pickbox-mirror@.service";
 /// The unit file, for hosts where it is not installed.
 const SHIPPED: &str = include_str!("../../../../packaging/pickbox-mirror@.service");
+/// What a mirror tells the service manager while it has the tree of its cluster.
+const FOLLOWING: &str = "follows the cluster";
 /// How long the command waits for the first tree.
 const PATIENCE: Duration = Duration::from_mins(1);
 const LOOK: Duration = Duration::from_millis(100);
@@ -55,7 +57,7 @@ pub(super) fn set_up(
     let found = Unit::parse(&host.run("systemctl", &["show", unit::PROPERTIES, &mirror.unit()])?);
     let is_running = found.is_active && !found.has_failed;
     let mut plan = Vec::new();
-    // A mirror that runs has no use for a token, so a repeated command changes nothing.
+    // A mirror that follows has no use for a token, so a repeated command changes nothing.
     if let Some(token) = token.filter(|_| known.is_none() || !is_serving(host, &mirror)) {
         plan = install(host, &system, &mirror, request, token)?;
     }
@@ -133,6 +135,7 @@ fn refuse_flags_of_members(
         ("--bootstrap", arguments.bootstrap),
         ("--host", arguments.host.is_some()),
         ("--port", arguments.port.is_some()),
+        ("--rejoin", arguments.rejoin),
         ("--merge", arguments.merge),
         ("--owners numeric", request.files == OwnerPolicy::Numeric),
         ("--reader-group", arguments.reader_group.is_some()),
@@ -231,8 +234,11 @@ fn property(host: &Host<'_>, mirror: &InstalledMirror, name: &str) -> String {
     shown.unwrap_or_default().trim().to_owned()
 }
 
+/// A mirror that has run before is ready at once, with its old files and before a node has seen its token.
 fn is_serving(host: &Host<'_>, mirror: &InstalledMirror) -> bool {
-    property(host, mirror, "Job").is_empty() && property(host, mirror, "SubState") == "running"
+    property(host, mirror, "Job").is_empty()
+        && property(host, mirror, "SubState") == "running"
+        && property(host, mirror, "StatusText") == FOLLOWING
 }
 
 /// Returns whether the mirror has its files. An error has the last lines of its log.

@@ -88,7 +88,15 @@ pub(super) fn carry_out(
     steps: &[SetupStep],
 ) -> Result<StartOutcome, CliError> {
     let changes = steps::carry_out(host, steps)?;
-    serving::wait(host, instance, &plan.node).map_err(|error| {
+    let outcome = match serving::wait(host, instance, &plan.node) {
+        // The daemon ignores the token with which it joined last.
+        Ok(StartOutcome::Excluded(_)) => Err(CliError::Cluster(
+            "This node has used the token before. Run `pickbox token create` on a member for a new one. "
+                .to_owned(),
+        )),
+        other => other,
+    };
+    outcome.map_err(|error| {
         changes.take_back(host);
         // The undoing would bring back the token of an earlier attempt.
         host.remove(&plan.node.state_dir.join(REJOIN_TOKEN));

@@ -125,14 +125,15 @@ fn entry(bootstrap: bool, token_file: Option<&Path>) -> Result<Option<SetupMode>
     }
 }
 
-/// Parses the token with the rules of the daemon.
+/// Reads the token of a member or of a mirror, with the rules of the daemon for its file.
 fn token(path: &Path) -> Result<Token, CliError> {
     if path == Path::new("-") && io::stdin().is_terminal() {
         say("Paste the join token, then press Enter and Ctrl-D:");
     }
     let file = path.display().to_string();
     let options = settings::check(&[("port", 1.into()), ("token-file", file.into())])?;
-    let token = joining::token(&options).map_err(|error| match error.downcast::<CliError>() {
+    let token = options.token_file.as_deref().map(joining::read_any_token).transpose();
+    let token = token.map_err(|error| match error.downcast::<CliError>() {
         Ok(error) => *error,
         Err(error) => CliError::Usage(format!("{error}.")),
     })?;

@@ -305,3 +305,16 @@ fn a_node_without_its_state_gets_the_token_before_it_is_started() {
     let at = |words: &str| steps.iter().position(|step| step.contains(words)).unwrap();
     assert!(at("/srv/.shared.pickbox/rejoin.token") < at("restart"), "{steps:?}");
 }
+
+#[test]
+fn the_token_of_a_mirror_is_accepted() {
+    let (root, calls) = (root(), Calls::default());
+    let programs = |program: &str, words: &[&str]| calls.run(program, words);
+    let host = Host::in_directory(root.path(), &programs);
+    let token = Token::generate("10.0.0.2:8001".into(), Fingerprint([1; 32]), ClusterId([2; 16]));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, token.unwrap().for_mirrors().line().as_bytes()).unwrap();
+    let line = format!("/srv/shop --token-file {}", file.path().display());
+    let request = SetupRequest::parse(&host, &arguments(&line)).unwrap();
+    assert_eq!(request.token().map(Token::kind), Some(TokenKind::Mirror));
+}
