@@ -454,6 +454,14 @@ pub fn cluster_at(address: SocketAddr, keys: &KeyRing) -> Result<ClusterId, Stri
     })
 }
 
+/// Whether the node that created a token answers at this address. A node can join only through that one, since the
+/// token vouches for no other key.
+#[must_use]
+pub fn is_issuer_at(address: SocketAddr, token: &Token, keys: &KeyRing) -> bool {
+    let dialing = (keys, Pin::OneOf(vec![token.key]), tls::of_joiners());
+    BlockingConnection::dial_at(address, dialing, &AtomicBool::new(false)).is_ok()
+}
+
 /// One attempt at one member.
 fn ask(
     seed: &Seed,

@@ -14,6 +14,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, RecvTimeoutError, after, bounded};
 use pickbox_raft::core::ids::{ClusterId, Fingerprint};
 use pickbox_raft::keys::KeyRing;
+use pickbox_raft::token::Token;
 use pickbox_raft::{clock, join};
 use pickbox_store::engine::ExistingFilesPolicy;
 
@@ -59,7 +60,7 @@ enum Answer {
 struct Intent {
     /// Whether it may create the cluster.
     founds: bool,
-    /// The cluster of its join token, if it needs one; or why it has no token.
+    /// The cluster of its join token, if it needs one; or why it has no token that it can use.
     token: Result<Option<ClusterId>, String>,
 }
 
@@ -124,7 +125,7 @@ fn await_verdict(options: &DaemonOptions, keys: &KeyRing, notifier: &Notifier) -
     let (mut pause, mut told, mut again) = (PAUSE_MIN, String::new(), clock::now());
     let mut answers: Vec<(&str, Answer)> = Vec::new();
     loop {
-        let intent = intent(options);
+        let intent = intent(options, keys);
         // A member logs each question as a refused connection, so nobody is asked while only the token is missing.
         let knows_cluster = answers.iter().any(|(_, answer)| matches!(answer, Answer::Member(_)));
         let is_due = intent.founds && (!knows_cluster || clock::now() >= again);
@@ -147,18 +148,36 @@ fn await_verdict(options: &DaemonOptions, keys: &KeyRing, notifier: &Notifier) -
     }
 }
 
-fn intent(options: &DaemonOptions) -> Intent {
+fn intent(options: &DaemonOptions, keys: &KeyRing) -> Intent {
     let founds = options.start_mode == StartMode::Bootstrap;
     let token = match options.token_file.as_deref() {
         None if founds => Err("Restart this node with --token-file FILE".to_owned()),
         // Standard input can be read only once: that is left to the join.
         Some(path) if path != Path::new("-") => match joining::token(options) {
+            // The join would wait for that node for ever, and never read the file again.
+            Ok(Some(token)) if !reaches_issuer(options, &token, keys) => Err(format!(
+                "The token in {} cannot be used: the node that created it, at {}, is unreachable or has lost its \
+                 state",
+                path.display(),
+                token.address
+            )),
             Ok(token) => Ok(token.map(|token| token.cluster)),
             Err(error) => Err(crate::exit::with_causes(&*error)),
         },
         _ => Ok(None),
     };
     Intent { founds, token }
+}
+
+/// Whether the node that created the token answers where the join would ask it.
+fn reaches_issuer(options: &DaemonOptions, token: &Token, keys: &KeyRing) -> bool {
+    let named = match &options.start_mode {
+        StartMode::Join(Some(address)) => Some(address.as_str()),
+        _ => None,
+    };
+    let places = named.into_iter().chain([token.address.as_str()]);
+    let mut addresses = places.filter_map(|place| place.to_socket_addrs().ok()).flatten();
+    addresses.any(|address| join::is_issuer_at(address, token, keys))
 }
 
 fn decide(name: &str, intent: &Intent, answers: &[(&str, Answer)]) -> Verdict {

@@ -96,12 +96,14 @@ fn a_wiped_first_node_joins_the_cluster_of_its_peers() {
     for wiped in [&first.state, &first.folder] {
         fs::remove_dir_all(wiped).unwrap();
     }
-    fs::remove_file(&file).unwrap();
     fs::write(&first.log, "").unwrap();
     cluster.restart(0);
     await_log(&cluster, 0, "does not say whether it has a cluster");
     (1..3).for_each(|node| cluster.restart(node));
     await_log(&cluster, 0, &format!("is a member of cluster {id}"));
+    // The token that the node itself once created is still in the file.
+    await_log(&cluster, 0, "is unreachable or has lost its state");
+    fs::remove_file(&file).unwrap();
     cluster.await_that("a token is made", |cluster| {
         cluster.pickbox(1, &["token", "create", "--node", "node1", "-o", &file]).1 == Some(0)
     });
