@@ -26,6 +26,12 @@ jobs:
           # The releases are built from the history.
           fetch-depth: 0
       - run: make test-upgrade RUNS=3
+  containers:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" make test-containers
   simulators:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
