@@ -64,7 +64,7 @@ impl TokenKind {
 /// A token with its secret. Only [`Token::line`] shows the secret.
 #[derive(Clone)]
 pub struct Token {
-    /// The address of the member that it names, `IP:PORT`.
+    /// The address of the member that it names, `HOST:PORT`.
     pub address: String,
     /// The key of that member.
     pub key: Fingerprint,

@@ -170,6 +170,11 @@ fn listed(folders: &[LocalFolder]) -> String {
     paths.join(", ")
 }
 
+/// The top of the replicated folder or mirror that this absolute path lies below, if that one is set up or running.
+pub(crate) fn folder_around(place: &Path) -> Option<PathBuf> {
+    Some(Folders::of_this_host().containing(place.parent()?).ok()??.path)
+}
+
 /// The folder whose top is this directory, if it is one.
 fn recognise(top: &Path) -> Result<Option<LocalFolder>, CliError> {
     let Some(owner) = owner_of(top) else { return Ok(None) };

@@ -15,6 +15,7 @@ mod running;
 mod session;
 mod shared_flags;
 
+pub(crate) use folders::folder_around;
 pub(crate) use node_client::{NodeClient, failed};
 pub(crate) use path_word::physical;
 pub(crate) use reading::Access;

@@ -7,6 +7,7 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::client::Target;
 use pickbox_admin::join_tokens::{MirrorTerms, TokenReport};
 use pickbox_admin::mirrors::path_words;
+use pickbox_admin::node::Freshness;
 use pickbox_raft::token::Token;
 use serde::Serialize;
 use zeroize::Zeroizing;
@@ -128,6 +129,15 @@ fn create(arguments: &Create, session: &Session, form: Output) -> Result<Exit, C
         say(format_args!(
             "pickbox: the token admits {terms}. On each host, run `pickbox mirror DIR --token-file FILE`."
         ));
+        // Mirrors may be set up before their first release, so this is no error.
+        let found =
+            session.client().and_then(|mut it| it.kind_at(&terms.directory, Freshness::Local));
+        if found.is_ok_and(|(_, kind)| kind.as_deref() != Some("directory")) {
+            say(format_args!(
+                "pickbox: the folder has no directory '{}'. Its mirrors are empty until it exists.",
+                terms.directory
+            ));
+        }
     }
     if let Some(address) = Token::parse(&token).and_then(|token| this_host(&token.address)) {
         say(format_args!(

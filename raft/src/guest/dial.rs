@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::io::{self, ErrorKind, Write as _};
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
@@ -10,9 +10,11 @@ use pickbox_raft_core::ids::{ClusterId, Fingerprint};
 
 use super::answer::Admission;
 use super::stream::{GuestStream, SharedSocket, timed_out};
+use crate::clock;
 use crate::disk::RealDisk;
 use crate::identity::{check_name, random_u64};
 use crate::keys::{KeyError, KeyRing, NodeKey};
+use crate::names::{self, HostLookup};
 use crate::net::join_request::JoinRequest;
 use crate::net::secured::Secured;
 use crate::net::tls::{self, Pin};
@@ -20,6 +22,10 @@ use crate::token::{Token, TokenKind};
 
 /// Time limit for connecting to one address.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
+/// How long an attempt waits for the first look-up of a name. A later attempt gets a later answer.
+const LOOKUP_MAX: Duration = Duration::from_secs(3);
+/// How often it checks for that answer.
+const LOOKUP_PAUSE: Duration = Duration::from_millis(10);
 /// Time limit for the answer. An enrolment has to be committed first.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 /// Attempts at a node that closes the connection at once. It does so when too many from one address are in their
@@ -148,11 +154,24 @@ fn attempt(
 
 fn connect(address: &str) -> io::Result<TcpStream> {
     let mut failure = io::Error::other("the name has no address");
-    for to in address.to_socket_addrs()? {
+    for to in look_up(address)? {
         match TcpStream::connect_timeout(&to, CONNECT_MAX) {
             Ok(socket) => return socket.set_nodelay(true).map(|()| socket),
             Err(error) => failure = error,
         }
     }
     Err(failure)
+}
+
+/// Like a node, a guest uses the last addresses of a name while its look-ups fail.
+fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
+    let deadline = clock::now() + LOOKUP_MAX;
+    while clock::now() < deadline {
+        match names::look_up(address) {
+            HostLookup::Found(all) => return Ok(all),
+            HostLookup::Failed(why) => return Err(io::Error::other(why)),
+            HostLookup::Pending => std::thread::sleep(LOOKUP_PAUSE),
+        }
+    }
+    Err(io::Error::other("the name server does not answer"))
 }

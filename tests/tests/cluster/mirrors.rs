@@ -114,6 +114,13 @@ fn a_mirror_fetches_only_the_chunks_that_it_lacks() {
     cluster.assert_prints(0, &["mv", "site/large", "site/a/moved"], 0, &[]);
     assert_equals_export(&cluster, 0, &mirror);
     assert_eq!(mirror.fetched_bytes(), second);
+    // The next release has the file at another path, with a hole that no local file has.
+    bytes.resize(12 << 20, 0);
+    write(cluster.root(), "release/moved2", &bytes);
+    fs::rename(cluster.root().join("release"), cluster.path(0, "site/release")).unwrap();
+    assert_equals_export(&cluster, 0, &mirror);
+    let third = mirror.fetched_bytes() - second;
+    assert!((1..=1 << 20).contains(&third), "{third}");
 }
 
 #[test]
@@ -281,4 +288,76 @@ fn a_mirror_needs_neither_root_nor_its_state_on_the_same_mount() {
     cluster.assert_prints(0, &["mv", "site/a", "other/a"], 0, &[]);
     await_equal();
     chmod(&cluster.path(0, "other/a/b"), 0o755);
+}
+
+#[test]
+#[ignore = "real daemons"]
+fn the_survivor_of_two_nodes_repairs_a_mirror_and_the_outage_is_logged_once() {
+    let (mut cluster, mut mirror) = with_site(2);
+    mirror.start(&[]);
+    await_mirror(&cluster, 0, &mirror);
+    cluster.kill(1);
+    cluster.await_that("the node is cut off", |_| mirror.log_text().contains("cut off"));
+    for path in ["index", "a.txt", "a/one"] {
+        fs::remove_file(mirror.folder.join(path)).unwrap();
+        mirror.await_equal_to(&cluster, &cluster.path(0, "site"));
+    }
+    assert_eq!(mirror.log_text().matches("cut off").count(), 1);
+}
+
+#[test]
+#[ignore = "real daemons"]
+fn a_needless_token_is_reported_and_one_of_another_cluster_moves_the_mirror() {
+    let (first, mut mirror) = with_site(1);
+    let second = Cluster::start(1);
+    write(second.folder(0), "site/index", "second");
+    second.assert_prints(0, &["flush"], 0, &[]);
+    for (cluster, is_needed) in [(&first, true), (&first, false), (&second, true), (&first, true)] {
+        mirror.new_token(cluster);
+        mirror.start(&["--once"]);
+        assert_eq!(mirror.await_exit(cluster), Some(0));
+        assert_eq!(read_tree(&mirror.folder), read_tree(&cluster.path(0, "site")));
+        assert_eq!(mirror.log_text().contains("token_not_needed"), !is_needed);
+    }
+}
+
+#[test]
+#[ignore = "real daemons"]
+fn a_mirror_inside_a_replicated_folder_is_refused() {
+    let (cluster, mut mirror) = with_site(1);
+    mirror.folder = cluster.path(0, "other/copy");
+    mirror.start(&["--once"]);
+    assert_eq!(mirror.await_exit(&cluster), Some(64));
+    assert!(mirror.log_text().contains("already replicates"));
+    assert!(!cluster.path(0, "other/.copy.pickbox").exists());
+}
+
+#[test]
+#[ignore = "real daemons"]
+fn a_token_for_a_missing_directory_comes_with_a_warning() {
+    let (cluster, _) = with_site(1);
+    for path in ["typo", "site/index"] {
+        cluster.assert_prints(0, &["token", "create", "--mirror", path], 0, &["has no directory"]);
+    }
+}
+
+/// The node that writes the file has to fetch each version back, and the next one arrives during that fetch.
+#[test]
+#[ignore = "real daemons"]
+fn a_mirror_follows_beside_a_file_that_keeps_changing() {
+    let (cluster, mut mirror) = with_site(3);
+    mirror.start(&[]);
+    await_mirror(&cluster, 0, &mirror);
+    let mut version = 0;
+    for round in 0..20 {
+        let name = format!("round{round}");
+        cluster.write(0, &format!("site/{name}"), "");
+        cluster.await_that("the mirror goes on", |_| {
+            version += 1;
+            fs::write(cluster.path(0, "site/busy"), format!("{version:10}").repeat(10_000))
+                .unwrap();
+            mirror.folder.join(&name).exists()
+        });
+    }
+    assert_equals_export(&cluster, 0, &mirror);
 }

@@ -116,7 +116,9 @@ fn peer_address(given: SocketAddr) -> SocketAddr {
         let known = |name: &String| report.members.iter().find(|member| member.node_id == *name);
         known(report.leader_id.as_ref().unwrap_or(&report.node_id))
     });
-    let Some(peer) = leader.and_then(|leader| leader.address.parse().ok()) else { return given };
+    let Some(peer) = leader.and_then(|leader| ask::resolve(&leader.address).ok()) else {
+        return given;
+    };
     say(format_args!(
         "{given} is an admin address; joining through the leader's peer address {peer}"
     ));

@@ -1,11 +1,12 @@
 //! The mirror's directory, and the one pass that makes it equal to the wanted tree: survey, plan, stage, place.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::folder::{Folder, Whereabouts};
+use pickbox_store::ignored::OWN;
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::past::Depth;
 use pickbox_store::record::Body;
@@ -17,7 +18,7 @@ use super::ledger::{TreePosition, WrittenFiles};
 use super::place::MirrorPlacer;
 use super::plan::{Findings, MirrorPlan};
 use super::stage::{ReadyEntries, Stager};
-use super::state::open_directory;
+use super::state::{open_directory, reopen_directory};
 use super::survey::survey;
 use super::tree::{ListedPart, Suspects, WantedTree, merge};
 use super::work_area::{OWNER_READS, Shelf, WorkArea};
@@ -38,6 +39,8 @@ pub(super) struct MirroredDirectory {
     state: Folder,
     other_files: OtherFiles,
     wanted: WantedTree,
+    /// The paths at which it differs from the last complete tree of this process.
+    arriving: BTreeSet<RelPath>,
     ledger: WrittenFiles,
     suspects: Suspects,
     ready: ReadyEntries,
@@ -64,6 +67,7 @@ impl MirroredDirectory {
             state_path,
             other_files,
             wanted: WantedTree::new(),
+            arriving: BTreeSet::new(),
             suspects,
             ready: ReadyEntries::default(),
             accounts: HostAccounts::default(),
@@ -95,8 +99,8 @@ impl MirroredDirectory {
         top.is_some_and(|top| top.stat.same_inode(self.folder.identity()))
     }
 
-    /// Moves the wanted tree to a new position. Returns the paths whose entries have changed.
-    pub(super) fn want(&mut self, position: TreePosition, parts: Vec<ListedPart>) -> Vec<RelPath> {
+    /// Moves the wanted tree to a new position.
+    pub(super) fn want(&mut self, position: TreePosition, parts: Vec<ListedPart>) {
         let is_whole = parts.iter().any(|part| part.path.is_root() && part.depth == Depth::All);
         let changed = merge(&mut self.wanted, parts);
         if is_whole || !changed.is_empty() {
@@ -106,7 +110,7 @@ impl MirroredDirectory {
             self.ledger.unsettle(path);
             self.suspects.mark(path.clone(), Depth::Zero);
         }
-        changed
+        self.arriving.extend(changed);
     }
 
     pub(super) fn suspect(&mut self, mut marks: Suspects) {
@@ -130,7 +134,7 @@ impl MirroredDirectory {
         if self.is_taken_over() {
             self.other_files = OtherFiles::MoveAside;
         }
-        self.folder = open_directory(&self.path).map_err(|error| {
+        self.folder = reopen_directory(&self.path).map_err(|error| {
             MirrorFailure::Host(format!("cannot create {} again: {error}", shell_path(&self.path)))
         })?;
         log::warn!("event=directory_replaced path=\"{}\"", self.path.display());
@@ -138,9 +142,14 @@ impl MirroredDirectory {
         Ok(true)
     }
 
-    /// Makes the suspect paths equal to the wanted tree. After a failure they stay suspect.
-    pub(super) fn pass(&mut self, supplier: &mut dyn Supplier) -> Result<(), MirrorFailure> {
-        // No event tells of the top's own attributes.
+    /// Makes the suspect paths equal to the wanted tree. After a failure they stay suspect. Returns the paths that the
+    /// cluster has changed since the last complete tree.
+    pub(super) fn pass(
+        &mut self,
+        supplier: &mut dyn Supplier,
+    ) -> Result<BTreeSet<RelPath>, MirrorFailure> {
+        // No event tells of the top's own attributes, or of the name that a member keeps for itself.
+        self.suspects.mark(RelPath::root().join(&Name::made(OWN.to_owned())), Depth::Zero);
         self.suspects.mark(RelPath::root(), Depth::Zero);
         let (top, user) = (self.folder.root().stat_self()?, rustix::process::geteuid());
         if !user.is_root() && top.uid == user.as_raw() && top.mode & OWNER_READS != OWNER_READS {
@@ -156,7 +165,7 @@ impl MirroredDirectory {
         }
         self.ledger.save()?;
         self.suspects = Suspects::default();
-        Ok(())
+        Ok(std::mem::take(&mut self.arriving))
     }
 
     fn carry_out(
@@ -175,23 +184,42 @@ impl MirroredDirectory {
                 shell_path(&self.path)
             ))));
         }
-        let Self { folder, wanted, ledger, ready, accounts, .. } = self;
+        let Self { folder, wanted, ledger, ready, accounts, arriving, .. } = self;
         let mut area =
             WorkArea::open((folder, &self.path), (&self.state, &self.state_path), shelf)?;
-        let mut stager = Stager { folder, staging: &area.staging, ready, accounts, supplier };
+        let mut stager = Stager {
+            folder,
+            staging: &area.staging,
+            ready,
+            accounts,
+            supplier,
+            arriving,
+            lacking: None,
+        };
         let prepared = stager.prepare(plan, wanted, ledger).and_then(|()| {
-            for (path, entry) in plan.created().filter_map(|path| wanted.get_key_value(path)) {
-                ledger.intend(path, &entry.body);
+            let mut due = plan.created().filter(|path| !stager.must_wait(path)).peekable();
+            if due.peek().is_some() || stager.lacking.is_none() {
+                for (path, entry) in due.filter_map(|path| wanted.get_key_value(path)) {
+                    ledger.intend(path, &entry.body);
+                }
+                ledger.sync()?;
             }
-            Ok(ledger.sync()?)
+            Ok(stager.lacking.take())
         });
         let placing = self.placing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut placer =
             MirrorPlacer { folder, area: &mut area, wanted, findings, ledger, ready, accounts };
         let outcome = match prepared {
-            Ok(()) => placer.carry_out(plan),
+            Ok(None) => placer.carry_out(plan),
             // A site that is being taken over stays whole until its replacement is here.
             Err(failure) if shelf == Shelf::Original => Err(failure),
+            Ok(Some(lacking)) => {
+                let evicted =
+                    if shelf == Shelf::Original { Ok(()) } else { placer.evict_strangers(plan) };
+                evicted
+                    .and(placer.put_staged(plan.repairs(arriving)))
+                    .and(Err(MirrorFailure::Lacks(lacking)))
+            }
             Err(failure) => placer.evict_strangers(plan).and(Err(failure)),
         };
         let saved = ledger.save();

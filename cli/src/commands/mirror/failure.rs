@@ -2,7 +2,9 @@
 
 use std::io;
 
+use pickbox_admin::mirror::Refusal;
 use pickbox_store::folder::FolderError;
+use pickbox_store::name::RelPath;
 
 use crate::exit::CliError;
 
@@ -10,6 +12,10 @@ use crate::exit::CliError;
 pub(super) enum MirrorFailure {
     /// No node is connected, or the node did not serve a request. Another node may.
     Node(String),
+    /// The node refused one request. Another node may serve it, and this one still serves others.
+    Refused(Refusal),
+    /// No node has the wanted version of this file.
+    Lacks(RelPath),
     /// Something on this host failed. It is tried again after a pause.
     Host(String),
     /// The mirror ends.
@@ -30,6 +36,9 @@ impl From<io::Error> for MirrorFailure {
 
 impl From<pickbox_admin::mirror::Error> for MirrorFailure {
     fn from(error: pickbox_admin::mirror::Error) -> Self {
-        Self::Node(error.to_string())
+        match error {
+            pickbox_admin::mirror::Error::Refused(why) => Self::Refused(why),
+            error => Self::Node(error.to_string()),
+        }
     }
 }

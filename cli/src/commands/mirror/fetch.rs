@@ -59,44 +59,54 @@ pub(super) fn copy(from: &File, to: &File, (size, content): (u64, ContentId)) ->
     growing.is(content)
 }
 
-/// Fetches a file, except for the chunks that `former` has. Returns whether the result is this content.
+/// Fetches every byte of a file. Returns whether the result is this content.
 pub(super) fn download(
+    supplier: &mut dyn Supplier,
+    (path, size, content): (&RelPath, u64, ContentId),
+    to: &File,
+) -> Result<bool, MirrorFailure> {
+    let mut growing = GrowingFile::new(to)?;
+    for offset in (0..size).step_by(usize::try_from(READ_BYTES_MAX).unwrap_or(1)) {
+        let len = u32::try_from(size - offset).unwrap_or(u32::MAX).min(READ_BYTES_MAX);
+        let part = Part { path: path.clone(), offset, len };
+        supplier.read(&[part])?.iter().try_for_each(|bytes| growing.push(bytes))?;
+    }
+    Ok(growing.is(content)?)
+}
+
+/// Fetches the chunks of a file that `former` lacks. One that repeats, as in a hole, is fetched once. Returns whether
+/// the result is this content.
+pub(super) fn assemble(
     supplier: &mut dyn Supplier,
     (path, size, content): (&RelPath, u64, ContentId),
     former: Option<&File>,
     to: &File,
 ) -> Result<bool, MirrorFailure> {
     let mut growing = GrowingFile::new(to)?;
-    let part = |offset, len| Part { path: path.clone(), offset, len };
-    let Some((former, offsets)) = former.and_then(|file| Some((file, chunk_offsets(file)?))) else {
-        for offset in (0..size).step_by(usize::try_from(READ_BYTES_MAX).unwrap_or(1)) {
-            let len = u32::try_from(size - offset).unwrap_or(u32::MAX).min(READ_BYTES_MAX);
-            supplier
-                .read(&[part(offset, len)])?
-                .iter()
-                .try_for_each(|bytes| growing.push(bytes))?;
-        }
-        return Ok(growing.is(content)?);
-    };
+    // Otherwise a chunk that ends in a hole could not be read back.
+    to.resize(size).map_err(io::Error::from)?;
+    let mut places = former.and_then(chunk_places).unwrap_or_default();
     for window in supplier.chunks(path)?.chunks(WINDOW_CHUNKS) {
-        let (mut lacking, mut offset) = (Vec::new(), growing.offset);
+        let (mut lacking, mut sources, mut offset) = (Vec::new(), Vec::new(), growing.offset);
         for chunk in window {
-            if !offsets.contains_key(chunk) {
-                lacking.push(part(offset, chunk.len));
-            }
+            sources.push(places.get(chunk).copied());
+            places.entry(*chunk).or_insert_with(|| {
+                lacking.push(Part { path: path.clone(), offset, len: chunk.len });
+                (to, offset)
+            });
             offset += u64::from(chunk.len);
         }
         if offset > size {
             return Ok(false);
         }
         let mut fetched = supplier.read(&lacking)?.into_iter();
-        for chunk in window {
-            let Some(offset) = offsets.get(chunk) else {
+        for (chunk, source) in window.iter().zip(sources) {
+            let Some((file, offset)) = source else {
                 growing.push(&fetched.next().unwrap_or_default())?;
                 continue;
             };
             let mut bytes = vec![0; usize::try_from(chunk.len).unwrap_or(0)];
-            if former.read_exact_at(&mut bytes, *offset).is_err() {
+            if file.read_exact_at(&mut bytes, offset).is_err() {
                 return Ok(false);
             }
             growing.push(&bytes)?;
@@ -106,10 +116,15 @@ pub(super) fn download(
 }
 
 /// Where each chunk of a local file begins. `None` if the file is empty or cannot be read.
-fn chunk_offsets(file: &File) -> Option<HashMap<Chunk, u64>> {
+fn chunk_places(file: &File) -> Option<HashMap<Chunk, (&File, u64)>> {
     let size = file.stat().ok().map(|stat| stat.size).filter(|size| *size > 0)?;
     let (chunks, _) = list_chunks(FileFromStart { file, offset: 0 }, size).ok()?;
-    Some(chunks.into_iter().map(|it| (Chunk { len: it.len, id: it.id }, it.offset)).collect())
+    Some(
+        chunks
+            .into_iter()
+            .map(|it| (Chunk { len: it.len, id: it.id }, (file, it.offset)))
+            .collect(),
+    )
 }
 
 struct FileFromStart<'a> {

@@ -29,6 +29,8 @@ const REST_FACTOR: u32 = 4;
 const REST_MAX: Duration = Duration::from_secs(10);
 /// With `--once`, the failures in a row after which the mirror ends, for each node.
 const ONCE_FAILURES_MAX: usize = 5;
+/// Most problems that are remembered as logged.
+const LOGGED_MAX: usize = 256;
 
 /// How long a mirror runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,10 +51,10 @@ pub(super) struct MirrorLoop {
     wanted: Option<TreePosition>,
     /// The last tree that was completely in place.
     placed: Option<TreePosition>,
-    /// The paths at which those two differ.
-    unpublished: BTreeSet<RelPath>,
     problem: Option<String>,
-    /// After a failure on this host: no pass before this time.
+    /// The problems since it last followed. Each node has its own, so they alternate for as long as an outage lasts.
+    logged: BTreeSet<String>,
+    /// After a failure that may last: no pass before this time.
     rests_until: Option<Instant>,
 }
 
@@ -72,8 +74,8 @@ impl MirrorLoop {
             lifetime,
             wanted: None,
             placed: None,
-            unpublished: BTreeSet::new(),
             problem: None,
+            logged: BTreeSet::new(),
             rests_until: None,
         }
     }
@@ -86,6 +88,7 @@ impl MirrorLoop {
             self.notifier.ready("has the files of its last run");
         }
         let (mut failures, mut pause) = (0_usize, Duration::ZERO);
+        let mut lacked = None;
         while running.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
             let (text, exit) = match self.turn() {
                 Ok(()) if self.lifetime == Lifetime::OneTree && self.placed.is_some() => {
@@ -103,6 +106,28 @@ impl MirrorLoop {
                 }
                 Err(MirrorFailure::Final(error)) => return Err(error),
                 Err(MirrorFailure::Node(text)) => {
+                    self.uplink.disconnect();
+                    (text, Exit::Unreachable)
+                }
+                Err(MirrorFailure::Refused(why)) => {
+                    self.uplink.disconnect();
+                    (why.to_string(), Exit::Unreachable)
+                }
+                Err(MirrorFailure::Lacks(path)) => {
+                    let text = format!(
+                        "waits for '{path}': no reachable node has that version. Start the node that wrote it, or \
+                         stop the program that keeps changing it"
+                    );
+                    // A busy file is likeliest to be there just after its next change, which this node will announce.
+                    let version =
+                        self.directory.wanted().get(&path).map(|entry| entry.body.clone());
+                    let is_new = version != lacked;
+                    lacked = version;
+                    if is_new && self.lifetime == Lifetime::UntilStopped {
+                        self.set_problem(Some(text));
+                        pause = Duration::ZERO;
+                        continue;
+                    }
                     self.uplink.disconnect();
                     (text, Exit::Unreachable)
                 }
@@ -128,7 +153,8 @@ impl MirrorLoop {
             Err(MirrorFailure::Final(error)) => return Err(MirrorFailure::Final(error)),
             received => received,
         };
-        if received.is_err() {
+        // A node that is cut off cannot say what is new, but it has the contents for repairs.
+        if !matches!(received, Ok(()) | Err(MirrorFailure::Refused(_))) {
             self.uplink.disconnect();
         }
         // Some local changes can be undone without a node.
@@ -141,7 +167,7 @@ impl MirrorLoop {
     fn receive(&mut self) -> Result<(), MirrorFailure> {
         let floor = self.wanted.or(self.directory.position());
         let (position, parts) = self.uplink.next((self.wanted, floor), &self.report())?;
-        self.unpublished.extend(self.directory.want(position, parts));
+        self.directory.want(position, parts);
         self.wanted = Some(position);
         self.show();
         Ok(())
@@ -161,14 +187,14 @@ impl MirrorLoop {
         let passed = self.directory.pass(&mut self.uplink.supplier(position.index));
         let now = clock::now();
         let rest = ((now - began) * REST_FACTOR).min(REST_MAX);
-        self.rests_until = matches!(passed, Err(MirrorFailure::Host(_))).then(|| now + rest);
-        passed.map(|()| self.publish(position))
+        self.rests_until = matches!(passed, Err(MirrorFailure::Host(_) | MirrorFailure::Lacks(_)))
+            .then(|| now + rest);
+        passed.map(|changed| self.publish(position, changed))
     }
 
     /// Tells hooks, `wait` and the service manager that a tree is in place.
-    fn publish(&mut self, position: TreePosition) {
+    fn publish(&mut self, position: TreePosition, changed: BTreeSet<RelPath>) {
         let (tree, index) = (self.directory.wanted(), position.index);
-        let changed = std::mem::take(&mut self.unpublished);
         if self.placed.is_none() || !changed.is_empty() {
             log::info!("event=tree_written index={index} changed={}", changed.len());
         }
@@ -205,7 +231,11 @@ impl MirrorLoop {
         if problem == self.problem {
             return;
         }
+        if problem.is_none() || self.logged.len() >= LOGGED_MAX {
+            self.logged.clear();
+        }
         match &problem {
+            Some(text) if !self.logged.insert(text.clone()) => {}
             Some(text) => log::warn!("event=not_following why=\"{text}\""),
             None => log::info!("event=following"),
         }

@@ -15,6 +15,7 @@ mod local;
 mod place;
 mod plan;
 mod shared;
+mod similar;
 mod stage;
 mod state;
 mod survey;
@@ -40,6 +41,7 @@ use self::local::MirrorSocket;
 use self::shared::MirrorBoard;
 use self::state::MirrorStateDirectory;
 use self::uplink::Uplink;
+use crate::client::folder_around;
 use crate::commands::hooks::stop_signals;
 use crate::daemon::logging;
 use crate::daemon::threads::start_detached;
@@ -106,6 +108,10 @@ pub(crate) fn run(arguments: &MirrorArguments) -> Result<Exit, CliError> {
              with --token-file."
         )));
     }
+    if known.hello.is_none() {
+        check_outside(&path)?;
+        check_outside(&state_path)?;
+    }
     let name = match (&arguments.node_id, &known.hello) {
         (None, Some(hello)) => hello.name.clone(),
         (given, _) => parse_node_id(given.as_deref())?.to_string(),
@@ -154,4 +160,14 @@ fn paths(arguments: &MirrorArguments) -> Result<(PathBuf, PathBuf), CliError> {
         )));
     }
     Ok((path, state_path))
+}
+
+/// A member would send the mirror's files and key to its cluster, and another mirror would move them aside.
+fn check_outside(path: &Path) -> Result<(), CliError> {
+    let Some(folder) = folder_around(path) else { return Ok(()) };
+    Err(CliError::Usage(format!(
+        "{} is inside {}, which Pickbox already replicates. Choose a directory outside it.",
+        shell_path(path),
+        shell_path(&folder)
+    )))
 }

@@ -26,7 +26,7 @@ pub(super) struct MirrorPlacer<'a> {
 }
 
 impl<'a> MirrorPlacer<'a> {
-    /// Does all of the plan. If a file cannot be written, links and deletions wait for it.
+    /// Does all of the plan. If an entry cannot be written, later links and deletions wait for it.
     pub(super) fn carry_out(&mut self, plan: &MirrorPlan) -> Outcome {
         let evicted = self.each(&plan.strangers, Self::evict);
         let placed = self.each(&plan.finished, Self::restrict).and_then(|()| {
@@ -35,7 +35,7 @@ impl<'a> MirrorPlacer<'a> {
             directories.and(files).and(self.each(&plan.adjusted, Self::adjust))
         });
         let completed = placed
-            .and_then(|()| self.each(&plan.links, Self::put))
+            .and_then(|()| plan.links.iter().try_for_each(|path| self.put(path)))
             .and_then(|()| self.each(&plan.deleted, Self::delete))
             .and_then(|()| self.each(&plan.finished, Self::finish));
         evicted.and(completed)
@@ -44,6 +44,12 @@ impl<'a> MirrorPlacer<'a> {
     /// Only moves local additions aside, which needs no node.
     pub(super) fn evict_strangers(&mut self, plan: &MirrorPlan) -> Outcome {
         self.each(&plan.strangers, Self::evict)
+    }
+
+    /// Writes those of these entries that are staged.
+    pub(super) fn put_staged(&mut self, mut paths: Vec<RelPath>) -> Outcome {
+        paths.retain(|path| self.ready.by_path.contains_key(path));
+        self.each(&paths, Self::put)
     }
 
     /// Goes on after a failure, and returns the first one.

@@ -1,5 +1,6 @@
 //! Compares the wanted tree with what was found on the disk, and decides what to do in which order. Pure.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_store::folder::{Kind, Stat};
@@ -34,7 +35,8 @@ pub(super) struct MirrorPlan {
     pub(super) files: Vec<RelPath>,
     /// Files and links that have the right content and may have wrong attributes.
     pub(super) adjusted: Vec<RelPath>,
-    /// After the files, so that a link never leads to an incomplete release.
+    /// After the files, so that a link never leads to an incomplete release. A release has links too, so new
+    /// links come before replaced ones, and deep ones first.
     pub(super) links: Vec<RelPath>,
     /// Entries that the cluster has deleted, parents last.
     pub(super) deleted: Vec<RelPath>,
@@ -91,6 +93,9 @@ impl MirrorPlan {
             // A change of its entries changes a directory's time.
             finished.extend(parent);
         }
+        plan.links.sort_by_cached_key(|path| {
+            (matches!(findings.get(path), Some(Some(_))), Reverse(path.names().count()))
+        });
         plan.deleted.reverse();
         let is_directory =
             |path: &RelPath| wanted.get(path).is_some_and(|it| it.body == Body::Directory);
@@ -101,6 +106,16 @@ impl MirrorPlan {
     /// The paths that get a new entry.
     pub(super) fn created(&self) -> impl Iterator<Item = &RelPath> {
         self.directories.iter().chain(&self.files).chain(&self.links)
+    }
+
+    /// The new entries that only undo local changes, with their directories, in order. The cluster has changed the
+    /// paths in `arriving`.
+    pub(super) fn repairs(&self, arriving: &BTreeSet<RelPath>) -> Vec<RelPath> {
+        let parent = |path: &RelPath| path.split().map(|(parent, _)| parent);
+        let unchanged = self.created().filter(|path| !arriving.contains(*path));
+        let needed: BTreeSet<RelPath> =
+            unchanged.flat_map(|path| std::iter::successors(Some(path.clone()), parent)).collect();
+        self.created().filter(|path| needed.contains(*path)).cloned().collect()
     }
 
     /// The local additions and changes that the plan moves aside.

@@ -1,8 +1,8 @@
 //! Prepares every new entry of a plan in the staging directory, complete and on the disk.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use pickbox_admin::mirror::{Part, READ_BYTES_MAX, READ_PARTS_MAX};
+use pickbox_admin::mirror::{Part, READ_BYTES_MAX, READ_PARTS_MAX, Refusal};
 use pickbox_store::content_id::ContentId;
 use pickbox_store::contents::chunks::CHUNK_BYTES_MIN;
 use pickbox_store::folder::{Dir, File, Folder, Properties, Stat};
@@ -11,9 +11,10 @@ use pickbox_store::record::Body;
 
 use super::attributes::HostAccounts;
 use super::failure::MirrorFailure;
-use super::fetch::{GrowingFile, Supplier, copy, download};
+use super::fetch::{GrowingFile, Supplier, assemble, copy, download};
 use super::ledger::WrittenFiles;
 use super::plan::MirrorPlan;
+use super::similar::{SimilarFiles, is_large};
 use super::tree::{WantedEntry, WantedTree};
 use super::work_area::{OWNER_WRITES, names, remove_tree};
 
@@ -59,6 +60,10 @@ pub(super) struct Stager<'a> {
     pub(super) ready: &'a mut ReadyEntries,
     pub(super) accounts: &'a mut HostAccounts,
     pub(super) supplier: &'a mut dyn Supplier,
+    /// The paths that the cluster has changed since the last complete tree. All others are repairs.
+    pub(super) arriving: &'a BTreeSet<RelPath>,
+    /// The first file whose content no node has. After it, only repairs are prepared.
+    pub(super) lacking: Option<RelPath>,
 }
 
 impl Stager<'_> {
@@ -81,12 +86,13 @@ impl Stager<'_> {
         }
         self.ready.needs_sync |= files.len() > SINGLE_SYNCS_MAX;
         let mut sources = self.sources(&files, ledger);
+        let similar = similar_files(&files, ledger);
         // A content that several files have is fetched in the first round and copied in the second.
         let mut seen = HashSet::new();
         let (first, repeated): (Vec<_>, Vec<_>) =
             files.into_iter().partition(|it| seen.insert(it.content));
         for round in [first, repeated] {
-            self.fill(&round, &sources)?;
+            self.fill(&round, &sources, &similar)?;
             for file in round {
                 let ready = self.ready.by_path.get(file.path);
                 sources
@@ -162,20 +168,22 @@ impl Stager<'_> {
         &mut self,
         files: &[NeededFile<'_>],
         sources: &HashMap<ContentId, LocalSource>,
+        similar: &SimilarFiles<'_>,
     ) -> Result<(), MirrorFailure> {
         let (mut batch, mut batch_bytes) = (Vec::new(), 0);
         for &needed in files {
             let NeededFile { path, size, content, .. } = needed;
+            if self.must_wait(path) {
+                continue;
+            }
             let source = sources.get(&content).and_then(|source| match source {
                 LocalSource::Staged(name) => self.staging.open_read(name).ok(),
                 LocalSource::InPlace(path) => self.open(path),
             });
             let has_chunks = usize::try_from(size).map_or(true, |size| size > CHUNK_BYTES_MIN);
             let former = if has_chunks { self.open(path) } else { None };
-            if source.is_none()
-                && former.is_none()
-                && (1..=u64::from(READ_BYTES_MAX)).contains(&size)
-            {
+            let former = former.or_else(|| self.open(similar.nearest(path, size)?));
+            if source.is_none() && former.is_none() && size > 0 && !is_large(size) {
                 batch.push(needed);
                 batch_bytes += size;
                 if batch.len() >= READ_PARTS_MAX || batch_bytes >= BATCH_BYTES_MAX {
@@ -187,9 +195,9 @@ impl Stager<'_> {
             // Local bytes may change at any time, so each way falls back on the next one.
             self.write(needed, |supplier, file| {
                 Ok(source.is_some_and(|from| copy(&from, file, (size, content)).unwrap_or(false))
-                    || former.is_some()
-                        && download(supplier, (path, size, content), former.as_ref(), file)?
-                    || download(supplier, (path, size, content), None, file)?)
+                    || has_chunks
+                        && assemble(supplier, (path, size, content), former.as_ref(), file)?
+                    || download(supplier, (path, size, content), file)?)
             })?;
         }
         self.fill_small(&batch)
@@ -205,7 +213,12 @@ impl Stager<'_> {
             len: u32::try_from(file.size).unwrap_or(READ_BYTES_MAX),
         };
         let parts: Vec<Part> = batch.iter().map(whole).collect();
-        for (&needed, bytes) in batch.iter().zip(self.supplier.read(&parts)?) {
+        let contents = match self.supplier.read(&parts) {
+            // The refusal does not say which of them it is.
+            Err(MirrorFailure::Refused(Refusal::Unavailable)) => return self.fill_singly(batch),
+            contents => contents?,
+        };
+        for (&needed, bytes) in batch.iter().zip(contents) {
             self.write(needed, |_, file| {
                 let mut growing = GrowingFile::new(file)?;
                 growing.push(&bytes)?;
@@ -213,6 +226,23 @@ impl Stager<'_> {
             })?;
         }
         Ok(())
+    }
+
+    fn fill_singly(&mut self, batch: &[NeededFile<'_>]) -> Result<(), MirrorFailure> {
+        for &needed in batch {
+            let NeededFile { path, size, content, .. } = needed;
+            if !self.must_wait(path) {
+                self.write(needed, |supplier, file| {
+                    download(supplier, (path, size, content), file)
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a path belongs to a step that cannot be completed now.
+    pub(super) fn must_wait(&self, path: &RelPath) -> bool {
+        self.lacking.is_some() && self.arriving.contains(path)
     }
 
     /// Creates a file, which `fill` writes and verifies.
@@ -228,6 +258,10 @@ impl Stager<'_> {
             failed => {
                 // Half a file must not keep a full disk full.
                 let _ = self.staging.unlink(&name);
+                if matches!(failed, Err(MirrorFailure::Refused(Refusal::Unavailable))) {
+                    self.lacking.get_or_insert_with(|| path.clone());
+                    return Ok(());
+                }
                 failed?;
                 return Err(MirrorFailure::Node(format!("the node sent wrong bytes for '{path}'")));
             }
@@ -245,4 +279,13 @@ impl Stager<'_> {
         let (parent, name) = path.split()?;
         self.folder.dir(&parent).and_then(|dir| dir.open_read(&name)).ok()
     }
+}
+
+/// The files in place that may share chunks with these.
+fn similar_files<'a>(files: &[NeededFile<'_>], ledger: &'a WrittenFiles) -> SimilarFiles<'a> {
+    if !files.iter().any(|file| is_large(file.size)) {
+        return SimilarFiles::default();
+    }
+    let in_place = ledger.entries().iter().filter(|(_, it)| matches!(it.body, Body::File { .. }));
+    SimilarFiles::among(in_place.map(|(path, it)| (path, it.stat.size)))
 }

@@ -2,7 +2,7 @@
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use pickbox_admin::mirror::Hello;
@@ -128,6 +128,18 @@ pub(super) fn resolved(path: &Path) -> io::Result<PathBuf> {
 pub(super) fn open_directory(path: &Path) -> io::Result<Folder> {
     create_public(path)?;
     Folder::open(path).map_err(|error| error.errno().into())
+}
+
+/// Opens what is now at a path that had no symlinks. It follows none, or the mirror would empty the link's target.
+pub(super) fn reopen_directory(path: &Path) -> io::Result<Folder> {
+    let in_the_way = || io::Error::other("a symlink is in its place; remove the link");
+    if resolved(path)? != path {
+        return Err(in_the_way());
+    }
+    let folder = open_directory(path)?;
+    // The link may have come after the check.
+    let is_there = fs::symlink_metadata(path)?.ino() == folder.identity().ino;
+    if is_there { Ok(folder) } else { Err(in_the_way()) }
 }
 
 /// Creates the missing directories of a path so that a web server can enter them, whatever the umask is.

@@ -26,7 +26,7 @@ pub(super) fn survey(
     let mut current = folder.root().reopen()?;
     while let Some((path, mut depth)) = suspects.pop() {
         let wanted_body = wanted.get(&path).map(|entry| &entry.body);
-        if is_reserved(&path, wanted_body) {
+        if is_reserved(folder, &path, wanted_body) {
             continue;
         }
         let found = match path.split() {
@@ -70,10 +70,19 @@ pub(super) fn survey(
     Ok(findings)
 }
 
-/// Whether a path belongs to the file system or to the mirror's own work.
-fn is_reserved(path: &RelPath, wanted: Option<&Body>) -> bool {
+/// Whether a path belongs to the file system or to the mirror's own work. The name alone does not decide that, or any
+/// user who may write at the top could keep files there.
+fn is_reserved(folder: &Folder, path: &RelPath, wanted: Option<&Body>) -> bool {
     let top = path.as_bytes().split(|byte| *byte == b'/').next().unwrap_or_default();
-    top == INSIDE.as_bytes() || path.as_bytes() == b"lost+found" && wanted.is_none()
+    let is_inside = top == INSIDE.as_bytes();
+    if wanted.is_some() {
+        return is_inside;
+    }
+    let is_genuine = |stat: Stat| {
+        stat.kind == Kind::Directory && [0, rustix::process::geteuid().as_raw()].contains(&stat.uid)
+    };
+    (is_inside || path.as_bytes() == b"lost+found")
+        && path.names().next().is_some_and(|top| folder.root().stat(&top).is_ok_and(is_genuine))
 }
 
 fn directory(

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use pickbox_admin::mirror::{Chunk, Part};
+use pickbox_admin::mirror::{Chunk, Part, Refusal};
 use pickbox_raft::core::ids::{ClusterId, Index};
 use pickbox_store::content_id::ContentId;
 use pickbox_store::name::RelPath;
@@ -17,6 +17,7 @@ use super::copy::{MirroredDirectory, OtherFiles};
 use super::failure::MirrorFailure;
 use super::fetch::Supplier;
 use super::ledger::TreePosition;
+use super::plan::{Findings, MirrorPlan};
 use super::tree::{ListedPart, Suspects, WantedEntry};
 
 /// Paths with their contents. `/` is a directory, and `@` begins a link.
@@ -28,7 +29,11 @@ impl Supplier for Sketch {
     }
 
     fn read(&mut self, parts: &[Part]) -> Result<Vec<Vec<u8>>, MirrorFailure> {
-        Ok(parts.iter().map(|part| self[&part.path.to_string()].clone().into_bytes()).collect())
+        let bytes = |part: &Part| self.get(&part.path.to_string()).cloned().map(String::into_bytes);
+        parts
+            .iter()
+            .map(|it| bytes(it).ok_or(MirrorFailure::Refused(Refusal::Unavailable)))
+            .collect()
     }
 }
 
@@ -180,4 +185,55 @@ fn the_oldest_local_changes_are_deleted_beyond_the_bound() {
     rig.open().pass(&mut Sketch::new()).unwrap();
     assert_eq!(fs::read_dir(rig.at("state/aside")).unwrap().count(), 1000);
     assert!(!rig.at("state/aside/1000").exists());
+}
+
+#[test]
+fn the_links_in_a_release_come_before_the_link_to_it() {
+    let rig = Rig(tempfile::tempdir().unwrap());
+    let mut directory = rig.open();
+    want(&mut directory, 1, &sketch(&[("current", "@v2"), ("v2", "/"), ("v2/uploads", "@../u")]));
+    let findings: Findings = directory.wanted().keys().map(|path| (path.clone(), None)).collect();
+    let links = MirrorPlan::of(directory.wanted(), &findings, 0).links;
+    assert_eq!(links, ["v2/uploads", "current"].map(|path| RelPath::new(path).unwrap()));
+}
+
+#[test]
+fn a_reserved_name_protects_no_local_file() {
+    let rig = Rig(tempfile::tempdir().unwrap());
+    rig.open().pass(&mut Sketch::new()).unwrap();
+    fs::write(rig.at("top/.pickbox-mirror"), "local").unwrap();
+    fs::create_dir(rig.at("top/lost+found")).unwrap();
+    let mut directory = rig.open();
+    directory.pass(&mut Sketch::new()).unwrap();
+    fs::create_dir(rig.at("top/.pickbox-state")).unwrap();
+    directory.pass(&mut Sketch::new()).unwrap();
+    assert_eq!(read(&rig.at("top")), sketch(&[("lost+found", "/")]));
+}
+
+#[test]
+fn a_link_in_the_place_of_the_directory_is_not_followed() {
+    let rig = Rig(tempfile::tempdir().unwrap());
+    let mut directory = rig.open();
+    fs::create_dir(rig.at("other")).unwrap();
+    fs::remove_dir(rig.at("top")).unwrap();
+    symlink("other", rig.at("top")).unwrap();
+    assert!(matches!(directory.reopen_if_replaced(), Err(MirrorFailure::Host(_))));
+}
+
+#[test]
+fn a_content_that_no_node_has_is_named_and_holds_up_its_step_but_no_repair() {
+    let rig = Rig(tempfile::tempdir().unwrap());
+    let mut directory = rig.open();
+    let mut first = sketch(&[("d", "/"), ("d/old", "1")]);
+    want(&mut directory, 1, &first);
+    directory.pass(&mut first).unwrap();
+    fs::remove_dir_all(rig.at("top")).unwrap();
+    assert!(directory.reopen_if_replaced().unwrap());
+    let mut second = sketch(&[("a", "2"), ("b", "3"), ("d", "/"), ("d/old", "1")]);
+    want(&mut directory, 2, &second);
+    let failure = directory.pass(&mut sketch(&[("a", "2"), ("d/old", "1")]));
+    assert!(matches!(failure, Err(MirrorFailure::Lacks(path)) if path.as_bytes() == b"b"));
+    assert_eq!(read(&rig.at("top")), first);
+    directory.pass(&mut second).unwrap();
+    assert_eq!(read(&rig.at("top")), second);
 }

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use pickbox_admin::mirror::{Changed, Chunk, Client, Entry, Hello, NodeAddress, Part};
-use pickbox_raft::clock;
 use pickbox_raft::guest::{DialError, GuestKey, GuestStream, dial};
 use pickbox_raft::token::Token;
+use pickbox_raft::{clock, names};
 use pickbox_store::files::Index;
 use pickbox_store::mirrors::MirrorReport;
 use pickbox_store::name::RelPath;
@@ -41,6 +41,8 @@ pub(super) struct Uplink {
     token: Option<Token>,
     name: String,
     connection: Option<NodeConnection>,
+    /// The address of the last connection, also after its end.
+    last_address: String,
     /// Counts the attempts, and so chooses the next node.
     turn: usize,
 }
@@ -55,7 +57,16 @@ impl Uplink {
         let key = state.key()?;
         // Mirrors spread over the nodes by their keys.
         let turn = key.fingerprint().0.first().copied().map_or(0, usize::from);
-        Ok(Self { state, key, known, token, name, connection: None, turn })
+        Ok(Self {
+            state,
+            key,
+            known,
+            token,
+            name,
+            connection: None,
+            last_address: String::new(),
+            turn,
+        })
     }
 
     pub(super) fn hello(&self) -> Option<&Hello> {
@@ -127,6 +138,7 @@ impl Uplink {
 
     /// Connects if necessary, and stores what the node says about the cluster.
     fn greet(&mut self) -> Result<(), MirrorFailure> {
+        let is_new = self.connection.is_none();
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => self.connect()?,
@@ -142,6 +154,20 @@ impl Uplink {
         if let Some(former) = former.filter(|_| hello.nodes.is_empty()) {
             hello.nodes.clone_from(&former.nodes);
         }
+        if is_new || former != Some(&hello) {
+            // The name server may fail together with this node.
+            for node in &hello.nodes {
+                drop(names::look_up(&node.address));
+            }
+        }
+        if self.new_token().is_some() && former.is_some_and(|it| it.directory == hello.directory) {
+            log::warn!(
+                "event=token_not_needed why=\"this host already mirrors '/{}'\" advice=\"for another directory, run \
+                 `pickbox mirrors revoke {}` on a member first, and then create a token\"",
+                if hello.directory.is_root() { String::new() } else { hello.directory.to_string() },
+                hello.name
+            );
+        }
         let spent_token = self.token.as_ref().map(Token::public_key).or(self.known.spent_token);
         let known = KnownCluster { hello: Some(hello), spent_token };
         if known != self.known {
@@ -152,9 +178,18 @@ impl Uplink {
         Ok(())
     }
 
+    /// The token, unless the mirror has had it before.
+    fn new_token(&self) -> Option<&Token> {
+        self.token.as_ref().filter(|token| Some(token.public_key()) != self.known.spent_token)
+    }
+
     /// Tries the next node. The node of the token is one of them: all other addresses may be out of date.
     fn connect(&mut self) -> Result<NodeConnection, MirrorFailure> {
-        let mut nodes = self.hello().map(|hello| hello.nodes.clone()).unwrap_or_default();
+        // With a token of another cluster, the nodes of the former one must not answer first.
+        let is_meant =
+            |hello: &&Hello| self.new_token().is_none_or(|it| it.cluster == hello.cluster);
+        let mut nodes =
+            self.hello().filter(is_meant).map(|hello| hello.nodes.clone()).unwrap_or_default();
         let listed_count = nodes.len();
         let of_token =
             self.token.as_ref().map(|it| NodeAddress { address: it.address.clone(), key: it.key });
@@ -166,13 +201,15 @@ impl Uplink {
         let others =
             nodes.iter().take(listed_count).map(|node| node.key).filter(|other| other != key);
         let keys: Vec<_> = [*key].into_iter().chain(others).collect();
-        let new_token =
-            self.token.as_ref().filter(|token| Some(token.public_key()) != self.known.spent_token);
+        let new_token = self.new_token();
         let is_listed = chosen < listed_count;
         let enrol = new_token.filter(|_| !is_listed).map(|token| (token, self.name.as_str()));
         match dial(address, &self.key, &keys, enrol) {
             Ok(stream) => {
-                log::info!("event=connected node={address}");
+                if self.last_address != *address {
+                    log::info!("event=connected node={address}");
+                    self.last_address.clone_from(address);
+                }
                 Ok(NodeConnection {
                     client: Client::new(stream),
                     address: address.clone(),

@@ -99,7 +99,7 @@ impl WorkArea {
         let (name, set) = if let Some(set) = self.set.take() {
             set
         } else {
-            let now = jiff::Timestamp::UNIX_EPOCH.saturating_add(clock::wall()).unwrap_or_default();
+            let now = jiff::Timestamp::default().saturating_add(clock::wall()).unwrap_or_default();
             let name = Name::made(now.strftime("%Y%m%dT%H%M%S%.6fZ").to_string());
             let set = private(&self.shelf_directory()?, &name)?;
             (name, set)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use pickbox_raft::clock;
 use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::name_server::NameServer;
-use pickbox_tests::cluster::{Cluster, env_number, tool_program};
+use pickbox_tests::cluster::{Cluster, MirrorProcess, env_number, tool_program};
 
 /// The time from the start of the daemons to a commit that `make test-names` allows.
 const COMMIT_WITHIN: Duration = Duration::from_secs(10);
@@ -217,4 +217,37 @@ fn a_cluster_forms_again_by_corrected_settings() {
     permute(&mut cluster, &[0, 1, 2], 1);
     (0..3).for_each(|node| start(&mut cluster, node));
     await_formed(&cluster, "permuted");
+}
+
+#[test]
+#[ignore = "needs built daemons and root: make test-cluster HOSTS=netns"]
+fn a_mirror_changes_its_node_while_the_name_server_hangs_and_follows_new_addresses() {
+    if !are_wanted() {
+        return;
+    }
+    let (mut cluster, server) = named_cluster();
+    let mut mirror = cluster.host(0).within(|| MirrorProcess::new(&cluster, "edge", "/"));
+    let enter = cluster.host(2).command();
+    let words = std::iter::once(enter.get_program()).chain(enter.get_args());
+    mirror.launcher = words.map(|it| it.display().to_string()).chain(server.launcher()).collect();
+    mirror.start(&[]);
+    let await_mirrored = |cluster: &Cluster, path: &str| {
+        await_commit(cluster, 1, path);
+        cluster.await_that("the mirror has it", |_| mirror.folder.join(path).exists());
+    };
+    await_mirrored(&cluster, "first");
+    await_mirrored(&cluster, "second");
+    server.hang_on(&[0, 1, 2].map(name));
+    // The first node made the token, so it is the one that is connected.
+    cluster.kill(0);
+    await_mirrored(&cluster, "while it hangs");
+
+    stop_all(&mut cluster);
+    for (node, last) in (0..3).zip(101..) {
+        cluster.daemon_mut(node).host.as_mut().unwrap().move_to(Ipv4Addr::new(10, 77, 0, last));
+    }
+    publish(&cluster, &server);
+    server.hang_on(&[]);
+    (0..3).for_each(|node| cluster.restart(node));
+    await_mirrored(&cluster, "moved");
 }
