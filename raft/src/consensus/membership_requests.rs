@@ -24,8 +24,6 @@ use crate::net::transport::ConnectionId;
 const REQUESTS_MAX: usize = 64;
 /// How long a request is repeated.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Longer than any process runs.
-const FOREVER: Duration = Duration::from_hours(24 * 365 * 10);
 /// How often a request is repeated.
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -211,9 +209,7 @@ impl MembershipRequests {
         }
         self.last += 1;
         let id = ChangeId(self.last);
-        // A new address is announced until the list of members has it.
-        let patience = if matches!(requester, Requester::ThisNode) { FOREVER } else { PATIENCE };
-        let until = now + patience;
+        let until = now + PATIENCE;
         let pending = MembershipRequest {
             requester,
             order,
@@ -321,5 +317,20 @@ impl MembershipRequests {
             pending.requester.is_own() || pending.retry_at.is_some()
         };
         self.open.iter().filter(timed).map(|(id, pending)| (*id, pending))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The leader redials a member whose address changes, which can drop its answer.
+    #[test]
+    fn an_announcement_without_an_answer_makes_way_for_the_next() {
+        let (mut requests, now) = (MembershipRequests::default(), crate::clock::now());
+        let change = Change::Readdress { id: NodeId::new(1), address: "web1:1".to_owned() };
+        let id = requests.open(Requester::ThisNode, RequestedAction::Change(change), None, now);
+        requests.forwarded(id.unwrap(), NodeId::new(2));
+        assert_eq!(requests.overdue(now + PATIENCE).len(), 1);
     }
 }

@@ -221,7 +221,10 @@ impl Consensus {
                 self.transport.answer(connection, &reply);
             }
             (Requester::ThisNode, Outcome::Changed(Err(refusal))) => {
-                if self.moves.refusals.allow(clock::now()).is_some() {
+                // A lost answer is no refusal. The next check sees whether the list has the address.
+                if refusal != ChangeRefusal::Unknown
+                    && self.moves.refusals.allow(clock::now()).is_some()
+                {
                     log::warn!("event=move_not_listed reason=\"{refusal:?}\"");
                 }
             }
