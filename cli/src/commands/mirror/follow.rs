@@ -257,8 +257,8 @@ impl MirrorLoop {
     }
 }
 
-/// What the service manager shows when all is well.
-const FOLLOWING: &str = "follows the cluster";
+/// What the service manager shows when all is well. `pickbox setup` waits for it.
+pub(crate) const FOLLOWING: &str = "follows the cluster";
 
 fn marks(directory: &MirroredDirectory, lifetime: Lifetime) -> LocalMarks {
     match lifetime {

@@ -48,6 +48,8 @@ use crate::daemon::threads::start_detached;
 use crate::exit::{CliError, Exit};
 use crate::settings::options::{default_state_dir, parse_node_id};
 
+pub(crate) use self::follow::FOLLOWING;
+
 /// Keep a directory on this host equal to a directory of a cluster. A mirror only receives: local changes are moved
 /// aside and undone. It runs in the foreground; `pickbox setup` makes it a service.
 #[derive(Debug, FromArgs, ArgsInfo)]

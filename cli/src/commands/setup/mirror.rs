@@ -14,6 +14,7 @@ use super::request::{OwnerPolicy, SetupRequest};
 use super::steps::{self, ServiceUser, SetupStep};
 use super::unit::{self, Unit};
 use super::{SetupArguments, confinement, host_state, installed};
+use crate::commands::mirror::FOLLOWING;
 use crate::exit::{CliError, Exit};
 use crate::settings::options::default_state_dir;
 use crate::settings::system_paths::SystemPaths;
@@ -22,8 +23,6 @@ use crate::text::output::{say, show_json, show_text};
 const TEMPLATE: &str = "pickbox-mirror@.service";
 /// The unit file, for hosts where it is not installed.
 const SHIPPED: &str = include_str!("../../../../packaging/pickbox-mirror@.service");
-/// What a mirror tells the service manager while it has the tree of its cluster.
-const FOLLOWING: &str = "follows the cluster";
 /// How long the command waits for the first tree.
 const PATIENCE: Duration = Duration::from_mins(1);
 const LOOK: Duration = Duration::from_millis(100);

@@ -17,8 +17,8 @@ use crate::text::output::say;
 /// How long this command waits. A joining node itself waits without a limit.
 const PATIENCE: Duration = Duration::from_mins(1);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
-/// Lines of the log that are shown if a daemon ended.
-const LOG_LINES: &str = "5";
+/// Lines of the daemon, and of systemd, that are shown if a daemon ended.
+const LOG_LINES: &str = "3";
 
 /// The result of the start.
 #[derive(Debug)]
@@ -80,9 +80,13 @@ pub(super) fn admin(node: &DaemonOptions) -> Result<SocketAddr, CliError> {
 
 fn ended(host: &Host<'_>, instance: &Instance) -> CliError {
     let unit = instance.unit();
-    let words = ["--unit", &unit, "--lines", LOG_LINES, "--output", "cat", "--no-pager"];
-    let log = host.run("journalctl", &words).unwrap_or_default();
-    let lines: Vec<&str> = log.lines().collect();
+    // The lines of the daemon, and those of systemd about it. Counted together, the latter can crowd out the cause.
+    let logs = ["_SYSTEMD_UNIT", "UNIT"].map(|field| {
+        let only = format!("{field}={unit}");
+        let words = ["--lines", LOG_LINES, "--output", "cat", "--no-pager", &only];
+        host.run("journalctl", &words).unwrap_or_default()
+    });
+    let lines: Vec<&str> = logs.iter().flat_map(|log| log.lines()).collect();
     CliError::Cluster(format!(
         "{unit} exited. The last lines of its log:\n  {}\n",
         lines.join("\n  ")
