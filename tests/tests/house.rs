@@ -277,6 +277,7 @@ mod tests {
                     "the tool: reads the folder as a daemon would",
                 ),
                 ("cli/src/commands/mirror/state.rs", "a mirror: its directory and its state"),
+                ("cli/src/commands/setup/host_state.rs", "the tool: reads the mark on a folder"),
                 ("cli/src/commands/past/export/", "the tool: reads the folder, and writes a copy"),
             ],
         },
@@ -349,7 +350,12 @@ mod tests {
             at: &[],
             except: &[
                 ("raft/src/join.rs", "waits to be let in, before any thread is born"),
-                ("raft/src/guest/dial.rs", "a mirror, before it dials a crowded node again"),
+                ("raft/src/guest/dial.rs", "a mirror, waiting for a name or for a crowded node"),
+                (
+                    "cli/src/daemon/mirrors/feed/journal.rs",
+                    "the thread of a mirror, to gather changes",
+                ),
+                ("cli/src/commands/setup/mirror.rs", "the tool, waiting for a mirror to start"),
                 (
                     "cli/src/daemon/threads.rs",
                     "waits for threads that have no channel left, at the end",
@@ -614,12 +620,20 @@ mod tests {
     }
 
     /// Source: `watch` knows nothing of Raft, `admin` asks the node through one trait, and must
-    /// know who asks.
+    /// know who asks. Its protocols carry identifiers and check one limit, which are plain values.
     #[test]
-    fn watch_and_admin_take_only_the_clock_and_credentials_from_the_log() {
+    fn watch_and_admin_take_only_the_clock_credentials_and_values_from_the_log() {
         let may: [(&str, &[&str]); 2] = [
             ("watch", &["pickbox_raft::clock"]),
-            ("admin", &["pickbox_raft::clock", "pickbox_raft::credentials"]),
+            (
+                "admin",
+                &[
+                    "pickbox_raft::clock",
+                    "pickbox_raft::credentials",
+                    "pickbox_raft::core::ids",
+                    "pickbox_raft::token::USES_MAX",
+                ],
+            ),
         ];
         for (room, may) in may {
             for path in production(room) {
