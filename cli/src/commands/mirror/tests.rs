@@ -62,7 +62,8 @@ fn read(top: &Path) -> Sketch {
         for path in fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
             let text = match fs::read_link(&path) {
                 Ok(target) => format!("@{}", target.display()),
-                Err(_) => fs::read_to_string(&path).unwrap_or_else(|_| "/".to_owned()),
+                Err(_) if path.is_dir() => "/".to_owned(),
+                Err(_) => String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned(),
             };
             waiting.extend((text == "/").then(|| path.clone()));
             tree.insert(path.strip_prefix(top).unwrap().display().to_string(), text);

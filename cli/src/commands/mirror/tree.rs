@@ -82,7 +82,10 @@ pub(super) fn merge(tree: &mut WantedTree, parts: Vec<ListedPart>) -> Vec<RelPat
         let covered = below(tree, &path, depth).chain([&path]);
         let gone: Vec<RelPath> = covered.filter(|it| !entries.contains_key(it)).cloned().collect();
         for path in gone {
-            remove_below(tree, &path, &mut changed);
+            // A full listing covers what is below, which may stay: the top of the whole folder has no entry.
+            if depth != Depth::All {
+                remove_below(tree, &path, &mut changed);
+            }
             changed.extend(tree.remove(&path).map(|_| path));
         }
         for (path, entry) in entries {
