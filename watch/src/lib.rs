@@ -44,7 +44,6 @@ mod lane;
 mod limits;
 mod linked;
 mod lone_deletion;
-mod moderation;
 mod moves;
 mod notices;
 mod old_paths;

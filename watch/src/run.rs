@@ -17,7 +17,6 @@ use pickbox_types::rules::RuleSet;
 
 use crate::events::Drained;
 use crate::lone_deletion::LONE_WAIT;
-use crate::moderation::Moderation;
 use crate::watcher::{Counts, WatchError, WatchOptions, Watcher};
 
 /// Most requests for paths that wait.
@@ -213,13 +212,10 @@ impl Watch {
     /// When polling or reading fails; [`WatchError::Remounted`].
     pub fn run(mut self) -> Result<(), WatchError> {
         let mut events = Events::with_capacity(8);
-        let mut moderation = Moderation::default();
         loop {
-            let now = clock::now();
-            let mut timeout = self.timeout(now);
-            // The poll counts in milliseconds, so a shorter wait is a pause too.
-            let short = timeout.filter(|timeout| *timeout <= LONE_WAIT);
-            let pause = short.unwrap_or_else(|| moderation.pause(now));
+            let mut timeout = self.timeout(clock::now());
+            // The poll counts in milliseconds, so a shorter wait is a pause before it.
+            let pause = timeout.filter(|timeout| *timeout <= LONE_WAIT).unwrap_or_default();
             let mut control = None;
             if !pause.is_zero() {
                 control = select! {
@@ -236,9 +232,7 @@ impl Watch {
                 }
                 _ => {}
             }
-            if events.iter().any(|event| event.token() == QUEUE) {
-                moderation.woken(clock::now());
-            }
+
             if self.run_once(control)? == ThreadFlow::Stop {
                 return Ok(());
             }

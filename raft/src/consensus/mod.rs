@@ -36,7 +36,6 @@ use crate::trace::{Before, Tracer};
 
 mod apply_channel;
 mod audit;
-mod commit_notices;
 mod handle;
 pub(crate) mod membership_requests;
 mod metrics;
@@ -48,7 +47,6 @@ mod request_handling;
 
 use apply_channel::ApplyChannel;
 use audit::Audit;
-use commit_notices::CommitNotices;
 pub use handle::{Closed, Handle};
 use membership_requests::{MembershipRequests, Outcome, RequestedAction, Requester};
 use metrics::Metrics;
@@ -117,7 +115,6 @@ pub struct Consensus {
     output: Output,
     incoming: Vec<TransportEvent>,
     outstanding: Outstanding,
-    notices: CommitNotices,
     requests: MembershipRequests,
     rejections: Rejections,
     moves: Moves,
@@ -164,7 +161,6 @@ impl Consensus {
             output: Output::default(),
             incoming: Vec::new(),
             outstanding: Outstanding::default(),
-            notices: CommitNotices::default(),
             requests: MembershipRequests::default(),
             rejections: Rejections::default(),
             moves: Moves::default(),
@@ -255,7 +251,6 @@ impl Consensus {
         let others = [self.transport.deadline(), self.requests.deadline(), self.stop_by]
             .into_iter()
             .flatten()
-            .chain(self.notices.deadline())
             .chain(self.outstanding.deadline().filter(|_| self.core.leader().is_some()))
             .map(until);
         others.chain(stall).chain([core]).min()
@@ -456,7 +451,6 @@ impl Consensus {
             self.rejections.keep(members);
         }
         self.audit.follow(&output.committed);
-        let messages = self.notices.sift(&mut output, clock::now());
         if !output.log_ops.is_empty() {
             self.log.order(Job::Write { io: output.io, ops: output.log_ops });
         }
@@ -466,7 +460,7 @@ impl Consensus {
         self.log.pump().map_err(|_| {
             Stop::Disk("the thread that writes the replicated log has stopped".to_owned())
         })?;
-        for message in &messages {
+        for message in &output.messages {
             self.send(message);
         }
         if let Some(Handover { to, reason }) = output.handover {

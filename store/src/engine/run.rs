@@ -24,12 +24,10 @@ const EVENTS_PER_TURN: usize = 64;
 const TRIED_PER_TURN: u64 = 128;
 /// Rows that may wait for a proposal before sightings have to wait with the watcher.
 const OUTBOX_MAX: usize = 16 * 1024;
-/// Rows in one proposal from which on it counts as a part of a burst.
-const BURST_ROWS: usize = 16;
-/// Rows of a burst that are taken in ahead of the log. The cache of rows holds them.
-const BURST_AHEAD_ROWS: usize = 1_024;
-/// How long sightings wait for one proposal of a burst. A node without a majority must still know what is pending.
-const BURST_WAIT_MS: u64 = 250;
+/// Rows that are taken in while a proposal is in flight. The cache of rows holds them.
+const NEXT_BATCH_ROWS: usize = 1_024;
+/// How long sightings wait for one proposal. A node without a majority must still know what is pending.
+const BATCH_WAIT_MS: u64 = 250;
 
 impl Engine {
     /// Runs until the log stops or the engine is told to; then makes a last checkpoint.
@@ -84,7 +82,7 @@ impl Engine {
     /// Whether the next turn has work even without an event.
     pub(super) fn has_work(&self) -> bool {
         let has_to_place = !self.inbound.unplaced.is_empty() && self.may(Activity::Place);
-        has_to_place && self.series_holds_us().is_none()
+        has_to_place
             || self.has_pages_to_send()
             || self.clients.drafts.has_to_copy()
             || self.has_restore_work()
@@ -221,7 +219,7 @@ impl Engine {
         if self.takes_sightings() {
             // All that the channel holds: each placed file has an echo, and edits of users wait behind the echoes.
             for _ in 0..channels.sightings.len() {
-                if self.is_ahead_of_burst() {
+                if self.is_next_batch_full() {
                     break;
                 }
                 let Ok(sighting) = channels.sightings.try_recv() else { break };
@@ -239,13 +237,13 @@ impl Engine {
         self.is_live() && self.pending.queued_count() < OUTBOX_MAX
     }
 
-    /// Whether the next proposal of a burst is full already. More rows and bytes would only be pushed out of memory
+    /// Whether the next proposal is full already. More rows and bytes would only be pushed out of memory
     /// before their turn, and be read again.
-    fn is_ahead_of_burst(&self) -> bool {
+    fn is_next_batch_full(&self) -> bool {
         let Outbound { data, sent_ms, .. } = &self.outbound;
-        self.pending.in_flight_count() >= BURST_ROWS
-            && self.clock.now_ms < sent_ms + BURST_WAIT_MS
-            && (data.fills_next_proposal() || self.pending.queued_count() >= BURST_AHEAD_ROWS)
+        self.pending.in_flight_count() > 0
+            && self.clock.now_ms < sent_ms + BATCH_WAIT_MS
+            && (data.fills_next_proposal() || self.pending.queued_count() >= NEXT_BATCH_ROWS)
     }
 
     /// Waits for clients, the stop, or the next check for space.
@@ -259,7 +257,7 @@ impl Engine {
     /// Sleeps until the next event or deadline; breaks at the stop. It receives the event, because a wait for
     /// readiness alone spins and yields first, on a core that the other threads of the edit need.
     fn wait(&self, channels: &Channels, sleep: Duration) -> ControlFlow<(), Option<Event>> {
-        let (no_sightings, is_ahead) = (never(), self.is_ahead_of_burst());
+        let (no_sightings, is_ahead) = (never(), self.is_next_batch_full());
         let sightings =
             if self.takes_sightings() && !is_ahead { &channels.sightings } else { &no_sightings };
         ControlFlow::Continue(select_biased! {
@@ -281,13 +279,12 @@ impl Engine {
     pub(super) fn longest_sleep(&self) -> Duration {
         // Work that is due earlier is done at the next tick.
         let due_ms =
-            self.deadline().into_iter().chain(self.next_tick(self.is_ahead_of_burst())).min();
-        let sleep = due_ms.map_or(Duration::MAX, |due_ms| {
+            self.deadline().into_iter().chain(self.next_tick(self.is_next_batch_full())).min();
+        due_ms.map_or(Duration::MAX, |due_ms| {
             Duration::from_millis(
                 due_ms.max(self.clock.next_tick_ms).saturating_sub(self.clock.now_ms),
             )
-        });
-        sleep.min(self.series_holds_us().map_or(Duration::MAX, Duration::from_micros))
+        })
     }
 
     fn send_outgoing(&mut self, channels: &Channels) -> Result<(), Fatal> {

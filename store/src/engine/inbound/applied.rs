@@ -80,7 +80,6 @@ impl Engine {
                 }
                 self.carried_touched(&touched);
                 self.directory_times_applied(&timed, origin == self.me)?;
-                self.follow_series(&change, origin == self.me);
                 self.count_bytes(&change);
                 self.note_changes(position.index, origin, &touched);
                 if self.is_live() {

@@ -3,7 +3,7 @@
 //! - `applied` applies entries to the agreed tree, `outcomes` links rows of this disk to what the log made of their
 //!   changes. Files that changed are queued in [`unplaced`].
 //! - `place` takes them from there, in log order. `stage` makes the new file beside the folder; `expose`, `relocate`
-//!   and `attributes` bring the folder to it. The files of a `series` of writes by clients are taken a few at a time.
+//!   and `attributes` bring the folder to it.
 //! - A file that cannot be placed yet waits in [`stuck`], with its [`wait_reason`].
 //! - An old version that came out of the folder goes to history, by way of `quarantine` if a program may still write to
 //!   it. `unclaimed` sees to it that none stays outside without a row.
@@ -16,7 +16,6 @@ mod content_search;
 pub(super) mod displaced;
 mod displaced_hashes;
 mod expose;
-mod gather;
 mod incoming;
 mod landed_rows;
 mod links;
@@ -27,7 +26,6 @@ mod outcomes;
 mod place;
 mod quarantine;
 mod relocate;
-mod series;
 mod spool;
 mod stage;
 pub(super) mod staged;
@@ -49,7 +47,6 @@ use self::displaced_hashes::DisplacedHashes;
 use self::incoming::Incoming;
 use self::landed_rows::LandedRows;
 use self::open_swaps::Swaps;
-use self::series::Series;
 use self::strict_queue::StrictQueue;
 use self::stuck::Stuck;
 use self::unplaced::Unplaced;
@@ -81,7 +78,6 @@ pub(super) struct Inbound {
     tried_count: u64,
     /// New files that were tried since placing last checked for space.
     unchecked_files: u64,
-    series: Series,
     links: WaitingLinks,
     strict: StrictQueue,
     swaps: Swaps,

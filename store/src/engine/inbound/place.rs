@@ -45,10 +45,6 @@ impl Engine {
             return Ok(());
         }
         self.place_later(PLACED_PER_TURN_MAX)?;
-        if self.series_holds_us().is_some() {
-            return Ok(());
-        }
-        self.inbound.series.release();
         for id in self.inbound.unplaced.first(PLACED_PER_TURN_MAX) {
             if self.lacks_space_for(id)? {
                 return Ok(());

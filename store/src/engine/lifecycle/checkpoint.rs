@@ -216,7 +216,7 @@ impl Engine {
     /// kill: only the log may have the contents of the last entries.
     pub(in crate::engine) fn stop(mut self) -> Result<(), Fatal> {
         self.give_up_requests();
-        let sealed = self.end_series().and_then(|()| self.last_checkpoint());
+        let sealed = self.last_checkpoint();
         if !matches!(sealed, Ok(true)) {
             self.index.abandon();
         }

@@ -55,7 +55,6 @@ mod replication;
 mod restore;
 mod roots;
 mod rot;
-mod series;
 mod silent_changes;
 mod space;
 mod state_transfer;
