@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::name::{Name, RelPath};
-use crate::pattern::{Pattern, PatternError};
+use crate::pattern::{Glob, PatternError};
 
 /// The name of a rule file.
 pub const IGNORE_FILE: &str = ".pickboxignore";
@@ -98,10 +98,11 @@ pub struct BadLine {
 /// A line with a pattern.
 #[derive(Clone, Debug)]
 struct PatternLine {
-    number: u32,
+    /// Where the pattern begins in the file.
+    start: u32,
     /// Whether it begins with `!`.
     is_negated: bool,
-    pattern: Pattern,
+    glob: Glob,
 }
 
 /// What the rules of one file say about a path.
@@ -151,9 +152,12 @@ impl Rules {
         }
         let (mut lines, mut bad) = (Vec::new(), Vec::new());
         let bom = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+        let mut next = text.len() - bom.len();
         for (line, number) in bom.split(|byte| *byte == b'\n').zip(1u32..) {
+            let start = next;
+            next += line.len() + 1;
             let line = line.strip_suffix(b"\r").unwrap_or(line);
-            if let Err(why) = add_line(&mut lines, line, number) {
+            if let Err(why) = add_line(&mut lines, line, start) {
                 bad.push(BadLine { line: number, why });
             } else if let Some(blank) = unusual_space(line) {
                 // It counts as it is, as in git: every node must read it alike.
@@ -166,6 +170,8 @@ impl Rules {
             }
         }
         bad.truncate(BAD_LINES_MAX);
+        bad.shrink_to_fit();
+        lines.shrink_to_fit();
         Self { text: Some(text.to_vec()), lines, bad }
     }
 
@@ -209,14 +215,21 @@ impl Rules {
     /// The result of the last matching line for a path relative to the file's directory, with the
     /// line number.
     fn of(&self, below: &[&[u8]], is_dir: bool) -> Match {
-        if self.text.is_none() {
-            return Match::Ignore(0);
+        let Some(text) = &self.text else { return Match::Ignore(0) };
+        for line in self.lines.iter().rev() {
+            let start = usize::try_from(line.start).unwrap_or(usize::MAX);
+            if let Some((before, pattern)) = text.split_at_checked(start)
+                && line.glob.names_exactly(pattern, below, is_dir)
+            {
+                let number = u32::try_from(before.split(|byte| *byte == b'\n').count());
+                return if line.is_negated {
+                    Match::Whitelist
+                } else {
+                    Match::Ignore(number.unwrap_or(u32::MAX))
+                };
+            }
         }
-        match self.lines.iter().rev().find(|line| line.pattern.names_exactly(below, is_dir)) {
-            Some(line) if line.is_negated => Match::Whitelist,
-            Some(line) => Match::Ignore(line.number),
-            None => Match::None,
-        }
+        Match::None
     }
 
     /// The text of a line.
@@ -234,7 +247,7 @@ fn unusual_space(line: &[u8]) -> Option<char> {
     ends.into_iter().flatten().find(|char| char.is_whitespace() && !char.is_ascii())
 }
 
-fn add_line(lines: &mut Vec<PatternLine>, line: &[u8], number: u32) -> Result<(), String> {
+fn add_line(lines: &mut Vec<PatternLine>, line: &[u8], start: usize) -> Result<(), String> {
     if line.len() > LINE_BYTES_MAX {
         return Err(format!("longer than {LINE_BYTES_MAX} bytes"));
     }
@@ -242,10 +255,11 @@ fn add_line(lines: &mut Vec<PatternLine>, line: &[u8], number: u32) -> Result<()
     if text.starts_with('#') {
         return Ok(());
     }
-    let glob = text.strip_prefix('!').unwrap_or(text);
-    match Pattern::parse_glob(glob) {
-        Ok(pattern) => {
-            lines.push(PatternLine { number, is_negated: glob.len() < text.len(), pattern });
+    let is_negated = text.starts_with('!');
+    match Glob::parse(text.strip_prefix('!').unwrap_or(text)) {
+        Ok(glob) => {
+            let start = u32::try_from(start + usize::from(is_negated)).unwrap_or(u32::MAX);
+            lines.push(PatternLine { start, is_negated, glob });
         }
         // An empty line, or one that git accepts and that no path can match.
         Err(PatternError::NoSuchName) => {}

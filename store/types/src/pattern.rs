@@ -2,6 +2,8 @@
 //!
 //! A match decides how a log entry is applied, so all versions of Pickbox must match alike for ever. That is why this
 //! module uses no library, and why a change of its results needs a new level. Like git, it compares bytes.
+//!
+//! Patterns are matched from their text, so the ignore files of a folder take little more memory than their bytes.
 
 use std::fmt;
 
@@ -15,12 +17,18 @@ pub const PATTERN_BYTES_MAX: usize = 1_024;
 #[serde(try_from = "String", into = "String")]
 pub struct Pattern {
     text: String,
-    names: Vec<Wild<NamePattern>>,
-    only_directories: bool,
+    glob: Glob,
 }
 
-/// The pattern for one name of a path.
-type NamePattern = Vec<Wild<ByteSet>>;
+/// How the text of a valid pattern is matched. Its owner keeps the text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Glob {
+    /// The length of the text without the slash and the spaces at its end.
+    body_len: u16,
+    /// Whether it starts at the top. Otherwise it is one name, at any depth.
+    is_anchored: bool,
+    only_directories: bool,
+}
 
 /// An element of a pattern for a sequence: of the bytes of a name, or of the names of a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,10 +41,11 @@ enum Wild<T> {
 
 /// The bytes that may stand at one position.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum ByteSet {
+enum ByteSet<'t> {
     Only(u8),
     Any,
-    Class(Box<[bool; 256]>),
+    /// The class whose text begins here, after its `[`.
+    Class(&'t [u8]),
 }
 
 /// What a `[` without a `]` is.
@@ -108,32 +117,8 @@ impl Pattern {
             all if all.iter().any(u8::is_ascii_control) => return Err(PatternError::Control),
             _ => {}
         }
-        Self::compile(text, Unclosed::Refused)
-    }
-
-    /// Parses a line of an ignore file after its `!`. It may begin with any character, and contain any.
-    pub(crate) fn parse_glob(text: &str) -> Result<Self, PatternError> {
-        // Unlike git, released versions read `name\/` as `name/`.
-        match text.strip_suffix("\\/").filter(|name| !name.ends_with('\\')) {
-            Some(name) => Self::compile(&format!("{name}/"), Unclosed::Literal),
-            None => Self::compile(text, Unclosed::Literal),
-        }
-    }
-
-    fn compile(text: &str, unclosed: Unclosed) -> Result<Self, PatternError> {
-        let text = without_trailing_spaces(text);
-        let body = text.strip_suffix('/').unwrap_or(text);
-        let mut names = if body.contains('/') { Vec::new() } else { vec![Wild::Many] };
-        for name in split_names(body.strip_prefix('/').unwrap_or(body).as_bytes(), unclosed)? {
-            let is_globstar = name.len() > 1 && name.iter().all(|wild| *wild == Wild::Many);
-            names.push(if is_globstar { Wild::Many } else { Wild::One(name) });
-        }
-        // `dir/**` matches what is inside the directory, not the directory.
-        if names.last() == Some(&Wild::Many) {
-            names.push(Wild::One(vec![Wild::Many]));
-        }
-        names.push(Wild::Many);
-        Ok(Self { text: text.to_owned(), names, only_directories: body.len() < text.len() })
+        let glob = Glob::of(text, text.strip_suffix('/'), Unclosed::Refused)?;
+        Ok(Self { text: text.to_owned(), glob })
     }
 
     /// The pattern as it was written.
@@ -146,23 +131,70 @@ impl Pattern {
     #[must_use]
     pub fn covers(&self, names: &[&[u8]], is_directory: bool) -> bool {
         let names = match names {
-            [directories @ .., _] if self.only_directories && !is_directory => directories,
+            [directories @ .., _] if self.glob.only_directories && !is_directory => directories,
             all => all,
         };
-        matches(&self.names, names, |pattern, name| matches(pattern, name, ByteSet::contains))
+        let pattern = self.glob.names(self.text.as_bytes()).chain([Wild::Many]);
+        matches(pattern, names, |pattern, name| matches_name(pattern, name))
+    }
+}
+
+impl Glob {
+    /// Checks a line of an ignore file after its `!`. It may begin with any character, and contain any.
+    pub(crate) fn parse(text: &str) -> Result<Self, PatternError> {
+        // Unlike git, released versions read `name\/` as `name/`.
+        let escaped = text.strip_suffix("\\/").filter(|name| !name.ends_with('\\'));
+        let text = without_trailing_spaces(text);
+        Self::of(text, escaped.or(text.strip_suffix('/')), Unclosed::Literal)
     }
 
-    /// Whether it matches the path itself.
-    pub(crate) fn names_exactly(&self, names: &[&[u8]], is_directory: bool) -> bool {
-        let accepts =
-            |pattern: &NamePattern, name: &&[u8]| matches(pattern, name, ByteSet::contains);
+    /// `directory` is the text without its last slash, if it ends with one.
+    fn of(text: &str, directory: Option<&str>, unclosed: Unclosed) -> Result<Self, PatternError> {
+        let body = directory.unwrap_or(text);
+        let (mut rest, mut has_impossible_name) =
+            (Some(body.strip_prefix('/').unwrap_or(body).as_bytes()), false);
+        while let Some(names) = rest {
+            let (name, tail) = split_name(names, unclosed)?;
+            let is_dots = elements(name).all(|wild| wild == Wild::One(ByteSet::Only(b'.')));
+            has_impossible_name |= is_dots && elements(name).count() <= 2;
+            rest = tail;
+        }
+        if has_impossible_name {
+            return Err(PatternError::NoSuchName);
+        }
+        let body_len = u16::try_from(body.len()).map_err(|_| PatternError::TooLong)?;
+        Ok(Self {
+            body_len,
+            is_anchored: body.contains('/'),
+            only_directories: directory.is_some(),
+        })
+    }
+
+    /// Whether it matches the path itself. `text` begins with the text that was parsed.
+    pub(crate) fn names_exactly(self, text: &[u8], names: &[&[u8]], is_directory: bool) -> bool {
         (is_directory || !self.only_directories)
-            && match (self.names.as_slice(), names) {
-                // Most patterns are one name, at any depth.
-                ([Wild::Many, Wild::One(pattern), _], [.., name]) => accepts(pattern, name),
-                ([own @ .., _below], _) => matches(own, names, accepts),
-                ([], _) => false,
+            && match names {
+                [.., name] if !self.is_anchored => matches_name(self.body(text), name),
+                _ => matches(self.names(text), names, |pattern, name| matches_name(pattern, name)),
             }
+    }
+
+    fn body(self, text: &[u8]) -> &[u8] {
+        let body = text.get(..self.body_len.into()).unwrap_or_default();
+        body.strip_prefix(b"/").unwrap_or(body)
+    }
+
+    /// The patterns for the names of a path, from the top.
+    fn names(self, text: &[u8]) -> impl Iterator<Item = Wild<&[u8]>> + Clone {
+        let mut rest = Some(self.body(text));
+        let own = std::iter::from_fn(move || {
+            let (name, tail) = split_name(rest?, Unclosed::Literal).ok()?;
+            let is_globstar = name.len() > 1 && name.iter().all(|byte| *byte == b'*');
+            // `dir/**` matches what is inside the directory, not the directory.
+            rest = tail.or(is_globstar.then_some(b"*"));
+            Some(if is_globstar { Wild::Many } else { Wild::One(name) })
+        });
+        (!self.is_anchored).then_some(Wild::Many).into_iter().chain(own)
     }
 }
 
@@ -180,31 +212,32 @@ impl From<Pattern> for String {
     }
 }
 
-impl ByteSet {
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "`matches` passes items by reference")]
-    fn contains(&self, byte: &u8) -> bool {
-        match self {
-            Self::Only(only) => only == byte,
-            Self::Any => true,
-            Self::Class(members) => members.get(usize::from(*byte)) == Some(&true),
-        }
-    }
+fn matches_name(pattern: &[u8], name: &[u8]) -> bool {
+    matches(elements(pattern), name, |set, byte| match set {
+        ByteSet::Only(only) => only == byte,
+        ByteSet::Any => true,
+        ByteSet::Class(text) => class(text, *byte).is_ok_and(|(has, _)| has),
+    })
 }
 
 /// Matches a whole sequence. After a mismatch only the latest `Many` takes one more item: whatever an earlier one
 /// could take, the latest can take too. So the time is at most the product of the two lengths.
-fn matches<T, I>(pattern: &[Wild<T>], items: &[I], accepts: impl Fn(&T, &I) -> bool) -> bool {
-    let (mut pattern, mut items, mut retry) = (pattern, items, None);
+fn matches<T, I, P>(mut pattern: P, mut items: &[I], accepts: impl Fn(&T, &I) -> bool) -> bool
+where
+    P: Iterator<Item = Wild<T>> + Clone,
+{
+    let mut retry: Option<(P, &[I])> = None;
     loop {
-        (pattern, items) = match (pattern, items) {
-            ([], []) | ([Wild::Many], _) => return true,
-            ([Wild::Many, rest @ ..], _) => *retry.insert((rest, items)),
-            ([Wild::One(one), rest @ ..], [item, left @ ..]) if accepts(one, item) => (rest, left),
-            _ => match retry {
-                Some((rest, [_, left @ ..])) => *retry.insert((rest, left)),
-                _ => return false,
-            },
-        };
+        match (pattern.next(), items) {
+            (None, []) => return true,
+            (Some(Wild::Many), _) => retry = Some((pattern.clone(), items)),
+            (Some(Wild::One(one)), [item, left @ ..]) if accepts(&one, item) => items = left,
+            _ => {
+                let Some((rest, [_, left @ ..])) = retry else { return false };
+                (pattern, items) = (rest.clone(), left);
+                retry = Some((rest, left));
+            }
+        }
     }
 }
 
@@ -214,67 +247,73 @@ fn without_trailing_spaces(text: &str) -> &str {
     text.get(..trimmed.len() + backslashes % 2).unwrap_or(text)
 }
 
-/// Parses the parts between the slashes.
-fn split_names(mut rest: &[u8], unclosed: Unclosed) -> Result<Vec<NamePattern>, PatternError> {
-    let (mut names, mut name) = (Vec::new(), Vec::new());
+/// The pattern of the first name, and what follows its slash if it has one.
+fn split_name(text: &[u8], unclosed: Unclosed) -> Result<(&[u8], Option<&[u8]>), PatternError> {
+    let mut rest = text;
     loop {
-        let (wild, tail) = match rest {
-            [] => break,
+        match rest {
+            [] => return Ok((text, None)),
             [b'/', tail @ ..] | [b'\\', b'/', tail @ ..] => {
-                names.push(std::mem::take(&mut name));
-                rest = tail;
-                continue;
+                return Ok((text.get(..text.len() - rest.len()).unwrap_or_default(), Some(tail)));
             }
-            [b'*', tail @ ..] => (Wild::Many, tail),
-            [b'?', tail @ ..] => (Wild::One(ByteSet::Any), tail),
-            [b'[', tail @ ..] => match class(tail) {
-                Err(PatternError::OpenClass) if unclosed == Unclosed::Literal => {
-                    (Wild::One(ByteSet::Only(b'[')), tail)
-                }
-                class => class.map(|(set, tail)| (Wild::One(set), tail))?,
-            },
-            [b'\\'] => return Err(PatternError::OpenEscape),
-            [b'\\', byte, tail @ ..] | [byte, tail @ ..] => (Wild::One(ByteSet::Only(*byte)), tail),
-        };
-        name.push(wild);
-        rest = tail;
+            _ => rest = element(rest, unclosed)?.1,
+        }
     }
-    names.push(name);
-    let dot = Wild::One(ByteSet::Only(b'.'));
-    if names.iter().any(|name| name.len() <= 2 && name.iter().all(|wild| *wild == dot)) {
-        return Err(PatternError::NoSuchName);
-    }
-    Ok(names)
 }
 
-/// Parses what follows a `[`, and returns what follows its `]`.
-fn class(text: &[u8]) -> Result<(ByteSet, &[u8]), PatternError> {
+/// The elements of the valid pattern of one name.
+fn elements(mut rest: &[u8]) -> impl Iterator<Item = Wild<ByteSet<'_>>> + Clone {
+    std::iter::from_fn(move || {
+        let (wild, tail) = element(rest, Unclosed::Literal).ok()?;
+        rest = tail;
+        Some(wild)
+    })
+}
+
+/// The first element of a text, and what follows it.
+#[inline]
+fn element(text: &[u8], unclosed: Unclosed) -> Result<(Wild<ByteSet<'_>>, &[u8]), PatternError> {
+    Ok(match text {
+        [] => return Err(PatternError::Empty),
+        [b'*', tail @ ..] => (Wild::Many, tail),
+        [b'?', tail @ ..] => (Wild::One(ByteSet::Any), tail),
+        [b'[', inside @ ..] => match class(inside, 0) {
+            Err(PatternError::OpenClass) if unclosed == Unclosed::Literal => {
+                (Wild::One(ByteSet::Only(b'[')), inside)
+            }
+            class => (Wild::One(ByteSet::Class(inside)), class?.1),
+        },
+        [b'\\'] => return Err(PatternError::OpenEscape),
+        [b'\\', byte, tail @ ..] | [byte, tail @ ..] => (Wild::One(ByteSet::Only(*byte)), tail),
+    })
+}
+
+/// Reads what follows a `[`. Returns whether the class has this byte, and what follows its `]`.
+fn class(text: &[u8], byte: u8) -> Result<(bool, &[u8]), PatternError> {
+    if !text.contains(&b']') {
+        return Err(PatternError::OpenClass);
+    }
     let (is_negated, body) = match text {
         [b'!' | b'^', body @ ..] => (true, body),
         body => (false, body),
     };
-    let mut members = Box::new([is_negated; 256]);
-    let mut add = |has: &dyn Fn(&u8) -> bool| {
-        let all = members.iter_mut().zip(u8::MIN..=u8::MAX);
-        all.filter(|(_, byte)| has(byte)).for_each(|(member, _)| *member = !is_negated);
-    };
-    let mut rest = body;
+    let (mut rest, mut is_listed) = (body, false);
     loop {
         if let Some((name, tail)) = class_name(rest) {
-            add(&named_class(name).ok_or(PatternError::UnknownClass)?);
+            is_listed |= named_class(name).ok_or(PatternError::UnknownClass)?(&byte);
             rest = tail;
             continue;
         }
         // A `]` at the start is a member.
         if let Some(tail) = rest.strip_prefix(b"]").filter(|_| rest.len() < body.len()) {
-            return Ok((ByteSet::Class(members), tail));
+            return Ok((is_listed != is_negated, tail));
         }
         let (first, tail) = class_byte(rest)?;
         let (last, tail) = match tail {
             [b'-', end @ ..] if !end.starts_with(b"]") => class_byte(end)?,
             _ => (first, tail),
         };
-        add(&|byte| *byte == first || (first..=last).contains(byte));
+        is_listed |= byte == first || (first..=last).contains(&byte);
         rest = tail;
     }
 }
@@ -383,7 +422,7 @@ mod tests {
             steps.set(steps.get() + 1);
             wanted == byte
         };
-        assert!(!matches(&pattern, &[b'a'; 255], accepts));
+        assert!(!matches(pattern.into_iter(), &[b'a'; 255], accepts));
         assert!(steps.get() <= pattern.len() * 255, "{} steps", steps.get());
     }
 }

@@ -80,6 +80,8 @@ struct RuleDeletion {
 pub(in crate::engine) struct IgnoreRules {
     /// By the identity of the ignore file; the oldest come first.
     files: BTreeMap<FileId, RuleFile>,
+    /// Their contents that have a row of their own in the index.
+    text_rows: BTreeSet<ContentId>,
     /// Their directories and all directories above. When one of these moves, the rules apply to other paths.
     dirs: BTreeSet<FileId>,
     /// The rules by paths of the log.

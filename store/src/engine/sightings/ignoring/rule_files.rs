@@ -1,5 +1,6 @@
 //! Reads the ignore files of the log, and keeps them in the index.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -7,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::whole_name;
+use crate::engine::lifecycle::engine_tables::set_meta_of;
 use crate::engine::ports::WatchRequest;
 use crate::engine::sightings::ignoring::{RuleChange, RuleFile, Walk};
 use crate::engine::state::Engine;
@@ -16,8 +18,16 @@ use crate::record::{Body, FileId, Record};
 
 /// The row of the engine's own table with the rules that the log has, as of the index.
 const IGNORE_ROW: &str = "ignore";
+/// Bytes of ignore files in that row, which is written whole at each change. Further files have a [`text_row`] each.
+const ROW_TEXT_BYTES_MAX: usize = 64 * 1024;
 
-/// An ignore file in the index: its identity, directory, content, size, and bytes if known.
+/// The name of the row with the bytes of one ignore file.
+fn text_row(content: ContentId) -> String {
+    format!("{IGNORE_ROW}.{content}")
+}
+
+/// An ignore file in the index: its identity, directory, content, size, and its bytes unless they are unknown or
+/// have a row of their own.
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredRules(FileId, FileId, ContentId, u64, Option<Vec<u8>>);
 
@@ -30,12 +40,17 @@ impl Engine {
         self.finish_interrupted_move()
     }
 
+    fn stored_rules(&self) -> Result<Option<Vec<StoredRules>>, Fatal> {
+        Ok(self.meta(IGNORE_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok()))
+    }
+
     fn load_rule_files(&mut self) -> Result<(), Fatal> {
-        let stored = self.meta(IGNORE_ROW)?;
-        let stored: Option<Vec<StoredRules>> =
-            stored.and_then(|bytes| postcard::from_bytes(&bytes).ok());
-        let Some(stored) = stored else { return self.find_rules() };
-        for StoredRules(id, dir, content, size, text) in stored {
+        let Some(stored) = self.stored_rules()? else { return self.find_rules() };
+        for StoredRules(id, dir, content, size, mut text) in stored {
+            if text.is_none() {
+                text = self.meta(&text_row(content))?;
+                self.sightings.ignoring.text_rows.extend(text.is_some().then_some(content));
+            }
             let rules = Arc::new(match text {
                 _ if size > IGNORE_BYTES_MAX => Rules::too_long(),
                 Some(text) => Rules::parse(&text),
@@ -52,6 +67,10 @@ impl Engine {
         self.refresh_rules()?;
         let before = self.sightings.ignoring.here.clone();
         let former = std::mem::take(&mut self.sightings.ignoring.files);
+        // The index may be another one now.
+        for content in std::mem::take(&mut self.sightings.ignoring.text_rows) {
+            self.drop_meta(&text_row(content))?;
+        }
         let mut after = None;
         loop {
             let page = self.index.records(after, 1024)?;
@@ -69,21 +88,30 @@ impl Engine {
     }
 
     pub(super) fn store_rules(&mut self) -> Result<(), Fatal> {
-        let stored: Vec<_> = self
-            .sightings
-            .ignoring
-            .files
-            .iter()
-            .map(|(id, file)| {
-                StoredRules(
-                    *id,
-                    file.dir,
-                    file.content,
-                    file.size,
-                    file.rules.text().map(<[u8]>::to_vec),
-                )
-            })
-            .collect();
+        let former = std::mem::take(&mut self.sightings.ignoring.text_rows);
+        let (mut stored, mut text_rows, mut room) =
+            (Vec::new(), BTreeSet::new(), ROW_TEXT_BYTES_MAX);
+        for (id, file) in &self.sightings.ignoring.files {
+            let mut text = file.rules.text();
+            if let Some(text) = text.take_if(|text| text.len() > room)
+                && text_rows.insert(file.content)
+                && !former.contains(&file.content)
+            {
+                set_meta_of(&self.index, &text_row(file.content), text)?;
+            }
+            room -= text.map_or(0, <[u8]>::len);
+            stored.push(StoredRules(
+                *id,
+                file.dir,
+                file.content,
+                file.size,
+                text.map(<[u8]>::to_vec),
+            ));
+        }
+        for content in former.difference(&text_rows) {
+            self.drop_meta(&text_row(*content))?;
+        }
+        self.sightings.ignoring.text_rows = text_rows;
         let bytes = postcard::to_allocvec(&stored).map_err(|_| Fatal::Encode)?;
         self.lifecycle.index_changed = true;
         self.set_meta(IGNORE_ROW, &bytes)
