@@ -39,6 +39,23 @@ fn a_lone_deletion_leaves_at_once_and_those_behind_it_are_gathered() {
 }
 
 #[test]
+fn deletions_within_the_allowance_leave_at_once() {
+    let mut rig = rig();
+    rig.watcher.lone.allow(2);
+    assert_eq!(gone_after(&mut rig, &["a", "b"], 3), ["a", "b"]);
+    assert_eq!(gone_after(&mut rig, &["c"], 1), ["c"]);
+    assert!(gone_after(&mut rig, &["d/f"], 200).is_empty());
+}
+
+#[test]
+fn no_deletion_overtakes_a_gathered_one() {
+    let mut rig = rig();
+    rig.watcher.lone.allow(9);
+    assert!(gone_after(&mut rig, &[".pickboxignore"], 10).is_empty());
+    assert!(gone_after(&mut rig, &["a"], 10).is_empty());
+}
+
+#[test]
 fn none_of_a_quick_series_escapes() {
     assert!(gone_after(&mut rig(), &["a", "b"], 200).is_empty());
 }

@@ -70,6 +70,9 @@ impl Watcher {
             mark.hint = mark.hint.with(Hint::LONE);
             self.lone.reported(dir.path().join(&key.name));
             self.look(mark, place, &dir, now);
+        } else if self.dirty.went().any(|mark| mark.key == key) {
+            // Later deletions must not overtake it.
+            self.lone.gather();
         }
         true
     }
@@ -371,7 +374,7 @@ impl Watcher {
         if self.has_reported_gone && !self.walks.is_running() && self.dirty.is_burst_over() {
             self.has_reported_gone = false;
             if self.dirty.take_released() {
-                self.outbox.extend(self.lone.take_first_of_series().map(Sighting::SeriesBeganWith));
+                self.outbox.extend(self.lone.released().into_iter().map(Sighting::SeriesBeganWith));
             }
             self.outbox.push_back(Sighting::DeletionsComplete);
         }

@@ -36,6 +36,7 @@ impl Steps {
             WatchRequest::Ignore(ignored) => self.watcher.ignore(ignored),
             WatchRequest::Rules(rules) => self.watcher.hot.follow(rules),
             WatchRequest::ReportOpenDatabases => self.watcher.reports_open_databases = true,
+            WatchRequest::AllowLoneDeletions(count) => self.watcher.lone.allow(count),
             // Only clients ask for a flush, and there are none here.
             WatchRequest::Flush(_) => {}
         }

@@ -416,6 +416,7 @@ impl Engine {
         }
         self.clock.next_tick_ms = self.clock.now_ms + TICK_MS;
         self.end_overdue_missing()?;
+        self.allow_lone_deletions();
         self.disk_tick()?;
         self.sightings_tick()?;
         self.inbound_tick()?;

@@ -112,6 +112,17 @@ impl Breaker {
         if trips { Verdict::Hold } else { Verdict::Pass }
     }
 
+    /// How many more files can be deleted without a hold, if the folder has `scale.files` now.
+    #[must_use]
+    pub fn margin(&self, rule: HoldRule, scale: FolderSize) -> u64 {
+        let HoldRule::Above { files, percent } = rule else { return u64::MAX };
+        let limit = |there: u64| files.max(there.saturating_mul(percent) / 100);
+        let recent = self.moments.iter().filter(|moment| moment.at_ms + WINDOW_MS >= scale.now_ms);
+        recent
+            .map(|moment| limit(moment.files).saturating_sub(moment.deleted))
+            .fold(limit(scale.files), u64::min)
+    }
+
     /// Clears the count after a person has looked at the deletions.
     pub fn forget(&mut self) {
         self.moments.clear();
@@ -251,6 +262,19 @@ mod tests {
                     breaker.weigh(HoldRule::default(), scale(now_ms, 1, 999), &[id(count(n))]);
                 prop_assert_eq!(verdict, Verdict::Pass);
             }
+        }
+    }
+
+    #[test]
+    fn the_margin_is_what_passes() {
+        let id = |ordinal| FileId { ordinal, ..FileId::ROOT };
+        for (files, deleted) in [(150, 0), (150, 70), (2_001, 0), (2_001, 499)] {
+            let (rule, mut breaker) = (HoldRule::default(), Breaker::default());
+            let scale = FolderSize { now_ms: 0, files, newest: id(1) };
+            breaker.weigh(rule, scale, &vec![id(0); deleted]);
+            let margin = usize::try_from(breaker.margin(rule, scale)).unwrap();
+            assert_eq!(breaker.weigh(rule, scale, &vec![id(0); margin]), Verdict::Pass);
+            assert_eq!(breaker.weigh(rule, scale, &[id(0)]), Verdict::Hold);
         }
     }
 }

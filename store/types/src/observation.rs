@@ -48,7 +48,7 @@ impl Hint {
     /// Still open for writing after the longest wait: a snapshot, perhaps of an unfinished write.
     /// Another observation follows once the file is closed.
     pub const HOT: Self = Self(1 << 9);
-    /// A deletion that did not wait for others, because none came shortly before it.
+    /// A deletion that did not wait for others, because few came shortly before it.
     pub const LONE: Self = Self(1 << 10);
     /// Other events of the file may be lost: the walk that makes up for them is not over, or it
     /// comes from a name whose events are not reported. For a directory that was moved: deletions
@@ -297,4 +297,6 @@ pub enum WatchRequest {
     Rules(Arc<RuleSet>),
     /// From now on, observe SQLite databases without waiting for their close.
     ReportOpenDatabases,
+    /// So many deletions after the first of a series may be [lone](Hint::LONE).
+    AllowLoneDeletions(usize),
 }

@@ -75,6 +75,7 @@ impl Engine {
             WatchRequest::Ignore(_) => self.sightings.ignoring.mark_unsent(),
             WatchRequest::Rules(_) => self.tell_watcher_rules(),
             WatchRequest::ReportOpenDatabases => self.databases.is_watcher_told = false,
+            WatchRequest::AllowLoneDeletions(_) => self.deletions.held.allowance_not_taken(),
             WatchRequest::Examine(_) | WatchRequest::Rescan(_) => {
                 let at_ms = self.clock.now_ms + LOOK_MS;
                 self.pending.await_look(LocalId::ROOT, Look { at_ms, delays_adoption: true });

@@ -1,12 +1,14 @@
-//! The one deletion that may escape a hold.
+//! The deletions that may escape a hold.
 //!
-//! The watcher reports a lone deletion at once. If it was the first of a mass deletion, it is committed before the
-//! others are held. Rejecting the hold then restores that file from the history. Only this run knows which file it
-//! was; after a restart it takes `pickbox restore`.
+//! The watcher reports lone deletions at once. If they were the first of a mass deletion, they are committed before the
+//! others are held. Rejecting the hold then restores those files from the history. Only this run knows which files they
+//! were; after a restart it takes `pickbox restore`.
 
-use crate::engine::deletions::held_deletions::chosen;
+use std::sync::{Arc, Mutex};
+
+use crate::engine::deletions::held_deletions::{ALLOWANCE_MAX, chosen};
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, Freshness, HoldChoice, Query, Request};
+use crate::engine::ports::{Answer, Freshness, HoldChoice, Outgoing, Query, Request, WatchRequest};
 use crate::engine::state::Engine;
 use crate::files::{Check, Expect, FileAnswer, Source, Step, Transaction};
 use crate::history_rows::{HistoryFilter, Reason};
@@ -17,7 +19,24 @@ use crate::record::Body;
 /// The answer waits for a restore of at most so many bytes. A larger one would outlast the client's patience.
 const AWAITED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
+/// Files in one restore. So many may have any size.
+const RESTORED_TOGETHER: usize = 32;
+
 impl Engine {
+    /// Tells the watcher how many deletions of a series need not wait: as many as could still follow without a hold.
+    /// That number falls as they are counted, so a series gets half of the way.
+    pub(in crate::engine) fn allow_lone_deletions(&mut self) {
+        let (size, held) = (self.folder_size(), &mut self.deletions.held);
+        let is_near = self.pending.held_count() > 0 || held.doubt.is_some();
+        let margin = if is_near { 0 } else { held.breaker.margin(held.rule, size) };
+        // The first deletion of a series comes on top.
+        let allowance =
+            usize::try_from(margin.saturating_sub(1)).unwrap_or(usize::MAX).min(ALLOWANCE_MAX);
+        if held.allowance.replace(allowance) != Some(allowance) {
+            self.out.push_back(Outgoing::Watch(WatchRequest::AllowLoneDeletions(allowance)));
+        }
+    }
+
     /// Lets a symlink that was deleted alone wait for a successor, and returns whether it is one. After `rm current;
     /// ln -s NEW current` the new link may wait long for its targets (P10), and the old one must stay until then.
     pub(in crate::engine) fn awaits_next_link(
@@ -40,26 +59,40 @@ impl Engine {
         choice: &HoldChoice,
     ) -> Result<(), Fatal> {
         let holds = chosen(&self.pending, choice, &self.name).unwrap_or_default();
-        let (restore, bytes) = self.restore_of(self.deletions.held.escaped_with(&holds))?;
-        let (answer, escaped) = (self.reject(choice)?, restore.steps.len());
-        let (Answer::Decided { count }, 1..) = (answer.clone(), escaped) else {
-            (request.reply)(answer);
+        let paths = Vec::from_iter(self.deletions.held.escaped_with(&holds));
+        let restores =
+            paths.chunks(RESTORED_TOGETHER).map(|paths| self.restore_of(paths.iter().cloned()));
+        let mut restores = restores.collect::<Result<Vec<_>, _>>()?;
+        restores.retain(|(restore, _)| !restore.steps.is_empty());
+        let (answer, Request { query, freshness, reply }) = (self.reject(choice)?, request);
+        let (Answer::Decided { count }, 1..) = (answer.clone(), restores.len()) else {
+            reply(answer);
             return Ok(());
         };
-        let mut client = Some(request.reply);
+        let bytes = restores.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add);
+        let mut client = Some(reply);
         if let Some(client) = client.take_if(|_| bytes > AWAITED_BYTES_MAX) {
             client(answer);
         }
-        let reply = Box::new(move |outcome| {
-            let is_back = matches!(outcome, Answer::File(FileAnswer::Done(_)));
-            if !is_back {
-                log::warn!("event=first_deletion_not_restored outcome={outcome:?}");
-            }
-            if let Some(client) = client {
-                client(Answer::Decided { count: count + if is_back { escaped } else { 0 } });
-            }
-        });
-        self.bring_back(Request { reply, ..request }, restore)
+        // The restore that ends last answers.
+        let shares = std::iter::repeat_n(Arc::new(Mutex::new((client, count))), restores.len());
+        for ((restore, _), shared) in restores.into_iter().zip(shares) {
+            let escaped = restore.steps.len();
+            let reply = Box::new(move |outcome| {
+                if !matches!(outcome, Answer::File(FileAnswer::Done(_))) {
+                    log::warn!("event=first_deletion_not_restored outcome={outcome:?}");
+                } else if let Ok((_, count)) = shared.lock().as_deref_mut() {
+                    *count += escaped;
+                }
+                if let Some(Ok((Some(client), count))) =
+                    Arc::into_inner(shared).map(Mutex::into_inner)
+                {
+                    client(Answer::Decided { count });
+                }
+            });
+            self.bring_back(Request { query: query.clone(), freshness, reply }, restore)?;
+        }
+        Ok(())
     }
 
     /// The same without waiting for the restore. The answer does not count the files that escaped.

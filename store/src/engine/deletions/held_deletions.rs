@@ -23,6 +23,8 @@ use crate::time::Time;
 
 /// The longest time that deletions wait for the watcher's report to be complete.
 const GATHER_MS_MAX: u64 = 10_000;
+/// Most lone deletions after the first of a series. A rejection restores them all.
+pub(super) const ALLOWANCE_MAX: usize = 255;
 
 /// The state of the mass-deletion check and of its holds.
 #[derive(Debug, Default)]
@@ -32,8 +34,10 @@ pub(in crate::engine) struct HeldDeletions {
 
     /// Since when there are fresh rows.
     fresh_ms: u64,
-    /// The lone deletion that the fresh ones followed.
-    pub(super) escaped: Option<RelPath>,
+    /// The lone deletions that the fresh ones followed.
+    pub(super) escaped: Vec<RelPath>,
+    /// The allowance of lone deletions that the watcher has, if that is known.
+    pub(super) allowance: Option<usize>,
     /// Whether the watcher may report more deletions at once.
     gathering: bool,
     /// Whether the folder is being walked.
@@ -80,7 +84,14 @@ impl HeldDeletions {
 
     /// The fresh deletions followed a lone one.
     pub(in crate::engine) fn fresh_began_with(&mut self, path: RelPath) {
-        self.escaped = Some(path);
+        if self.escaped.len() <= ALLOWANCE_MAX {
+            self.escaped.push(path);
+        }
+    }
+
+    /// The watcher has to be sent its allowance again.
+    pub(in crate::engine) fn allowance_not_taken(&mut self) {
+        self.allowance = None;
     }
 
     /// The lone deletions that came before these holds.
@@ -105,7 +116,7 @@ impl HeldDeletions {
 
     /// The first of some fresh deletions is known.
     pub(super) fn begin_fresh(&mut self, now_ms: u64) {
-        (self.fresh_ms, self.doubt, self.escaped) = (now_ms, None, None);
+        (self.fresh_ms, self.doubt, self.escaped) = (now_ms, None, Vec::new());
     }
 
     /// Notes a hold that a row names.

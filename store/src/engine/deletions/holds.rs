@@ -142,7 +142,7 @@ impl Engine {
             self.set_row(id, Some(&row))?;
         }
         if let Some(held) = self.deletions.held.holds.get_mut(&note.number) {
-            held.escaped.extend(self.deletions.held.escaped.take());
+            held.escaped.append(&mut self.deletions.held.escaped);
         }
         let rows = self.pending.held_in(note.number).count();
         self.metrics.counters.holds += 1;

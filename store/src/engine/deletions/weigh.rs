@@ -157,7 +157,7 @@ impl Engine {
         Ok(row.seen.is_some() && row.content() == Some(content))
     }
 
-    fn folder_size(&self) -> FolderSize {
+    pub(super) fn folder_size(&self) -> FolderSize {
         let counts = self.index.counts();
         let index = LogIndex::new(self.index.position().index.get().saturating_add(1));
         let epoch = u32::try_from(self.index.members().epoch.get()).unwrap_or(u32::MAX);

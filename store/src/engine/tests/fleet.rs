@@ -784,7 +784,9 @@ impl Fleet {
                     self.give(at, Event::Sighting(Sighting::Flushed(flushed)));
                 }
                 WatchRequest::Ignore(ignored) => self.hosts[at].ignored = ignored,
-                WatchRequest::Rules(_) | WatchRequest::ReportOpenDatabases => {}
+                WatchRequest::Rules(_)
+                | WatchRequest::ReportOpenDatabases
+                | WatchRequest::AllowLoneDeletions(_) => {}
             }
         }
         any
