@@ -8,6 +8,9 @@
 //! - If none succeeds for [`PATIENCE_MS`], the file is copied as it is. So is a file that the watcher reports as open
 //!   for that long.
 //! - Once the file is quiet, it is read in place again.
+//!
+//! A file that changes just slowly enough to arrive each time would keep all nodes busy too. So after
+//! [`FREE_VERSIONS`] in a row, its versions are spaced by its size like snapshots. A flush does not wait for that.
 
 use std::collections::BTreeMap;
 
@@ -33,6 +36,15 @@ const REST_BYTES_PER_MS: u64 = 20_000;
 /// Snapshots of one file are on their way for at most one part in so many of the time, unless one is overdue. This
 /// leaves a slow link to other files, and lets a slower node fetch a version before the next replaces it.
 const TRAVEL_PARTS: u64 = 3;
+/// Versions of a file in a row that are read in place without a rest.
+const FREE_VERSIONS: u64 = 8;
+/// Files whose recent versions are remembered.
+const BUDGETS_MAX: usize = 1_024;
+
+/// The rest that one version of a file is worth.
+fn cost_ms(size: u64) -> u64 {
+    (size / REST_BYTES_PER_MS).min(PATIENCE_MS)
+}
 
 /// Whether a client waits for the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +62,11 @@ pub(super) enum ReadPlan {
 
 /// The large files that were offered and are not in the log as they are now.
 #[derive(Debug, Default)]
-pub(in crate::engine) struct ChangingFiles(BTreeMap<LocalId, Attempts>);
+pub(in crate::engine) struct ChangingFiles {
+    attempts: BTreeMap<LocalId, Attempts>,
+    /// When the files that were read in place lately have all their free versions again.
+    rested_ms: BTreeMap<LocalId, u64>,
+}
 
 /// The offers of one file.
 #[derive(Debug)]
@@ -89,7 +105,9 @@ impl ChangingFiles {
         urgency: Urgency,
         now_ms: u64,
     ) -> ReadPlan {
-        if let Some(file) = self.0.get_mut(&id).filter(|it| !it.newest.same_content_hint(&stat)) {
+        if let Some(file) =
+            self.attempts.get_mut(&id).filter(|it| !it.newest.same_content_hint(&stat))
+        {
             (file.newest, file.changed_ms) = (stat, now_ms);
             if std::mem::take(&mut file.is_offered) {
                 (file.interruptions, file.has_failed) =
@@ -99,13 +117,11 @@ impl ChangingFiles {
         if hint.has(Hint::HOT) {
             return ReadPlan::Read(Reading::SnapshotAsItIs);
         }
-        let Some(file) = self.0.get(&id).filter(|file| file.is_changing()) else {
-            return ReadPlan::Read(Reading::InPlace);
+        let Some(file) = self.attempts.get(&id).filter(|file| file.is_changing()) else {
+            return self.plan_in_place(id, stat.size, urgency, now_ms);
         };
         let (patience_ms, rest_ms) = match urgency {
-            Urgency::Normal => {
-                (PATIENCE_MS, (stat.size / REST_BYTES_PER_MS).max(file.travel_ms * TRAVEL_PARTS))
-            }
+            Urgency::Normal => (PATIENCE_MS, cost_ms(stat.size).max(file.travel_ms * TRAVEL_PARTS)),
             Urgency::Flush => (FLUSH_PATIENCE_MS, 0),
         };
         let due_ms = file.since_ms + patience_ms;
@@ -125,9 +141,30 @@ impl ChangingFiles {
         }
     }
 
+    fn plan_in_place(&self, id: LocalId, size: u64, urgency: Urgency, now_ms: u64) -> ReadPlan {
+        let (rested_ms, cost_ms) = (self.rested_ms.get(&id).copied().unwrap_or(0), cost_ms(size));
+        let until_ms = rested_ms.saturating_sub((FREE_VERSIONS - 1) * cost_ms);
+        // A longer rest would be owed for a larger file, which has been truncated since.
+        let rests = urgency == Urgency::Normal && now_ms < until_ms && until_ms <= now_ms + cost_ms;
+        if rests { ReadPlan::Rest { until_ms } } else { ReadPlan::Read(Reading::InPlace) }
+    }
+
+    /// The log has a version that was read in place.
+    pub(super) fn landed(&mut self, id: LocalId, now_ms: u64) {
+        let Some(file) = self.attempts.remove(&id) else { return };
+        let cost_ms = cost_ms(file.newest.size);
+        if self.rested_ms.len() >= BUDGETS_MAX {
+            self.rested_ms.retain(|_, rested_ms| *rested_ms > now_ms);
+        }
+        if cost_ms >= REST_MS_MIN && self.rested_ms.len() < BUDGETS_MAX {
+            let rested_ms = self.rested_ms.entry(id).or_default();
+            *rested_ms = (now_ms.max(*rested_ms) + cost_ms).min(now_ms + FREE_VERSIONS * cost_ms);
+        }
+    }
+
     /// An offer of a file begins.
     pub(super) fn offered(&mut self, id: LocalId, stat: Stat, reading: Reading, now_ms: u64) {
-        let file = self.0.entry(id).or_insert(Attempts {
+        let file = self.attempts.entry(id).or_insert(Attempts {
             since_ms: now_ms,
             interruptions: 0,
             has_failed: false,
@@ -145,7 +182,7 @@ impl ChangingFiles {
 
     /// The last snapshot of a file is in the log.
     pub(super) fn snapshot_landed(&mut self, id: LocalId, now_ms: u64) {
-        if let Some(file) = self.0.get_mut(&id) {
+        if let Some(file) = self.attempts.get_mut(&id) {
             if file.is_changing() {
                 file.interruptions = INTERRUPTIONS_MIN;
             }
@@ -157,12 +194,15 @@ impl ChangingFiles {
 
     /// The log has the file as it is, or the file is gone.
     pub(in crate::engine) fn forget(&mut self, id: LocalId) {
-        self.0.remove(&id);
+        self.attempts.remove(&id);
     }
 
     /// When a changing file is copied as it is at the latest; `None` for all other files.
     pub(in crate::engine) fn due_ms(&self, id: LocalId) -> Option<u64> {
-        self.0.get(&id).filter(|file| file.is_changing()).map(|file| file.since_ms + PATIENCE_MS)
+        self.attempts
+            .get(&id)
+            .filter(|file| file.is_changing())
+            .map(|file| file.since_ms + PATIENCE_MS)
     }
 }
 
@@ -244,5 +284,28 @@ mod tests {
             |now_ms| files.plan(ID, (stat(300_000_000), Hint::ASKED), Urgency::Normal, now_ms);
         assert!(matches!(plan(2_000), ReadPlan::Rest { .. }));
         assert_eq!(plan(2_000 + QUIET_MS), ReadPlan::Read(Reading::InPlace));
+    }
+
+    /// The seconds in which a file is read that changes each second and always arrives.
+    fn versions(size: u64, urgency: Urgency) -> Vec<u64> {
+        let mut files = ChangingFiles::default();
+        let is_read = |second: &u64| {
+            let (stat, now_ms) = (stat(size + second), second * 1_000);
+            let is_read = files.plan(ID, (stat, Hint::WROTE), urgency, now_ms)
+                == ReadPlan::Read(Reading::InPlace);
+            if is_read {
+                files.offered(ID, stat, Reading::InPlace, now_ms);
+                files.landed(ID, now_ms);
+            }
+            is_read
+        };
+        (0..40).filter(is_read).collect()
+    }
+
+    #[test]
+    fn a_file_that_always_arrives_is_spaced_by_its_size() {
+        assert_eq!(versions(200_000_000, Urgency::Normal), [0, 1, 2, 3, 4, 5, 6, 7, 10, 20, 30]);
+        assert_eq!(versions(200_000_000, Urgency::Flush).len(), 40);
+        assert_eq!(versions(10_000_000, Urgency::Normal).len(), 40);
     }
 }

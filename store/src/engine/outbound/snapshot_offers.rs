@@ -143,7 +143,7 @@ impl Engine {
         if self.contents.snapshots.get(id).is_some() {
             self.contents.changing.snapshot_landed(id, self.clock.now_ms);
         } else {
-            self.contents.changing.forget(id);
+            self.contents.changing.landed(id, self.clock.now_ms);
         }
     }
 
