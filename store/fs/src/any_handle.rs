@@ -210,8 +210,22 @@ impl FileHandle {
         either!(self, handle => handle.write_at(bytes, offset))
     }
 
-    pub(super) fn reserve(&self, bytes: u64) -> Result<()> {
-        either!(self, handle => handle.reserve(bytes))
+    pub(super) fn size_and_allocation(&self) -> Result<(u64, u64)> {
+        match self {
+            Self::Kernel(handle) => handle.size_and_allocation(),
+            Self::Simulated(_) => Err(Errno::OPNOTSUPP),
+        }
+    }
+
+    pub(super) fn next_data(&self, offset: u64) -> Result<u64> {
+        match self {
+            Self::Kernel(handle) => handle.next_data(offset),
+            Self::Simulated(_) => Ok(offset),
+        }
+    }
+
+    pub(super) fn reserve(&self, offset: u64, bytes: u64) -> Result<()> {
+        either!(self, handle => handle.reserve(offset, bytes))
     }
 
     pub(super) fn resize(&self, bytes: u64) -> Result<()> {

@@ -23,17 +23,46 @@ impl File {
         self.handle.stat()
     }
 
-    /// Reads some bytes from `offset`; 0 is the end of the file.
+    /// Reads some bytes from `offset`; 0 is the end of the file. The zeros of a large hole are not read, which would
+    /// fill the page cache with them.
     ///
     /// # Errors
     /// When the disk fails.
     pub fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        if buffer.len() >= LONG_READ_BYTES
+            && let Some(hole @ 1..) = self.hole_at(offset)
+        {
+            let len = usize::try_from(hole).unwrap_or(usize::MAX).min(buffer.len());
+            buffer.get_mut(..len).unwrap_or_default().fill(0);
+            return Ok(len);
+        }
         loop {
             match self.handle.read_at(buffer, offset) {
                 Err(Errno::INTR) => {}
                 other => return Ok(other?),
             }
         }
+    }
+
+    /// The length of the hole from `offset` on, if the file is sparse.
+    fn hole_at(&self, offset: u64) -> Option<u64> {
+        let (size, _) = self.sparse_sizes()?;
+        match self.handle.next_data(offset) {
+            // The file may have been truncated in between.
+            Err(Errno::NXIO) => size.min(self.stat().ok()?.size).checked_sub(offset),
+            data => data.ok()?.checked_sub(offset),
+        }
+    }
+
+    /// The bytes that it takes on the disk, if those are far fewer than its length.
+    #[must_use]
+    pub fn sparse_bytes(&self) -> Option<u64> {
+        self.sparse_sizes().map(|(_, allocated)| allocated)
+    }
+
+    fn sparse_sizes(&self) -> Option<(u64, u64)> {
+        let sizes = self.handle.size_and_allocation().ok();
+        sizes.filter(|(size, allocated)| size.saturating_sub(*allocated) >= SPARSE_BYTES_MIN)
     }
 
     /// Fills the buffer.
@@ -131,12 +160,12 @@ impl File {
         Ok(self.handle.sync()?)
     }
 
-    /// Sets its size and reserves disk space for all of it.
+    /// Reserves disk space for these bytes, and extends the file to their end.
     ///
     /// # Errors
     /// `NOSPC`; `OPNOTSUPP` if the file system cannot reserve space.
-    pub fn reserve(&self, bytes: u64) -> Result<(), Errno> {
-        self.handle.reserve(bytes)
+    pub fn reserve(&self, offset: u64, bytes: u64) -> Result<(), Errno> {
+        self.handle.reserve(offset, bytes)
     }
 
     /// Sets its size.
@@ -179,6 +208,11 @@ impl File {
     }
 }
 
+/// A shorter read is not worth the search for a hole.
+const LONG_READ_BYTES: usize = 256 * 1024;
+/// A file counts as sparse if it takes so much less than its length. Others are not searched for holes: on ZFS that
+/// waits until their new bytes are on the disk.
+const SPARSE_BYTES_MIN: u64 = 8 * 1024 * 1024;
 /// The unit in which file systems allocate space.
 const PAGE_BYTES: usize = 4096;
 

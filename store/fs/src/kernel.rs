@@ -418,14 +418,25 @@ impl FileHandle {
         rustix::io::pread(&self.0, buffer, offset)
     }
 
+    /// The length of this file, and the bytes of its blocks.
+    pub(super) fn size_and_allocation(&self) -> Result<(u64, u64)> {
+        let stat = rustix::fs::statx(&self.0, c"", AtFlags::EMPTY_PATH, STATX)?;
+        Ok((stat.stx_size, stat.stx_blocks.saturating_mul(512)))
+    }
+
+    /// The first offset from this one on that is in no hole; `ENXIO` if there is none (lseek(2)).
+    pub(super) fn next_data(&self, offset: u64) -> Result<u64> {
+        rustix::fs::seek(&self.0, rustix::fs::SeekFrom::Data(offset))
+    }
+
     /// One write(2).
     pub(super) fn write_at(&self, bytes: &[u8], offset: u64) -> Result<usize> {
         rustix::io::pwrite(&self.0, bytes, offset)
     }
 
-    /// Reserves `bytes` on the disk and sets the size to that.
-    pub(super) fn reserve(&self, bytes: u64) -> Result<()> {
-        rustix::fs::fallocate(&self.0, FallocateFlags::empty(), 0, bytes)
+    /// Reserves these bytes on the disk, and extends the file to their end.
+    pub(super) fn reserve(&self, offset: u64, bytes: u64) -> Result<()> {
+        rustix::fs::fallocate(&self.0, FallocateFlags::empty(), offset, bytes)
     }
 
     pub(super) fn resize(&self, bytes: u64) -> Result<()> {

@@ -44,7 +44,8 @@ impl Chunker {
         let needed = if is_all { 1 } else { CHUNK_BYTES_MAX };
         let mut rest = bytes;
         while rest.len() >= needed {
-            let chunk = self.take_expected(rest).unwrap_or_else(|| {
+            let zeros = Chunk::of_zeros(self.offset(), rest).inspect(|_| self.expected.clear());
+            let chunk = zeros.or_else(|| self.take_expected(rest)).unwrap_or_else(|| {
                 let chunk = Chunk::of(self.offset(), first_chunk(rest));
                 self.expected = successors(&chunk);
                 self.expected.reverse();

@@ -4,6 +4,7 @@
 //! The cut points are protocol: a node that cuts elsewhere finds none of its chunks in the lists of the others.
 
 use std::ops::Range;
+use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
@@ -41,7 +42,21 @@ pub struct Chunk {
     pub checksum: u32,
 }
 
+/// Every long run of zeros, such as a hole, is cut into this chunk.
+static ZEROS: LazyLock<Chunk> = LazyLock::new(|| Chunk::of(0, &vec![0; CHUNK_BYTES_MAX]));
+
 impl Chunk {
+    /// The chunk of zeros, if these bytes begin with it. That is found far faster than a cut.
+    pub(super) fn of_zeros(offset: u64, bytes: &[u8]) -> Option<Self> {
+        let (pages, _) = bytes.get(..CHUNK_BYTES_MAX)?.as_chunks::<4096>();
+        pages.iter().all(|page| *page == [0; 4096]).then(|| Self { offset, ..*ZEROS })
+    }
+
+    /// The space that it needs on a disk: none for zeros, which become a hole.
+    pub(super) fn disk_bytes(&self) -> u64 {
+        if (Self { offset: 0, ..*self }) == *ZEROS { 0 } else { self.len.into() }
+    }
+
     /// The chunk with these bytes.
     #[must_use]
     pub fn of(offset: u64, bytes: &[u8]) -> Self {

@@ -7,6 +7,8 @@
 //! - `c.SHA256`: a whole content. If it hashes to its name, it belongs to the daemon. If not, it was exchanged with a
 //!   file of the folder, and belongs to the user.
 
+use std::ops::Range;
+
 use rustix::io::Errno;
 
 use super::hasher::Hasher;
@@ -125,12 +127,37 @@ pub fn hash_file(file: &File) -> std::io::Result<(ContentId, u64)> {
     }
 }
 
+/// The disk space that a partial file gets at its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reservation {
+    /// Its whole length is reserved.
+    Whole,
+    /// It begins as one hole, if so many bytes are free.
+    Sparse(u64),
+}
+
+impl Reservation {
+    /// For a copy of this file.
+    pub(crate) fn like(file: &File) -> Self {
+        file.sparse_bytes().map_or(Self::Whole, Self::Sparse)
+    }
+
+    /// The bytes that must be free for a content of this size.
+    pub(crate) fn bytes(self, size: u64) -> u64 {
+        match self {
+            Self::Whole => size,
+            Self::Sparse(bytes) => bytes,
+        }
+    }
+}
+
 /// A content that is being written.
 #[derive(Debug)]
 pub(crate) struct Partial {
     name: Name,
     file: File,
     size: u64,
+    reservation: Reservation,
     written: u64,
     flushed: u64,
     hasher: Hasher,
@@ -139,7 +166,17 @@ pub(crate) struct Partial {
 impl Partial {
     /// Creates the file and reserves its space, if [`LEFT_BYTES`] stay free.
     pub(crate) fn create(dir: &Dir, key: PullKey, size: u64) -> Result<Self, PullFailure> {
-        if size > 0 && !fits(size, free_bytes(dir).unwrap_or(u64::MAX)) {
+        Self::create_with(dir, key, size, Reservation::Whole)
+    }
+
+    /// The same for a content that may be sparse.
+    pub(crate) fn create_with(
+        dir: &Dir,
+        key: PullKey,
+        size: u64,
+        reservation: Reservation,
+    ) -> Result<Self, PullFailure> {
+        if size > 0 && !fits(reservation.bytes(size), free_bytes(dir).unwrap_or(u64::MAX)) {
             return Err(PullFailure::NoSpace);
         }
         let name = partial_name(key).ok_or(PullFailure::Disk)?;
@@ -152,7 +189,15 @@ impl Partial {
             other => other,
         };
         let file = file.map_err(failure)?;
-        let partial = Self { name, file, size, written: 0, flushed: 0, hasher: Hasher::default() };
+        let partial = Self {
+            name,
+            file,
+            size,
+            reservation,
+            written: 0,
+            flushed: 0,
+            hasher: Hasher::default(),
+        };
         if size <= INLINE_BYTES_MAX {
             // It is written by one call, which tells as soon whether there is room.
             return Ok(partial);
@@ -162,7 +207,15 @@ impl Partial {
     }
 
     fn reserve(&self) -> Result<(), PullFailure> {
-        let reserved = match self.file.reserve(self.size) {
+        match self.reservation {
+            Reservation::Whole => self.reserve_range(&(0..self.size)),
+            Reservation::Sparse(_) => self.file.resize(self.size).map_err(errno_failure),
+        }
+    }
+
+    /// Reserves the space of some bytes.
+    pub(crate) fn reserve_range(&self, range: &Range<u64>) -> Result<(), PullFailure> {
+        let reserved = match self.file.reserve(range.start, range.end - range.start) {
             // A file system that cannot reserve space reports a full disk later.
             Err(Errno::OPNOTSUPP) => self.file.resize(self.size),
             other => other,
@@ -197,17 +250,28 @@ impl Partial {
         let name = partial_name(key).ok_or(PullFailure::Disk)?;
         dir.rename_no_replace(from, dir, &name).map_err(failure)?;
         let file = dir.open_ours(&name).map_err(failure)?;
-        Ok(Self { name, file, size, written: 0, flushed: 0, hasher: Hasher::default() })
+        let reservation = Reservation::Whole;
+        Ok(Self {
+            name,
+            file,
+            size,
+            reservation,
+            written: 0,
+            flushed: 0,
+            hasher: Hasher::default(),
+        })
     }
 
-    /// Takes over a remnant of any size, and reserves the space that it lacks.
+    /// Replaces this file with a remnant of any size, and reserves the space that it lacks.
     pub(crate) fn resume(
+        &self,
         dir: &Dir,
         key: PullKey,
         remnant: &Name,
-        size: u64,
     ) -> Result<Self, PullFailure> {
-        let partial = Self::take(dir, key, remnant, size)?;
+        let Self { size, reservation, .. } = *self;
+        self.remove(dir);
+        let partial = Self { reservation, ..Self::take(dir, key, remnant, size)? };
         let sized =
             partial.file.resize(size).map_err(errno_failure).and_then(|()| partial.reserve());
         sized.inspect_err(|_| partial.remove(dir))?;

@@ -346,8 +346,8 @@ impl SimulatedHandle {
         Ok(bytes.len())
     }
 
-    pub(crate) fn reserve(&self, bytes: u64) -> Result<()> {
-        let len = usize::try_from(bytes).map_err(|_| Errno::FBIG)?;
+    pub(crate) fn reserve(&self, offset: u64, bytes: u64) -> Result<()> {
+        let len = usize::try_from(offset.saturating_add(bytes)).map_err(|_| Errno::FBIG)?;
         let mut volume = self.call("fallocate", b"")?;
         let held = volume.data.get(&self.at.id).ok_or(Errno::ISDIR)?.now.len();
         if held < len { volume.resize(self.at.id, len) } else { Ok(()) }

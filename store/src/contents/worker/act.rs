@@ -1,7 +1,5 @@
 //! Carries out the actions of the protocol.
 
-use std::time::Duration;
-
 use super::ContentWorker;
 use super::content_file::{ContentFile, offer_over};
 use super::jobs::ReadJob;
@@ -12,7 +10,7 @@ use crate::contents::live_file::LiveFile;
 use crate::contents::machine::{Action, Done, Durability, Input, PullFailure, PullKey};
 use crate::contents::message::{OfferId, Source};
 use crate::contents::staging::{
-    LEFT_BYTES, Partial, fits, remove_staged, staged_name, store_small, sync_staged,
+    Partial, Reservation, fits, remove_staged, staged_name, store_small, sync_staged,
 };
 use crate::contents::{ContentEvent, OfferedFile, Reading, Ticket};
 use crate::folder::{Stat, free_bytes};
@@ -43,7 +41,7 @@ impl ContentWorker {
             Action::Begin { pull, size } => return self.begin(pull, size),
             Action::Index(content) => self.index_basis(content),
             Action::Search { pull, offset } => {
-                self.assemblies.get_mut(&pull)?.chunks.extend(decode_page(offset, payload)?);
+                return self.take_page(pull, decode_page(offset, payload)?);
             }
             Action::Write { pull, offset, from } => return self.write(pull, offset, payload, from),
             Action::Finish { pull, expect, durability } => {
@@ -156,37 +154,22 @@ impl ContentWorker {
         expect: Option<ContentId>,
         durability: Durability,
     ) -> Option<Done> {
-        let partial = match self.create_partial(key, source.size()) {
-            Ok(partial) => partial,
-            Err(reason) => return Some(Done::PullFailed { pull: key, reason }),
-        };
+        let partial =
+            match self.create_partial(key, source.size(), Reservation::like(source.file())) {
+                Ok(partial) => partial,
+                Err(reason) => return Some(Done::PullFailed { pull: key, reason }),
+            };
         let cloned = partial.clone_from(source.file());
         self.partials.insert(key, partial);
         self.jobs.push(ReadJob::copy(key, source, cloned, expect, durability));
         None
     }
 
-    /// Creates a partial file. If the disk is full, the remnants go, and the history makes room for the next attempt.
-    pub(super) fn create_partial(
-        &mut self,
-        pull: PullKey,
-        size: u64,
-    ) -> Result<Partial, PullFailure> {
-        let mut partial = Partial::create(&self.parts.staging, pull, size);
-        if let (Err(PullFailure::NoSpace), Some(_)) = (&partial, self.remnants.deadline()) {
-            self.remnants.expire(&self.parts.staging, Duration::MAX);
-            partial = Partial::create(&self.parts.staging, pull, size);
-        }
-        if let Err(PullFailure::NoSpace) = partial {
-            self.parts.history.make_room(size.saturating_add(LEFT_BYTES));
-        }
-        partial
-    }
-
     fn copy_spare(&mut self, ticket: Ticket) -> Option<Done> {
         let free = free_bytes(&self.parts.staging).unwrap_or(u64::MAX);
         let has_room = |size| fits(size, free) && self.parts.history.has_room_for_spare(size);
-        if self.offers.get(&ticket).map(LiveFile::size).is_some_and(has_room) {
+        let needed = |live: &LiveFile| Reservation::like(live.file()).bytes(live.size());
+        if self.offers.get(&ticket).map(needed).is_some_and(has_room) {
             return self.copy_own(ticket);
         }
         Some(Done::PullFailed { pull: PullKey::Own(ticket), reason: PullFailure::NoSpace })

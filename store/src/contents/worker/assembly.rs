@@ -26,12 +26,26 @@ pub(super) struct Assembly {
     pub(super) chunks: Vec<Chunk>,
     pub(super) search: ChunkSearch,
     pub(super) repeats: Repeats,
+    pub(super) space: SpaceState,
+    /// The disk space for the chunks that are listed and were not looked for yet.
+    pub(super) unsearched_bytes: u64,
     /// The first chunk that is not hashed.
     next_chunk: usize,
     /// The bytes that are written but not hashed, by their start: their end, and the peer that sent them.
     unhashed: BTreeMap<u64, (u64, Option<NodeId>)>,
     /// How it gets its name, once the protocol has counted all bytes.
     pub(super) finish: Option<(Option<ContentId>, Durability)>,
+}
+
+/// How a content gets its disk space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SpaceState {
+    /// It has all.
+    Reserved,
+    /// Each chunk gets its own before it is requested.
+    ByChunk,
+    /// Its length does not fit. Its data may.
+    AwaitsList,
 }
 
 /// A chunk that does not match its checksum, and the peer that sent all of it.
@@ -44,6 +58,8 @@ impl Assembly {
             chunks: Vec::new(),
             search,
             repeats: Repeats::default(),
+            space: SpaceState::Reserved,
+            unsearched_bytes: 0,
             next_chunk: 0,
             unhashed: BTreeMap::new(),
             finish: None,
@@ -90,6 +106,16 @@ impl Assembly {
             self.take_unhashed(range.end);
         }
         Ok(())
+    }
+
+    /// Reserves the space of chunks that are about to be requested.
+    pub(super) fn reserve(&self, missing: &[Range<u64>]) -> Result<(), PullFailure> {
+        if self.space == SpaceState::Reserved {
+            return Ok(());
+        }
+        let runs = missing.chunk_by(|one, next| one.end == next.start);
+        let mut runs = runs.filter_map(|run| Some(run.first()?.start..run.last()?.end));
+        runs.try_for_each(|run| self.partial.reserve_range(&run))
     }
 
     /// These bytes are in the partial file.

@@ -6,6 +6,7 @@ use super::jobs::ReadJob;
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::live_file::{LiveFile, ReadError};
 use crate::contents::machine::{Done, PullKey};
+use crate::contents::staging::Reservation;
 use crate::contents::{ContentEvent, CopyEffort, Ticket};
 use crate::folder::Stat;
 use crate::name::{Name, RelPath};
@@ -26,7 +27,7 @@ impl ContentWorker {
             Some((dir, database))
         });
         let Some(source) = source else { return Some(Done::OfferChanged(ticket)) };
-        let partial = match self.create_partial(PullKey::Own(ticket), size) {
+        let partial = match self.create_partial(PullKey::Own(ticket), size, Reservation::Whole) {
             Ok(partial) => partial,
             Err(reason) => {
                 let (peer, reason) = (self.parts.node, reason.into());

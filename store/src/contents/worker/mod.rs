@@ -21,6 +21,7 @@ mod scrubber;
 mod search;
 mod serve;
 mod snapshots;
+mod space;
 #[cfg(test)]
 mod tests;
 mod upkeep;

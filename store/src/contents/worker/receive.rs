@@ -5,7 +5,7 @@ use std::time::Duration;
 use pickbox_raft::core::ids::NodeId;
 
 use super::ContentWorker;
-use super::assembly::Assembly;
+use super::assembly::{Assembly, SpaceState};
 use super::jobs::{FinishSource, Finishing};
 use super::search::{ChunkLookup, ChunkSearch, Prefill};
 use crate::content_id::ContentId;
@@ -14,8 +14,7 @@ use crate::contents::chunks::{Chunk, PAGE_CHUNKS_MAX};
 use crate::contents::live_file::slice_of;
 use crate::contents::machine::{Done, Input, PullFailure, PullKey};
 use crate::contents::remnants::{RESUME_WAIT, SUCCESSOR_WAIT};
-use crate::contents::staging::{Partial, fits, staged_name};
-use crate::folder::free_bytes;
+use crate::contents::staging::{Partial, staged_name};
 
 /// A search waits for the list of a content that is at most so many times larger: that may be its former version.
 const BASIS_FACTOR_MAX: u64 = 4;
@@ -26,16 +25,20 @@ impl ContentWorker {
     /// Creates the partial file of a pull. Only its list tells which remnant fits; without room for both, the size must.
     pub(super) fn begin(&mut self, pull: PullKey, size: u64) -> Option<Done> {
         let mut search = ChunkSearch::default();
-        let is_tight = self.remnants.deadline().is_some()
-            && !fits(size, free_bytes(&self.parts.staging).unwrap_or(u64::MAX));
+        let is_tight = self.remnants.deadline().is_some() && !self.has_space(size);
         let remnant = if is_tight { self.remnants.take(size) } else { None };
         search.prefill = if remnant.is_some() { Prefill::Remnant } else { Prefill::Nothing };
         let partial = match remnant {
-            Some(name) => Partial::take(&self.parts.staging, pull, &name, size),
-            None => self.create_partial(pull, size),
+            Some(name) => Partial::take(&self.parts.staging, pull, &name, size)
+                .map(|it| (it, SpaceState::Reserved)),
+            None => self.create_pulled(pull, size),
         };
         match partial {
-            Ok(partial) => self.assemblies.insert(pull, Assembly::new(partial, search)).and(None),
+            Ok((partial, space)) => {
+                let mut assembly = Assembly::new(partial, search);
+                assembly.space = space;
+                self.assemblies.insert(pull, assembly).and(None)
+            }
             Err(reason) => Some(Done::PullFailed { pull, reason }),
         }
     }
@@ -47,7 +50,9 @@ impl ContentWorker {
         bytes: &[u8],
         from: NodeId,
     ) -> Option<Done> {
-        let reason = self.assemblies.get_mut(&pull)?.write(offset, bytes, Some(from)).err()?;
+        let reserved = self.reserve_unlisted(pull, offset);
+        let assembly = self.assemblies.get_mut(&pull)?;
+        let reason = reserved.and_then(|()| assembly.write(offset, bytes, Some(from))).err()?;
         self.abandon(pull);
         Some(Done::PullFailed { pull, reason })
     }
@@ -93,8 +98,7 @@ impl ContentWorker {
     ) -> Result<(), PullFailure> {
         let (staging, size) = (&self.parts.staging, assembly.partial.size());
         if let Some(remnant) = self.remnants.take_with(staging, size, &assembly.chunks, buffer) {
-            assembly.partial.remove(staging);
-            assembly.partial = Partial::resume(staging, pull, &remnant, size)?;
+            assembly.partial = assembly.partial.resume(staging, pull, &remnant)?;
             assembly.search.prefill = Prefill::Remnant;
         }
         Ok(())
@@ -133,6 +137,7 @@ impl ContentWorker {
     fn may_search(&self, pull: PullKey, assembly: &Assembly, now: Duration) -> bool {
         let Assembly { search, chunks, .. } = assembly;
         search.next_chunk < chunks.len()
+            && assembly.space != SpaceState::AwaitsList
             && search.paused_until.is_none_or(|end| end <= now)
             && (search.next_chunk > 0 || !self.awaits_donor(pull, assembly))
             && !self.lists.is_listing_offer_like(assembly.partial.size(), chunks)
@@ -229,7 +234,9 @@ impl ContentWorker {
             }
             assembly.search.places.pop_front();
             assembly.search.next_chunk += 1;
+            assembly.unsearched_bytes -= chunk.disk_bytes();
         }
+        assembly.reserve(&missing)?;
         self.counts.reused += found;
         Ok(Done::Searched { pull, found, missing })
     }

@@ -9,7 +9,7 @@ use super::jobs::ReadJob;
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::live_file::{LiveFile, ReadError, slice_of};
 use crate::contents::machine::{Done, PullFailure, PullKey};
-use crate::contents::staging::Partial;
+use crate::contents::staging::{Partial, Reservation};
 use crate::contents::{ContentEvent, Reading, Ticket};
 
 /// A snapshot that is being made.
@@ -65,7 +65,8 @@ impl ContentWorker {
         reading: Reading,
     ) -> Option<Done> {
         let size = original.size();
-        let made = self.create_partial(PullKey::Own(ticket), size).and_then(|copy| {
+        let reservation = Reservation::like(original.file());
+        let made = self.create_partial(PullKey::Own(ticket), size, reservation).and_then(|copy| {
             copy.remove(&self.parts.staging);
             let copied = if copy.rebase(original.file())? { size } else { 0 };
             Ok((copy, copied))

@@ -10,8 +10,6 @@ use super::ContentWorker;
 use crate::content_id::ContentId;
 use crate::contents::chunk_index::IndexedList;
 use crate::contents::chunks::Chunk;
-use crate::contents::staging::fits;
-use crate::folder::free_bytes;
 
 /// The time between two rounds.
 pub(super) const UPKEEP_EVERY: Duration = Duration::from_secs(10);
@@ -44,7 +42,7 @@ impl ContentWorker {
             return;
         }
         self.upkeep.due = now + UPKEEP_EVERY;
-        if !fits(0, free_bytes(&self.parts.staging).unwrap_or(u64::MAX)) {
+        if !self.has_space(0) {
             self.remnants.expire(&self.parts.staging, Duration::MAX);
         }
         // An open file keeps its blocks when it is deleted.
