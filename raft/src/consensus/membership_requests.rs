@@ -106,6 +106,10 @@ pub(crate) enum ForwardedRequest {
     AskPeers,
     /// Answers [`ForwardedRequest::AskPeers`].
     Peers(Vouched),
+    /// The sender has had nothing to do for a while.
+    Idle,
+    /// The sender has work.
+    Busy,
 }
 
 /// A pending request.

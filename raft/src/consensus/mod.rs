@@ -37,6 +37,8 @@ use crate::trace::{Before, Tracer};
 mod apply_channel;
 mod audit;
 mod handle;
+mod idle_clock;
+mod idling;
 pub(crate) mod membership_requests;
 mod metrics;
 mod moves;
@@ -48,6 +50,7 @@ mod request_handling;
 use apply_channel::ApplyChannel;
 use audit::Audit;
 pub use handle::{Closed, Handle};
+use idle_clock::IdleClock;
 use membership_requests::{MembershipRequests, Outcome, RequestedAction, Requester};
 use metrics::Metrics;
 use moves::Moves;
@@ -110,8 +113,9 @@ pub struct Consensus {
     delivered: Index,
     log: LogPort,
     apply_channel: ApplyChannel,
-    /// The origin of the core's time.
+    /// The origin of the times in a trace.
     origin: Instant,
+    clock: IdleClock,
     output: Output,
     incoming: Vec<TransportEvent>,
     outstanding: Outstanding,
@@ -158,6 +162,7 @@ impl Consensus {
             log: parts.log,
             apply_channel,
             origin: parts.origin,
+            clock: IdleClock::new(parts.origin),
             output: Output::default(),
             incoming: Vec::new(),
             outstanding: Outstanding::default(),
@@ -216,6 +221,7 @@ impl Consensus {
         self.poll_requests();
         self.carry_out_output()?;
         self.measure_latency();
+        self.follow_idleness();
         // Peers first: they are further away than the state machine.
         self.transport.flush(&mut self.incoming);
         self.apply_channel.flush();
@@ -246,7 +252,7 @@ impl Consensus {
         }
         let now = clock::now();
         let until = |at: Instant| at.saturating_duration_since(now);
-        let core = self.core.deadline().since(self.now());
+        let core = self.clock.until(self.core.deadline(), now);
         let stall = self.apply_channel.is_stalled().then_some(STALL_POLL);
         let others = [self.transport.deadline(), self.requests.deadline(), self.stop_by]
             .into_iter()
@@ -258,17 +264,20 @@ impl Consensus {
 
     /// The core's time.
     fn now(&self) -> Time {
-        let elapsed = clock::now().saturating_duration_since(self.origin);
-        Time::default().after(elapsed)
+        self.clock.at(clock::now())
     }
 
     /// Passes an event to the core. Its output is handled in the next turn at the latest.
     pub(crate) fn step(&mut self, event: CoreEvent) {
-        let now = self.now();
+        let now = clock::now();
+        if idling::is_work(&event) {
+            self.clock.worked(now);
+        }
         let before = self.tracer.as_ref().map(|_| Before::new(&self.core, &event, &self.output));
-        self.core.step(now, event, &mut self.output);
+        self.core.step(self.clock.at(now), event, &mut self.output);
         if let (Some(tracer), Some(before)) = (&mut self.tracer, before) {
-            tracer.note(now.as_micros(), &before, &self.core, &self.output);
+            let elapsed = Time::default().after(now.saturating_duration_since(self.origin));
+            tracer.note(elapsed.as_micros(), &before, &self.core, &self.output);
         }
     }
 
@@ -295,6 +304,8 @@ impl Consensus {
             }
             TransportEvent::Up(id) => {
                 self.step(CoreEvent::RoundTrip(self.transport.round_trip()));
+                self.clock.peer_is_busy(id, clock::now());
+                self.tell_idleness(id, &membership_requests::ForwardedRequest::Busy);
                 self.rejections.clear(id);
                 self.ask_peers(id);
             }
@@ -369,6 +380,10 @@ impl Consensus {
     }
 
     fn handle_command(&mut self, command: Command) {
+        // A request for the status counts too: a client that watches the cluster sees a failure soon.
+        if !matches!(command, Command::Pulse(_)) {
+            self.clock.worked(clock::now());
+        }
         match command {
             Command::Propose(proposal) => self.outstanding.put(proposal, clock::now()),
             Command::Settled(serial) => self.outstanding.settle(serial),

@@ -97,6 +97,8 @@ impl Consensus {
                     self.transport.vouch(from, vouched, &mut self.incoming);
                 }
             }
+            Some(ForwardedRequest::Idle) => self.clock.peer_is_idle(from),
+            Some(ForwardedRequest::Busy) => self.clock.peer_is_busy(from, clock::now()),
             None => log::warn!("event=errand_dropped peer={from} reason=malformed"),
         }
     }
