@@ -4,7 +4,7 @@
 SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim model fuzz crash hammer bank \
-  linearize lone recorder planted bench bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts \
+  linearize lone recorder planted bench bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts \
   test-names test-snapshot test-nginx bench-hooks bench-mirrors test-package test-containers image dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
@@ -166,6 +166,12 @@ planted: ## put known bugs into a copy, one at a time, and check that the tests 
 
 bench: build ## run the benchmarks, some minutes; every bench target takes AGAINST=COMMIT ROUNDS=3
 	$(BENCH)
+
+bench-copies: build ## measure copying photos, larger files and a source tree; SCALE=10 ROUNDS=1 needs 30 GB
+	$(BENCH) copies
+
+bench-costly: build ## measure a growing log, a sparse image, many ignore files, deletions and renames
+	$(BENCH) costly
 
 bench-scan: build ## measure the start with many files (FILES=1000000 DIRS=100000); needs 5 GB and 15 minutes
 	$(BENCH) scan

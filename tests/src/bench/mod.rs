@@ -20,6 +20,8 @@
 
 mod against;
 mod catch_up;
+mod copies;
+mod costly;
 mod etcd;
 mod figures;
 mod files;
@@ -43,6 +45,8 @@ use std::path::Path;
 use crate::cluster::{Cluster, Place, env_number};
 pub use against::comparison;
 pub use catch_up::catch_up;
+pub use copies::copies;
+pub use costly::costly;
 pub use figures::{Row, table};
 pub use growth::{growth, many_nodes};
 pub use hooks::hooks;
@@ -129,7 +133,7 @@ fn folder(directory: &Path, plan: Plan, say: &mut impl FnMut(&str)) -> Vec<Row> 
     let cluster = start(directory, "nodes", 3);
     say("latency: the floor, then edits");
     let edit_floor = floor::latency(directory, plan.edit_count.min(60));
-    rows.extend(work::latency(&cluster, plan.edit_count, &edit_floor, "<= 1.5 x floor"));
+    rows.extend(work::latency(&cluster, plan.edit_count, &edit_floor, "-"));
     let relayed = relay::latency(directory, plan.edit_count.min(60)).percentile(50);
     let what = "latency p50 of threads that only hand the edit on";
     rows.push(Row::times(what, relayed, edit_floor.percentile(50), "-"));

@@ -166,11 +166,7 @@ pub(super) fn burst(cluster: &Cluster, count: usize, floor: f64, placing_us: f64
             "<= 350 us",
         ),
         Row::plain("of that in the kernel; cores that the daemons kept busy", split, "-"),
-        Row::plain(
-            "its bytes on the disk over its content, with the writer's own",
-            written,
-            "<= 5 x",
-        ),
+        Row::plain("its bytes on the disk over its content, with the writer's own", written, "-"),
     ]
 }
 
@@ -210,17 +206,18 @@ fn whole_files(directory: &Path) -> usize {
 
 /// What the daemons take when nothing happens, with the files of the burst in their folders.
 pub(super) fn idle(cluster: &Cluster, seconds: usize) -> Vec<Row> {
-    let ticks = || -> Vec<u64> {
-        cluster.running().into_iter().map(|node| cluster.daemon(node).cpu_ticks()).collect()
+    let times = || -> Vec<Duration> {
+        cluster.running().into_iter().map(|node| cluster.daemon(node).cpu_time()).collect()
     };
     // What was begun by the burst (checkpoints) is not idleness.
     std::thread::sleep(Duration::from_secs(5));
-    let before = ticks();
+    let before = times();
     std::thread::sleep(Duration::from_secs(u64::try_from(seconds).expect("small")));
-    let used = ticks().into_iter().zip(before).map(|(after, before)| after - before).max();
-    let percent = number(used.unwrap_or(0)) / TICKS_PER_SECOND / number(seconds) * 100.0;
+    let used =
+        times().into_iter().zip(before).map(|(after, before)| after.saturating_sub(before)).max();
+    let a_minute = used.unwrap_or_default().as_secs_f64() / number(seconds) * 60.0;
     vec![
-        Row::plain("idle CPU of one core, busiest node", format!("{percent:.2} %"), "< 1 %"),
+        Row::plain("idle CPU time a minute, busiest node", format!("{a_minute:.3} s"), "<= 0.03 s"),
         Row::plain("memory now, largest node", memory(cluster, "VmRSS"), "< 64 MiB"),
         Row::plain("memory at most so far, largest node", memory(cluster, "VmHWM"), "< 64 MiB"),
     ]

@@ -235,6 +235,27 @@ impl Daemon {
         self.user_and_kernel_ticks().iter().sum()
     }
 
+    /// The exact CPU time of the threads that it has now.
+    #[must_use]
+    pub fn cpu_time(&self) -> Duration {
+        let tasks = fs::read_dir(format!("/proc/{}/task", self.pid().expect("it runs")))
+            .expect("its threads");
+        let texts = tasks
+            .flatten()
+            .filter_map(|task| fs::read_to_string(task.path().join("schedstat")).ok());
+        Duration::from_nanos(
+            texts.filter_map(|text| text.split(' ').next()?.parse::<u64>().ok()).sum(),
+        )
+    }
+
+    /// The bytes that it has read from files since its start, cached or not.
+    #[must_use]
+    pub fn bytes_read(&self) -> u64 {
+        let text = fs::read_to_string(format!("/proc/{}/io", self.pid().expect("it runs")))
+            .expect("its counts");
+        text.lines().find_map(|line| line.strip_prefix("rchar: ")?.parse().ok()).expect("a number")
+    }
+
     /// The two parts of [`Self::cpu_ticks`].
     #[must_use]
     pub fn user_and_kernel_ticks(&self) -> [u64; 2] {

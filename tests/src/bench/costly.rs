@@ -1,0 +1,182 @@
+//! Work that must not cost more than it looks: a growing log, a sparse image, many ignore files, deletions in a series,
+//! and a flush after renames.
+
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::Path;
+use std::time::Duration;
+
+use pickbox_raft::clock;
+
+use super::catch_up::await_rest;
+use super::figures::{Row, Sample, number};
+use super::start;
+use super::work::{PACE, await_soon, file_content, memory};
+use crate::cluster::Cluster;
+
+/// Measures each kind of work in a cluster of its own, below `directory`.
+#[must_use]
+pub fn costly(directory: &Path, mut say: impl FnMut(&str)) -> Vec<Row> {
+    let mut measure = |name: &str, work: fn(&Cluster) -> Vec<Row>| {
+        say(name);
+        work(&start(directory, name, 3))
+    };
+    [
+        measure("deletions", deletions),
+        measure("renames", flush_after_renames),
+        measure("ignore-files", ignore_files),
+        measure("growing-log", growing_log),
+        measure("sparse-image", sparse_image),
+    ]
+    .concat()
+}
+
+/// The time of a flush on the first node.
+fn flush(cluster: &Cluster) -> Duration {
+    let begun = clock::now();
+    let answer = cluster.ask(0, "FLUSH").expect("an answer");
+    assert!(answer.starts_with("OK"), "{answer}");
+    begun.elapsed()
+}
+
+fn deletions(cluster: &Cluster) -> Vec<Row> {
+    let series = |change: fn(&Path), exists: bool| {
+        let times = (0..40).map(|file| {
+            std::thread::sleep(Duration::from_millis(50));
+            let (begun, name) = (clock::now(), format!("f{file}"));
+            change(&cluster.path(0, &name));
+            await_soon(cluster, begun, "a change does not arrive", || {
+                (1..3).all(|node| cluster.path(node, &name).exists() == exists)
+            });
+            begun.elapsed()
+        });
+        Sample::new(times.collect())
+    };
+    let edits =
+        series(|path| fs::write(path, path.as_os_str().as_encoded_bytes()).expect("a file"), true);
+    let deletions = series(|path| fs::remove_file(path).expect("a file"), false);
+    let row = |percent| {
+        let what = format!("deletions 50 ms apart, p{percent} (floor: edits)");
+        Row::times(&what, deletions.percentile(percent), edits.percentile(percent), "as an edit")
+    };
+    vec![row(50), row(95)]
+}
+
+/// Each round makes 50 directories with a file. Then each is renamed into the next, or none is.
+fn flush_after_renames(cluster: &Cluster) -> Vec<Row> {
+    let [plain, renamed] = [0, 49].map(|renames| {
+        let rounds = (0..12).map(|round| {
+            let path = |at: usize| cluster.path(0, &format!("d{renames}.{round}.{at}"));
+            for at in 0..50 {
+                fs::create_dir(path(at))
+                    .and_then(|()| fs::write(path(at).join("f"), "text"))
+                    .expect("a file");
+            }
+            for at in 0..renames {
+                fs::rename(path(at), path(at + 1).join("d")).expect("a directory");
+            }
+            flush(cluster)
+        });
+        Sample::new(rounds.collect()).percentile(100)
+    });
+    cluster.await_converged();
+    vec![Row::times(
+        "slowest flush after renames of directories (floor: without)",
+        renamed,
+        plain,
+        "as without",
+    )]
+}
+
+fn ignore_files(cluster: &Cluster) -> Vec<Row> {
+    for file in 0..1_024 {
+        let lines = (0..75).map(|line| format!("*.tmp{line}\n/build{line}/\ncache{file}/**/*.py[cod]\n!keep{line}.log\nvendor{line}\n"));
+        fs::create_dir(cluster.path(0, &format!("d{file}"))).expect("a directory");
+        cluster.write(
+            0,
+            &format!("d{file}/.pickboxignore"),
+            lines.collect::<Vec<_>>().concat().as_bytes(),
+        );
+    }
+    flush(cluster);
+    await_rest(cluster);
+    vec![Row::plain(
+        "1,024 ignore files of 4.5 KB: memory at most, largest node",
+        memory(cluster, "VmHWM"),
+        "< 64 MiB",
+    )]
+}
+
+fn growing_log(cluster: &Cluster) -> Vec<Row> {
+    const BYTES: usize = 200_000_000;
+    const LINE: &[u8] = b"GET /index.html 200\n";
+    cluster.write(0, "log", &file_content(0, BYTES));
+    flush(cluster);
+    await_rest(cluster);
+    let cpu = || [0, 1, 2].map(|node| cluster.daemon(node).cpu_time());
+    let (begun, before, mut written, mut oldest) =
+        (clock::now(), cpu(), Vec::new(), Duration::ZERO);
+    for _ in 0..350 {
+        let log = File::options().append(true).open(cluster.path(0, "log"));
+        log.and_then(|mut log| log.write_all(LINE)).expect("the log");
+        written.push(clock::now());
+        std::thread::sleep(PACE);
+        for node in 1..3 {
+            let size =
+                usize::try_from(cluster.path(node, "log").metadata().expect("the log").len())
+                    .expect("small");
+            oldest = written
+                .get((size - BYTES) / LINE.len())
+                .map_or(oldest, |first| oldest.max(first.elapsed()));
+        }
+    }
+    let used =
+        cpu().into_iter().zip(before).map(|(after, before)| after.saturating_sub(before)).max();
+    let percent = used.unwrap_or_default().div_duration_f64(begun.elapsed()) * 100.0;
+    vec![
+        Row::plain(
+            "log of 200 MB, five lines a second: CPU of one core, busiest node",
+            format!("{percent:.1} %"),
+            "<= 10 %",
+        ),
+        Row::plain("its oldest copy", format!("{:.1} s", oldest.as_secs_f64()), "<= 60 s"),
+    ]
+}
+
+fn sparse_image(cluster: &Cluster) -> Vec<Row> {
+    const BYTES: u64 = 20_000_000_000;
+    let patch = |offset, bytes: &[u8]| {
+        let image =
+            File::options().create(true).truncate(false).write(true).open(cluster.path(0, "image"));
+        image
+            .and_then(|image| image.set_len(BYTES).and(image.write_all_at(bytes, offset)))
+            .expect("an image");
+        let (begun, mut found) = (clock::now(), vec![0; bytes.len()]);
+        for node in 1..3 {
+            while File::open(cluster.path(node, "image"))
+                .and_then(|image| image.read_exact_at(&mut found, offset))
+                .is_err()
+                || found != bytes
+            {
+                assert!(begun.elapsed() < Duration::from_mins(10), "{}", cluster.describe());
+                std::thread::sleep(PACE);
+            }
+        }
+        begun.elapsed()
+    };
+    patch(0, &file_content(0, 1 << 20));
+    let read = || (0..3).map(|node| cluster.daemon(node).bytes_read()).sum::<u64>();
+    let (before, taken) = (read(), patch(BYTES / 2, &file_content(1, 4_096)));
+    let megabytes = |bytes: u64| format!("{:.1} MB", number(bytes / 1_000) / 1e3);
+    let blocks = cluster.path(1, "image").metadata().expect("the image").blocks();
+    vec![
+        Row::plain(
+            "4 KiB patched in a sparse image of 20 GB",
+            format!("{:.1} s", taken.as_secs_f64()),
+            "-",
+        ),
+        Row::plain("read for it, all nodes", megabytes(read() - before), "no holes"),
+        Row::plain("its space on another node", megabytes(blocks * 512), "no holes"),
+    ]
+}
