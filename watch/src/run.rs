@@ -355,6 +355,7 @@ impl Watch {
         let walked = self.watcher.is_walked() && self.asks.is_empty();
         if self.barriers.iter().any(|barrier| matches!(barrier.reply, Waiter::Flush(_))) {
             self.watcher.dirty.hurry_deletes(clock::now());
+            self.watcher.walks.hurry();
         }
         let mut waiting = Vec::new();
         for mut barrier in std::mem::take(&mut self.barriers) {

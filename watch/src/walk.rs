@@ -111,6 +111,12 @@ impl Walks {
         }
     }
 
+    /// Keeps the pause at its shortest, because a flush waits. Renamed directories often need one
+    /// more walk after the one that the flush began.
+    pub(crate) fn hurry(&mut self) {
+        self.not_before = self.not_before.min(self.last_end + PAUSE_MIN);
+    }
+
     /// Whether a walk is running.
     pub(crate) fn is_running(&self) -> bool {
         self.running.is_some()
@@ -198,4 +204,20 @@ impl Walks {
 fn early(every: Duration) -> Duration {
     let percent = pickbox_raft::clock::wall().subsec_micros() % 20;
     every.saturating_mul(100 - percent - 1) / 100
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flush_does_not_wait_for_a_long_pause() {
+        let now = pickbox_raft::clock::now();
+        let mut walks = Walks::new(None, now);
+        (0..10).for_each(|_| walks.ended(now));
+        walks.request(RelPath::root());
+        assert_eq!(walks.next_due(false), Some(now + PAUSE_MAX));
+        walks.hurry();
+        assert_eq!(walks.take_waiting(now + PAUSE_MIN), [RelPath::root()]);
+    }
 }
