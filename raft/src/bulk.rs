@@ -37,7 +37,7 @@ pub const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bytes of messages in the channel of [`BulkEvent`]s at which reading stops.
 pub const ARRIVED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Capacity of that channel.
-const ARRIVED_MAX: usize = 64;
+const ARRIVED_MAX: usize = 1_024;
 /// Bytes moved from a queue to the socket's buffer at once.
 const OUTBOX_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes read from one connection before the next one is served.
@@ -129,6 +129,19 @@ impl BulkHandle {
     /// # Errors
     /// `Busy`: try again after [`BulkEvent::Drained`]. `Unreachable`: after [`BulkEvent::Up`].
     pub fn send(&self, to: NodeId, bytes: Vec<u8>) -> Result<(), BulkError> {
+        self.queue(to, bytes).inspect(|()| self.flush())
+    }
+
+    /// Has the queued messages sent.
+    pub fn flush(&self) {
+        self.waker.wake();
+    }
+
+    /// As [`Self::send`], but the message may wait for [`Self::flush`]. Then several share one write.
+    ///
+    /// # Errors
+    /// As [`Self::send`].
+    pub fn queue(&self, to: NodeId, bytes: Vec<u8>) -> Result<(), BulkError> {
         self.room(to)?;
         // The checksum is computed outside the lock. Another sender may fill the queue meanwhile,
         // so the limit may be exceeded by one message for each sending thread.
@@ -137,8 +150,6 @@ impl BulkHandle {
         let queue = queues.by_peer.get_mut(&to).ok_or(BulkError::Unreachable)?;
         queue.bytes += frame.len();
         queue.frames.push_back(frame);
-        drop(queues);
-        self.waker.wake();
         Ok(())
     }
 }

@@ -45,14 +45,25 @@ impl Chunker {
         let mut rest = bytes;
         while rest.len() >= needed {
             let zeros = Chunk::of_zeros(self.offset(), rest).inspect(|_| self.expected.clear());
-            let chunk = zeros.or_else(|| self.take_expected(rest)).unwrap_or_else(|| {
-                let chunk = Chunk::of(self.offset(), first_chunk(rest));
+            let known = zeros.or_else(|| self.take_expected(rest));
+            // The name of the first chunk is a state of the content's hash.
+            let shares_hash = known.is_none() && self.chunks.is_empty();
+            let chunk = match known {
+                Some(chunk) => chunk,
+                None if shares_hash => Chunk::hashed_with(&mut self.hasher, 0, first_chunk(rest)),
+                None => Chunk::of(self.offset(), first_chunk(rest)),
+            };
+            let (taken, after) = split_off(&chunk, rest).unwrap_or((rest, &[]));
+            if !shares_hash {
+                #[cfg(test)]
+                super::costs::hashed(taken);
+                self.hasher.update(taken);
+            }
+            // A short rest is cut faster than its chunks are looked up.
+            if known.is_none() && (!is_all || after.len() > CHUNK_BYTES_MAX) {
                 self.expected = successors(&chunk);
                 self.expected.reverse();
-                chunk
-            });
-            let (taken, after) = split_off(&chunk, rest).unwrap_or((rest, &[]));
-            self.hasher.update(taken);
+            }
             self.chunks.push(chunk);
             rest = after;
         }

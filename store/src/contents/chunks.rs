@@ -60,9 +60,15 @@ impl Chunk {
     /// The chunk with these bytes.
     #[must_use]
     pub fn of(offset: u64, bytes: &[u8]) -> Self {
-        let mut hasher = Hasher::default();
+        Self::hashed_with(&mut Hasher::default(), offset, bytes)
+    }
+
+    /// The same, by a new hasher that can go on with further bytes.
+    pub(super) fn hashed_with(hasher: &mut Hasher, offset: u64, bytes: &[u8]) -> Self {
+        #[cfg(test)]
+        super::costs::hashed(bytes);
         hasher.update(bytes);
-        let id = hasher.finish().0.first_chunk().copied().unwrap_or_default();
+        let id = hasher.clone().finish().0.first_chunk().copied().unwrap_or_default();
         let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         Self { offset, len, id, checksum: checksum(bytes) }
     }

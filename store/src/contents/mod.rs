@@ -32,6 +32,8 @@ pub use crate::hasher;
 pub mod chunk_index;
 mod chunker;
 pub mod chunks;
+#[cfg(test)]
+mod costs;
 pub mod envelope;
 pub mod history;
 pub(crate) mod live_file;
@@ -322,15 +324,6 @@ pub enum ContentEvent {
         content: ContentId,
         /// The reason.
         reason: FetchFailure,
-    },
-    /// The content of a peer's offer is in staging here. The log does not name it yet.
-    Staged {
-        /// The content.
-        content: ContentId,
-        /// The node that made the offer.
-        origin: NodeId,
-        /// The run of that node.
-        incarnation: Incarnation,
     },
     /// An offer of a peer is over. Answer with [`ContentCommand::Forget`] once `after` is applied and placed here.
     Over(EndedOffer),

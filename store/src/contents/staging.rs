@@ -323,6 +323,8 @@ impl Partial {
 
     /// Counts the next bytes, which are in the file already.
     pub(crate) fn count(&mut self, bytes: &[u8]) {
+        #[cfg(test)]
+        super::costs::hashed(bytes);
         self.hasher.update(bytes);
         self.written += u64::try_from(bytes.len()).unwrap_or_default();
         if self.written - self.flushed >= page_cache::STEP_BYTES {
@@ -339,6 +341,8 @@ impl Partial {
 
     /// Waits until the bytes are on disk.
     pub(crate) fn sync(&self) -> Result<(), PullFailure> {
+        #[cfg(test)]
+        super::costs::synced(1);
         self.file.sync_data().map_err(|error| io_failure(&error))
     }
 

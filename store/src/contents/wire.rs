@@ -22,6 +22,9 @@ pub trait Wire {
     /// # Errors
     /// `Busy`: try again after `Drained`. `Unreachable`: try again after `Up`.
     fn send(&self, to: NodeId, bytes: Vec<u8>) -> Result<(), BulkError>;
+
+    /// Sends the queued messages.
+    fn flush(&self);
 }
 
 impl Wire for BulkHandle {
@@ -34,6 +37,10 @@ impl Wire for BulkHandle {
     }
 
     fn send(&self, to: NodeId, bytes: Vec<u8>) -> Result<(), BulkError> {
-        Self::send(self, to, bytes)
+        self.queue(to, bytes)
+    }
+
+    fn flush(&self) {
+        Self::flush(self);
     }
 }

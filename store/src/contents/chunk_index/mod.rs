@@ -112,8 +112,17 @@ impl ChunkIndex {
         self.additions.iter().filter_map(|addition| addition.chunks.last().map(Chunk::end))
     }
 
-    /// Writes or removes one page, so that a long list does not hold up the transfers. False if there is none.
+    /// Writes or removes about a page, so that a long list does not hold up the transfers. False if there is none.
     pub(crate) fn work(&mut self) -> bool {
+        let mut chunks = 0;
+        let short = self.additions.iter().take_while(|addition| {
+            chunks += addition.chunks.len();
+            chunks <= PAGE_CHUNKS_MAX
+        });
+        (0..short.count().max(1)).filter(|_| self.work_on_page()).count() > 0
+    }
+
+    fn work_on_page(&mut self) -> bool {
         if let Some(mut addition) = self.additions.pop_front() {
             if self.write(|tables| addition.write_page(tables)) == Some(false) {
                 self.additions.push_back(addition);

@@ -10,7 +10,7 @@ use super::pull::{Pull, PullStage};
 use super::{Action, Durability, Machine, PullFailure, PullKey};
 use crate::content_id::ContentId;
 use crate::contents::message::{Message, OfferId, OfferRefusal, Source};
-use crate::contents::{ContentEvent, FetchFailure, OFFERS_PER_PEER_MAX, PULLS_ACTIVE_MAX};
+use crate::contents::{FetchFailure, OFFERS_PER_PEER_MAX, PULLS_ACTIVE_MAX};
 use crate::name::RelPath;
 
 /// All contents being received.
@@ -294,8 +294,7 @@ impl Machine {
     /// A synced copy of a peer's offer is here.
     pub(super) fn answer_have(&mut self, origin: NodeId, id: OfferId, content: ContentId) {
         self.staged.add_ref(content, PullKey::Offer { origin, id });
-        let incarnation = id.incarnation;
-        self.notify(ContentEvent::Staged { content, origin, incarnation });
+
         self.send(origin, Message::Have { id, content });
     }
 

@@ -3,6 +3,9 @@
 //! TCP fills the queue before the narrowest link, and the log's messages wait in the same queue. So the window follows
 //! the delay of the answers, as in LEDBAT (RFC 6817): it shrinks while they take longer than over the empty link. The
 //! time that the two nodes themselves take does not count, or a slow disk would close the window.
+//!
+//! Waiting for a busy processor cannot be told from a queue, and smaller pieces would keep it busier still. So once a
+//! long piece has shown that the link is fast, the window keeps what that link carries within the allowed delay.
 
 use std::time::Duration;
 
@@ -30,10 +33,15 @@ const NEAR_MAX: Duration = Duration::from_millis(100);
 /// More delay than this beyond the window's own is from other traffic: the link's rate cannot be measured then.
 const OWN_DELAY_MAX: Duration = Duration::from_millis(25);
 
+/// A shorter piece shows nothing about the link: a shaper lets a burst pass at once.
+const PROOF_BYTES_MIN: u64 = 64 * 1024;
+
 /// The window towards one peer.
 #[derive(Debug)]
 pub(super) struct Window {
     bytes: u64,
+    /// The bytes that the link has been seen to carry in [`QUEUE_DELAY_MAX`] since it was drained, if it is fast.
+    proven_bytes: u64,
     /// Whether the peer tells how long it took to answer.
     adapts: bool,
     /// Whether the limit of the link was met since it was drained: from then on the window grows slowly.
@@ -60,6 +68,7 @@ impl Window {
     pub(super) fn adaptive() -> Self {
         Self {
             bytes: WINDOW_BYTES_FIRST,
+            proven_bytes: 0,
             adapts: true,
             has_shrunk: false,
             bases: [Duration::MAX; 3],
@@ -79,7 +88,7 @@ impl Window {
             }
             let [last, before, _] = self.bases;
             (self.bases, self.drained_at) = ([Duration::MAX, last, before], Some(now));
-            self.has_shrunk = false;
+            (self.has_shrunk, self.proven_bytes) = (false, 0);
             return Some(PIECE_BYTES_MIN);
         }
         // The time of a piece on the link counts as delay too, so a long link gets more and smaller ones.
@@ -107,6 +116,7 @@ impl Window {
         if !self.adapts {
             return;
         }
+        self.note_speed(piece);
         let [newest, ..] = &mut self.bases;
         *newest = piece.delay.min(*newest);
         let base = self.base().unwrap_or_default();
@@ -128,6 +138,10 @@ impl Window {
         if now < self.round_begun + ROUND_MIN {
             return;
         }
+        if self.round_delay > base + queue_max + OWN_DELAY_MAX {
+            // The link may have become slower.
+            self.proven_bytes /= 8;
+        }
         if self.round_delay > base + queue_max {
             let wanted = (base + queue_max / 2).as_micros();
             let fitting = u128::from(self.bytes) * wanted / self.round_delay.as_micros();
@@ -137,10 +151,19 @@ impl Window {
         (self.round_begun, self.round_delay) = (now, Duration::MAX);
     }
 
+    fn note_speed(&mut self, piece: &Sample) {
+        let rate = u128::from(piece.wire_bytes) * 1_000 / piece.delay.as_micros().max(1);
+        if piece.wire_bytes >= PROOF_BYTES_MIN && rate > SLOW_RATE_MAX {
+            let carried = u64::try_from(rate * QUEUE_DELAY_MAX.as_millis()).unwrap_or(u64::MAX);
+            self.proven_bytes = self.proven_bytes.max(carried.min(WINDOW_BYTES_MAX));
+            self.resize(self.bytes);
+        }
+    }
+
     /// Nothing came for seconds. The pieces may still be queued, so few are requested again.
     pub(super) fn stalled(&mut self) {
         if self.adapts {
-            (self.bytes, self.has_shrunk) = (WINDOW_BYTES_MIN, false);
+            (self.bytes, self.proven_bytes, self.has_shrunk) = (WINDOW_BYTES_MIN, 0, false);
             self.headroom = Headroom::default();
         }
     }
@@ -151,7 +174,7 @@ impl Window {
     }
 
     fn resize(&mut self, bytes: u64) {
-        self.bytes = bytes.clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
+        self.bytes = bytes.max(self.proven_bytes).clamp(WINDOW_BYTES_MIN, WINDOW_BYTES_MAX);
     }
 }
 
@@ -321,5 +344,24 @@ mod tests {
             |now: Duration| Duration::from_millis(if now.as_secs() < 5 { 1 } else { 50 });
         let share = SLOW.run(round_trip).shares[0];
         assert!(share >= 65, "{share} %");
+    }
+
+    /// The length of a request after one quick piece and twenty that took so long.
+    fn piece_after_delays(delay: Duration) -> Option<u64> {
+        let (mut window, mut now) = (Window::adaptive(), START);
+        window.admit(0, now);
+        for delay in [Duration::from_micros(200)].into_iter().chain([delay; 20]) {
+            let (len, asked_at) = (PROOF_BYTES_MIN, now);
+            now += delay;
+            window
+                .answered(&Sample { len, wire_bytes: len, asked_at, delay, unanswered: len }, now);
+        }
+        window.admit(0, now)
+    }
+
+    #[test]
+    fn a_busy_processor_does_not_close_the_window_of_a_fast_link() {
+        assert!(piece_after_delays(Duration::from_millis(10)) > Some(200_000));
+        assert_eq!(piece_after_delays(Duration::from_millis(100)), Some(PIECE_BYTES_MIN));
     }
 }

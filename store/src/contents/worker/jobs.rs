@@ -3,14 +3,14 @@
 
 use super::content_file::{ContentFile, offer_over};
 use super::{ContentWorker, TurnResult};
-use crate::content_id::ContentId;
-use crate::contents::Ticket;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::chunks::Chunk;
 use crate::contents::live_file::{ReadError, read_exact, slice_of};
 use crate::contents::machine::{Done, Durability, Input, PullFailure, PullKey};
 use crate::contents::message::Source;
 use crate::contents::remnants::SUCCESSOR_WAIT;
 use crate::contents::staging::{Partial, failure, remove_staged};
+use crate::contents::{PIECE_BYTES_U64, Ticket};
 
 /// A long read.
 #[derive(Debug)]
@@ -87,20 +87,29 @@ impl ReadJob {
 }
 
 impl ContentWorker {
-    /// Reads one piece for one job. The oldest job and the shortest take turns, so that small files do not wait behind
-    /// a large one, and the large one does not wait for ever. Returns whether there was a job.
+    /// Reads about one piece: of one long job, or of several short ones. Returns whether there was a job.
     pub(super) fn read_next_piece(&mut self) -> bool {
+        let mut read = 0;
+        while read < PIECE_BYTES_U64
+            && let Some(size) = self.step_next_job()
+        {
+            read += size.clamp(INLINE_BYTES_MAX, PIECE_BYTES_U64);
+        }
+        read > 0
+    }
+
+    /// Reads one piece for one job, and returns the size of its file. The oldest job and the shortest take turns, so that
+    /// small files do not wait behind a large one, and the large one does not wait for ever.
+    fn step_next_job(&mut self) -> Option<u64> {
         let shortest =
             || (0..self.jobs.len()).min_by_key(|at| self.jobs.get(*at).map(ReadJob::size));
         let at = if self.turns.is_multiple_of(2) { 0 } else { shortest().unwrap_or(0) };
-        if at >= self.jobs.len() {
-            return false;
-        }
+        let size = self.jobs.get(at)?.size();
         let job = self.jobs.remove(at);
         if self.step_job(&job) {
             self.jobs.insert(at.min(self.jobs.len()), job);
         }
-        true
+        Some(size)
     }
 
     /// Returns whether more is to be read.
@@ -163,6 +172,8 @@ impl ContentWorker {
         let synced = batch.iter().any(|finishing| finishing.durability == Durability::Synced);
         let mut results: Vec<(PullKey, Published)> =
             batch.into_iter().map(|finishing| (finishing.key, self.publish(finishing))).collect();
+        #[cfg(test)]
+        crate::contents::costs::synced(synced.into());
         if synced && let Err(error) = self.parts.staging.sync() {
             log::error!("cannot sync the staging directory: {error}");
             let reason = failure(error);

@@ -32,7 +32,7 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crossbeam_channel::{Receiver, Select, Sender, TryRecvError, TrySendError};
+use crossbeam_channel::{Receiver, Select, Sender, TryRecvError, TrySendError, select_biased};
 use pickbox_raft::bulk::BulkEvent;
 use pickbox_raft::clock;
 use pickbox_raft::core::ids::{Incarnation, NodeId};
@@ -54,7 +54,7 @@ use super::message::{BadFrame, Message, decode};
 use super::remnants::Remnants;
 use super::staging::{Integrity, Partial, Recovered};
 use super::wire::Wire;
-use super::{ContentCommand, ContentEvent, PIECE_BYTES, Ticket, envelope};
+use super::{ContentCommand, ContentEvent, PIECE_BYTES, PIECE_BYTES_U64, Ticket, envelope};
 use crate::content_id::ContentId;
 use crate::engine::ENGINE_TAG;
 use crate::folder::{Dir, Folder};
@@ -62,8 +62,10 @@ use crate::locate::Catalog;
 use crate::sqlite::copy::DatabaseCopy;
 use crate::transfers::TransferCounts;
 
-/// Messages taken in one turn.
-const MESSAGES_PER_TURN: usize = 4;
+/// Messages taken in one turn,
+const MESSAGES_PER_TURN: usize = 256;
+/// unless those so far have moved this many bytes.
+const BYTES_PER_TURN: u64 = 2 * PIECE_BYTES_U64;
 /// Commands taken in one turn.
 const COMMANDS_PER_TURN: usize = 256;
 /// Events waiting for the engine, above which the worker takes no messages and reads no files. It always takes
@@ -150,6 +152,11 @@ pub struct ContentWorker {
     message_waited: Duration,
     buffer: Vec<u8>,
     links: BTreeMap<NodeId, Link>,
+    /// Bytes that went to the connections since they were last woken.
+    unflushed_bytes: usize,
+    /// What ended the last sleep.
+    first_command: Option<ContentCommand>,
+    first_message: Option<BulkEvent>,
     served: VecDeque<(ContentId, ContentFile)>,
     damaged: DamagedFiles,
     pacers: Pacers,
@@ -212,6 +219,9 @@ impl ContentWorker {
             reported: Reported::default(),
             buffer: Vec::new(),
             links: BTreeMap::new(),
+            unflushed_bytes: 0,
+            first_command: None,
+            first_message: None,
             served: VecDeque::new(),
             waiting_events: VecDeque::new(),
         }
@@ -239,12 +249,14 @@ impl ContentWorker {
         self.tick();
         self.send_queued();
         self.close_gaps();
+        self.flush();
         let mut worked = commands == TurnResult::Worked || messages == TurnResult::Worked;
         worked |= self.parts.chunks.work();
         if !self.has_event_backlog() {
             worked |= self.assemble() | self.read_next_piece() | self.scrub(self.now());
         }
         if self.is_batch_due(messages) {
+            self.flush();
             self.finish_batch();
             worked = true;
         }
@@ -252,6 +264,7 @@ impl ContentWorker {
             self.input(Input::Done(done), &[]);
             worked = true;
         }
+        self.flush();
         if worked { TurnResult::Worked } else { TurnResult::Idle }
     }
 
@@ -285,7 +298,7 @@ impl ContentWorker {
 
     fn take_commands(&mut self) -> TurnResult {
         for taken in 0..COMMANDS_PER_TURN {
-            match self.parts.commands.try_recv() {
+            match self.first_command.take().map_or_else(|| self.parts.commands.try_recv(), Ok) {
                 Ok(ContentCommand::Stop) | Err(TryRecvError::Disconnected) => {
                     return TurnResult::Over;
                 }
@@ -313,8 +326,13 @@ impl ContentWorker {
         if self.has_event_backlog() {
             return TurnResult::Idle;
         }
+        let moved = |counts: TransferCounts| counts.sent + counts.received;
+        let moved_max = moved(self.counts) + BYTES_PER_TURN;
         for taken in 0..MESSAGES_PER_TURN {
-            match self.parts.messages.try_recv() {
+            if moved(self.counts) >= moved_max || self.has_event_backlog() {
+                break;
+            }
+            match self.first_message.take().map_or_else(|| self.parts.messages.try_recv(), Ok) {
                 Ok(event) => self.bulk_event(event),
                 Err(TryRecvError::Disconnected) => return TurnResult::Over,
                 Err(TryRecvError::Empty) if taken == 0 => return TurnResult::Idle,
@@ -459,16 +477,23 @@ impl ContentWorker {
     }
 
     /// Waits for a command, a message, room for an event, or a deadline.
-    fn sleep(&self) {
+    fn sleep(&mut self) {
+        let time = self.deadline().saturating_sub(self.now());
+        if self.waiting_events.is_empty() {
+            // A wait for readiness alone would spin and yield first. The next turn notices a closed channel.
+            return select_biased! {
+                recv(self.parts.commands) -> command => self.first_command = command.ok(),
+                recv(self.parts.messages) -> message => self.first_message = message.ok(),
+                default(time) => {}
+            };
+        }
         let mut select = Select::new();
         select.recv(&self.parts.commands);
         if !self.has_event_backlog() {
             select.recv(&self.parts.messages);
         }
-        if !self.waiting_events.is_empty() {
-            select.send(&self.parts.events);
-        }
+        select.send(&self.parts.events);
         // The next turn finds out what woke it, if anything.
-        let _ = select.ready_timeout(self.deadline().saturating_sub(self.now()));
+        let _ = select.ready_timeout(time);
     }
 }

@@ -19,6 +19,8 @@ use crate::contents::{SMALL_BATCH_BYTES, envelope};
 
 /// Messages that may wait for one peer. If there are more, all are dropped, and the peer must ask again.
 const WAITING_MAX: usize = 2048;
+/// So many bytes leave without waiting for the end of the turn.
+const FLUSH_BYTES: usize = 256 * 1024;
 
 /// The queue for one peer.
 #[derive(Debug, Default)]
@@ -116,6 +118,7 @@ impl ContentWorker {
             link.served_at = now;
             let (dialect, Some(next)) = (link.dialect, link.waiting.pop_front()) else { return };
             let frame = self.frame(&next, dialect, now);
+            self.unflushed_bytes += frame.len();
             // The engine sends on the same connection, and may have filled it meanwhile.
             if self.parts.wire.send(to, frame) == Err(BulkError::Busy)
                 && let Some(link) = self.links.get_mut(&to)
@@ -123,6 +126,16 @@ impl ContentWorker {
                 link.waiting.push_front(next);
                 link.is_full = true;
             }
+            if self.unflushed_bytes >= FLUSH_BYTES {
+                self.flush();
+            }
+        }
+    }
+
+    /// Wakes the thread of the connections, once for all messages so far.
+    pub(super) fn flush(&mut self) {
+        if std::mem::take(&mut self.unflushed_bytes) > 0 {
+            self.parts.wire.flush();
         }
     }
 

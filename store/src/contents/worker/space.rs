@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::ContentWorker;
 use super::assembly::{Assembly, SpaceState};
 use super::search::Prefill;
+use crate::contents::PIECE_BYTES_U64;
 use crate::contents::chunks::Chunk;
 use crate::contents::machine::{Done, PullFailure, PullKey};
 use crate::contents::staging::{LEFT_BYTES, Partial, Reservation, fits};
@@ -64,10 +65,13 @@ impl ContentWorker {
         size: u64,
     ) -> Result<(Partial, SpaceState), PullFailure> {
         if size <= WHOLE_BYTES_MAX {
-            return Ok((
-                self.create_partial(pull, size, Reservation::Whole)?,
-                SpaceState::Reserved,
-            ));
+            // A single piece follows at once, and its write reports a full disk as soon.
+            let reservation = if size <= PIECE_BYTES_U64 {
+                Reservation::Sparse(size)
+            } else {
+                Reservation::Whole
+            };
+            return Ok((self.create_partial(pull, size, reservation)?, SpaceState::Reserved));
         }
         let space = if self.has_space(size) { SpaceState::ByChunk } else { SpaceState::AwaitsList };
         Ok((self.create_partial(pull, size, Reservation::Sparse(0))?, space))

@@ -31,7 +31,6 @@ impl Engine {
             ContentEvent::SmallSnapshot { ticket, stat, bytes } => {
                 self.small_snapshot_made(ticket, stat, bytes)?;
             }
-            ContentEvent::Staged { .. } => {}
             ContentEvent::Over(over) => self.contents.staging_gc.offered(&over),
             ContentEvent::Refused { ticket, peer, reason } => {
                 self.offer_refused(ticket, peer, reason)?;

@@ -8,7 +8,7 @@ use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 
 /// Contents checked in one tick.
-const LOOKS_PER_TICK: usize = 64;
+const LOOKS_PER_TICK: usize = 256;
 
 impl Engine {
     /// Moves the contents that the start found and that no file needs into the history. The offers that brought them

@@ -244,10 +244,7 @@ fn what_a_closed_run_offered_and_never_committed_goes() {
     let mut net = Net::connected(3);
     net.offer(1, 1, large(7, 2));
     net.settle();
-    let staged = net.node(2).events.clone();
-    let Some(ContentEvent::Staged { origin, incarnation, .. }) = staged.first().cloned() else {
-        panic!("{staged:?}")
-    };
+    let (origin, incarnation) = (node(1), net.node(1).machine.incarnation);
     net.crash(node(1));
     net.connect_all();
     net.settle();
@@ -261,10 +258,7 @@ fn an_offer_that_the_peers_dropped_silently_is_repeated() {
     let mut net = Net::connected(3);
     net.offer(1, 1, large(7, 2));
     net.settle();
-    let staged = net.node(2).events.clone();
-    let Some(ContentEvent::Staged { origin, incarnation, .. }) = staged.first().cloned() else {
-        panic!("{staged:?}")
-    };
+    let (origin, incarnation) = (node(1), net.node(1).machine.incarnation);
     net.offer(1, 2, large(8, 2));
     while net.work(node(1)) {}
     for peer in [2, 3] {

@@ -1,5 +1,6 @@
 //! Workers on real files, connected by channels instead of sockets. One thread runs all of them.
 
+mod costs;
 mod deltas;
 mod faults;
 mod rig;

@@ -42,6 +42,9 @@ pub(super) struct Net {
     pub(super) inboxes: BTreeMap<NodeId, Sender<BulkEvent>>,
     /// All bytes sent.
     pub(super) bytes: usize,
+    pub(super) messages: usize,
+    /// How often a thread for the connections would have been woken.
+    pub(super) flushes: usize,
     pub(super) fault: Option<FrameFault>,
     /// The node that speaks as version 0.1.0.
     pub(super) first_version: Option<u64>,
@@ -54,6 +57,10 @@ struct Channels {
 }
 
 impl Wire for Channels {
+    fn flush(&self) {
+        self.net.lock().unwrap().flushes += 1;
+    }
+
     fn dialect(&self, of: NodeId) -> Dialect {
         let old = self.net.lock().unwrap().first_version.map(node);
         if old == Some(of) || old == Some(self.me) { Dialect::WholeFiles } else { Dialect::Chunks }
@@ -73,6 +80,7 @@ impl Wire for Channels {
         let window = usize::try_from(WINDOW_PIECES).unwrap();
         assert!(inbox.len() < (window + 1) * 3 + 64, "memory: {} messages wait", inbox.len());
         net.bytes += bytes.len();
+        net.messages += 1;
         let frames = match &mut net.fault {
             Some(fault) => fault(bytes),
             None => vec![bytes],
