@@ -159,3 +159,23 @@ fn small_texts_are_compressed_in_the_log_and_on_the_wire() {
         assert!(bytes < written / 10, "{key}: {bytes} for {written}");
     }
 }
+
+/// The first edit finds the frozen leader by the usual timeouts. Asking for a status would wake the cluster.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn an_idle_cluster_sends_few_heartbeats_and_still_replaces_its_leader() {
+    let cluster = Cluster::start(3);
+    cluster.await_converged();
+    let (leader, before) = (cluster.leader(), counter(&cluster, "messages_sent"));
+    let rest = |seconds| std::thread::sleep(std::time::Duration::from_secs(seconds));
+    rest(12);
+    // Forty a second while it is awake.
+    let sent = counter(&cluster, "messages_sent") - before;
+    assert!(sent < 320, "{sent} messages");
+    rest(4);
+    cluster.daemon(leader).freeze();
+    cluster.write((leader + 1) % 3, "f", "text");
+    cluster.await_that("the edit arrives", |it| it.read((leader + 2) % 3, "f").is_some());
+    cluster.daemon(leader).signal(rustix::process::Signal::CONT);
+    cluster.await_converged();
+}

@@ -78,6 +78,10 @@ impl Engine {
         !next.is_empty() && next.into_iter().all(|(id, it)| self.stash_incoming(id, it).is_ok())
     }
 
+    pub(in crate::engine) fn has_spool(&self) -> bool {
+        self.inbound.incoming.spool.iter().next().is_some()
+    }
+
     fn stash_incoming(&mut self, id: FileId, content: ContentId) -> Result<(), FolderError> {
         // If the spool is damaged, the log is needed until the content has come from another node.
         let damaged = || FolderError::Other { path: RelPath::root(), errno: Errno::IO };

@@ -25,7 +25,15 @@ use crate::syncer::{SyncDone, SyncJob};
 const LATE_FILES_MAX: usize = 256;
 
 impl Engine {
-    pub(in crate::engine) fn wants_checkpoint(&self) -> bool {
+    /// When [`Self::checkpoint_tick`] has work.
+    pub(super) fn checkpoint_deadline(&self) -> Option<u64> {
+        let next_ms = self.next_tick(self.wants_checkpoint())?;
+        let has_steps = self.lifecycle.cut.is_some() || self.has_spool();
+        let due_ms = self.lifecycle.checkpoint.due_ms(self.lifecycle.bytes_since_checkpoint);
+        Some(due_ms.filter(|_| !has_steps).map_or(next_ms, |due_ms| due_ms.max(next_ms)))
+    }
+
+    fn wants_checkpoint(&self) -> bool {
         let changed = self.lifecycle.bytes_since_checkpoint > 0 || self.lifecycle.cut.is_some();
         self.lifecycle.checkpoint.running.is_none() && self.is_live() && changed
     }
@@ -45,7 +53,8 @@ impl Engine {
             && !self.lifecycle.checkpoint.failed
             && self.is_cut_settled()?;
         let (bytes, now_ms) = (self.lifecycle.bytes_since_checkpoint, self.clock.now_ms);
-        if settled || self.lifecycle.checkpoint.is_due(bytes, now_ms) {
+        if settled || self.lifecycle.checkpoint.due_ms(bytes).is_some_and(|due_ms| due_ms <= now_ms)
+        {
             (self.lifecycle.checkpoint.rounds, self.lifecycle.checkpoint.wanted_ms) = (0, None);
             self.start_sync()?;
         }

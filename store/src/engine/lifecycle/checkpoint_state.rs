@@ -93,11 +93,10 @@ impl CheckpointState {
         self.rounds <= ROUNDS_MAX
     }
 
-    /// Whether a checkpoint is due after `bytes` of entries.
-    pub(super) fn is_due(&self, bytes: u64, now_ms: u64) -> bool {
-        let is_old = now_ms.saturating_sub(self.last_ms) >= CHECKPOINT_AGE_MS;
-        let is_large = bytes >= CHECKPOINT_LOG_BYTES;
-        let is_wanted = self.wanted_ms.is_some_and(|wanted_ms| now_ms >= wanted_ms);
-        bytes > 0 && (is_old || (is_large || is_wanted) && !self.failed)
+    /// When a checkpoint is due after `bytes` of entries.
+    pub(super) fn due_ms(&self, bytes: u64) -> Option<u64> {
+        let early_ms = if bytes >= CHECKPOINT_LOG_BYTES { Some(0) } else { self.wanted_ms };
+        let early_ms = early_ms.filter(|_| !self.failed).unwrap_or(u64::MAX);
+        (bytes > 0).then(|| early_ms.min(self.last_ms + CHECKPOINT_AGE_MS))
     }
 }

@@ -13,6 +13,6 @@ impl Engine {
 
     pub(in crate::engine) fn lifecycle_deadline(&self) -> Option<u64> {
         let Lifecycle { catchup, index_changed, .. } = &self.lifecycle;
-        self.next_tick(catchup.is_active() || *index_changed || self.wants_checkpoint())
+        self.next_tick(catchup.is_active() || *index_changed).or(self.checkpoint_deadline())
     }
 }
