@@ -448,7 +448,7 @@ impl Consensus {
 
     /// Carries out the core's output.
     fn carry_out_output(&mut self) -> Result<(), Stop> {
-        let mut output = std::mem::take(&mut self.output);
+        let output = std::mem::take(&mut self.output);
         match output.fatal {
             Some(fatal @ Fatal::LogLost { .. }) => return Err(self.lost(in_words(fatal))),
             Some(fatal) => return Err(Stop::Fatal(in_words(fatal))),

@@ -422,7 +422,7 @@ mod tests {
             steps.set(steps.get() + 1);
             wanted == byte
         };
-        assert!(!matches(pattern.into_iter(), &[b'a'; 255], accepts));
+        assert!(!matches(pattern.iter().cloned(), &[b'a'; 255], accepts));
         assert!(steps.get() <= pattern.len() * 255, "{} steps", steps.get());
     }
 }
