@@ -57,6 +57,8 @@ struct PeerState {
     last_progress: Option<Duration>,
     /// Until when offers do not wait for it, once another peer has them.
     slow_until: Duration,
+    /// Until when the contents that it took lately show that it is not slow.
+    fast_until: Duration,
     /// Its run, once it said so.
     incarnation: Option<Incarnation>,
     /// When its last message came.
@@ -279,6 +281,11 @@ impl Machine {
 
     fn peer(&mut self, id: NodeId) -> &mut PeerState {
         self.peers.entry(id).or_default()
+    }
+
+    /// Whether a peer is connected by a link on which a few short contents take no noticeable time.
+    pub(crate) fn has_fast_link(&self, id: NodeId) -> bool {
+        self.peers.get(&id).is_some_and(|peer| peer.up && peer.window.is_wide())
     }
 
     fn is_up(&self, id: NodeId) -> bool {

@@ -25,6 +25,9 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 const UNASKED_MAX: Duration = Duration::from_secs(10);
 /// How long a peer that was overdue with one offer is not waited for with others.
 const SLOW_FOR: Duration = Duration::from_secs(10);
+/// A peer that takes so many bytes a microsecond is not slow, however far it is behind. In a long copy, all open offers
+/// queue up at the slowest peer, even if it is nearly as fast as the others.
+const FAST_BYTES_PER_US: u64 = 20;
 /// How long after its last progress a peer still counts as taking this node's offers.
 const PROGRESS_LASTS: Duration = Duration::from_secs(10);
 
@@ -127,6 +130,10 @@ impl Machine {
         }
         self.peer(from).last_progress = Some(self.now);
         let Some(offer) = self.offers.active.get_mut(&id.ticket) else { return };
+        if let Some(peer) = self.peers.get_mut(&from) {
+            let earned = Duration::from_micros(offer.size.unwrap_or(0) / FAST_BYTES_PER_US);
+            peer.fast_until = (peer.fast_until.max(self.now) + earned).min(self.now + super::STALL);
+        }
         let late =
             offer.reported_holders > 0 && offer.hashed.is_some_and(|(ours, _)| ours != content);
         let until = self.now + REFUSED_PAUSE;
@@ -463,7 +470,9 @@ impl Machine {
                 .lacking()
                 .filter(|(_, copy)| *copy == PeerCopy::Nothing && offer.is_overdue(now));
             for (peer, _) in overdue {
-                if let Some(peer) = self.peers.get_mut(&peer).filter(|peer| peer.up) {
+                if let Some(peer) =
+                    self.peers.get_mut(&peer).filter(|peer| peer.up && now >= peer.fast_until)
+                {
                     peer.slow_until = now + SLOW_FOR;
                 }
             }

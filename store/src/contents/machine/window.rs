@@ -106,6 +106,11 @@ impl Window {
         (next <= now).then_some(piece.min(smallest))
     }
 
+    /// Whether it has grown since its start.
+    pub(super) fn is_wide(&self) -> bool {
+        self.adapts && self.bytes > WINDOW_BYTES_FIRST
+    }
+
     /// So many of the admitted bytes were requested.
     pub(super) fn requested(&mut self, len: u64, now: Duration) {
         self.headroom.requested(len, now);

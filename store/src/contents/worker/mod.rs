@@ -72,7 +72,7 @@ const COMMANDS_PER_TURN: usize = 256;
 /// commands: the engine may be blocked while it sends one. Each event may hold a small content.
 const EVENTS_WAITING_MAX: usize = 128;
 /// Contents that are made durable together. There may be fewer if nothing else is waiting.
-const FINISH_BATCH_MAX: usize = 32;
+const FINISH_BATCH_MAX: usize = 24;
 /// Turns for which a whole content waits for others.
 const FINISH_TURNS_MAX: u64 = 16;
 
@@ -268,12 +268,15 @@ impl ContentWorker {
         if worked { TurnResult::Worked } else { TurnResult::Idle }
     }
 
-    /// Whole contents wait for others while messages come, but not for the end of a long transfer.
+    /// Whole contents wait for others while messages come or similar ones are on their way, but not for the end of a
+    /// long transfer. A batch shares its syncs here, and one entry of the log afterwards.
     fn is_batch_due(&self, messages: TurnResult) -> bool {
+        let has_company = self.finishing.iter().all(|whole| self.expects_one_like(whole));
         !self.finishing.is_empty()
-            && (messages == TurnResult::Idle
-                || self.finishing.len() >= FINISH_BATCH_MAX
-                || self.turns.is_multiple_of(FINISH_TURNS_MAX))
+            && (self.finishing.len() >= FINISH_BATCH_MAX
+                || !has_company
+                    && (messages == TurnResult::Idle
+                        || self.turns.is_multiple_of(FINISH_TURNS_MAX)))
     }
 
     /// Lends the buffer for one piece.

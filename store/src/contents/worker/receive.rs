@@ -158,6 +158,20 @@ impl ContentWorker {
             })
     }
 
+    /// Whether the node that offered a short content is sending another of about its size. That one needs nothing but the
+    /// link, which the answer to the first offer needs too.
+    pub(super) fn expects_one_like(&self, whole: &Finishing) -> bool {
+        let PullKey::Offer { origin, .. } = whole.key else { return false };
+        let size = whole.partial.size();
+        size <= PIECE_BYTES_U64
+            && self.machine.has_fast_link(origin)
+            && self.assemblies.iter().any(|(key, other)| {
+                matches!(key, PullKey::Offer { origin: same, .. } if *same == origin)
+                    && other.partial.size() <= 2 * size
+                    && other.search.next_chunk >= other.chunks.len().max(1)
+            })
+    }
+
     fn step_assembly(&mut self, pull: PullKey, now: Duration) {
         let Some(mut assembly) = self.assemblies.remove(&pull) else { return };
         let results = self.with_buffer(|worker, buffer| {
