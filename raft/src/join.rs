@@ -416,7 +416,7 @@ fn ask_with_each(
     for _ in 1..uses.len() {
         match ask(seed, options, uses.first(), cancelled) {
             Ok(JoinReply::Taken(why)) | Err(Failure::Refused(why)) if why == spent => {
-                uses.rotate_left(1)
+                uses.rotate_left(1);
             }
             answer => return answer,
         }

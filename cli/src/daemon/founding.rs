@@ -130,7 +130,11 @@ fn await_verdict(options: &DaemonOptions, keys: &KeyRing, notifier: &Notifier) -
         let knows_cluster = answers.iter().any(|(_, answer)| matches!(answer, Answer::Member(_)));
         let is_due = intent.founds && (!knows_cluster || clock::now() >= again);
         if is_due || intent.token.is_ok() {
-            let others = options.peers.iter().map(|peer| peer.as_str()).filter(|peer| *peer != own);
+            let others = options
+                .peers
+                .iter()
+                .map(pickbox_admin::members::PeerAddress::as_str)
+                .filter(|peer| *peer != own);
             answers = others.map(|peer| (peer, ask(peer, keys))).collect();
         }
         let why = match decide(options.node_id.as_str(), &intent, &answers) {

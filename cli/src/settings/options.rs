@@ -206,7 +206,7 @@ pub(crate) struct DaemonArguments {
     #[argh(option, default = "SandboxMode::default()")]
     sandbox: SandboxMode,
 
-    /// settings file, whose keys are the names of these flags; flags and variables such as PICKBOX_PORT
+    /// settings file, whose keys are the names of these flags; flags and variables such as `PICKBOX_PORT`
     /// override it. none reads no file
     /// (default: /etc/pickbox/pickbox.toml if it exists)
     #[argh(option)]
@@ -417,15 +417,12 @@ impl DaemonArguments {
             }
             (false, owners) => owners,
         };
+        let listen = SocketAddr::new(host, port);
         Ok(DaemonOptions {
             node_id,
-            peer_address: advertised(
-                (host, port).into(),
-                host_name.as_deref(),
-                self.advertise.as_deref(),
-            )?,
+            peer_address: advertised(listen, host_name.as_deref(), self.advertise.as_deref())?,
             host_name,
-            listen_address: SocketAddr::new(host, port),
+            listen_address: listen,
             admin: AdminOptions {
                 addresses: admin_hosts.into_iter().map(|ip| (ip, admin_port).into()).collect(),
                 token_file,

@@ -174,8 +174,8 @@ impl MirroredDirectory {
         findings: &Findings,
         supplier: &mut dyn Supplier,
     ) -> Result<(), MirrorFailure> {
-        let shelf = if self.is_taken_over() { Shelf::Changed } else { Shelf::Original };
-        if (shelf, self.other_files) == (Shelf::Original, OtherFiles::Refuse)
+        let destination = if self.is_taken_over() { Shelf::Changed } else { Shelf::Original };
+        if (destination, self.other_files) == (Shelf::Original, OtherFiles::Refuse)
             && let Some(first) = plan.local_changes(findings).next()
         {
             return Err(MirrorFailure::Final(CliError::Usage(format!(
@@ -186,7 +186,7 @@ impl MirroredDirectory {
         }
         let Self { folder, wanted, ledger, ready, accounts, arriving, .. } = self;
         let mut area =
-            WorkArea::open((folder, &self.path), (&self.state, &self.state_path), shelf)?;
+            WorkArea::open((folder, &self.path), (&self.state, &self.state_path), destination)?;
         let mut stager = Stager {
             folder,
             staging: &area.staging,
@@ -212,10 +212,13 @@ impl MirroredDirectory {
         let outcome = match prepared {
             Ok(None) => placer.carry_out(plan),
             // A site that is being taken over stays whole until its replacement is here.
-            Err(failure) if shelf == Shelf::Original => Err(failure),
+            Err(failure) if destination == Shelf::Original => Err(failure),
             Ok(Some(lacking)) => {
-                let evicted =
-                    if shelf == Shelf::Original { Ok(()) } else { placer.evict_strangers(plan) };
+                let evicted = if destination == Shelf::Original {
+                    Ok(())
+                } else {
+                    placer.evict_strangers(plan)
+                };
                 evicted
                     .and(placer.put_staged(plan.repairs(arriving)))
                     .and(Err(MirrorFailure::Lacks(lacking)))

@@ -193,10 +193,10 @@ impl MirrorLoop {
     }
 
     /// Tells hooks, `wait` and the service manager that a tree is in place.
-    fn publish(&mut self, position: TreePosition, changed: BTreeSet<RelPath>) {
+    fn publish(&mut self, position: TreePosition, paths: BTreeSet<RelPath>) {
         let (tree, index) = (self.directory.wanted(), position.index);
-        if self.placed.is_none() || !changed.is_empty() {
-            log::info!("event=tree_written index={index} changed={}", changed.len());
+        if self.placed.is_none() || !paths.is_empty() {
+            log::info!("event=tree_written index={index} paths={}", paths.len());
         }
         if self.placed.is_some_and(|placed| TreePosition { index, ..placed } == position) {
             let with_entry = |path| {
@@ -204,7 +204,7 @@ impl MirrorLoop {
                 (path, entry)
             };
             // Removing the top would remove everything, though only its attributes may be gone.
-            let changes = changed
+            let changes = paths
                 .into_iter()
                 .map(with_entry)
                 .filter(|(path, it)| !path.is_root() || it.is_some());

@@ -79,7 +79,7 @@ impl Stager<'_> {
             match &entry.body {
                 _ if self.ready.by_path.contains_key(path) => {}
                 &Body::File { size, content } => {
-                    files.push(NeededFile { path, entry, size, content })
+                    files.push(NeededFile { path, entry, size, content });
                 }
                 Body::Directory | Body::Symlink { .. } => self.make(path, entry)?,
             }
@@ -249,11 +249,11 @@ impl Stager<'_> {
     fn write(
         &mut self,
         NeededFile { path, entry, .. }: NeededFile<'_>,
-        fill: impl FnOnce(&mut dyn Supplier, &File) -> Result<bool, MirrorFailure>,
+        write: impl FnOnce(&mut dyn Supplier, &File) -> Result<bool, MirrorFailure>,
     ) -> Result<(), MirrorFailure> {
         let name = self.new_name();
         let file = self.staging.create_new(&name)?;
-        match fill(self.supplier, &file) {
+        match write(self.supplier, &file) {
             Ok(true) => {}
             failed => {
                 // Half a file must not keep a full disk full.

@@ -90,8 +90,11 @@ impl WorkArea {
             (set, into) = self.directory_for(&parent)?;
         }
         from.rename_no_replace(name, &into, &last)?;
-        let shelf = self.shown.join(self.shelf.name());
-        log::warn!("event=moved_aside path=\"{path}\" to=\"{}/{set}/{path}\"", shelf.display());
+        let shelf_path = self.shown.join(self.shelf.name());
+        log::warn!(
+            "event=moved_aside path=\"{path}\" to=\"{}/{set}/{path}\"",
+            shelf_path.display()
+        );
         Ok(())
     }
 
@@ -118,10 +121,10 @@ impl WorkArea {
         let Some((newest, _)) = self.set.as_ref().filter(|_| self.shelf == Shelf::Changed) else {
             return Ok(());
         };
-        let (shelf, known) = (self.shelf_directory()?, std::mem::take(sizes));
-        for name in names(&shelf)? {
+        let (shelf_dir, known) = (self.shelf_directory()?, std::mem::take(sizes));
+        for name in names(&shelf_dir)? {
             let bytes =
-                known.get(&name).copied().unwrap_or_else(|| measure(&shelf, &name, LEVELS_MAX));
+                known.get(&name).copied().unwrap_or_else(|| measure(&shelf_dir, &name, LEVELS_MAX));
             sizes.insert(name, bytes);
         }
         let mut bytes = sizes.values().copied().fold(0, u64::saturating_add);
@@ -129,7 +132,7 @@ impl WorkArea {
             && let Some(oldest) = sizes.keys().find(|name| *name != newest).cloned()
         {
             bytes = bytes.saturating_sub(sizes.remove(&oldest).unwrap_or(0));
-            remove_tree(&shelf, &oldest)?;
+            remove_tree(&shelf_dir, &oldest)?;
             log::info!("event=aside_deleted set={oldest}");
         }
         Ok(())

@@ -55,11 +55,11 @@ impl<K: Clone + Ord, V> Cache<K, V> {
             }
             drop(self.made.wait_timeout(items, PULSE_EVERY));
         }
-        let made = make(pulse);
+        let result = make(pulse);
         let mut items = self.fresh_items();
         items.in_making.remove(key);
         self.made.notify_all();
-        let (value, bytes) = made.map(|(value, bytes)| (Arc::new(value), bytes + ITEM_BYTES))?;
+        let (value, bytes) = result.map(|(value, bytes)| (Arc::new(value), bytes + ITEM_BYTES))?;
         items.values.insert(key.clone(), value.clone());
         items.order.push_back((key.clone(), bytes, clock::now() + self.lifetime));
         items.bytes += bytes;

@@ -72,8 +72,8 @@ impl<'a> Session<'a> {
     pub(super) fn list(&self, query: &ListQuery, pulse: &mut Pulse<'_>) -> Result<Page, Refusal> {
         let (directory, index, depth) = (self.guest.directory, query.index, query.depth);
         let top = self.entry(&query.path, index, pulse)?;
-        let is_folder = directory.is_root() && query.path.is_root();
-        let is_directory = is_folder || top.as_ref().is_some_and(|top| top.body == Body::Directory);
+        let is_top = directory.is_root() && query.path.is_root();
+        let is_directory = is_top || top.as_ref().is_some_and(|top| top.body == Body::Directory);
         let mut entries = Vec::from_iter(top.filter(|_| query.after.is_none()));
         if !is_directory || depth == Depth::Zero {
             return Ok(Page { entries, next: None });
@@ -93,7 +93,7 @@ impl<'a> Session<'a> {
                 let next = page.next.as_ref().and(entries.last()).map(|last| last.path.clone());
                 return Ok(Page { entries, next });
             }
-            after = page.next.clone();
+            after.clone_from(&page.next);
         }
     }
 

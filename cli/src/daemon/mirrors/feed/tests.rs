@@ -166,6 +166,7 @@ fn next(client: &mut Client<UnixStream>, have: Option<Index>) -> (Index, Changed
     (step.index, step.changed)
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "takes the result of a call")]
 fn refusal<T: std::fmt::Debug>(result: Result<T, Error>) -> Refusal {
     let Err(Error::Refused(why)) = result else { panic!("{result:?}") };
     why
@@ -232,7 +233,7 @@ fn the_cursor_of_a_listing_is_always_one_of_its_entries() {
         assert_eq!(query.after, cursor);
     }
     let all = client.list_all(&RelPath::root(), index, Depth::All).unwrap();
-    assert_eq!(Vec::from_iter(all.into_iter().map(|it| it.path)), ["", "a", "b"].map(path));
+    assert_eq!(all.into_iter().map(|it| it.path).collect::<Vec<_>>(), ["", "a", "b"].map(path));
 }
 
 #[test]
