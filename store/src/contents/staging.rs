@@ -334,15 +334,13 @@ impl Partial {
     }
 
     /// Asks the kernel to start writing the new bytes to disk, so that little is left for the sync at the end.
-    pub(crate) fn write_behind(&mut self) {
+    fn write_behind(&mut self) {
         self.file.write_behind(self.flushed, self.written - self.flushed);
         self.flushed = self.written;
     }
 
     /// Waits until the bytes are on disk.
     pub(crate) fn sync(&self) -> Result<(), PullFailure> {
-        #[cfg(test)]
-        super::costs::synced(1);
         self.file.sync_data().map_err(|error| io_failure(&error))
     }
 

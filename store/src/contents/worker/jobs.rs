@@ -2,6 +2,7 @@
 //! protocol hears of it.
 
 use super::content_file::{ContentFile, offer_over};
+use super::syncs::sync_all;
 use super::{ContentWorker, TurnResult};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::chunks::Chunk;
@@ -163,15 +164,13 @@ impl ContentWorker {
     /// Names whole contents: syncs their bytes, renames them, then syncs the directory once for all.
     pub(super) fn finish_batch(&mut self) {
         let mut batch = std::mem::take(&mut self.finishing);
-        if batch.len() > 1 {
-            // Starts writing all of them to disk before waiting for the first.
-            for finishing in &mut batch {
-                finishing.partial.write_behind();
-            }
-        }
-        let synced = batch.iter().any(|finishing| finishing.durability == Durability::Synced);
+        batch.sort_by_key(|finishing| finishing.durability != Durability::Synced);
+        let durable = batch.iter().filter(|finishing| finishing.durability == Durability::Synced);
+        let syncs = sync_all(&durable.map(|finishing| &finishing.partial).collect::<Vec<_>>());
+        let synced = !syncs.is_empty();
+        let batch = batch.into_iter().zip(syncs.into_iter().chain(std::iter::repeat(Ok(()))));
         let mut results: Vec<(PullKey, Published)> =
-            batch.into_iter().map(|finishing| (finishing.key, self.publish(finishing))).collect();
+            batch.map(|(finishing, sync)| (finishing.key, self.publish(finishing, sync))).collect();
         #[cfg(test)]
         crate::contents::costs::synced(synced.into());
         if synced && let Err(error) = self.parts.staging.sync() {
@@ -193,8 +192,8 @@ impl ContentWorker {
         }
     }
 
-    fn publish(&mut self, finishing: Finishing) -> Published {
-        let Finishing { partial, chunks, expect, durability, origin, .. } = finishing;
+    fn publish(&mut self, finishing: Finishing, sync: Result<(), PullFailure>) -> Published {
+        let Finishing { partial, chunks, expect, origin, .. } = finishing;
         let staging = &self.parts.staging;
         if let Some(expect) = expect.filter(|expect| *expect != partial.content()) {
             partial.remove(staging);
@@ -206,9 +205,7 @@ impl ContentWorker {
                 FinishSource::ThisNode => PullFailure::NotHere,
             });
         }
-        if durability == Durability::Synced
-            && let Err(reason) = partial.sync()
-        {
+        if let Err(reason) = sync {
             partial.remove(staging);
             return Err(reason);
         }

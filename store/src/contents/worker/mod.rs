@@ -22,6 +22,7 @@ mod search;
 mod serve;
 mod snapshots;
 mod space;
+mod syncs;
 #[cfg(test)]
 mod tests;
 mod upkeep;
