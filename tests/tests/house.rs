@@ -412,6 +412,7 @@ mod tests {
             except: &[
                 ("raft/src/names.rs", "one for each look-up of a host name, which may hang"),
                 ("store/src/engine/uneven_rows.rs", "they only read, and end within the call"),
+                ("store/src/contents/worker/syncs.rs", "they only sync, and end within the call"),
                 ("cli/src/daemon/founding.rs", "answers while it asks, and ends within the call"),
                 (
                     "cli/src/commands/recover.rs",

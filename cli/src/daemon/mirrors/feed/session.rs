@@ -82,8 +82,8 @@ impl<'a> Session<'a> {
         let path = in_folder(&query.path)?;
         let mut after = query.after.as_ref().map(in_folder).transpose()?;
         loop {
-            let page =
-                self.reader.tree(TreeQuery { path: path.clone(), index, depth, after }, pulse)?;
+            let query = TreeQuery { path: path.clone(), index, depth, after: after.take() };
+            let page = self.reader.tree(query, pulse)?;
             let shown =
                 page.entries.iter().filter_map(|(path, it)| border::shown(directory, path, it));
             entries.extend(shown);
