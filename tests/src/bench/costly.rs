@@ -111,7 +111,7 @@ fn ignore_files(cluster: &Cluster) -> Vec<Row> {
 fn growing_log(cluster: &Cluster) -> Vec<Row> {
     const BYTES: usize = 200_000_000;
     const LINE: &[u8] = b"GET /index.html 200\n";
-    cluster.write(0, "log", &file_content(0, BYTES));
+    cluster.write(0, "log", file_content(0, BYTES));
     flush(cluster);
     await_rest(cluster);
     let cpu = || [0, 1, 2].map(|node| cluster.daemon(node).cpu_time());

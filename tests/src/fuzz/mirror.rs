@@ -1,5 +1,7 @@
 //! The mirror protocol: what a node reads from a mirror, and what a mirror reads from a node.
 
+#![expect(clippy::expect_used, reason = "a panic is how a fuzzer reports a finding")]
+
 use pickbox_admin::mirror::{
     Changed, Chunk, Depth, Entry, Hello, ListQuery, NodeAddress, Page, Part, READ_BYTES_MAX,
     READ_PARTS_MAX, Refusal, Request, Response, Step, frame,
