@@ -37,7 +37,7 @@ pub const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bytes of messages in the channel of [`BulkEvent`]s at which reading stops.
 pub const ARRIVED_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Capacity of that channel.
-const ARRIVED_MAX: usize = 1_024;
+pub(crate) const ARRIVED_MAX: usize = 256;
 /// Bytes moved from a queue to the socket's buffer at once.
 const OUTBOX_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes read from one connection before the next one is served.

@@ -126,7 +126,8 @@ impl File {
         Ok(())
     }
 
-    /// Writes all of the bytes. Whole pages of zeros become holes if the file system supports them.
+    /// Writes all of the bytes. Whole pages of zeros become holes if the file system supports them. Zeros do not
+    /// extend the file.
     ///
     /// # Errors
     /// As [`Self::write_all_at`].
@@ -219,7 +220,7 @@ const PAGE_BYTES: usize = 4096;
 /// The kind of a run of bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Filling {
-    /// Whole pages of zeros.
+    /// Pages of which only zeros are written.
     Zeros,
     Bytes,
 }
@@ -234,15 +235,12 @@ struct Run {
 /// The first run of bytes to be written at `offset`; it has at least one byte.
 fn next_run(bytes: &[u8], offset: u64) -> Run {
     let into = usize::try_from(offset).map_or(1, |offset| offset % PAGE_BYTES);
-    if into > 0 {
-        return Run { filling: Filling::Bytes, bytes: bytes.len().min(PAGE_BYTES - into) };
-    }
+    // Zeros in a part of a page count too, or each edge between two writes would fill a page of a hole.
     let filling = |page: &[u8]| {
-        let is_hole = page.len() == PAGE_BYTES && page == [0; PAGE_BYTES];
-        if is_hole { Filling::Zeros } else { Filling::Bytes }
+        if [0; PAGE_BYTES].starts_with(page) { Filling::Zeros } else { Filling::Bytes }
     };
-    let mut pages = bytes.chunks(PAGE_BYTES);
-    let first = pages.next().unwrap_or_default();
+    let (first, rest) = bytes.split_at(bytes.len().min(PAGE_BYTES - into));
+    let pages = rest.chunks(PAGE_BYTES);
     let kind = filling(first);
     let more = pages.take_while(|page| filling(page) == kind).map(<[u8]>::len);
     Run { filling: kind, bytes: first.len() + more.sum::<usize>() }
@@ -258,12 +256,13 @@ mod tests {
         let (zeros, page) = (vec![0; 3 * PAGE_BYTES], PAGE_BYTES);
         assert_eq!(next_run(&zeros, 0), run(Filling::Zeros, 3 * page));
         assert_eq!(next_run(&zeros, 8192), run(Filling::Zeros, 3 * page));
-        assert_eq!(next_run(&zeros, 100), run(Filling::Bytes, page - 100), "up to the next page");
-        assert_eq!(next_run(&zeros[..page - 1], 0), run(Filling::Bytes, page - 1));
+        assert_eq!(next_run(&zeros, 100), run(Filling::Zeros, 3 * page));
+        assert_eq!(next_run(&zeros[..page - 1], 0), run(Filling::Zeros, page - 1));
         let mut mixed = zeros;
         mixed[2 * page] = 1;
         assert_eq!(next_run(&mixed, 0), run(Filling::Zeros, 2 * page));
         mixed[0] = 1;
+        assert_eq!(next_run(&mixed, 100), run(Filling::Bytes, page - 100), "up to the next page");
         assert_eq!(next_run(&mixed, 0), run(Filling::Bytes, page));
         assert_eq!(next_run(&[7], 0), run(Filling::Bytes, 1));
     }

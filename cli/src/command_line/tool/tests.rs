@@ -13,11 +13,12 @@ use crate::command_line::{catalog, help};
 use crate::exit::CliError;
 
 /// Commands whose output is no answer about anything: there is no JSON of it.
-const NO_JSON: [&str; 9] = [
+const NO_JSON: [&str; 10] = [
     "pickbox completions",
     "pickbox hook serve",
     "pickbox lock",
     "pickbox manual",
+    "pickbox mirror",
     "pickbox node start",
     "pickbox node multi",
     "pickbox once",

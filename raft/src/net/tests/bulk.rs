@@ -89,7 +89,7 @@ fn a_peer_that_floods_does_not_silence_another() {
                     let _ = nodes[loud].bulk.send(node(1), vec![2; 16]);
                 }
             });
-            let full = 64;
+            let full = crate::bulk::ARRIVED_MAX;
             wait_until("nothing more fits", || nodes[0].events.len() >= full);
             let sent = nodes[quiet].traffic().bytes_sent;
             nodes[quiet].bulk.send(node(1), vec![3]).expect("there is room");
@@ -102,7 +102,10 @@ fn a_peer_that_floods_does_not_silence_another() {
             stop.store(true, Ordering::SeqCst);
             before
         });
-        assert!(before < 200, "{before} messages of the one before the other's");
+        assert!(
+            before < 2 * crate::bulk::ARRIVED_MAX,
+            "{before} messages of the one before the other's"
+        );
     }
 }
 

@@ -35,13 +35,17 @@ const OWN_DELAY_MAX: Duration = Duration::from_millis(25);
 
 /// A shorter piece shows nothing about the link: a shaper lets a burst pass at once.
 const PROOF_BYTES_MIN: u64 = 64 * 1024;
+/// After so much delay without a fast piece, the link has become slower.
+const DOUBT_MAX: Duration = Duration::from_millis(500);
 
 /// The window towards one peer.
 #[derive(Debug)]
 pub(super) struct Window {
     bytes: u64,
-    /// The bytes that the link has been seen to carry in [`QUEUE_DELAY_MAX`] since it was drained, if it is fast.
+    /// The bytes that the link has been seen to carry in [`QUEUE_DELAY_MAX`], if it is fast.
     proven_bytes: u64,
+    /// The delays of the rounds with a queue since a piece was last fast.
+    doubt: Duration,
     /// Whether the peer tells how long it took to answer.
     adapts: bool,
     /// Whether the limit of the link was met since it was drained: from then on the window grows slowly.
@@ -69,6 +73,7 @@ impl Window {
         Self {
             bytes: WINDOW_BYTES_FIRST,
             proven_bytes: 0,
+            doubt: Duration::ZERO,
             adapts: true,
             has_shrunk: false,
             bases: [Duration::MAX; 3],
@@ -88,7 +93,7 @@ impl Window {
             }
             let [last, before, _] = self.bases;
             (self.bases, self.drained_at) = ([Duration::MAX, last, before], Some(now));
-            (self.has_shrunk, self.proven_bytes) = (false, 0);
+            self.has_shrunk = false;
             return Some(PIECE_BYTES_MIN);
         }
         // The time of a piece on the link counts as delay too, so a long link gets more and smaller ones.
@@ -143,11 +148,11 @@ impl Window {
         if now < self.round_begun + ROUND_MIN {
             return;
         }
-        if self.round_delay > base + queue_max + OWN_DELAY_MAX {
-            // The link may have become slower.
-            self.proven_bytes /= 8;
-        }
         if self.round_delay > base + queue_max {
+            self.doubt += self.round_delay;
+            if self.doubt > DOUBT_MAX {
+                self.proven_bytes = 0;
+            }
             let wanted = (base + queue_max / 2).as_micros();
             let fitting = u128::from(self.bytes) * wanted / self.round_delay.as_micros();
             self.resize(u64::try_from(fitting).unwrap_or(u64::MAX).max(self.bytes / 8));
@@ -161,6 +166,7 @@ impl Window {
         if piece.wire_bytes >= PROOF_BYTES_MIN && rate > SLOW_RATE_MAX {
             let carried = u64::try_from(rate * QUEUE_DELAY_MAX.as_millis()).unwrap_or(u64::MAX);
             self.proven_bytes = self.proven_bytes.max(carried.min(WINDOW_BYTES_MAX));
+            self.doubt = Duration::ZERO;
             self.resize(self.bytes);
         }
     }

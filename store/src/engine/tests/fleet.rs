@@ -412,6 +412,7 @@ impl Fleet {
                 }
                 // A watcher remembers names, not how often it was asked for them.
                 Outgoing::Watch(ask) if self.hosts[at].asks.contains(&ask) => {}
+                Outgoing::Watch(WatchRequest::AllowLoneDeletions(_)) => {}
                 Outgoing::Watch(ask) => self.hosts[at].asks.push(ask),
                 Outgoing::Content(command) => self.content(at, command),
                 Outgoing::Peer(to, bytes) => self.post(at, to, bytes),

@@ -599,6 +599,7 @@ fn a_decision_is_not_sent_to_an_older_node() {
             status.forgetting,
             status.history,
             status.hooks,
+            status.mirrors,
         );
         bytes.truncate(bytes.len() - postcard::to_allocvec(&later).unwrap().len());
     });

@@ -144,19 +144,20 @@ fn a_slow_peer_holds_up_no_offer() {
 fn a_peer_that_is_behind_but_fast_costs_no_own_copy() {
     let mut net = Net::connected(3);
     (1..=48).for_each(|ticket| net.offer(1, ticket, large(ticket, 3)));
-    for ticket in 1..=48 {
+    for count in 1..=48 {
         while net.deliver(node(1), node(2), false)
             || net.deliver(node(2), node(1), false)
             || net.work(node(1))
             || net.work(node(2))
         {}
-        let id = net.node(1).machine.offer_id(crate::contents::Ticket(ticket));
-        let (message, transit) =
-            (Message::Have { id, content: content(ticket) }, Transit::default());
-        net.input(node(1), Input::Message { from: node(3), message, payload_bytes: 0, transit });
+        while net.node(3).staging.len() < count
+            && (net.work(node(3))
+                || net.deliver(node(3), node(1), false)
+                || net.deliver(node(1), node(3), false))
+        {}
         net.pass(Duration::from_millis(125));
-        assert!(net.held(1, ticket).is_some());
-        assert!(net.node(1).staging.is_empty(), "at {ticket}");
+        assert_eq!(net.node(3).staging.len(), count);
+        assert!(net.node(1).staging.is_empty(), "at {count}");
     }
 }
 

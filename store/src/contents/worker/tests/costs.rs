@@ -50,7 +50,7 @@ fn a_file_just_too_large_for_the_log_takes_few_steps() {
 fn holes_are_neither_read_nor_reserved() {
     let mut cluster = Cluster::new(2);
     let image = File::create(cluster.path(1, "folder").join("image")).unwrap();
-    image.set_len(96 << 20).and(image.write_all_at(&noise(1, 9_000), 40_000_001)).unwrap();
+    image.set_len(96 << 20).and(image.write_all_at(&noise(1, 300_000), 40_000_001)).unwrap();
     let (stat, [before, _]) =
         (cluster.open(1, "folder").root().stat(&name("image")).unwrap(), copied());
     cluster.offer(1, 1, "image", stat, 2);
@@ -58,7 +58,7 @@ fn holes_are_neither_read_nor_reserved() {
         for entry in
             [1, 2].into_iter().flat_map(|id| fs::read_dir(cluster.path(id, "staging")).unwrap())
         {
-            assert!(entry.unwrap().metadata().unwrap().blocks() * 512 < 2 << 20);
+            assert!(entry.unwrap().metadata().unwrap().blocks() * 512 < 1_200_000);
         }
     }
     assert!(copied()[0] - before < 8 * MIB, "{} bytes read", copied()[0] - before);
