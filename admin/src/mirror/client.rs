@@ -10,8 +10,8 @@ use pickbox_types::past::Depth;
 
 use super::frame::{self, REQUEST_BYTES_MAX};
 use super::message::{
-    Chunk, Entry, Hello, ListQuery, PAGE_CHUNKS_MAX, Page, Part, READ_BYTES_MAX, READ_PARTS_MAX,
-    Refusal, Request, Response, Step,
+    Chunk, Hello, ListQuery, ListedEntry, PAGE_CHUNKS_MAX, Page, Part, READ_BYTES_MAX,
+    READ_PARTS_MAX, Refusal, Request, Response, Step,
 };
 
 /// The encoded size of a part without its path, rounded up. The rest of a request is no larger.
@@ -84,7 +84,7 @@ impl<S: Read + Write> Client<S> {
     /// # Errors
     /// See [`Error`].
     pub fn list(&mut self, query: &ListQuery) -> Result<Page, Error> {
-        let is_inside = |entry: &Entry| entry.path.is_within(&query.path);
+        let is_inside = |entry: &ListedEntry| entry.path.is_within(&query.path);
         match self.ask(&Request::List(query.clone()))? {
             Response::Page(page) if page.entries.iter().all(is_inside) => Ok(page),
             _ => Err(Error::Unexpected),
@@ -100,7 +100,7 @@ impl<S: Read + Write> Client<S> {
         path: &RelPath,
         index: Index,
         depth: Depth,
-    ) -> Result<Vec<Entry>, Error> {
+    ) -> Result<Vec<ListedEntry>, Error> {
         let mut query = ListQuery { path: path.clone(), index, depth, after: None };
         let mut all = Vec::new();
         loop {

@@ -132,14 +132,14 @@ pub struct ListQuery {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page {
     /// The entries. There may be none though more follow.
-    pub entries: Vec<Entry>,
+    pub entries: Vec<ListedEntry>,
     /// The `after` of the next page; `None` on the last one.
     pub next: Option<RelPath>,
 }
 
 /// A file, directory or symlink.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct ListedEntry {
     /// Its path from the mirror's directory.
     pub path: RelPath,
     /// Its kind, with the size and SHA-256 of a file or the target of a symlink.

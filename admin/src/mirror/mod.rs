@@ -10,7 +10,7 @@ mod message;
 
 pub use client::{Client, Error};
 pub use message::{
-    CHANGED_PATHS_MAX, Changed, Chunk, Entry, Hello, ListQuery, NEXT_WAIT, NodeAddress,
+    CHANGED_PATHS_MAX, Changed, Chunk, Hello, ListQuery, ListedEntry, NEXT_WAIT, NodeAddress,
     PAGE_CHUNKS_MAX, Page, Part, READ_BYTES_MAX, READ_PARTS_MAX, Refusal, Request, Response, Step,
 };
 pub use pickbox_types::past::Depth;

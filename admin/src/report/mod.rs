@@ -8,6 +8,7 @@ pub mod node_report;
 pub mod serving;
 pub mod status;
 pub mod transfers;
+mod unservable;
 pub(crate) mod upgrade;
 pub mod verdict;
 pub mod why;

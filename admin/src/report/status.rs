@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::report::history::HistoryExtent;
 use crate::report::node_report::NodeReport;
-use crate::report::serving::Unservable;
 use crate::report::transfers::TransferReport;
+use crate::report::unservable::Unservable;
 use crate::report::verdict::{ClusterVerdict, StatusReason, judge};
 use crate::text::path_text;
 use crate::text::table::bytes_words;

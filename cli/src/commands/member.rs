@@ -242,7 +242,7 @@ struct MemberCommand {
 
 /// The result of a change, for programs.
 #[derive(Serialize)]
-struct Changed<'a> {
+struct MemberChanged<'a> {
     number: u64,
     text: &'a str,
 }
@@ -281,7 +281,7 @@ impl MemberCommand {
             }
         };
         match self.output {
-            Output::Json => show_json(&Changed { number, text })?,
+            Output::Json => show_json(&MemberChanged { number, text })?,
             Output::People => show(format!("member {number}: {text}\n").as_bytes())?,
         }
         Ok(Exit::Ok)

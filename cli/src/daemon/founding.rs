@@ -44,7 +44,7 @@ const TELL_EVERY: Duration = Duration::from_secs(30);
 
 /// What is at the address of a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Answer {
+enum PeerAnswer {
     /// A member of this cluster.
     Member(ClusterId),
     /// A node without state that waits to join, or this very node.
@@ -123,11 +123,12 @@ pub(super) fn settle(
 fn await_verdict(options: &DaemonOptions, keys: &KeyRing, notifier: &Notifier) -> Verdict {
     let own = options.peer_address.to_string();
     let (mut pause, mut told, mut again) = (PAUSE_MIN, String::new(), clock::now());
-    let mut answers: Vec<(&str, Answer)> = Vec::new();
+    let mut answers: Vec<(&str, PeerAnswer)> = Vec::new();
     loop {
         let intent = intent(options, keys);
         // A member logs each question as a refused connection, so nobody is asked while only the token is missing.
-        let knows_cluster = answers.iter().any(|(_, answer)| matches!(answer, Answer::Member(_)));
+        let knows_cluster =
+            answers.iter().any(|(_, answer)| matches!(answer, PeerAnswer::Member(_)));
         let is_due = intent.founds && (!knows_cluster || clock::now() >= again);
         if is_due || intent.token.is_ok() {
             let others = options
@@ -184,17 +185,17 @@ fn reaches_issuer(options: &DaemonOptions, token: &Token, keys: &KeyRing) -> boo
     addresses.any(|address| join::is_issuer_at(address, token, keys))
 }
 
-fn decide(name: &str, intent: &Intent, answers: &[(&str, Answer)]) -> Verdict {
+fn decide(name: &str, intent: &Intent, answers: &[(&str, PeerAnswer)]) -> Verdict {
     let mut members = answers.iter().filter_map(|(peer, answer)| match answer {
-        Answer::Member(cluster) => Some((peer, *cluster)),
+        PeerAnswer::Member(cluster) => Some((peer, *cluster)),
         _ => None,
     });
     let obstacle = answers.iter().find_map(|(peer, answer)| match answer {
-        Answer::Silent(why) => Some(format!(
+        PeerAnswer::Silent(why) => Some(format!(
             "{peer} does not say whether it has a cluster ({why}). Start pickboxd there, with --peer if it is \
              new; if that host is gone for good, remove it from --peer"
         )),
-        Answer::Founder if intent.founds => {
+        PeerAnswer::Founder if intent.founds => {
             Some(format!("{peer} would create a cluster too. Set --bootstrap on one node only"))
         }
         _ => None,
@@ -222,15 +223,15 @@ fn decide(name: &str, intent: &Intent, answers: &[(&str, Answer)]) -> Verdict {
 }
 
 /// Asks at the addresses of a peer until one answers.
-fn ask(peer: &str, keys: &KeyRing) -> Answer {
+fn ask(peer: &str, keys: &KeyRing) -> PeerAnswer {
     let mut why = "the name has no address".to_owned();
     let addresses = match peer.to_socket_addrs() {
         Ok(addresses) => addresses,
-        Err(error) => return Answer::Silent(error.to_string()),
+        Err(error) => return PeerAnswer::Silent(error.to_string()),
     };
     for address in addresses {
         match join::cluster_at(address, keys) {
-            Ok(cluster) => return Answer::Member(cluster),
+            Ok(cluster) => return PeerAnswer::Member(cluster),
             Err(reason) => why = reason,
         }
         let line = ask_new(address).unwrap_or_default();
@@ -238,7 +239,7 @@ fn ask(peer: &str, keys: &KeyRing) -> Answer {
             return answer;
         }
     }
-    Answer::Silent(why)
+    PeerAnswer::Silent(why)
 }
 
 fn ask_new(address: SocketAddr) -> io::Result<String> {
@@ -251,12 +252,12 @@ fn ask_new(address: SocketAddr) -> io::Result<String> {
     Ok(line)
 }
 
-fn parse_answer(line: &str, own: Fingerprint) -> Option<Answer> {
+fn parse_answer(line: &str, own: Fingerprint) -> Option<PeerAnswer> {
     let line = line.strip_suffix('\n')?;
     match line.strip_prefix(FOUNDS) {
-        Some(name) if name == own.to_string() => Some(Answer::New),
-        Some(_) => Some(Answer::Founder),
-        None => line.starts_with(WAITS).then_some(Answer::New),
+        Some(name) if name == own.to_string() => Some(PeerAnswer::New),
+        Some(_) => Some(PeerAnswer::Founder),
+        None => line.starts_with(WAITS).then_some(PeerAnswer::New),
     }
 }
 
@@ -292,20 +293,26 @@ mod tests {
     /// Every combination of three answers, with every intent.
     #[test]
     fn a_cluster_is_created_only_if_every_peer_is_new() {
-        let silent = Answer::Silent(String::new());
-        let all =
-            [Answer::Member(OURS), Answer::Member(OTHER), Answer::New, Answer::Founder, silent];
+        let silent = PeerAnswer::Silent(String::new());
+        let all = [
+            PeerAnswer::Member(OURS),
+            PeerAnswer::Member(OTHER),
+            PeerAnswer::New,
+            PeerAnswer::Founder,
+            silent,
+        ];
         for number in 0..125 {
             let answers =
                 [number % 5, number / 5 % 5, number / 25].map(|at| ("peer", all[at].clone()));
-            let has = |wanted: Answer| answers.iter().any(|(_, answer)| *answer == wanted);
+            let has = |wanted: PeerAnswer| answers.iter().any(|(_, answer)| *answer == wanted);
             for founds in [false, true] {
                 for token in [Ok(None), Ok(Some(OURS)), Err(String::new())] {
                     let verdict = decide("a", &Intent { founds, token: token.clone() }, &answers);
-                    let are_new = answers.iter().all(|(_, answer)| *answer == Answer::New);
+                    let are_new = answers.iter().all(|(_, answer)| *answer == PeerAnswer::New);
                     assert_eq!(verdict == Verdict::Found, founds && are_new, "{answers:?}");
                     let may_join = token.is_ok_and(|token| {
-                        has(Answer::Member(OURS)) || (token.is_none() && has(Answer::Member(OTHER)))
+                        has(PeerAnswer::Member(OURS))
+                            || (token.is_none() && has(PeerAnswer::Member(OTHER)))
                     });
                     assert_eq!(verdict == Verdict::Join, may_join, "{answers:?}");
                 }
@@ -316,9 +323,9 @@ mod tests {
     #[test]
     fn only_a_whole_answer_counts_and_a_node_knows_its_own() {
         let (own, other) = (Fingerprint([1; 32]), Fingerprint([2; 32]));
-        assert_eq!(parse_answer(&format!("{FOUNDS}{own}\n"), own), Some(Answer::New));
-        assert_eq!(parse_answer(&format!("{FOUNDS}{other}\n"), own), Some(Answer::Founder));
-        assert_eq!(parse_answer(&format!("{WAITS}{other}\n"), own), Some(Answer::New));
+        assert_eq!(parse_answer(&format!("{FOUNDS}{own}\n"), own), Some(PeerAnswer::New));
+        assert_eq!(parse_answer(&format!("{FOUNDS}{other}\n"), own), Some(PeerAnswer::Founder));
+        assert_eq!(parse_answer(&format!("{WAITS}{other}\n"), own), Some(PeerAnswer::New));
         for wrong in ["", "\n", WAITS, "pickbox-state 1\n", "ERROR unknown command\n"] {
             assert_eq!(parse_answer(wrong, own), None, "{wrong}");
         }

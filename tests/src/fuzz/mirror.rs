@@ -3,7 +3,7 @@
 #![expect(clippy::expect_used, reason = "a panic is how a fuzzer reports a finding")]
 
 use pickbox_admin::mirror::{
-    Changed, Chunk, Depth, Entry, Hello, ListQuery, NodeAddress, Page, Part, READ_BYTES_MAX,
+    Changed, Chunk, Depth, Hello, ListQuery, ListedEntry, NodeAddress, Page, Part, READ_BYTES_MAX,
     READ_PARTS_MAX, Refusal, Request, Response, Step, frame,
 };
 use pickbox_raft::core::ids::{ClusterId, Fingerprint, Index};
@@ -90,7 +90,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
     ];
     let file = Body::File { size: 1, content: ContentId::of(b"x") };
     let entries = [file, Body::Directory, Body::Symlink { target: b"../c".to_vec() }]
-        .map(|body| Entry { path: path.clone(), body, attributes: Attributes::default() });
+        .map(|body| ListedEntry { path: path.clone(), body, attributes: Attributes::default() });
     let nodes = vec![NodeAddress { address: "node1:8001".into(), key: Fingerprint([7; 32]) }];
     let (cluster, directory) = (ClusterId([1; 16]), path.clone());
     let responses = [

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use pickbox_admin::mirror::{Changed, Chunk, Client, Entry, Hello, NodeAddress, Part};
+use pickbox_admin::mirror::{Changed, Chunk, Client, Hello, ListedEntry, NodeAddress, Part};
 use pickbox_raft::guest::{DialError, GuestKey, GuestStream, dial};
 use pickbox_raft::token::Token;
 use pickbox_raft::{clock, names};
@@ -118,7 +118,9 @@ impl Uplink {
             let listed = client.list_all(&path, step.index, depth)?.into_iter();
             let entries = listed
                 .filter(|entry| !entry.path.is_root() || entry.body == Body::Directory)
-                .map(|Entry { path, body, attributes }| (path, WantedEntry { body, attributes }));
+                .map(|ListedEntry { path, body, attributes }| {
+                    (path, WantedEntry { body, attributes })
+                });
             parts.push(ListedPart { path, depth, entries: entries.collect() });
         }
         Ok((position, parts))

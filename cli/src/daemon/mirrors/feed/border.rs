@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_admin::mirror::{CHANGED_PATHS_MAX, Changed, Depth, Entry};
+use pickbox_admin::mirror::{CHANGED_PATHS_MAX, Changed, Depth, ListedEntry};
 use pickbox_raft::core::ids::Index;
 use pickbox_store::name::{NAME_BYTES_MAX, PATH_BYTES_MAX, RelPath};
 use pickbox_store::past::{PastChange, PastEntry};
@@ -23,10 +23,10 @@ pub(super) fn in_folder(directory: &RelPath, path: &RelPath) -> Option<RelPath> 
 }
 
 /// An entry of the folder as a mirror sees it, if it may. A file or symlink in the place of its directory is outside.
-pub(super) fn shown(directory: &RelPath, path: &RelPath, entry: &PastEntry) -> Option<Entry> {
+pub(super) fn shown(directory: &RelPath, path: &RelPath, entry: &PastEntry) -> Option<ListedEntry> {
     let path = path.rebased(directory, &RelPath::root())?;
     let is_inside = !path.is_root() || entry.body == Body::Directory;
-    is_inside.then(|| Entry {
+    is_inside.then(|| ListedEntry {
         path,
         body: entry.body.clone(),
         attributes: entry.attributes.clone(),

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use pickbox_admin::mirror::{
-    Changed, Chunk, Depth, Entry, ListQuery, NEXT_WAIT, PAGE_CHUNKS_MAX, Page, Part, Refusal, Step,
+    Changed, Chunk, Depth, ListQuery, ListedEntry, NEXT_WAIT, PAGE_CHUNKS_MAX, Page, Part, Refusal,
+    Step,
 };
 use pickbox_raft::clock;
 use pickbox_raft::core::ids::Index;
@@ -143,7 +144,7 @@ impl<'a> Session<'a> {
         path: &RelPath,
         index: Index,
         pulse: &mut Pulse<'_>,
-    ) -> Result<Option<Entry>, Refusal> {
+    ) -> Result<Option<ListedEntry>, Refusal> {
         let Guest { directory, enrolled } = self.guest;
         if index < enrolled {
             return Err(Refusal::TooEarly);
