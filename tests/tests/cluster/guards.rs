@@ -58,10 +58,11 @@ fn empty(folder: &Path) {
     }
 }
 
-/// `rm -r` that stalls after its first file: that one may leave at once, and comes back with the others.
+/// `rm -r` that stalls after its first file: files before a stall may leave at once, though fewer than a hold takes.
+/// They come back with the others.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
-fn at_most_one_file_escapes_a_hold_and_a_rejection_restores_it() {
+fn only_the_first_files_escape_a_hold_and_a_rejection_restores_them() {
     let cluster = Cluster::start(3);
     fill(&cluster, 300);
     let before = cluster.await_converged();
@@ -69,7 +70,7 @@ fn at_most_one_file_escapes_a_hold_and_a_rejection_restores_it() {
     std::thread::sleep(std::time::Duration::from_millis(5));
     fs::remove_dir_all(cluster.path(1, "d")).unwrap();
     cluster.await_that("the deletions are held", |cluster| has_alarm(cluster, 1, "node2-1"));
-    assert!(fs::read_dir(cluster.path(0, "d/e")).unwrap().count() >= 299);
+    assert!(fs::read_dir(cluster.path(0, "d/e")).unwrap().count() >= 200);
     let answer = cluster.ask(1, "REJECT all").unwrap();
     assert!(answer.starts_with("OK 302 deletions rejected"), "{answer}");
     assert_eq!(cluster.await_converged(), before);

@@ -673,6 +673,31 @@ fn the_file_that_escaped_a_hold_comes_back_with_it() {
     assert_eq!(fleet.hosts[0].tree(), before);
 }
 
+/// More than one restore takes.
+#[test]
+fn many_files_that_escaped_a_hold_come_back_with_it() {
+    let mut fleet = fleet();
+    let remove = |fleet: &mut Fleet, path: &str| {
+        std::fs::remove_file(fleet.hosts[1].path(path)).unwrap();
+        let look = fleet.see(1, &rel(path)).unwrap();
+        fleet.sight(1, look);
+    };
+    (0..40).for_each(|n| fleet.hosts[1].write(&format!("early{n}"), &n.to_string()));
+    fleet.converge();
+    let before = fleet.hosts[0].tree();
+    fleet.hosts[1].engine().deletions.held.rule = HoldRule::Off;
+    (0..40).for_each(|n| remove(&mut fleet, &format!("early{n}")));
+    fleet.converge();
+    fleet.hosts[1].engine().deletions.held.rule = RULE;
+    (0..6).for_each(|n| remove(&mut fleet, &format!("d/{n}")));
+    (0..40).for_each(|n| fleet.sight(1, Sighting::SeriesBeganWith(rel(&format!("early{n}")))));
+    fleet.calm(1);
+    fleet.settle();
+    assert_eq!(decide(&mut fleet, Query::Reject(HoldChoice::All)), 46);
+    fleet.converge();
+    assert_eq!(fleet.hosts[0].tree(), before);
+}
+
 /// P10: `rm current; ln -s NEW current` must not leave other nodes without a link.
 #[test]
 fn a_symlink_that_is_deleted_alone_waits_for_a_successor() {
