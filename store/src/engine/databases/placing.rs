@@ -36,6 +36,13 @@ pub(in crate::engine) struct HeldDatabase {
     kept_wal: Option<Name>,
 }
 
+/// Whether a database may be held while a program has it open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum WhileOpen {
+    Hold,
+    Wait,
+}
+
 impl HeldDatabase {
     fn side_name(&self, kind: SideFile) -> Option<Name> {
         kind.name_beside(&self.database.name)
@@ -77,12 +84,20 @@ impl Engine {
     }
 
     /// Holds the file of a row if it is a database. Waits if a program of this host is writing to it.
-    fn hold_database(&mut self, row: &Placed) -> Placing<Option<HeldDatabase>> {
+    fn hold_database(
+        &mut self,
+        row: &Placed,
+        while_open: WhileOpen,
+    ) -> Placing<Option<HeldDatabase>> {
         let Some((dir, database)) = self.open_database(row) else { return Ok(None) };
         self.remove_foreign_side_files(row.parent, &row.name)?;
         // That of another user may be unreadable, and must not keep all versions out.
         let index = database.side_file(&dir, SideFile::SharedMemory).ok().flatten();
-        let is_held = database.file.try_read_lock(RESERVED_LOCK)
+        // The locks would fail a writer without a busy timeout at each attempt, and for nothing.
+        let waits = while_open == WhileOpen::Wait
+            && (database.has_connections() || database.file.lease() == Lease::Busy);
+        let is_held = !waits
+            && database.file.try_read_lock(RESERVED_LOCK)
             && index.as_ref().is_none_or(|index| index.try_read_lock(WAL_WRITE_LOCK))
             && !database.has_journal(&dir);
         let (seen, now) = (row.seen.as_ref(), database.file.stat().ok());
@@ -101,7 +116,7 @@ impl Engine {
         // A connection that has not read anything yet would take the side files of the next version for its own.
         // RACE: so would one that is opened in the next microseconds. That does harm only if it writes.
         let is_opening = database.header.uses_wal && is_open && !has_connections;
-        if !is_held || is_opening || is_open && has_filled_wal {
+        if !is_held || is_opening || is_open && (has_filled_wal || while_open == WhileOpen::Wait) {
             return Err(WaitReason::DatabaseInUse.into());
         }
         let kept_wal = None;
@@ -118,12 +133,8 @@ impl Engine {
     /// Holds a database that is about to be renamed. A program that wrote it keeps it under its name until it closes
     /// it: it could not write any more, or its writes would end the conflict that it has lost.
     fn hold_unless_written(&mut self, row: &Placed) -> Placing<Option<HeldDatabase>> {
-        match self.hold_database(row)? {
-            Some(held) if held.is_open && self.is_based_on_own(row) => {
-                Err(WaitReason::DatabaseInUse.into())
-            }
-            held => Ok(held),
-        }
+        let while_open = if self.is_based_on_own(row) { WhileOpen::Wait } else { WhileOpen::Hold };
+        self.hold_database(row, while_open)
     }
 
     /// As [`Self::hold_unless_written`], and prepares the name that the log has for it in the directory `to`.
@@ -174,7 +185,7 @@ impl Engine {
         &mut self,
         row: &Placed,
     ) -> Placing<Option<HeldDatabase>> {
-        let Some(mut held) = self.hold_database(row)? else { return Ok(None) };
+        let Some(mut held) = self.hold_database(row, WhileOpen::Hold)? else { return Ok(None) };
         let kept = kept_wal_name(held.database.file.stat().map_or(0, |stat| stat.ino));
         for kind in SideFile::NAMED {
             let name = held.side_name(kind).filter(|name| held.dir.database_beside(name).is_some());
