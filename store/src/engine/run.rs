@@ -144,7 +144,9 @@ impl Engine {
         self.end_adoption_policy();
         self.raise_at_start()?;
         self.answer_applied_reads()?;
-        self.ask_for_reads();
+        if !self.is_raising_alone() {
+            self.ask_for_reads();
+        }
         self.watch_databases();
         self.place_all()?;
         self.bring_ignored_home()?;

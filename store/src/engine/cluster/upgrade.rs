@@ -12,6 +12,7 @@ use crate::agreed::level::{Level, VERSION};
 use crate::engine::cluster::level_upgrade::{UpgradeStep, upgrade_step};
 use crate::engine::cluster::peer_status_cache::ANSWER_MS;
 use crate::engine::fatal::Fatal;
+use crate::engine::gates::Activity;
 use crate::engine::lifecycle::checkpoint_state::CHECKPOINT_LOG_BYTES;
 use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::ports::{Answer, Freshness, Outgoing, PeerReport, Query, Request};
@@ -50,6 +51,16 @@ impl Engine {
         let reply = Box::new(|answer| log::debug!("event=level_at_start answer={answer:?}"));
         let request = Request { query: Query::RaiseLevel, freshness: Freshness::Local, reply };
         self.request_cluster_status(request)
+    }
+
+    /// Whether a new cluster of one is about to reach the newest level. Requests that depend on the level wait for that.
+    pub(in crate::engine) fn is_raising_alone(&self) -> bool {
+        let Rules { level, newest } = self.rules();
+        self.cluster.upgrade.is_founding
+            && level < newest
+            && self.me == Members::FOUNDER
+            && self.peers().is_empty()
+            && (!self.is_live() || self.may(Activity::Propose))
     }
 
     /// Whether the log begins with this run. After the loss of an index the log is older, and shows a former run.
