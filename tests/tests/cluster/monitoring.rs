@@ -49,7 +49,8 @@ fn a_node_tells_how_it_is() {
     let hook = r#"HOOK SET {"name":"reload","path":"secret-plan","state":"idle","last_run_ms":1}"#;
     assert_eq!(cluster.ask(1, hook).unwrap(), "OK noted");
     let text = metrics(&cluster, 1);
-    for name in monitor::names() {
+    // This cluster has no mirror to label these with.
+    for name in monitor::names().into_iter().filter(|name| !name.starts_with("pickbox_mirror_")) {
         assert!(text.contains(&format!("\n{name}")), "{name} is not told:\n{text}");
     }
     assert!(!text.contains("secret-plan") && !text.contains("short-lived"), "{text}");

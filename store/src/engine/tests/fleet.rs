@@ -411,8 +411,10 @@ impl Fleet {
                     self.hosts[at].proposed = Some(proposal);
                 }
                 // A watcher remembers names, not how often it was asked for them.
-                Outgoing::Watch(ask) if self.hosts[at].asks.contains(&ask) => {}
-                Outgoing::Watch(WatchRequest::AllowLoneDeletions(_)) => {}
+                Outgoing::Watch(ask)
+                    if self.hosts[at].asks.contains(&ask)
+                        || matches!(ask, WatchRequest::AllowLoneDeletions(_)) => {}
+
                 Outgoing::Watch(ask) => self.hosts[at].asks.push(ask),
                 Outgoing::Content(command) => self.content(at, command),
                 Outgoing::Peer(to, bytes) => self.post(at, to, bytes),
