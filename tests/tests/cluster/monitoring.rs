@@ -50,7 +50,7 @@ fn a_node_tells_how_it_is() {
     assert_eq!(cluster.ask(1, hook).unwrap(), "OK noted");
     let text = metrics(&cluster, 1);
     // This cluster has no mirror to label these with.
-    for name in monitor::names().into_iter().filter(|name| !name.starts_with("pickbox_mirror_")) {
+    for name in monitor::names().filter(|name| !name.starts_with("pickbox_mirror_")) {
         assert!(text.contains(&format!("\n{name}")), "{name} is not told:\n{text}");
     }
     assert!(!text.contains("secret-plan") && !text.contains("short-lived"), "{text}");

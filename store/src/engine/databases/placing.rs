@@ -28,8 +28,7 @@ pub(in crate::engine) struct HeldDatabase {
     dir: Arc<Dir>,
     database: OpenDatabase,
     _locked_index: Option<File>,
-    /// Whether a program has it open.
-    is_open: bool,
+
     /// Whether its write-ahead log is a part of its content.
     has_filled_wal: bool,
     /// The name of its write-ahead log in quarantine, once it is there.
@@ -120,14 +119,7 @@ impl Engine {
             return Err(WaitReason::DatabaseInUse.into());
         }
         let kept_wal = None;
-        Ok(Some(HeldDatabase {
-            dir,
-            database,
-            _locked_index: index,
-            is_open,
-            has_filled_wal,
-            kept_wal,
-        }))
+        Ok(Some(HeldDatabase { dir, database, _locked_index: index, has_filled_wal, kept_wal }))
     }
 
     /// Holds a database that is about to be renamed. A program that wrote it keeps it under its name until it closes
