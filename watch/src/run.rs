@@ -32,6 +32,10 @@ const ASKS_PER_TURN: usize = 256;
 /// Pause before a full channel is tried again.
 const FULL_RETRY: Duration = Duration::from_millis(5);
 
+/// Pause before events are read again while the store has not taken the last sightings. A program
+/// pays for waking this thread inside its own system call.
+const BUSY_RETRY: Duration = Duration::from_millis(1);
+
 const QUEUE: Token = Token(0);
 const WAKE: Token = Token(1);
 
@@ -215,10 +219,11 @@ impl Watch {
     /// When polling or reading fails; [`WatchError::Remounted`].
     pub fn run(mut self) -> Result<(), WatchError> {
         let mut events = Events::with_capacity(8);
+        let mut wait_for_store = Duration::ZERO;
         loop {
             let mut timeout = self.timeout(clock::now());
             // The poll counts in milliseconds, so a shorter wait is a pause before it.
-            let pause = timeout.filter(|timeout| *timeout <= LONE_WAIT).unwrap_or_default();
+            let pause = timeout.filter(|timeout| *timeout <= LONE_WAIT).unwrap_or(wait_for_store);
             let mut control = None;
             if !pause.is_zero() {
                 control = select! {
@@ -236,6 +241,9 @@ impl Watch {
                 _ => {}
             }
 
+            let is_ahead =
+                !self.sightings.is_empty() && events.iter().any(|event| event.token() == QUEUE);
+            wait_for_store = if is_ahead { BUSY_RETRY } else { Duration::ZERO };
             if self.run_once(control)? == ThreadFlow::Stop {
                 return Ok(());
             }
