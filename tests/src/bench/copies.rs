@@ -74,7 +74,7 @@ fn tree(what: &str, root: &Path, rounds: usize, target: &'static str) -> [Row; 3
     for round in 0..rounds {
         floors.push(three_copies(&["cp", "-a"], root, &format!("floor{round}")));
         release_space(&root.join(format!("floor{round}")));
-        let cluster = start(root, &format!("nodes{round}"), 3);
+        let mut cluster = start(root, &format!("nodes{round}"), 3);
         let writer = (cluster.leader() + 1) % 3;
         sync(root);
         let (begun, cpu_before) = (clock::now(), cpu_us(&cluster));
@@ -90,7 +90,9 @@ fn tree(what: &str, root: &Path, rounds: usize, target: &'static str) -> [Row; 3
         cpu += (cpu_us(&cluster) - cpu_before) / number(files.len() * rounds);
         peak = memory(&cluster, "VmHWM");
         cluster.await_converged();
-        drop(cluster);
+        (0..3).for_each(|node| cluster.kill(node));
+        // Dropping it would delete its files.
+        std::mem::forget(cluster);
         release_space(&root.join(format!("nodes{round}")));
     }
     [
