@@ -5,7 +5,7 @@ SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim model fuzz crash hammer bank \
   linearize lone recorder planted bench bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts \
-  test-names test-snapshot test-nginx bench-hooks bench-mirrors test-package test-containers image dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
+  test-manual test-names test-snapshot test-nginx bench-hooks bench-mirrors test-package test-containers image dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
 N ?= 3
@@ -145,6 +145,9 @@ test-upgrade: $(BUILT) ## upgrade a cluster of each release node by node, and go
 
 test-hosts: $(if $(PACKAGE),,build) ## test upgrading from the latest release (or FROM=COMMIT) and `pickbox setup` on three Debian containers; needs root
 	former=$$(scripts/build-release $(lastword $(FROM))) && scripts/try-hosts "$(DEB)" "$${former%/*}" $(dir $(BIN))package
+
+test-manual: $(if $(PACKAGE),,build) ## run the manual's transcripts on four Debian containers (RECORD=1 writes their output into the pages); needs root
+	RECORD=$(RECORD) scripts/try-manual "$(DEB)" $(dir $(BIN))manual
 
 test-package: test-hosts ## install, boot, upgrade, remove and purge the package in Debian containers; needs root
 	scripts/try-package "$(DEB)" $(dir $(BIN))package

@@ -17,7 +17,7 @@ end_all() {
 }
 trap end_all EXIT
 
-# Debian as it comes: the mirror and the release are those of this machine.
+# Debian as it comes: the mirror and the release are those of this machine. EXTRA_PACKAGES adds some, separated by commas.
 base() {
   local base=$work/base release mirror
   [[ -e $base.done ]] && return
@@ -27,7 +27,8 @@ base() {
   mirror=${MIRROR:-$(apt-get indextargets --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' 'Created-By: Packages' |
     awk -v release="$release" '$2 == release && $3 == "main" && !found++ { print $1 }')}
   rm -rf "$base"
-  debootstrap --variant=minbase --include=dbus,systemd,systemd-sysv "$release" "$base" "$mirror" >"$base.log" ||
+  debootstrap --variant=minbase --include="dbus,systemd,systemd-sysv${EXTRA_PACKAGES:+,$EXTRA_PACKAGES}" \
+    "$release" "$base" "$mirror" >"$base.log" ||
     { tail "$base.log" >&2; exit 1; }
   # What is fetched stays out of the copies.
   rm -rf "$base"/var/cache/apt/archives/*.deb

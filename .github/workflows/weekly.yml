@@ -32,6 +32,13 @@ jobs:
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       - run: sudo env "PATH=$PATH" "HOME=$HOME" make test-containers
+  manual:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      - run: scripts/setup
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" make test-manual
   simulators:
     runs-on: ubuntu-24.04
     timeout-minutes: 90

@@ -9,6 +9,9 @@
 //! <!-- not tried: WHY -->
 //! ```
 //!
+//! A `console` block is a transcript. `scripts/try-manual` runs those on packaged hosts and records
+//! their output. If one is marked as tried, its lines with the prompt `$` are run here too.
+//!
 //! What people leave running in a terminal (`pickboxd`, `pickbox node start`) runs on in the background; the
 //! comment `# host NAME` behind a command tells whose terminal it is.
 
@@ -20,9 +23,10 @@ use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Network, Shell, tool_program};
 
 /// Pages with commands, from the top of the repository.
-const PAGES: [&str; 16] = [
+const PAGES: [&str; 17] = [
     "README.md",
     "docs/backups.md",
+    "docs/conflicts.md",
     "docs/containers.md",
     "docs/history.md",
     "docs/hooks.md",
@@ -75,6 +79,12 @@ fn blocks(page: &'static str, text: &str) -> Vec<Block> {
             let fate = fate(&comment.take().unwrap_or_else(|| panic!("{at}: tried, or why not?")));
             let fate = fate.unwrap_or_else(|| panic!("{at}: neither tried nor not"));
             blocks.push(Block { page, line: number + 1, fate, commands });
+        } else if line == "```console" {
+            let shown = lines.by_ref().map(|(_, line)| line).take_while(|line| *line != "```");
+            let commands = whole(shown.filter_map(|line| line.strip_prefix("$ ")));
+            if let Some(fate) = comment.take().as_deref().and_then(fate) {
+                blocks.push(Block { page, line: number + 1, fate, commands });
+            }
         } else if !line.is_empty() {
             comment = None;
         }
