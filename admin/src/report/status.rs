@@ -337,6 +337,7 @@ impl StatusReport {
         (self.data_dir, self.state_dir) = (None, None);
         for vitals in self.nodes.iter_mut().filter_map(|node| node.vitals.as_mut()) {
             vitals.waits = None;
+            vitals.transfers.iter_mut().for_each(|transfer| transfer.path = None);
             for hook in &mut vitals.hooks {
                 hook.path = None;
                 hook.failure.iter_mut().for_each(|failure| failure.text.clear());

@@ -8,6 +8,7 @@ use crate::hook_status::{self, HookStatus};
 use crate::level::Level;
 use crate::mirror_status::{self, MirrorStatus};
 use crate::status::{HoldLine, StoreStatus};
+use crate::transfers::TransferLine;
 use crate::why::cut_to;
 
 /// Most alarms in one report.
@@ -17,6 +18,10 @@ const TEXT_BYTES_MAX: usize = 1024;
 /// Most holds in one report, and most files named for each.
 const HOLDS_MAX: usize = 8;
 const HELD_NAMED_MAX: usize = 4;
+/// Most transfers in one report, most senders named for each, and the longest name of one.
+const TRANSFERS_MAX: usize = 8;
+const SENDERS_MAX: usize = 8;
+const SENDER_BYTES_MAX: usize = 64;
 
 /// The first word of the alarm about a pause.
 pub const PAUSED: &str = "paused";
@@ -84,6 +89,9 @@ pub struct NodeStatus {
     /// The mirrors that have reported to it. Not reported up to 0.2.0. A status report moves them to its own list.
     #[serde(default)]
     pub mirrors: Vec<MirrorStatus>,
+    /// Some of the large files that it sends or receives. Not reported up to 0.2.0.
+    #[serde(default)]
+    pub transfers: Vec<TransferLine>,
 }
 
 /// The levels that a node uses and supports.
@@ -261,6 +269,7 @@ impl NodeStatus {
             history: Some(store.history.clone()),
             hooks,
             mirrors,
+            transfers: bounded_transfers(&store.transfers),
             ..Self::default()
         }
     }
@@ -268,6 +277,7 @@ impl NodeStatus {
     /// Limits the size of what another node reported.
     pub fn bound(&mut self) {
         self.alarms.truncate(ALARMS_MAX);
+        self.transfers = bounded_transfers(&self.transfers);
         hook_status::bound(&mut self.hooks);
         mirror_status::bound(&mut self.mirrors);
         if let Some(history) = &mut self.history {
@@ -285,6 +295,19 @@ impl NodeStatus {
         let texts = [&mut self.version, &mut self.root_digest].into_iter().chain(detail);
         texts.chain(&mut self.alarms).for_each(|text| cut_to(text, TEXT_BYTES_MAX));
     }
+}
+
+/// As much of these transfers as a report has room for.
+fn bounded_transfers(all: &[TransferLine]) -> Vec<TransferLine> {
+    let mut some: Vec<_> = all.iter().take(TRANSFERS_MAX).cloned().collect();
+    for TransferLine { path, nodes, .. } in &mut some {
+        path.take_if(|path| path.as_bytes().len() > TEXT_BYTES_MAX);
+        nodes.truncate(SENDERS_MAX);
+        for name in nodes {
+            cut_to(name, SENDER_BYTES_MAX);
+        }
+    }
+    some
 }
 
 #[cfg(test)]

@@ -15,9 +15,10 @@ pub enum Direction {
 }
 
 /// One file on its way.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransferLine {
     /// The file. An old version, or a write through the file API, may have no path.
+    #[serde(with = "crate::json_path::optional")]
     pub path: Option<RelPath>,
     /// Whether it comes or goes.
     pub direction: Direction,
@@ -26,10 +27,13 @@ pub struct TransferLine {
     /// Its size.
     pub size: u64,
     /// The bytes that the receiver has.
+    #[serde(rename = "done_bytes")]
     pub present: u64,
     /// Those of them that it found on its own disk.
+    #[serde(rename = "reused_bytes")]
     pub reused: u64,
     /// By how many bytes a second `present` grows.
+    #[serde(rename = "bytes_per_second")]
     pub rate: u64,
 }
 
