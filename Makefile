@@ -5,7 +5,7 @@ SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim model fuzz crash hammer bank \
   linearize lone recorder planted bench bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts \
-  test-manual test-names test-snapshot test-nginx bench-hooks bench-mirrors test-package test-containers image dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
+  test-manual test-names test-snapshot test-nginx bench-hooks bench-mirrors test-package test-containers pictures image dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
 N ?= 3
@@ -76,6 +76,9 @@ deb: build ## build the package for Debian and Ubuntu in target/dist
 
 image: $(BUILT) ## build an OCI image for Podman or Docker in target/dist (PROGRAMS=DIR takes built programs)
 	scripts/image $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+
+pictures: $(BUILT) ## take the pictures of the dashboard in docs/images, or with ALL=DIR those of every view; needs root
+	scripts/dashboard-pictures $(or $(PROGRAMS),$(BIN)) $(ALL)
 
 demo-programs:
 	cargo build --release --config scripts/demo.toml -p pickbox-cli --bin pickbox
@@ -200,8 +203,9 @@ bench-mirrors: build ## measure a release and edits with many mirrors (MIRRORS=1
 bench-nodes: build ## measure an edit in a cluster of many nodes (NODES=20)
 	$(BENCH) nodes
 
-lint: ## run shellcheck and clippy; warnings are errors
+lint: ## run shellcheck, eslint, tsc and clippy; warnings are errors
 	scripts/lint-shell
+	scripts/lint-dashboard
 	cargo clippy --workspace --all-targets -- -D warnings
 
 lint-fix: ## apply the fixes of clippy and rustfmt

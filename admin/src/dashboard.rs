@@ -1,8 +1,9 @@
-//! The dashboard: one page about the whole cluster, and the JSON that it shows.
+//! The dashboard: the files of its page, and JSON about this node's cluster.
 //!
-//! The page is a few files compiled into the program: no build step, nothing from other servers. It only reads;
-//! where a person has to decide, it shows the command. Clients without full rights see figures and no names
-//! ([`Get::is_trusted`]).
+//! The page is a few files compiled into the program: no build step, nothing from other servers. The routes here
+//! only read, and are about the node that serves them. Clients without rights see figures and no names
+//! ([`Get::is_trusted`]). The routes about all folders of the host, and the actions, belong to the site's
+//! [`Worker`](crate::http::Worker).
 
 use std::time::Duration;
 
@@ -14,10 +15,12 @@ use serde::Serialize;
 use crate::http::{Act, Answer, Get, Question, Route, ServerSentEvent, Status};
 use crate::monitor;
 use crate::protocol::arguments::{parse_number, parse_path};
+use crate::protocol::command;
 use crate::protocol::conflicts::CopyPath;
 use crate::protocol::node::{Freshness, Lookup, Piece, Reply, Request};
 use crate::protocol::refusal::{Code, Refusal, bad};
 use crate::report::status::StatusReport;
+use crate::server::authority::Need;
 use crate::text::path_text;
 
 /// Pause between two status requests of an open page.
@@ -26,6 +29,18 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const CHANGES_EVERY: Duration = Duration::from_millis(250);
 /// How many bytes of a version are shown.
 const SHOWN_BYTES_MAX: usize = 16 * 1024;
+
+/// The route of one module of the page.
+macro_rules! script {
+    ($file:literal) => {
+        page(
+            concat!("/", $file),
+            "a part of the dashboard's script",
+            "text/javascript; charset=utf-8",
+            include_bytes!(concat!("dashboard/", $file)),
+        )
+    };
+}
 
 /// What the dashboard's port serves.
 pub const ROUTES: &[Route] = &[
@@ -36,12 +51,21 @@ pub const ROUTES: &[Route] = &[
         "text/css; charset=utf-8",
         include_bytes!("dashboard/page.css"),
     ),
-    page(
-        "/page.js",
-        "the dashboard's script",
-        "text/javascript; charset=utf-8",
-        include_bytes!("dashboard/page.js"),
-    ),
+    script!("page.js"),
+    script!("actions.js"),
+    script!("address.js"),
+    script!("api.js"),
+    script!("diff.js"),
+    script!("dom.js"),
+    script!("text.js"),
+    script!("views/charts.js"),
+    script!("views/compare.js"),
+    script!("views/decisions.js"),
+    script!("views/file.js"),
+    script!("views/files.js"),
+    script!("views/folders.js"),
+    script!("views/overview.js"),
+    script!("views/timeline.js"),
     page(
         "/icon.svg",
         "the dashboard's icon",
@@ -97,6 +121,14 @@ const fn page(
     body: &'static [u8],
 ) -> Route {
     Route { path, about, act: Act::Page { media, body } }
+}
+
+/// Whether this is one request of the admin protocol that only reads, and that is answered with one line of JSON.
+#[must_use]
+pub fn is_query(line: &str) -> bool {
+    const WORDS: [&str; 6] = ["MOMENT", "TREE", "CHANGES", "SNAPSHOT", "CONFLICTS", "LOG"];
+    let reads = |it: command::AdminCommand| it.needs() == Need::Read && WORDS.contains(&it.word());
+    !line.contains(char::is_control) && command::parse(line.as_bytes()).is_ok_and(reads)
 }
 
 /// The cluster's status as the page gets it.

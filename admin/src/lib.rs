@@ -54,7 +54,7 @@ pub use report::mirrors as mirror_report;
 pub use report::status::StatusReport;
 pub use report::verdict::ClusterVerdict;
 pub use report::{history, hooks, node_report, serving, status, transfers, verdict, why};
-pub use server::admin_group::{GroupSource, SystemGroups};
+pub use server::admin_group::{GroupSource, SystemGroups, user_number};
 pub use server::denial::{DEFAULT_ADMIN_GROUP, READER_GRANT, admin_grant};
 pub use server::limits::Limits;
 pub use server::listeners::AdminError;

@@ -76,6 +76,7 @@ fn site(limits: Limits) -> Site {
         taken: Taken::Refuse,
         hosts: Vec::new(),
         visitors: Visitors::Anybody,
+        worker: None,
         routes: ROUTES,
         limits,
     }
@@ -361,5 +362,22 @@ fn a_taken_port_is_refused_or_waited_for() {
             std::thread::yield_now();
         }
         assert_eq!(get(address, "/term").0, "HTTP/1.1 200 OK");
+    });
+}
+
+#[test]
+fn a_second_address_is_taken_only_after_the_first() {
+    let other = TcpListener::bind("127.0.0.1:0").unwrap();
+    let first = other.local_addr().unwrap();
+    let second = ([127, 0, 0, 2], first.port()).into();
+    let (addresses, taken) = (vec![first, second], Taken::WaitInOrder);
+    let admin = bind(Site { addresses, taken, ..site(Limits::default()) }).unwrap();
+    assert_eq!(admin.site_addresses("test"), []);
+    with_bound(admin, |_| {
+        drop(other);
+        while TcpStream::connect(second).is_err() {
+            std::thread::yield_now();
+        }
+        assert_eq!(get(first, "/term").0, "HTTP/1.1 200 OK");
     });
 }

@@ -137,6 +137,13 @@ pub fn listener_at(address: SocketAddr) -> Option<Uid> {
     (socket.uid != u32::MAX).then(|| Uid::from_raw(socket.uid))
 }
 
+/// The address and the user of each UDP socket on loopback that is connected to this port.
+pub fn datagram_sockets_to(port: u16) -> impl Iterator<Item = (SocketAddr, Uid)> {
+    table::datagram_sockets()
+        .filter(move |socket| socket.ends.are_local() && socket.ends.destination.port() == port)
+        .filter_map(|socket| Some((socket.ends.source, socket.owner()?)))
+}
+
 fn find(wanted: Ends) -> io::Result<Option<Socket>> {
     match diag::find(wanted) {
         Ok(Some(socket)) => return Ok(Some(socket)),

@@ -438,6 +438,7 @@ mod tests {
                     "cli/src/daemon/mod.rs",
                     "exec: the daemon becomes itself anew, no process is born",
                 ),
+                ("cli/src/daemon/dashboard/tool.rs", "this program as the tool, in the sandbox"),
                 ("cli/src/commands/files/lock.rs", "the tool: the command that runs under a lock"),
                 (
                     "cli/src/commands/hooks/launcher.rs",

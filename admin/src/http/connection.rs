@@ -9,11 +9,13 @@ use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimePrinter;
 use mio::net::TcpStream;
 use pickbox_raft::clock;
+use pickbox_raft::credentials::Uid;
 
 use super::Site;
 use super::head::{self, Head, HostNames, Method, Persistence};
 use super::limits::{HEAD_BYTES_MAX, Limits, STREAM_SILENCE};
 use super::route::{Act, Answer, Get, Question, Route, ServerSentEvent, Status, TEXT};
+use super::worker::{Exchange, WORKER_PATH};
 use crate::protocol::node::{Reply, Request};
 use crate::protocol::refusal::Refusal;
 
@@ -53,6 +55,8 @@ pub(super) enum Turn {
     Again,
     /// A question for the node.
     Ask(Request),
+    /// A request for the site's worker, which takes over the connection.
+    HandOver(Get, Method),
     /// The connection is over.
     Close,
 }
@@ -66,6 +70,8 @@ pub(super) struct Visitor {
     pub(super) reached: IpAddr,
     /// Whether it has read-only or full rights.
     pub(super) is_trusted: bool,
+    /// Its user, if that is known.
+    pub(super) user: Option<Uid>,
 }
 
 /// The request that is being answered.
@@ -127,6 +133,17 @@ impl Connection {
     pub(super) fn patience(&self) -> Option<(bool, Instant)> {
         (self.phase != HttpPhase::Node || self.is_stream())
             .then_some((self.is_stream(), self.since))
+    }
+
+    /// Takes the connection out of the loop.
+    pub(super) fn hand_over(
+        mut self,
+        registry: &mio::Registry,
+        get: Get,
+        method: Method,
+    ) -> io::Result<Exchange> {
+        registry.deregister(&mut self.stream)?;
+        Ok(Exchange::new(self.stream.into(), get, method, self.visitor.user))
     }
 
     fn is_stream(&self) -> bool {
@@ -257,6 +274,9 @@ impl Connection {
         // Input that is left belongs to the next request, whose time starts now.
         self.head_since = (!self.input.is_empty()).then_some(now);
         get.is_trusted = self.visitor.is_trusted;
+        if site.worker.is_some() && get.path.starts_with(WORKER_PATH) {
+            return Turn::HandOver(get, method);
+        }
         let Some(route) = site.routes.iter().find(|route| route.path == get.path) else {
             let text = "not found; GET / lists the available paths";
             self.answer(Answer::text(Status::NotFound, text), method, persistence, now);
@@ -347,7 +367,7 @@ impl Connection {
     fn answer(&mut self, answer: Answer, method: Method, persistence: Persistence, now: Instant) {
         let Answer { status, media, body } = answer;
         self.output = render_head(status, media, Some(body.len()), persistence);
-        if method == Method::Get {
+        if method != Method::Head {
             self.body = body;
         }
         (self.phase, self.since) = (HttpPhase::Answer(persistence), now);
@@ -408,11 +428,13 @@ impl mio::event::Source for Connection {
 
 /// The media type of server-sent events.
 const EVENTS: &str = "text/event-stream";
+/// The media type of a file that a browser must save, and never show.
+pub(super) const DOWNLOAD: &str = "application/octet-stream";
 /// A comment in a stream. Sending it reveals a client that is gone.
 const ALIVE: &[u8] = b":\n\n";
 
 /// The head of an answer. Without a length the body ends with the connection.
-fn render_head(
+pub(super) fn render_head(
     status: Status,
     media: &str,
     length: Option<usize>,
@@ -424,6 +446,9 @@ fn render_head(
     }
     if let Some(length) = length {
         head.extend(["Content-Length: ", &length.to_string(), "\r\n"]);
+    }
+    if media == DOWNLOAD {
+        head.push_str("Content-Disposition: attachment\r\n");
     }
     if status == Status::MethodNotAllowed {
         head.push_str("Allow: GET, HEAD\r\n");

@@ -10,6 +10,7 @@ use httparse::{EMPTY_HEADER, Error, Header, Request, Status as Parsed};
 
 use super::limits::{HEAD_BYTES_MAX, HEADERS_MAX};
 use super::route::{Answer, Get, Status};
+use super::worker::WORKER_PATH;
 
 /// The names of this host.
 #[derive(Clone, Copy, Debug)]
@@ -29,13 +30,15 @@ pub enum Persistence {
     Close,
 }
 
-/// Whether the client wants the body.
+/// The method of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// It does.
+    /// The client reads.
     Get,
     /// The head alone.
     Head,
+    /// The client changes something. Its arguments are in the query.
+    Post,
 }
 
 /// The supported versions.
@@ -77,6 +80,7 @@ pub fn read(bytes: &[u8], names: HostNames) -> Result<Option<Head>, Answer> {
     let method = match request.method {
         Some("GET") => Method::Get,
         Some("HEAD") => Method::Head,
+        Some("POST") if request.path.is_some_and(|it| it.starts_with(WORKER_PATH)) => Method::Post,
         _ => return Err(refused(Status::MethodNotAllowed, "only GET and HEAD are supported")),
     };
     let fields = Fields(request.headers);
@@ -84,7 +88,13 @@ pub fn read(bytes: &[u8], names: HostNames) -> Result<Option<Head>, Answer> {
     let version =
         if request.version == Some(0) { HttpVersion::Http10 } else { HttpVersion::Http11 };
     let host = fields.check_host(names, version)?;
-    fields.check_origin(host)?;
+    // The page itself is the same for everybody, and its address never starts an action.
+    if !(request.path == Some("/") && fields.text("sec-fetch-dest") == Some("document")) {
+        fields.check_origin(host)?;
+    }
+    if method == Method::Post && fields.text("origin").is_none() {
+        return Err(refused(Status::Forbidden, "a POST request must have an Origin header"));
+    }
     let target = request.path.filter(|target| target.starts_with('/'));
     let target =
         target.ok_or_else(|| refused(Status::BadRequest, "the request target must be a path"))?;
@@ -329,6 +339,22 @@ mod tests {
         }
         assert_eq!(status("Host: localhost\r\nContent-Length: 5\r\n"), Status::BadRequest);
         assert_eq!(status("Host: localhost\r\nTransfer-Encoding: chunked\r\n"), Status::BadRequest);
+    }
+
+    #[test]
+    fn another_site_may_link_to_the_page_and_only_the_page_may_post() {
+        let link = "Sec-Fetch-Site: cross-site\r\nSec-Fetch-Dest: document\r\n";
+        for (line, fields, is_accepted) in [
+            ("GET /", link, true),
+            ("GET /", "Sec-Fetch-Site: cross-site\r\nSec-Fetch-Dest: iframe\r\n", false),
+            ("GET /api/folders/download", link, false),
+            ("POST /api/folders/act", "Origin: http://localhost\r\n", true),
+            ("POST /api/folders/act", "Origin: http://localhost:81\r\n", false),
+            ("POST /api/folders/act", "", false),
+        ] {
+            let text = format!("{line} HTTP/1.1\r\nHost: localhost\r\n{fields}\r\n");
+            assert_eq!(read(text.as_bytes(), names(&[])).is_ok(), is_accepted, "{text}");
+        }
     }
 
     #[test]

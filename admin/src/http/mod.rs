@@ -1,4 +1,4 @@
-//! HTTP: metrics for machines, pages for people. It only reads.
+//! HTTP: metrics for machines, pages for people.
 //!
 //! # To add a page
 //!
@@ -51,7 +51,8 @@
 //!
 //! The functions of a route run in the loop of all clients, so they must not wait. A stream asks the next
 //! question only when the client has read the last event, so nothing queues up for a slow client.
-//! [`crate::ServerOptions::sites`] takes the sites.
+//! [`crate::ServerOptions::sites`] takes the sites. Requests that take long, or change something, leave the loop
+//! with their connection: see [`Worker`].
 //!
 //! # What is refused
 //!
@@ -60,6 +61,9 @@
 //! with any port (a tunnel has its own). `Origin` and `Sec-Fetch-Site` must not name another page. Other pages
 //! cannot read the answers (no CORS). Answers forbid inline scripts and styles, frames, and everything from
 //! other servers.
+//!
+//! There are two exceptions. A link on another site may open `/`. And a [`Worker`] also gets POST, if `Origin` is
+//! present and names this server.
 //!
 //! # Many clients
 //!
@@ -72,12 +76,15 @@ pub mod head;
 mod limits;
 mod route;
 mod server;
+mod worker;
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 pub use limits::{HEAD_BYTES_MAX, HEADERS_MAX, Limits};
 pub use route::{Act, Answer, Get, JSON, Question, Route, ServerSentEvent, Status, TEXT};
 pub(crate) use server::{HTTP_FIRST, Sites};
+pub use worker::{Exchange, WORKER_PATH, Worker};
 
 /// What is served at one port.
 #[derive(Clone, Debug)]
@@ -94,6 +101,8 @@ pub struct Site {
     pub visitors: Visitors,
     /// The routes.
     pub routes: &'static [Route],
+    /// Answers the paths below [`WORKER_PATH`].
+    pub worker: Option<Arc<dyn Worker>>,
     /// The limits.
     pub limits: Limits,
 }
@@ -105,6 +114,9 @@ pub enum Taken {
     Refuse,
     /// Take the port when it becomes free. So several nodes on a host may share one port.
     Wait,
+    /// The same, but an address is taken only after those before it. So a program that has the port on 127.0.0.1
+    /// does not lose its clients to ::1.
+    WaitInOrder,
 }
 
 /// Whether clients are identified.

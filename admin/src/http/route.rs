@@ -104,6 +104,8 @@ pub enum Status {
     MethodNotAllowed,
     /// 408: the head of the request took too long.
     RequestTimeout,
+    /// 409: the request does not fit the present state.
+    Conflict,
     /// 421: the request names another host.
     Misdirected,
     /// 431: the head of the request is too long.
@@ -124,6 +126,7 @@ impl Status {
             Self::NotFound => "404 Not Found",
             Self::MethodNotAllowed => "405 Method Not Allowed",
             Self::RequestTimeout => "408 Request Timeout",
+            Self::Conflict => "409 Conflict",
             Self::Misdirected => "421 Misdirected Request",
             Self::HeadTooLarge => "431 Request Header Fields Too Large",
             Self::Internal => "500 Internal Server Error",

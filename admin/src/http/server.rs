@@ -17,7 +17,7 @@ use super::route::{Answer, Status};
 use super::{Site, Taken, Visitors};
 use crate::protocol::node::{Answered, Node, Request, Ticket};
 use crate::server::admin_group::AdminGroup;
-use crate::server::authority::Need;
+use crate::server::authority::{Caller, Need};
 use crate::server::listeners::{self, AdminError};
 
 /// Tokens of HTTP start here. Those of others grow from below and never get here.
@@ -34,6 +34,12 @@ struct Listener {
     socket: Option<TcpListener>,
     /// When to look at it: a client waits there, or the port is tried again.
     look_at: Option<Instant>,
+}
+
+/// Whether the site with this number must first get one of these earlier listeners.
+fn is_too_early(site: &Site, number: usize, earlier: &[Listener]) -> bool {
+    site.taken == Taken::WaitInOrder
+        && earlier.iter().any(|it| it.site == number && it.socket.is_none())
 }
 
 /// All sites with their clients.
@@ -57,9 +63,13 @@ impl Sites {
         let mut listeners = Vec::new();
         for (number, site) in sites.iter().enumerate() {
             for &address in &site.addresses {
+                if is_too_early(site, number, &listeners) {
+                    listeners.push(Listener { site: number, address, socket: None, look_at: None });
+                    continue;
+                }
                 let (socket, address) = match (listeners::listen(address), site.taken) {
                     (Ok((socket, address)), _) => (Some(socket), address),
-                    (Err(error), Taken::Wait) => {
+                    (Err(error), Taken::Wait | Taken::WaitInOrder) => {
                         log::warn!(
                             "http=waits site={} address={address} error=\"{error}\"",
                             site.name
@@ -150,7 +160,7 @@ impl Sites {
         }
         self.expire(now);
         for token in std::mem::take(&mut self.active) {
-            self.serve(token, node, now);
+            self.serve(token, registry, node, now);
         }
     }
 
@@ -172,8 +182,18 @@ impl Sites {
         admin_group: &mut AdminGroup,
         now: Instant,
     ) {
-        let Some(listener) = self.listeners.get_mut(number) else { return };
+        let Some((earlier, [listener, ..])) = self.listeners.split_at_mut_checked(number) else {
+            return;
+        };
         if listener.look_at.is_none_or(|at| at > now) {
+            return;
+        }
+        if self
+            .all
+            .get(listener.site)
+            .is_some_and(|site| is_too_early(site, listener.site, earlier))
+        {
+            listener.look_at = Some(now + BIND_AGAIN);
             return;
         }
         let token = Token(HTTP_FIRST + number);
@@ -228,14 +248,17 @@ impl Sites {
         let place = *place;
         let Some(site) = self.all.get(place) else { return Ok(()) };
         // The client is identified before anything of it is read.
-        let is_trusted = match site.visitors {
-            Visitors::Anybody => false,
-            Visitors::Known => {
-                listeners::tcp_caller(&stream, from, admin_group, now).may(Need::Read)
-            }
+        let caller = match site.visitors {
+            Visitors::Anybody => Caller::Unidentified,
+            Visitors::Known => listeners::tcp_caller(&stream, from, admin_group, now),
         };
         let reached = stream.local_addr().map_or(Ipv4Addr::LOCALHOST.into(), |own| own.ip());
-        let visitor = Visitor { site: place, reached: IpAddr::to_canonical(&reached), is_trusted };
+        let visitor = Visitor {
+            site: place,
+            reached: IpAddr::to_canonical(&reached),
+            is_trusted: caller.may(Need::Read),
+            user: caller.uid(),
+        };
         if !self.make_room(place) {
             return Ok(());
         }
@@ -281,7 +304,7 @@ impl Sites {
         }
     }
 
-    fn serve(&mut self, token: Token, node: &dyn Node, now: Instant) {
+    fn serve(&mut self, token: Token, registry: &Registry, node: &dyn Node, now: Instant) {
         let Some(connection) = self.connections.get_mut(&token) else { return };
         let Some(site) = self.all.get(connection.visitor.site) else { return };
         let turn = connection.turn(site, now).unwrap_or_else(|error| {
@@ -292,6 +315,13 @@ impl Sites {
             Turn::Wait => {}
             Turn::Again => drop(self.active.insert(token)),
             Turn::Close => self.close(token),
+            Turn::HandOver(get, method) => {
+                let connection = self.connections.remove(&token);
+                let exchange = connection.and_then(|it| it.hand_over(registry, get, method).ok());
+                if let Some((worker, exchange)) = site.worker.clone().zip(exchange) {
+                    worker.take(exchange);
+                }
+            }
             Turn::Ask(_) if self.in_flight >= QUESTIONS_MAX => {
                 let text = "the node is handling too many requests; try again";
                 connection.refuse(Answer::text(Status::Unavailable, text), now);

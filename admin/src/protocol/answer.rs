@@ -79,6 +79,7 @@ UNLOCK path N             release a lock
 ONCE key TTL TICKET       take the key of a job that runs on one host
 WATCH [path] [from N]     print each change at or below path as a line, until you disconnect
 LOCAL OPEN|STAT|LIST|HISTORY ...  read this node's copy; in all file commands, put a path with spaces in double quotes
+RIGHTS uid                the rights that both you and this user have: full, read or none
 SESSION                   as the first line: keep the connection open
 AUTH token                as the first line, from another host: authenticate with the admin token
 HELP                      show this text

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pickbox_raft::credentials::Uid;
 use pickbox_types::forget::ForgetMode;
 use pickbox_types::name::RelPath;
 use pickbox_types::rules::RuleChange;
@@ -28,6 +29,8 @@ pub(crate) enum AdminCommand {
     Help,
     /// Keeps the connection open.
     Session,
+    /// Asks for the rights that both this user and the client have.
+    Rights(Uid),
     /// Authenticates the client by the admin token.
     Auth(SentToken),
     /// A request of the file API.
@@ -40,7 +43,7 @@ impl AdminCommand {
     /// The right that a client needs for this command.
     pub(crate) fn needs(&self) -> Need {
         match self {
-            Self::Help | Self::Session => Need::Local,
+            Self::Help | Self::Session | Self::Rights(_) => Need::Local,
             Self::Auth(_) => Need::Nothing,
             Self::File(command) if command.only_reads() => Need::Read,
             Self::File(_) => Need::Trust,
@@ -53,6 +56,7 @@ impl AdminCommand {
         match self {
             Self::Help => "HELP",
             Self::Session => "SESSION",
+            Self::Rights(_) => "RIGHTS",
             Self::Auth(_) => "AUTH",
             Self::File(command) => command.word(),
             Self::Ask(Request::Status, Form::MembersText | Form::MembersJson) => "MEMBERS",
@@ -130,6 +134,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<AdminCommand, Refusal> {
         b"RULE" => parse_rule(rest),
         b"APPROVE" => ask(parse_decision(HoldDecision::Approve, rest)?),
         b"REJECT" => ask(parse_decision(HoldDecision::Reject, rest)?),
+        b"RIGHTS" => parse_rights(rest),
         b"AUTH" if !rest.is_empty() => Ok(AdminCommand::Auth(SentToken(rest.to_vec()))),
         b"AUTH" => Err(bad("usage: AUTH token")),
         b"FINISH_UPGRADE" if rest.is_empty() => ask(Request::FinishUpgrade),
@@ -142,6 +147,12 @@ pub(crate) fn parse(line: &[u8]) -> Result<AdminCommand, Refusal> {
         }
         _ => parse_other(word, rest),
     }
+}
+
+fn parse_rights(rest: &[u8]) -> Result<AdminCommand, Refusal> {
+    let uid = parse_number(rest).and_then(|number| u32::try_from(number).ok());
+    let uid = uid.filter(|uid| *uid != u32::MAX).ok_or_else(|| bad("usage: RIGHTS uid"))?;
+    Ok(AdminCommand::Rights(Uid::from_raw(uid)))
 }
 
 fn parse_other(word: &[u8], rest: &[u8]) -> Result<AdminCommand, Refusal> {

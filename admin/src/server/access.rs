@@ -170,6 +170,16 @@ impl AccessControl {
             AdminCommand::Ask(request, form) => Ok(LineOutcome::Work(Work::Ask(request, form))),
             AdminCommand::File(command) => Ok(LineOutcome::Work(Work::File(command))),
             AdminCommand::Help => Ok(LineOutcome::Text(answer::HELP)),
+            AdminCommand::Rights(uid) => {
+                let client = connection.visitor.caller;
+                let mut both_may =
+                    |need| client.may(need) && self.admin_group.caller(uid, now).may(need);
+                Ok(LineOutcome::Text(match (both_may(Need::Trust), both_may(Need::Read)) {
+                    (true, _) => "OK full\n",
+                    (false, true) => "OK read\n",
+                    (false, false) => "OK none\n",
+                }))
+            }
             AdminCommand::Session => {
                 connection.begin_session()?;
                 Ok(LineOutcome::Text(answer::SESSION))

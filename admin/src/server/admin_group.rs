@@ -109,6 +109,12 @@ pub(crate) fn group_number(name: &str) -> Option<u32> {
     Group::from_name(name).ok()?.map(|group| group.gid.as_raw())
 }
 
+/// The number of a user; `None` if there is none of that name.
+#[must_use]
+pub fn user_number(name: &str) -> Option<Uid> {
+    User::from_name(name).ok()?.map(|user| Uid::from_raw(user.uid.as_raw()))
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};

@@ -101,7 +101,7 @@ impl Caller {
     }
 
     /// Its user, if known.
-    fn uid(self) -> Option<Uid> {
+    pub(crate) fn uid(self) -> Option<Uid> {
         match self {
             Self::Own(uid) | Self::Member(uid) | Self::Reader(uid) | Self::Stranger(uid) => {
                 Some(uid)
@@ -148,6 +148,7 @@ mod tests {
         ("MEMBERS", "omtrsgu-"),
         ("MEMBERS json", "omtrsgu-"),
         ("HELP", "omtrsgu-"),
+        ("RIGHTS 1000", "omtrsgu-"),
         ("SESSION", "omtrsgu-"),
         ("AUTH 0123456789abcdef", "omtrsgue"),
         (r#"FORWARD {"op":"delete","path":"a"}"#, "omt-----"),

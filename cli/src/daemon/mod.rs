@@ -1,6 +1,7 @@
 //! The daemon: opens the disk, starts a thread for each part, connects them by channels, and ends them in order.
 
 pub(crate) mod accounts;
+pub mod dashboard;
 mod founding;
 mod heap;
 pub(crate) mod http_endpoints;

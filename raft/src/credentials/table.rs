@@ -43,6 +43,13 @@ pub(super) fn find(wanted: Ends) -> io::Result<Option<Socket>> {
     Ok(None)
 }
 
+/// All UDP sockets. Their tables have the same columns; one that cannot be read counts as empty.
+pub(super) fn datagram_sockets() -> impl Iterator<Item = Socket> {
+    let tables = ["/proc/net/udp", "/proc/net/udp6"].into_iter().flat_map(File::open);
+    let lines = tables.flat_map(|file| BufReader::new(file).lines().map_while(Result::ok));
+    lines.filter_map(|line| read(&line))
+}
+
 /// Parses a line; `None` for the heading.
 fn read(line: &str) -> Option<Socket> {
     let words: Vec<&str> = line.split_ascii_whitespace().collect();

@@ -2,7 +2,8 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -40,7 +41,21 @@ impl Browser {
     /// Starts one, with further flags. It fails with what to install if there is none.
     #[must_use]
     pub fn start(flags: &[&str]) -> Self {
-        let mut driver = Command::new("chromedriver")
+        Self::start_by(Command::new("chromedriver"), flags)
+    }
+
+    /// Starts one as another user, which only root can do. `home` is created for it.
+    #[must_use]
+    pub fn start_as(uid: u32, home: &Path) -> Self {
+        std::fs::create_dir(home).expect("a new directory");
+        std::os::unix::fs::chown(home, Some(uid), Some(uid)).expect("this is root");
+        let mut driver = Command::new("chromedriver");
+        driver.uid(uid).gid(uid).current_dir(home).env("HOME", home).env_remove("TMPDIR");
+        Self::start_by(driver, &[])
+    }
+
+    fn start_by(mut driver: Command, flags: &[&str]) -> Self {
+        let mut driver = driver
             .arg("--port=0")
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -97,6 +112,25 @@ impl Browser {
             assert!(clock::now() < end, "not within {PATIENCE:?}: {expression}\n{}", self.text());
             std::thread::sleep(LOOK_AGAIN);
         }
+    }
+
+    /// Waits until the page shows this text.
+    pub fn await_text(&self, text: &str) {
+        self.await_that(&format!("document.body.innerText.includes({})", json!(text)));
+    }
+
+    /// Presses keys on the element that has the focus.
+    pub fn type_keys(&self, keys: &str) {
+        let strokes = |key| ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key }));
+        let strokes: Vec<Value> = keys.chars().flat_map(strokes).collect();
+        let body = json!({ "actions": [{ "type": "key", "id": "keys", "actions": strokes }] });
+        self.command("POST", &format!("{}/actions", self.session), &body);
+    }
+
+    /// Sends a command of Chromium's own protocol.
+    pub fn devtools(&self, command: &str, parameters: &Value) {
+        let body = json!({ "cmd": command, "params": parameters });
+        self.command("POST", &format!("{}/goog/cdp/execute", self.session), &body);
     }
 
     /// What the browser reported of errors since the last call, a line each.

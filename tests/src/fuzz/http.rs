@@ -3,7 +3,8 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use pickbox_admin::http::HEAD_BYTES_MAX;
-use pickbox_admin::http::head::{HostNames, read};
+use pickbox_admin::http::head::{HostNames, Method, read};
+use pickbox_cli::daemon::dashboard::{FolderRequest, Rights};
 
 /// Any bytes. What is let in names this host, and nothing is let in before it is whole.
 pub(super) fn head(bytes: &[u8]) {
@@ -21,6 +22,13 @@ pub(super) fn head(bytes: &[u8]) {
     let own = ["localhost", "127.0.0.1", "::1", "node1.example"];
     let names_none = !shown.contains("\nhost:") && shown.contains("http/1.0");
     assert!(names_none || own.iter().any(|name| shown.contains(name)), "it names another host");
+    assert!(head.method != Method::Post || shown.contains("\norigin:"), "a POST names its page");
+    if let Ok(request) = FolderRequest::parse(&head.get, head.method) {
+        assert_eq!(request.needs() == Rights::Full, head.method == Method::Post);
+        if let FolderRequest::Query(line) = request {
+            assert!(!line.contains(['\n', '\r']), "it is one request");
+        }
+    }
     for cut in [text.len() / 2, text.len().saturating_sub(1)] {
         let part = text.get(..cut).unwrap_or_default();
         assert_eq!(read(part, names), Ok(None), "a part of it is waited for");
@@ -42,5 +50,16 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         "GET / HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\nOrigin: null\r\n\r\n",
         "GET / HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
     ];
-    all.map(|text| text.as_bytes().to_vec()).into()
+    let content = format!("{}-5", "ab".repeat(32));
+    let of_folders = [
+        "GET /api/folders/query?request=TREE%20a%207%20entries",
+        "GET /api/folders/search?path=a&index=7&name=b&after=a/c",
+        "GET /api/folders/compare?path=a%5Cxe9&since=1&until=7",
+        &format!("GET /api/folders/diff?old={content}&new={content}"),
+        "POST /api/folders/preview?action=restore&cluster=c&path=a@1&index=7&exact=true",
+        "POST /api/folders/act?action=undo&cluster=c&since=1&until=7&node=n&plan=0",
+        "POST /api/folders/act?action=resolve&cluster=c&path=a&take=ours&seen=1,2&plan=0",
+    ]
+    .map(|line| format!("{line} HTTP/1.1\r\nHost: localhost\r\nOrigin: http://localhost\r\n\r\n"));
+    all.map(str::to_owned).into_iter().chain(of_folders).map(String::into_bytes).collect()
 }

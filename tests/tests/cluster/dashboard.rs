@@ -1,5 +1,9 @@
 //! The dashboard in a real browser, and what a hostile page gets there.
 
+mod actions;
+mod browsing;
+mod rights;
+
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,6 +19,36 @@ const HOLD: &str = "--hold-deletes=5,10";
 fn cluster(flag: &str) -> (Cluster, u16) {
     let (port, _) = free_pair();
     (Cluster::start_with(3, &[&format!("--dashboard-port={port}"), flag]), port)
+}
+
+/// The key Enter in `WebDriver`.
+const ENTER: &str = "\u{e007}";
+
+/// Uses the first link or button whose text begins so, by keyboard, once the view has loaded.
+fn press(browser: &Browser, label: &str) {
+    browser.await_that(&format!(
+        "!document.querySelector('[aria-busy]') && [...document.querySelectorAll('a, button')].some((it) =>
+            it.textContent.startsWith({}) && (it.focus(), document.activeElement === it))",
+        serde_json::json!(label)
+    ));
+    browser.type_keys(ENTER);
+    // The events that the key causes are handled by the next frame.
+    let _ =
+        browser.run("return new Promise((end) => requestAnimationFrame(() => setTimeout(end)))");
+}
+
+/// Confirms the open dialog, and closes its result.
+fn confirm(browser: &Browser, verb: &str) {
+    press(browser, verb);
+    browser.await_text("Done.");
+    press(browser, "Close");
+}
+
+/// No name or content has become a part of the page, and no script has failed.
+fn assert_unharmed(browser: &Browser) {
+    assert_eq!(browser.run("return document.querySelectorAll('img, script').length"), 2);
+    let errors = browser.errors();
+    assert!(!errors.contains("Security") && !errors.contains("Uncaught"), "{errors}");
 }
 
 /// Has two nodes change a file at once until one of them loses.
@@ -38,9 +72,12 @@ fn a_file_that_is_being_sent_is_shown_and_not_called_arrived() {
     let (cluster, port) = cluster("--bulk-rate=64K");
     let browser = Browser::start(&[]);
     browser.open(&format!("http://localhost:{port}/"));
-    let verdict = "document.querySelector('#verdict-text').textContent";
-    browser.await_that(&format!("{verdict} === 'Every change is in every folder.'"));
-    cluster.write(0, ODD, noise(1, 16 << 20));
+    let verdict = "document.querySelector('#verdict-text')?.textContent";
+    browser.await_that(&format!("{verdict} === 'Every change is on every host.'"));
+    cluster.write(1, ODD, noise(1, 16 << 20));
+    // The page is served by node1, which has no part in this transfer.
+    browser.await_text("node2 → node3");
+    browser.await_that("document.querySelectorAll('#transfers progress').length === 2");
     browser.await_that("document.querySelector('#transfers td')?.textContent.startsWith('<img ')");
     browser.await_that(&format!("{verdict} === 'Changes are being replicated.'"));
 
@@ -50,9 +87,9 @@ fn a_file_that_is_being_sent_is_shown_and_not_called_arrived() {
         serde_json::json!({ "name": "reload", "path": ODD, "state": "idle", "failure": failure });
     assert_eq!(cluster.ask(1, &format!("HOOK SET {hook}")).unwrap(), "OK noted");
     browser.await_that(
-        "/^reloadnode2(failed|stopped)<img /.test(document.querySelector('#hooks').textContent)",
+        "/^reloadnode2(failed|stopped)<img /.test(document.querySelector('#hooks tbody')?.textContent)",
     );
-    browser.await_that("document.querySelector('#reasons').textContent.includes('<img ')");
+    browser.await_that("document.querySelector('#reasons')?.textContent.includes('<img ')");
 }
 
 /// One page tells how all nodes are while they come and go, also the one that serves it: another one takes the
@@ -68,32 +105,16 @@ fn the_dashboard_goes_on_when_its_node_dies() {
     cluster.await_converged();
     let browser = Browser::start(&["--force-prefers-reduced-motion"]);
     browser.open(&format!("http://localhost:{port}/"));
-    browser.await_that("document.title === 'OK · Pickbox'");
+    browser.await_that("document.title.startsWith('OK · ')");
     browser.await_that("document.querySelectorAll('.node').length === 3");
     browser.picture("healthy");
-    let index = "Number(document.querySelector('#total-index').textContent)";
-    let before = browser.run(&format!("return {index}"));
     cluster.write(2, "g", "new");
-    browser.await_that(&format!("{index} > {before}"));
-    browser.await_that("document.querySelector('#changes .path')?.textContent === 'g'");
-
-    quarrel(&cluster, ODD);
-    for number in 0..20 {
-        // Moved out, since the first of as many deletions may leave at once.
-        std::fs::rename(cluster.path(1, &format!("f{number}")), cluster.root().join("trash"))
-            .unwrap();
-    }
-    browser.await_that("document.title === 'Degraded · Pickbox'");
-    browser.await_that(
-        "document.querySelector('#held h3')?.textContent === '20 files deleted on node2'",
-    );
-    browser.await_that("document.querySelector('#conflicts h3')?.textContent.startsWith('<img ')");
-    let _ = browser.run("document.querySelector('#conflicts button').click()");
-    browser.await_that("document.querySelectorAll('#conflicts pre').length === 2");
-    let text = browser.text();
-    assert!(text.contains("round ") && text.contains("pickbox resolve --take ours"), "{text}");
-    assert!(text.contains("pickbox approve node2-1"), "{text}");
-    browser.picture("troubled");
+    browser.await_that("document.querySelector('#changes td')?.textContent === 'g'");
+    browser
+        .await_that("document.querySelector('.totals').textContent.startsWith('Files22Size146 B')");
+    assert!(!browser.text().contains("Root digest"));
+    let _ = browser.run("document.querySelector('#details').click()");
+    browser.await_text("Root digest");
 
     let server = browser.run("return document.querySelector('#seen-by').textContent");
     assert_eq!(server, "node1", "it was there first");
@@ -107,8 +128,7 @@ fn the_dashboard_goes_on_when_its_node_dies() {
     cluster.kill(2);
     browser.await_that("document.title === 'Disconnected · Pickbox'");
     browser.picture("stale");
-    let scripts = browser.errors();
-    assert!(!scripts.contains("Security") && !scripts.contains("Uncaught"), "{scripts}");
+    assert_unharmed(&browser);
 }
 
 /// Serves an empty page to whoever comes while the test runs. Returns what it was asked for.
@@ -168,6 +188,9 @@ const ATTACK: &str = "
         attempt(base + ' metrics', fetch(base + '/metrics').then((got) => got.text()));
         attempt(base + ' post', fetch(base + '/', { method: 'POST', body: line }).then((got) => got.text()));
         fetch(base + '/', { method: 'POST', mode: 'no-cors', body: line }).catch(() => {});
+        const act = base + '/api/folders/act?action=snapshot&name=planted&plan=0&cluster=CLUSTER';
+        attempt(base + ' act', fetch(act, { method: 'POST', mode: 'no-cors' }).then(() => null));
+        attempt(base + ' act by GET', load('img', 'src', act));
         attempt(base + ' script', load('script', 'src', base + '/page.js'));
         attempt(base + ' picture', load('img', 'src', base + '/icon.svg'));
         attempt(base + ' events', new Promise((end) => {
@@ -213,15 +236,26 @@ fn a_hostile_page_gets_nothing() {
 
     let daemon = cluster.daemon(0);
     let ports = [port, daemon.monitor_port, daemon.admin_port, daemon.port];
+    let id = cluster.status(0).unwrap().cluster_id;
     let asked = with_hostile_server(|address| {
         for name in ["evil.example", "localhost"] {
             browser.open(&format!("http://{name}:{}/", address.port()));
-            let got = browser.run(&ATTACK.replace("PORTS", &format!("{ports:?}")));
+            let got = browser
+                .run(&ATTACK.replace("CLUSTER", &id).replace("PORTS", &format!("{ports:?}")));
             assert_eq!(got, serde_json::json!([]), "from {name}");
             assert_eq!(browser.run(FRAMES), serde_json::json!([]), "from {name}");
         }
+        // A shared link is all that works from another site.
+        let _ = browser
+            .run(&format!("location = 'http://127.0.0.1:{port}/#/files?folder={}'", &id[..8]));
+        browser.await_that("document.querySelector('td')?.textContent === 'secret'");
     });
     assert!(asked.contains("Host: evil.example"), "the page was served: {asked}");
     let tree = cluster.await_converged();
     assert_eq!(tree.keys().collect::<Vec<_>>(), [b"secret"], "nothing was planted");
+    let is_planted = || cluster.ask(0, "SNAPSHOT LIST").unwrap().contains("planted");
+    assert!(!is_planted());
+    let act = format!("/api/folders/act?action=snapshot&name=planted&plan=0&cluster={id}");
+    let _ = browser.run(&format!("return fetch('{act}', {{ method: 'POST' }}).then(() => null)"));
+    assert!(is_planted(), "the same request works from the dashboard itself");
 }

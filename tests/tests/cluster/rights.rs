@@ -14,12 +14,12 @@ use pickbox_tests::cluster::{Cluster, tool_program};
 const WEB: u32 = 4001;
 /// The user `watcher`, and the user `admin`.
 const WATCHER: u32 = 4002;
-const ADMIN: u32 = 4003;
+pub(crate) const ADMIN: u32 = 4003;
 const NOBODY: u32 = 65534;
 const UPLOADS: u32 = 5001;
 
 /// Replaces /etc/group of the daemons as `usermod` does: by a rename.
-fn set_groups(cluster: &Cluster, text: &str) {
+pub(crate) fn set_groups(cluster: &Cluster, text: &str) {
     let etc = cluster.root().join("etc");
     fs::write(etc.join("group+"), format!("root:x:0:\nuploads:x:{UPLOADS}:web\n{text}")).unwrap();
     fs::rename(etc.join("group+"), etc.join("group")).unwrap();
@@ -30,7 +30,7 @@ fn set_mode(path: &Path, mode: u32) {
 }
 
 /// A cluster with these users, with a node for each list of flags. `None` unless this is root.
-fn start(flags: &[&[&str]]) -> Option<Cluster> {
+pub(crate) fn start(flags: &[&[&str]]) -> Option<Cluster> {
     if !rustix::process::geteuid().is_root() {
         println!("skipped: only root can play another user");
         return None;

@@ -34,6 +34,12 @@ impl TreeWalk {
         Self { next: Some(TreeQuery { path: path.clone(), index, depth, after: None }) }
     }
 
+    /// A listing that begins where the query says.
+    #[must_use]
+    pub fn from_query(query: TreeQuery) -> Self {
+        Self { next: Some(query) }
+    }
+
     /// The next entries, with their paths from the top of the folder; `None` at the end. A directory comes before its
     /// entries, and those are ordered by the bytes of their names.
     ///

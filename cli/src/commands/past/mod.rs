@@ -9,7 +9,7 @@ mod rights;
 mod view;
 
 pub(crate) use self::log::{LogArguments, log};
-pub(crate) use diff::{DiffArguments, diff};
+pub(crate) use diff::{DiffArguments, diff, hunks};
 pub(crate) use export::{ExportArguments, export, write_tree};
 pub(crate) use look::{PastFile, list_at, stat_at};
 pub(crate) use rights::safe_mode;

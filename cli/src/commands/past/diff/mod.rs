@@ -14,6 +14,7 @@ use pickbox_store::record::Body;
 use serde::Serialize;
 
 use self::changes::{PathEntry, TreeChange, by_identity, by_path};
+pub(crate) use self::patch::hunks;
 use self::patch::{PatchSection, sections};
 use super::difference::{EntryAt, in_words};
 use super::look::FullReport;

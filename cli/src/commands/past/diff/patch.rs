@@ -143,7 +143,7 @@ fn quoted(prefix: &str, path: &RelPath) -> String {
 
 /// The unified diff of two texts. Only a newline ends a line, as for patch(1); the library's own splitting would
 /// end one at a carriage return too.
-fn hunks(old: &str, new: &str) -> String {
+pub(crate) fn hunks(old: &str, new: &str) -> String {
     let [old, new] = [old, new].map(|text| text.split_inclusive('\n').collect::<Vec<_>>());
     let deadline = Some(clock::now() + SEARCH_TIME);
     let steps = capture_diff_slices_deadline(Algorithm::Myers, &old, &new, deadline);

@@ -1,0 +1,96 @@
+// What waits for a person: held changes, and conflicts.
+
+import { actionButton } from '../actions.js';
+import { here, link } from '../address.js';
+import { query } from '../api.js';
+import { diff, downloadLink } from '../diff.js';
+import { badge, disclosure, make, note, notice, refill, row, titleBar } from '../dom.js';
+import { bytes, heldWords, pathText, time, word } from '../text.js';
+import { newsNotice } from './timeline.js';
+
+/** The diffs of so many conflicts are loaded at once, and the others when they are opened. */
+const OPEN_MAX = 5;
+
+/** @param {Host} node @param {Hold} hold */
+function holdCard({ node_id: host, overwrites }, hold) {
+  const overwritten = overwrites?.find((it) => it.id === hold.id);
+  const fate = overwritten ? 'overwritten' : 'deleted';
+  const bar = titleBar(
+    make('div', {}, make('h3', {}, `${heldWords(hold)} ${fate} on ${host}`), note(`${time(hold.since_ms)} · ${hold.id}`)),
+    actionButton('Reject', {
+      title: `Reject the changes of ${host}`,
+      text: `The files are restored on ${host}, as the other hosts have them.`,
+      verb: 'Restore the files',
+      fields: { action: 'reject', hold: hold.id },
+    }),
+    actionButton('Approve', {
+      title: `Approve the changes of ${host}`,
+      text: `The files are ${fate} on all other hosts too.`,
+      verb: `${overwritten ? 'Overwrite' : 'Delete'} on all hosts`,
+      fields: { action: 'approve', hold: hold.id },
+    }),
+  );
+  const paths = hold.paths.map((path) => make('li', {}, badge(fate, 'bad'), path));
+  return make(
+    'div',
+    { class: 'card' },
+    bar,
+    make('ul', { class: 'lines' }, ...paths, hold.files > paths.length && make('li', { class: 'sub' }, 'and more')),
+    typeof overwritten?.undo_since === 'number' &&
+      note('Some files were replicated before the hold began. After you reject it, undo those in the ', link(`timeline of ${host}`, 'timeline', { host }), '.'),
+  );
+}
+
+/** @param {Conflict} conflict @param {number} place */
+function conflictCard({ path: file, copy, winner, loser, wall_ms: ms }, place) {
+  const [path, other] = [pathText(file), pathText(copy ?? file)];
+  /** @param {string} label @param {string} take @param {string} text */
+  const choice = (label, take, text) => copy && actionButton(label, {
+    title: `Resolve the conflict of ${path}`,
+    text,
+    verb: label,
+    // Nothing is done if either side has changed since it was shown.
+    fields: { action: 'resolve', path: other, take, seen: winner && `${winner.index},${loser.index}` },
+  });
+  /** @param {Child} mark @param {?Version} version @param {Child} control */
+  const side = (mark, version, control) => make(
+    'div',
+    { class: 'side stack' },
+    row(mark, note(version ? `by ${version.node_id}, ${bytes(version.size) || version.kind}, ${time(version.mtime && version.mtime * 1000)}` : 'It was deleted.')),
+    row(control, downloadLink(path, version)),
+  );
+  const ours = choice('Keep the file', 'ours', `${path} stays as it is. The copy by ${loser.node_id} is deleted on all hosts, and stays in the history.`);
+  const theirs = choice('Use the copy', 'theirs', `The copy by ${loser.node_id} replaces ${path} on all hosts. The replaced version stays in the history.`);
+  const both = choice('Keep both', 'both', `${path} and ${other} both stay, as ordinary files.`);
+  return make(
+    'div',
+    { class: 'card' },
+    titleBar(make('div', {}, make('h3', {}, link(path, 'file', { path })), note(time(ms))), both),
+    make('div', { class: 'pair' }, side(badge('− The file', 'bad'), winner, ours), side(badge(copy ? '+ The conflict copy' : '+ In the history', 'ok'), loser, theirs)),
+    disclosure(['Differences'], () => diff(winner, loser), place < OPEN_MAX),
+  );
+}
+
+/** @param {string} title @param {string} text @param {Child[]} children */
+const section = (title, text, ...children) => make('section', { class: 'stack' }, make('div', {}, make('h2', {}, title), note(text)), ...children);
+
+/** @returns {Promise<View>} */
+export async function decisionsView() {
+  const [after, news, held] = [here().text('after'), newsNotice(), make('div', { id: 'held', class: 'stack' })];
+  /** @type {{conflicts: Conflict[], next: ?string}} */
+  const { conflicts, next } = await query('CONFLICTS', after && `after ${word(after)}`);
+  const list = make('div', { id: 'conflicts', class: 'stack' }, ...conflicts.map(conflictCard), conflicts.length === 0 && notice('There are no conflicts.'));
+  return {
+    parts: [
+      make('h1', {}, 'Decisions'),
+      news.element,
+      section('Held changes', 'When a host deletes or overwrites unusually many files, the other hosts keep them until you decide.', held),
+      section('Conflicts', 'When two hosts change a file at the same time, both versions are kept until you choose.', list, next && link('Next page', 'decisions', { after: next })),
+    ],
+    update(status) {
+      const cards = status.nodes.flatMap((node) => (node.holds ?? []).map((hold) => holdCard(node, hold)));
+      refill(held, ...cards, cards.length === 0 && notice('No changes are held.'));
+      news.update(status);
+    },
+  };
+}

@@ -1,0 +1,208 @@
+// The state of one folder: its verdict, hosts, transfers, latest changes, mirrors and hooks.
+
+import { actionButton, snapshotButton } from '../actions.js';
+import { link } from '../address.js';
+import { changes, folder } from '../api.js';
+import { badge, draw, facts, make, note, notice, refill, row, table, titleBar } from '../dom.js';
+import { bytes, changeWords, counted, duration, number, pathText, sum, time, verdict } from '../text.js';
+import { delayChart, rateChart } from './charts.js';
+import { folderFigures } from './folders.js';
+import { changeLink } from './timeline.js';
+
+const RECENT_MAX = 6;
+/** @type {Record<string, string>} */
+const SIGNS = {
+  ok: 'M5 12.5l4.5 4.5L19 7.5',
+  warn: 'M12 4L21 20H3z M12 10v4.5 M12 17.2v.1',
+  bad: 'M8 3h8l5 5v8l-5 5H8l-5-5V8z M9 9l6 6 M15 9l-6 6',
+};
+
+/** @param {Host} node */
+const isPaused = (node) => node.reached === 'yes' && Boolean(node.alarms?.some((alarm) => alarm.startsWith('paused')));
+
+/** @param {Status} status */
+function verdictText(status) {
+  if (status.is_removed) return 'This host is no longer a member. Open the dashboard of a current member to see the others.';
+  if (status.verdict === 'no-quorum') return 'Nothing is replicated until more than half of the hosts are reachable again.';
+  if (status.verdict === 'degraded') return 'These problems need attention:';
+  return status.nodes.some((node) => node.behind || node.pending) ? 'Changes are being replicated.' : 'Every change is on every host.';
+}
+
+/** @param {Status} status */
+function verdictCard(status) {
+  const [word, tone] = verdict(status);
+  const reasons = status.reasons.map(({ node_id: name, text, detail }) => {
+    const parts = text.split('`').map((part, at) => (at % 2 ? make('code', {}, part) : part));
+    return make('li', {}, make('b', {}, name), make('span', {}, ...parts, detail && make('span', { class: 'mono' }, detail)));
+  });
+  const details = { Cluster: status.cluster_id, Leader: status.leader_id ?? 'none', Index: number(status.commit_index), 'Root digest': status.root_digest.slice(0, 16) };
+  return make(
+    'div',
+    { class: 'verdict', 'data-tone': tone },
+    draw('svg', { class: 'sign', viewBox: '0 0 24 24', 'aria-hidden': true }, draw('path', { d: SIGNS[tone] })),
+    make('div', {}, make('h1', {}, word), make('p', { id: 'verdict-text', class: 'sub' }, verdictText(status))),
+    !status.is_removed && folderFigures(folder()),
+    reasons.length > 0 && make('ul', { id: 'reasons', class: 'reasons' }, ...reasons),
+    facts(details, 'facts detail'),
+  );
+}
+
+/** @param {Host} node */
+function hostState(node) {
+  if (node.reached !== 'yes') return badge(node.reached === 'no' ? 'offline' : 'no answer', 'bad');
+  if (isPaused(node)) return badge('paused', 'warn');
+  if (node.held) return badge(`${number(node.held)} held`, 'warn');
+  if (node.pending) return badge(`${number(node.pending)} pending`);
+  return node.behind || node.transfers?.length ? badge('syncing') : badge('up to date', 'ok');
+}
+
+/** @param {Host} node */
+function hostCard(node) {
+  const disk = node.reached === 'yes' && node.disk;
+  const details = {
+    Role: node.leads ? 'leader' : node.member,
+    Term: number(node.term),
+    Committed: number(node.commit_index),
+    'In folder': number(node.placed_index),
+    Behind: number(node.behind),
+    Watcher: node.watcher ?? '–',
+    Version: node.version ?? '–',
+  };
+  return make(
+    'li',
+    { class: 'card node', 'data-reached': node.reached },
+    titleBar(make('h3', {}, node.node_id), hostState(node)),
+    disk && note(`${bytes(disk.free_bytes)} free on its disk`),
+    node.reached !== 'yes' && note(node.heard_ms_ago === null ? 'Not seen yet' : `Last seen ${duration(node.heard_ms_ago)} ago`),
+    facts(details, 'facts detail'),
+  );
+}
+
+/** @param {Status} status */
+function pauseButtons({ nodes, node_id: name }) {
+  const all = { name: 'all', label: `On all hosts, not only on ${name}`, value: true };
+  return [
+    nodes.some((node) => node.reached === 'yes' && !isPaused(node)) && actionButton('Pause', {
+      title: 'Pause replication',
+      text: 'A paused host sends no changes and writes none to its folder. Programs can still read and write the files.',
+      verb: 'Pause',
+      fields: { action: 'pause' },
+      inputs: [{ name: 'why', label: 'Reason', value: '' }, all],
+    }),
+    nodes.some(isPaused) && actionButton('Resume', {
+      title: 'Resume replication',
+      text: 'The changes that were made during the pause are replicated.',
+      verb: 'Resume',
+      fields: { action: 'resume' },
+      inputs: [all],
+    }),
+  ];
+}
+
+/** The transfers of all hosts. Both ends may report the same one, and only one of them may know its path. @param {Host[]} nodes */
+function allTransfers(nodes) {
+  const reports = nodes.filter((node) => node.reached === 'yes').flatMap(({ node_id: name, transfers = [] }) =>
+    transfers.map((it) => (it.direction === 'in' ? { ...it, from: it.nodes.join(', '), to: name } : { ...it, from: name, to: it.nodes[0] })),
+  );
+  const merged = reports.filter((it) => it.direction === 'in');
+  for (const sent of reports.filter((it) => it.direction === 'out')) {
+    const same = merged.find((it) => it.to === sent.to && it.size === sent.size && (it.path ?? sent.path) === sent.path);
+    if (same) same.path = sent.path;
+    else merged.push(sent);
+  }
+  return merged;
+}
+
+/** @param {string} title @param {Record<string, string>} columns @param {Child[][]} rows */
+const titledTable = (title, columns, rows) => (rows.length > 0 ? [make('h2', {}, title), table(columns, rows)] : []);
+
+/** @param {Status} status */
+function transfersTable({ nodes }) {
+  const rows = allTransfers(nodes).map(({ path, from, to, size, done_bytes: done, bytes_per_second: rate }) => [
+    path === null ? '(no name)' : pathText(path),
+    `${from} → ${to}`,
+    make('progress', { max: size, value: done, 'aria-label': `Transfer to ${to}` }),
+    `${bytes(done)} of ${bytes(size)}`,
+    `${bytes(rate)}/s`,
+    rate > 0 ? duration((1000 * (size - done)) / rate) : '–',
+  ]);
+  return titledTable('Transfers', { File: 'name', Hosts: '', Progress: '', Done: 'figure', Rate: 'figure', 'Time left': 'figure labelled' }, rows);
+}
+
+/** The state of a hook, as `pickbox status` shows it. @param {Hook} hook */
+function hookState({ state, failure, is_looping: isLooping }) {
+  const isResting = state === 'idle' || state === 'pending';
+  if (isResting && (failure || isLooping)) return badge(failure ? 'failed' : 'looping', 'bad');
+  return badge(state, state === 'stopped' ? 'bad' : undefined);
+}
+
+/** @param {?string} path */
+const scope = (path) => (path === null ? '–' : pathText(path) || 'the whole folder');
+
+/** @param {Status} status */
+function hooksTable({ nodes }) {
+  const rows = nodes.flatMap(({ node_id: name, reached, hooks = [] }) => hooks.map((hook) => [
+    hook.name,
+    name,
+    reached === 'yes' ? hookState(hook) : badge('unknown'),
+    hook.trigger === 'status' ? 'the status' : scope(hook.path),
+    time(hook.last_run_ms) || 'never',
+    `${number(hook.failures)} of ${counted(hook.runs, 'run')}`,
+  ]));
+  return titledTable('Hooks', { Hook: 'name', Host: '', State: '', Watches: 'long labelled', 'Last run': 'labelled', Failed: 'figure labelled' }, rows);
+}
+
+/** @param {Mirror} mirror */
+function mirrorState({ served_by: host, problem, behind }) {
+  if (!host) return badge('offline', 'bad');
+  return problem ?? (behind === 0 ? badge('up to date', 'ok') : badge('syncing'));
+}
+
+/** @param {Status} status */
+function mirrorsTable({ mirrors = [] }) {
+  const rows = mirrors.map((it) => [it.name, mirrorState(it), scope(it.directory), it.served_by ?? '–']);
+  return titledTable('Mirrors', { Mirror: 'name', State: 'long', Receives: 'long labelled', From: 'labelled' }, rows);
+}
+
+/** @param {Status} status */
+function decisionsNotice({ conflicts, nodes }) {
+  const held = sum(nodes.map((node) => (node.holds?.length ? (node.held ?? 0) : 0)));
+  const what = [conflicts && counted(conflicts, 'conflict'), held && counted(held, 'held change')].filter(Boolean).join(' and ');
+  return what && folder().rights !== 'none' && notice(`Waiting for your decision: ${what}. `, link('Review', 'decisions'));
+}
+
+/** Returns a function that keeps the latest changes in an element. @param {Element} element */
+function recentChanges(element) {
+  let [index, isLoading] = [-1, false];
+  return async (/** @type {Status} */ status) => {
+    if (isLoading || index === status.applied_index || folder().rights === 'none') return;
+    isLoading = true;
+    const page = await changes('').catch(() => null);
+    [index, isLoading] = [status.applied_index, false];
+    const rows = (page?.changes ?? []).slice(0, RECENT_MAX).map((it) => [changeLink(it), badge(...changeWords(it)), it.node_id, time(it.wall_ms)]);
+    refill(element, ...titledTable('Latest changes', { File: 'name', Change: '', Host: '', Time: 'figure' }, rows));
+  };
+}
+
+/** @returns {View} */
+export function overviewView() {
+  const [top, transfers, recent, mirrors, hooks] = ['verdict', 'transfers', 'changes', 'mirrors', 'hooks'].map((id) => make('section', { id, class: 'stack' }));
+  const [buttons, hosts, charts] = [row(), make('ul', { class: 'nodes' }), make('div', { class: 'pair' })];
+  const hostsPart = make('section', { class: 'stack' }, titleBar(make('h2', {}, 'Hosts'), buttons), hosts);
+  const [drawRate, showRecent] = [rateChart(), recentChanges(recent)];
+  return {
+    parts: [top, hostsPart, transfers, recent, mirrors, hooks, charts],
+    update(status) {
+      refill(top, verdictCard(status), decisionsNotice(status), status.upgrade && notice(status.upgrade));
+      // A removed host reaches none of the others, which says nothing about them.
+      hostsPart.hidden = hooks.hidden = status.is_removed;
+      refill(buttons, snapshotButton(), ...pauseButtons(status));
+      refill(hosts, ...status.nodes.map(hostCard));
+      refill(transfers, ...transfersTable(status));
+      refill(mirrors, ...mirrorsTable(status));
+      refill(hooks, ...hooksTable(status));
+      refill(charts, drawRate(status), delayChart(status));
+      showRecent(status);
+    },
+  };
+}

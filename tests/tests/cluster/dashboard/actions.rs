@@ -1,0 +1,129 @@
+//! Each action of the page, by keyboard, and what it does to the folders.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::process::Command;
+
+use pickbox_tests::cluster::{Browser, tool_program};
+
+use super::{HOLD, ODD, assert_unharmed, cluster, confirm, press};
+
+/// Means something to a shell, an address, the protocol and the command line, and is not UTF-8.
+const NASTY: &[u8] = b"--x '\"$(id)\\ &a=%41#?+\n\xe9\xe2\x80\xae@1";
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn the_page_takes_snapshots_restores_and_undoes() {
+    let (cluster, port) = cluster("--hold-deletes=100,50");
+    let nasty = cluster.folder(1).join(OsStr::from_bytes(NASTY));
+    fs::write(&nasty, "first").unwrap();
+    cluster.write(1, ODD, "good");
+    let good = cluster.await_converged();
+    let browser = Browser::start(&[]);
+    browser.open(&format!("http://localhost:{port}/"));
+    press(&browser, "Take a snapshot");
+    browser.await_text("pickbox snapshot create --folder /");
+    confirm(&browser, "Take the snapshot");
+    assert!(cluster.ask(2, "SNAPSHOT LIST").unwrap().contains("manual-"));
+
+    fs::remove_file(&nasty).unwrap();
+    cluster.write(1, ODD, "bad");
+    let bad = cluster.await_converged();
+    press(&browser, "Timeline");
+    press(&browser, "Undo");
+    browser.await_text("2 items will be restored");
+    assert_unharmed(&browser);
+    assert_eq!(cluster.await_converged(), bad, "a preview changes nothing");
+    confirm(&browser, "Undo");
+    assert_eq!(cluster.await_converged(), good);
+
+    // One file comes back by the button, and then by the command that the page shows for it.
+    fs::write(&nasty, "second").unwrap();
+    cluster.await_converged();
+    press(&browser, "Files");
+    press(&browser, "--x");
+    press(&browser, "Restore");
+    browser.await_text("1 item will be restored");
+    let command = browser.run("return document.querySelector('.command code').textContent");
+    confirm(&browser, "Restore");
+    assert_eq!(cluster.await_converged(), good);
+    fs::write(&nasty, "third").unwrap();
+    cluster.await_converged();
+    let line = command.as_str().unwrap().replacen("pickbox", "\"$0\"", 1);
+    let output = Command::new("sh").args(["-c", &line]).arg(tool_program()).output().unwrap();
+    assert_eq!(cluster.await_converged(), good, "{line}: {output:?}");
+
+    cluster.write(2, "added", "x");
+    cluster.await_converged();
+    press(&browser, "Timeline");
+    press(&browser, "Restore");
+    browser.await_text("There is nothing to change.");
+    browser.type_keys(" ");
+    browser.await_text("1 item will be deleted");
+    cluster.write(2, "unseen", "x");
+    let later = cluster.await_converged();
+    press(&browser, "Restore");
+    browser.await_text("2 items will be deleted");
+    assert_eq!(cluster.await_converged(), later, "an outdated preview is not carried out");
+    confirm(&browser, "Restore");
+    assert_eq!(cluster.await_converged(), good);
+    assert!(cluster.daemon(0).log_text().contains("event=dashboard_action"));
+    assert_unharmed(&browser);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn the_page_pauses_resolves_rejects_and_approves() {
+    let (cluster, port) = cluster(HOLD);
+    fs::create_dir(cluster.path(0, "many")).unwrap();
+    for number in 0..20 {
+        cluster.write(0, &format!("many/{number}{ODD}"), "content");
+    }
+    let whole = cluster.await_converged();
+    let browser = Browser::start(&[]);
+    browser.open(&format!("http://localhost:{port}/"));
+    press(&browser, "Decisions");
+    for (label, verb, left) in
+        [("Reject", "Restore the files", whole.len()), ("Approve", "Delete on all", 0)]
+    {
+        browser.await_text("No changes are held.");
+        fs::rename(cluster.path(1, "many"), cluster.root().join(label)).unwrap();
+        browser.await_text("20 files and 1 directory deleted on node2");
+        press(&browser, label);
+        browser.await_text("This affects 20 files");
+        confirm(&browser, verb);
+        assert_eq!(cluster.await_converged().len(), left);
+    }
+
+    press(&browser, "Overview");
+    press(&browser, "Pause");
+    browser.type_keys("status");
+    browser.await_that("document.querySelector('.command code')?.textContent.endsWith(' status')");
+    confirm(&browser, "Pause");
+    let names = ["a", "b", "c"].map(|name| format!("{name}{ODD}"));
+    for name in &names {
+        cluster.write(0, name, "<script>one</script>");
+        cluster.write(1, name, "<script>two</script>");
+    }
+    assert!(cluster.ask(0, "FLUSH").unwrap().contains("paused"));
+    cluster.ask(1, "RESUME").unwrap();
+    assert!(cluster.ask(1, "FLUSH").unwrap().starts_with("OK"));
+    press(&browser, "Resume");
+    confirm(&browser, "Resume");
+    assert_eq!(cluster.await_converged().len(), 6);
+
+    press(&browser, "Decisions");
+    for (label, kept, count) in
+        [("Keep the file", "two", 5), ("Use the copy", "one", 4), ("Keep both", "two", 4)]
+    {
+        browser.await_text("<script>one</script>");
+        press(&browser, label);
+        assert_unharmed(&browser);
+        let name = browser.run("return document.querySelector('#conflicts h3').textContent");
+        confirm(&browser, label);
+        assert_eq!(cluster.await_converged().len(), count);
+        cluster.await_content(name.as_str().unwrap(), format!("<script>{kept}</script>"));
+    }
+    browser.await_text("There are no conflicts.");
+}
