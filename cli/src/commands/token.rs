@@ -127,7 +127,7 @@ fn create(arguments: &Create, session: &Session, form: Output) -> Result<Exit, C
     }
     if let Some(terms) = terms {
         say(format_args!(
-            "pickbox: the token admits {terms}. On each host, run `pickbox mirror DIR --token-file FILE`."
+            "pickbox: the token admits {terms}. On each host, run `pickbox setup DIR --token-file FILE`, or `pickbox mirror` without systemd."
         ));
         // Mirrors may be set up before their first release, so this is no error.
         let found =

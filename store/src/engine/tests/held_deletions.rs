@@ -600,6 +600,7 @@ fn a_decision_is_not_sent_to_an_older_node() {
             status.history,
             status.hooks,
             status.mirrors,
+            status.transfers,
         );
         bytes.truncate(bytes.len() - postcard::to_allocvec(&later).unwrap().len());
     });
