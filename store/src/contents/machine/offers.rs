@@ -411,8 +411,9 @@ impl Machine {
     /// Whether a peer that lacks an offered content is worth waiting for.
     pub(super) fn keeps_up(&self, peer: NodeId, offer: &Offer) -> bool {
         let is_slow = self.peers.get(&peer).is_some_and(|peer| self.now < peer.slow_until);
+        let is_fast = self.peers.get(&peer).is_some_and(|peer| self.now < peer.fast_until);
         self.is_awake(peer, offer.since)
-            && !offer.is_far_behind(peer)
+            && (is_fast || !offer.is_far_behind(peer))
             && !(is_slow && offer.first_whole.is_some())
     }
 
