@@ -320,6 +320,10 @@ mod tests {
     fn strangers_get_figures_and_nothing_else() {
         let mut report = healthy();
         report.waiting.push("secret: held".to_owned());
+        let transfers = r#"[{"path":"secret","direction":"in","nodes":[],"size":9,
+            "done_bytes":1,"reused_bytes":0,"bytes_per_second":1}]"#;
+        report.nodes[1].vitals.as_mut().unwrap().transfers =
+            serde_json::from_str(transfers).unwrap();
         for is_trusted in [true, false] {
             let answer =
                 cluster_json(&get("", is_trusted), Ok(Reply::Status(Box::new(report.clone()))));

@@ -115,7 +115,7 @@ pub enum Taken {
     /// Take the port when it becomes free. So several nodes on a host may share one port.
     Wait,
     /// The same, but an address is taken only after those before it. So a program that has the port on 127.0.0.1
-    /// does not lose its clients to ::1.
+    /// does not lose its clients to `::1`.
     WaitInOrder,
 }
 

@@ -18,7 +18,7 @@ const ICONS = { directory: 'M1.5 3h4.5l1.5 2h7v8h-13z', file: 'M3.5 1.5h6l3 3v10
 function momentPicker(place, then, now, marks) {
   /** @param {string | number} at */
   const show = (at) => go('files', { ...place, at });
-  const [problem, when] = [make('div', { class: 'stack' }), time(then.wall_ms) || 'the beginning'];
+  const [problem, when] = [make('div', { class: 'stack' }), then.wall_ms ? `on ${time(then.wall_ms)}` : 'at the beginning'];
   const slider = make('input', {
     id: 'moment', type: 'range', min: now.exact_since, max: now.index, value: then.index, list: 'marks',
     'aria-label': 'Moment in the history', 'aria-valuetext': when,
@@ -29,7 +29,7 @@ function momentPicker(place, then, now, marks) {
   /** @type {[number, string][]} */
   const names = marks.map((it) => [it.index, it.name]);
   const bar = titleBar(
-    row(make('h2', {}, place.at === null ? 'As it is now' : `As it was on ${when}`), place.at !== null && link('Back to now', 'files', { ...place, at: null })),
+    row(make('h2', {}, place.at === null ? 'As it is now' : `As it was ${when}`), place.at !== null && link('Back to now', 'files', { ...place, at: null })),
     names.length > 0 && select('Snapshot', [['', 'None'], ...names], place.at ?? '', show),
     form(findTime, make('label', {}, 'Time', clock), make('button', {}, 'Go')),
   );

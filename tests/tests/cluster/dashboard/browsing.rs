@@ -77,4 +77,11 @@ fn the_page_browses_searches_compares_and_downloads() {
     browser.type_keys(&format!("F{:04}99{ENTER}", hundreds - 1));
     browser.await_text(&format!("many/f{:04}99", hundreds - 1));
     browser.await_text("1 item");
+
+    // The key Home moves the slider to the empty folder, and a late time leads back.
+    let _ = browser.run("document.querySelector('#moment').focus()");
+    browser.type_keys("\u{e011}");
+    browser.await_text("No name contains this text.");
+    let _ = browser.run("document.querySelector('#clock').value = '2200-01-01T00:00'");
+    visit("Go", "1 item");
 }
