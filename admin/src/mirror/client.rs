@@ -10,8 +10,8 @@ use pickbox_types::past::Depth;
 
 use super::frame::{self, REQUEST_BYTES_MAX};
 use super::message::{
-    Chunk, Hello, ListQuery, ListedEntry, PAGE_CHUNKS_MAX, Page, Part, READ_BYTES_MAX,
-    READ_PARTS_MAX, Refusal, Request, Response, Step,
+    Chunk, FeedRefusal, FeedRequest, FilePart, Hello, ListQuery, ListedEntry, PAGE_CHUNKS_MAX,
+    Page, READ_BYTES_MAX, READ_PARTS_MAX, Response, Step,
 };
 
 /// The encoded size of a part without its path, rounded up. The rest of a request is no larger.
@@ -23,7 +23,7 @@ pub enum Error {
     /// The connection failed, and cannot be used any more.
     Io(io::Error),
     /// The node refused the request. The connection can still be used.
-    Refused(Refusal),
+    Refused(FeedRefusal),
     /// The answer does not fit the request.
     Unexpected,
 }
@@ -62,7 +62,7 @@ impl<S: Read + Write> Client<S> {
     /// # Errors
     /// See [`Error`].
     pub fn hello(&mut self) -> Result<Hello, Error> {
-        let Response::Hello(hello) = self.ask(&Request::Hello)? else {
+        let Response::Hello(hello) = self.ask(&FeedRequest::Hello)? else {
             return Err(Error::Unexpected);
         };
         Ok(hello)
@@ -73,7 +73,7 @@ impl<S: Read + Write> Client<S> {
     /// # Errors
     /// See [`Error`].
     pub fn next(&mut self, have: Option<Index>, report: &MirrorReport) -> Result<Step, Error> {
-        match self.ask(&Request::Next { have, report: report.clone().bounded() })? {
+        match self.ask(&FeedRequest::Next { have, report: report.clone().bounded() })? {
             Response::Step(step) if have.is_none_or(|have| have <= step.index) => Ok(step),
             _ => Err(Error::Unexpected),
         }
@@ -85,7 +85,7 @@ impl<S: Read + Write> Client<S> {
     /// See [`Error`].
     pub fn list(&mut self, query: &ListQuery) -> Result<Page, Error> {
         let is_inside = |entry: &ListedEntry| entry.path.is_within(&query.path);
-        match self.ask(&Request::List(query.clone()))? {
+        match self.ask(&FeedRequest::List(query.clone()))? {
             Response::Page(page) if page.entries.iter().all(is_inside) => Ok(page),
             _ => Err(Error::Unexpected),
         }
@@ -122,7 +122,7 @@ impl<S: Read + Write> Client<S> {
         let mut all = Vec::new();
         loop {
             let from = u64::try_from(all.len()).unwrap_or(u64::MAX);
-            let request = Request::Chunks { path: path.clone(), index, from };
+            let request = FeedRequest::Chunks { path: path.clone(), index, from };
             let Response::Chunks(page) = self.ask(&request)? else { return Err(Error::Unexpected) };
             all.extend(&page);
             if page.len() < PAGE_CHUNKS_MAX {
@@ -136,11 +136,11 @@ impl<S: Read + Write> Client<S> {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn read(&mut self, index: Index, parts: &[Part]) -> Result<Vec<Vec<u8>>, Error> {
+    pub fn read(&mut self, index: Index, parts: &[FilePart]) -> Result<Vec<Vec<u8>>, Error> {
         let mut all = Vec::with_capacity(parts.len());
         let mut rest = parts;
         while let Some((batch, later)) = rest.split_at_checked(batch_len(rest).max(1)) {
-            let request = Request::Read { index, parts: batch.to_vec() };
+            let request = FeedRequest::Read { index, parts: batch.to_vec() };
             let Response::Bytes(bytes) = self.ask(&request)? else { return Err(Error::Unexpected) };
             let mut bytes = bytes.as_slice();
             for part in batch {
@@ -152,7 +152,7 @@ impl<S: Read + Write> Client<S> {
         Ok(all)
     }
 
-    fn ask(&mut self, request: &Request) -> Result<Response, Error> {
+    fn ask(&mut self, request: &FeedRequest) -> Result<Response, Error> {
         frame::write_request(&mut self.stream, request).map_err(Error::Io)?;
         loop {
             match frame::read_response(&mut self.stream).map_err(Error::Io)? {
@@ -165,9 +165,9 @@ impl<S: Read + Write> Client<S> {
 }
 
 /// How many of the first parts fit into one request.
-fn batch_len(parts: &[Part]) -> usize {
+fn batch_len(parts: &[FilePart]) -> usize {
     let (mut asked, mut encoded) = (0_u32, PART_BYTES);
-    let fits = |part: &&Part| {
+    let fits = |part: &&FilePart| {
         asked = asked.saturating_add(part.len);
         encoded += PART_BYTES + part.path.as_bytes().len();
         asked <= READ_BYTES_MAX && encoded <= REQUEST_BYTES_MAX

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::message::{Request, Response};
+use super::message::{FeedRequest, Response};
 
 /// The longest encoded request.
 pub const REQUEST_BYTES_MAX: usize = 128 * 1024;
@@ -16,8 +16,8 @@ pub const RESPONSE_BYTES_MAX: usize = 2 * 1024 * 1024;
 ///
 /// # Errors
 /// When the stream fails or ends, and with [`ErrorKind::InvalidData`] for anything but a valid request.
-pub fn read_request(stream: &mut impl Read) -> io::Result<Request> {
-    Some(read(stream, REQUEST_BYTES_MAX)?).filter(Request::is_valid).ok_or_else(malformed)
+pub fn read_request(stream: &mut impl Read) -> io::Result<FeedRequest> {
+    Some(read(stream, REQUEST_BYTES_MAX)?).filter(FeedRequest::is_valid).ok_or_else(malformed)
 }
 
 /// Reads one response.
@@ -32,7 +32,7 @@ pub fn read_response(stream: &mut impl Read) -> io::Result<Response> {
 ///
 /// # Errors
 /// When the stream fails, or the request is too long.
-pub fn write_request(stream: &mut impl Write, request: &Request) -> io::Result<()> {
+pub fn write_request(stream: &mut impl Write, request: &FeedRequest) -> io::Result<()> {
     write(stream, request, REQUEST_BYTES_MAX)
 }
 

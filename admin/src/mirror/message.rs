@@ -10,20 +10,20 @@ use pickbox_types::past::Depth;
 use pickbox_types::record::{Attributes, Body};
 use serde::{Deserialize, Serialize};
 
-/// The longest time for which a node keeps back its answer to [`Request::Next`].
+/// The longest time for which a node keeps back its answer to [`FeedRequest::Next`].
 pub const NEXT_WAIT: Duration = Duration::from_secs(1);
 /// Most paths in [`Changed::Paths`].
 pub const CHANGED_PATHS_MAX: usize = 256;
 /// Most chunks in [`Response::Chunks`].
 pub const PAGE_CHUNKS_MAX: usize = 16_384;
-/// Most parts in one [`Request::Read`].
+/// Most parts in one [`FeedRequest::Read`].
 pub const READ_PARTS_MAX: usize = 256;
-/// Most bytes that one [`Request::Read`] asks for.
+/// Most bytes that one [`FeedRequest::Read`] asks for.
 pub const READ_BYTES_MAX: u32 = 512 * 1024;
 
 /// What a mirror asks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Request {
+pub enum FeedRequest {
     /// Asks who the mirror is and which nodes there are.
     Hello,
     /// Asks for a newer tree, and waits at most [`NEXT_WAIT`] for one.
@@ -49,27 +49,27 @@ pub enum Request {
         /// The tree.
         index: Index,
         /// At most [`READ_PARTS_MAX`], with at most [`READ_BYTES_MAX`] together.
-        parts: Vec<Part>,
+        parts: Vec<FilePart>,
     },
 }
 
 /// What a node answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Response {
-    /// To [`Request::Hello`].
+    /// To [`FeedRequest::Hello`].
     Hello(Hello),
-    /// To [`Request::Next`].
+    /// To [`FeedRequest::Next`].
     Step(Step),
-    /// To [`Request::List`].
+    /// To [`FeedRequest::List`].
     Page(Page),
-    /// To [`Request::Chunks`]. A page with fewer than [`PAGE_CHUNKS_MAX`] is the last one.
+    /// To [`FeedRequest::Chunks`]. A page with fewer than [`PAGE_CHUNKS_MAX`] is the last one.
     Chunks(Vec<Chunk>),
-    /// To [`Request::Read`]: the bytes of all parts, one after the other.
+    /// To [`FeedRequest::Read`]: the bytes of all parts, one after the other.
     Bytes(#[serde(with = "pickbox_types::bytes")] Vec<u8>),
     /// The node is still reading a large file, and another response follows.
     Working,
     /// The request has no answer.
-    Refused(Refusal),
+    Refused(FeedRefusal),
 }
 
 /// The mirror and its cluster.
@@ -159,7 +159,7 @@ pub struct Chunk {
 
 /// A range of bytes within a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Part {
+pub struct FilePart {
     /// The file.
     pub path: RelPath,
     /// Where the range begins.
@@ -170,7 +170,7 @@ pub struct Part {
 
 /// Why a request has no answer. It holds no text, so it cannot hold a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refusal {
+pub enum FeedRefusal {
     /// The request is malformed or too large.
     Invalid,
     /// The node has not reached that index yet, or has nothing new and cannot reach a majority.
@@ -185,7 +185,7 @@ pub enum Refusal {
     Busy,
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for FeedRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Invalid => "the node did not understand the request",
@@ -198,7 +198,7 @@ impl fmt::Display for Refusal {
     }
 }
 
-impl Request {
+impl FeedRequest {
     /// Whether it keeps to the limits of the protocol.
     #[must_use]
     pub fn is_valid(&self) -> bool {

@@ -1,6 +1,6 @@
 //! The protocol between a mirror and a node: its messages, their frames, and the mirror's end of a connection.
 //!
-//! The mirror sends a [`Request`] and the node sends one [`Response`]. No request changes the folder. All paths are
+//! The mirror sends a [`FeedRequest`] and the node sends one [`Response`]. No request changes the folder. All paths are
 //! relative to the mirror's directory, and contents are named by path and index, so a mirror has no way to name
 //! anything outside that directory. `docs/format.md` has the bytes.
 
@@ -10,7 +10,8 @@ mod message;
 
 pub use client::{Client, Error};
 pub use message::{
-    CHANGED_PATHS_MAX, Changed, Chunk, Hello, ListQuery, ListedEntry, NEXT_WAIT, NodeAddress,
-    PAGE_CHUNKS_MAX, Page, Part, READ_BYTES_MAX, READ_PARTS_MAX, Refusal, Request, Response, Step,
+    CHANGED_PATHS_MAX, Changed, Chunk, FeedRefusal, FeedRequest, FilePart, Hello, ListQuery,
+    ListedEntry, NEXT_WAIT, NodeAddress, PAGE_CHUNKS_MAX, Page, READ_BYTES_MAX, READ_PARTS_MAX,
+    Response, Step,
 };
 pub use pickbox_types::past::Depth;

@@ -18,17 +18,17 @@ use crate::text::output::show;
 pub(crate) struct ManualArguments {
     /// pickbox.1, pickbox.toml.5 or pickboxd.8
     #[argh(positional)]
-    page: Page,
+    page: ManualPage,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Page {
+enum ManualPage {
     Tool,
     Settings,
     Daemon,
 }
 
-impl FromArgValue for Page {
+impl FromArgValue for ManualPage {
     fn from_arg_value(word: &str) -> Result<Self, String> {
         match word {
             "pickbox.1" => Ok(Self::Tool),
@@ -44,11 +44,11 @@ pub(crate) fn run(arguments: &ManualArguments, commands: &[Command]) -> Result<E
     Ok(Exit::Ok)
 }
 
-fn page(page: Page, commands: &[Command]) -> String {
+fn page(page: ManualPage, commands: &[Command]) -> String {
     let (text, table) = match page {
-        Page::Tool => (include_str!("manual/pickbox.1"), tool(commands)),
-        Page::Settings => (include_str!("manual/pickbox.toml.5"), settings()),
-        Page::Daemon => (include_str!("manual/pickboxd.8"), daemon(commands)),
+        ManualPage::Tool => (include_str!("manual/pickbox.1"), tool(commands)),
+        ManualPage::Settings => (include_str!("manual/pickbox.toml.5"), settings()),
+        ManualPage::Daemon => (include_str!("manual/pickboxd.8"), daemon(commands)),
     };
     let status = commands.iter().filter(|command| command.path == "pickbox status");
     let shared: String = status.flat_map(|command| &command.flags).map(entry).collect();
@@ -127,10 +127,10 @@ mod tests {
     use crate::command_line;
     use crate::commands::cluster::process::output_of;
 
-    const PAGES: [(&str, Page); 3] = [
-        ("pickbox.1", Page::Tool),
-        ("pickbox.toml.5", Page::Settings),
-        ("pickboxd.8", Page::Daemon),
+    const PAGES: [(&str, ManualPage); 3] = [
+        ("pickbox.1", ManualPage::Tool),
+        ("pickbox.toml.5", ManualPage::Settings),
+        ("pickboxd.8", ManualPage::Daemon),
     ];
 
     #[test]

@@ -66,7 +66,7 @@ struct Intent {
 
 /// What a node without state does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Verdict {
+enum FoundingStep {
     Found,
     Join,
     /// Ask again, for this reason.
@@ -102,7 +102,7 @@ pub(super) fn settle(
         drop(asking);
         io::Result::Ok(verdict)
     })?;
-    if verdict == Verdict::Found {
+    if verdict == FoundingStep::Found {
         if options.existing_files == ExistingFilesPolicy::Discard {
             return Err("no peer has a cluster, so there are no files to use instead of this node's. Start \
                         without --discard-local to create the cluster"
@@ -120,7 +120,7 @@ pub(super) fn settle(
     Ok(settled)
 }
 
-fn await_verdict(options: &DaemonOptions, keys: &KeyRing, notifier: &Notifier) -> Verdict {
+fn await_verdict(options: &DaemonOptions, keys: &KeyRing, notifier: &Notifier) -> FoundingStep {
     let own = options.peer_address.to_string();
     let (mut pause, mut told, mut again) = (PAUSE_MIN, String::new(), clock::now());
     let mut answers: Vec<(&str, PeerAnswer)> = Vec::new();
@@ -139,7 +139,7 @@ fn await_verdict(options: &DaemonOptions, keys: &KeyRing, notifier: &Notifier) -
             answers = others.map(|peer| (peer, ask(peer, keys))).collect();
         }
         let why = match decide(options.node_id.as_str(), &intent, &answers) {
-            Verdict::Wait(why) => why,
+            FoundingStep::Wait(why) => why,
             verdict => return verdict,
         };
         if why != told || clock::now() >= again {
@@ -185,7 +185,7 @@ fn reaches_issuer(options: &DaemonOptions, token: &Token, keys: &KeyRing) -> boo
     addresses.any(|address| join::is_issuer_at(address, token, keys))
 }
 
-fn decide(name: &str, intent: &Intent, answers: &[(&str, PeerAnswer)]) -> Verdict {
+fn decide(name: &str, intent: &Intent, answers: &[(&str, PeerAnswer)]) -> FoundingStep {
     let mut members = answers.iter().filter_map(|(peer, answer)| match answer {
         PeerAnswer::Member(cluster) => Some((peer, *cluster)),
         _ => None,
@@ -205,20 +205,22 @@ fn decide(name: &str, intent: &Intent, answers: &[(&str, PeerAnswer)]) -> Verdic
          the token in the token file"
     );
     match (members.clone().next(), &intent.token) {
-        (None, _) if intent.founds => obstacle.map_or(Verdict::Found, Verdict::Wait),
+        (None, _) if intent.founds => obstacle.map_or(FoundingStep::Found, FoundingStep::Wait),
         (None, Ok(_)) => {
-            Verdict::Wait(obstacle.unwrap_or_else(|| "no peer has a cluster yet".to_owned()))
+            FoundingStep::Wait(obstacle.unwrap_or_else(|| "no peer has a cluster yet".to_owned()))
         }
-        (None, Err(why)) => Verdict::Wait(format!("this node needs a join token. {advice}. {why}")),
-        (Some((peer, cluster)), Err(why)) => Verdict::Wait(format!(
+        (None, Err(why)) => {
+            FoundingStep::Wait(format!("this node needs a join token. {advice}. {why}"))
+        }
+        (Some((peer, cluster)), Err(why)) => FoundingStep::Wait(format!(
             "{peer} is a member of cluster {cluster}, so this node needs a join token. {advice}. {why}"
         )),
         (Some((peer, cluster)), Ok(Some(wanted))) if !members.any(|(_, it)| it == *wanted) => {
-            Verdict::Wait(format!(
+            FoundingStep::Wait(format!(
                 "{peer} is a member of cluster {cluster}, but the join token is for {wanted}. {advice}"
             ))
         }
-        (Some(_), Ok(_)) => Verdict::Join,
+        (Some(_), Ok(_)) => FoundingStep::Join,
     }
 }
 
@@ -309,12 +311,12 @@ mod tests {
                 for token in [Ok(None), Ok(Some(OURS)), Err(String::new())] {
                     let verdict = decide("a", &Intent { founds, token: token.clone() }, &answers);
                     let are_new = answers.iter().all(|(_, answer)| *answer == PeerAnswer::New);
-                    assert_eq!(verdict == Verdict::Found, founds && are_new, "{answers:?}");
+                    assert_eq!(verdict == FoundingStep::Found, founds && are_new, "{answers:?}");
                     let may_join = token.is_ok_and(|token| {
                         has(PeerAnswer::Member(OURS))
                             || (token.is_none() && has(PeerAnswer::Member(OTHER)))
                     });
-                    assert_eq!(verdict == Verdict::Join, may_join, "{answers:?}");
+                    assert_eq!(verdict == FoundingStep::Join, may_join, "{answers:?}");
                 }
             }
         }

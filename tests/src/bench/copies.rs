@@ -204,7 +204,9 @@ fn bare_transfer(path: &Path, content: &[u8]) -> io::Result<Duration> {
             scope.spawn(move || sending.write_all(content).expect("a receiver"));
             scope.spawn(move || receive(receiving, &path.with_extension(name)))
         });
-        let sent = ContentId::of(content);
+        let mut hasher = Hasher::default();
+        hasher.update(content);
+        let sent = hasher.finish();
         for receiver in receivers {
             assert_eq!(receiver.join().expect("a thread")?, sent);
         }

@@ -3,8 +3,8 @@
 #![expect(clippy::expect_used, reason = "a panic is how a fuzzer reports a finding")]
 
 use pickbox_admin::mirror::{
-    Changed, Chunk, Depth, Hello, ListQuery, ListedEntry, NodeAddress, Page, Part, READ_BYTES_MAX,
-    READ_PARTS_MAX, Refusal, Request, Response, Step, frame,
+    Changed, Chunk, Depth, FeedRefusal, FeedRequest, FilePart, Hello, ListQuery, ListedEntry,
+    NodeAddress, Page, READ_BYTES_MAX, READ_PARTS_MAX, Response, Step, frame,
 };
 use pickbox_raft::core::ids::{ClusterId, Fingerprint, Index};
 use pickbox_store::content_id::ContentId;
@@ -33,22 +33,22 @@ fn check_path(path: &RelPath) {
     assert!(is_path(path.as_bytes()), "{path:?} could leave a directory");
 }
 
-fn check_request(request: Request) {
+fn check_request(request: FeedRequest) {
     let mut again = Vec::new();
     frame::write_request(&mut again, &request).expect("it is no longer than it was");
     assert_eq!(frame::read_request(&mut again.as_slice()).ok().as_ref(), Some(&request));
     match request {
-        Request::Hello => {}
-        Request::Next { report, .. } => {
+        FeedRequest::Hello => {}
+        FeedRequest::Next { report, .. } => {
             let kept = postcard::to_allocvec(&report.bounded()).expect("a report");
             assert!(kept.len() <= frame::REQUEST_BYTES_MAX / 2, "a node keeps little of a report");
         }
-        Request::List(query) => {
+        FeedRequest::List(query) => {
             query.after.iter().chain([&query.path]).for_each(check_path);
             assert!(query.after.is_none_or(|after| after.is_within(&query.path)));
         }
-        Request::Chunks { path, .. } => check_path(&path),
-        Request::Read { parts, .. } => {
+        FeedRequest::Chunks { path, .. } => check_path(&path),
+        FeedRequest::Read { parts, .. } => {
             let bytes: u64 = parts.iter().map(|part| u64::from(part.len)).sum();
             assert!(parts.len() <= READ_PARTS_MAX && bytes <= READ_BYTES_MAX.into());
             parts.iter().map(|part| &part.path).for_each(check_path);
@@ -79,13 +79,13 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         MirrorReport { problem: Some("full".into()), hooks: vec![hook], ..MirrorReport::default() };
     let after = Some(path.clone());
     let requests = [
-        Request::Hello,
-        Request::Next { have: Some(index), report },
-        Request::List(ListQuery { path: RelPath::root(), index, depth: Depth::All, after }),
-        Request::Chunks { path: path.clone(), index, from: 2 },
-        Request::Read {
+        FeedRequest::Hello,
+        FeedRequest::Next { have: Some(index), report },
+        FeedRequest::List(ListQuery { path: RelPath::root(), index, depth: Depth::All, after }),
+        FeedRequest::Chunks { path: path.clone(), index, from: 2 },
+        FeedRequest::Read {
             index,
-            parts: vec![Part { path: path.clone(), offset: 9, len: 70_000 }; 3],
+            parts: vec![FilePart { path: path.clone(), offset: 9, len: 70_000 }; 3],
         },
     ];
     let file = Body::File { size: 1, content: ContentId::of(b"x") };
@@ -100,7 +100,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         Response::Chunks(vec![Chunk { len: 40_000, id: [3; 8] }]),
         Response::Bytes(b"bytes".to_vec()),
         Response::Working,
-        Response::Refused(Refusal::Busy),
+        Response::Refused(FeedRefusal::Busy),
     ];
     let mut stream = Vec::new();
     for request in &requests {

@@ -5,7 +5,9 @@ use std::fs;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::symlink;
 
-use pickbox_admin::mirror::{Client, Depth, Error, ListQuery, Part, Refusal, Response, frame};
+use pickbox_admin::mirror::{
+    Client, Depth, Error, FeedRefusal, FilePart, ListQuery, Response, frame,
+};
 use pickbox_raft::core::ids::{Epoch, Index, NodeId};
 use pickbox_raft::core::members::{Member, MemberRole};
 use pickbox_raft::disk::RealDisk;
@@ -65,10 +67,10 @@ fn read_all(client: &mut Client<Recorded>, index: Index) -> Result<Vec<String>, 
     let entries = client.list_all(&RelPath::root(), index, Depth::All)?;
     for entry in &entries {
         if let Body::File { size, content } = entry.body {
-            let mut parts = Vec::<Part>::new();
+            let mut parts = Vec::<FilePart>::new();
             for chunk in client.chunks(&entry.path, index)? {
                 let offset = parts.last().map_or(0, |last| last.offset + u64::from(last.len));
-                parts.push(Part { path: entry.path.clone(), offset, len: chunk.len });
+                parts.push(FilePart { path: entry.path.clone(), offset, len: chunk.len });
             }
             let bytes = client.read(index, &parts)?.concat();
             assert_eq!((u64::try_from(bytes.len()), ContentId::of(&bytes)), (Ok(size), content));
@@ -84,8 +86,13 @@ fn ask_beyond(client: &mut Client<Recorded>, index: Index) {
         let _ =
             client.list(&ListQuery { path: path.clone(), index, depth: Depth::One, after: None });
         let chunks = client.chunks(&path, index).map(drop);
-        for refused in [chunks, client.read(index, &[Part { path, offset: 0, len: 6 }]).map(drop)] {
-            assert!(matches!(refused, Err(Error::Refused(Refusal::NotFound | Refusal::TooEarly))));
+        for refused in
+            [chunks, client.read(index, &[FilePart { path, offset: 0, len: 6 }]).map(drop)]
+        {
+            assert!(matches!(
+                refused,
+                Err(Error::Refused(FeedRefusal::NotFound | FeedRefusal::TooEarly))
+            ));
         }
     }
 }
@@ -146,7 +153,7 @@ fn nothing_from_outside_reaches_a_mirror_even_after_moves_across_the_border() {
         let tree = read_all(client, index);
         assert!(matches!(
             tree,
-            Ok(_) | Err(Error::Refused(Refusal::TooEarly | Refusal::Unavailable))
+            Ok(_) | Err(Error::Refused(FeedRefusal::TooEarly | FeedRefusal::Unavailable))
         ));
         ask_beyond(client, index);
         client.next(Some(index), &MirrorReport::default()).unwrap();
@@ -170,7 +177,10 @@ fn the_key_of_a_mirror_changes_nothing() {
     for bytes in lines.chain((5..10).map(|kind| framed(&[kind, 1, b'a']))) {
         let mut stream = connect(&cluster, &token);
         stream.write_all(&bytes).and_then(|()| stream.flush()).unwrap();
-        assert_eq!(frame::read_response(&mut stream).unwrap(), Response::Refused(Refusal::Invalid));
+        assert_eq!(
+            frame::read_response(&mut stream).unwrap(),
+            Response::Refused(FeedRefusal::Invalid)
+        );
         assert!(frame::read_response(&mut stream).is_err(), "the connection is closed");
     }
 

@@ -16,7 +16,7 @@ use super::failure::MirrorFailure;
 use super::fetch::Supplier;
 use super::ledger::{TreePosition, WrittenFiles};
 use super::place::MirrorPlacer;
-use super::plan::{Findings, MirrorPlan};
+use super::plan::{FoundEntries, MirrorPlan};
 use super::stage::{ReadyEntries, Stager};
 use super::state::{open_directory, reopen_directory};
 use super::survey::survey;
@@ -171,7 +171,7 @@ impl MirroredDirectory {
     fn carry_out(
         &mut self,
         plan: &MirrorPlan,
-        findings: &Findings,
+        findings: &FoundEntries,
         supplier: &mut dyn Supplier,
     ) -> Result<(), MirrorFailure> {
         let destination = if self.is_taken_over() { Shelf::Changed } else { Shelf::Original };

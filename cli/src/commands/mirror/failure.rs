@@ -2,7 +2,7 @@
 
 use std::io;
 
-use pickbox_admin::mirror::Refusal;
+use pickbox_admin::mirror::FeedRefusal;
 use pickbox_store::folder::FolderError;
 use pickbox_store::name::RelPath;
 
@@ -13,7 +13,7 @@ pub(super) enum MirrorFailure {
     /// No node is connected, or the node did not serve a request. Another node may.
     Node(String),
     /// The node refused one request. Another node may serve it, and this one still serves others.
-    Refused(Refusal),
+    Refused(FeedRefusal),
     /// No node has the wanted version of this file.
     Lacks(RelPath),
     /// Something on this host failed. It is tried again after a pause.

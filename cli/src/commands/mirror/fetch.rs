@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::io::{self, Read};
 
-use pickbox_admin::mirror::{Chunk, Part, READ_BYTES_MAX};
+use pickbox_admin::mirror::{Chunk, FilePart, READ_BYTES_MAX};
 use pickbox_store::content_id::ContentId;
 use pickbox_store::contents::list_chunks;
 use pickbox_store::folder::File;
@@ -21,7 +21,7 @@ pub(super) trait Supplier {
     /// All chunks of a file.
     fn chunks(&mut self, path: &RelPath) -> Result<Vec<Chunk>, MirrorFailure>;
     /// The bytes of each part.
-    fn read(&mut self, parts: &[Part]) -> Result<Vec<Vec<u8>>, MirrorFailure>;
+    fn read(&mut self, parts: &[FilePart]) -> Result<Vec<Vec<u8>>, MirrorFailure>;
 }
 
 /// A file that is written from its beginning.
@@ -68,7 +68,7 @@ pub(super) fn download(
     let mut growing = GrowingFile::new(to)?;
     for offset in (0..size).step_by(usize::try_from(READ_BYTES_MAX).unwrap_or(1)) {
         let len = u32::try_from(size - offset).unwrap_or(u32::MAX).min(READ_BYTES_MAX);
-        let part = Part { path: path.clone(), offset, len };
+        let part = FilePart { path: path.clone(), offset, len };
         supplier.read(&[part])?.iter().try_for_each(|bytes| growing.push(bytes))?;
     }
     Ok(growing.is(content)?)
@@ -91,7 +91,7 @@ pub(super) fn assemble(
         for chunk in window {
             sources.push(places.get(chunk).copied());
             places.entry(*chunk).or_insert_with(|| {
-                lacking.push(Part { path: path.clone(), offset, len: chunk.len });
+                lacking.push(FilePart { path: path.clone(), offset, len: chunk.len });
                 (to, offset)
             });
             offset += u64::from(chunk.len);

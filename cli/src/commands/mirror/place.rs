@@ -8,18 +8,18 @@ use pickbox_store::record::Body;
 use super::attributes::HostAccounts;
 use super::failure::MirrorFailure;
 use super::ledger::WrittenFiles;
-use super::plan::{Findings, FoundEntry, MirrorPlan};
+use super::plan::{FoundEntries, FoundEntry, MirrorPlan};
 use super::stage::{ReadyEntries, ReadyEntry};
 use super::tree::{WantedTree, below};
 use super::work_area::{OWNER_WRITES, WorkArea, grant, names};
 
-type Outcome = Result<(), MirrorFailure>;
+type PlaceResult = Result<(), MirrorFailure>;
 
 pub(super) struct MirrorPlacer<'a> {
     pub(super) folder: &'a Folder,
     pub(super) area: &'a mut WorkArea,
     pub(super) wanted: &'a WantedTree,
-    pub(super) findings: &'a Findings,
+    pub(super) findings: &'a FoundEntries,
     pub(super) ledger: &'a mut WrittenFiles,
     pub(super) ready: &'a mut ReadyEntries,
     pub(super) accounts: &'a mut HostAccounts,
@@ -27,7 +27,7 @@ pub(super) struct MirrorPlacer<'a> {
 
 impl<'a> MirrorPlacer<'a> {
     /// Does all of the plan. If an entry cannot be written, later links and deletions wait for it.
-    pub(super) fn carry_out(&mut self, plan: &MirrorPlan) -> Outcome {
+    pub(super) fn carry_out(&mut self, plan: &MirrorPlan) -> PlaceResult {
         let evicted = self.each(&plan.strangers, Self::evict);
         let placed = self.each(&plan.finished, Self::restrict).and_then(|()| {
             let directories = self.each(&plan.directories, Self::put);
@@ -42,18 +42,22 @@ impl<'a> MirrorPlacer<'a> {
     }
 
     /// Only moves local additions aside, which needs no node.
-    pub(super) fn evict_strangers(&mut self, plan: &MirrorPlan) -> Outcome {
+    pub(super) fn evict_strangers(&mut self, plan: &MirrorPlan) -> PlaceResult {
         self.each(&plan.strangers, Self::evict)
     }
 
     /// Writes those of these entries that are staged.
-    pub(super) fn put_staged(&mut self, mut paths: Vec<RelPath>) -> Outcome {
+    pub(super) fn put_staged(&mut self, mut paths: Vec<RelPath>) -> PlaceResult {
         paths.retain(|path| self.ready.by_path.contains_key(path));
         self.each(&paths, Self::put)
     }
 
     /// Goes on after a failure, and returns the first one.
-    fn each(&mut self, paths: &[RelPath], action: fn(&mut Self, &RelPath) -> Outcome) -> Outcome {
+    fn each(
+        &mut self,
+        paths: &[RelPath],
+        action: fn(&mut Self, &RelPath) -> PlaceResult,
+    ) -> PlaceResult {
         let mut outcome = Ok(());
         for path in paths {
             outcome = outcome.and(action(self, path));
@@ -81,7 +85,7 @@ impl<'a> MirrorPlacer<'a> {
         Ok((self.writable(&parent)?, name))
     }
 
-    fn evict(&mut self, path: &RelPath) -> Outcome {
+    fn evict(&mut self, path: &RelPath) -> PlaceResult {
         match self.parent(path).and_then(|(dir, name)| self.area.move_aside(&dir, &name, path)) {
             Err(FolderError::Absent(_)) => Ok(()),
             moved => Ok(moved?),
@@ -89,7 +93,7 @@ impl<'a> MirrorPlacer<'a> {
     }
 
     /// Takes permissions from a directory before new files arrive in it. It gains others only at the end.
-    fn restrict(&mut self, path: &RelPath) -> Outcome {
+    fn restrict(&mut self, path: &RelPath) -> PlaceResult {
         let found = self
             .found(path)
             .filter(|found| found.stat.kind == Kind::Directory && !found.is_settled);
@@ -103,7 +107,7 @@ impl<'a> MirrorPlacer<'a> {
         unless_foreign_top(self.folder.dir(path)?.set_own_mode(mode).map(drop))
     }
 
-    fn put(&mut self, path: &RelPath) -> Outcome {
+    fn put(&mut self, path: &RelPath) -> PlaceResult {
         let (dir, name) = self.parent(path)?;
         let Some(ReadyEntry { name: staged, stat, entry }) = self.ready.by_path.get(path).cloned()
         else {
@@ -141,7 +145,7 @@ impl<'a> MirrorPlacer<'a> {
         Ok(())
     }
 
-    fn adjust(&mut self, path: &RelPath) -> Outcome {
+    fn adjust(&mut self, path: &RelPath) -> PlaceResult {
         let (Some(found), Some(entry), Some((parent, name))) =
             (self.found(path), self.wanted.get(path), path.split())
         else {
@@ -152,7 +156,7 @@ impl<'a> MirrorPlacer<'a> {
         Ok(())
     }
 
-    fn delete(&mut self, path: &RelPath) -> Outcome {
+    fn delete(&mut self, path: &RelPath) -> PlaceResult {
         match self.parent(path).and_then(|(dir, name)| self.discard(&dir, &name, path)) {
             Ok(()) | Err(FolderError::Absent(_)) => self.ledger.forget(path),
             Err(error) => return Err(error.into()),
@@ -179,7 +183,7 @@ impl<'a> MirrorPlacer<'a> {
         dir.rmdir(name)
     }
 
-    fn finish(&mut self, path: &RelPath) -> Outcome {
+    fn finish(&mut self, path: &RelPath) -> PlaceResult {
         let Some(entry) = self.wanted.get(path) else { return Ok(()) };
         let (properties, wanted) = (self.accounts.properties(entry)?, &entry.attributes.xattrs);
         let dir = self.folder.dir(path)?;
@@ -214,7 +218,7 @@ fn is_same(examined: &Stat, now: &Stat) -> bool {
 }
 
 /// The top may belong to another user, who only lets the mirror write in it.
-fn unless_foreign_top(changed: Result<(), FolderError>) -> Outcome {
+fn unless_foreign_top(changed: Result<(), FolderError>) -> PlaceResult {
     match changed {
         Err(FolderError::Blocked { path, .. }) if path.is_root() => Ok(()),
         changed => Ok(changed?),

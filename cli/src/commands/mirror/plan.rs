@@ -23,7 +23,7 @@ pub(super) struct FoundEntry {
 }
 
 /// The paths that were examined, with all their parents. `None`: nothing is there.
-pub(super) type Findings = BTreeMap<RelPath, Option<FoundEntry>>;
+pub(super) type FoundEntries = BTreeMap<RelPath, Option<FoundEntry>>;
 
 /// The work of one pass, in the order of the fields.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub(super) struct MirrorPlan {
 
 impl MirrorPlan {
     /// Plans for a mirror that runs as `user`.
-    pub(super) fn of(wanted: &WantedTree, findings: &Findings, user: u32) -> Self {
+    pub(super) fn of(wanted: &WantedTree, findings: &FoundEntries, user: u32) -> Self {
         let (mut plan, mut finished) = (Self::default(), BTreeSet::new());
         // Directories that give way to a file or a link. Their entries leave with them.
         let mut replaced = BTreeSet::new();
@@ -121,7 +121,7 @@ impl MirrorPlan {
     /// The local additions and changes that the plan moves aside.
     pub(super) fn local_changes<'a>(
         &'a self,
-        findings: &'a Findings,
+        findings: &'a FoundEntries,
     ) -> impl Iterator<Item = &'a RelPath> {
         let is_local = |path: &&RelPath| {
             matches!(findings.get(path), Some(Some(FoundEntry { body: None, .. })))

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
-use pickbox_admin::mirror::{Part, READ_BYTES_MAX, READ_PARTS_MAX, Refusal};
+use pickbox_admin::mirror::{FeedRefusal, FilePart, READ_BYTES_MAX, READ_PARTS_MAX};
 use pickbox_store::content_id::ContentId;
 use pickbox_store::contents::chunks::CHUNK_BYTES_MIN;
 use pickbox_store::folder::{Dir, File, Folder, Properties, Stat};
@@ -207,15 +207,17 @@ impl Stager<'_> {
         if batch.is_empty() {
             return Ok(());
         }
-        let whole = |file: &NeededFile<'_>| Part {
+        let whole = |file: &NeededFile<'_>| FilePart {
             path: file.path.clone(),
             offset: 0,
             len: u32::try_from(file.size).unwrap_or(READ_BYTES_MAX),
         };
-        let parts: Vec<Part> = batch.iter().map(whole).collect();
+        let parts: Vec<FilePart> = batch.iter().map(whole).collect();
         let contents = match self.supplier.read(&parts) {
             // The refusal does not say which of them it is.
-            Err(MirrorFailure::Refused(Refusal::Unavailable)) => return self.fill_singly(batch),
+            Err(MirrorFailure::Refused(FeedRefusal::Unavailable)) => {
+                return self.fill_singly(batch);
+            }
             contents => contents?,
         };
         for (&needed, bytes) in batch.iter().zip(contents) {
@@ -258,7 +260,7 @@ impl Stager<'_> {
             failed => {
                 // Half a file must not keep a full disk full.
                 let _ = self.staging.unlink(&name);
-                if matches!(failed, Err(MirrorFailure::Refused(Refusal::Unavailable))) {
+                if matches!(failed, Err(MirrorFailure::Refused(FeedRefusal::Unavailable))) {
                     self.lacking.get_or_insert_with(|| path.clone());
                     return Ok(());
                 }

@@ -8,7 +8,7 @@ use pickbox_store::past::Depth;
 use pickbox_store::record::Body;
 
 use super::ledger::WrittenFiles;
-use super::plan::{Findings, FoundEntry};
+use super::plan::{FoundEntries, FoundEntry};
 use super::tree::{Suspects, WantedTree, below};
 use super::work_area::{INSIDE, OWNER_READS, grant};
 
@@ -21,8 +21,8 @@ pub(super) fn survey(
     wanted: &WantedTree,
     ledger: &mut WrittenFiles,
     mut suspects: Suspects,
-) -> Result<Findings, FolderError> {
-    let mut findings = Findings::new();
+) -> Result<FoundEntries, FolderError> {
+    let mut findings = FoundEntries::new();
     let mut current = folder.root().reopen()?;
     while let Some((path, mut depth)) = suspects.pop() {
         let wanted_body = wanted.get(&path).map(|entry| &entry.body);

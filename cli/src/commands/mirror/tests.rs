@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use pickbox_admin::mirror::{Chunk, Part, Refusal};
+use pickbox_admin::mirror::{Chunk, FeedRefusal, FilePart};
 use pickbox_raft::core::ids::{ClusterId, Index};
 use pickbox_store::content_id::ContentId;
 use pickbox_store::name::RelPath;
@@ -17,7 +17,7 @@ use super::copy::{MirroredDirectory, OtherFiles};
 use super::failure::MirrorFailure;
 use super::fetch::Supplier;
 use super::ledger::TreePosition;
-use super::plan::{Findings, MirrorPlan};
+use super::plan::{FoundEntries, MirrorPlan};
 use super::tree::{ListedPart, Suspects, WantedEntry};
 
 /// Paths with their contents. `/` is a directory, and `@` begins a link.
@@ -28,11 +28,12 @@ impl Supplier for Sketch {
         panic!("small files have no chunks")
     }
 
-    fn read(&mut self, parts: &[Part]) -> Result<Vec<Vec<u8>>, MirrorFailure> {
-        let bytes = |part: &Part| self.get(&part.path.to_string()).cloned().map(String::into_bytes);
+    fn read(&mut self, parts: &[FilePart]) -> Result<Vec<Vec<u8>>, MirrorFailure> {
+        let bytes =
+            |part: &FilePart| self.get(&part.path.to_string()).cloned().map(String::into_bytes);
         parts
             .iter()
-            .map(|it| bytes(it).ok_or(MirrorFailure::Refused(Refusal::Unavailable)))
+            .map(|it| bytes(it).ok_or(MirrorFailure::Refused(FeedRefusal::Unavailable)))
             .collect()
     }
 }
@@ -193,7 +194,8 @@ fn the_links_in_a_release_come_before_the_link_to_it() {
     let rig = Rig(tempfile::tempdir().unwrap());
     let mut directory = rig.open();
     want(&mut directory, 1, &sketch(&[("current", "@v2"), ("v2", "/"), ("v2/uploads", "@../u")]));
-    let findings: Findings = directory.wanted().keys().map(|path| (path.clone(), None)).collect();
+    let findings: FoundEntries =
+        directory.wanted().keys().map(|path| (path.clone(), None)).collect();
     let links = MirrorPlan::of(directory.wanted(), &findings, 0).links;
     assert_eq!(links, ["v2/uploads", "current"].map(|path| RelPath::new(path).unwrap()));
 }

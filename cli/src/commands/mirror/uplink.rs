@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use pickbox_admin::mirror::{Changed, Chunk, Client, Hello, ListedEntry, NodeAddress, Part};
+use pickbox_admin::mirror::{Changed, Chunk, Client, FilePart, Hello, ListedEntry, NodeAddress};
 use pickbox_raft::guest::{DialError, GuestKey, GuestStream, dial};
 use pickbox_raft::token::Token;
 use pickbox_raft::{clock, names};
@@ -250,7 +250,7 @@ impl Supplier for NodeSupplier<'_> {
         Ok(self.client.as_mut().ok_or_else(offline)?.chunks(path, self.index)?)
     }
 
-    fn read(&mut self, parts: &[Part]) -> Result<Vec<Vec<u8>>, MirrorFailure> {
+    fn read(&mut self, parts: &[FilePart]) -> Result<Vec<Vec<u8>>, MirrorFailure> {
         let bytes: u64 = parts.iter().map(|part| u64::from(part.len)).sum();
         let read = self.client.as_mut().ok_or_else(offline)?.read(self.index, parts)?;
         log::debug!("event=fetched parts={} bytes={bytes}", parts.len());

@@ -16,20 +16,20 @@ mod tests;
 use std::io::{self, ErrorKind, Read, Write};
 
 use crossbeam_channel::Sender;
-use pickbox_admin::mirror::{Hello, Refusal, Request, Response, frame};
+use pickbox_admin::mirror::{FeedRefusal, FeedRequest, Hello, Response, frame};
 use pickbox_store::engine::ports;
 use pickbox_store::mirrors::MirrorReport;
 
 pub(crate) use self::border::Guest;
 use self::journal::Journal;
-use self::reading::Reader;
-use self::session::Session;
-use self::source::{Pulse, Source};
+use self::reading::FeedReader;
+use self::session::FeedSession;
+use self::source::{FeedSource, Pulse};
 
 /// What the connections of all mirrors share.
 #[derive(Debug)]
 pub(crate) struct Feed {
-    source: Box<dyn Source>,
+    source: Box<dyn FeedSource>,
     journal: Journal,
     caches: reading::Caches,
 }
@@ -40,7 +40,7 @@ impl Feed {
         Self::from_source(Box::new(engine))
     }
 
-    fn from_source(source: Box<dyn Source>) -> Self {
+    fn from_source(source: Box<dyn FeedSource>) -> Self {
         Self { source, journal: Journal::default(), caches: reading::Caches::default() }
     }
 
@@ -55,30 +55,30 @@ impl Feed {
         mut hello: impl FnMut() -> Option<Hello>,
         mut on_report: impl FnMut(MirrorReport),
     ) -> io::Result<()> {
-        let mut session = Session::new(guest, Reader::new(&*self.source, &self.caches));
+        let mut session = FeedSession::new(guest, FeedReader::new(&*self.source, &self.caches));
         loop {
             let request = match frame::read_request(stream) {
                 Ok(request) => request,
                 Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(()),
                 Err(error) if error.kind() == ErrorKind::InvalidData => {
-                    frame::write_response(stream, &Response::Refused(Refusal::Invalid))?;
+                    frame::write_response(stream, &Response::Refused(FeedRefusal::Invalid))?;
                     return Err(error);
                 }
                 Err(error) => return Err(error),
             };
             let pulse = &mut Pulse::new(stream);
             let response = match request {
-                Request::Hello => hello().map(Response::Hello).ok_or(Refusal::Busy),
-                Request::Next { have, report } => {
+                FeedRequest::Hello => hello().map(Response::Hello).ok_or(FeedRefusal::Busy),
+                FeedRequest::Next { have, report } => {
                     on_report(report.bounded());
                     self.caches.expire();
                     session.next(&self.journal, &*self.source, have).map(Response::Step)
                 }
-                Request::List(query) => session.list(&query, pulse).map(Response::Page),
-                Request::Chunks { path, index, from } => {
+                FeedRequest::List(query) => session.list(&query, pulse).map(Response::Page),
+                FeedRequest::Chunks { path, index, from } => {
                     session.chunks(&path, index, from, pulse).map(Response::Chunks)
                 }
-                Request::Read { index, parts } => {
+                FeedRequest::Read { index, parts } => {
                     session.read(index, &parts, pulse).map(Response::Bytes)
                 }
             };

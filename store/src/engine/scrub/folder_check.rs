@@ -6,7 +6,7 @@
 
 use super::compare_path::{Compared, Mismatch};
 use super::difference::Difference;
-use super::folder_walk::{FolderWalk, Step};
+use super::folder_walk::{FolderStep, FolderWalk};
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
@@ -109,23 +109,23 @@ impl Engine {
             let Some(walk) = &mut check.walk else { break };
             let mut directories = Vec::new();
             match walk.step(&self.disk.folder, &self.index)? {
-                Step::Done => {
+                FolderStep::Done => {
                     check.walk = None;
                     break;
                 }
-                Step::Failed(
+                FolderStep::Failed(
                     FolderError::Absent(_)
                     | FolderError::NotDirectory(_)
                     | FolderError::Unstable(_),
                 ) => {
                     self.scrubs.skipped += 1;
                 }
-                Step::Failed(error) => self.scrubs.problems.add(format!(
+                FolderStep::Failed(error) => self.scrubs.problems.add(format!(
                     "{}: cannot be listed ({}): check its permissions and the disk",
                     error.path(),
                     error.errno()
                 )),
-                Step::Names(dir, names) => {
+                FolderStep::Names(dir, names) => {
                     for name in names {
                         let (path, compared) =
                             (dir.path().join(&name), self.compare_entry(dir, &name)?);

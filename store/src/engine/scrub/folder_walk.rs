@@ -25,7 +25,7 @@ enum WalkSource {
 
 /// The result of a step.
 #[derive(Debug)]
-pub(super) enum Step<'a> {
+pub(super) enum FolderStep<'a> {
     /// Names to compare in a directory; there may be none.
     Names(&'a Dir, Vec<Name>),
     /// A directory could not be listed.
@@ -44,13 +44,13 @@ impl FolderWalk {
     }
 
     /// The next few names.
-    pub(super) fn step(&mut self, folder: &Folder, index: &Index) -> Result<Step<'_>, Fatal> {
+    pub(super) fn step(&mut self, folder: &Folder, index: &Index) -> Result<FolderStep<'_>, Fatal> {
         loop {
             let Some((dir, source)) = self.current.take() else {
-                let Some(path) = self.waiting.pop() else { return Ok(Step::Done) };
+                let Some(path) = self.waiting.pop() else { return Ok(FolderStep::Done) };
                 match folder.dir(&path).and_then(|dir| Ok((dir.list()?, dir))) {
                     Ok((listing, dir)) => self.current = Some((dir, WalkSource::Disk(listing))),
-                    Err(error) => return Ok(Step::Failed(error)),
+                    Err(error) => return Ok(FolderStep::Failed(error)),
                 }
                 continue;
             };
@@ -59,7 +59,7 @@ impl FolderWalk {
                     let names =
                         listing.by_ref().take(PAGE_NAMES).map(|entry| entry.map(|it| it.name));
                     match (names.collect::<Result<Vec<_>, _>>(), index.resolve(dir.path())?) {
-                        (Err(error), _) => return Ok(Step::Failed(error)),
+                        (Err(error), _) => return Ok(FolderStep::Failed(error)),
                         // The log has moved or deleted the directory since.
                         (Ok(_), None) => continue,
                         (Ok(names), _) if names.len() == PAGE_NAMES => {
@@ -80,7 +80,7 @@ impl FolderWalk {
                 }
             };
             let (dir, _) = self.current.insert((dir, next));
-            return Ok(Step::Names(dir, names));
+            return Ok(FolderStep::Names(dir, names));
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use pickbox_admin::mirror::Refusal;
+use pickbox_admin::mirror::FeedRefusal;
 use pickbox_raft::clock;
 
 use super::source::{PULSE_EVERY, Pulse};
@@ -42,8 +42,8 @@ impl<K: Clone + Ord, V> Cache<K, V> {
         &self,
         key: &K,
         pulse: &mut Pulse<'_>,
-        make: impl FnOnce(&mut Pulse<'_>) -> Result<(V, usize), Refusal>,
-    ) -> Result<Arc<V>, Refusal> {
+        make: impl FnOnce(&mut Pulse<'_>) -> Result<(V, usize), FeedRefusal>,
+    ) -> Result<Arc<V>, FeedRefusal> {
         loop {
             pulse.beat()?;
             let mut items = self.fresh_items();

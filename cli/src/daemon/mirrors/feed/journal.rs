@@ -8,7 +8,7 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, TryRecvError};
-use pickbox_admin::mirror::{Depth, Refusal};
+use pickbox_admin::mirror::{Depth, FeedRefusal};
 use pickbox_raft::clock;
 use pickbox_raft::core::ids::Index;
 use pickbox_store::engine::ports::{Answer, Freshness};
@@ -17,7 +17,7 @@ use pickbox_store::name::RelPath;
 use pickbox_store::past::{ChangeQuery, PastAnswer};
 
 use super::border;
-use super::source::{Question, Source, ask};
+use super::source::{FeedSource, Question, ask};
 
 /// Memory for places. A mirror that is further behind compares its whole tree.
 const KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -74,7 +74,7 @@ pub(super) struct News {
 
 impl Journal {
     /// Reads the changes up to the newest entry of this node, and returns that entry.
-    pub(super) fn catch_up(&self, source: &dyn Source) -> Result<Index, Refusal> {
+    pub(super) fn catch_up(&self, source: &dyn FeedSource) -> Result<Index, FeedRefusal> {
         let mut state = self.lock();
         state.catch_up(source)?;
         self.news.notify_all();
@@ -84,10 +84,10 @@ impl Journal {
     /// Waits until there is an entry after `seen`, or until the time is over.
     pub(super) fn wait(
         &self,
-        source: &dyn Source,
+        source: &dyn FeedSource,
         (directory, seen): (&RelPath, Index),
         until: Instant,
-    ) -> Result<News, Refusal> {
+    ) -> Result<News, FeedRefusal> {
         let mut state = self.lock();
         while state.newest <= seen
             && let Some(left) = until.checked_duration_since(clock::now())
@@ -105,9 +105,9 @@ impl Journal {
     fn listen<'a>(
         &'a self,
         mut state: MutexGuard<'a, State>,
-        source: &dyn Source,
+        source: &dyn FeedSource,
         left: Duration,
-    ) -> Result<MutexGuard<'a, State>, Refusal> {
+    ) -> Result<MutexGuard<'a, State>, FeedRefusal> {
         state.has_listener = true;
         let (watch, newest, read_at) = (state.watch.take(), state.newest, state.read_at);
         drop(state);
@@ -133,25 +133,25 @@ impl Journal {
 }
 
 impl State {
-    fn catch_up(&mut self, source: &dyn Source) -> Result<(), Refusal> {
+    fn catch_up(&mut self, source: &dyn FeedSource) -> Result<(), FeedRefusal> {
         self.read_at = Some(clock::now());
         if self.newest > Index::ZERO && self.read_changes(source)? {
             return Ok(());
         }
         let answer = ask(source, Question::Newest(Freshness::Local), || Ok(()))?;
-        let FileAnswer::Changes { upto, .. } = answer else { return Err(Refusal::Busy) };
+        let FileAnswer::Changes { upto, .. } = answer else { return Err(FeedRefusal::Busy) };
         (self.floor, self.newest, self.places, self.bytes) = (upto, upto, VecDeque::new(), 0);
         Ok(())
     }
 
     /// Adds the changes after `newest`. False if they are too many, or no longer known.
-    fn read_changes(&mut self, source: &dyn Source) -> Result<bool, Refusal> {
+    fn read_changes(&mut self, source: &dyn FeedSource) -> Result<bool, FeedRefusal> {
         let mut query = ChangeQuery { since: Some(self.newest), ..ChangeQuery::default() };
         let mut found = Vec::new();
         for _ in 0..PAGES_MAX {
             let answer = ask(source, Question::Changes(query.clone()), || Ok(()))?;
             let FileAnswer::Past(PastAnswer::Changes(page)) = answer else {
-                return Err(Refusal::Busy);
+                return Err(FeedRefusal::Busy);
             };
             if page.exact_since > self.newest {
                 break;
@@ -196,7 +196,7 @@ impl State {
 
 impl Contact {
     /// Takes the answer to the last question, and asks again when that is due. It never waits.
-    fn check(&mut self, source: &dyn Source) {
+    fn check(&mut self, source: &dyn FeedSource) {
         match self.question.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => return,
             Some(answer) => self.is_lost = !matches!(answer, Ok(Answer::File(_) | Answer::Busy)),

@@ -8,7 +8,7 @@ use std::io::{self, Cursor, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pickbox_admin::mirror::{Chunk, Depth, Refusal};
+use pickbox_admin::mirror::{Chunk, Depth, FeedRefusal};
 use pickbox_raft::core::ids::Index;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::contents::list_chunks;
@@ -19,7 +19,7 @@ use pickbox_store::past::{CONTENT_PIECE_BYTES, PastAnswer, PastEntry, TreePage, 
 use pickbox_store::record::Body;
 
 use super::cache::Cache;
-use super::source::{Pulse, Question, Source, ask};
+use super::source::{FeedSource, Pulse, Question, ask};
 
 /// Memory for each of the caches.
 const TREES_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -75,15 +75,15 @@ impl Caches {
 
 /// The reader of one connection.
 #[derive(Debug)]
-pub(super) struct Reader<'a> {
-    source: &'a dyn Source,
+pub(super) struct FeedReader<'a> {
+    source: &'a dyn FeedSource,
     caches: &'a Caches,
     /// The outline that was used last. The cache may drop it during a long transfer.
     current: Option<(Content, Arc<Outline>)>,
 }
 
-impl<'a> Reader<'a> {
-    pub(super) fn new(source: &'a dyn Source, caches: &'a Caches) -> Self {
+impl<'a> FeedReader<'a> {
+    pub(super) fn new(source: &'a dyn FeedSource, caches: &'a Caches) -> Self {
         Self { source, caches, current: None }
     }
 
@@ -92,13 +92,13 @@ impl<'a> Reader<'a> {
         &self,
         query: TreeQuery,
         pulse: &mut Pulse<'_>,
-    ) -> Result<Arc<TreePage>, Refusal> {
+    ) -> Result<Arc<TreePage>, FeedRefusal> {
         let key = (query.index, query.path.clone(), query.depth, query.after.clone());
         let key_bytes = key.1.as_bytes().len() + key.3.as_ref().map_or(0, |it| it.as_bytes().len());
         self.caches.trees.get(&key, pulse, |pulse| {
             let answer = ask(self.source, Question::Tree(query), || pulse.beat())?;
             let FileAnswer::Past(PastAnswer::Tree(page)) = answer else {
-                return Err(Refusal::Busy);
+                return Err(FeedRefusal::Busy);
             };
             let bytes = 2 * key_bytes + page.entries.iter().map(entry_bytes).sum::<usize>();
             Ok((page, bytes))
@@ -110,7 +110,7 @@ impl<'a> Reader<'a> {
         &mut self,
         content: Content,
         pulse: &mut Pulse<'_>,
-    ) -> Result<Arc<Outline>, Refusal> {
+    ) -> Result<Arc<Outline>, FeedRefusal> {
         if let Some((_, outline)) = self.current.as_ref().filter(|(it, _)| *it == content) {
             return Ok(outline.clone());
         }
@@ -123,7 +123,7 @@ impl<'a> Reader<'a> {
                 Ok(piece)
             };
             let mut stream =
-                Pieces { next, piece: Cursor::default(), refusal: Refusal::Unavailable };
+                Pieces { next, piece: Cursor::default(), refusal: FeedRefusal::Unavailable };
             let listed = list_chunks(&mut stream, content.1).ok();
             let (chunks, _) = listed.filter(|(_, id)| *id == content.0).ok_or(stream.refusal)?;
             let chunks: Vec<_> = chunks.iter().map(|it| Chunk { len: it.len, id: it.id }).collect();
@@ -141,15 +141,15 @@ impl<'a> Reader<'a> {
         (mut offset, len): (u64, u32),
         out: &mut Vec<u8>,
         pulse: &mut Pulse<'_>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), FeedRefusal> {
         let end = offset.checked_add(len.into()).filter(|end| *end <= content.1);
-        let end = end.ok_or(Refusal::NotFound)?;
+        let end = end.ok_or(FeedRefusal::NotFound)?;
         while offset < end {
             let start = offset - offset % PIECE_BYTES;
             let piece = self.piece(content, start, pulse)?;
             let stop = end.min(start.saturating_add(PIECE_BYTES));
             let bytes = piece.get(position(offset - start)..position(stop - start));
-            out.extend_from_slice(bytes.ok_or(Refusal::Unavailable)?);
+            out.extend_from_slice(bytes.ok_or(FeedRefusal::Unavailable)?);
             offset = stop;
         }
         Ok(())
@@ -160,17 +160,21 @@ impl<'a> Reader<'a> {
         content: Content,
         offset: u64,
         pulse: &mut Pulse<'_>,
-    ) -> Result<Arc<Vec<u8>>, Refusal> {
+    ) -> Result<Arc<Vec<u8>>, FeedRefusal> {
         let expected = if content.1 <= PIECE_BYTES {
             content.0
         } else {
             let outline = self.outline(content, pulse)?;
-            *outline.pieces.get(position(offset / PIECE_BYTES)).ok_or(Refusal::Unavailable)?
+            *outline.pieces.get(position(offset / PIECE_BYTES)).ok_or(FeedRefusal::Unavailable)?
         };
         self.caches.pieces.get(&expected, pulse, |pulse| {
             let piece = self.unverified_piece(content, offset, pulse)?;
             let bytes = piece.len();
-            if hash(&piece) == expected { Ok((piece, bytes)) } else { Err(Refusal::Unavailable) }
+            if hash(&piece) == expected {
+                Ok((piece, bytes))
+            } else {
+                Err(FeedRefusal::Unavailable)
+            }
         })
     }
 
@@ -179,10 +183,10 @@ impl<'a> Reader<'a> {
         (content, size): Content,
         offset: u64,
         pulse: &mut Pulse<'_>,
-    ) -> Result<Vec<u8>, Refusal> {
+    ) -> Result<Vec<u8>, FeedRefusal> {
         match ask(self.source, Question::Piece { content, size, offset }, || pulse.beat())? {
             FileAnswer::Bytes(bytes) => Ok(bytes),
-            _ => Err(Refusal::Unavailable),
+            _ => Err(FeedRefusal::Unavailable),
         }
     }
 }
@@ -192,10 +196,10 @@ struct Pieces<F> {
     next: F,
     piece: Cursor<Vec<u8>>,
     /// Why the stream is not the content, if it is not.
-    refusal: Refusal,
+    refusal: FeedRefusal,
 }
 
-impl<F: FnMut() -> Result<Vec<u8>, Refusal>> Read for Pieces<F> {
+impl<F: FnMut() -> Result<Vec<u8>, FeedRefusal>> Read for Pieces<F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if position(self.piece.position()) >= self.piece.get_ref().len() {
             let next = (self.next)().inspect_err(|refusal| self.refusal = *refusal);

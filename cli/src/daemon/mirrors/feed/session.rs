@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use pickbox_admin::mirror::{
-    Changed, Chunk, Depth, ListQuery, ListedEntry, NEXT_WAIT, PAGE_CHUNKS_MAX, Page, Part, Refusal,
-    Step,
+    Changed, Chunk, Depth, FeedRefusal, FilePart, ListQuery, ListedEntry, NEXT_WAIT,
+    PAGE_CHUNKS_MAX, Page, Step,
 };
 use pickbox_raft::clock;
 use pickbox_raft::core::ids::Index;
@@ -14,8 +14,8 @@ use pickbox_store::record::Body;
 
 use super::border::{self, Guest};
 use super::journal::Journal;
-use super::reading::{Content, Reader, position};
-use super::source::{Pulse, Source};
+use super::reading::{Content, FeedReader, position};
+use super::source::{FeedSource, Pulse};
 
 /// A mirror hears of entries that leave its directory alone after this time. It has to hear of them, because
 /// `pickbox wait --mirrors` compares indices.
@@ -23,15 +23,15 @@ const UNRELATED_WAIT: Duration = Duration::from_millis(500);
 
 /// One connection.
 #[derive(Debug)]
-pub(super) struct Session<'a> {
+pub(super) struct FeedSession<'a> {
     guest: Guest<'a>,
-    reader: Reader<'a>,
+    reader: FeedReader<'a>,
     /// The newest entry that this connection knows the journal to have.
     known: Option<Index>,
 }
 
-impl<'a> Session<'a> {
-    pub(super) fn new(guest: Guest<'a>, reader: Reader<'a>) -> Self {
+impl<'a> FeedSession<'a> {
+    pub(super) fn new(guest: Guest<'a>, reader: FeedReader<'a>) -> Self {
         Self { guest, reader, known: None }
     }
 
@@ -39,14 +39,14 @@ impl<'a> Session<'a> {
     pub(super) fn next(
         &mut self,
         journal: &Journal,
-        source: &dyn Source,
+        source: &dyn FeedSource,
         have: Option<Index>,
-    ) -> Result<Step, Refusal> {
+    ) -> Result<Step, FeedRefusal> {
         let have = have.filter(|have| *have >= self.guest.enrolled);
         if have.is_none() || have > self.known {
             let newest = journal.catch_up(source)?;
             if newest < have.unwrap_or(self.guest.enrolled) {
-                return Err(Refusal::Behind);
+                return Err(FeedRefusal::Behind);
             }
             self.known = Some(newest);
             if have.is_none() {
@@ -61,7 +61,7 @@ impl<'a> Session<'a> {
                 (seen, until) = (news.newest, start + UNRELATED_WAIT);
                 self.known = Some(seen);
             } else if news.is_cut_off && Some(seen) == have {
-                return Err(Refusal::Behind);
+                return Err(FeedRefusal::Behind);
             }
             if !news.places.is_empty() || clock::now() >= until {
                 return Ok(Step { index: seen, changed: border::summary(news.places) });
@@ -70,7 +70,11 @@ impl<'a> Session<'a> {
     }
 
     /// One page of a tree.
-    pub(super) fn list(&self, query: &ListQuery, pulse: &mut Pulse<'_>) -> Result<Page, Refusal> {
+    pub(super) fn list(
+        &self,
+        query: &ListQuery,
+        pulse: &mut Pulse<'_>,
+    ) -> Result<Page, FeedRefusal> {
         let (directory, index, depth) = (self.guest.directory, query.index, query.depth);
         let top = self.entry(&query.path, index, pulse)?;
         let is_top = directory.is_root() && query.path.is_root();
@@ -79,7 +83,7 @@ impl<'a> Session<'a> {
         if !is_directory || depth == Depth::Zero {
             return Ok(Page { entries, next: None });
         }
-        let in_folder = |path| border::in_folder(directory, path).ok_or(Refusal::Invalid);
+        let in_folder = |path| border::in_folder(directory, path).ok_or(FeedRefusal::Invalid);
         let path = in_folder(&query.path)?;
         let mut after = query.after.as_ref().map(in_folder).transpose()?;
         loop {
@@ -105,7 +109,7 @@ impl<'a> Session<'a> {
         index: Index,
         from: u64,
         pulse: &mut Pulse<'_>,
-    ) -> Result<Vec<Chunk>, Refusal> {
+    ) -> Result<Vec<Chunk>, FeedRefusal> {
         let content = self.content(path, index, pulse)?;
         let outline = self.reader.outline(content, pulse)?;
         Ok(outline.chunks.iter().skip(position(from)).take(PAGE_CHUNKS_MAX).copied().collect())
@@ -115,9 +119,9 @@ impl<'a> Session<'a> {
     pub(super) fn read(
         &mut self,
         index: Index,
-        parts: &[Part],
+        parts: &[FilePart],
         pulse: &mut Pulse<'_>,
-    ) -> Result<Vec<u8>, Refusal> {
+    ) -> Result<Vec<u8>, FeedRefusal> {
         let mut bytes = Vec::new();
         for part in parts {
             let content = self.content(&part.path, index, pulse)?;
@@ -131,10 +135,10 @@ impl<'a> Session<'a> {
         path: &RelPath,
         index: Index,
         pulse: &mut Pulse<'_>,
-    ) -> Result<Content, Refusal> {
+    ) -> Result<Content, FeedRefusal> {
         match self.entry(path, index, pulse)?.map(|entry| entry.body) {
             Some(Body::File { size, content }) => Ok((content, size)),
-            _ => Err(Refusal::NotFound),
+            _ => Err(FeedRefusal::NotFound),
         }
     }
 
@@ -144,10 +148,10 @@ impl<'a> Session<'a> {
         path: &RelPath,
         index: Index,
         pulse: &mut Pulse<'_>,
-    ) -> Result<Option<ListedEntry>, Refusal> {
+    ) -> Result<Option<ListedEntry>, FeedRefusal> {
         let Guest { directory, enrolled } = self.guest;
         if index < enrolled {
-            return Err(Refusal::TooEarly);
+            return Err(FeedRefusal::TooEarly);
         }
         let Some(path) = border::in_folder(directory, path) else { return Ok(None) };
         let query = TreeQuery { path, index, depth: Depth::Zero, after: None };

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
-use pickbox_admin::mirror::{Refusal, Response, frame};
+use pickbox_admin::mirror::{FeedRefusal, Response, frame};
 use pickbox_raft::clock;
 use pickbox_raft::core::ids::Index;
 use pickbox_store::content_id::ContentId;
@@ -38,12 +38,12 @@ pub(super) enum Question {
 }
 
 /// What answers the feed.
-pub(super) trait Source: Debug + Send + Sync {
+pub(super) trait FeedSource: Debug + Send + Sync {
     /// Asks without waiting. The channel closes if there will be no answer.
     fn submit(&self, question: Question) -> Receiver<Answer>;
 }
 
-impl Source for Sender<Request> {
+impl FeedSource for Sender<Request> {
     fn submit(&self, question: Question) -> Receiver<Answer> {
         let freshness = if let Question::Newest(it) = question { it } else { Freshness::Local };
         let query = Query::File(match question {
@@ -65,10 +65,10 @@ impl Source for Sender<Request> {
 
 /// Asks, and calls `beat` while it waits.
 pub(super) fn ask(
-    source: &dyn Source,
+    source: &dyn FeedSource,
     question: Question,
-    mut beat: impl FnMut() -> Result<(), Refusal>,
-) -> Result<FileAnswer, Refusal> {
+    mut beat: impl FnMut() -> Result<(), FeedRefusal>,
+) -> Result<FileAnswer, FeedRefusal> {
     let is_content = matches!(question, Question::Piece { .. });
     let until = clock::now() + if is_content { CONTENT_WAIT } else { ANSWER_WAIT };
     let answer = source.submit(question);
@@ -77,23 +77,23 @@ pub(super) fn ask(
         match answer.recv_timeout(PULSE_EVERY) {
             Ok(answer) => return without_text(answer),
             Err(RecvTimeoutError::Timeout) if clock::now() < until => {}
-            Err(_) => return Err(Refusal::Busy),
+            Err(_) => return Err(FeedRefusal::Busy),
         }
     }
 }
 
 /// The engine's refusals name paths of the whole folder, so only their kind is passed on.
-fn without_text(answer: Answer) -> Result<FileAnswer, Refusal> {
+fn without_text(answer: Answer) -> Result<FileAnswer, FeedRefusal> {
     match answer {
         Answer::File(FileAnswer::Not(refusal)) => Err(match refusal {
-            FileRefusal::Past(PastRefusal::TooLate(_)) => Refusal::Behind,
-            FileRefusal::Past(PastRefusal::TooEarly(..)) => Refusal::TooEarly,
-            FileRefusal::NotFound(_) | FileRefusal::Cannot(..) => Refusal::NotFound,
-            _ => Refusal::Busy,
+            FileRefusal::Past(PastRefusal::TooLate(_)) => FeedRefusal::Behind,
+            FileRefusal::Past(PastRefusal::TooEarly(..)) => FeedRefusal::TooEarly,
+            FileRefusal::NotFound(_) | FileRefusal::Cannot(..) => FeedRefusal::NotFound,
+            _ => FeedRefusal::Busy,
         }),
         Answer::File(answer) => Ok(answer),
-        Answer::Unavailable(_) => Err(Refusal::Unavailable),
-        _ => Err(Refusal::Busy),
+        Answer::Unavailable(_) => Err(FeedRefusal::Unavailable),
+        _ => Err(FeedRefusal::Busy),
     }
 }
 
@@ -109,12 +109,12 @@ impl<'a> Pulse<'a> {
     }
 
     /// Sends [`Response::Working`] if that is due.
-    pub(super) fn beat(&mut self) -> Result<(), Refusal> {
+    pub(super) fn beat(&mut self) -> Result<(), FeedRefusal> {
         let now = clock::now();
         if now < self.due {
             return Ok(());
         }
         self.due = now + PULSE_EVERY;
-        frame::write_response(&mut self.stream, &Response::Working).map_err(|_| Refusal::Busy)
+        frame::write_response(&mut self.stream, &Response::Working).map_err(|_| FeedRefusal::Busy)
     }
 }

@@ -7,7 +7,8 @@ use std::sync::{Arc, Mutex};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use pickbox_admin::mirror::{
-    CHANGED_PATHS_MAX, Changed, Client, Depth, Error, ListQuery, Part, Refusal, Response, frame,
+    CHANGED_PATHS_MAX, Changed, Client, Depth, Error, FeedRefusal, FilePart, ListQuery, Response,
+    frame,
 };
 use pickbox_raft::core::ids::Index;
 use pickbox_store::content_id::ContentId;
@@ -23,7 +24,7 @@ use pickbox_store::past::{
 use pickbox_store::record::{Attributes, Body, FileId};
 use proptest::prelude::*;
 
-use super::source::{Question, Source};
+use super::source::{FeedSource, Question};
 use super::{Feed, Guest, border};
 
 const ENROLLED: Index = Index::new(2);
@@ -82,7 +83,7 @@ impl Past {
     }
 }
 
-impl Source for Fake {
+impl FeedSource for Fake {
     fn submit(&self, question: Question) -> Receiver<Answer> {
         let (mut past, (sender, answer)) = (self.0.lock().unwrap(), bounded(1));
         past.asked.push(question.clone());
@@ -167,13 +168,13 @@ fn next(client: &mut Client<UnixStream>, have: Option<Index>) -> (Index, Changed
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "takes the result of a call")]
-fn refusal<T: std::fmt::Debug>(result: Result<T, Error>) -> Refusal {
+fn refusal<T: std::fmt::Debug>(result: Result<T, Error>) -> FeedRefusal {
     let Err(Error::Refused(why)) = result else { panic!("{result:?}") };
     why
 }
 
-fn part(file: &str, offset: u64, len: u32) -> Part {
-    Part { path: path(file), offset, len }
+fn part(file: &str, offset: u64, len: u32) -> FilePart {
+    FilePart { path: path(file), offset, len }
 }
 
 fn noise(len: usize) -> Vec<u8> {
@@ -204,8 +205,8 @@ fn a_file_or_symlink_in_the_place_of_the_directory_is_outside() {
     let link = fake.commit(None, "sites/shop", &Body::Symlink { target: b"SECRET".to_vec() });
     for index in [link, fake.put("sites/shop", b"SECRET")] {
         assert_eq!(client.list_all(&RelPath::root(), index, Depth::All).unwrap(), []);
-        assert_eq!(refusal(client.read(index, &[part("", 0, 1)])), Refusal::NotFound);
-        assert_eq!(refusal(client.chunks(&RelPath::root(), index)), Refusal::NotFound);
+        assert_eq!(refusal(client.read(index, &[part("", 0, 1)])), FeedRefusal::NotFound);
+        assert_eq!(refusal(client.chunks(&RelPath::root(), index)), FeedRefusal::NotFound);
     }
 }
 
@@ -215,11 +216,11 @@ fn only_trees_from_the_enrolment_to_the_newest_entry_are_served() {
     let (client, top) = (&mut connect(&feed), RelPath::root());
     let (early, late) = (Index::new(1), ENROLLED.next());
     assert_eq!(next(client, Some(early)), (ENROLLED, Changed::Everything));
-    assert_eq!(refusal(client.list_all(&top, early, Depth::All)), Refusal::TooEarly);
-    assert_eq!(refusal(client.chunks(&path("a"), early)), Refusal::TooEarly);
-    assert_eq!(refusal(client.read(early, &[part("a", 0, 1)])), Refusal::TooEarly);
-    assert_eq!(refusal(client.list_all(&top, late, Depth::All)), Refusal::Behind);
-    assert_eq!(refusal(client.next(Some(late), &MirrorReport::default())), Refusal::Behind);
+    assert_eq!(refusal(client.list_all(&top, early, Depth::All)), FeedRefusal::TooEarly);
+    assert_eq!(refusal(client.chunks(&path("a"), early)), FeedRefusal::TooEarly);
+    assert_eq!(refusal(client.read(early, &[part("a", 0, 1)])), FeedRefusal::TooEarly);
+    assert_eq!(refusal(client.list_all(&top, late, Depth::All)), FeedRefusal::Behind);
+    assert_eq!(refusal(client.next(Some(late), &MirrorReport::default())), FeedRefusal::Behind);
 }
 
 #[test]
@@ -253,7 +254,10 @@ fn many_mirrors_cost_the_engine_as_many_reads_as_one() {
             [part("large", 7, 299_993), part("small", 0, 5), part("large", 300_000, 300_000)];
         let read = client.read(index, &parts).unwrap();
         assert!(read == [&bytes[7..300_000], b"hello".as_slice(), &bytes[300_000..]]);
-        assert_eq!(refusal(client.read(index, &[part("small", u64::MAX, 2)])), Refusal::NotFound);
+        assert_eq!(
+            refusal(client.read(index, &[part("small", u64::MAX, 2)])),
+            FeedRefusal::NotFound
+        );
     };
     std::thread::scope(|scope| (0..8).for_each(|_| drop(scope.spawn(mirror))));
     assert_eq!(fake.count(|it| matches!(it, Question::Tree(_))), 2);
@@ -291,7 +295,7 @@ fn bytes_that_are_not_the_content_are_never_sent() {
         let mut past = fake.0.lock().unwrap();
         past.contents.get_mut(&ContentId::of(&bytes)).unwrap()[..6].copy_from_slice(b"SECRET");
         drop(past);
-        assert_eq!(refusal(client.read(index, &[part("a", 0, 6)])), Refusal::Unavailable);
+        assert_eq!(refusal(client.read(index, &[part("a", 0, 6)])), FeedRefusal::Unavailable);
     }
 }
 
@@ -303,7 +307,7 @@ fn anything_but_a_request_ends_the_connection() {
         let mut client = connect(&feed);
         client.stream().write_all(bytes).unwrap();
         let response = frame::read_response(client.stream()).unwrap();
-        assert_eq!(response, Response::Refused(Refusal::Invalid));
+        assert_eq!(response, Response::Refused(FeedRefusal::Invalid));
         assert!(frame::read_response(client.stream()).is_err());
     }
     assert_eq!(fake.count(|_| true), 0);
