@@ -210,7 +210,7 @@ pub(super) fn idle(cluster: &Cluster, seconds: usize) -> Vec<Row> {
         cluster.running().into_iter().map(|node| cluster.daemon(node).cpu_time()).collect()
     };
     // What was begun by the burst (checkpoints) is not idleness.
-    std::thread::sleep(Duration::from_secs(5));
+    std::thread::sleep(Duration::from_secs(65));
     let before = times();
     std::thread::sleep(Duration::from_secs(u64::try_from(seconds).expect("small")));
     let used =

@@ -35,12 +35,12 @@ const CONFIRM_EVERY: Duration = Duration::from_secs(5);
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
-    state: Mutex<State>,
+    state: Mutex<JournalState>,
     news: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct JournalState {
     /// `places` is complete for the entries after this one,
     floor: Index,
     /// and up to this one. It is zero until the first mirror asks.
@@ -104,10 +104,10 @@ impl Journal {
 
     fn listen<'a>(
         &'a self,
-        mut state: MutexGuard<'a, State>,
+        mut state: MutexGuard<'a, JournalState>,
         source: &dyn FeedSource,
         left: Duration,
-    ) -> Result<MutexGuard<'a, State>, FeedRefusal> {
+    ) -> Result<MutexGuard<'a, JournalState>, FeedRefusal> {
         state.has_listener = true;
         let (watch, newest, read_at) = (state.watch.take(), state.newest, state.read_at);
         drop(state);
@@ -127,12 +127,12 @@ impl Journal {
         Ok(state)
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, JournalState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl JournalState {
     fn catch_up(&mut self, source: &dyn FeedSource) -> Result<(), FeedRefusal> {
         self.read_at = Some(clock::now());
         if self.newest > Index::ZERO && self.read_changes(source)? {
