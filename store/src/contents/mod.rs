@@ -70,8 +70,6 @@ pub const OFFERS_ACTIVE_MAX: usize = 64;
 pub const CLASS_SLOTS: usize = 2;
 /// The size classes, as binary logarithms. Smaller and larger contents belong to the first and the last.
 const SIZE_CLASSES: RangeInclusive<u32> = 15..=38;
-/// Offers of this node in all. Beyond that, the largest are refused.
-pub const OFFERS_MAX: usize = 4096;
 /// Offers of one peer that this node accepts at a time.
 pub const OFFERS_PER_PEER_MAX: usize = 2 * OFFERS_ACTIVE_MAX;
 /// Contents that are received at a time, each with an open file, besides [`CLASS_SLOTS`]. More wait.

@@ -61,11 +61,6 @@ impl<K: Copy + Ord, const SHARED_SLOTS: usize> Lanes<K, SHARED_SLOTS> {
             from = class + 1;
         }
     }
-
-    /// The newest of the largest waiting transfers.
-    pub(super) fn last_waiting(&self) -> Option<K> {
-        self.waiting.last_key_value().map(|(_, key)| *key)
-    }
 }
 
 #[cfg(test)]

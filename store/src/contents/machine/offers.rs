@@ -12,8 +12,8 @@ use super::{Action, Machine, PullFailure, PullKey, UNSENT_ENDS_MAX};
 use crate::content_id::ContentId;
 use crate::contents::message::{Message, OfferId, OfferRefusal, Source};
 use crate::contents::{
-    ContentEvent, FailReason, OFFERS_ACTIVE_MAX, OFFERS_MAX, OfferRequest, OfferedFile, Quorum,
-    Ticket, TransferProgress, TransferSubject,
+    ContentEvent, FailReason, OFFERS_ACTIVE_MAX, OfferRequest, OfferedFile, Quorum, Ticket,
+    TransferProgress, TransferSubject,
 };
 use crate::folder::Stat;
 use crate::transfers::Direction;
@@ -51,17 +51,12 @@ impl Offers {
 }
 
 impl Machine {
-    /// Starts an offer of the engine, or queues it.
+    /// Starts an offer of the engine, or queues it. The queue needs no limit of its own: it has at most one offer for
+    /// each pending file, and a refused one would only come again.
     pub(super) fn offer(&mut self, request: OfferRequest) {
         self.offers.lanes.push(request.ticket, request.expect.size);
         self.offers.queue.insert(request.ticket, request);
         self.open_queued_offers();
-        if self.offers.queue.len() + self.offers.active.len() > OFFERS_MAX
-            && let Some(ticket) = self.offers.lanes.last_waiting()
-        {
-            self.cancel_offer(ticket, None);
-            self.notify(ContentEvent::Failed { ticket, reason: FailReason::Busy });
-        }
     }
 
     fn open_queued_offers(&mut self) {
