@@ -300,8 +300,8 @@ pub enum ContentEvent {
     Failed {
         /// The request.
         ticket: Ticket,
-        /// The reason.
-        reason: FailReason,
+        /// Why its file cannot be opened or read.
+        reason: String,
     },
     /// A peer cannot take an offer now. It is asked again later.
     Refused {
@@ -373,15 +373,6 @@ pub enum TransferSubject {
     Path(RelPath),
     /// A content. The engine knows which file has it.
     Content(ContentId),
-}
-
-/// Why a request about a live file failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum FailReason {
-    /// It cannot be opened or read, with the error of the system.
-    Unreadable(String),
-    /// Too many requests are open.
-    Busy,
 }
 
 /// Why a content could not be fetched yet.

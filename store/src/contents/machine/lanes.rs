@@ -83,7 +83,6 @@ mod tests {
         assert_eq!(started(&mut lanes), [100, 101]);
         (0..3).for_each(|key| lanes.remove(key));
         assert_eq!(started(&mut lanes), [102, 4], "the shared slot goes to the small one");
-        assert_eq!(lanes.last_waiting(), Some(99));
     }
 
     #[test]

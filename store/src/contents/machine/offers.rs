@@ -12,8 +12,8 @@ use super::{Action, Machine, PullFailure, PullKey, UNSENT_ENDS_MAX};
 use crate::content_id::ContentId;
 use crate::contents::message::{Message, OfferId, OfferRefusal, Source};
 use crate::contents::{
-    ContentEvent, FailReason, OFFERS_ACTIVE_MAX, OfferRequest, OfferedFile, Quorum, Ticket,
-    TransferProgress, TransferSubject,
+    ContentEvent, OFFERS_ACTIVE_MAX, OfferRequest, OfferedFile, Quorum, Ticket, TransferProgress,
+    TransferSubject,
 };
 use crate::folder::Stat;
 use crate::transfers::Direction;
@@ -262,7 +262,7 @@ impl Machine {
         log::warn!("cannot copy an offered file: ticket={} reason={reason:?}", ticket.0);
         if let OfferedFile::Draft(_) = offer.request.file {
             // The draft was taken over, and is gone.
-            let reason = FailReason::Unreadable("it cannot be stored".to_owned());
+            let reason = "it cannot be stored".to_owned();
             self.cancel_offer(ticket, Some(ContentEvent::Failed { ticket, reason }));
         } else {
             self.notify(ContentEvent::Refused { ticket, peer: self.node, reason: reason.into() });
@@ -340,8 +340,7 @@ impl Machine {
         self.offer_ended(ticket, ContentEvent::Changed(ticket));
     }
 
-    pub(super) fn offer_unreadable(&mut self, ticket: Ticket, words: String) {
-        let reason = FailReason::Unreadable(words);
+    pub(super) fn offer_unreadable(&mut self, ticket: Ticket, reason: String) {
         self.offer_ended(ticket, ContentEvent::Failed { ticket, reason });
     }
 

@@ -4,7 +4,7 @@ use pickbox_raft::core::ids::NodeId;
 
 use crate::agreed::Touched;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
-use crate::contents::{ContentCommand, ContentEvent, FailReason, FetchFailure, FetchForm, Ticket};
+use crate::contents::{ContentCommand, ContentEvent, FetchFailure, FetchForm, Ticket};
 use crate::engine::clients::pending_transactions::Part;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
@@ -38,10 +38,8 @@ impl Engine {
             }
             ContentEvent::Changed(ticket) => self.offer_failed(ticket)?,
             ContentEvent::Failed { ticket, reason } => {
-                if let FailReason::Unreadable(why) = &reason {
-                    log::warn!("event=offer_failed reason=\"{why}\"");
-                    self.pending.row_of(ticket).map_or(Ok(false), |id| self.check_file(id))?;
-                }
+                log::warn!("event=offer_failed reason=\"{reason}\"");
+                self.pending.row_of(ticket).map_or(Ok(false), |id| self.check_file(id))?;
                 self.offer_failed(ticket)?;
             }
             ContentEvent::Fetched(content) => {

@@ -8,8 +8,8 @@ use super::net::{Dice, Live, Net, SMALL, content, large, node, path};
 use crate::contents::machine::{Done, Durability, Input, Transit};
 use crate::contents::message::{Message, OfferRefusal};
 use crate::contents::{
-    ContentCommand, ContentEvent, EndedOffer, FETCHES_MAX, FailReason, FetchFailure, FetchForm,
-    OFFERS_ACTIVE_MAX, OFFERS_MAX, PIECE_BYTES_U64, Quorum, Ticket,
+    ContentCommand, ContentEvent, EndedOffer, FETCHES_MAX, FetchFailure, FetchForm,
+    OFFERS_ACTIVE_MAX, PIECE_BYTES_U64, Quorum, Ticket,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -439,13 +439,10 @@ fn a_small_offer_passes_a_queue_of_large_ones() {
 }
 
 #[test]
-fn a_small_offer_displaces_a_large_one_from_a_full_queue() {
+fn no_offer_of_a_large_copy_is_refused() {
     let mut net = Net::new(3);
-    let count = u64::try_from(OFFERS_MAX).unwrap();
-    (1..=count).for_each(|ticket| net.offer(1, ticket, large(ticket, 2)));
-    net.offer(1, count + 1, Live { content: content(0), size: 40_000 });
-    let refused = ContentEvent::Failed { ticket: Ticket(count), reason: FailReason::Busy };
-    assert_eq!(net.node(1).events, [refused]);
+    (1..=5_000).for_each(|ticket| net.offer(1, ticket, large(ticket, 2)));
+    assert_eq!(net.node(1).events, []);
 }
 
 #[test]
