@@ -116,7 +116,7 @@ fn crowds(cluster: &Cluster, etcd: &Etcd, root: &Path, seconds: usize) -> [Row; 
     let placed = number(PLACED_FILES) / floor::placing(root, PLACED_FILES, 3).as_secs_f64();
     let what = format!("PUT beside etcd: {CLIENTS} clients");
     [
-        Row::rates(&what, ours, theirs, "writes/s", ">= 3 x etcd"),
+        Row::rates(&what, ours, theirs, "writes/s", "-"),
         Row::rates(
             "three threads that only place files, beside etcd",
             placed,

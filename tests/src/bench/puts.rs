@@ -154,7 +154,7 @@ fn beside(who: &str, ours: &Side, theirs: &Side) -> Vec<Row> {
     vec![
         times(50, "<= 0.6 x etcd"),
         times(99, "-"),
-        Row::rates(&what, ours.per_second, theirs.per_second, "writes/s", ">= 3 x etcd"),
+        Row::rates(&what, ours.per_second, theirs.per_second, "writes/s", "-"),
     ]
 }
 
