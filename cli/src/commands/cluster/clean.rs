@@ -66,12 +66,14 @@ pub(super) fn stop_and_clean(
     let nodes = layout.existing();
     let mut stopping = Vec::new();
     for node in &nodes {
-        if process::terminate(node)? || process::terminate_foreign(node)? {
-            stopping.push(node);
+        if process::terminate(node)? {
+            stopping.push((node, None));
+        } else if let Some(pid) = process::terminate_foreign(node)? {
+            stopping.push((node, Some(pid)));
         }
     }
-    for node in stopping {
-        process::await_end(node)?;
+    for (node, foreign) in stopping {
+        process::await_end_of(node, foreign)?;
         say(format_args!("{} stopped", node.name));
     }
     if let Some(node) = nodes.iter().find(|node| process::is_in_use(node)) {

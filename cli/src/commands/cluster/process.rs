@@ -238,9 +238,10 @@ pub(crate) fn terminate(node: &LocalNode) -> Result<bool, CliError> {
     send_sigterm(node, || running(node))
 }
 
-/// Like [`terminate`], for a node that was started by hand.
-pub(crate) fn terminate_foreign(node: &LocalNode) -> Result<bool, CliError> {
-    send_sigterm(node, || Ok(foreign_pid(node)))
+/// Like [`terminate`], for a node that was started by hand. Returns its pid.
+pub(crate) fn terminate_foreign(node: &LocalNode) -> Result<Option<i32>, CliError> {
+    let pid = foreign_pid(node);
+    Ok(if send_sigterm(node, || Ok(foreign_pid(node)))? { pid } else { None })
 }
 
 fn send_sigterm(
@@ -267,8 +268,14 @@ fn send_sigterm(
 
 /// Waits until the node has ended.
 pub(crate) fn await_end(node: &LocalNode) -> Result<(), CliError> {
+    await_end_of(node, None)
+}
+
+/// The same with the pid of a daemon that has no pid file. It may still write after it has released the lock.
+pub(crate) fn await_end_of(node: &LocalNode, foreign: Option<i32>) -> Result<(), CliError> {
+    let is_ending = || foreign.is_some_and(|pid| runs_node(&pid.to_string(), &node.name));
     let end = clock::now() + END_PATIENCE;
-    while running(node)?.is_some() || is_in_use(node) {
+    while running(node)?.is_some() || is_in_use(node) || is_ending() {
         if clock::now() > end {
             let kill = running(node)?.map(|pid| {
                 let log = node.log_file.display();
