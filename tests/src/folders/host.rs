@@ -237,6 +237,9 @@ impl Host {
         let fatal = |error: Fatal| in_words(&error);
         let state =
             StateDir::simulated(self.fs.folder("state").map_err(failed)?).map_err(failed)?;
+        if (self.id().get(), self.runs) == (1, 1) {
+            pickbox_store::engine::mark_founding(&state, level::NEWEST).map_err(failed)?;
+        }
         self.verify_staged();
         let (index, position) = open_index(&state).map_err(fatal)?;
         self.next = usize::try_from(position.applied.index.get()).unwrap_or(0);

@@ -17,14 +17,14 @@ pub(in crate::engine) struct UnsupportedEntry {
 pub(in crate::engine) struct LevelUpgrade {
     /// The newest level that this program knows.
     pub(super) newest: Level,
-    /// Whether this run may have founded the cluster, and its level is not settled.
+    /// Whether this version founded the cluster on this node, and its level is not settled.
     pub(super) is_founding: bool,
     pub(super) next_try_ms: u64,
 }
 
 impl LevelUpgrade {
-    pub(super) fn new(newest: Level, applied: LogIndex) -> Self {
-        Self { newest, is_founding: applied == LogIndex::ZERO, next_try_ms: 0 }
+    pub(super) fn new(newest: Level, is_founding: bool) -> Self {
+        Self { newest, is_founding, next_try_ms: 0 }
     }
 
     /// Whether the level of a new cluster is not settled.

@@ -7,6 +7,7 @@
 mod clocks;
 mod compare;
 pub(super) mod comparison;
+pub(super) mod founding_mark;
 mod latency;
 pub(super) mod latency_tracker;
 pub(super) mod leader_state;
@@ -56,10 +57,10 @@ pub(super) struct ClusterState {
 }
 
 impl ClusterState {
-    /// `newest` is the highest level that this program knows, `applied` the last entry of the former run.
-    pub(super) fn new(newest: Level, applied: LogIndex) -> Self {
+    /// `newest` is the highest level that this program knows.
+    pub(super) fn new(newest: Level, is_founding: bool) -> Self {
         Self {
-            upgrade: LevelUpgrade::new(newest, applied),
+            upgrade: LevelUpgrade::new(newest, is_founding),
             unsupported: None,
             retention: RetentionSchedule::default(),
             quorum: LeaderState::default(),

@@ -9,6 +9,7 @@ use pickbox_raft::core::members::Members;
 use pickbox_raft::net::Protocol;
 
 use crate::agreed::level::{Level, VERSION};
+use crate::engine::cluster::founding_mark;
 use crate::engine::cluster::level_upgrade::{UpgradeStep, upgrade_step};
 use crate::engine::cluster::peer_status_cache::ANSWER_MS;
 use crate::engine::fatal::Fatal;
@@ -40,9 +41,9 @@ impl Engine {
             return Ok(());
         }
         let Rules { level, newest } = self.rules();
-        if newest <= level || self.clock.now_ms >= FOUNDING_MS || !self.is_first_run() {
+        if newest <= level || self.clock.now_ms >= FOUNDING_MS || self.me != Members::FOUNDER {
             self.cluster.upgrade.is_founding = false;
-            return Ok(());
+            return Ok(founding_mark::remove(&self.disk.state, newest)?);
         }
         if !self.knows_leader() {
             return Ok(());
@@ -61,12 +62,6 @@ impl Engine {
             && self.me == Members::FOUNDER
             && self.peers().is_empty()
             && (!self.is_live() || self.may(Activity::Propose))
-    }
-
-    /// Whether the log begins with this run. After the loss of an index the log is older, and shows a former run.
-    fn is_first_run(&self) -> bool {
-        let session = self.index.sessions().get(self.me);
-        self.me == Members::FOUNDER && session.is_some_and(|session| session.closed.is_empty())
     }
 
     /// Other rules apply from the next entry on. Requests a checkpoint, so that a former version finds a state that

@@ -15,7 +15,7 @@ use pickbox_raft::core::log::{Payload, Proposal};
 
 use crate::engine::clients::Clients;
 use crate::engine::clock::Clock;
-use crate::engine::cluster::{ClusterState, Metrics};
+use crate::engine::cluster::{ClusterState, Metrics, founding_mark};
 use crate::engine::databases::Databases;
 use crate::engine::deletions::Deletions;
 use crate::engine::disk::folder_identity::{self, FolderOptions, FolderOwner, Standing};
@@ -80,6 +80,7 @@ impl Engine {
         journal: JournalFile,
     ) -> Result<Self, Fatal> {
         let EngineOptions { me, name, incarnation, folder, state, history, .. } = options;
+        let is_founding = founding_mark::exists(&state, options.newest)?;
         let directories = Directories { folder, state, history };
         let accounts = (options.owners, options.accounts);
         Ok(Self {
@@ -95,7 +96,7 @@ impl Engine {
             deletions: Deletions::new(options.holds, options.brake),
             lost_lists: LostLists::default(),
             sightings: Sightings::default(),
-            cluster: ClusterState::new(options.newest, index.position().index),
+            cluster: ClusterState::new(options.newest, is_founding),
             clients: Clients::new(incarnation),
             inbound: Inbound::default(),
             contents: Contents::default(),

@@ -286,6 +286,9 @@ impl Fleet {
         host.runs += 1;
         let incarnation = Incarnation::new(host.id.get() * 1000 + host.runs);
         let state = StateDir::open(host.home.path().join("state")).unwrap();
+        if (at, host.runs) == (0, 1) {
+            crate::engine::mark_founding(&state, host.newest).unwrap();
+        }
         let (index, position) = open_index(&state).unwrap();
         host.next = usize::try_from(position.applied.index.get()).unwrap();
         let folder = Folder::open(&host.home.path().join("folder")).unwrap();

@@ -7,7 +7,9 @@ use pickbox_raft::core::log::{Content, Payload, Proposal};
 use super::fleet::{Fleet, rel, share};
 use crate::agreed::level::{self, Level};
 use crate::agreed::payload::{self, VERSIONED_FORMAT};
+use crate::engine::cluster::founding_mark;
 use crate::engine::cluster::peer_status_cache::ANSWER_MS;
+use crate::engine::disk::state_dir::StateDir;
 use crate::engine::ports::{Answer, Query};
 use crate::engine::state::Engine;
 use crate::op::{Change, Op};
@@ -133,6 +135,26 @@ fn a_new_cluster_goes_to_the_newest_level() {
             assert_eq!(fleet.level(0), begun, "{members} members");
             share(&mut fleet, 0, "first", "text");
         }
+    }
+}
+
+/// Otherwise the cluster would keep the rules of the first release for good: no access lists, no snapshots.
+#[test]
+fn a_founder_that_stopped_before_it_raised_the_level_does_so_at_its_next_start() {
+    for end in [Fleet::stop, Fleet::kill] {
+        let mut fleet = Fleet::of(1, Level::FIRST);
+        end(&mut fleet, 0);
+        // The log has the opening entry of a former run, and none that raises the level.
+        let state = StateDir::open(fleet.hosts[0].state()).unwrap();
+        founding_mark::mark_founding(&state, level::TEST_LEVEL).unwrap();
+        fleet.hosts[0].newest = level::TEST_LEVEL;
+        fleet.start(0);
+        for _ in 0..3 {
+            fleet.settle();
+            fleet.pass(0, ANSWER_MS);
+        }
+        assert_eq!(fleet.level(0), level::TEST_LEVEL);
+        assert!(!founding_mark::exists(&state, level::TEST_LEVEL).unwrap());
     }
 }
 

@@ -1,0 +1,37 @@
+//! An empty file in the state directory that says: this cluster is new, and has yet to reach the level in its name.
+//!
+//! The log cannot tell. If the founder stops before the entry that raises the level, its log looks like that of a
+//! cluster of the first release, whose way back must stay open.
+
+use crate::agreed::level::Level;
+use crate::engine::disk::state_dir::StateDir;
+use crate::folder::FolderError;
+use crate::name::Name;
+
+fn name(newest: Level) -> Name {
+    Name::made(format!("founding.{newest}"))
+}
+
+/// Records durably that a program whose highest level is `newest` founds a cluster. Call it before the log is created.
+///
+/// # Errors
+/// When the state directory fails.
+pub fn mark_founding(state: &StateDir, newest: Level) -> Result<(), FolderError> {
+    let root = state.dir()?;
+    root.create_anew(&name(newest))?;
+    root.sync()
+}
+
+pub(in crate::engine) fn exists(state: &StateDir, newest: Level) -> Result<bool, FolderError> {
+    match state.dir()?.stat(&name(newest)) {
+        Err(FolderError::Absent(_)) => Ok(false),
+        found => found.map(|_| true),
+    }
+}
+
+pub(super) fn remove(state: &StateDir, newest: Level) -> Result<(), FolderError> {
+    match state.dir()?.unlink(&name(newest)) {
+        Err(FolderError::Absent(_)) => Ok(()),
+        other => other,
+    }
+}
