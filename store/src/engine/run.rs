@@ -134,6 +134,7 @@ impl Engine {
             self.refuse_writes_without_space();
             self.give_up_reads(&Answer::NoSpace);
             self.give_up_flushes(&Answer::NoSpace);
+            self.rejections_turn()?;
             self.answer_change_polls();
             self.waits_turn()?;
             self.path_reports_turn();
@@ -165,6 +166,7 @@ impl Engine {
         self.save_carried();
         self.flush_journal()?;
         self.report_progress();
+        self.rejections_turn()?;
         self.flushes_turn()?;
         self.path_reports_turn();
         self.peer_status_turn()?;

@@ -163,7 +163,10 @@ impl Engine {
                 }
                 landing.rows.remove(&id);
             }
-            if !landing.rows.is_empty() || self.owes_directory_times(landing.serial) {
+            if !landing.rows.is_empty()
+                || !self.deletions.rejections.is_empty()
+                || self.owes_directory_times(landing.serial)
+            {
                 self.clients.barriers.flushes.landing.push(landing);
                 continue;
             }
@@ -237,6 +240,9 @@ impl Engine {
             if self.row_concerns(id, below)? {
                 return self.pending_line(PendingItem::Row(id), &why);
             }
+        }
+        if !self.deletions.rejections.is_empty() {
+            return Ok("the files of a rejected deletion are still being restored".to_owned());
         }
         Ok("the folder is still being scanned".to_owned())
     }

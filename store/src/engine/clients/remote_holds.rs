@@ -8,6 +8,7 @@ use pickbox_raft::core::ids::NodeId;
 
 use crate::engine::clients::sent_decisions::SentDecision;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
+use crate::engine::deletions::rejections::Decider;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::{Answer, HoldChoice, Query, Request};
 use crate::engine::state::Engine;
@@ -69,24 +70,31 @@ impl Engine {
         }
     }
 
-    /// Carries out a decision that a person made on another node.
-    pub(in crate::engine) fn decide_for_peer(
+    /// Answers a decision that a person made on this node or on another one.
+    pub(in crate::engine) fn answer_decider(
         &mut self,
-        from: NodeId,
-        hold: &str,
-        decide: fn(&mut Self, &HoldChoice) -> Result<Answer, Fatal>,
-    ) -> Result<PeerResponse, Fatal> {
-        Ok(match decide(self, &HoldChoice::One(hold.to_owned()))? {
-            Answer::Decided { count } => {
-                log::warn!("event=hold_decided_remotely hold={hold} by={}", self.member_name(from));
-                PeerResponse::Decided { count: u64::try_from(count).unwrap_or(u64::MAX) }
+        decider: Decider,
+        answer: Answer,
+    ) -> Result<(), Fatal> {
+        let (from, number, hold) = match decider {
+            Decider::Client(request) => {
+                (request.reply)(answer);
+                return Ok(());
             }
+            Decider::Peer { from, number, hold } => (from, number, hold),
+        };
+        let decided = |count| {
+            log::warn!("event=hold_decided_remotely hold={hold} by={}", self.member_name(from));
+            u64::try_from(count).unwrap_or(u64::MAX)
+        };
+        let response = match answer {
+            Answer::Decided { count } => PeerResponse::Decided { count: decided(count) },
             Answer::OverwritesDecided { count } => {
-                log::warn!("event=hold_decided_remotely hold={hold} by={}", self.member_name(from));
-                PeerResponse::OverwritesDecided { count: u64::try_from(count).unwrap_or(u64::MAX) }
+                PeerResponse::OverwritesDecided { count: decided(count) }
             }
             Answer::NoHold(why) => PeerResponse::NoHold { why },
             _ => PeerResponse::Unknown,
-        })
+        };
+        self.respond_to_peer(from, number, response)
     }
 }

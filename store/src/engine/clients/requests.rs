@@ -1,6 +1,7 @@
 //! Requests of clients, and their writes through the log.
 
 use crate::engine::cluster::leader_state::REFUSED_AFTER_MS;
+use crate::engine::deletions::rejections::Decider;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::{Activity, Halt};
 use crate::engine::outbound::api_write::ApiWrite;
@@ -35,7 +36,7 @@ impl Engine {
                 let answer = self.approve(&choice)?;
                 (request.reply)(answer);
             }
-            Query::Reject(choice) => self.reject_with_escaped(request, &choice)?,
+            Query::Reject(choice) => self.reject_with_escaped(Decider::Client(request), &choice)?,
             Query::SetPause(scope, why) => {
                 let answer = self.order(scope, why)?;
                 (request.reply)(answer);

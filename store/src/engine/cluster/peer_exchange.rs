@@ -4,9 +4,10 @@ use pickbox_raft::core::ids::NodeId;
 
 use crate::engine::cluster::latency_tracker::FOLLOWS;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse, QUESTIONS_VERSION};
+use crate::engine::deletions::rejections::Decider;
 use crate::engine::fatal::Fatal;
 use crate::engine::peer_message::PeerMessage;
-use crate::engine::ports::{Answer, Outgoing};
+use crate::engine::ports::{Answer, HoldChoice, Outgoing};
 use crate::engine::state::Engine;
 
 impl Engine {
@@ -43,6 +44,7 @@ impl Engine {
         if version != QUESTIONS_VERSION {
             return self.respond_to_peer(from, number, PeerResponse::Unknown);
         }
+        let decider = |hold: &str| Decider::Peer { from, number, hold: hold.to_owned() };
         let told = match question {
             PeerRequest::Placed { index, below } => self.placed_for(from, number, *index, below)?,
             PeerRequest::Why { path } => PeerResponse::Why(Box::new(self.facts_of(path)?)),
@@ -59,9 +61,12 @@ impl Engine {
                 Some(told) => told,
                 None => return Ok(()),
             },
-            PeerRequest::Approve { hold } => self.decide_for_peer(from, hold, Self::approve)?,
+            PeerRequest::Approve { hold } => {
+                let answer = self.approve(&HoldChoice::One(hold.clone()))?;
+                return self.answer_decider(decider(hold), answer);
+            }
             PeerRequest::Reject { hold } => {
-                self.decide_for_peer(from, hold, Self::reject_at_once)?
+                return self.reject_with_escaped(decider(hold), &HoldChoice::One(hold.clone()));
             }
             PeerRequest::NodeStatus => {
                 self.looked_at();

@@ -4,9 +4,10 @@
 //! others are held. Rejecting the hold then restores those files from the history. Only this run knows which files they
 //! were; after a restart it takes `pickbox restore`.
 
-use std::sync::{Arc, Mutex};
+use crossbeam_channel::bounded;
 
 use crate::engine::deletions::held_deletions::{ALLOWANCE_MAX, chosen};
+use crate::engine::deletions::rejections::Decider;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::{Answer, Freshness, HoldChoice, Outgoing, Query, Request, WatchRequest};
 use crate::engine::state::Engine;
@@ -15,9 +16,6 @@ use crate::history_rows::{HistoryFilter, Reason};
 use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
 use crate::record::Body;
-
-/// The answer waits for a restore of at most so many bytes. A larger one would outlast the client's patience.
-const AWAITED_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Files in one restore. So many may have any size.
 const RESTORED_TOGETHER: usize = 32;
@@ -52,10 +50,10 @@ impl Engine {
         Ok(is_link)
     }
 
-    /// Rejects held deletions, restores the files that escaped them, and answers.
+    /// Rejects held deletions, and begins to restore the files that escaped them.
     pub(in crate::engine) fn reject_with_escaped(
         &mut self,
-        request: Request,
+        decider: Decider,
         choice: &HoldChoice,
     ) -> Result<(), Fatal> {
         let holds = chosen(&self.pending, choice, &self.name).unwrap_or_default();
@@ -63,71 +61,52 @@ impl Engine {
         let restores =
             paths.chunks(RESTORED_TOGETHER).map(|paths| self.restore_of(paths.iter().cloned()));
         let mut restores = restores.collect::<Result<Vec<_>, _>>()?;
-        restores.retain(|(restore, _)| !restore.steps.is_empty());
-        let (answer, Request { query, freshness, reply }) = (self.reject(choice)?, request);
-        let (Answer::Decided { count }, 1..) = (answer.clone(), restores.len()) else {
-            reply(answer);
-            return Ok(());
+        restores.retain(|restore| !restore.steps.is_empty());
+        let mut count = match self.reject(choice)? {
+            Answer::Decided { count } if !restores.is_empty() => count,
+            answer => return self.answer_decider(decider, answer),
         };
-        let bytes = restores.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add);
-        let mut client = Some(reply);
-        if let Some(client) = client.take_if(|_| bytes > AWAITED_BYTES_MAX) {
-            client(answer);
-        }
-        // The restore that ends last answers.
-        let shares = std::iter::repeat_n(Arc::new(Mutex::new((client, count))), restores.len());
-        for ((restore, _), shared) in restores.into_iter().zip(shares) {
-            let escaped = restore.steps.len();
+        let (failed, failures) = bounded(restores.len());
+        for restore in restores {
+            let (files, failed) = (restore.steps.len(), failed.clone());
+            count += files;
             let reply = Box::new(move |outcome| {
                 if !matches!(outcome, Answer::File(FileAnswer::Done(_))) {
                     log::warn!("event=first_deletion_not_restored outcome={outcome:?}");
-                } else if let Ok((_, count)) = shared.lock().as_deref_mut() {
-                    *count += escaped;
-                }
-                if let Some(Ok((Some(client), count))) =
-                    Arc::into_inner(shared).map(Mutex::into_inner)
-                {
-                    client(Answer::Decided { count });
+                    // The channel has room for all restores.
+                    let _ = failed.try_send(files);
                 }
             });
-            self.bring_back(Request { query: query.clone(), freshness, reply }, restore)?;
+            let (query, freshness) = (Query::Reject(choice.clone()), Freshness::default());
+            self.bring_back(Request { query, freshness, reply }, restore)?;
+        }
+        self.deletions.rejections.push(decider, count, failures, self.clock.now_ms);
+        Ok(())
+    }
+
+    /// Answers the rejections whose restores have ended or take long.
+    pub(in crate::engine) fn rejections_turn(&mut self) -> Result<(), Fatal> {
+        for (decider, count) in self.deletions.rejections.take_answers(self.clock.now_ms) {
+            self.answer_decider(decider, Answer::Decided { count })?;
         }
         Ok(())
     }
 
-    /// The same without waiting for the restore. The answer does not count the files that escaped.
-    pub(in crate::engine) fn reject_at_once(
-        &mut self,
-        choice: &HoldChoice,
-    ) -> Result<Answer, Fatal> {
-        let answer = match self.chosen_rows(choice) {
-            Ok(rows) => self.decided_answer(&rows),
-            Err(why) => return Ok(Answer::NoHold(why)),
-        };
-        let (query, freshness) = (Query::Reject(choice.clone()), Freshness::default());
-        self.reject_with_escaped(Request { query, freshness, reply: Box::new(drop) }, choice)?;
-        Ok(answer)
-    }
-
-    /// The transaction that restores the files which this node deleted last at these paths, and their size.
-    fn restore_of(
-        &self,
-        paths: impl IntoIterator<Item = RelPath>,
-    ) -> Result<(Transaction, u64), Fatal> {
-        let (mut restore, mut bytes) = (Transaction::default(), 0_u64);
+    /// The transaction that restores the files which this node deleted last at these paths.
+    fn restore_of(&self, paths: impl IntoIterator<Item = RelPath>) -> Result<Transaction, Fatal> {
+        let mut restore = Transaction::default();
         for path in paths {
             if let Some(last) = self.index.newest_history(&HistoryFilter::Path(&path), 1)?.pop()
                 && (last.reason, last.displaced_by) == (Reason::Deleted, self.me)
-                && let Body::File { size, .. } = last.body
+                && matches!(last.body, Body::File { .. })
                 && self.index.resolve(&path)?.is_none()
             {
-                bytes = bytes.saturating_add(size);
                 restore.checks.push(Check { path: path.clone(), expect: Expect::Absent });
                 restore
                     .steps
                     .push(Step::Put { path, content: Source::Version(last.path, last.made) });
             }
         }
-        Ok((restore, bytes))
+        Ok(restore)
     }
 }

@@ -187,7 +187,7 @@ impl Engine {
         Ok(lines)
     }
 
-    pub(super) fn chosen_rows(&self, choice: &HoldChoice) -> Result<BTreeSet<LocalId>, String> {
+    fn chosen_rows(&self, choice: &HoldChoice) -> Result<BTreeSet<LocalId>, String> {
         // The holds of the former run are found again when the log has been replayed.
         if !self.is_live() {
             return Err(format!(
@@ -207,7 +207,7 @@ impl Engine {
     }
 
     /// The answer to a decision about these rows.
-    pub(super) fn decided_answer(&self, rows: &BTreeSet<LocalId>) -> Answer {
+    fn decided_answer(&self, rows: &BTreeSet<LocalId>) -> Answer {
         let count = rows.len();
         if rows.iter().any(|id| self.is_held_overwrite(*id)) {
             Answer::OverwritesDecided { count }

@@ -8,6 +8,7 @@ pub(super) mod held_deletions;
 mod holds;
 pub(super) mod overwrite_count;
 mod overwrites;
+pub(super) mod rejections;
 mod repositories;
 mod successors;
 mod vanish;
@@ -16,6 +17,7 @@ mod weigh;
 use self::bystander_choice::Bystanders;
 use self::held_deletions::HeldDeletions;
 use self::overwrite_count::Overwrites;
+use self::rejections::OpenRejections;
 use self::repositories::Repositories;
 use crate::brake::BrakeRule;
 use crate::breaker::HoldRule;
@@ -27,6 +29,7 @@ pub(super) const MISSING_MS: u64 = 500;
 #[derive(Debug)]
 pub(super) struct Deletions {
     pub(super) held: HeldDeletions,
+    pub(super) rejections: OpenRejections,
     overwrites: Overwrites,
     repositories: Repositories,
     bystanders: Bystanders,
@@ -36,6 +39,7 @@ impl Deletions {
     pub(super) fn new(rule: HoldRule, brake: BrakeRule) -> Self {
         Self {
             held: HeldDeletions::by(rule),
+            rejections: OpenRejections::default(),
             overwrites: Overwrites::by(brake),
             repositories: Repositories::default(),
             bystanders: Bystanders::default(),

@@ -6,6 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use super::fleet::{Fleet, rel, share};
 use crate::breaker::HoldRule;
 use crate::engine::cluster::peer_requests::PeerResponse;
+use crate::engine::deletions::rejections::RESTORES_AWAITED_MS;
 use crate::engine::peer_message::PeerMessage;
 use crate::engine::ports::{Answer, HoldChoice, HoldLine, Query};
 use crate::observation::{Hint, Sighting};
@@ -674,9 +675,8 @@ fn the_file_that_escaped_a_hold_comes_back_with_it() {
     assert_eq!(fleet.hosts[0].tree(), before);
 }
 
-/// More than one restore takes.
-#[test]
-fn many_files_that_escaped_a_hold_come_back_with_it() {
+/// Node2 holds 6 deletions, and 40 escaped: more than one restore takes. Also returns the tree before.
+fn hold_after_many_escaped() -> (Fleet, std::collections::BTreeMap<String, String>) {
     let mut fleet = fleet();
     let remove = |fleet: &mut Fleet, path: &str| {
         std::fs::remove_file(fleet.hosts[1].path(path)).unwrap();
@@ -694,8 +694,30 @@ fn many_files_that_escaped_a_hold_come_back_with_it() {
     (0..40).for_each(|n| fleet.sight(1, Sighting::SeriesBeganWith(rel(&format!("early{n}")))));
     fleet.calm(1);
     fleet.settle();
-    assert_eq!(decide(&mut fleet, Query::Reject(HoldChoice::All)), 46);
+    (fleet, before)
+}
+
+#[test]
+fn a_rejection_from_any_node_restores_and_counts_the_files_that_escaped() {
+    for asked in [0, 1] {
+        let (mut fleet, before) = hold_after_many_escaped();
+        assert_eq!(fleet.ask(asked, Query::Reject(hold("node2-1"))), Answer::Decided { count: 46 });
+        assert_eq!(fleet.hosts[0].tree(), before);
+    }
+}
+
+#[test]
+fn a_flush_waits_for_a_restore_that_outlasts_the_answer_to_the_rejection() {
+    let (mut fleet, before) = hold_after_many_escaped();
+    let rejected = fleet.ask_only(1, Query::Reject(HoldChoice::All));
+    assert!(rejected.try_recv().is_err());
+    fleet.pass(1, RESTORES_AWAITED_MS);
+    assert_eq!(rejected.try_recv(), Ok(Answer::Decided { count: 46 }));
+    let flushed = fleet.ask_only(1, Query::Flush { below: rel("early0"), timeout_ms: 60_000 });
+    while fleet.answer_asks(1) {}
+    assert!(flushed.try_recv().is_err(), "nothing is committed yet");
     fleet.converge();
+    assert!(matches!(flushed.try_recv(), Ok(Answer::Flushed(_))));
     assert_eq!(fleet.hosts[0].tree(), before);
 }
 
