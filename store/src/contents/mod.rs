@@ -45,6 +45,7 @@ pub mod staging;
 pub mod wire;
 pub mod worker;
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use pickbox_raft::core::ids::{Incarnation, Index, NodeId};
@@ -95,6 +96,28 @@ pub const UNREADABLE: ContentId = ContentId([0; 32]);
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Ticket(pub u64);
+
+/// Which offers only need time. It does not list the queued ones, since a large copy has one for each file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AdvancingOffers {
+    /// Each open offer, and whether it advances.
+    pub open: BTreeMap<Ticket, bool>,
+    /// The newest queued offer, if the queue advances.
+    pub queued_up_to: Option<Ticket>,
+}
+
+impl AdvancingOffers {
+    /// Whether an offer that has not ended advances.
+    #[must_use]
+    pub fn contains(&self, ticket: Ticket) -> bool {
+        self.open.get(&ticket).copied().unwrap_or(Some(ticket) <= self.queued_up_to)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn only(ticket: Ticket) -> Self {
+        Self { open: [(ticket, true)].into(), queued_up_to: None }
+    }
+}
 
 /// A majority: more than half of each set of voters. There are two sets while the members change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -340,7 +363,7 @@ pub enum ContentEvent {
     Sound(LocalId),
     /// The transfers under way, the counts since the start, and the offers that are getting closer to a majority or wait
     /// behind such offers. Sent twice a second while they change.
-    Transfers(Vec<TransferProgress>, TransferCounts, Vec<Ticket>),
+    Transfers(Vec<TransferProgress>, TransferCounts, AdvancingOffers),
     /// How far [`ContentCommand::Scrub`] is.
     Scrubbed(Box<ScrubReport>),
     /// The thread is about to end, for this reason.

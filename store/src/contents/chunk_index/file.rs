@@ -14,8 +14,9 @@ pub(crate) const CHUNK_INDEX: &str = "chunks.redb";
 /// Its name while it is being opened. If that panics, the next run does not use it.
 const OPENING: &str = "chunks.opening";
 const CHECKSUM: &str = "chunks.sum";
-/// Memory that the database may use to keep pages.
-const CACHE_BYTES: usize = 1024 * 1024;
+/// Memory that the database may use to keep pages. Its keys are hashes, so beyond the cache each new chunk costs a
+/// page read and written.
+const CACHE_BYTES: usize = 8 * 1024 * 1024;
 /// A larger file gets no checksum, which would delay the stop.
 const SUMMED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 

@@ -12,8 +12,8 @@ use super::{Action, Machine, PullFailure, PullKey, UNSENT_ENDS_MAX};
 use crate::content_id::ContentId;
 use crate::contents::message::{Message, OfferId, OfferRefusal, Source};
 use crate::contents::{
-    ContentEvent, OFFERS_ACTIVE_MAX, OfferRequest, OfferedFile, Quorum, Ticket, TransferProgress,
-    TransferSubject,
+    AdvancingOffers, ContentEvent, OFFERS_ACTIVE_MAX, OfferRequest, OfferedFile, Quorum, Ticket,
+    TransferProgress, TransferSubject,
 };
 use crate::folder::Stat;
 use crate::transfers::Direction;
@@ -197,18 +197,21 @@ impl Machine {
     /// The offers that only need time: this node is copying the file, or each peer that their majority needs has the
     /// content or is receiving offers of this node. Progress of other peers does not count.
     #[must_use]
-    pub fn advancing_offers(&self) -> Vec<Ticket> {
+    pub fn advancing_offers(&self) -> AdvancingOffers {
         let is_taking = |node: NodeId| {
             let last = self.peers.get(&node).filter(|peer| peer.up).and_then(|it| it.last_progress);
             node == self.node || last.is_some_and(|at| self.now < at + PROGRESS_LASTS)
         };
-        let open = self.offers.active.iter().filter(|(_, offer)| {
+        let open = self.offers.active.iter().map(|(ticket, offer)| {
             let has_it = |node| matches!(offer.peers.get(&node), Some(PeerCopy::Whole(_)));
-            offer.size.is_none()
-                || offer.request.quorum.satisfied(|node| has_it(node) || is_taking(node))
+            let has_majority =
+                offer.request.quorum.satisfied(|node| has_it(node) || is_taking(node));
+            (*ticket, offer.size.is_none() || has_majority)
         });
-        let queued = self.offers.queue.iter().filter(|(_, it)| it.quorum.satisfied(is_taking));
-        open.map(|(ticket, _)| *ticket).chain(queued.map(|(ticket, _)| *ticket)).collect()
+        // The offers to other nodes all need the same majority.
+        let newest =
+            self.offers.queue.last_key_value().filter(|(_, it)| it.quorum.satisfied(is_taking));
+        AdvancingOffers { open: open.collect(), queued_up_to: newest.map(|(ticket, _)| *ticket) }
     }
 
     /// How far the connected peers are with the offers of this node.

@@ -7,7 +7,7 @@ use pickbox_raft::core::ids::NodeId;
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::message::OfferRefusal;
-use crate::contents::{FetchFailure, Ticket, TransferProgress, TransferSubject};
+use crate::contents::{AdvancingOffers, FetchFailure, Ticket, TransferProgress, TransferSubject};
 use crate::engine::outbound::file_order::FileOrder;
 use crate::placed::LocalId;
 use crate::record::{Body, Record};
@@ -26,7 +26,7 @@ pub(in crate::engine) struct Transfers {
     pub(in crate::engine) progress: Vec<TransferProgress>,
     pub(in crate::engine) counts: TransferCounts,
     /// The offers that the worker last reported as only needing time.
-    advancing: HashSet<Ticket>,
+    advancing: AdvancingOffers,
     refused: HashMap<LocalId, BTreeMap<NodeId, OfferRefusal>>,
     missing: HashMap<ContentId, FetchFailure>,
 }
@@ -37,10 +37,9 @@ impl Transfers {
         &mut self,
         progress: Vec<TransferProgress>,
         counts: TransferCounts,
-        advancing: Vec<Ticket>,
+        advancing: AdvancingOffers,
     ) {
-        (self.progress, self.counts, self.advancing) =
-            (progress, counts, advancing.into_iter().collect());
+        (self.progress, self.counts, self.advancing) = (progress, counts, advancing);
     }
 
     /// The offer of a row is over.
@@ -62,7 +61,7 @@ impl Transfers {
 
     /// Whether the offer of a row only takes time.
     pub(super) fn is_advancing(&self, id: LocalId, ticket: Ticket) -> bool {
-        self.advancing.contains(&ticket)
+        self.advancing.contains(ticket)
             && self.refusals(id).all(|(_, reason)| reason == OfferRefusal::Busy)
     }
 

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::fleet::{Fleet, rel, share};
 use crate::content_id::ContentId;
-use crate::contents::{ContentCommand, ContentEvent, OfferRequest, Reading};
+use crate::contents::{AdvancingOffers, ContentCommand, ContentEvent, OfferRequest, Reading};
 use crate::engine::Event;
 use crate::engine::outbound::snapshot_offers::Sending;
 use crate::engine::ports::{Answer, Query, WatchRequest};
@@ -223,7 +223,7 @@ fn the_progress_of_one_file_does_not_hide_that_another_is_stalled() {
     let (mut fleet, _) = changing();
     fleet.hosts[0].write("video", &"v".repeat(100_000));
     fleet.look(0);
-    let advancing = vec![offers(&fleet).pop().unwrap().ticket];
+    let advancing = AdvancingOffers::only(offers(&fleet).pop().unwrap().ticket);
     let report = ContentEvent::Transfers(Vec::new(), TransferCounts::default(), advancing);
     fleet.give(0, Event::Content(report));
     let sending = |fleet: &mut Fleet, path| {

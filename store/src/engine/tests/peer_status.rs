@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::mpsc::Receiver;
 
 use super::fleet::{Fleet, rel, share};
-use crate::contents::{ContentEvent, Ticket, TransferProgress};
+use crate::contents::{AdvancingOffers, ContentEvent, Ticket, TransferProgress};
 use crate::engine::cluster::latency_tracker::{FOLLOW_EVERY_MS, GIVE_UP_MS};
 use crate::engine::cluster::peer_status_cache::{
     ANSWER_MS, ASK_AGAIN_MS, FRESH_MS, STATUS_REQUESTS_MAX,
@@ -167,7 +167,7 @@ fn a_slow_transfer_is_late_only_when_it_stands_still() {
             let (subject, peers, size, present) = (None, Vec::new(), 100_000, 50_000);
             let progress =
                 TransferProgress { subject, direction, peers, size, present, reused: 0, rate };
-            let advancing = if is_late { vec![Ticket(77)] } else { vec![Ticket(1)] };
+            let advancing = AdvancingOffers::only(Ticket(if is_late { 77 } else { 1 }));
             let event =
                 ContentEvent::Transfers(vec![progress], TransferCounts::default(), advancing);
             fleet.give(at, Event::Content(event));

@@ -454,9 +454,21 @@ fn an_offer_advances_only_while_the_nodes_of_its_majority_take_something() {
     request.quorum = Quorum { sets: vec![vec![node(1), node(3)]] };
     net.command(1, ContentCommand::Offer(request));
     net.offer(1, 1, large(1, 2));
-    assert_eq!(net.node(1).machine.advancing_offers(), []);
+    assert!(!net.node(1).machine.advancing_offers().contains(Ticket(1)));
     net.settle();
-    assert_eq!(net.node(1).machine.advancing_offers(), [Ticket(1)]);
+    let advancing = net.node(1).machine.advancing_offers();
+    assert!(advancing.contains(Ticket(1)) && !advancing.contains(Ticket(2)));
+}
+
+#[test]
+fn the_report_of_advancing_offers_does_not_grow_with_the_queue() {
+    let mut net = Net::connected(3);
+    (1..=1_000).for_each(|ticket| net.offer(1, ticket, large(ticket, 1)));
+    assert!(!net.node(1).machine.advancing_offers().contains(Ticket(1_000)));
+    net.settle();
+    let advancing = net.node(1).machine.advancing_offers();
+    assert_eq!(advancing.open.len(), OFFERS_ACTIVE_MAX);
+    assert!(advancing.contains(Ticket(1_000)) && !advancing.contains(Ticket(1_001)));
 }
 
 #[test]
