@@ -99,11 +99,22 @@ impl Watcher {
                 Some(job)
             }
             Entered::Done => Some(job),
+            Entered::NotThere if self.has_left(&job) => lane.try_once_more(job, now),
             Entered::NotThere => lane.try_later(job, now),
         };
         if let Some(key) = done.and_then(|job| job.at) {
             self.tree.release(key.dir);
         }
+    }
+
+    /// Whether the directory of a job has lost its name, and the events about that are in the kernel's queue.
+    fn has_left(&self, job: &Job) -> bool {
+        let Some(key) = &job.at else { return false };
+        let Ok((_, parent)) = self.reach(key.dir) else { return false };
+        // Linux queues the events of a rename or removal before it unlocks the parent, and reading the parent waits for
+        // that lock.
+        matches!(parent.stat(&key.name), Err(FolderError::Absent(_)))
+            && parent.list().is_ok_and(|mut listing| listing.next().transpose().is_ok())
     }
 
     fn found(&mut self, current: &mut Current, entry: ListedEntry, lane: &mut Lane, now: Instant) {

@@ -120,6 +120,16 @@ impl Lane {
         None
     }
 
+    /// As [`Self::try_later`] if the explaining event is queued already. The job stays only until that is read, so that
+    /// no flush passes in between.
+    pub(crate) fn try_once_more(&mut self, job: Job, now: Instant) -> Option<Job> {
+        if job.tries >= TRIES_MAX {
+            return Some(job);
+        }
+        self.later.push((now + retry_pause(0), Job { tries: TRIES_MAX, ..job }));
+        None
+    }
+
     /// Adds the jobs of another lane.
     pub(crate) fn append(&mut self, mut newer: Self) {
         self.jobs.append(&mut newer.jobs);

@@ -49,6 +49,8 @@ mod notices;
 mod old_paths;
 mod reach;
 mod recheck;
+#[cfg(test)]
+mod rename_tests;
 mod run;
 mod sightings;
 #[cfg(any(test, feature = "simulated"))]

@@ -26,7 +26,7 @@ pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(30);
 /// are listed in a folder with up to this many; in a larger one only the directory of that name.
 const DOUBTED_MAX: usize = 100;
 /// Most subtrees waiting for a walk; beyond that everything is walked.
-const WAITING_MAX: usize = 64;
+const WAITING_MAX: usize = 1024;
 /// A walk pauses while this many marks are not yet reported.
 pub(crate) const WALK_MARKS_MAX: usize = 4096;
 
@@ -72,6 +72,7 @@ pub(crate) struct Walks {
     waiting: Vec<RelPath>,
     not_before: Instant,
     pause: Duration,
+    last_start: Instant,
     last_end: Instant,
     next_sweep: Instant,
     /// Whether a flush waits for the next sweep.
@@ -92,6 +93,7 @@ impl Walks {
             waiting: Vec::new(),
             not_before: now,
             pause: PAUSE_MIN,
+            last_start: now,
             last_end: now,
             next_sweep: now + SWEEP_EVERY,
             sweep_awaited: false,
@@ -111,10 +113,11 @@ impl Walks {
         }
     }
 
-    /// Keeps the pause at its shortest, because a flush waits. Renamed directories often need one
-    /// more walk after the one that the flush began.
+    /// Shortens the pause to the time that the last walk took, because a flush waits. Renamed
+    /// directories often need one more walk after the one that the flush began.
     pub(crate) fn hurry(&mut self) {
-        self.not_before = self.not_before.min(self.last_end + PAUSE_MIN);
+        let pause = self.last_end.saturating_duration_since(self.last_start).min(PAUSE_MIN);
+        self.not_before = self.not_before.min(self.last_end + pause);
     }
 
     /// Whether a walk is running.
@@ -183,6 +186,7 @@ impl Walks {
         if now > self.last_end + QUIET_PERIOD {
             self.pause = PAUSE_MIN;
         }
+        self.last_start = now;
         std::mem::take(&mut self.waiting)
     }
 
@@ -212,12 +216,12 @@ mod tests {
 
     #[test]
     fn a_flush_does_not_wait_for_a_long_pause() {
-        let now = pickbox_raft::clock::now();
-        let mut walks = Walks::new(None, now);
+        let (start, took) = (pickbox_raft::clock::now(), Duration::from_millis(3));
+        let (mut walks, now) = (Walks::new(None, start), start + took);
         (0..10).for_each(|_| walks.ended(now));
         walks.request(RelPath::root());
         assert_eq!(walks.next_due(false), Some(now + PAUSE_MAX));
         walks.hurry();
-        assert_eq!(walks.take_waiting(now + PAUSE_MIN), [RelPath::root()]);
+        assert_eq!(walks.next_due(false), Some(now + took));
     }
 }

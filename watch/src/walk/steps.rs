@@ -1,5 +1,6 @@
 //! The steps of a walk.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use log::{info, warn};
@@ -87,16 +88,23 @@ impl Watcher {
     /// A lane for these subtrees, or for everything if the node of one of them is not known.
     fn lane_from(&mut self, tops: &[RelPath], now: Instant) -> Lane {
         let mut lane = Lane::default();
-        let Some(keys) = tops.iter().map(|top| self.key_of(top)).collect::<Option<Vec<_>>>() else {
+        let keys: Vec<_> = tops.iter().map(|top| self.keys_of(top)).collect();
+        if keys.iter().any(Vec::is_empty) {
             lane.push(Job::new(None, EnterReason::Walk));
             return lane;
-        };
-        for key in keys {
+        }
+        for key in keys.into_iter().flatten().collect::<BTreeSet<_>>() {
             self.note(&key, NameEvent::Found(Hint::SCANNED), now);
             self.tree.hold(key.dir);
             lane.push(Job::new(Some(key), EnterReason::Walk));
         }
         lane
+    }
+
+    /// The entry at a path now, and those of the directories that had the path when the walk was requested.
+    fn keys_of(&self, path: &RelPath) -> Vec<Key> {
+        let moved = self.old_paths.find(&self.tree, path).filter_map(|id| self.tree.key(id));
+        self.key_of(path).into_iter().chain(moved).collect()
     }
 
     fn key_of(&self, path: &RelPath) -> Option<Key> {

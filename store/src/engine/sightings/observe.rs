@@ -180,8 +180,8 @@ impl Engine {
         Ok((!self.is_no_directory(row)?).then_some(row))
     }
 
-    /// Has the nearest known directory above walked, because something was seen in a directory that is not known here
-    /// or has lost its name.
+    /// Has the topmost unknown directory of a path walked, because something was seen in a directory that is not known
+    /// here or has lost its name.
     fn look_above(&mut self, directory: &RelPath) -> Result<(), Fatal> {
         let mut at = directory.clone();
         while let Some((parent, _)) = at.split() {
@@ -189,11 +189,11 @@ impl Engine {
                 // A walk would fail in the same way. The directory is walked once its attributes are read.
                 return Ok(());
             }
-            at = parent;
-            let known = self.resolve_local(&at)?;
+            let known = self.resolve_local(&parent)?;
             if self.directory_seen(known)?.is_some() {
                 break;
             }
+            at = parent;
         }
         self.ask_watch(WatchRequest::Rescan(at));
         Ok(())

@@ -146,3 +146,17 @@ fn a_directory_that_has_the_number_of_one_that_is_gone_is_not_walked() {
         assert_eq!(fleet.asked(0).contains(&walk), is_the_same, "{:?}", fleet.asked(0));
     }
 }
+
+/// The look at a directory is discarded if it was renamed meanwhile. That must not cost a walk of the whole folder.
+#[test]
+fn a_file_in_an_unknown_directory_has_only_that_directory_walked() {
+    let mut fleet = Fleet::new(2);
+    share(&mut fleet, 0, "other", "text");
+    fs::create_dir_all(fleet.hosts[0].path("new/below")).unwrap();
+    fleet.hosts[0].write("new/below/f", "text");
+    let look = fleet.see(0, &rel("new/below/f")).unwrap();
+    fleet.sight(0, look);
+    assert_eq!(fleet.asked(0), [WatchRequest::Rescan(rel("new"))]);
+    fleet.settle();
+    assert_eq!(fleet.hosts[1].read("new/below/f"), "text");
+}

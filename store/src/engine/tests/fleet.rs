@@ -665,6 +665,9 @@ impl Fleet {
         let mut stack = vec![top.clone()];
         if self.is_looking(at) {
             self.give(at, Event::Sighting(Sighting::WalkStarted(top.clone())));
+            if !top.is_root() {
+                self.examine(at, top);
+            }
         }
         while let Some(path) = stack.pop() {
             if !self.is_looking(at) {
