@@ -24,7 +24,7 @@ const CLONED_BYTES_MIN: u64 = 256 * 1024;
 impl ContentWorker {
     /// Creates the partial file of a pull. Only its list tells which remnant fits; without room for both, the size must.
     pub(super) fn begin(&mut self, pull: PullKey, size: u64) -> Option<Done> {
-        let mut search = ChunkSearch::default();
+        let mut search = ChunkSearch::new(pull, size);
         let is_tight = self.remnants.deadline().is_some() && !self.has_space(size);
         let remnant = if is_tight { self.remnants.take(size) } else { None };
         search.prefill = if remnant.is_some() { Prefill::Remnant } else { Prefill::Nothing };

@@ -6,11 +6,15 @@ use std::time::Duration;
 use super::content_file::ContentFile;
 use crate::content_id::ContentId;
 use crate::contents::chunks::Chunk;
+use crate::contents::machine::PullKey;
 use crate::contents::page_cache::ReadPass;
 
 /// How long a content may be out of sight. The catalog is as old as the engine's last commit, so it misses a file that
 /// was just placed or renamed.
 const OUT_OF_SIGHT: Duration = Duration::from_millis(300);
+/// A shorter fetch does not wait for a content that is out of sight. The index also names the files that were deleted
+/// here, so each file of a rejected deletion would wait for itself.
+const PATIENT_FETCH_BYTES_MIN: u64 = 1024 * 1024;
 /// Files that stay open for one search.
 const DONORS_MAX: usize = 2;
 
@@ -55,6 +59,11 @@ pub(super) enum ChunkLookup<'a> {
 }
 
 impl ChunkSearch {
+    pub(super) fn new(pull: PullKey, size: u64) -> Self {
+        let skips_pause = matches!(pull, PullKey::Content(_)) && size < PATIENT_FETCH_BYTES_MIN;
+        Self { paused_until: skips_pause.then_some(Duration::ZERO), ..Self::default() }
+    }
+
     /// Reads the next chunk into `bytes` from one of its places.
     pub(super) fn read(
         &mut self,
@@ -97,5 +106,22 @@ impl ChunkSearch {
 
     fn donor(&self, content: ContentId) -> Option<&ContentFile> {
         self.donors.iter().find(|(open, ..)| *open == content).map(|(_, file, _)| file)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_fetch_waits_for_a_content_that_is_gone() {
+        let content = ContentId::of(b"deleted");
+        for (size, waits) in [(100_000, false), (PATIENT_FETCH_BYTES_MIN, true)] {
+            let mut search = ChunkSearch::new(PullKey::Content(content), size);
+            search.places.push_back(vec![(content, 0)]);
+            let chunk = Chunk { offset: 0, len: 1, id: [0; 8], checksum: 0 };
+            let found = search.read(&chunk, &mut [0], Duration::ZERO, |_| None);
+            assert_eq!(matches!(found, ChunkLookup::Paused), waits, "{size} bytes");
+        }
     }
 }
