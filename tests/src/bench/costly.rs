@@ -12,7 +12,7 @@ use pickbox_raft::clock;
 use super::catch_up::await_rest;
 use super::figures::{Row, Sample, number};
 use super::start;
-use super::work::{PACE, await_soon, file_content, memory};
+use super::work::{PACE, await_soon, file_content, memory, write_burst};
 use crate::cluster::Cluster;
 
 /// Measures each kind of work in a cluster of its own, below `directory`.
@@ -63,30 +63,37 @@ fn deletions(cluster: &Cluster) -> Vec<Row> {
     vec![row(50), row(95)]
 }
 
-/// Each round makes 50 directories with a file. Then each is renamed into the next, or none is.
+/// Each round makes 50 directories with a file, and renames all but one. The folder has other files too, so that a walk
+/// of all of it would show.
 fn flush_after_renames(cluster: &Cluster) -> Vec<Row> {
-    let [plain, renamed] = [0, 49].map(|renames| {
+    write_burst(&cluster.path(0, "others"), 20_000, 32);
+    let measure = |kind: &str, target: fn(usize) -> Option<String>| {
         let rounds = (0..12).map(|round| {
-            let path = |at: usize| cluster.path(0, &format!("d{renames}.{round}.{at}"));
-            for at in 0..50 {
-                fs::create_dir(path(at))
-                    .and_then(|()| fs::write(path(at).join("f"), "text"))
-                    .expect("a file");
+            flush(cluster);
+            await_rest(cluster);
+            let path = |name: String| cluster.path(0, &format!("{kind}{round}.{name}"));
+            for directory in (0..50).map(|at| path(at.to_string())) {
+                fs::create_dir(&directory).expect("a directory");
+                fs::write(directory.join("f"), "text").expect("a file");
             }
-            for at in 0..renames {
-                fs::rename(path(at), path(at + 1).join("d")).expect("a directory");
+            for (at, to) in (0..49).filter_map(|at| Some((at, target(at)?))) {
+                fs::rename(path(at.to_string()), path(to)).expect("a directory");
             }
             flush(cluster)
         });
-        Sample::new(rounds.collect()).percentile(100)
-    });
+        Sample::new(rounds.collect())
+    };
+    let plain = measure("plain", |_| None);
+    let renamed = measure("renamed", |at| Some(format!("{at}.new")));
+    let nested = measure("nested", |at| Some(format!("{}/d", at + 1)));
     cluster.await_converged();
-    vec![Row::times(
-        "slowest flush after renames of directories (floor: without)",
-        renamed,
-        plain,
-        "as without",
-    )]
+    let rows = |how: &str, times: &Sample| {
+        [50, 100].map(|percent| {
+            let what = format!("flush after directories were {how}, p{percent} (floor: without)");
+            Row::times(&what, times.percentile(percent), plain.percentile(percent), "as without")
+        })
+    };
+    [rows("renamed", &renamed), rows("nested 49 deep", &nested)].concat()
 }
 
 fn ignore_files(cluster: &Cluster) -> Vec<Row> {
