@@ -68,7 +68,7 @@ impl MirrorStateDirectory {
             .map_err(CliError::local("Cannot use the mirror's key"))
     }
 
-    /// Replaces a revoked key: whoever has a copy of it must not get back in.
+    /// Replaces a revoked key: a copy of it must not give access again.
     pub(super) fn new_key(&self) -> Result<GuestKey, CliError> {
         fs::remove_dir_all(self.path.join(KEY_DIRECTORY))
             .map_err(CliError::local("Cannot remove the revoked key"))?;
