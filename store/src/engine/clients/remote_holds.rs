@@ -83,14 +83,14 @@ impl Engine {
             }
             Decider::Peer { from, number, hold } => (from, number, hold),
         };
-        let decided = |count| {
+        let logged = |count| {
             log::warn!("event=hold_decided_remotely hold={hold} by={}", self.member_name(from));
             u64::try_from(count).unwrap_or(u64::MAX)
         };
         let response = match answer {
-            Answer::Decided { count } => PeerResponse::Decided { count: decided(count) },
+            Answer::Decided { count } => PeerResponse::Decided { count: logged(count) },
             Answer::OverwritesDecided { count } => {
-                PeerResponse::OverwritesDecided { count: decided(count) }
+                PeerResponse::OverwritesDecided { count: logged(count) }
             }
             Answer::NoHold(why) => PeerResponse::NoHold { why },
             _ => PeerResponse::Unknown,
