@@ -36,3 +36,19 @@ fn a_walk_follows_its_directory_and_leaves_the_others_alone() {
         assert_eq!(paths.filter(|path| path.ends_with("/f")).collect::<Vec<_>>(), ["c/a/below/f"]);
     }
 }
+
+#[test]
+fn a_directory_that_is_renamed_at_any_step_of_a_walk_is_listed() {
+    for steps in 0..8 {
+        let mut rig = Rig::with(|folder| {
+            fs::create_dir_all(folder.join("a/b/c")).unwrap();
+            fs::write(folder.join("a/b/c/f"), "text").unwrap();
+        });
+        rig.pass(1_000);
+        rig.watcher.walks.request(RelPath::new("a").unwrap());
+        rig.watcher.step_walk(steps, rig.now);
+        fs::rename(rig.at("a/b"), rig.at("b")).unwrap();
+        let looks = rig.looks(1_000);
+        assert!(looks.iter().any(|look| look.path.to_string() == "b/c/f"), "after {steps} steps");
+    }
+}

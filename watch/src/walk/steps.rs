@@ -94,11 +94,22 @@ impl Watcher {
             return lane;
         }
         for key in keys.into_iter().flatten().collect::<BTreeSet<_>>() {
+            self.mark_unseen(&key);
             self.note(&key, NameEvent::Found(Hint::SCANNED), now);
             self.tree.hold(key.dir);
             lane.push(Job::new(Some(key), EnterReason::Walk));
         }
         lane
+    }
+
+    /// Has each directory of a subtree listed at its new place if it is renamed before the walk reaches it.
+    fn mark_unseen(&mut self, top: &Key) {
+        let Some(top) = self.tree.child(top.dir, &top.name) else { return };
+        for id in self.tree.subtree(top) {
+            if let Some(node) = self.tree.get_mut(id) {
+                node.seen = 0;
+            }
+        }
     }
 
     /// The entry at a path now, and those of the directories that had the path when the walk was requested.

@@ -172,7 +172,7 @@ impl Engine {
     }
 
     /// Whether the directory at a name, or one below it, must be listed again. A walk that was asked for by the former
-    /// path does not find it.
+    /// path may not find it.
     fn owes_list_below(&self, parent: LocalId, name: &Name) -> Result<bool, Fatal> {
         let tables = Tables::of(&self.index)?;
         let Some(top) = tables.at(parent, name)? else { return Ok(false) };
