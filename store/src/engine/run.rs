@@ -449,6 +449,7 @@ impl Engine {
             self.lifecycle_deadline(),
             self.outbound_deadline(),
             self.clients_deadline(),
+            self.deletions.rejections.deadline(),
             self.scrubs.deadline(),
             self.forgetting_deadline(),
             self.keeping_deadline(),

@@ -164,7 +164,7 @@ impl Engine {
                 landing.rows.remove(&id);
             }
             if !landing.rows.is_empty()
-                || !self.deletions.rejections.is_empty()
+                || self.deletions.rejections.concern(&landing.below)
                 || self.owes_directory_times(landing.serial)
             {
                 self.clients.barriers.flushes.landing.push(landing);
@@ -241,7 +241,7 @@ impl Engine {
                 return self.pending_line(PendingItem::Row(id), &why);
             }
         }
-        if !self.deletions.rejections.is_empty() {
+        if self.deletions.rejections.concern(below) {
             return Ok("the files of a rejected deletion are still being restored".to_owned());
         }
         Ok("the folder is still being scanned".to_owned())

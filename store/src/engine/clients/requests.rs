@@ -119,6 +119,7 @@ impl Engine {
         self.clients.barriers.waits.give_up(&answer);
         self.clients.content_reads.give_up(&answer);
         self.give_up_drafts(&answer);
+        self.deletions.rejections.give_up();
         self.clients.changes.give_up(&answer);
     }
 }

@@ -80,7 +80,7 @@ impl Engine {
             let (query, freshness) = (Query::Reject(choice.clone()), Freshness::default());
             self.bring_back(Request { query, freshness, reply }, restore)?;
         }
-        self.deletions.rejections.push(decider, count, failures, self.clock.now_ms);
+        self.deletions.rejections.push(decider, paths, count, failures, self.clock.now_ms);
         Ok(())
     }
 

@@ -3,7 +3,8 @@
 use crossbeam_channel::{Receiver, TryRecvError};
 use pickbox_raft::core::ids::NodeId;
 
-use crate::engine::ports::Request;
+use crate::engine::ports::{Answer, Request};
+use crate::name::RelPath;
 
 /// The answer waits so long for the restores. A client or another node gives up after ten seconds.
 pub(in crate::engine) const RESTORES_AWAITED_MS: u64 = 5_000;
@@ -25,6 +26,7 @@ struct OpenRejection {
     /// `None` once it has its answer.
     decider: Option<Decider>,
     answer_ms: u64,
+    escaped: Vec<RelPath>,
     /// Files and directories that come back.
     count: usize,
     /// Each restore holds a sender until it ends, and sends the number of its files if it fails.
@@ -36,19 +38,35 @@ struct OpenRejection {
 pub(in crate::engine) struct OpenRejections(Vec<OpenRejection>);
 
 impl OpenRejections {
-    pub(in crate::engine) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Whether a file that concerns this path may be on its way back.
+    pub(in crate::engine) fn concern(&self, path: &RelPath) -> bool {
+        self.0.iter().flat_map(|open| &open.escaped).any(|escaped| escaped.overlaps(path))
+    }
+
+    /// When the next answer is due at the latest.
+    pub(in crate::engine) fn deadline(&self) -> Option<u64> {
+        self.0.iter().filter(|open| open.decider.is_some()).map(|open| open.answer_ms).min()
+    }
+
+    /// Answers the clients, because the node stops. The held deletions are rejected in any case.
+    pub(in crate::engine) fn give_up(&mut self) {
+        for (decider, count) in self.take_answers(u64::MAX) {
+            if let Decider::Client(request) = decider {
+                (request.reply)(Answer::Decided { count });
+            }
+        }
     }
 
     pub(super) fn push(
         &mut self,
         decider: Decider,
+        escaped: Vec<RelPath>,
         count: usize,
         failures: Receiver<usize>,
         now_ms: u64,
     ) {
         let answer_ms = now_ms + RESTORES_AWAITED_MS;
-        self.0.push(OpenRejection { decider: Some(decider), answer_ms, count, failures });
+        self.0.push(OpenRejection { decider: Some(decider), answer_ms, escaped, count, failures });
     }
 
     /// Removes the rejections that have ended. Returns who is to be answered now, and with which count.

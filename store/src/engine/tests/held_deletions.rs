@@ -714,7 +714,9 @@ fn a_flush_waits_for_a_restore_that_outlasts_the_answer_to_the_rejection() {
     fleet.pass(1, RESTORES_AWAITED_MS);
     assert_eq!(rejected.try_recv(), Ok(Answer::Decided { count: 46 }));
     let flushed = fleet.ask_only(1, Query::Flush { below: rel("early0"), timeout_ms: 60_000 });
+    let other = fleet.ask_only(1, Query::Flush { below: rel("top0"), timeout_ms: 60_000 });
     while fleet.answer_asks(1) {}
+    assert!(matches!(other.try_recv(), Ok(Answer::Flushed(_))));
     assert!(flushed.try_recv().is_err(), "nothing is committed yet");
     fleet.converge();
     assert!(matches!(flushed.try_recv(), Ok(Answer::Flushed(_))));
