@@ -208,7 +208,7 @@ impl Machine {
                 offer.request.quorum.satisfied(|node| has_it(node) || is_taking(node));
             (*ticket, offer.size.is_none() || has_majority)
         });
-        // The offers to other nodes all need the same majority.
+        // One stands for the queue. If it is only hashed here, the open offers still show that a majority is missing.
         let newest =
             self.offers.queue.last_key_value().filter(|(_, it)| it.quorum.satisfied(is_taking));
         AdvancingOffers { open: open.collect(), queued_up_to: newest.map(|(ticket, _)| *ticket) }
