@@ -207,8 +207,10 @@ impl Watcher {
                 if self.tree.relink(id, key.clone()) && kept_its_name {
                     why = EnterReason::MovedWithin;
                 }
-                if let Some((_, old)) = old {
-                    self.old_paths.add(&mut self.tree, old, id, now);
+                if let Some((_, old)) = old
+                    && self.old_paths.add(&mut self.tree, old, id, now)
+                {
+                    self.walks.widen_waiting();
                 }
             }
             self.release_half(&half);
@@ -257,7 +259,10 @@ impl Watcher {
         while let Some(half) = self.moves.expired(now) {
             self.give_up_half(&half);
         }
-        self.old_paths.expire(&mut self.tree, now);
+        // A walk that waits may have been requested by an old path.
+        if !self.walks.has_waiting() {
+            self.old_paths.expire(&mut self.tree, now);
+        }
     }
 
     fn give_up_half(&mut self, half: &Half) {

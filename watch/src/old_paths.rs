@@ -20,20 +20,27 @@ pub(crate) struct OldPaths {
 
 impl OldPaths {
     /// Records the old path of a directory that was moved within the folder, and holds its node.
-    pub(crate) fn add(&mut self, tree: &mut Tree, old: RelPath, id: DirId, now: Instant) {
+    /// Returns whether the oldest path had to make room.
+    pub(crate) fn add(&mut self, tree: &mut Tree, old: RelPath, id: DirId, now: Instant) -> bool {
         tree.hold(id);
         self.moved.push_back((old, id, now + OLD_PATH_KEPT));
-        self.expire(tree, now);
+        let is_full = self.moved.len() > OLD_PATHS_MAX;
+        if is_full {
+            self.remove_oldest(tree);
+        }
+        is_full
     }
 
     /// Removes old paths that are too old for pending requests.
     pub(crate) fn expire(&mut self, tree: &mut Tree, now: Instant) {
-        while self.moved.len() > OLD_PATHS_MAX
-            || self.moved.front().is_some_and(|(.., until)| *until <= now)
-        {
-            if let Some((_, id, _)) = self.moved.pop_front() {
-                tree.release(id);
-            }
+        while self.moved.front().is_some_and(|(.., until)| *until <= now) {
+            self.remove_oldest(tree);
+        }
+    }
+
+    fn remove_oldest(&mut self, tree: &mut Tree) {
+        if let Some((_, id, _)) = self.moved.pop_front() {
+            tree.release(id);
         }
     }
 

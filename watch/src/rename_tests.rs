@@ -32,6 +32,7 @@ fn a_walk_follows_its_directory_and_leaves_the_others_alone() {
         fs::rename(rig.at("b"), rig.at("c")).unwrap();
         rig.pass(1_000);
         rig.watcher.walks.request(RelPath::new(requested).unwrap());
+        rig.now += std::time::Duration::from_mins(1);
         let paths = rig.looks(1_000).into_iter().map(|look| look.path.to_string());
         assert_eq!(paths.filter(|path| path.ends_with("/f")).collect::<Vec<_>>(), ["c/a/below/f"]);
     }

@@ -113,6 +113,17 @@ impl Walks {
         }
     }
 
+    pub(crate) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Walks everything in place of the waiting subtrees, whose paths may lead nowhere now.
+    pub(crate) fn widen_waiting(&mut self) {
+        if self.has_waiting() {
+            self.request(RelPath::root());
+        }
+    }
+
     /// Shortens the pause to the time that the last walk took, because a flush waits. Renamed
     /// directories often need one more walk after the one that the flush began.
     pub(crate) fn hurry(&mut self) {

@@ -191,6 +191,12 @@ impl Engine {
             }
             let known = self.resolve_local(&parent)?;
             if self.directory_seen(known)?.is_some() {
+                if let Some(id) = self.resolve_local(&at)?
+                    && self.is_no_directory(id)?
+                {
+                    // It has lost its name to a file, and is somewhere beside it.
+                    at = parent;
+                }
                 break;
             }
             at = parent;
