@@ -34,10 +34,7 @@ impl Engine {
 
     /// Raises the level of a new cluster, without a request, to the newest one that all its members know.
     pub(in crate::engine) fn raise_at_start(&mut self) -> Result<(), Fatal> {
-        if !self.cluster.upgrade.is_founding
-            || !self.is_live()
-            || self.clock.now_ms < self.cluster.upgrade.next_try_ms
-        {
+        if !self.cluster.upgrade.is_founding || !self.is_live() {
             return Ok(());
         }
         let Rules { level, newest } = self.rules();
@@ -45,7 +42,7 @@ impl Engine {
             self.cluster.upgrade.is_founding = false;
             return Ok(founding_mark::remove(&self.disk.state, newest)?);
         }
-        if !self.knows_leader() {
+        if !self.knows_leader() || self.clock.now_ms < self.cluster.upgrade.next_try_ms {
             return Ok(());
         }
         self.cluster.upgrade.next_try_ms = self.clock.now_ms + TRY_MS;
