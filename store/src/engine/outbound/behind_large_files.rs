@@ -61,7 +61,10 @@ impl Engine {
     fn may_be_half_a_swap(&self, id: LocalId) -> Result<bool, Fatal> {
         let is_recent =
             self.pending.queued_ms(id).is_some_and(|ms| self.clock.now_ms < ms + MISSING_MS);
-        Ok(is_recent && self.left_name(id)?.is_some())
+        // Each comparison queues the row anew, so repeated looks at it would keep it recent for ever.
+        let is_overdue =
+            self.pending.since_ms(id).is_some_and(|ms| self.clock.now_ms >= ms + WAIT_MS);
+        Ok(is_recent && !is_overdue && self.left_name(id)?.is_some())
     }
 
     /// The former place of a directory that a user has renamed.

@@ -253,3 +253,23 @@ fn a_link_that_was_turned_while_the_daemon_was_down_is_turned_first() {
     let gone = index.history(&HistoryFilter::Path(&rel("r0/page")), None, 1).unwrap()[0].key.index;
     assert!(changed("r1/page") <= changed("current") && changed("current") <= gone);
 }
+
+#[test]
+fn a_renamed_directory_that_is_compared_again_and_again_does_not_wait_for_ever() {
+    let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
+    fs::create_dir(fleet.hosts[0].path("old")).unwrap();
+    share(&mut fleet, 0, "old/f", "text");
+    fleet.raise(0);
+    fleet.has_slow_offers = true;
+    fleet.hosts[0].write("large", &pack());
+    fleet.look(0);
+    fs::rename(fleet.hosts[0].path("old"), fleet.hosts[0].path("new")).unwrap();
+    fleet.look(0);
+    let row = fleet.hosts[0].engine().resolve_local(&rel("new")).unwrap().unwrap();
+    for step in 0..WAIT_MS / 250 + 4 {
+        assert!(step != 20 || fleet.hosts[0].engine().pending.is_queued(row), "it waits at first");
+        fleet.hosts[0].engine().settle(row).unwrap();
+        fleet.pass(0, 250);
+    }
+    assert!(fleet.hosts[0].engine().pending.is_in_flight(row));
+}
