@@ -29,6 +29,7 @@
 //! Read `run.rs` (the thread), `events.rs` (the meaning of an event), `dirty.rs` (the marks and
 //! their times) and `sightings.rs`. `enter.rs` and `walk.rs` list directories.
 
+mod barriers;
 #[cfg(test)]
 mod chaos;
 mod databases;

@@ -15,6 +15,7 @@ use pickbox_types::name::RelPath;
 use pickbox_types::observation::Sighting;
 use pickbox_types::rules::RuleSet;
 
+use crate::barriers::{Asks, Barriers};
 use crate::events::Drained;
 use crate::lone_deletion::LONE_WAIT;
 use crate::watcher::{Counts, WatchError, WatchOptions, Watcher};
@@ -139,28 +140,6 @@ impl Handle {
     }
 }
 
-/// A barrier: first all new directories must be walked, then all marks be reported.
-#[derive(Debug)]
-struct Barrier {
-    noted_up_to: Option<u64>,
-    /// The last walk whose marks were made due for it.
-    hurried_walk: Option<u64>,
-    reply: Waiter,
-}
-
-impl Barrier {
-    fn new(reply: Waiter) -> Self {
-        Self { noted_up_to: None, hurried_walk: None, reply }
-    }
-}
-
-/// The receiver of the answer.
-#[derive(Debug)]
-enum Waiter {
-    Caller(Sender<()>),
-    Flush(u64),
-}
-
 /// The state of the watch thread.
 #[derive(Debug)]
 pub struct Watch {
@@ -169,7 +148,7 @@ pub struct Watch {
     asks: Receiver<Ask>,
     controls: Receiver<Ask>,
     sightings: Sender<Sighting>,
-    barriers: Vec<Barrier>,
+    barriers: Barriers,
 }
 
 /// Whether the thread continues.
@@ -209,7 +188,7 @@ impl Watch {
             waker: Arc::new(waker),
             sightings: sightings.clone(),
         };
-        let barriers = Vec::new();
+        let barriers = Barriers::default();
         Ok((Self { watcher, poll, asks, controls, sightings, barriers }, handle))
     }
 
@@ -281,7 +260,8 @@ impl Watch {
         if self.flush() == ThreadFlow::Stop {
             return Ok(ThreadFlow::Stop);
         }
-        self.pass_barriers();
+        let asks = if self.asks.is_empty() { Asks::Done } else { Asks::Waiting };
+        self.barriers.pass(&mut self.watcher, asks, clock::now());
         if self.flush() == ThreadFlow::Stop {
             return Ok(ThreadFlow::Stop);
         }
@@ -296,13 +276,8 @@ impl Watch {
                 let asked = self.asks.len();
                 let _ = reply.try_send(Counts { asked, ..self.watcher.counts() });
             }
-            Ask::Sync(reply) => {
-                self.barriers.push(Barrier::new(Waiter::Caller(reply)));
-            }
-            Ask::Flush(id) => {
-                self.watcher.walk_soon(clock::now());
-                self.barriers.push(Barrier::new(Waiter::Flush(id)));
-            }
+            Ask::Sync(reply) => self.barriers.sync(reply),
+            Ask::Flush(id) => self.barriers.flush(id, &mut self.watcher, clock::now()),
             Ask::Examine(path) => self.watcher.answer(path, clock::now()),
             Ask::Walk(top) => self.watcher.walks.request(top),
             Ask::Ignore(ignored) => self.watcher.ignore(ignored),
@@ -353,42 +328,6 @@ impl Watch {
             }
         }
         ThreadFlow::Go
-    }
-
-    fn pass_barriers(&mut self) {
-        if self.barriers.is_empty() || !self.watcher.outbox.is_empty() {
-            return;
-        }
-        // Paths that the store asked for before count too.
-        let walked = self.watcher.is_walked() && self.asks.is_empty();
-        if self.barriers.iter().any(|barrier| matches!(barrier.reply, Waiter::Flush(_))) {
-            self.watcher.dirty.hurry_deletes(clock::now());
-            self.watcher.walks.hurry();
-        }
-        let mut waiting = Vec::new();
-        for mut barrier in std::mem::take(&mut self.barriers) {
-            // A walk ends only when its marks are reported, also those of temporary names.
-            if let (Waiter::Flush(_), None, Some(walk)) =
-                (&barrier.reply, barrier.noted_up_to, self.watcher.walks.listed_at())
-                && barrier.hurried_walk.replace(walk) != Some(walk)
-            {
-                self.watcher.dirty.hurry_all(clock::now());
-            }
-            if walked && barrier.noted_up_to.is_none() {
-                if matches!(barrier.reply, Waiter::Flush(_)) {
-                    self.watcher.dirty.hurry_all(clock::now());
-                }
-                barrier.noted_up_to = Some(self.watcher.dirty.next_id());
-            }
-            match (barrier.noted_up_to, &barrier.reply) {
-                (Some(id), waiter) if self.watcher.dirty.is_settled_before(id) => match waiter {
-                    Waiter::Caller(reply) => drop(reply.try_send(())),
-                    Waiter::Flush(flush) => self.watcher.flushed(*flush, id),
-                },
-                _ => waiting.push(barrier),
-            }
-        }
-        self.barriers = waiting;
     }
 
     /// The longest time to sleep: zero while there is work.

@@ -7,6 +7,7 @@ use pickbox_fs::Folder;
 use pickbox_types::observation::Sighting;
 use pickbox_types::observation::WatchRequest;
 
+use crate::barriers::{Asks, Barriers};
 use crate::events::Drained;
 use crate::watcher::{Counts, WatchError, WatchOptions, Watcher};
 
@@ -17,6 +18,7 @@ const LIST_ENTRIES: usize = 4;
 #[derive(Debug)]
 pub struct Steps {
     watcher: Watcher,
+    barriers: Barriers,
 }
 
 impl Steps {
@@ -25,7 +27,8 @@ impl Steps {
     /// # Errors
     /// As [`crate::Watch::new`].
     pub fn new(folder: Folder, beside: Vec<Folder>, now: Instant) -> Result<Self, WatchError> {
-        Ok(Self { watcher: Watcher::open(folder, beside, WatchOptions::default(), now)? })
+        let watcher = Watcher::open(folder, beside, WatchOptions::default(), now)?;
+        Ok(Self { watcher, barriers: Barriers::default() })
     }
 
     /// Handles a request of the engine.
@@ -37,8 +40,7 @@ impl Steps {
             WatchRequest::Rules(rules) => self.watcher.hot.follow(rules),
             WatchRequest::ReportOpenDatabases => self.watcher.reports_open_databases = true,
             WatchRequest::AllowLoneDeletions(count) => self.watcher.lone.allow(count),
-            // Only clients ask for a flush, and there are none here.
-            WatchRequest::Flush(_) => {}
+            WatchRequest::Flush(id) => self.barriers.flush(id, &mut self.watcher, now),
         }
     }
 
@@ -61,6 +63,8 @@ impl Steps {
             self.watcher.step_walk(LIST_ENTRIES, now);
         }
         self.watcher.report_deletions_complete();
+        // Requests come in order here, so those before a flush have been taken.
+        self.barriers.pass(&mut self.watcher, Asks::Done, now);
         self.watcher.reached.take();
         Ok(())
     }
@@ -68,6 +72,12 @@ impl Steps {
     /// Takes the oldest sighting.
     pub fn take(&mut self) -> Option<Sighting> {
         self.watcher.outbox.pop_front()
+    }
+
+    /// Whether a flush waits for the watcher.
+    #[must_use]
+    pub fn is_flushing(&self) -> bool {
+        !self.barriers.is_empty()
     }
 
     /// The state of the watcher.

@@ -130,9 +130,7 @@ impl Folder {
     #[must_use]
     pub fn whereabouts(&self) -> Whereabouts {
         let Some(path) = &self.at else { return Whereabouts::Here };
-        let Ok(found) = FileHandle::open_for_metadata(path).and_then(Self::of) else {
-            return Whereabouts::Absent;
-        };
+        let Ok(found) = self.look_up(path).and_then(Self::of) else { return Whereabouts::Absent };
         if (found.stat.dev, found.stat.ino) == (self.stat.dev, self.stat.ino) {
             return Whereabouts::Here;
         }
@@ -148,6 +146,19 @@ impl Folder {
         } else {
             Whereabouts::Other
         }
+    }
+
+    /// Opens what is at the operator's path now, for its metadata.
+    #[cfg_attr(
+        not(any(test, feature = "simulated")),
+        expect(clippy::unused_self, reason = "only a simulated folder knows its volume")
+    )]
+    fn look_up(&self, path: &Path) -> rustix::io::Result<FileHandle> {
+        #[cfg(any(test, feature = "simulated"))]
+        if let Some(volume) = self.simulated() {
+            return volume.open_directory(path.as_os_str().as_encoded_bytes());
+        }
+        FileHandle::open_for_metadata(path)
     }
 
     fn over(handle: FileHandle) -> Result<Self> {

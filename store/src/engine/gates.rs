@@ -1,20 +1,20 @@
 //! Which halt of the whole node stops which activity. Every decision whether the node may work is a look-up here.
 //!
-//! | halt             | propose | weigh | place | commit | write | read | barrier | scrub |
-//! |------------------|---------|-------|-------|--------|-------|------|---------|-------|
-//! | `FolderGone`     | x       | x     | x     |        |       |      | x       | x     |
-//! | `ExistingFiles`  | x       | x     | x     |        |       |      | x       | x     |
-//! | `NoSpace`        | x       | x     | x     | x      | x     | x    | x       | x     |
-//! | `OldVersion`     | x       | x     | x     | x      | x     | x    | x       | x     |
-//! | `Outvoted`       | x       | x     | x     |        | x     |      | x       | x     |
-//! | `Paused`         | x       | x     | x     |        | x     |      |         | x     |
-//! | `StateRefused`   |         |       |       | x      |       |      |         | x     |
-//! | `Replaying`      | x       | x     | x     |        |       |      |         | x     |
-//! | `ComparingFiles` | x       | x     | x     |        |       |      |         | x     |
-//! | `AdoptionScan`   |         | x     | x     |        |       |      |         | x     |
-//! | `Scanning`       |         | x     |       |        |       |      |         | x     |
-//! | `FolderMode`     |         |       | x     |        |       |      |         |       |
-//! | `NoLeader`       |         |       |       | x      |       |      |         |       |
+//! | halt             | propose | weigh | place | commit | write | read | barrier | scrub | vouch |
+//! |------------------|---------|-------|-------|--------|-------|------|---------|-------|-------|
+//! | `FolderGone`     | x       | x     | x     |        |       |      | x       | x     | x     |
+//! | `ExistingFiles`  | x       | x     | x     |        |       |      | x       | x     | x     |
+//! | `NoSpace`        | x       | x     | x     | x      | x     | x    | x       | x     |       |
+//! | `OldVersion`     | x       | x     | x     | x      | x     | x    | x       | x     |       |
+//! | `Outvoted`       | x       | x     | x     |        | x     |      | x       | x     | x     |
+//! | `Paused`         | x       | x     | x     |        | x     |      |         | x     |       |
+//! | `StateRefused`   |         |       |       | x      |       |      |         | x     |       |
+//! | `Replaying`      | x       | x     | x     |        |       |      |         | x     | x     |
+//! | `ComparingFiles` | x       | x     | x     |        |       |      |         | x     | x     |
+//! | `AdoptionScan`   |         | x     | x     |        |       |      |         | x     | x     |
+//! | `Scanning`       |         | x     |       |        |       |      |         | x     |       |
+//! | `FolderMode`     |         |       | x     |        |       |      |         |       |       |
+//! | `NoLeader`       |         |       |       | x      |       |      |         |       |       |
 
 /// A state of the whole node that stops some of its work. If several hold, reports name the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +66,8 @@ pub(super) enum Activity {
     Barrier,
     /// Begin a scrub or `fsck`.
     Scrub,
+    /// Say that the folder shows an entry.
+    Vouch,
 }
 
 impl Halt {
@@ -88,18 +90,20 @@ impl Halt {
 
     /// The activities that this halt stops.
     fn stops(self) -> &'static [Activity] {
-        use Activity::{Barrier, Commit, Place, Propose, Read, Scrub, Weigh, Write};
+        use Activity::{Barrier, Commit, Place, Propose, Read, Scrub, Vouch, Weigh, Write};
         match self {
-            Self::FolderGone | Self::ExistingFiles => &[Propose, Weigh, Place, Barrier, Scrub],
+            Self::FolderGone | Self::ExistingFiles => {
+                &[Propose, Weigh, Place, Barrier, Scrub, Vouch]
+            }
             Self::NoSpace | Self::OldVersion => {
                 &[Propose, Weigh, Place, Commit, Write, Read, Barrier, Scrub]
             }
-            Self::Outvoted => &[Propose, Weigh, Place, Write, Barrier, Scrub],
+            Self::Outvoted => &[Propose, Weigh, Place, Write, Barrier, Scrub, Vouch],
             // A script that waits goes on when the pause ends.
             Self::Paused => &[Propose, Weigh, Place, Write, Scrub],
             Self::StateRefused => &[Commit, Scrub],
-            Self::Replaying | Self::ComparingFiles => &[Propose, Weigh, Place, Scrub],
-            Self::AdoptionScan => &[Weigh, Place, Scrub],
+            Self::Replaying | Self::ComparingFiles => &[Propose, Weigh, Place, Scrub, Vouch],
+            Self::AdoptionScan => &[Weigh, Place, Scrub, Vouch],
             Self::Scanning => &[Weigh, Scrub],
             Self::FolderMode => &[Place],
             Self::NoLeader => &[Commit],
@@ -189,7 +193,7 @@ impl Gates {
 mod tests {
     use super::*;
 
-    const ACTIVITIES: [Activity; 8] = [
+    const ACTIVITIES: [Activity; 9] = [
         Activity::Propose,
         Activity::Weigh,
         Activity::Place,
@@ -198,6 +202,7 @@ mod tests {
         Activity::Read,
         Activity::Barrier,
         Activity::Scrub,
+        Activity::Vouch,
     ];
 
     fn only(halts: &[Halt]) -> Gates {
@@ -208,7 +213,7 @@ mod tests {
     fn the_table_at_the_top_of_this_file_is_the_code() {
         let rows = include_str!("gates.rs").lines().filter(|line| line.starts_with("//! | `"));
         let documented: Vec<Vec<String>> = rows
-            .map(|row| row.split('|').skip(1).take(9).map(|cell| cell.trim().to_owned()).collect())
+            .map(|row| row.split('|').skip(1).take(10).map(|cell| cell.trim().to_owned()).collect())
             .collect();
         let row = |halt: Halt| {
             let stopped = ACTIVITIES.map(|activity| only(&[halt]).check(activity).is_err());

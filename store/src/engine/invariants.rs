@@ -6,11 +6,12 @@ use pickbox_raft::core::ids::Index as LogIndex;
 
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::fatal::Fatal;
-use crate::engine::gates::{Activity, Gates};
+use crate::engine::gates::{Activity, Gates, Halt};
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::outbound::in_flight::Flight;
 use crate::engine::pending::explanation::{Explanation, FlushRule, NextStep};
 use crate::engine::pending::reason::{Blocker, Wait};
+use crate::engine::reason_names;
 use crate::engine::row_view::Actual;
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
@@ -30,6 +31,8 @@ pub struct InvariantCheck {
     confirmed: Vec<(PendingItem, String)>,
     /// Whether the next step of a row needs a tick.
     needs_tick: bool,
+    /// The reasons to wait that began since [`Self::take_reasons`].
+    reasons: Vec<&'static str>,
 }
 
 /// What the reports depend on.
@@ -42,7 +45,26 @@ struct Inputs {
     row_changes: u64,
 }
 
+impl Inputs {
+    /// The names of the reasons that `former` did not have.
+    fn reasons_since(&self, former: Option<&Self>) -> Vec<&'static str> {
+        let rows = self.rows.iter().filter(|row| former.is_none_or(|it| !it.rows.contains(row)));
+        let files =
+            self.files.iter().filter(|file| former.is_none_or(|it| !it.files.contains(file)));
+        let is_new = |halt: &Halt| former.is_none_or(|it| it.gates.halts().all(|it| it != *halt));
+        rows.filter_map(|(_, wait)| wait.map(reason_names::of_row))
+            .chain(files.map(|(_, why)| reason_names::of_file(why.as_ref())))
+            .chain(self.gates.halts().filter(is_new).map(reason_names::of_halt))
+            .collect()
+    }
+}
+
 impl InvariantCheck {
+    /// The name of a reason for each wait that began since the last call.
+    pub fn take_reasons(&mut self) -> Vec<&'static str> {
+        std::mem::take(&mut self.reasons)
+    }
+
     /// # Errors
     /// The invariant that is broken.
     pub fn after_turn(&mut self, engine: &Engine) -> Result<(), String> {
@@ -63,6 +85,7 @@ impl InvariantCheck {
             return Ok(());
         }
         if self.inputs.as_ref() != Some(&inputs) {
+            self.reasons.extend(inputs.reasons_since(self.inputs.as_ref()));
             self.inputs = Some(inputs);
             engine.pending.check()?;
             let broken = self.broken_report(engine).map_err(|error| error.to_string())?;

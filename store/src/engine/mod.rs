@@ -40,6 +40,8 @@ mod pending;
 mod pictures;
 pub mod ports;
 mod queue;
+#[cfg(any(test, feature = "simulated"))]
+mod reason_names;
 mod row_changes;
 mod row_places;
 mod row_view;
@@ -67,4 +69,6 @@ pub use self::lifecycle::open_index::{Position, open_index};
 pub use self::lifecycle::options::EngineOptions;
 pub use self::peer_message::ENGINE_TAG;
 pub use self::ports::{Channels, Event, Reached, Taken};
+#[cfg(any(test, feature = "simulated"))]
+pub use self::reason_names::reasons_to_wait;
 pub use self::state::Engine;

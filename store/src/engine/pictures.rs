@@ -75,6 +75,12 @@ impl Engine {
         // The first scan reports new files and reads those whose content is unknown.
         let is_new = row.base.is_none() && row.parent != LocalId::QUARANTINE;
         let unread = row.seen.as_ref().is_some_and(|seen| seen.body.is_none());
-        if (is_new || unread) && !self.has_scanned() { Ok(()) } else { self.settle(id) }
+        if !(is_new || unread) || self.has_scanned() {
+            self.settle(id)?;
+        }
+        if let Some(base) = &row.base {
+            self.inbound.unplaced.passed_over(base.id);
+        }
+        Ok(())
     }
 }

@@ -165,7 +165,7 @@ impl Engine {
         self.answer_change_polls();
         self.save_carried();
         self.flush_journal()?;
-        self.report_progress();
+        self.report_progress()?;
         self.rejections_turn()?;
         self.flushes_turn()?;
         self.path_reports_turn();

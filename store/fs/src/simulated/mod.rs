@@ -86,11 +86,15 @@ impl FileSystem {
     /// # Errors
     /// As [`Folder::open`].
     pub fn folder(&self, path: &str) -> Result<Folder> {
-        let opened =
-            SimulatedHandle::root(self).open_beneath(path.as_bytes(), super::OpenMode::Directory);
+        let opened = self.open_directory(path.as_bytes());
         let handle =
             opened.map_err(|errno| super::FolderError::from_errno(RelPath::root(), errno))?;
-        Folder::over(super::FileHandle::Simulated(handle))
+        Ok(Folder { at: Some(path.into()), ..Folder::over(handle)? })
+    }
+
+    pub(super) fn open_directory(&self, path: &[u8]) -> rustix::io::Result<super::FileHandle> {
+        let opened = SimulatedHandle::root(self).open_beneath(path, super::OpenMode::Directory);
+        opened.map(super::FileHandle::Simulated)
     }
 
     /// Sets the hook that runs before each call of the daemon.

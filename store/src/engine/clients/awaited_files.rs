@@ -3,6 +3,7 @@
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
+use crate::engine::clients::explain::PendingItem;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
@@ -16,15 +17,16 @@ const AWAITED_MAX: usize = 64;
 const FEW_FILES: usize = 16;
 
 impl Engine {
-    /// The paths of a change of this disk: there, and in the log.
-    pub(super) fn paths_of_row(&self, id: LocalId) -> Result<Vec<RelPath>, Fatal> {
-        let in_log = self.file_of(id)?.map(|file| self.index.path_of(file)).transpose()?;
-        Ok([self.shown_path(id)?].into_iter().chain(in_log.flatten()).collect())
+    /// The paths of some work: on this disk, and for a row also in the log.
+    pub(super) fn paths_of_item(&self, item: PendingItem) -> Result<Vec<RelPath>, Fatal> {
+        let file = if let PendingItem::Row(id) = item { self.file_of(id)? } else { None };
+        let in_log = file.map(|file| self.index.path_of(file)).transpose()?;
+        Ok([self.path_of_item(item)?].into_iter().chain(in_log.flatten()).collect())
     }
 
-    /// Whether a change of this disk concerns a path.
-    pub(super) fn row_concerns(&self, id: LocalId, below: &RelPath) -> Result<bool, Fatal> {
-        Ok(below.is_root() || self.paths_of_row(id)?.iter().any(|path| path.overlaps(below)))
+    /// Whether some work concerns a path.
+    pub(super) fn item_concerns(&self, item: PendingItem, below: &RelPath) -> Result<bool, Fatal> {
+        Ok(below.is_root() || self.paths_of_item(item)?.iter().any(|path| path.overlaps(below)))
     }
 
     /// Whether a path is a symlink or leads through one, in the log or on this disk. It can then mean any file.
@@ -54,7 +56,7 @@ impl Engine {
 
     /// Whether a file waits since an entry up to `index`.
     pub(super) fn is_awaited(&self, id: FileId, index: LogIndex) -> bool {
-        self.inbound.unplaced.since_of(id).is_some_and(|since| since <= index)
+        self.lacks_since(id).is_some_and(|since| since <= index)
     }
 
     /// Some of the files that keep a path from being complete up to an entry: the blocked ones, then the newest.
@@ -64,7 +66,8 @@ impl Engine {
         index: LogIndex,
     ) -> Result<Vec<FileId>, Fatal> {
         let (unplaced, blocked) = (&self.inbound.unplaced, self.inbound.stuck.blocked());
-        let pending = unplaced.all().len();
+        let outdated = self.inbound.outdated.all();
+        let pending = unplaced.all().len() + outdated.len();
         let mut found = Vec::new();
         // The cost follows the size of the path or the number of pending files, whichever is smaller.
         if pending > FEW_FILES
@@ -72,13 +75,16 @@ impl Engine {
         {
             found.extend(files.into_iter().filter(|id| self.is_awaited(*id, index)));
             found.sort_by_key(|id| {
-                std::cmp::Reverse((blocked.contains(id), unplaced.since_of(*id), *id))
+                std::cmp::Reverse((blocked.contains(id), self.lacks_since(*id), *id))
             });
             found.dedup();
             found.truncate(AWAITED_MAX);
             return Ok(found);
         }
-        let others = unplaced.all().rev().map(|(_, id)| id).filter(|id| !blocked.contains(id));
+        let others = outdated
+            .chain(unplaced.all().rev())
+            .map(|(_, id)| id)
+            .filter(|id| !blocked.contains(id));
         for id in blocked.iter().copied().chain(others) {
             if found.len() == AWAITED_MAX {
                 break;

@@ -3,6 +3,7 @@
 use pickbox_raft::core::ids::Index as LogIndex;
 
 use crate::content_id::ContentId;
+use crate::engine::deletions::rejections::RestoreId;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Gates;
 use crate::engine::outbound::snapshot_offers::Sending;
@@ -16,12 +17,16 @@ use crate::record::FileId;
 pub(in crate::engine) const CHECKED_MAX: usize = 32 * 1024;
 
 /// Something for which work is pending.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::engine) enum PendingItem {
     /// A change of this disk, on its way to the log.
     Row(LocalId),
     /// A change of the log, on its way to this disk.
     File(FileId),
+    /// The modification time of a directory of this disk, on its way to the log.
+    DirectoryTime(LocalId),
+    /// A file whose deletion was rejected, on its way back into the log.
+    Restore(RestoreId),
 }
 
 impl Circumstances for Engine {
@@ -84,7 +89,24 @@ impl Circumstances for Engine {
 impl Engine {
     /// Why a row of this disk waits; `None` if no work is pending for it.
     pub(in crate::engine) fn explain_row(&self, id: LocalId) -> Option<Explanation> {
-        Some(Explanation::of_row(id, self.pending.reason(id)?, self))
+        match self.pending.reason(id) {
+            Some(reason) => Some(Explanation::of_row(id, reason, self)),
+            None => self.contents.snapshots.has_ended(id).then(Explanation::of_sent_copy),
+        }
+    }
+
+    /// Why some work is pending; `None` if it is done.
+    pub(in crate::engine) fn explain(&self, item: PendingItem) -> Option<Explanation> {
+        match item {
+            PendingItem::Row(id) => self.explain_row(id),
+            PendingItem::File(id) => self.explain_file(id),
+            PendingItem::DirectoryTime(id) => {
+                self.disk.times.is_owed(id).then(|| Explanation::of_directory_time(self.gates()))
+            }
+            PendingItem::Restore(id) => {
+                self.deletions.rejections.path(id).map(|_| Explanation::of_restore(self.gates()))
+            }
+        }
     }
 
     /// Why a file of the log is not in the folder; `None` if it is.
@@ -93,11 +115,18 @@ impl Engine {
         Some(Explanation::of_file(self.inbound.stuck.get(id), self))
     }
 
-    /// All rows with pending work.
-    pub(in crate::engine) fn pending_rows(
-        &self,
-    ) -> impl Iterator<Item = (LocalId, Explanation)> + '_ {
-        self.pending.ids().filter_map(|id| Some((id, self.explain_row(id)?)))
+    /// All work on its way to the log. A flush waits for nothing else.
+    pub(in crate::engine) fn outgoing_items(&self) -> impl Iterator<Item = PendingItem> + '_ {
+        self.pending.ids().map(PendingItem::Row).chain(self.other_outgoing())
+    }
+
+    /// The work on its way to the log that [`Pending`](crate::engine::pending::Pending) has no record of.
+    pub(super) fn other_outgoing(&self) -> impl Iterator<Item = PendingItem> + '_ {
+        let copies = self.contents.snapshots.ended().into_iter();
+        let copies = copies.filter(|id| self.pending.reason(*id).is_none()).map(PendingItem::Row);
+        copies
+            .chain(self.deletions.rejections.restores().map(PendingItem::Restore))
+            .chain(self.disk.times.owed().map(PendingItem::DirectoryTime))
     }
 
     /// The files that wait since an entry up to `index`: first those with a reason, then those that wait for their turn.
@@ -127,7 +156,8 @@ impl Engine {
             .pending_files(LogIndex::MAX)
             .take(limit)
             .map(|(id, why)| (PendingItem::File(id), why));
-        files.chain(self.pending_rows().take(limit).map(|(id, why)| (PendingItem::Row(id), why)))
+        let outgoing = self.outgoing_items().filter_map(|item| Some((item, self.explain(item)?)));
+        files.chain(outgoing.take(limit))
     }
 
     /// The pending work at a path. Several rows can have one path, such as a file and its former version.
@@ -142,6 +172,11 @@ impl Engine {
             });
             if may_match && self.shown_path(id)? == *path {
                 found.extend(self.explain_row(id));
+            }
+        }
+        for item in self.other_outgoing() {
+            if self.path_of_item(item)? == *path {
+                found.extend(self.explain(item));
             }
         }
         // A file that the log has deleted or moved is still at its former path here.
@@ -164,7 +199,10 @@ impl Engine {
     /// The path under which users know an item.
     pub(in crate::engine) fn path_of_item(&self, item: PendingItem) -> Result<RelPath, Fatal> {
         match item {
-            PendingItem::Row(id) => self.shown_path(id),
+            PendingItem::Row(id) | PendingItem::DirectoryTime(id) => self.shown_path(id),
+            PendingItem::Restore(id) => {
+                Ok(self.deletions.rejections.path(id).cloned().unwrap_or_default())
+            }
             PendingItem::File(id) => match (self.index.path_of(id)?, self.row_of(id)?) {
                 (None, Some(local)) => self.shown_path(local),
                 (path, _) => Ok(path.unwrap_or_default()),

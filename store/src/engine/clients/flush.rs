@@ -8,7 +8,7 @@
 //! delay a flush that has passed the watcher.
 //!
 //! One question to the watcher stands for all flushes that waited when it was asked, as with reads. A flush of one path
-//! waits only for the rows that concern it ([`super::awaited_files`]).
+//! waits only for the work that concerns it ([`super::awaited_files`]).
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::engine::clients::flush_waits::{
     FLUSHES_MAX, NO_LEADER_MS, PendingFlush, by_path, reply_all,
 };
 use crate::engine::fatal::Fatal;
-use crate::engine::gates::Activity;
+use crate::engine::gates::{Activity, Halt};
 use crate::engine::pending::Look;
 use crate::engine::pending::explanation::FlushRule;
 use crate::engine::ports::{Answer, Outgoing, Partial, PathSample, Request, WatchRequest};
@@ -115,33 +115,32 @@ impl Engine {
             .in_flight
             .as_ref()
             .map_or(self.outbound.last_serial, |it| it.proposal.serial);
-        // A snapshot that reached the log in this turn may be outdated. Its row is pending again before the turn ends.
-        let pending: Vec<_> = self.pending.ids().chain(self.contents.snapshots.ended()).collect();
+        let pending: Vec<_> = self.outgoing_items().collect();
         // They are looked up once, however many paths are flushed.
         let mut paths_of = Vec::new();
         for (below, waiting) in by_path(question.waiting) {
             let below = if self.has_symlink(&below)? { RelPath::root() } else { below };
-            let mut rows: BTreeSet<LocalId> = BTreeSet::new();
+            let mut items: BTreeSet<PendingItem> = BTreeSet::new();
             if below.is_root() {
-                rows.extend(&pending);
+                items.extend(&pending);
             } else {
                 if paths_of.is_empty() {
                     paths_of = pending
                         .iter()
-                        .map(|id| self.paths_of_row(*id))
+                        .map(|item| self.paths_of_item(*item))
                         .collect::<Result<Vec<_>, _>>()?;
                 }
                 let concerned = pending
                     .iter()
                     .zip(&paths_of)
                     .filter(|(_, paths)| paths.iter().any(|path| path.overlaps(&below)));
-                rows.extend(concerned.map(|(id, _)| id));
+                items.extend(concerned.map(|(item, _)| item));
             }
             let paths: Vec<_> =
                 flushed.open.iter().filter(|path| path.overlaps(&below)).cloned().collect();
             let elsewhere = flushed.open.len() - paths.len();
             let open = PathSample { count: flushed.open_count.saturating_sub(elsewhere), paths };
-            let flush = PendingFlush { waiting, below, rows, question: flushed.id, serial, open };
+            let flush = PendingFlush { waiting, below, items, question: flushed.id, serial, open };
             self.clients.barriers.flushes.landing.push(flush);
         }
         Ok(())
@@ -150,23 +149,21 @@ impl Engine {
     /// Answers the flushes that are complete, and asks the watcher on behalf of new ones.
     pub(in crate::engine) fn flushes_turn(&mut self) -> Result<(), Fatal> {
         for mut landing in std::mem::take(&mut self.clients.barriers.flushes.landing) {
-            while let Some(id) = landing.rows.first().copied() {
-                match self.flush_rule(id) {
+            while let Some(item) = landing.items.first().copied() {
+                match self.explain(item).map_or(FlushRule::Passes, |why| why.flush) {
                     FlushRule::Passes => {}
                     FlushRule::Waits => break,
                     FlushRule::NamesOpen => {
-                        let path = self.shown_path(id)?;
+                        let path = self.path_of_item(item)?;
                         if !landing.open.paths.contains(&path) {
                             landing.open.add(path, NAMED_MAX);
                         }
                     }
                 }
-                landing.rows.remove(&id);
+                landing.items.remove(&item);
             }
-            if !landing.rows.is_empty()
-                || self.deletions.rejections.concern(&landing.below)
-                || self.owes_directory_times(landing.serial)
-            {
+            // What was written at the path of a missing folder is in no log.
+            if !landing.items.is_empty() || !self.is_folder_at_its_path() {
                 self.clients.barriers.flushes.landing.push(landing);
                 continue;
             }
@@ -204,7 +201,7 @@ impl Engine {
     fn held_by_name(&self, below: &RelPath) -> Result<PathSample, Fatal> {
         let mut held = PathSample::default();
         for id in self.pending.holds().flat_map(|number| self.pending.held_in(number)) {
-            if self.row_concerns(id, below)? {
+            if self.item_concerns(PendingItem::Row(id), below)? {
                 held.count += 1;
                 if held.count <= NAMED_MAX {
                     held.paths.extend(self.path_of_row(id)?);
@@ -216,6 +213,9 @@ impl Engine {
 
     /// Ends the flushes that have waited too long, with the reason.
     pub(in crate::engine) fn flushes_tick(&mut self) -> Result<(), Fatal> {
+        if let Some(refusal) = self.halted_answer(Activity::Barrier) {
+            self.give_up_flushes(&refusal);
+        }
         if self.has_no_leader_for(NO_LEADER_MS) {
             for flush in std::mem::take(&mut self.clients.barriers.flushes.landing) {
                 flush.answer(&Answer::NoQuorum);
@@ -236,13 +236,15 @@ impl Engine {
         if self.misses_rules() {
             return Ok(format!("a {IGNORE_FILE} file is still being received"));
         }
-        for (id, why) in self.pending_rows().filter(|(_, why)| why.flush == FlushRule::Waits) {
-            if self.row_concerns(id, below)? {
-                return self.pending_line(PendingItem::Row(id), &why);
-            }
+        if !self.is_folder_at_its_path() {
+            return Ok(Halt::FolderGone.cause().to_owned());
         }
-        if self.deletions.rejections.concern(below) {
-            return Ok("the files of a rejected deletion are still being restored".to_owned());
+        for item in self.outgoing_items() {
+            if let Some(why) = self.explain(item).filter(|why| why.flush == FlushRule::Waits)
+                && self.item_concerns(item, below)?
+            {
+                return self.pending_line(item, &why);
+            }
         }
         Ok("the folder is still being scanned".to_owned())
     }

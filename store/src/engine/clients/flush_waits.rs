@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_raft::core::ids::Serial;
 
+use crate::engine::clients::explain::PendingItem;
 use crate::engine::ports::{Answer, PathSample, Request};
 use crate::name::RelPath;
 use crate::placed::LocalId;
@@ -47,8 +48,8 @@ pub(super) struct PendingFlush {
     pub(super) waiting: Vec<FlushRequest>,
     /// The path that they all have.
     pub(super) below: RelPath,
-    /// Rows that were undecided at the watcher's answer and still are.
-    pub(super) rows: BTreeSet<LocalId>,
+    /// The work that was pending at the watcher's answer and still is.
+    pub(super) items: BTreeSet<PendingItem>,
     /// The number of the question that the watcher answered.
     pub(super) question: u64,
     /// Only proposals with a higher number were drafted after the watcher's answer.
@@ -154,7 +155,7 @@ impl Flushes {
 
     /// Whether a flush that has passed the watcher waits for this row.
     pub(in crate::engine) fn wait_for(&self, id: LocalId) -> bool {
-        self.landing.iter().any(|landing| landing.rows.contains(&id))
+        self.landing.iter().any(|landing| landing.items.contains(&PendingItem::Row(id)))
     }
 
     /// These rows are in the log, by the proposal with this number. `satisfies` tells whether the version of a row is
@@ -167,7 +168,20 @@ impl Flushes {
     ) {
         for landing in self.landing.iter_mut().filter(|landing| serial > landing.serial) {
             for row in rows.iter().filter(|row| satisfies(**row, landing.question)) {
-                landing.rows.remove(row);
+                landing.items.remove(&PendingItem::Row(*row));
+            }
+        }
+    }
+
+    /// The same for work whose version is always new enough.
+    pub(in crate::engine) fn items_landed(
+        &mut self,
+        items: impl Iterator<Item = PendingItem>,
+        serial: Serial,
+    ) {
+        for item in items {
+            for landing in self.landing.iter_mut().filter(|landing| serial > landing.serial) {
+                landing.items.remove(&item);
             }
         }
     }

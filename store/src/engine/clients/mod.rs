@@ -37,6 +37,7 @@ mod remote_holds;
 mod requests;
 mod restore;
 mod sent_decisions;
+pub(super) mod shown;
 mod status;
 mod tick;
 mod versions;

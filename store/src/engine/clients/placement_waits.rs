@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
+use pickbox_raft::core::ids::NodeId;
 
-use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
+use crate::engine::clients::shown::WaitGoal;
+use crate::engine::cluster::peer_requests::PeerResponse;
 use crate::engine::ports::{Answer, Request};
-use crate::name::RelPath;
-use crate::record::FileId;
 
 /// Waits of clients at a time; one more is answered `Busy`.
 pub(in crate::engine) const WAITS_MAX: usize = 256;
@@ -29,27 +28,6 @@ struct PeerProgress {
     heard_ms: u64,
     /// Its reason, as it gave it.
     why: Option<String>,
-}
-
-/// What a wait needs of this node's folder.
-#[derive(Clone, Debug)]
-pub(super) struct WaitGoal {
-    pub(super) index: LogIndex,
-    /// Only changes that concern this path count.
-    pub(super) below: RelPath,
-    /// Some of the files that it waited for at the last look; unused for the whole folder.
-    pub(super) files: Vec<FileId>,
-}
-
-impl WaitGoal {
-    pub(super) fn new(index: LogIndex, below: RelPath) -> Self {
-        Self { index, below, files: Vec::new() }
-    }
-
-    /// The same question for another node.
-    pub(super) fn question(&self) -> PeerRequest {
-        PeerRequest::Placed { index: self.index, below: self.below.clone() }
-    }
 }
 
 /// A client's wait.
@@ -223,32 +201,4 @@ impl PlacementWaits {
     pub(super) fn forget_owed(&mut self, now_ms: u64) {
         self.owed.retain(|_, owed| now_ms.saturating_sub(owed.asked_ms) < FORGET_MS);
     }
-}
-
-/// How much of the log this node's folder shows.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct FolderProgress {
-    /// All entries up to this one are placed.
-    pub(super) placed: LogIndex,
-    /// The first entry that needs a person's help, and its file; no file if everything is blocked.
-    pub(super) blocked: Option<(LogIndex, Option<FileId>)>,
-}
-
-impl FolderProgress {
-    pub(super) fn of(self, index: LogIndex) -> PlacementState {
-        match self.blocked {
-            _ if self.placed >= index => PlacementState::Placed,
-            Some((since, file)) if since <= index => PlacementState::Blocked(file),
-            _ => PlacementState::Waits,
-        }
-    }
-}
-
-/// Whether this node's folder shows everything up to an entry.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum PlacementState {
-    Placed,
-    Waits,
-    /// By this file, or by a problem of the whole node.
-    Blocked(Option<FileId>),
 }

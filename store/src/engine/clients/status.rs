@@ -1,8 +1,5 @@
 //! The status of this node: figures, alarms and the changes that wait.
 
-use pickbox_raft::api::Command;
-use pickbox_raft::core::ids::Index as LogIndex;
-
 use crate::contents::{TransferProgress, TransferSubject};
 use crate::engine::clients::explain::CHECKED_MAX;
 use crate::engine::deletions::held_deletions::alarm;
@@ -11,7 +8,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::gates::Halt;
 use crate::engine::outbound::in_flight::Flight;
 use crate::engine::pending::explanation::{Explanation, HealthRule};
-use crate::engine::ports::{HoldLine, Outgoing, StoreStatus};
+use crate::engine::ports::{HoldLine, StoreStatus};
 use crate::engine::state::Engine;
 use crate::transfers::TransferLine;
 use crate::why::Reason;
@@ -22,35 +19,11 @@ const NAMED_MAX: usize = 8;
 const TRANSFERS_MAX: usize = 64;
 
 impl Engine {
-    /// The last entry up to which the folder shows all changes.
-    pub(in crate::engine) fn placed_index(&self) -> LogIndex {
-        let position = self.index.position().index;
-        let placed = match self.inbound.unplaced.since() {
-            _ if !self.is_live() => self.inbound.unplaced.floor,
-            // The changes of that entry are missing, those before are placed. A rejected deletion brings back a file
-            // that was placed once: then this index goes down, and new waits include that file.
-            Some(since) => LogIndex::new(since.get().saturating_sub(1)),
-            None => position,
-        };
-        placed.min(position)
-    }
-
-    /// Tells the log which entries this node has applied and placed, if that has changed.
-    pub(in crate::engine) fn report_progress(&mut self) {
-        let applied = self.index.position().index;
-        let placed = self.placed_index();
-        self.inbound.unplaced.floor = placed;
-        self.advance_filling(placed);
-        if self.metrics.reported != (applied, placed) {
-            self.metrics.reported = (applied, placed);
-            self.out.push_back(Outgoing::Log(Command::Progress { applied, placed }));
-        }
-    }
-
     /// Changes of this folder, and writes of clients, that are not in the log yet.
     fn undecided(&self) -> usize {
         let flights = self.outbound.in_flight.iter().flat_map(|in_flight| &in_flight.flights);
         self.pending.active_count()
+            + self.other_outgoing().count()
             + flights.filter(|flight| matches!(flight, Flight::Api(_) | Flight::Forgotten)).count()
             + self.outbound.api_writes.len()
             + self.inbound.rowless_count()
@@ -60,6 +33,7 @@ impl Engine {
 
     /// The part of the status that the store knows.
     pub(in crate::engine) fn store_status(&mut self) -> Result<StoreStatus, Fatal> {
+        self.review_outdated()?;
         let (mut waiting, ignoring) = (self.waiting(NAMED_MAX)?, self.ignore_lines()?);
         let hook_statuses = self.hook_statuses();
         let holds = self.holds()?;

@@ -1,6 +1,6 @@
 //! A wait: everything up to an entry stands in the folder, here or on all members (trap T28).
 //!
-//! This node knows its own folder and asks the others ([`crate::engine::cluster::peer_requests`]). A node
+//! This node knows its own folder ([`super::shown`]) and asks the others ([`crate::engine::cluster::peer_requests`]). A node
 //! that cannot confirm yet remembers the question and answers once more when it can, so no node polls in a
 //! loop. The question is repeated now and then to learn whether the node still lives. A wait that cannot
 //! succeed by itself is answered at once: when a person has to help, or a node cannot be reached.
@@ -9,18 +9,13 @@
 
 use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
 
-use crate::engine::clients::explain::PendingItem;
-use crate::engine::clients::placement_waits::{
-    FolderProgress, PlacementState, PlacementWait, WAITS_MAX, WaitGoal,
-};
+use crate::engine::clients::placement_waits::{PlacementWait, WAITS_MAX};
+use crate::engine::clients::shown::{FolderProgress, Shown, WaitGoal};
 use crate::engine::cluster::peer_requests::PeerResponse;
 use crate::engine::fatal::Fatal;
-use crate::engine::gates::Activity;
-use crate::engine::pending::explanation::Explanation;
 use crate::engine::ports::{Answer, Query, Request, Scope};
 use crate::engine::state::Engine;
 use crate::name::RelPath;
-use crate::record::FileId;
 
 impl Engine {
     /// Accepts a wait for a known entry.
@@ -54,111 +49,28 @@ impl Engine {
         self.clients.barriers.waits.len() > 0
     }
 
-    fn folder_progress(&self) -> FolderProgress {
-        let since = |id: &FileId| Some((self.inbound.unplaced.since_of(*id)?, Some(*id)));
-        let blocked = if self.may(Activity::Barrier) {
-            self.inbound.stuck.blocked().iter().filter_map(since).min()
-        } else {
-            Some((LogIndex::ZERO, None))
-        };
-        FolderProgress { placed: self.placed_index(), blocked }
-    }
-
-    /// Whether this folder shows what a wait needs.
-    fn placement_state(
-        &self,
-        goal: &mut WaitGoal,
-        progress: FolderProgress,
-    ) -> Result<PlacementState, Fatal> {
-        let index = goal.index;
-        let whole = progress.of(index);
-        if goal.below.is_root()
-            || matches!(whole, PlacementState::Placed | PlacementState::Blocked(None))
-        {
-            return Ok(whole);
-        }
-        if !self.is_live() || !self.may(Activity::Place) || self.index.position().index < index {
-            return Ok(PlacementState::Waits);
-        }
-        goal.files.retain(|id| self.is_awaited(*id, index));
-        if goal.files.is_empty() {
-            if self.has_symlink(&goal.below)? {
-                return Ok(whole);
-            }
-            goal.files = self.awaited_files(&goal.below, index)?;
-        }
-        Ok(match goal.files.iter().find(|id| self.inbound.stuck.blocked().contains(*id)) {
-            Some(id) => PlacementState::Blocked(Some(*id)),
-            None if goal.files.is_empty() => PlacementState::Placed,
-            None => PlacementState::Waits,
-        })
-    }
-
-    /// The obstacle to a file, or to everything, and its path and node.
-    fn blocked_words(&self, file: Option<FileId>) -> Result<String, Fatal> {
-        if let Some((id, why)) = file.and_then(|id| Some((id, self.explain_file(id)?))) {
-            return self.file_words(id, &why);
-        }
-        let trouble = self.gates().check(Activity::Barrier).err().map(|halt| self.halt_line(halt));
-        Ok(format!("replication is stopped on {}: {}", self.name, trouble.unwrap_or_default()))
-    }
-
-    /// Why a file is not in the folder of this node, for a client of any node.
-    pub(in crate::engine) fn file_words(
-        &self,
-        id: FileId,
-        why: &Explanation,
-    ) -> Result<String, Fatal> {
-        Ok(format!(
-            "{} on {}: {}",
-            self.path_of_item(PendingItem::File(id))?,
-            self.name,
-            why.words()
-        ))
-    }
-
-    /// The reason why an entry is not placed in this folder yet.
-    fn waits_words(&self, goal: &WaitGoal) -> Result<String, Fatal> {
-        let (index, applied) = (goal.index, self.index.position().index);
-        if applied < index {
-            return Ok(format!("{} has only applied changes up to index {applied}", self.name));
-        }
-        let files = || goal.files.iter().copied();
-        let own =
-            files().find(|id| self.inbound.stuck.get(*id).is_some()).or_else(|| files().next());
-        let own = own.and_then(|id| Some((id, self.explain_file(id)?)));
-        match own.or_else(|| self.pending_files(index).next()) {
-            Some((id, why)) => self.file_words(id, &why),
-            None => Ok(format!("{} has just started and is catching up", self.name)),
-        }
-    }
-
     /// Answers the waits that are over.
     pub(in crate::engine) fn waits_turn(&mut self) -> Result<(), Fatal> {
         if !self.is_folder_awaited() {
             return Ok(());
         }
-        let progress = self.folder_progress();
+        let progress = self.folder_progress()?;
         self.answer_owed(progress)?;
         for number in self.clients.barriers.waits.numbers() {
             let Some(mut wait) = self.clients.barriers.waits.of_clients.remove(&number) else {
                 continue;
             };
-            let state = if wait.here {
-                PlacementState::Placed
-            } else {
-                self.placement_state(&mut wait.goal, progress)?
-            };
-            wait.here = matches!(state, PlacementState::Placed);
+            let state = if wait.here { Shown::Yes } else { self.shows(&mut wait.goal, progress)? };
+            wait.here = matches!(state, Shown::Yes);
             match state {
-                PlacementState::Placed if wait.is_elsewhere() => {
+                Shown::Yes if wait.is_elsewhere() => {
                     let index = wait.goal.index;
                     wait.answer(Answer::Placed(index));
                 }
-                PlacementState::Blocked(file) => {
+                Shown::Blocked(file) => {
                     wait.answer(Answer::Blocked(self.blocked_words(file)?));
                 }
-                PlacementState::Placed | PlacementState::Waits => {
+                Shown::Yes | Shown::NotYet => {
                     self.clients.barriers.waits.of_clients.insert(number, wait);
                 }
             }
@@ -178,33 +90,28 @@ impl Engine {
         let asked = WaitGoal::new(index, below.clone());
         let mut goal =
             self.clients.barriers.waits.take_repeated(from, number, &asked).unwrap_or(asked);
-        let state = self.placement_state(&mut goal, self.folder_progress())?;
+        let progress = self.folder_progress()?;
+        let state = self.shows(&mut goal, progress)?;
         let response = self.placed_response(state, &goal)?;
-        if matches!(state, PlacementState::Waits) {
+        if matches!(state, Shown::NotYet) {
             self.clients.barriers.waits.owe(from, number, goal, self.clock.now_ms);
         }
         Ok(response)
     }
 
-    fn placed_response(
-        &self,
-        state: PlacementState,
-        goal: &WaitGoal,
-    ) -> Result<PeerResponse, Fatal> {
+    fn placed_response(&self, state: Shown, goal: &WaitGoal) -> Result<PeerResponse, Fatal> {
         Ok(match state {
-            PlacementState::Placed => PeerResponse::Placed { index: goal.index },
-            PlacementState::Waits => PeerResponse::Waits { why: self.waits_words(goal)? },
-            PlacementState::Blocked(file) => {
-                PeerResponse::Blocked { why: self.blocked_words(file)? }
-            }
+            Shown::Yes => PeerResponse::Placed { index: goal.index },
+            Shown::NotYet => PeerResponse::Waits { why: self.not_yet_words(goal)? },
+            Shown::Blocked(file) => PeerResponse::Blocked { why: self.blocked_words(file)? },
         })
     }
 
     /// Answers the remembered questions of other nodes whose answers have changed.
     fn answer_owed(&mut self, progress: FolderProgress) -> Result<(), Fatal> {
         for ((to, number), mut owed) in std::mem::take(&mut self.clients.barriers.waits.owed) {
-            let state = self.placement_state(&mut owed.goal, progress)?;
-            if matches!(state, PlacementState::Waits) {
+            let state = self.shows(&mut owed.goal, progress)?;
+            if matches!(state, Shown::NotYet) {
                 self.clients.barriers.waits.owed.insert((to, number), owed);
             } else {
                 let response = self.placed_response(state, &owed.goal)?;
@@ -215,7 +122,7 @@ impl Engine {
     }
 
     /// Messages cannot be sent to a node.
-    pub(in crate::engine) fn peer_unreachable(&mut self, peer: NodeId) {
+    pub fn peer_unreachable(&mut self, peer: NodeId) {
         let name = self.member_name(peer);
         for number in self.clients.barriers.waits.numbers_for(peer) {
             self.clients.barriers.waits.end(number, Answer::Unreachable(name.clone()));
@@ -265,7 +172,7 @@ impl Engine {
             parts.push(why.map_or_else(|| format!("{name} has not caught up yet"), str::to_owned));
         }
         if !here {
-            parts.insert(0, self.waits_words(&wait.goal)?);
+            parts.insert(0, self.not_yet_words(&wait.goal)?);
         }
         Ok(format!(
             "the changes up to index {index} are not in every folder yet: {}",

@@ -1,5 +1,7 @@
 //! Rejections of holds that are still restoring the files that [escaped](super::escaped).
 
+use std::collections::BTreeMap;
+
 use crossbeam_channel::{Receiver, TryRecvError};
 use pickbox_raft::core::ids::NodeId;
 
@@ -21,6 +23,13 @@ pub(in crate::engine) enum Decider {
     },
 }
 
+/// One of the files that rejections are restoring.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::engine) struct RestoreId {
+    rejection: u64,
+    file: usize,
+}
+
 #[derive(Debug)]
 struct OpenRejection {
     /// `None` once it has its answer.
@@ -35,17 +44,27 @@ struct OpenRejection {
 
 /// All rejections whose restores have not ended.
 #[derive(Debug, Default)]
-pub(in crate::engine) struct OpenRejections(Vec<OpenRejection>);
+pub(in crate::engine) struct OpenRejections {
+    open: BTreeMap<u64, OpenRejection>,
+    last_number: u64,
+}
 
 impl OpenRejections {
-    /// Whether a file that concerns this path may be on its way back.
-    pub(in crate::engine) fn concern(&self, path: &RelPath) -> bool {
-        self.0.iter().flat_map(|open| &open.escaped).any(|escaped| escaped.overlaps(path))
+    /// The files that may be on their way back.
+    pub(in crate::engine) fn restores(&self) -> impl Iterator<Item = RestoreId> + '_ {
+        self.open.iter().flat_map(|(number, open)| {
+            (0..open.escaped.len()).map(|file| RestoreId { rejection: *number, file })
+        })
+    }
+
+    /// The path of such a file; `None` once its rejection has ended.
+    pub(in crate::engine) fn path(&self, id: RestoreId) -> Option<&RelPath> {
+        self.open.get(&id.rejection)?.escaped.get(id.file)
     }
 
     /// When the next answer is due at the latest.
     pub(in crate::engine) fn deadline(&self) -> Option<u64> {
-        self.0.iter().filter(|open| open.decider.is_some()).map(|open| open.answer_ms).min()
+        self.open.values().filter(|open| open.decider.is_some()).map(|open| open.answer_ms).min()
     }
 
     /// Answers the clients, because the node stops. The held deletions are rejected in any case.
@@ -66,13 +85,15 @@ impl OpenRejections {
         now_ms: u64,
     ) {
         let answer_ms = now_ms + RESTORES_AWAITED_MS;
-        self.0.push(OpenRejection { decider: Some(decider), answer_ms, escaped, count, failures });
+        let open = OpenRejection { decider: Some(decider), answer_ms, escaped, count, failures };
+        self.last_number += 1;
+        self.open.insert(self.last_number, open);
     }
 
     /// Removes the rejections that have ended. Returns who is to be answered now, and with which count.
     pub(super) fn take_answers(&mut self, now_ms: u64) -> Vec<(Decider, usize)> {
         let mut answers = Vec::new();
-        self.0.retain_mut(|open| {
+        self.open.retain(|_, open| {
             let has_ended = loop {
                 match open.failures.try_recv() {
                     Ok(files) => open.count -= files,

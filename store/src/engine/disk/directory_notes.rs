@@ -126,9 +126,9 @@ impl DirectoryNotes {
         self.sent.contains(&id)
     }
 
-    /// The proposal in flight is committed.
-    pub(super) fn landed(&mut self) {
-        self.sent.clear();
+    /// The proposal in flight is committed. Returns the directories whose time it had.
+    pub(super) fn landed(&mut self) -> BTreeSet<LocalId> {
+        std::mem::take(&mut self.sent)
     }
 
     /// The proposal in flight failed, so its times are sent again.
@@ -139,8 +139,14 @@ impl DirectoryNotes {
     }
 
     /// Whether a user's time is not committed yet.
-    pub(super) fn has_unsent(&self) -> bool {
-        !self.edited.is_empty() || !self.sent.is_empty()
+    /// The directories whose time may be missing in the log.
+    pub(in crate::engine) fn owed(&self) -> impl Iterator<Item = LocalId> + '_ {
+        let sent = self.sent.iter().filter(|id| !self.edited.contains_key(id));
+        self.edited.keys().chain(sent).copied()
+    }
+
+    pub(in crate::engine) fn is_owed(&self, id: LocalId) -> bool {
+        self.edited.contains_key(&id) || self.sent.contains(&id)
     }
 
     pub(super) fn send_ms(&self) -> Option<u64> {

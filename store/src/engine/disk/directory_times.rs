@@ -4,10 +4,9 @@
 //! not have it. Instead, a node sends the time of a directory after a user changed it, and sets the log's time again
 //! after its own writes. [`super::directory_notes`] tells the two apart.
 
-use pickbox_raft::core::ids::Serial;
-
 use super::directory_notes::Edit;
 use crate::agreed::level::Level;
+use crate::engine::clients::explain::PendingItem;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::outbound::wall_clock::wall_time;
@@ -134,7 +133,8 @@ impl Engine {
             }
         }
         if is_own {
-            self.disk.times.landed();
+            let landed = self.disk.times.landed().into_iter().map(PendingItem::DirectoryTime);
+            self.clients.barriers.flushes.items_landed(landed, self.outbound.last_serial);
         }
         Ok(())
     }
@@ -143,11 +143,6 @@ impl Engine {
     pub(in crate::engine) fn has_directory_times_to_send(&self) -> bool {
         let is_flushed = self.clients.barriers.flushes.await_commit();
         self.disk.times.send_ms().is_some_and(|due_ms| is_flushed || due_ms <= self.clock.now_ms)
-    }
-
-    /// Whether a flush has to wait for times. The first proposal after the one with this number has them.
-    pub(in crate::engine) fn owes_directory_times(&self, serial: Serial) -> bool {
-        self.disk.times.has_unsent() && self.outbound.last_serial <= serial
     }
 
     /// The next directory whose time has to be proposed. `is_made` tells whether the draft creates a directory.

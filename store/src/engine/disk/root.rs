@@ -2,6 +2,7 @@
 
 use crate::engine::disk::folder_identity::Standing;
 use crate::engine::state::Engine;
+use crate::folder::Whereabouts;
 
 impl Engine {
     /// The folder was removed, moved away, unmounted or mounted over while the daemon runs. Its missing files were not
@@ -9,6 +10,12 @@ impl Engine {
     pub(in crate::engine) fn lose_root(&mut self) {
         log::error!("event=root_gone action=\"replication is stopped\"");
         self.disk.standing = Standing::Gone;
+    }
+
+    /// Whether the folder's path leads to the directory that this node works on. The watcher checks that only every few
+    /// seconds, which is too late for a promise.
+    pub(in crate::engine) fn is_folder_at_its_path(&self) -> bool {
+        self.disk.folder.whereabouts() == Whereabouts::Here
     }
 
     /// Sets the mark of the folder again if a tool took it away or put another one there: `rsync -X` does, when it

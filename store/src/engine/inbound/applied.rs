@@ -29,14 +29,14 @@ impl Engine {
         }
         self.place_all()?;
         self.propose()?;
-        self.report_progress();
-        Ok(())
+        self.report_progress()
     }
 
     pub(in crate::engine) fn apply_entry(&mut self, entry: &Entry) -> Result<(), Fatal> {
         if self.needs_newer_version(entry) {
             return Ok(());
         }
+        self.find_outdated()?;
         let (begun, level) = (clock::now(), self.index.level());
         let Applied { position, what } = self.index.apply(entry)?;
         self.metrics.counters.applied.record(clock::now().saturating_duration_since(begun));
@@ -234,6 +234,7 @@ impl Engine {
                     self.settle(local)?;
                     self.link_is_turned(touch)?;
                     self.database_is_touched(local, touch)?;
+                    self.inbound.unplaced.passed_over(touch.id);
                 }
                 None if touch.after.is_some() => self.inbound.unplaced.insert(touch.id),
                 None => {

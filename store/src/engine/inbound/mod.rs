@@ -4,7 +4,8 @@
 //!   changes. Files that changed are queued in [`unplaced`].
 //! - `place` takes them from there, in log order. `stage` makes the new file beside the folder; `expose`, `relocate`
 //!   and `attributes` bring the folder to it.
-//! - A file that cannot be placed yet waits in [`stuck`], with its [`wait_reason`].
+//! - A file that cannot be placed yet waits in [`stuck`], with its [`wait_reason`]. One that a change of this disk
+//!   keeps out of the queue is `outdated`.
 //! - An old version that came out of the folder goes to history, by way of `quarantine` if a program may still write to
 //!   it. `unclaimed` sees to it that none stays outside without a row.
 
@@ -23,6 +24,7 @@ mod lost_contents;
 mod open_swaps;
 mod opening;
 mod outcomes;
+mod outdated;
 mod place;
 mod quarantine;
 mod relocate;
@@ -47,6 +49,7 @@ use self::displaced_hashes::DisplacedHashes;
 use self::incoming::Incoming;
 use self::landed_rows::LandedRows;
 use self::open_swaps::Swaps;
+use self::outdated::Outdated;
 use self::strict_queue::StrictQueue;
 use self::stuck::Stuck;
 use self::unplaced::Unplaced;
@@ -60,6 +63,7 @@ use crate::reconcile::Base;
 #[derive(Debug, Default)]
 pub(super) struct Inbound {
     pub(super) unplaced: Unplaced,
+    pub(super) outdated: Outdated,
     pub(super) stuck: Stuck,
     pub(super) incoming: Incoming,
 

@@ -18,6 +18,8 @@ pub(in crate::engine) struct Unplaced {
     by_since: BTreeSet<(LogIndex, FileId)>,
     /// Files that were queued again by their own placing.
     repeats: HashMap<FileId, Repeats>,
+    /// Files that wait no longer, each with the log index since which it did, until [`Self::take_left`].
+    left: Vec<(FileId, LogIndex)>,
     /// Log index given to files queued from now on.
     now: LogIndex,
     /// The highest log index up to which everything was in the folder at some time.
@@ -68,7 +70,20 @@ impl Unplaced {
         self.repeats.remove(&id);
         if let Some(since) = self.since.remove(&id) {
             self.by_since.remove(&(since, id));
+            self.left.push((id, since));
         }
+    }
+
+    /// Notes that a file has changed in the log, and that the comparison with its row did not queue it.
+    pub(in crate::engine) fn passed_over(&mut self, id: FileId) {
+        if !self.since.contains_key(&id) {
+            self.left.push((id, self.now));
+        }
+    }
+
+    /// The files that stopped waiting or were passed over since the last call. A local change may be the reason.
+    pub(super) fn take_left(&mut self) -> Vec<(FileId, LogIndex)> {
+        std::mem::take(&mut self.left)
     }
 
     /// A file was placed. If that queued it again, it counts as a repetition.

@@ -223,7 +223,10 @@ impl Engine {
 
     /// Ends this run with a checkpoint. Without one, the next start recovers from the log and the journal, as after a
     /// kill: only the log may have the contents of the last entries.
-    pub(in crate::engine) fn stop(mut self) -> Result<(), Fatal> {
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub fn stop(mut self) -> Result<(), Fatal> {
         self.give_up_requests();
         let sealed = self.last_checkpoint();
         if !matches!(sealed, Ok(true)) {

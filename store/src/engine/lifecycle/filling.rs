@@ -1,8 +1,7 @@
 //! Whether a folder that is new to this node has had all files yet. Until then nobody should serve it. The answer is
 //! stored, because a node that restarts without a majority cannot find it out.
 
-use pickbox_raft::core::ids::Index as LogIndex;
-
+use crate::engine::clients::shown::{Shown, WaitGoal};
 use crate::engine::disk::folder_identity::Standing;
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::Filling;
@@ -10,6 +9,7 @@ use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
 use crate::engine::ports::FolderCondition;
 use crate::engine::state::Engine;
 use crate::index::Index;
+use crate::name::RelPath;
 
 /// The row of the engine's table that exists until the folder is filled.
 const FILLING_ROW: &str = "filling";
@@ -28,20 +28,20 @@ impl Engine {
     }
 
     /// Ends the filling once the folder has the files that the cluster had at this start.
-    pub(in crate::engine) fn advance_filling(&mut self, placed: LogIndex) {
+    pub(in crate::engine) fn advance_filling(&mut self) -> Result<(), Fatal> {
         if self.lifecycle.filling == Filling::Starting
             && self.has_scanned()
             && !self.awaits_adoption_decision()
         {
             self.lifecycle.filling = Filling::Until(self.index.position().index);
         }
-        let Filling::Until(last) = self.lifecycle.filling else { return };
-        // A few files that wait for a person must not keep the host out of service.
-        let (unplaced, blocked) = (self.inbound.unplaced.len(), self.inbound.stuck.blocked().len());
-        if placed >= last || unplaced <= blocked {
+        let Filling::Until(last) = self.lifecycle.filling else { return Ok(()) };
+        let progress = self.folder_progress()?;
+        if self.shows(&mut WaitGoal::new(last, RelPath::root()), progress)? == Shown::Yes {
             self.lifecycle.filling = Filling::Ending;
             self.lifecycle.bytes_since_checkpoint = self.lifecycle.bytes_since_checkpoint.max(1);
         }
+        Ok(())
     }
 
     /// Adds the end of the filling to the checkpoint that is being written.

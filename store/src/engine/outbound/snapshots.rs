@@ -146,6 +146,11 @@ impl Snapshots {
         }
     }
 
+    /// Whether a row has a snapshot that is not on offer any more.
+    pub(in crate::engine) fn has_ended(&self, id: LocalId) -> bool {
+        self.ended.contains(&id)
+    }
+
     /// The rows whose snapshot is not on offer any more.
     pub(in crate::engine) fn ended(&self) -> Vec<LocalId> {
         self.ended.iter().copied().collect()

@@ -43,7 +43,7 @@ pub(in crate::engine) enum NextStep {
     Action(Text),
 }
 
-/// What a flush does about a row.
+/// What a flush does about some work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum FlushRule {
     Waits,
@@ -164,6 +164,38 @@ impl Explanation {
             }
             Wait::Quarantined(why) => Self::of_quarantined(why, now_ms, gates),
         }
+    }
+
+    /// Explains a row whose copy has just reached the log, and that is compared with its file before the turn ends.
+    pub(in crate::engine) fn of_sent_copy() -> Self {
+        Self::new(Reason::LookedAtAgain, "was sent as a copy, and may have changed since")
+    }
+
+    /// Explains a directory whose modification time the log lacks.
+    pub(in crate::engine) fn of_directory_time(gates: Gates) -> Self {
+        Self::new(Reason::NotProposed, "the directory's new modification time is being sent")
+            .needs(Activity::Commit, gates)
+            .needs(Activity::Propose, gates)
+    }
+
+    /// Explains a file that was deleted on all nodes before a hold began, which was then rejected.
+    pub(in crate::engine) fn of_restore(gates: Gates) -> Self {
+        Self::new(
+            Reason::Placing,
+            "its deletion was rejected; it is being restored from the history",
+        )
+        .needs(Activity::Commit, gates)
+    }
+
+    /// Explains why a file of the log is not in the folder, from the reason of the local change that is in its way.
+    pub(in crate::engine) fn of_outdated(local: Self) -> Self {
+        let text = format!("has a newer version, but a local change comes first ({})", local.text);
+        Self { text: text.into(), ..local }
+    }
+
+    /// Whether only a person's decision or repair ends the wait.
+    pub(in crate::engine) fn awaits_decision(&self) -> bool {
+        self.flush == FlushRule::Passes && matches!(self.next, NextStep::Action(_))
     }
 
     fn of_overwrite(hold: String) -> Self {

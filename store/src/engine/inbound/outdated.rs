@@ -1,0 +1,156 @@
+//! Files that the log has changed while a change of this disk to them is undecided.
+//!
+//! Nothing is placed over such a file, so it is not [unplaced](super::unplaced). But the folder does not show the log's
+//! entry either, until the local change is decided and the result is placed. A local change on top of the log's current
+//! version is no such case.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::record::FileId;
+
+/// Files that are checked again in one turn, apart from those that wait longest.
+const REVIEWED_MAX: usize = 16;
+
+/// The outdated files, each with the entry since which the folder lacks its version.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct Outdated {
+    since: BTreeMap<FileId, LogIndex>,
+    by_since: BTreeSet<(LogIndex, FileId)>,
+    /// The last file that [`Self::next_to_review`] returned.
+    reviewed: Option<FileId>,
+}
+
+impl Outdated {
+    /// Adds a file. One that is outdated already keeps the earlier entry.
+    fn insert(&mut self, id: FileId, since: LogIndex) {
+        let since = self.since_of(id).map_or(since, |former| former.min(since));
+        self.remove(id);
+        self.since.insert(id, since);
+        self.by_since.insert((since, id));
+    }
+
+    fn remove(&mut self, id: FileId) {
+        if let Some(since) = self.since.remove(&id) {
+            self.by_since.remove(&(since, id));
+        }
+    }
+
+    pub(in crate::engine) fn since_of(&self, id: FileId) -> Option<LogIndex> {
+        self.since.get(&id).copied()
+    }
+
+    /// All files, the one that waits longest first.
+    pub(in crate::engine) fn all(&self) -> impl ExactSizeIterator<Item = (LogIndex, FileId)> + '_ {
+        self.by_since.iter().copied()
+    }
+
+    fn oldest(&self) -> Option<FileId> {
+        self.by_since.first().map(|(_, id)| *id)
+    }
+
+    /// The next files, in turn.
+    fn next_to_review(&mut self) -> Vec<FileId> {
+        let from = self.reviewed.take().map_or(Unbounded, Excluded);
+        let next = self.since.range((from, Unbounded)).take(REVIEWED_MAX);
+        let next: Vec<_> = next.map(|(id, _)| *id).collect();
+        self.reviewed = next.last().copied().filter(|_| next.len() == REVIEWED_MAX);
+        next
+    }
+}
+
+impl Engine {
+    /// Finds the outdated files among those that were not queued, or have left the queue. It must run before the next
+    /// entry is applied, which would make a file that was placed look outdated.
+    pub(in crate::engine) fn find_outdated(&mut self) -> Result<(), Fatal> {
+        let may_be_any =
+            self.is_live() && (self.pending.ids().next().is_some() || !self.has_scanned());
+        for (id, since) in self.inbound.unplaced.take_left() {
+            if may_be_any && self.is_behind_local_change(id)? {
+                self.inbound.outdated.insert(id, since);
+            } else if self.inbound.unplaced.since_of(id).is_none() {
+                self.inbound.outdated.remove(id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Brings the outdated files up to date. A file can also end its wait without being placed, as when the local
+    /// change turns out to be equal to the log's.
+    pub(in crate::engine) fn review_outdated(&mut self) -> Result<(), Fatal> {
+        self.find_outdated()?;
+        while let Some(id) = self.inbound.outdated.oldest()
+            && self.is_up_to_date(id)?
+        {
+            self.inbound.outdated.remove(id);
+        }
+        for id in self.inbound.outdated.next_to_review() {
+            if self.is_up_to_date(id)? {
+                self.inbound.outdated.remove(id);
+            }
+        }
+        Ok(())
+    }
+
+    fn is_up_to_date(&self, id: FileId) -> Result<bool, Fatal> {
+        Ok(self.inbound.unplaced.since_of(id).is_none() && !self.is_behind_local_change(id)?)
+    }
+
+    /// Whether the row of a file may have a change that began before the log's current version.
+    fn is_behind_local_change(&self, id: FileId) -> Result<bool, Fatal> {
+        let Some(local) = self.row_of(id)? else { return Ok(false) };
+        let (is_unsettled, has_scanned) = (self.pending.is_unsettled(local), self.has_scanned());
+        if !is_unsettled && has_scanned {
+            return Ok(false);
+        }
+        let Some(row) = self.row(local)? else { return Ok(false) };
+        // The first scan reads such a file. Nothing is pending for it before.
+        let is_unread = row.seen.as_ref().is_some_and(|seen| seen.body.is_none());
+        if !is_unsettled && !is_unread {
+            return Ok(false);
+        }
+        // What a power cut may have damaged is no edit of any version.
+        let agreed = self.agreed(id)?.filter(|_| !self.lifecycle.suspects.contains(&id));
+        Ok(agreed.map(|agreed| agreed.view) != row.base.map(|base| base.view))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn file(ordinal: u32) -> FileId {
+        FileId { ordinal, ..FileId::ROOT }
+    }
+
+    proptest! {
+        #[test]
+        fn a_file_keeps_its_earliest_entry_and_each_is_reviewed_in_turn(
+            steps in prop::collection::vec((0..60_u32, prop::option::of(0..9_u64)), 0..200),
+        ) {
+            let (mut outdated, mut model) = (Outdated::default(), BTreeMap::new());
+            for (ordinal, since) in steps {
+                let id = file(ordinal);
+                if let Some(since) = since.map(LogIndex::new) {
+                    outdated.insert(id, since);
+                    let earliest = model.entry(id).or_insert(since);
+                    *earliest = since.min(*earliest);
+                } else {
+                    outdated.remove(id);
+                    model.remove(&id);
+                }
+            }
+            let by_since: BTreeSet<_> = model.iter().map(|(id, since)| (*since, *id)).collect();
+            prop_assert!(outdated.all().eq(by_since));
+            let turns = model.len().div_ceil(REVIEWED_MAX);
+            let reviewed = (0..turns).flat_map(|_| outdated.next_to_review());
+            prop_assert!(reviewed.eq(model.into_keys()));
+        }
+    }
+}
