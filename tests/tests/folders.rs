@@ -1,16 +1,23 @@
 //! The simulated folder over many seeds.
 //!
 //! `FOLDER_SEEDS` seeds (from `FOLDER_FIRST`) of `FOLDER_STEPS` steps each; or one `FOLDER_SEED`, told
-//! step by step.
+//! step by step. With `FOLDER_MINUTES` it goes on with further seeds for so long. The output counts how often each
+//! request and each reason to wait was reached.
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use pickbox_raft::clock;
     use pickbox_tests::folders::{
-        LocalFile, Options, Report, UserChange, act_at_each_call, kill_at_each_call, kinds, run,
+        Failure, LocalFile, Options, Report, UserChange, act_at_each_call, kill_at_each_call,
+        kinds, run,
     };
 
     /// In so many seeds everything that can be drawn happens.
     const SEEDS: u64 = 100;
+    /// A run ends when so many seeds have failed.
+    const FAILURES_MAX: usize = 100;
     /// Of the seeds, one in so many is run twice.
     const TWICE_EVERY: u64 = 20;
 
@@ -18,17 +25,17 @@ mod tests {
         std::env::var(name).ok().map_or(usual, |text| text.parse().expect("a number"))
     }
 
-    fn check(seed: u64) -> Report {
-        let steps = number("FOLDER_STEPS", 400);
-        run(Options { seed, steps }).unwrap_or_else(|failure| panic!("{failure}"))
+    fn check(seed: u64) -> Result<Report, Failure> {
+        run(Options { seed, steps: number("FOLDER_STEPS", 400) })
     }
 
-    /// Promises P1, P2 and P3, in every mixture of users, kills, power cuts and delays: see the
+    /// Promises P1 to P5, P9, P11 and P12, in every mixture of users, requests, kills, power cuts and delays: see the
     /// module `folders`.
     #[test]
     fn no_seed_loses_or_tears_a_content_or_ends_unequal() {
         if let Ok(seed) = std::env::var("FOLDER_SEED") {
-            let mut report = check(seed.parse().expect("a number"));
+            let seed = seed.parse().expect("a number");
+            let mut report = check(seed).unwrap_or_else(|failure| panic!("{failure}"));
             for line in std::mem::take(&mut report.story) {
                 println!("{line}");
             }
@@ -36,20 +43,42 @@ mod tests {
             return;
         }
         let (first, seeds) = (number("FOLDER_FIRST", 0), number("FOLDER_SEEDS", SEEDS));
-        let mut sum = Report::default();
-        for seed in first..first + seeds {
-            let report = check(seed);
+        let until = clock::now() + Duration::from_secs(60 * number("FOLDER_MINUTES", 0));
+        let (mut sum, mut failed, mut next) = (Report::default(), Vec::new(), first);
+        while next < first + seeds || clock::now() < until {
+            let seed = next;
+            next += 1;
+            let report = match check(seed) {
+                Ok(report) => report,
+                Err(failure) => {
+                    println!(
+                        "FOLDER_SEED={seed} fails: {:.400}",
+                        failure.reason.replace('\n', " ")
+                    );
+                    failed.push(seed);
+                    assert!(failed.len() < FAILURES_MAX, "these seeds fail: {failed:?}");
+                    continue;
+                }
+            };
             if seed.is_multiple_of(TWICE_EVERY) {
-                assert_eq!(check(seed), report, "seed {seed} is not the same twice");
+                assert!(
+                    check(seed).is_ok_and(|it| it == report),
+                    "seed {seed} is not the same twice"
+                );
             }
             sum.calls += report.calls;
             sum.deeds += report.deeds;
             sum.in_between += report.in_between;
             sum.entries += report.entries;
             sum.tally.add(&report.tally);
-            sum.conflicts += report.conflicts;
         }
-        println!("{sum:#?}");
+        let Report { calls, deeds, entries, tally, .. } = &sum;
+        println!(
+            "{tally}seeds {first} to {}: {deeds} deeds, {entries} entries, {calls} calls",
+            next - 1
+        );
+        assert_eq!(failed, [0; 0], "these seeds fail");
+        assert_eq!(sum.tally.unlisted(), [""; 0]);
         assert!(sum.in_between > 0, "no user ever acted in the middle of a step");
         let never: Vec<_> = kinds().filter(|kind| sum.tally.of(kind) == 0).collect();
         assert!(never.is_empty() || seeds < SEEDS, "never drawn: {never:?}");

@@ -1,136 +1,40 @@
 //! One node: its disk, its daemon, its users.
 
+mod worker;
+
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use pickbox_raft::api::{Command, Delivery, Role, RoleChange};
-use pickbox_raft::core::ids::{ClusterId, Incarnation, NodeId, Term};
+use pickbox_raft::core::ids::{ClusterId, Incarnation, NodeId, ReadId, Term};
 use pickbox_raft::core::log::{Entry, Proposal};
 use pickbox_store::agreed::level;
 use pickbox_store::breaker::HoldRule;
-use pickbox_store::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_store::content_id::ContentId;
 use pickbox_store::contents::history::HistoryStore;
-use pickbox_store::contents::staging::staged_name;
-use pickbox_store::contents::{ContentCommand, ContentEvent, FetchForm, OfferRequest};
 use pickbox_store::engine::ports::{
     Answer, Freshness, Outgoing, Query, Request, StoreStatus, WatchRequest,
 };
 use pickbox_store::engine::{
-    Engine, EngineOptions, Event, Fatal, FolderRule, StateDir, open_index,
+    Engine, EngineOptions, Event, ExistingFilesPolicy, Fatal, FolderRule, InvariantCheck, StateDir,
+    open_index, peer_codec, set_aside,
 };
-use pickbox_store::engine::{ExistingFilesPolicy, InvariantCheck};
-use pickbox_store::folder::simulated::{Call, FileSystem};
-use pickbox_store::folder::{Accounts, FolderError, NewFile, Properties};
+use pickbox_store::folder::simulated::FileSystem;
+use pickbox_store::folder::{Accounts, Folder, FolderError};
 use pickbox_store::name::RelPath;
+use pickbox_store::node_status::NodeStatus;
 use pickbox_store::observation::{Observation, Seen, Sighting};
 use pickbox_store::owner::OwnerRule;
 use pickbox_store::syncer::{self, SyncDone, SyncJob};
-use pickbox_store::xattr::Xattrs;
 use pickbox_watch::simulated::Steps;
 
-use super::UserChange;
+use self::worker::Worker;
+use super::between::Between;
 use super::people::{People, Shared, Written, lock};
-use super::tally::Tally;
-use crate::sim::Random;
 
 /// Sightings that the watcher may be ahead.
 const SIGHTINGS_MAX: usize = 8;
-/// Calls of a story.
-const CALLS_MAX: usize = 40;
-
-/// What happens before calls of the daemon.
-#[derive(Debug)]
-pub(super) struct Between {
-    random: Random,
-    people: Shared<People>,
-    fs: FileSystem,
-    /// The daemon dies after so many calls.
-    pub(super) dies_in: Option<u64>,
-    /// A user makes this change after so many calls.
-    pub(super) acts_in: Option<(u64, UserChange)>,
-    /// The last call that was made before it died.
-    pub(super) killed_after: String,
-    /// Of a thousand calls, before so many a user acts.
-    pub(super) users: u64,
-    /// Of a thousand calls, so many are refused.
-    pub(super) refusals: u64,
-    pub(super) calls: u64,
-    pub(super) deeds: u64,
-    pub(super) tally: Tally,
-    /// The last calls.
-    pub(super) last: VecDeque<String>,
-}
-
-impl Between {
-    fn call(&mut self, call: &Call) -> Result<(), rustix::io::Errno> {
-        self.calls += 1;
-        if self.last.len() >= CALLS_MAX {
-            self.last.pop_front();
-        }
-        self.last.push_back(format!("{} {}", call.what, call.path));
-        if let Some(left) = &mut self.dies_in {
-            if *left == 0 {
-                self.dies_in = None;
-                self.killed_after = self.last.iter().nth_back(1).cloned().unwrap_or_default();
-                self.tally.note("an end at some call");
-                self.fs.kill();
-                return Ok(());
-            }
-            *left -= 1;
-        }
-        match &mut self.acts_in {
-            Some((0, change)) => {
-                let change = *change;
-                self.acts_in = None;
-                change(&self.fs)?;
-            }
-            Some((left, _)) => *left -= 1,
-            None => {}
-        }
-        if call.what == "rename" && call.path.starts_with("state/staging/") {
-            self.bring_again();
-        }
-        if self.random.per_mille(self.users) {
-            self.deeds += 1;
-            let mut people = lock(&self.people);
-            people.story.push(format!("  in between, before {} {}:", call.what, call.path));
-            people.act();
-        }
-        let may_fail = call.path.starts_with("folder/")
-            && matches!(call.what, "openat2" | "exchange" | "rename" | "unlinkat" | "fchmod");
-        if may_fail && self.random.per_mille(self.refusals) {
-            self.tally.note("a call refused");
-            return Err(rustix::io::Errno::ACCESS);
-        }
-        // Not the mark of the folder itself: a daemon that cannot read it refuses to start.
-        let is_entry = call.path.strip_prefix("folder/").is_some_and(|rest| !rest.is_empty());
-        let reads_attributes = is_entry && matches!(call.what, "listxattr" | "getxattr");
-        if reads_attributes && self.random.per_mille(4 * self.refusals) {
-            self.tally.note("a read of attributes fails");
-            return Err(rustix::io::Errno::IO);
-        }
-        Ok(())
-    }
-}
-
-impl Between {
-    /// The content worker may bring contents that are there already: equal files take their places.
-    fn bring_again(&mut self) {
-        let half = "state/staging/w.again";
-        for name in self.fs.names("state/staging").unwrap_or_default() {
-            let path = format!("state/staging/{name}");
-            let Ok(bytes) = self.fs.read(&path) else { continue };
-            if !name.starts_with("c.") || self.random.per_mille(500) {
-                continue;
-            }
-            let made = self.fs.write(half, &bytes).and_then(|()| self.fs.set_mode(half, 0o600));
-            if made.and_then(|()| self.fs.rename(half, &path)).is_ok() {
-                self.tally.note("an equal content is brought");
-            }
-        }
-    }
-}
 
 /// What a kill takes away.
 pub(super) struct Up {
@@ -141,8 +45,13 @@ pub(super) struct Up {
     asks: VecDeque<WatchRequest>,
     pub(super) proposed: Option<Arc<Proposal>>,
     sync: Option<SyncJob>,
-    offers: Vec<OfferRequest>,
-    wanted: Vec<(ContentId, FetchForm)>,
+    worker: Worker,
+    /// Questions to the log for the index of a fresh read.
+    reads: VecDeque<ReadId>,
+    /// Messages to other engines that are not delivered yet.
+    pub(super) messages: VecDeque<(NodeId, Vec<u8>)>,
+    /// While it gets no entries before it has taken over a state: when the log tells it so next.
+    pub(super) needs_state_us: Option<u64>,
     started_us: u64,
     life: u64,
 }
@@ -150,6 +59,15 @@ pub(super) struct Up {
 /// One node.
 pub(super) struct Host {
     pub(super) at: usize,
+    /// Its number as a member, which changes when it is admitted anew.
+    pub(super) id: NodeId,
+    pub(super) holds: HoldRule,
+    pub(super) existing_files: ExistingFilesPolicy,
+    /// Whether neither the log nor other nodes reach it.
+    pub(super) is_cut_off: bool,
+    pub(super) past: Past,
+    /// While its folder is being filled: the length of the log when it joined.
+    pub(super) joined_at: Option<usize>,
     pub(super) fs: FileSystem,
     pub(super) people: Shared<People>,
     pub(super) between: Shared<Between>,
@@ -160,10 +78,14 @@ pub(super) struct Host {
     overflows: u64,
 }
 
-/// An offer that came through: its content is where a majority has it.
-pub(super) struct OfferedFile {
-    pub(super) content: ContentId,
-    pub(super) bytes: Vec<u8>,
+/// The worst that has happened to a host. Each weakens the promises about its folder (P9).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Past {
+    Plain,
+    /// What was deleted or renamed shortly before may be back.
+    PowerCut,
+    /// It was admitted anew, so what it had may count as its own edits.
+    LostState,
 }
 
 fn in_words(error: &dyn std::error::Error) -> String {
@@ -179,28 +101,24 @@ impl Host {
             let _ = fs.make_dir(dir);
         }
         fs.write_back();
-        let people = Arc::new(std::sync::Mutex::new(People::new(at, fs.clone(), seed, written)));
-        let between = Between {
-            random: Random::new(seed ^ 0x5eed),
-            people: people.clone(),
-            fs: fs.clone(),
-            dies_in: None,
-            acts_in: None,
-            killed_after: String::new(),
-            users: 0,
-            refusals: 0,
-            calls: 0,
-            deeds: 0,
-            tally: Tally::default(),
-            last: VecDeque::new(),
-        };
-        let between = Arc::new(std::sync::Mutex::new(between));
-        let (up, next, runs, overflows) = (None, 0, 0, 0);
-        Self { at, fs, people, between, up, next, runs, overflows }
-    }
-
-    pub(super) fn id(&self) -> NodeId {
-        NodeId::new(u64::try_from(self.at).unwrap_or(0) + 1)
+        let people = Arc::new(Mutex::new(People::new(at, fs.clone(), seed, written)));
+        let between = Arc::new(Mutex::new(Between::new(fs.clone(), people.clone(), seed)));
+        Self {
+            at,
+            id: NodeId::new(u64::try_from(at).unwrap_or(0) + 1),
+            holds: HoldRule::default(),
+            existing_files: ExistingFilesPolicy::Merge,
+            is_cut_off: false,
+            past: Past::Plain,
+            joined_at: None,
+            fs,
+            people,
+            between,
+            up: None,
+            next: 0,
+            runs: 0,
+            overflows: 0,
+        }
     }
 
     pub(super) fn name(&self) -> String {
@@ -208,7 +126,7 @@ impl Host {
     }
 
     pub(super) fn incarnation(&self) -> Incarnation {
-        Incarnation::new(self.id().get() * 1000 + self.runs)
+        Incarnation::new(self.id.get() * 1000 + self.runs)
     }
 
     /// Times that events were lost, in all its lives.
@@ -237,7 +155,7 @@ impl Host {
         let fatal = |error: Fatal| in_words(&error);
         let state =
             StateDir::simulated(self.fs.folder("state").map_err(failed)?).map_err(failed)?;
-        if (self.id().get(), self.runs) == (1, 1) {
+        if (self.id.get(), self.runs) == (1, 1) {
             pickbox_store::engine::mark_founding(&state, level::NEWEST).map_err(failed)?;
         }
         self.verify_staged();
@@ -246,7 +164,7 @@ impl Host {
         let history =
             HistoryStore::open(state.child("history").map_err(failed)?).map_err(failed)?;
         let options = EngineOptions {
-            me: self.id(),
+            me: self.id,
             name: self.name(),
             incarnation: self.incarnation(),
             folder: self.fs.folder("folder").map_err(failed)?,
@@ -254,9 +172,9 @@ impl Host {
             history: Arc::new(history),
             cluster: ClusterId([7; 16]),
             folder_rule: FolderRule::Marked,
-            holds: HoldRule::default(),
+            holds: self.holds,
             brake: pickbox_store::brake::BrakeRule::default(),
-            existing_files: ExistingFilesPolicy::Merge,
+            existing_files: self.existing_files,
             owners: OwnerRule::Own,
             accounts: Accounts::fake(&crate::attributes::USERS),
             newest: level::NEWEST,
@@ -267,9 +185,6 @@ impl Host {
         let quarantine = self.fs.folder("state/quarantine").map_err(failed)?;
         let now = epoch + Duration::from_micros(now_us);
         let watch = Steps::new(folder, vec![quarantine], now).map_err(|error| in_words(&error))?;
-        let change =
-            RoleChange { role: Role::Follower, term: Term::new(1), leader: Some(NodeId::new(1)) };
-        engine.event(Event::Log(Delivery::Role(change))).map_err(fatal)?;
         Ok(Up {
             engine,
             invariants: InvariantCheck::default(),
@@ -278,8 +193,10 @@ impl Host {
             asks: VecDeque::new(),
             proposed: None,
             sync: None,
-            offers: Vec::new(),
-            wanted: Vec::new(),
+            worker: Worker::default(),
+            reads: VecDeque::new(),
+            messages: VecDeque::new(),
+            needs_state_us: None,
             started_us: now_us,
             life,
         })
@@ -303,6 +220,28 @@ impl Host {
     pub(super) fn kill(&mut self) {
         self.fs.kill();
         self.bury();
+    }
+
+    /// Ends the daemon in order.
+    pub(super) fn stop(&mut self) -> Result<(), String> {
+        let Some(up) = self.up.take() else { return Ok(()) };
+        self.overflows += up.watch.counts().overflows;
+        let stopped = up.engine.stop();
+        let has_died = self.fs.life() != up.life;
+        self.kill();
+        match stopped {
+            Err(error) if !has_died => Err(format!("{} stops: {}", self.name(), in_words(&error))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Sets the state of a stopped daemon aside, as `--rejoin` does.
+    pub(super) fn lose_state(&mut self, id: NodeId) -> Result<(), String> {
+        self.fs.set_hook(None);
+        let state = self.fs.folder("state").and_then(StateDir::simulated);
+        state.and_then(|state| set_aside(&state)).map_err(|error| error.to_string())?;
+        (self.id, self.past, self.next) = (id, Past::LostState, 0);
+        Ok(())
     }
 
     /// Whether there is no daemon. One that died in what its neighbours did for it is found here.
@@ -337,8 +276,41 @@ impl Host {
         }
         acted.map_err(|error| format!("{name} ends: {}", in_words(&error)))?;
         up.invariants.after_turn(&up.engine).map_err(|broken| format!("{name}: {broken}"))?;
-        up.take_outgoing();
-        Ok(())
+        if let Some(next) = up.take_outgoing() {
+            self.next = next;
+        }
+        let mut between = lock(&self.between);
+        up.invariants.take_reasons().into_iter().for_each(|reason| between.tally.note(reason));
+        match between.changed_in_pause.take() {
+            Some(call) => Err(format!("{name} is paused, and calls {call}")),
+            None => Ok(()),
+        }
+    }
+
+    /// Tells the engine who leads. A host that is cut off knows no leader.
+    pub(super) fn tell_leader(&mut self, now_us: u64, leader: NodeId) -> Result<(), String> {
+        let leader = Some(leader).filter(|_| !self.is_cut_off);
+        let role = if leader == Some(self.id) { Role::Leader } else { Role::Follower };
+        let change = RoleChange { role, term: Term::new(1), leader };
+        self.give(now_us, Event::Log(Delivery::Role(change)))
+    }
+
+    /// Tells the engine that a message could not be sent.
+    pub(super) fn tell_unreachable(&mut self, now_us: u64, peer: NodeId) -> Result<(), String> {
+        self.with(now_us, |up| {
+            up.engine.peer_unreachable(peer);
+            up.engine.turn()
+        })
+    }
+
+    /// The log answers a question for a fresh read; whether there was one.
+    pub(super) fn confirm_read(&mut self, now_us: u64, log: &[Entry]) -> Result<bool, String> {
+        let Some(id) = self.up.as_mut().and_then(|up| up.reads.pop_front()) else {
+            return Ok(false);
+        };
+        let index = log.last().map(|entry| entry.index).filter(|_| !self.is_cut_off);
+        self.give(now_us, Event::Log(Delivery::Read { id, index }))?;
+        Ok(true)
     }
 
     /// Tells the engine something, and lets it do what follows.
@@ -357,7 +329,7 @@ impl Host {
     pub(super) fn deliver(&mut self, now_us: u64, log: &[Entry]) -> Result<bool, String> {
         let Some(up) = &mut self.up else { return Ok(false) };
         let Some(entry) = log.get(self.next).cloned() else { return Ok(false) };
-        if up.engine.is_short_of_space() {
+        if up.needs_state_us.is_some() || up.engine.is_short_of_space() {
             return Ok(false);
         }
         self.next += 1;
@@ -405,80 +377,47 @@ impl Host {
     /// The syncer ends its job.
     pub(super) fn sync(&mut self, now_us: u64) -> Result<bool, String> {
         let Some(job) = self.up.as_mut().and_then(|up| up.sync.take()) else { return Ok(false) };
-        let Ok(folder) = self.fs.folder("folder") else { return Ok(false) };
+        let Ok(folder) = self.open_folder() else { return Ok(false) };
         let failed = syncer::sync(&folder, &job).err();
         self.give(now_us, Event::Synced(SyncDone { failed }))?;
         Ok(true)
     }
 
-    /// The content worker ends an offer: what it brought to the others.
-    pub(super) fn offer(&mut self, now_us: u64) -> Result<Option<OfferedFile>, String> {
-        let Some(up) = self.up.as_mut().filter(|up| !up.offers.is_empty()) else { return Ok(None) };
-        let offer = up.offers.remove(0);
-        let pickbox_store::contents::OfferedFile::Live(path) = &offer.file else {
-            return Err(format!("no program writes here: {offer:?}"));
-        };
-        let read = self.fs.folder("folder").and_then(|folder| {
-            let (parent, name) = path.split().ok_or_else(|| FolderError::Absent(path.clone()))?;
-            folder.dir(&parent)?.read_small(&name, offer.expect.size)
-        });
-        let found = read.ok().filter(|(stat, _)| stat.same_content_hint(&offer.expect));
-        let Some((stat, Some(bytes))) = found else {
-            self.give(now_us, Event::Content(ContentEvent::Changed(offer.ticket)))?;
-            return Ok(None);
-        };
-        let (content, size) = (ContentId::of(&bytes), stat.size);
-        let holders = offer.peers.iter().copied().chain([self.id()]).collect();
-        let held = ContentEvent::Held { ticket: offer.ticket, content, size, stat, holders };
-        self.give(now_us, Event::Content(held))?;
-        Ok(Some(OfferedFile { content, bytes }))
-    }
-
-    /// The first content that it wants.
-    pub(super) fn wants(&self) -> Option<ContentId> {
-        self.up.as_ref().and_then(|up| Some(up.wanted.first()?.0))
-    }
-
-    /// A content arrives.
-    pub(super) fn fetched(
-        &mut self,
-        now_us: u64,
-        content: ContentId,
-        bytes: &[u8],
-    ) -> Result<(), String> {
-        if let Some(up) = &mut self.up {
-            let takes_bytes = up.wanted.contains(&(content, FetchForm::StagedOrBytes));
-            up.wanted.retain(|(wanted, _)| *wanted != content);
-            if takes_bytes && u64::try_from(bytes.len()).is_ok_and(|len| len <= INLINE_BYTES_MAX) {
-                let event = ContentEvent::Bytes(content, bytes.to_vec());
-                return self.give(now_us, Event::Content(event));
-            }
-        }
-        let Some(name) = staged_name(content) else { return Ok(()) };
-        let new = NewFile { bytes, properties: Properties::OURS, xattrs: Xattrs::NONE };
-        let staging = self.fs.folder("state/staging");
-        match staging.and_then(|staging| staging.root().write_new(&name, new)) {
-            Ok(_) | Err(FolderError::Exists(_)) => {}
-            Err(error) if self.up.as_ref().is_none_or(|up| up.life == self.fs.life()) => {
-                return Err(format!("staging: {error}"));
-            }
-            Err(_) => {}
-        }
-        self.give(now_us, Event::Content(ContentEvent::Fetched(content)))
+    /// The folder as the daemon's threads have it open, wherever it is now.
+    fn open_folder(&self) -> Result<Folder, FolderError> {
+        let path = lock(&self.people).folder_path();
+        self.fs.folder(path)
     }
 
     /// Whether the daemon has nothing left to do by itself.
     pub(super) fn is_idle(&self) -> bool {
         let Some(up) = &self.up else { return true };
+        self.has_seen_all() && up.worker.is_idle() && up.sync.is_none() && up.proposed.is_none()
+    }
+
+    pub(super) fn takes_sightings(&self) -> bool {
+        self.up.as_ref().is_some_and(|up| up.engine.takes_sightings())
+    }
+
+    /// Whether the engine knows all that the watcher has noticed. `status` counts the rest as pending.
+    pub(super) fn has_seen_all(&self) -> bool {
+        let Some(up) = &self.up else { return true };
         let counts = up.watch.counts();
         let marks = counts.dirty + counts.outbox + counts.walks;
-        let waits = up.asks.len() + up.sightings.len() + up.offers.len() + up.wanted.len();
-        marks + waits == 0 && counts.unread_bytes == 0 && up.sync.is_none() && up.proposed.is_none()
+        marks + up.asks.len() + up.sightings.len() == 0
+            && counts.unread_bytes == 0
+            && !up.watch.is_flushing()
     }
 
     /// All that its engine knows.
     pub(super) fn dump(&mut self) -> String {
         self.up.as_mut().map(|up| up.engine.dump()).unwrap_or_default()
+    }
+
+    /// Its status; `None` if the daemon is down, or dies over the request.
+    pub(super) fn status_if_up(&mut self, now_us: u64) -> Result<Option<StoreStatus>, String> {
+        let status = self.status(now_us);
+        if self.is_down() { Ok(None) } else { status.map(Some) }
     }
 
     pub(super) fn status(&mut self, now_us: u64) -> Result<StoreStatus, String> {
@@ -518,33 +457,35 @@ fn in_short(sighting: &Sighting) -> String {
 }
 
 impl Up {
-    fn take_outgoing(&mut self) {
+    /// Hands on what the engine said. Returns the length of the log that a state included, if it has installed one.
+    fn take_outgoing(&mut self) -> Option<usize> {
         if !self.engine.is_journal_written() {
-            return;
+            return None;
         }
-        let said: Vec<_> = self.engine.take_outgoing().collect();
-        for outgoing in said {
+        let mut installed = None;
+        for outgoing in self.engine.take_outgoing() {
             match outgoing {
                 Outgoing::Log(Command::Propose(proposal)) => self.proposed = Some(proposal),
+                Outgoing::Log(Command::Settled(serial)) => {
+                    self.proposed.take_if(|proposal| proposal.serial <= serial);
+                }
+                Outgoing::Log(Command::Read(id)) => self.reads.push_back(id),
+                // This log is on no disk.
+                Outgoing::Log(Command::Erase { reply, .. }) => drop(reply.try_send(true)),
+                Outgoing::Log(Command::StateInstalled { at, .. }) => {
+                    (self.needs_state_us, installed) = (None, usize::try_from(at.index.get()).ok());
+                }
+                Outgoing::Log(_) => {}
                 Outgoing::Watch(ask) => self.asks.push_back(ask),
-                Outgoing::Content(ContentCommand::Offer(offer)) => self.offers.push(offer),
-                Outgoing::Content(ContentCommand::End { ticket, .. }) => {
-                    self.offers.retain(|offer| offer.ticket != ticket);
-                }
-                Outgoing::Content(ContentCommand::Fetch { content, form, .. })
-                    if self.wanted.iter().all(|(wanted, _)| *wanted != content) =>
-                {
-                    self.wanted.push((content, form));
-                }
-                Outgoing::Content(ContentCommand::Release(content)) => {
-                    self.wanted.retain(|(wanted, _)| *wanted != content);
-                }
+                Outgoing::Content(command) => self.worker.take(command),
                 Outgoing::Sync(job) => self.sync = Some(job),
-                Outgoing::Log(_)
-                | Outgoing::Content(_)
-                | Outgoing::Peer(..)
-                | Outgoing::NodeStatus { .. } => {}
+                Outgoing::Peer(to, bytes) => self.messages.push_back((to, bytes)),
+                Outgoing::NodeStatus { to, number, store } => {
+                    let bytes = peer_codec::encode_node_status(number, NodeStatus::of(&store));
+                    self.messages.push_back((to, bytes));
+                }
             }
         }
+        installed
     }
 }

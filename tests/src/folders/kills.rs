@@ -6,8 +6,9 @@ use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::simulated::FileSystem;
 use rustix::io::Errno;
 
+use super::machinery::Part;
 use super::people::lock;
-use super::world::{COMMIT, DELIVER, HEAR, LOOK, TURN, World};
+use super::world::World;
 
 /// Rounds of a tenth of a second in which the writer's node commits a change.
 const COMMIT_ROUNDS: usize = 30;
@@ -39,7 +40,7 @@ pub fn kill_at_each_call(change: UserChange, local: LocalFile) -> Result<Vec<Str
             lock(&world.written).finished.insert(ContentId::of(UNSEEN_EDIT));
         }
         lock(&world.hosts[1].between).dies_in = Some(calls);
-        while world.machinery(1, DELIVER)? {}
+        while world.machinery(1, Part::Deliver)? {}
         if !world.hosts[1].is_down() {
             break;
         }
@@ -53,7 +54,7 @@ pub fn kill_at_each_call(change: UserChange, local: LocalFile) -> Result<Vec<Str
 
 /// Two nodes with equal folders; then a change of the first is in the log, and the second has not got it.
 fn with_committed(change: UserChange) -> Result<World, String> {
-    let mut world = World::without_faults(2);
+    let mut world = World::without_faults(2)?;
     act(&world, |fs| {
         fs.make_dir("folder/d")?;
         ["folder/a", "folder/b", "folder/d/c"]
@@ -63,7 +64,7 @@ fn with_committed(change: UserChange) -> Result<World, String> {
     world.come_to_rest()?;
     act(&world, change)?;
     for _ in 0..COMMIT_ROUNDS {
-        for part in [LOOK, HEAR, TURN, COMMIT, DELIVER] {
+        for part in [Part::Look, Part::Hear, Part::Turn, Part::Commit, Part::Deliver] {
             while world.machinery(0, part)? {}
         }
         world.pass(100_000);

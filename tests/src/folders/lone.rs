@@ -8,8 +8,8 @@ use pickbox_store::folder::Kind;
 use pickbox_store::folder::simulated::FileSystem;
 use rustix::io::Errno;
 
+use super::disk::tree;
 use super::people::{Shared, Written, lock};
-use super::rest::tree;
 use crate::lone::{Call, Habits};
 
 /// The plain directory.
@@ -24,7 +24,7 @@ pub(super) struct Lone {
     habits: Habits,
     written: Shared<Written>,
     calls: VecDeque<Call>,
-    /// Directories that he left after a power cut, and contents that he wrote.
+    /// Directories that he has left.
     count: u64,
     /// What went otherwise in the folder than in the plain directory.
     differs: Option<String>,
@@ -91,7 +91,7 @@ impl Lone {
     ) -> Self {
         let (plain, habits) = (FileSystem::new(), Habits::new(seed));
         let (calls, count, differs, needs_scan) = (VecDeque::new(), 0, None, false);
-        let mut lone = Self {
+        Self {
             host,
             folder,
             plain,
@@ -102,31 +102,27 @@ impl Lone {
             differs,
             needs_scan,
             uses_lists: false,
-        };
-        lone.begin();
-        lone
+        }
     }
 
     /// Where he works in the folder.
-    fn top(&self) -> String {
+    pub(super) fn top(&self) -> String {
         format!("folder/alone{}-{}", self.host, self.count)
     }
 
-    fn begin(&mut self) {
+    /// Nobody can say what is left of his work, as after a power cut. So he goes on in another directory.
+    pub(super) fn begin_elsewhere(&mut self) {
+        self.calls.clear();
         self.count += 1;
         self.plain = FileSystem::new();
-        // Into an empty volume, and a name that is used once: neither can fail.
-        let _ = (self.plain.make_dir(PLAIN), self.folder.make_dir(&self.top()));
-    }
-
-    /// The power was cut: what is left of his work nobody can say, so he begins elsewhere.
-    pub(super) fn after_cut(&mut self) {
-        self.calls.clear();
-        self.begin();
     }
 
     /// Does one call, in both directories; tells of it.
     pub(super) fn act(&mut self) -> String {
+        if self.plain.make_dir(PLAIN).is_ok() {
+            // The name is used once.
+            let _ = self.folder.make_dir(&self.top());
+        }
         if self.calls.is_empty() {
             self.calls = self.habits.draw().into();
             self.calls.retain(|call| {

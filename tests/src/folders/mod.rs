@@ -7,16 +7,30 @@
 //! two calls of the daemon, which step of which machinery comes next, when a node is killed or loses its
 //! power, at which call. The same seed gives the same run.
 //!
-//! During the run no content may be committed that no program ever finished writing. At rest all trees
-//! and digests are equal, nothing is pending, and every content that a user wrote and closed is in
-//! some folder, or in the log and a history, unless a user who had it before him overwrote or deleted it. On each host one
-//! works in a directory where nobody else does: it is everywhere as a plain one to which the same was done.
+//! Engines exchange their messages, and an administrator sends them requests (`admin`). Each seed turns on a random
+//! subset of the `features`. Answers are judged against the simulated disks and the trees that the log gives
+//! (`judge`), never against what an engine knows.
+//!
+//! During the run no content may be committed that no program ever finished writing, or that is ignored, and no file
+//! leaves its area of the folder. At rest all folders show the log's tree, nothing is pending, and every content that a
+//! user wrote and closed is in some folder, or in the log and a history, unless it was forgotten or a user who had it
+//! before him overwrote or deleted it. On each host one works in a directory where nobody else does: it is everywhere
+//! as a plain one to which the same was done.
 
+mod admin;
+mod between;
+mod conditions;
+mod disk;
+mod features;
 mod host;
+mod judge;
 mod kills;
 mod lone;
+mod machinery;
+mod membership;
 mod people;
 mod races;
+mod replicated_log;
 mod rest;
 mod said;
 mod tally;

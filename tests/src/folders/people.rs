@@ -1,6 +1,10 @@
 //! Users of one simulated folder, and what may be expected of what they wrote.
 
+mod areas;
+mod contests;
 mod deeds;
+mod deployments;
+mod ignoring;
 mod open;
 mod other_user;
 mod saves;
@@ -14,15 +18,18 @@ use pickbox_store::folder::Kind;
 use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::folder::simulated::user::Open;
 
+use super::features::Features;
 use super::lone::Lone;
 use super::tally::Tally;
 use crate::sim::Random;
 
+pub(super) use areas::{Area, Presence};
 pub(super) use deeds::KINDS;
+pub(super) use ignoring::SECRET;
 pub(super) use together::KINDS_FOR_ALL;
 
 /// Small enough a world that everything collides.
-const NAMES: [&str; 4] = ["a", "b", "c", "d"];
+pub(super) const NAMES: [&str; 4] = ["a", "b", "c", "d"];
 /// Descriptors that programs keep open.
 const OPEN_MAX: usize = 3;
 /// Of a thousand paths, so many are taken from what is there.
@@ -31,6 +38,8 @@ const TAKEN: u64 = 500;
 const ALONE: u64 = 500;
 /// Paths among which one is drawn.
 const ALL_MAX: usize = 64;
+/// What is left of a text is unique if it is so long.
+const UNIQUE_BYTES: usize = 8;
 /// A file that is open for longer may be taken as it is (`max_defer`, 30 s).
 const HOT_US: u64 = 20_000_000;
 
@@ -38,6 +47,7 @@ const HOT_US: u64 = 20_000_000;
 #[derive(Debug)]
 struct Holding {
     file: Open,
+    area: Area,
     since_us: u64,
     wrote: bool,
 }
@@ -58,6 +68,12 @@ enum Step {
     /// Opens a file again and appends to it.
     Append(String),
     Unlink(String),
+    /// Removes a directory and all in it.
+    Remove(String),
+    Link {
+        target: String,
+        at: String,
+    },
 }
 
 /// What is known of all contents, on whatever host.
@@ -69,10 +85,32 @@ pub(super) struct Written {
     pub(super) passed: BTreeMap<ContentId, u64>,
     /// What must not be lost: on which host it was written, and how it begins.
     pub(super) kept: BTreeMap<ContentId, (usize, String)>,
+    /// What users of a host overwrote or deleted there.
+    pub(super) ended: BTreeSet<(usize, ContentId)>,
+    /// What was written in [`Area::Private`].
+    pub(super) private: BTreeSet<ContentId>,
+    /// What was written to ignored files, and on which host.
+    pub(super) secrets: BTreeMap<ContentId, usize>,
     count: u64,
 }
 
 impl Written {
+    /// A text that no other one is equal to.
+    pub(super) fn unique_text(&mut self, host: usize, is_large: bool) -> Vec<u8> {
+        self.count += 1;
+        // No two large ones of one length: that size and time of one stay is an exception to P2.
+        let length = 40_000 + usize::try_from(self.count).unwrap_or(0);
+        let rest = if is_large { "x".repeat(length) } else { String::new() };
+        format!("{} of host {host} {rest}", self.count).into_bytes()
+    }
+
+    /// A user has a content before him, and overwrites or deletes it.
+    fn end(&mut self, host: usize, bytes: &[u8]) {
+        let content = ContentId::of(bytes);
+        self.kept.remove(&content);
+        self.ended.insert((host, content));
+    }
+
     /// Whether a content may be committed at this moment.
     pub(super) fn may_commit(&self, content: ContentId, now_us: u64) -> bool {
         let is_hot = |since_us: &u64| now_us > since_us + HOT_US;
@@ -94,6 +132,16 @@ pub(super) struct People {
     fs: FileSystem,
     random: Random,
     written: Shared<Written>,
+    pub(super) features: Features,
+    pub(super) presence: Presence,
+    /// Whether nobody works in the shared areas on this host.
+    pub(super) is_reader: bool,
+    /// Where the present deed takes place.
+    area: Area,
+    /// What they finished since the last power cut.
+    pub(super) saved: BTreeSet<ContentId>,
+    /// How often they moved the folder.
+    pub(super) folder_moves: u64,
     holding: Vec<Holding>,
     steps: VecDeque<Step>,
     /// One of them, who has a directory for himself.
@@ -113,6 +161,12 @@ impl People {
             lone,
             random: Random::new(seed),
             written,
+            features: Features::default(),
+            presence: Presence::AtWork,
+            is_reader: false,
+            area: Area::Common,
+            saved: BTreeSet::new(),
+            folder_moves: 0,
             holding: Vec::new(),
             steps: VecDeque::new(),
             tally: Tally::default(),
@@ -122,22 +176,17 @@ impl People {
         }
     }
 
-    /// From now on they set access lists too.
-    pub(super) fn use_lists(&mut self) {
-        self.lone.uses_lists = true;
-    }
-
     fn path(&mut self) -> String {
         let depth = 1 + self.random.below(3);
         let names: Vec<_> = (0..depth).filter_map(|_| self.random.pick(&NAMES)).collect();
-        format!("folder/{}", names.join("/"))
+        format!("{}/{}", self.area.top(), names.join("/"))
     }
 
     /// A path at which something stands, more often than not.
     fn taken(&mut self) -> String {
         let mut all = Vec::new();
         if self.random.per_mille(TAKEN) {
-            self.all("folder", &mut all);
+            self.all(self.area.top(), &mut all);
         }
         match self.random.below(all.len().max(1)) {
             at if at < all.len() => all.swap_remove(at),
@@ -148,7 +197,7 @@ impl People {
     /// A path at which a thing of this kind stands, if there is one.
     fn taken_by(&mut self, kind: Kind) -> Option<String> {
         let mut all = Vec::new();
-        self.all("folder", &mut all);
+        self.all(self.area.top(), &mut all);
         all.retain(|path| self.kind(path) == Some(kind));
         let at = self.random.below(all.len().max(1));
         (at < all.len()).then(|| all.swap_remove(at))
@@ -157,10 +206,11 @@ impl People {
     /// All paths below a directory but passing names.
     fn all(&self, dir: &str, found: &mut Vec<String>) {
         for name in self.fs.names(dir).unwrap_or_default() {
-            if found.len() >= ALL_MAX || name.starts_with('.') || name.starts_with("alone") {
+            let path = format!("{dir}/{name}");
+            let is_elsewhere = Area::of(&path) != Some(self.area);
+            if found.len() >= ALL_MAX || name.starts_with('.') || is_elsewhere {
                 continue;
             }
-            let path = format!("{dir}/{name}");
             if self.kind(&path) == Some(Kind::Directory) {
                 self.all(&path, found);
             }
@@ -169,14 +219,8 @@ impl People {
     }
 
     fn text(&mut self) -> Vec<u8> {
-        let mut written = lock(&self.written);
-        written.count += 1;
-        let count = written.count;
-        drop(written);
-        // No two large ones of one length: that size and time of one stay is an exception to P2.
-        let length = 40_000 + usize::try_from(count).unwrap_or(0);
-        let large = if self.random.per_mille(60) { "x".repeat(length) } else { String::new() };
-        format!("{count} of host {} {large}", self.host).into_bytes()
+        let is_large = self.random.per_mille(60);
+        lock(&self.written).unique_text(self.host, is_large)
     }
 
     /// A text that does not fit into the log.
@@ -187,12 +231,16 @@ impl People {
         text
     }
 
-    /// A program finished a content; it must not be lost.
-    fn finished(&mut self, bytes: &[u8]) {
+    /// A program finished a content at a path; it must not be lost.
+    fn finished(&mut self, path: &str, bytes: &[u8]) {
         let content = ContentId::of(bytes);
         self.story.push(format!("  finished: {content}"));
+        self.saved.insert(content);
         let mut written = lock(&self.written);
         written.finished.insert(content);
+        if Area::of(path) == Some(Area::Private) && bytes.len() >= UNIQUE_BYTES {
+            written.private.insert(content);
+        }
         let begin: String = String::from_utf8_lossy(bytes).chars().take(60).collect();
         written.kept.insert(content, (self.host, begin));
     }
@@ -208,7 +256,7 @@ impl People {
             }
             Kind::File => {
                 if let Ok(bytes) = self.fs.read(path) {
-                    lock(&self.written).kept.remove(&ContentId::of(&bytes));
+                    lock(&self.written).end(self.host, &bytes);
                 }
             }
             _ => {}
@@ -221,10 +269,14 @@ impl People {
 
     /// One thing that a user does; failing is part of life.
     pub(super) fn act(&mut self) {
+        if self.presence != Presence::AtWork {
+            return;
+        }
         self.deeds += 1;
-        if self.random.per_mille(ALONE) {
+        if self.is_reader || self.random.per_mille(ALONE) {
             return self.story.push(self.lone.act());
         }
+        self.enter_area();
         let done = if !self.steps.is_empty() && self.random.per_mille(300) {
             self.next_step().then_some(deeds::NEXT_STEP)
         } else {
@@ -242,6 +294,7 @@ impl People {
 
     /// All programs end, and what nobody can place anything over goes.
     pub(super) fn close_all(&mut self) {
+        self.bring_folder_back();
         self.finish_steps();
         self.story.extend(self.lone.finish());
         while self.close(0).is_some() {}
@@ -252,7 +305,8 @@ impl People {
     pub(super) fn after_cut(&mut self, committed: impl Fn(ContentId) -> bool) {
         self.holding.clear();
         self.steps.clear();
-        self.lone.after_cut();
+        self.saved.clear();
+        self.lone.begin_elsewhere();
         let mut found = Vec::new();
         contents(&self.fs, "", &mut found);
         let mut written = lock(&self.written);

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 
 use pickbox_store::content_id::ContentId;
-use pickbox_store::contents::ContentEvent;
 use pickbox_store::engine::Event;
-use pickbox_store::engine::ports::{Freshness, Query, Request};
+use pickbox_store::engine::ports::{Freshness, HoldChoice, Query, Request, Scope};
 use pickbox_store::folder::Kind;
 use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::scrub::{ScrubKind, ScrubReport};
+use pickbox_store::ignored::IGNORE_FILE;
+use pickbox_store::scrub::ScrubKind;
 
-use super::people::{contents, lock};
-use super::world::{COMMIT, DELIVER, FETCH, HEAR, LOOK, OFFER, SYNC, TURN, World};
-use crate::attributes::in_words;
+use super::disk::tree;
+use super::features::Feature;
+use super::people::{SECRET, contents, lock};
+use super::world::World;
 
 /// Rounds until all is quiet; a second of simulated time each.
 const ROUNDS_MAX: usize = 600;
@@ -20,48 +21,8 @@ const ROUNDS_MAX: usize = 600;
 const QUIET_ROUNDS: usize = 8;
 /// The same where directories without a watch are listed every 30 s.
 const QUIET_UNWATCHED: usize = 40;
-/// Steps of one part in one round.
-const STEPS_MAX: usize = 400;
-
-/// What users attached to something.
-fn attached(fs: &FileSystem, path: &str) -> String {
-    let all = fs.attributes(path).unwrap_or_default();
-    all.iter()
-        .map(|(name, value)| format!(" {}", in_words(name, value)))
-        .collect::<Vec<_>>()
-        .concat()
-}
-
-/// What a folder shows: path -> what stands there.
-pub(super) fn tree(fs: &FileSystem, dir: &str, found: &mut BTreeMap<String, String>) {
-    for name in fs.names(dir).unwrap_or_default() {
-        let path = format!("{dir}/{name}");
-        let Ok(stat) = fs.stat(&path) else { continue };
-        let what = match stat.kind {
-            Kind::Directory => {
-                tree(fs, &path, found);
-                format!("dir {:o}{}", stat.mode, attached(fs, &path))
-            }
-            Kind::Symlink => {
-                let target = fs.read_link(&path).unwrap_or_default();
-                format!("link {}", String::from_utf8_lossy(&target))
-            }
-            Kind::File => {
-                let bytes = fs.read(&path).unwrap_or_default();
-                let text = String::from_utf8_lossy(&bytes);
-                let text: String = text.chars().take(40).collect();
-                let attached = attached(fs, &path);
-                let (size, content) = (bytes.len(), ContentId::of(&bytes));
-                format!(
-                    "file {:o} {:?} {text} ({size}, {content:.8}){attached}",
-                    stat.mode, stat.mtime
-                )
-            }
-            Kind::Special => "special".to_owned(),
-        };
-        found.insert(path, what);
-    }
-}
+/// Times that users delete the ignore files or the ignored files before none comes back.
+const CLEAN_UPS_MAX: usize = 8;
 
 impl World {
     /// The bytes of a content, wherever a host has them.
@@ -86,14 +47,18 @@ impl World {
     /// All faults end, all programs end, and everything that can happen happens.
     pub(super) fn come_to_rest(&mut self) -> Result<(), String> {
         self.tell("--- all faults end".to_owned());
+        self.conditions.lost_messages = 0;
         for at in 0..self.hosts.len() {
             let mut between = lock(&self.hosts[at].between);
             (between.users, between.refusals, between.dies_in) = (0, 0, None);
             drop(between);
             lock(&self.hosts[at].people).close_all();
-            self.heal(at);
             if self.hosts[at].is_down() {
                 self.start(at)?;
+            }
+            self.set_cut_off(at, false)?;
+            if self.features.has(Feature::Pause) {
+                self.ask(at, Query::SetPause(Scope::Here, None))?;
             }
             if lock(&self.hosts[at].people).lone.needs_scan {
                 self.hosts[at].scan();
@@ -101,18 +66,19 @@ impl World {
         }
         let mut quiet = 0;
         let mut busy = false;
-        let enough = if self.unwatched { QUIET_UNWATCHED } else { QUIET_ROUNDS };
+        let unwatched = self.conditions.lacks_watches();
+        let enough = if unwatched { QUIET_UNWATCHED } else { QUIET_ROUNDS };
         for _ in 0..ROUNDS_MAX {
             let mut any = false;
             for at in 0..self.hosts.len() {
-                any |= self.round(at)?;
+                any |= self.round(at, None)?;
                 // One may come back out of quarantine.
                 lock(&self.hosts[at].people).remove_pipes("folder");
             }
             busy = any;
             self.pass(1_000_000);
             // A walk of what has no watch begins every 30 s, and may go on into the next round.
-            let open = !self.unwatched && !self.hosts.iter().all(super::host::Host::is_idle);
+            let open = !unwatched && !self.hosts.iter().all(super::host::Host::is_idle);
             quiet = if any || !self.is_settled()? { 0 } else { quiet + 1 };
             if quiet >= enough && !open {
                 return Ok(());
@@ -136,34 +102,50 @@ impl World {
                 self.log.len(),
             ));
         }
+        reasons.extend(self.admin.unanswered());
         Err(format!("no rest: busy {busy}: {}", reasons.join("; ")))
     }
 
-    fn round(&mut self, at: usize) -> Result<bool, String> {
-        let mut any = false;
-        for part in [LOOK, HEAR, COMMIT, DELIVER, OFFER, FETCH, SYNC, TURN] {
-            for _ in 0..STEPS_MAX {
-                let did = self.machinery(at, part)?;
-                // What has no watch is told of with every walk, changed or not.
-                any |= did && !(self.unwatched && part == HEAR);
-                // Looks are not told from idle turns.
-                if !did && (part != LOOK || self.hosts[at].is_idle()) {
-                    break;
-                }
-                if part == LOOK {
-                    self.machinery(at, HEAR)?;
-                    self.pass(1_000);
-                }
-            }
+    /// Users delete their ignored files, and then all rules. Only then can the folders be equal.
+    pub(super) fn end_ignoring(&mut self) -> Result<(), String> {
+        if !self.features.has(Feature::Secrets) && !self.features.has(Feature::IgnoreFiles) {
+            return Ok(());
         }
-        Ok(any)
+        self.check_secrets()?;
+        self.check_nothing_is_lost()?;
+        self.delete_everywhere(SECRET)?;
+        self.delete_everywhere(IGNORE_FILE)?;
+        // A file stays ignored when it is renamed away from its rule. A rule that comes and goes releases it.
+        lock(&self.hosts[0].people).write_rules(&format!("folder/{IGNORE_FILE}"), "*\n");
+        self.come_to_rest()?;
+        self.delete_everywhere(IGNORE_FILE)
+    }
+
+    fn delete_everywhere(&mut self, name: &str) -> Result<(), String> {
+        for _ in 0..CLEAN_UPS_MAX {
+            self.tell(format!("--- users delete each {name}"));
+            let deleted = self.hosts.iter().map(|it| lock(&it.people).delete_named("folder", name));
+            if deleted.filter(|any| *any).count() == 0 {
+                return Ok(());
+            }
+            self.come_to_rest()?;
+        }
+        Err(format!("{name} keeps coming back"))
     }
 
     fn is_settled(&mut self) -> Result<bool, String> {
-        let now = self.now_us;
-        let mut settled = true;
-        for host in &mut self.hosts {
-            let status = host.status(now)?;
+        let mut settled = self.admin.unanswered().next().is_none();
+        for at in 0..self.hosts.len() {
+            let status = self.hosts[at].status(self.now_us)?;
+            self.judge_status(at, &status)?;
+            if status.held > 0 {
+                settled = false;
+                let decisions = [Query::Approve, Query::Approve, Query::Reject];
+                let decide = self.random.pick(&decisions).unwrap_or(Query::Approve);
+                self.ask(at, decide(HoldChoice::All))?;
+            }
+            let host = &self.hosts[at];
+            settled &= status.forgetting.done_index >= self.log.state().last_forget().get();
             if status.blocked > 0 {
                 // The status asks a person to act where the daemon may not change a file of another user.
                 lock(&host.people).hand_over("folder");
@@ -186,16 +168,13 @@ impl World {
                 reply: Box::new(drop),
             };
             self.hosts[at].give(now, Event::Request(request))?;
-            // The content worker is not simulated.
-            let read = ScrubReport { kind, done: true, ..ScrubReport::default() };
-            self.hosts[at].give(now, Event::Content(ContentEvent::Scrubbed(Box::new(read))))?;
             let mut report = None;
             for _ in 0..ROUNDS_MAX {
                 report = self.hosts[at].status(self.now_us)?.scrub.filter(|report| report.done);
                 if report.is_some() {
                     break;
                 }
-                self.round(at)?;
+                self.round(at, None)?;
                 self.pass(100_000);
             }
             let report = report.ok_or("fsck does not end")?;
@@ -237,6 +216,12 @@ impl World {
                 lock(&writer.people).lone.judge(&host.fs, &host.name())?;
             }
         }
+        self.check_folders_at_rest()?;
+        self.check_forgotten()?;
+        self.check_nothing_is_lost()
+    }
+
+    fn check_nothing_is_lost(&self) -> Result<(), String> {
         let (mut found, mut shown) = (Vec::new(), Vec::new());
         for host in &self.hosts {
             contents(&host.fs, "", &mut found);
@@ -248,6 +233,7 @@ impl World {
         let lost = written.kept.iter().find(|(content, (host, _))| {
             let may_be_hidden = self.committed.contains(content) || self.lost_power.contains(host);
             !if may_be_hidden { &found } else { &shown }.contains(content)
+                && !(may_be_hidden && self.admin.may_have_forgotten())
         });
         match lost {
             Some((content, (host, begin))) => {

@@ -1,8 +1,11 @@
 //! What was drawn how often: a world in which something never happens tests nothing of it.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use super::people;
+use pickbox_store::engine::reasons_to_wait;
+
+use super::{admin, judge, membership, people};
 
 /// What befalls hosts, beside what users do there.
 pub(super) const FAULTS: &[&str] = &[
@@ -12,15 +15,19 @@ pub(super) const FAULTS: &[&str] = &[
     "an end at some call",
     "an equal content is brought",
     "a kill",
+    "a message is delivered",
+    "a message is lost",
     "a power cut",
+    "a stop",
     "cut off from the log",
     "nothing happens for seconds",
     "the kernel writes back",
 ];
 
-/// Everything that a run can count.
+/// Everything that is drawn or judged. A hundred seeds reach all of it.
 pub fn kinds() -> impl Iterator<Item = &'static str> {
-    people::KINDS.iter().chain(&people::KINDS_FOR_ALL).chain(FAULTS).copied()
+    let lists = [people::KINDS, &people::KINDS_FOR_ALL, FAULTS, &membership::KINDS, judge::KINDS];
+    lists.into_iter().flatten().copied().chain(admin::drawn_requests())
 }
 
 /// How often each kind of thing happened.
@@ -29,15 +36,11 @@ pub struct Tally(BTreeMap<&'static str, u64>);
 
 impl Tally {
     /// It happened once.
-    ///
-    /// # Panics
-    /// If it is none of [`kinds`].
     pub(super) fn note(&mut self, kind: &'static str) {
         self.note_times(kind, 1);
     }
 
     pub(super) fn note_times(&mut self, kind: &'static str, times: u64) {
-        assert!(kinds().any(|known| known == kind), "'{kind}' is not listed");
         *self.0.entry(kind).or_default() += times;
     }
 
@@ -52,5 +55,23 @@ impl Tally {
     #[must_use]
     pub fn of(&self, kind: &str) -> u64 {
         self.0.get(kind).copied().unwrap_or(0)
+    }
+
+    /// What was counted although it is none of [`kinds`], and no reason to wait.
+    #[must_use]
+    pub fn unlisted(&self) -> Vec<&'static str> {
+        let is_listed = |kind| kinds().chain(reasons_to_wait()).any(|known| known == kind);
+        self.0.keys().copied().filter(|kind| !is_listed(*kind)).collect()
+    }
+}
+
+/// A line for each kind and each reason to wait, also for those that were never reached.
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for kind in kinds().chain(reasons_to_wait()) {
+            writeln!(f, "{:>10}  {kind}", self.of(kind))?;
+        }
+        admin::undrawn_requests()
+            .try_for_each(|(request, why)| writeln!(f, "{:>10}  {request}: {why}", "not drawn"))
     }
 }

@@ -1,71 +1,50 @@
 //! The world: the log, the nodes, and which step comes next.
 
 use std::any::Any;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use pickbox_raft::core::ids::{Index, NodeId, Serial, Term};
-use pickbox_raft::core::log::{Content, Entry, Payload, Proposal};
-use pickbox_raft::core::members::{Member, MemberRole, Members};
+use pickbox_raft::core::ids::Serial;
+use pickbox_raft::core::log::{Content, Payload, Proposal};
 use pickbox_store::agreed::level::{self, Level};
 use pickbox_store::agreed::payload;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::op::{Change, Op};
-use pickbox_store::record::Body;
 
-use super::host::Host;
-use super::people::{Shared, Written, lock};
+use super::admin::Admin;
+use super::conditions::Conditions;
+use super::features::{Feature, Features};
+use super::host::{Host, Past};
+use super::machinery::Part;
+use super::membership::founders;
+use super::people::{Presence, Shared, Written, lock};
+use super::replicated_log::ReplicatedLog;
 use super::{Failure, Options, Report, said};
 use crate::sim::{Random, fold};
 
 /// Lines of a story.
-const STORY_LINES: usize = 2_000;
-
-// The parts of a daemon, for `World::machinery`.
-pub(super) const LOOK: usize = 0;
-pub(super) const HEAR: usize = 1;
-pub(super) const COMMIT: usize = 2;
-pub(super) const DELIVER: usize = 3;
-pub(super) const TURN: usize = 4;
-pub(super) const SYNC: usize = 5;
-pub(super) const OFFER: usize = 6;
-pub(super) const FETCH: usize = 7;
+const STORY_LINES: usize = 20_000;
+/// Turns of a watcher in a round in which some part is slow.
+const LOOKS: usize = 4;
 
 pub(super) struct World {
-    random: Random,
+    pub(super) random: Random,
+    pub(super) features: Features,
+    pub(super) conditions: Conditions,
     pub(super) hosts: Vec<Host>,
-    pub(super) log: Vec<Entry>,
+    pub(super) log: ReplicatedLog,
+    pub(super) admin: Admin,
     /// Large contents that a majority has.
     pub(super) held: HashMap<ContentId, Vec<u8>>,
-    /// All contents that the log names.
-    pub(super) committed: std::collections::BTreeSet<ContentId>,
+    /// All contents that the log names, or named before a recovery.
+    pub(super) committed: BTreeSet<ContentId>,
     /// The hosts that had a power cut.
     pub(super) lost_power: Vec<usize>,
     pub(super) written: Shared<Written>,
     pub(super) epoch: Instant,
     pub(super) now_us: u64,
-    /// Hosts that the log does not reach.
-    cut_off: Vec<bool>,
     pub(super) report: Report,
-    kills: u64,
-    cuts: bool,
-    /// Some directories have no watch, and are listed now and then.
-    pub(super) unwatched: bool,
-}
-
-fn members(count: usize) -> Members {
-    let count = u64::try_from(count).unwrap_or(1);
-    let member = |id| Member {
-        id: NodeId::new(id),
-        name: format!("node{id}"),
-        address: format!("127.0.0.1:{}", 8000 + id),
-        role: MemberRole::Voter,
-        key: None,
-    };
-    let members = (1..=count).map(member).collect();
-    Members { members, next_id: NodeId::new(count + 1), ..Members::default() }
 }
 
 fn in_panic(panic: &(dyn Any + Send)) -> String {
@@ -76,7 +55,8 @@ fn in_panic(panic: &(dyn Any + Send)) -> String {
 impl World {
     pub(super) fn live(options: Options) -> Result<Report, Failure> {
         said::listen();
-        let mut world = Self::new(options.seed);
+        let failure = |reason, story| Failure { seed: options.seed, reason, story };
+        let mut world = Self::new(options.seed).map_err(|reason| failure(reason, Vec::new()))?;
         let lived = catch_unwind(AssertUnwindSafe(|| world.run(options.steps)));
         match lived.unwrap_or_else(|panic| Err(in_panic(&*panic))) {
             Ok(()) => Ok(world.report),
@@ -88,100 +68,73 @@ impl World {
                     world.report.story.push(format!("{name} called {}", last.join(", ")));
                     world.report.story.push(format!("{name} knows {}", host.dump()));
                 }
-                Err(Failure { seed: options.seed, reason, story: world.report.story })
+                Err(failure(reason, world.report.story))
             }
         }
     }
 
-    fn new(seed: u64) -> Self {
+    fn new(seed: u64) -> Result<Self, String> {
         let mut random = Random::new(seed);
-        let written = Arc::new(Mutex::new(Written::default()));
-        let count = random.pick(&[1, 2, 3, 3]).unwrap_or(3);
-        let hosts: Vec<_> =
+        let written = Shared::<Written>::default();
+        let count = random.pick(&[1, 2, 2, 3, 3, 3]).unwrap_or(3);
+        let mut hosts: Vec<_> =
             (0..count).map(|at| Host::new(at, random.next(), written.clone())).collect();
-        let users = random.pick(&[0, 2, 10, 40]).unwrap_or(0);
-        let refusals = random.pick(&[0, 0, 5]).unwrap_or(0);
-        let queue = random.pick(&[8, 16, 64, 64]).unwrap_or(64);
-        let watches = random.pick(&[usize::MAX, usize::MAX, usize::MAX, 6]).unwrap_or(6);
-        let stamp = random.pick(&[1, 1, 4_000_000]).unwrap_or(1);
-        for host in &hosts {
-            let mut between = lock(&host.between);
-            (between.users, between.refusals) = (users, refusals);
-            host.fs.set_notifier_limits(queue, watches);
-            host.fs.set_stamps(Duration::from_nanos(stamp));
+        let (conditions, features) = (Conditions::draw(&mut random), Features::draw(&mut random));
+        for host in &mut hosts {
+            conditions.apply(host, &features);
         }
-        let kills = random.pick(&[0, 5, 20]).unwrap_or(0);
-        let cuts = random.per_mille(300);
-        let mut world = Self {
-            kills,
-            cuts,
-            unwatched: watches < usize::MAX,
-            random,
-            ..Self::of(hosts, written)
-        };
+        if features.has(Feature::Reader) && count > 1 {
+            lock(&hosts[count - 1].people).is_reader = true;
+        }
+        lock(&hosts[0].people).prepare_areas();
+        let mut world = Self { random, features, conditions, ..Self::of(hosts, written)? };
         world.report.hash = seed;
-        if world.random.per_mille(800) {
-            world.begin_at_newest_level();
+        if conditions.is_upgraded {
+            world.begin_at_newest_level()?;
         }
-        world.tell(format!(
-            "{count} hosts, users {users}, refusals {refusals}, kills {kills}, queue {queue}, \
-             watches {watches}, stamps {stamp} ns"
-        ));
-        world
+        world.tell(format!("{count} hosts, {conditions:?}, {:?}", world.features));
+        Ok(world)
     }
 
     /// Hosts on which nothing happens by chance.
-    pub(super) fn without_faults(count: usize) -> Self {
-        let written = Arc::new(Mutex::new(Written::default()));
+    pub(super) fn without_faults(count: usize) -> Result<Self, String> {
+        let written = Shared::<Written>::default();
         Self::of((0..count).map(|at| Host::new(at, 0, written.clone())).collect(), written)
     }
 
-    fn of(hosts: Vec<Host>, written: Shared<Written>) -> Self {
-        let count = hosts.len();
-        let mut world = Self {
-            kills: 0,
-            cuts: false,
-            unwatched: false,
+    fn of(hosts: Vec<Host>, written: Shared<Written>) -> Result<Self, String> {
+        let mut log = ReplicatedLog::new()?;
+        log.append(Content::Members(founders(&hosts)))?;
+        Ok(Self {
             random: Random::new(0),
+            features: Features::default(),
+            conditions: Conditions::CALM,
             hosts,
-            log: Vec::new(),
+            log,
+            admin: Admin::default(),
             held: HashMap::new(),
-            committed: std::collections::BTreeSet::new(),
+            committed: BTreeSet::new(),
             lost_power: Vec::new(),
             written,
             epoch: pickbox_raft::clock::now(),
             now_us: 0,
-            cut_off: vec![false; count],
             report: Report::default(),
-        };
-        world.append(Content::Members(members(count)));
-        world
+        })
     }
 
     /// Puts a former run of the first node into the log, which raised the level: access lists are replicated then.
-    fn begin_at_newest_level(&mut self) {
+    fn begin_at_newest_level(&mut self) -> Result<(), String> {
         let raise = Change { wall_ms: 0, ops: vec![Op::Raise(level::NEWEST)] };
-        let Ok(raise) = payload::encode(&raise, Level::FIRST) else { return };
-        let (origin, incarnation, name) =
-            (self.hosts[0].id(), self.hosts[0].incarnation(), self.hosts[0].name());
-        for (serial, payload) in [(1, Payload::Open { name }), (2, Payload::Data(raise))] {
-            let serial = Serial::new(serial);
-            self.append(Content::Proposal(Proposal {
-                origin,
-                incarnation,
-                serial,
-                holders: None,
-                payload,
-            }));
-        }
-        for host in &self.hosts {
-            lock(&host.people).use_lists();
-        }
+        let raise = payload::encode(&raise, Level::FIRST).map_err(|error| error.to_string())?;
+        self.append_from(0, 1, Payload::Open { name: self.hosts[0].name() })?;
+        self.append_from(0, 2, Payload::Data(raise))
     }
 
-    fn append(&mut self, content: Content) {
-        let index = Index::new(u64::try_from(self.log.len()).unwrap_or(0) + 1);
-        self.log.push(Entry { index, term: Term::new(1), content });
+    fn append_from(&mut self, at: usize, serial: u64, payload: Payload) -> Result<(), String> {
+        let (origin, incarnation) = (self.hosts[at].id, self.hosts[at].incarnation());
+        let serial = Serial::new(serial);
+        let proposal = Proposal { origin, incarnation, serial, holders: None, payload };
+        self.log.append(Content::Proposal(proposal))
     }
 
     pub(super) fn tell(&mut self, line: String) {
@@ -189,9 +142,10 @@ impl World {
             self.report.story.append(&mut lock(&host.people).story);
         }
         self.report.story.append(&mut said::take());
-        self.report.story.push(line);
         // A daemon that waits asks the same again and again.
-        self.report.story.dedup();
+        if !line.is_empty() && self.report.story.last() != Some(&line) {
+            self.report.story.push(line);
+        }
         if self.report.story.len() > 2 * STORY_LINES {
             self.report.story.drain(..STORY_LINES);
         }
@@ -206,6 +160,7 @@ impl World {
             self.note();
         }
         self.come_to_rest()?;
+        self.end_ignoring()?;
         self.check_rest()?;
         self.check_with_fsck()?;
         self.note();
@@ -234,18 +189,15 @@ impl World {
     }
 
     pub(super) fn start(&mut self, at: usize) -> Result<(), String> {
-        let (epoch, now) = (self.epoch, self.now_us);
-        let Some(host) = self.hosts.get_mut(at) else { return Ok(()) };
-        if !host.start(epoch, now)? {
+        // A daemon refuses to start on another folder.
+        lock(&self.hosts[at].people).bring_folder_back();
+        if !self.hosts[at].start(self.epoch, self.now_us)? {
             return Ok(());
         }
-        let (origin, incarnation, name) = (host.id(), host.incarnation(), host.name());
         self.tell(format!("host {at}: starts"));
-        let payload = Payload::Open { name };
-        let serial = Serial::new(1);
-        let open = Proposal { origin, incarnation, serial, holders: None, payload };
-        self.append(Content::Proposal(open));
-        Ok(())
+        self.append_from(at, 1, Payload::Open { name: self.hosts[at].name() })?;
+        let leader = self.leader();
+        self.hosts[at].tell_leader(self.now_us, leader)
     }
 
     pub(super) fn pass(&mut self, us: u64) {
@@ -267,59 +219,71 @@ impl World {
             }
             return self.start(at);
         }
-        let what = self.random.below(1000);
-        match u64::try_from(what).unwrap_or(0) {
-            chance if chance < self.kills => {
-                self.end(at);
-                Ok(())
-            }
-            20..=30 => {
-                let was = self.cut_off.get(at).copied().unwrap_or(false);
-                if !was {
-                    self.report.tally.note("cut off from the log");
-                }
-                self.cut_off[at] = !was;
-                self.tell(format!(
-                    "host {at}: {}",
-                    if was { "hears the log" } else { "is cut off" }
-                ));
-                Ok(())
-            }
+        match u64::try_from(self.random.below(1000)).unwrap_or(0) {
+            chance if chance < self.conditions.kills => self.end(at)?,
+            20..=30 => self.set_cut_off(at, !self.hosts[at].is_cut_off)?,
             31..=35 => {
                 let us = 1_000_000 * (1 + u64::try_from(self.random.below(40)).unwrap_or(0));
                 self.tell(format!("{} s pass", us / 1_000_000));
                 self.report.tally.note("nothing happens for seconds");
                 self.pass(us);
-                Ok(())
             }
             36..=40 => {
                 self.tell(format!("host {at}: the kernel writes back"));
                 self.report.tally.note("the kernel writes back");
                 self.hosts[at].fs.write_back();
-                Ok(())
             }
-            41..=220 => {
-                self.act(at);
-                Ok(())
-            }
-            221..=235 => {
-                self.act_on_all(at);
-                Ok(())
-            }
+            41..=220 => self.act(at),
+            221..=235 => self.act_on_all(at),
+            236..=255 if self.features.has(Feature::Contests) => self.contest(at),
+            256..=275 => self.change_members(at)?,
+            276..=300 if self.features.has(Feature::LostFolder) => self.move_folder(at),
+            301..=420 => self.administer(at)?,
+            chance if chance >= 1000 - self.conditions.rounds => self.catch_up()?,
             _ => {
-                let part = self.random.below(8);
-                self.machinery(at, part).map(|_| ())
+                let part = self.random.pick(&Part::ALL).unwrap_or(Part::Turn);
+                self.machinery(at, part)?;
             }
         }
+        Ok(())
     }
 
-    pub(super) fn heal(&mut self, at: usize) {
-        self.cut_off[at] = false;
+    /// All daemons work for a while. On some of them one part is slow, and does nothing meanwhile.
+    fn catch_up(&mut self) -> Result<(), String> {
+        for at in 0..self.hosts.len() {
+            let slow = self.random.pick(&Part::ALL).filter(|_| self.random.per_mille(500));
+            for _ in 0..LOOKS {
+                self.round(at, slow.or(Some(Part::Turn)))?;
+                self.pass(20_000);
+            }
+        }
+        Ok(())
+    }
+
+    /// Cuts a host off from the log and the other hosts, or ends that.
+    pub(super) fn set_cut_off(&mut self, at: usize, is_cut_off: bool) -> Result<(), String> {
+        if std::mem::replace(&mut self.hosts[at].is_cut_off, is_cut_off) == is_cut_off {
+            return Ok(());
+        }
+        self.report.tally.note_times("cut off from the log", is_cut_off.into());
+        self.tell(format!("host {at}: is {}", if is_cut_off { "cut off" } else { "connected" }));
+        let leader = self.leader();
+        self.hosts[at].tell_leader(self.now_us, leader)
+    }
+
+    /// The folder of a host is lost, as with its mount, or comes back.
+    fn move_folder(&mut self, at: usize) {
+        let mut people = lock(&self.hosts[at].people);
+        if people.presence == Presence::FolderLost {
+            people.bring_folder_back();
+        } else if self.random.per_mille(300) {
+            people.lose_folder();
+        }
     }
 
     fn act(&mut self, at: usize) {
         lock(&self.hosts[at].people).act();
-        self.check_story();
+        self.tell(String::new());
     }
 
     /// The users of all hosts do the same at once, to something that this host has.
@@ -329,124 +293,51 @@ impl World {
         if done > 1 {
             self.report.tally.note(deed.kind());
         }
-        self.check_story();
-    }
-
-    fn check_story(&mut self) {
         self.tell(String::new());
-        self.report.story.pop();
     }
 
-    /// Kills a daemon, or takes its power, now or at one of its next calls.
-    fn end(&mut self, at: usize) {
-        if self.random.per_mille(600) {
+    /// The users of this host and the next one change the same few paths, each in his own way.
+    fn contest(&mut self, at: usize) {
+        let paths = lock(&self.hosts[at].people).draw_contested();
+        for at in [at, (at + 1) % self.hosts.len()] {
+            lock(&self.hosts[at].people).contest(&paths);
+        }
+        self.tell(String::new());
+    }
+
+    /// Stops or kills a daemon, or takes its power, now or at one of its next calls.
+    fn end(&mut self, at: usize) -> Result<(), String> {
+        if self.random.per_mille(500) {
             let calls = u64::try_from(self.random.below(60)).unwrap_or(0);
             self.tell(format!("host {at}: will be killed after {calls} calls"));
             lock(&self.hosts[at].between).dies_in = Some(calls);
-            return;
+            return Ok(());
+        }
+        if self.random.per_mille(200) {
+            self.tell(format!("host {at}: stops"));
+            self.report.tally.note("a stop");
+            return self.hosts[at].stop();
         }
         self.hosts[at].kill();
-        if self.cuts && self.random.per_mille(500) {
-            self.tell(format!("host {at}: power cut"));
-            let random = &mut self.random;
-            self.hosts[at].fs.cut_power(&mut |below| {
-                u64::try_from(random.below(usize::try_from(below).unwrap_or(1))).unwrap_or(0)
-            });
-            let committed = &self.committed;
-            lock(&self.hosts[at].people).after_cut(|content| committed.contains(&content));
-            self.lost_power.push(at);
-            self.report.tally.note("a power cut");
+        if self.conditions.has_power_cuts && self.random.per_mille(500) {
+            self.cut_power(at);
         } else {
             self.tell(format!("host {at}: killed"));
             self.report.tally.note("a kill");
         }
-    }
-
-    /// One step of one part of a daemon; whether there was anything to do.
-    pub(super) fn machinery(&mut self, at: usize, part: usize) -> Result<bool, String> {
-        let (epoch, now) = (self.epoch, self.now_us);
-        let heard = !self.cut_off[at];
-        let name = ["look", "hear", "commit", "deliver", "turn", "sync", "offer", "fetch"];
-        let host = &mut self.hosts[at];
-        let did = match part {
-            LOOK => host.look(epoch, now).map(|()| false)?,
-            HEAR => host.hear(now)?,
-            COMMIT if heard => self.commit(at)?,
-            DELIVER if heard => {
-                let log = std::mem::take(&mut self.log);
-                let did = self.hosts[at].deliver(now, &log);
-                self.log = log;
-                did?
-            }
-            TURN => host.turn(now).map(|()| false)?,
-            SYNC => host.sync(now)?,
-            OFFER if heard => match host.offer(now)? {
-                Some(offered) => {
-                    self.held.insert(offered.content, offered.bytes);
-                    true
-                }
-                None => false,
-            },
-            FETCH if heard => self.fetch(at)?,
-            _ => false,
-        };
-        if did && part != HEAR {
-            self.tell(format!("host {at}: {}", name.get(part).copied().unwrap_or("?")));
-        }
-        Ok(did)
-    }
-
-    fn commit(&mut self, at: usize) -> Result<bool, String> {
-        let Some(proposal) = self.hosts[at].up.as_mut().and_then(|up| up.proposed.take()) else {
-            return Ok(false);
-        };
-        self.check_proposal(at, &proposal)?;
-        self.append(Content::Proposal((*proposal).clone()));
-        Ok(true)
-    }
-
-    /// Nothing is committed that no program ever finished.
-    fn check_proposal(&mut self, at: usize, proposal: &Proposal) -> Result<(), String> {
-        let Payload::Data(bytes) = &proposal.payload else { return Ok(()) };
-        let change = payload::decode(bytes).ok_or("a change that cannot be read")?;
-        let told = format!(
-            "host {at}: proposes {:?}",
-            change.ops.iter().map(in_short).collect::<Vec<_>>()
-        );
-        self.tell(told);
-        for op in &change.ops {
-            let (Op::Create { new, .. } | Op::Replace { new, .. }) = op else { continue };
-            let Body::File { content, .. } = new.body else { continue };
-            if !lock(&self.written).may_commit(content, self.now_us) {
-                let bytes = new.inline.as_deref().unwrap_or_default();
-                return Err(format!(
-                    "host {at} commits what nobody finished: {}",
-                    String::from_utf8_lossy(bytes)
-                ));
-            }
-            self.committed.insert(content);
-        }
         Ok(())
     }
 
-    fn fetch(&mut self, at: usize) -> Result<bool, String> {
-        let Some(content) = self.hosts[at].wants() else { return Ok(false) };
-        let bytes = self.held.get(&content).cloned().or_else(|| self.find(content));
-        let Some(bytes) = bytes else { return Ok(false) };
-        let now = self.now_us;
-        self.hosts[at].fetched(now, content, &bytes)?;
-        Ok(true)
+    fn cut_power(&mut self, at: usize) {
+        self.tell(format!("host {at}: power cut"));
+        let (host, random, committed) = (&mut self.hosts[at], &mut self.random, &self.committed);
+        lock(&host.people).bring_folder_back();
+        host.fs.cut_power(&mut |below| {
+            u64::try_from(random.below(usize::try_from(below).unwrap_or(1))).unwrap_or(0)
+        });
+        lock(&host.people).after_cut(|content| committed.contains(&content));
+        host.past = host.past.max(Past::PowerCut);
+        self.lost_power.push(at);
+        self.report.tally.note("a power cut");
     }
-}
-
-fn in_short(op: &Op) -> String {
-    let text = match op {
-        Op::Create { at, new } => format!("create {} {:?}", at.path, new.body),
-        Op::Replace { at, new, .. } => format!("replace {} {:?}", at.path, new.body),
-        Op::Move { id, to } => format!("move {id} to {}", to.path),
-        Op::Delete { id, .. } => format!("delete {id}"),
-        Op::Attributes { id, attributes, .. } => format!("mode {id} {:o}", attributes.mode),
-        other => format!("{other:?}"),
-    };
-    text.chars().take(110).collect()
 }

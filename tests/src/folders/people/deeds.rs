@@ -35,7 +35,8 @@ const DEEDS: &[(usize, Deed)] = &[
     (8, People::exchange),
     (6, |people, _, _| {
         // A folder rarely has two directories of which neither is below the other, so they are made if possible.
-        let mut top = || Some(format!("folder/{}", people.random.pick(&super::NAMES)?));
+        let mut top =
+            || Some(format!("{}/{}", people.area.top(), people.random.pick(&super::NAMES)?));
         let (one, two) = (top()?, top()?);
         people.make_tree(&one);
         people.make_tree(&two);
@@ -88,6 +89,11 @@ const DEEDS: &[(usize, Deed)] = &[
     (12, |people, _, _| people.go_on()),
     (4, |people, _, _| people.close(0)),
     (2, |people, _, _| people.take_off()),
+    (12, |people, _, _| people.swap_directory()),
+    (12, |people, _, _| people.switch_link()),
+    (30, |people, _, _| people.write_ignore_file()),
+    (40, |people, _, _| people.write_secret()),
+    (16, |people, _, _| people.clear_out()),
 ];
 
 /// What all that is called. A run counts nothing else of what users do.
@@ -100,10 +106,13 @@ pub(in crate::folders) const KINDS: &[&str] = &[
     "change the mode of a file",
     "close",
     "close what was long open",
+    "contest a few paths",
     "cut what is open",
     "delete a directory and all in it",
     "delete a file",
     "delete a link",
+    "delete an ignore file",
+    "delete the private directory",
     "exchange a file and a directory",
     "exchange two directories",
     "exchange two files",
@@ -111,6 +120,7 @@ pub(in crate::folders) const KINDS: &[&str] = &[
     "give another name",
     "grow a large file, opened each time",
     "grow a large file that stays open",
+    "lose the folder",
     "make a directory",
     "make a link",
     "make a pipe",
@@ -138,8 +148,13 @@ pub(in crate::folders) const KINDS: &[&str] = &[
     "save beside and rename",
     "set the time",
     "store through a mapping",
+    "swap a directory by an exchange",
+    "swap a directory by renames",
+    "switch a link",
     "take something off",
     "truncate",
+    "write an ignore file",
+    "write an ignored file",
     "write to what is open",
     "write to what was removed",
 ];
@@ -273,7 +288,7 @@ impl People {
 
     fn take_off(&mut self) -> Option<&'static str> {
         let mut all = Vec::new();
-        self.all("folder", &mut all);
+        self.all(self.area.top(), &mut all);
         let has_any = |path: &String| self.fs.attributes(path).is_ok_and(|all| !all.is_empty());
         let path = all.into_iter().find(has_any)?;
         let name = self.fs.attributes(&path).ok()?.into_iter().next()?.0;
@@ -287,7 +302,7 @@ impl People {
     }
 
     /// Trap T2: as `mkdir -p a/b/c && echo >a/b/c/d`.
-    fn make_tree(&mut self, path: &str) -> bool {
+    pub(super) fn make_tree(&mut self, path: &str) -> bool {
         let (one, two) = (format!("{path}/a"), format!("{path}/a/b"));
         self.fs.make_dir(path).is_ok()
             && self.fs.make_dir(&one).is_ok()

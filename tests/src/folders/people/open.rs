@@ -20,7 +20,7 @@ impl People {
         if let Ok(bytes) = file.read() {
             lock(&self.written).finished.insert(ContentId::of(&bytes));
         }
-        self.holding.push(Holding { file, since_us: self.now_us, wrote: false });
+        self.holding.push(Holding { file, area: self.area, since_us: self.now_us, wrote: false });
         Some("open")
     }
 
@@ -52,7 +52,7 @@ impl People {
         let was_removed = holding.file.stat().is_ok_and(|stat| stat.nlink == 0);
         holding.wrote = true;
         let mut written = lock(&written);
-        written.kept.remove(&ContentId::of(&before));
+        written.end(self.host, &before);
         if let Ok(bytes) = holding.file.read() {
             written.passed.insert(ContentId::of(&bytes), holding.since_us);
         }
@@ -70,7 +70,7 @@ impl People {
             lock(&self.written).finished.insert(ContentId::of(&bytes));
             // Of a file that its user has deleted nothing is expected.
             if stat.nlink > 0 {
-                self.finished(&bytes);
+                self.finished(holding.area.top(), &bytes);
             }
         }
         let long = holding.wrote && self.now_us > holding.since_us + LONG_US;

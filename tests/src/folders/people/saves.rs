@@ -1,7 +1,6 @@
 //! How programs save: in place, beside and renamed, with a backup; at once, or with the daemon at
 //! work between two of their calls (trap T8).
 
-use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::Kind;
 
 use super::{People, Step, lock};
@@ -19,7 +18,7 @@ impl People {
         self.end(path);
         let done = self.fs.write(path, text).is_ok();
         if done {
-            self.finished(text);
+            self.finished(path, text);
         }
         done
     }
@@ -28,7 +27,7 @@ impl People {
         let (text, Ok(before)) = (self.text(), self.fs.read(path)) else { return false };
         self.end(path);
         let done = self.fs.open(path).and_then(|file| file.append(&text)).is_ok();
-        self.finished(&[before, text].concat());
+        self.finished(path, &[before, text].concat());
         done
     }
 
@@ -47,7 +46,7 @@ impl People {
         }
         self.end(path);
         let done = self.fs.open(path).and_then(|file| file.truncate(bytes.len())).is_ok();
-        self.finished(&bytes);
+        self.finished(path, &bytes);
         done
     }
 
@@ -61,19 +60,19 @@ impl People {
         text.resize(before.len(), b'.');
         self.end(path);
         let done = self.fs.open(path).and_then(|file| file.write_at(&text, 0)).is_ok();
-        self.finished(&text);
+        self.finished(path, &text);
         done
     }
 
     pub(super) fn save_beside(&mut self, path: &str) -> bool {
         // Its name may be in use.
         self.finish_steps();
-        let (text, beside) = (self.text(), format!("folder/.tmp{}", self.host));
+        let (text, beside) = (self.text(), format!("{}/.tmp{}", self.area.top(), self.host));
         self.end(&beside);
         if self.fs.write(&beside, &text).is_err() {
             return false;
         }
-        self.finished(&text);
+        self.finished(path, &text);
         // It may be seen before it has its name.
         let step = Step::RenameOrRemove { from: beside, to: path.to_owned() };
         self.now_or_later(vec![step])
@@ -105,14 +104,14 @@ impl People {
             return false;
         }
         self.finish_steps();
-        let away = format!("folder/.away{}", self.host);
+        let away = format!("{}/.away{}", self.area.top(), self.host);
         let rename = |from: &str, to: &str| Step::Rename { from: from.into(), to: to.into() };
         let done = self.kind(&away).is_none() && self.fs.rename(one, &away).is_ok();
         done && self.now_or_later(vec![rename(two, one), rename(three, two), rename(&away, three)])
     }
 
     /// Does the rest now, or with the daemon at work in between.
-    fn now_or_later(&mut self, steps: Vec<Step>) -> bool {
+    pub(super) fn now_or_later(&mut self, steps: Vec<Step>) -> bool {
         self.steps.extend(steps);
         if self.random.per_mille(500) {
             self.finish_steps();
@@ -147,6 +146,8 @@ impl People {
                 self.end(&path);
                 self.fs.unlink(&path).is_ok()
             }
+            Step::Remove(path) => self.delete(&path).is_some(),
+            Step::Link { target, at } => self.fs.symlink(&target, &at).is_ok(),
         }
     }
 
@@ -161,7 +162,7 @@ impl People {
         let done = self.fs.rename(from, to).is_ok();
         // A rename that fails ends nothing.
         if let Some(bytes) = ended.filter(|_| done) {
-            lock(&self.written).kept.remove(&ContentId::of(&bytes));
+            lock(&self.written).end(self.host, &bytes);
         }
         done
     }

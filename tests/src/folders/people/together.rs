@@ -1,6 +1,6 @@
 //! The same operation on all hosts at once, as a configuration tool makes it.
 
-use super::People;
+use super::{Area, People};
 
 /// What a run counts of them.
 pub(in crate::folders) const KINDS_FOR_ALL: [&str; 5] = [
@@ -36,6 +36,7 @@ impl DeedForAll {
 
 impl People {
     pub(in crate::folders) fn draw_for_all(&mut self) -> DeedForAll {
+        self.area = Area::Common;
         let (taken, any) = (self.taken(), self.path());
         match self.random.below(7) {
             0 | 1 => DeedForAll::Rename(taken, any),
@@ -48,6 +49,9 @@ impl People {
 
     /// Makes it on this host, and returns whether that was possible.
     pub(in crate::folders) fn act_as_all(&mut self, deed: &DeedForAll) -> bool {
+        if !self.begins_shared_deed() {
+            return false;
+        }
         let (done, paths) = match deed {
             DeedForAll::Rename(from, to) => (self.rename_over(from, to), format!("{from} {to}")),
             DeedForAll::Mode(path, mode) => (self.fs.set_mode(path, *mode).is_ok(), path.clone()),

@@ -1,0 +1,75 @@
+//! What is on a simulated disk.
+
+use std::collections::BTreeMap;
+
+use pickbox_store::content_id::ContentId;
+use pickbox_store::folder::Kind;
+use pickbox_store::folder::simulated::FileSystem;
+use pickbox_store::record::Body;
+
+use crate::attributes::in_words;
+
+/// What users attached to something.
+fn attached(fs: &FileSystem, path: &str) -> String {
+    let all = fs.attributes(path).unwrap_or_default();
+    all.iter()
+        .map(|(name, value)| format!(" {}", in_words(name, value)))
+        .collect::<Vec<_>>()
+        .concat()
+}
+
+/// What a folder shows: path -> what stands there.
+pub(super) fn tree(fs: &FileSystem, dir: &str, found: &mut BTreeMap<String, String>) {
+    for name in fs.names(dir).unwrap_or_default() {
+        let path = format!("{dir}/{name}");
+        let Ok(stat) = fs.stat(&path) else { continue };
+        let what = match stat.kind {
+            Kind::Directory => {
+                tree(fs, &path, found);
+                format!("dir {:o}{}", stat.mode, attached(fs, &path))
+            }
+            Kind::Symlink => {
+                let target = fs.read_link(&path).unwrap_or_default();
+                format!("link {}", String::from_utf8_lossy(&target))
+            }
+            Kind::File => {
+                let bytes = fs.read(&path).unwrap_or_default();
+                let text = String::from_utf8_lossy(&bytes);
+                let text: String = text.chars().take(40).collect();
+                let attached = attached(fs, &path);
+                let (size, content) = (bytes.len(), ContentId::of(&bytes));
+                format!(
+                    "file {:o} {:?} {text} ({size}, {content:.8}){attached}",
+                    stat.mode, stat.mtime
+                )
+            }
+            Kind::Special => "special".to_owned(),
+        };
+        found.insert(path, what);
+    }
+}
+
+/// The files, directories and symlinks below a directory, by their paths from it.
+pub(super) fn bodies(fs: &FileSystem, top: &str) -> BTreeMap<String, Body> {
+    let (mut found, mut directories) = (BTreeMap::new(), vec![top.to_owned()]);
+    while let Some(directory) = directories.pop() {
+        for name in fs.names(&directory).unwrap_or_default() {
+            let path = format!("{directory}/{name}");
+            let Ok(stat) = fs.stat(&path) else { continue };
+            let body = match stat.kind {
+                Kind::Directory => {
+                    directories.push(path.clone());
+                    Body::Directory
+                }
+                Kind::Symlink => Body::Symlink { target: fs.read_link(&path).unwrap_or_default() },
+                Kind::File => {
+                    let content = ContentId::of(&fs.read(&path).unwrap_or_default());
+                    Body::File { size: stat.size, content }
+                }
+                Kind::Special => continue,
+            };
+            found.insert(path[top.len() + 1..].to_owned(), body);
+        }
+    }
+    found
+}

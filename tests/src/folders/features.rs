@@ -1,0 +1,90 @@
+//! What a seed turns on. Each takes a random subset (swarm testing; Groce et al. 2012): with everything at once, one
+//! feature keeps the states from arising in which another one fails.
+
+use std::collections::BTreeSet;
+
+use crate::sim::Random;
+
+/// Something that happens in some seeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Feature {
+    /// `flush` and `wait`.
+    Barriers,
+    /// Requests that only report.
+    Reports,
+    /// Writes and reads that bypass the folder.
+    FileApi,
+    /// Locks, and the keys of `once`.
+    Locks,
+    Pause,
+    /// Small limits for deletions, with `approve` and `reject`.
+    Holds,
+    /// Rules by pattern.
+    Rules,
+    Snapshots,
+    Forget,
+    /// `resolve`.
+    Conflicts,
+    /// A host with an empty folder joins.
+    Joining,
+    /// A host loses its state, and is admitted anew.
+    Rejoining,
+    /// The cluster is re-created from one host, and the others are admitted anew.
+    Recovery,
+    /// A host takes over the whole state of another one.
+    StateTransfer,
+    /// The folder of a host is missing for a while.
+    LostFolder,
+    /// Users write and delete ignore files.
+    IgnoreFiles,
+    /// Users keep ignored files in a directory with a fixed rule.
+    Secrets,
+    /// Users also work below a directory that only its owner can enter.
+    Private,
+    /// Users swap directories and switch links.
+    Deployments,
+    /// Users of two hosts change the same few paths before either hears of the other.
+    Contests,
+    /// One host has no users in the shared directories, so its folder can be judged path by path.
+    Reader,
+}
+
+/// Each feature, and in how many of a thousand seeds it is on.
+const CHANCES: [(Feature, u64); 21] = [
+    (Feature::Barriers, 700),
+    (Feature::Reports, 400),
+    (Feature::FileApi, 300),
+    (Feature::Locks, 250),
+    (Feature::Pause, 250),
+    (Feature::Holds, 250),
+    (Feature::Rules, 300),
+    (Feature::Snapshots, 250),
+    (Feature::Forget, 200),
+    (Feature::Conflicts, 250),
+    (Feature::Joining, 300),
+    (Feature::Rejoining, 150),
+    (Feature::Recovery, 100),
+    (Feature::StateTransfer, 200),
+    (Feature::LostFolder, 200),
+    (Feature::IgnoreFiles, 200),
+    (Feature::Secrets, 200),
+    (Feature::Private, 400),
+    (Feature::Deployments, 300),
+    (Feature::Contests, 500),
+    (Feature::Reader, 300),
+];
+
+/// The features of one seed.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Features(BTreeSet<Feature>);
+
+impl Features {
+    pub(super) fn draw(random: &mut Random) -> Self {
+        let on = CHANCES.into_iter().filter(|(_, chance)| random.per_mille(*chance));
+        Self(on.map(|(feature, _)| feature).collect())
+    }
+
+    pub(super) fn has(&self, feature: Feature) -> bool {
+        self.0.contains(&feature)
+    }
+}

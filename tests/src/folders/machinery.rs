@@ -1,0 +1,188 @@
+//! The steps of the daemons' parts, and of the log and the network between them.
+
+use pickbox_raft::core::log::Content;
+use pickbox_store::content_id::ContentId;
+use pickbox_store::engine::Event;
+use pickbox_store::op::Op;
+
+use super::people::lock;
+use super::replicated_log::{change_of, content_of};
+use super::world::World;
+
+/// Steps of one part in one round.
+const STEPS_MAX: usize = 400;
+
+/// A part of a daemon, or of what connects it to the others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Part {
+    /// The watcher takes a turn.
+    Look,
+    /// The engine takes a sighting.
+    Hear,
+    /// Its proposal goes into the log.
+    Commit,
+    /// It gets an entry.
+    Deliver,
+    /// It gets the index for its fresh reads.
+    Confirm,
+    /// One of its messages reaches another engine.
+    Send,
+    Offer,
+    Fetch,
+    Sync,
+    /// The engine takes a turn without an event.
+    Turn,
+}
+
+impl Part {
+    pub(super) const ALL: [Self; 10] = [
+        Self::Look,
+        Self::Hear,
+        Self::Commit,
+        Self::Deliver,
+        Self::Confirm,
+        Self::Send,
+        Self::Offer,
+        Self::Fetch,
+        Self::Sync,
+        Self::Turn,
+    ];
+}
+
+impl World {
+    /// One step of one part of a daemon; whether there was anything to do.
+    pub(super) fn machinery(&mut self, at: usize, part: Part) -> Result<bool, String> {
+        let (epoch, now) = (self.epoch, self.now_us);
+        let host = &mut self.hosts[at];
+        let did = match part {
+            Part::Commit | Part::Deliver | Part::Offer | Part::Fetch if host.is_cut_off => false,
+            Part::Look => host.look(epoch, now).map(|()| false)?,
+            Part::Hear => host.hear(now)?,
+            Part::Commit => self.commit(at)?,
+            Part::Deliver => {
+                self.ask_for_state(at)?;
+                self.hosts[at].deliver(now, self.log.entries())?
+            }
+            Part::Confirm => host.confirm_read(now, self.log.entries())?,
+            Part::Send => self.send(at)?,
+            Part::Offer => self.offer(at)?,
+            Part::Fetch => self.fetch(at)?,
+            Part::Sync => host.sync(now)? || host.end_scrub(now)?,
+            Part::Turn => host.turn(now).map(|()| false)?,
+        };
+        if did && !matches!(part, Part::Hear | Part::Send) {
+            self.tell(format!("host {at}: {part:?} ({})", self.hosts[at].next));
+        }
+        self.collect_answers()?;
+        if did {
+            self.judge_filling(at)?;
+        }
+        Ok(did)
+    }
+
+    /// Each part of a host but a slow one does all that it can; whether the folder or the log may have changed.
+    pub(super) fn round(&mut self, at: usize, slow: Option<Part>) -> Result<bool, String> {
+        let mut any = false;
+        for part in Part::ALL.into_iter().filter(|part| Some(*part) != slow) {
+            for _ in 0..STEPS_MAX {
+                let did = self.machinery(at, part)?;
+                // Nodes keep asking each other. What has no watch is told of with every walk, changed or not.
+                let recurs =
+                    part == Part::Send || part == Part::Hear && self.conditions.lacks_watches();
+                any |= did && !recurs;
+                // Looks are not told from idle turns.
+                let looks_on = part == Part::Look && slow.is_none() && self.is_watcher_busy(at);
+                if !did && !looks_on {
+                    break;
+                }
+                if part == Part::Look {
+                    self.machinery(at, Part::Hear)?;
+                    self.pass(1_000);
+                }
+            }
+        }
+        Ok(any)
+    }
+
+    fn is_watcher_busy(&self, at: usize) -> bool {
+        self.hosts[at].takes_sightings() && !self.hosts[at].has_seen_all()
+    }
+
+    fn send(&mut self, at: usize) -> Result<bool, String> {
+        let Some((to, bytes)) = self.hosts[at].up.as_mut().and_then(|up| up.messages.pop_front())
+        else {
+            return Ok(false);
+        };
+        let (from, is_cut_off) = (self.hosts[at].id, self.hosts[at].is_cut_off);
+        let receiver = self.hosts.iter_mut().find(|host| host.id == to);
+        match receiver.filter(|host| host.up.is_some() && !host.is_cut_off && !is_cut_off) {
+            Some(_) if self.random.per_mille(self.conditions.lost_messages) => {
+                self.report.tally.note("a message is lost");
+            }
+            Some(receiver) => {
+                receiver.give(self.now_us, Event::Peer(from, bytes))?;
+                self.report.tally.note("a message is delivered");
+            }
+            None => self.hosts[at].tell_unreachable(self.now_us, to)?,
+        }
+        Ok(true)
+    }
+
+    fn commit(&mut self, at: usize) -> Result<bool, String> {
+        let Some(proposal) = self.hosts[at].up.as_mut().and_then(|up| up.proposed.take()) else {
+            return Ok(false);
+        };
+        let content = Content::Proposal((*proposal).clone());
+        self.check_proposal(at, &content)?;
+        self.log.append(content)?;
+        self.check_areas()?;
+        Ok(true)
+    }
+
+    /// Nothing is committed that no program ever finished, or that is ignored.
+    fn check_proposal(&mut self, at: usize, proposal: &Content) -> Result<(), String> {
+        let change = change_of(proposal).ok_or("a change that cannot be read")?;
+        let ops: Vec<_> = change.ops.iter().map(in_short).collect();
+        self.tell(format!("host {at}: proposes as {}: {ops:?}", self.log.len() + 1));
+        let written = lock(&self.written);
+        for (path, new) in change.ops.iter().flat_map(Op::brings) {
+            let Some(content) = content_of(&new.body) else { continue };
+            let text = || String::from_utf8_lossy(new.inline.as_deref().unwrap_or_default());
+            if written.secrets.contains_key(&content) {
+                return Err(format!("host {at} commits an ignored file as {path}: {}", text()));
+            }
+            if !written.may_commit(content, self.now_us) {
+                return Err(format!("host {at} commits what nobody finished: {}", text()));
+            }
+            self.committed.insert(content);
+        }
+        Ok(())
+    }
+
+    fn offer(&mut self, at: usize) -> Result<bool, String> {
+        let Some(bytes) = self.hosts[at].offer(self.now_us)? else { return Ok(false) };
+        self.held.insert(ContentId::of(&bytes), bytes);
+        Ok(true)
+    }
+
+    fn fetch(&mut self, at: usize) -> Result<bool, String> {
+        let bytes_of = |content| self.held.get(&content).cloned().or_else(|| self.find(content));
+        let Some(bytes) = self.hosts[at].wants().into_iter().find_map(bytes_of) else {
+            return Ok(false);
+        };
+        self.hosts[at].fetched(self.now_us, &bytes)?;
+        Ok(true)
+    }
+}
+
+fn in_short(op: &Op) -> String {
+    let text = match op {
+        Op::Create { at, new } => format!("create {} {:?}", at.path, new.body),
+        Op::Replace { at, new, .. } => format!("replace {} {:?}", at.path, new.body),
+        Op::Move { id, to } => format!("move {id} to {}", to.path),
+        Op::Delete { id, .. } => format!("delete {id}"),
+        Op::Attributes { id, attributes, .. } => format!("mode {id} {:o}", attributes.mode),
+        other => format!("{other:?}"),
+    };
+    text.chars().take(110).collect()
+}

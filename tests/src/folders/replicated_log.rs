@@ -1,0 +1,146 @@
+//! The log, and the tree that it gives after each entry. Disks and answers are compared with these trees, which no
+//! simulated node has a part in.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pickbox_raft::core::ids::{Index as LogIndex, NodeId, Term};
+use pickbox_raft::core::log::{Content, Entry, Payload};
+use pickbox_raft::core::members::Members;
+use pickbox_store::agreed::payload;
+use pickbox_store::content_id::ContentId;
+use pickbox_store::index::{Index, IndexError};
+use pickbox_store::op::Change;
+use pickbox_store::record::{Body, FileId, Record};
+
+/// A tree by its paths from the top of the folder.
+pub(super) type Tree = BTreeMap<String, (FileId, Body)>;
+
+/// The list of entries that every node gets in order.
+pub(super) struct ReplicatedLog {
+    entries: Vec<Entry>,
+    /// All entries are applied to it.
+    applied: Index,
+    /// The tree after each number of entries, beginning with none.
+    trees: Vec<Arc<Tree>>,
+    /// The entries that bring each content.
+    brought: BTreeMap<ContentId, Vec<usize>>,
+}
+
+/// An index as a number of entries.
+pub(super) fn length_at(index: LogIndex) -> usize {
+    usize::try_from(index.get()).unwrap_or(usize::MAX)
+}
+
+/// The index of the last of so many entries.
+pub(super) fn index_at(length: usize) -> LogIndex {
+    LogIndex::new(u64::try_from(length).unwrap_or(u64::MAX))
+}
+
+/// The content of a regular file.
+pub(super) fn content_of(body: &Body) -> Option<ContentId> {
+    if let Body::File { content, .. } = body { Some(*content) } else { None }
+}
+
+/// The change that an entry has.
+pub(super) fn change_of(content: &Content) -> Option<Change> {
+    let Content::Proposal(proposal) = content else { return None };
+    let Payload::Data(bytes) = &proposal.payload else { return None };
+    payload::decode(bytes)
+}
+
+fn failed(error: IndexError) -> String {
+    format!("the log cannot be applied: {error}")
+}
+
+impl ReplicatedLog {
+    pub(super) fn new() -> Result<Self, String> {
+        let (applied, trees) = (Index::in_memory().map_err(failed)?, vec![Arc::default()]);
+        Ok(Self { entries: Vec::new(), applied, trees, brought: BTreeMap::new() })
+    }
+
+    pub(super) fn append(&mut self, content: Content) -> Result<(), String> {
+        let (length, change) = (self.len() + 1, change_of(&content));
+        let entry = Entry { index: index_at(length), term: Term::new(1), content };
+        self.applied.apply(&entry).map_err(failed)?;
+        self.entries.push(entry);
+        let Some(change) = change else {
+            self.trees.push(self.trees[length - 1].clone());
+            return Ok(());
+        };
+        for (_, new) in change.ops.iter().flat_map(|op| op.brings()) {
+            if let Some(content) = content_of(&new.body) {
+                self.brought.entry(content).or_default().push(length);
+            }
+        }
+        let records = self.applied.records(None, usize::MAX).map_err(failed)?;
+        self.trees.push(Arc::new(tree_of(&records.into_iter().collect())));
+        Ok(())
+    }
+
+    /// Drops all entries but the first ones, as the loss of a majority does.
+    pub(super) fn truncate(&mut self, length: usize) -> Result<(), String> {
+        let former = std::mem::replace(self, Self::new()?);
+        former.entries.into_iter().take(length).try_for_each(|entry| self.append(entry.content))
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
+    pub(super) fn members(&self) -> &Members {
+        self.applied.members()
+    }
+
+    /// The members after so many entries.
+    pub(super) fn members_at(&self, length: usize) -> Vec<NodeId> {
+        let members = self.entries[..length].iter().rev().find_map(|entry| match &entry.content {
+            Content::Members(members) => Some(&members.members),
+            _ => None,
+        });
+        members.into_iter().flatten().map(|member| member.id).collect()
+    }
+
+    /// The state after all entries.
+    pub(super) fn state(&self) -> &Index {
+        &self.applied
+    }
+
+    /// The tree after so many entries.
+    pub(super) fn tree(&self, length: usize) -> &Tree {
+        &self.trees[length]
+    }
+
+    pub(super) fn newest_tree(&self) -> &Tree {
+        self.tree(self.len())
+    }
+
+    /// The entries that bring a content, in order.
+    pub(super) fn bringers(&self, content: ContentId) -> &[usize] {
+        self.brought.get(&content).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether a path and the directories above it are the same in all trees from one length to another.
+    pub(super) fn is_unchanged(&self, path: &str, from: usize, to: usize) -> bool {
+        let above = path.match_indices('/').map(|(end, _)| &path[..end]);
+        let later = &self.trees[from..=to.max(from)];
+        above.chain([path]).all(|path| later.iter().all(|it| it.get(path) == later[0].get(path)))
+    }
+}
+
+fn tree_of(records: &BTreeMap<FileId, Record>) -> Tree {
+    let path_of = |mut id: FileId| {
+        let mut names = Vec::new();
+        while let Some(record) = records.get(&id) {
+            names.push(String::from_utf8_lossy(record.name.as_bytes()));
+            id = record.parent;
+        }
+        names.reverse();
+        names.join("/")
+    };
+    records.iter().map(|(id, record)| (path_of(*id), (*id, record.body.clone()))).collect()
+}
