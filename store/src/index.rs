@@ -17,6 +17,7 @@ pub(crate) mod error;
 mod forget_plan;
 mod forgotten;
 mod import;
+pub(crate) mod last_place;
 pub(crate) mod once_keys;
 mod pages;
 mod past;

@@ -74,10 +74,13 @@ impl Steps {
         self.watcher.outbox.pop_front()
     }
 
-    /// Whether a flush waits for the watcher.
+    /// Whether it has reported all that it has noticed, and no flush waits for it.
     #[must_use]
-    pub fn is_flushing(&self) -> bool {
-        !self.barriers.is_empty()
+    pub fn is_idle(&self) -> bool {
+        let Watcher { source, dirty, outbox, walks, fresh, .. } = &self.watcher;
+        dirty.len() + outbox.len() + walks.count() + fresh.len() == 0
+            && source.unread_bytes() == 0
+            && self.barriers.is_empty()
     }
 
     /// The state of the watcher.

@@ -61,6 +61,7 @@ pub use self::cluster::{peer_codec, peer_requests};
 pub use self::disk::folder_identity::FolderRule;
 pub use self::disk::state_dir::StateDir;
 pub use self::fatal::{Fatal, FolderMismatch};
+pub use self::inbound::home::LOST_AND_FOUND;
 #[cfg(any(test, feature = "simulated"))]
 pub use self::invariants::InvariantCheck;
 pub use self::lifecycle::adoption::ExistingFilesPolicy;

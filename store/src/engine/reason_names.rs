@@ -46,6 +46,8 @@ names! { of_row(Wait), ROWS:
     Wait::Quarantined(Quarantined::Writer) => "a row waits: in quarantine, for a writer",
     Wait::Quarantined(Quarantined::PossibleWriter { .. }) =>
         "a row waits: in quarantine, for a possible writer",
+    Wait::Quarantined(Quarantined::Returning(_)) => "a row waits: in quarantine, to go back",
+    Wait::Quarantined(Quarantined::NotKept(_)) => "a row waits: in quarantine, for the history",
     Wait::Quarantined(Quarantined::Failed(_)) => "a row waits: in quarantine, after an error",
 }
 

@@ -5,9 +5,7 @@ use crate::engine::row_view::{Actual, agreed_version};
 use crate::engine::rows::RowReader;
 use crate::engine::state::Engine;
 use crate::folder::Stat;
-use crate::history_rows::HistoryFilter;
 use crate::name::{Name, RelPath};
-use crate::op::{Location, Parent};
 use crate::placed::{LocalId, Placed, Tables};
 use crate::reconcile::{Agreed, Place, View};
 use crate::record::{FileId, Record};
@@ -107,46 +105,11 @@ impl Engine {
         Ok(self.index.record(id)?.map(|record| self.agreed_of(&record)))
     }
 
-    /// The place of a row for a proposal. For a file in quarantine it is the place that it came from.
-    pub(super) fn at_of(&self, row: &Placed, parent: Parent) -> Result<Location, Fatal> {
-        if let Some(place) = self.home_of(row)? {
-            let directory = self.path_of_file(place.parent)?;
-            return Ok(Location { parent, path: directory.join(&place.name), name: place.name });
+    /// The path of a file of the log: on this disk if it has a row there, else in the log. `None` if neither has it.
+    pub(super) fn path_of_file(&self, id: FileId) -> Result<Option<RelPath>, Fatal> {
+        match self.row_of(id)?.map_or(Ok(None), |local| self.path_of_row(local))? {
+            None => Ok(self.index.path_of(id)?),
+            on_disk => Ok(on_disk),
         }
-        let path = self.path_of_row(row.parent)?.unwrap_or_default().join(&row.name);
-        Ok(Location { parent, name: row.name.clone(), path })
-    }
-
-    /// The place that a file in quarantine belongs to: for a displaced file its former place, for a file that waits for
-    /// its name the place in the log.
-    pub(super) fn home_of(&self, row: &Placed) -> Result<Option<Place>, Fatal> {
-        let (LocalId::QUARANTINE, Some(base)) = (row.parent, &row.base) else { return Ok(None) };
-        if row.is_displaced() && base.view.place.parent.is_some() {
-            return Ok(Some(base.view.place.clone()));
-        }
-        if let Some(record) = self.index.record(base.id)? {
-            return Ok(Some(Place { parent: Some(record.parent), name: record.name }));
-        }
-        self.last_place(base.id, &row.name).map(Some)
-    }
-
-    /// The last place of a file that the log deleted; the top of the folder if the history does not have it.
-    fn last_place(&self, id: FileId, otherwise: &Name) -> Result<Place, Fatal> {
-        let rows = self.index.newest_history(&HistoryFilter::File(id), 1)?;
-        let split = rows.first().and_then(|row| row.path.split());
-        let (directory, name) = split.unwrap_or((RelPath::root(), otherwise.clone()));
-        let parent = self.index.resolve(&directory)?.unwrap_or(FileId::ROOT);
-        Ok(Place { parent: Some(parent), name })
-    }
-
-    /// The path of a file of the log: on this disk if it has a row, else in the log, else the folder itself.
-    pub(super) fn path_of_file(&self, id: Option<FileId>) -> Result<RelPath, Fatal> {
-        let Some(id) = id else { return Ok(RelPath::root()) };
-        if let Some(local) = self.row_of(id)?
-            && let Some(path) = self.path_of_row(local)?
-        {
-            return Ok(path);
-        }
-        Ok(self.index.path_of(id)?.unwrap_or_default())
     }
 }

@@ -1,5 +1,6 @@
 //! What is on a simulated disk.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use pickbox_store::content_id::ContentId;
@@ -8,6 +9,22 @@ use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::record::Body;
 
 use crate::attributes::in_words;
+
+thread_local! {
+    static HASHES: RefCell<BTreeMap<Vec<u8>, ContentId>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// The hash of some bytes. Each judgement reads whole disks, so hashes are remembered.
+pub(super) fn hash(bytes: &[u8]) -> ContentId {
+    const REMEMBERED_MAX: usize = 2_000;
+    HASHES.with_borrow_mut(|known| {
+        if known.len() > REMEMBERED_MAX {
+            known.clear();
+        }
+        let found = known.get(bytes).copied();
+        found.unwrap_or_else(|| *known.entry(bytes.to_vec()).or_insert(ContentId::of(bytes)))
+    })
+}
 
 /// What users attached to something.
 fn attached(fs: &FileSystem, path: &str) -> String {
@@ -37,7 +54,7 @@ pub(super) fn tree(fs: &FileSystem, dir: &str, found: &mut BTreeMap<String, Stri
                 let text = String::from_utf8_lossy(&bytes);
                 let text: String = text.chars().take(40).collect();
                 let attached = attached(fs, &path);
-                let (size, content) = (bytes.len(), ContentId::of(&bytes));
+                let (size, content) = (bytes.len(), hash(&bytes));
                 format!(
                     "file {:o} {:?} {text} ({size}, {content:.8}){attached}",
                     stat.mode, stat.mtime
@@ -63,7 +80,7 @@ pub(super) fn bodies(fs: &FileSystem, top: &str) -> BTreeMap<String, Body> {
                 }
                 Kind::Symlink => Body::Symlink { target: fs.read_link(&path).unwrap_or_default() },
                 Kind::File => {
-                    let content = ContentId::of(&fs.read(&path).unwrap_or_default());
+                    let content = hash(&fs.read(&path).unwrap_or_default());
                     Body::File { size: stat.size, content }
                 }
                 Kind::Special => continue,

@@ -402,11 +402,7 @@ impl Host {
     /// Whether the engine knows all that the watcher has noticed. `status` counts the rest as pending.
     pub(super) fn has_seen_all(&self) -> bool {
         let Some(up) = &self.up else { return true };
-        let counts = up.watch.counts();
-        let marks = counts.dirty + counts.outbox + counts.walks;
-        marks + up.asks.len() + up.sightings.len() == 0
-            && counts.unread_bytes == 0
-            && !up.watch.is_flushing()
+        up.asks.is_empty() && up.sightings.is_empty() && up.watch.is_idle()
     }
 
     /// All that its engine knows.

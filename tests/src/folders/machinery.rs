@@ -11,6 +11,8 @@ use super::world::World;
 
 /// Steps of one part in one round.
 const STEPS_MAX: usize = 400;
+/// The same for the watcher, which stays busy while it waits for a time.
+const LOOKS_MAX: usize = 60;
 
 /// A part of a daemon, or of what connects it to the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +86,7 @@ impl World {
     pub(super) fn round(&mut self, at: usize, slow: Option<Part>) -> Result<bool, String> {
         let mut any = false;
         for part in Part::ALL.into_iter().filter(|part| Some(*part) != slow) {
-            for _ in 0..STEPS_MAX {
+            for _ in 0..if part == Part::Look { LOOKS_MAX } else { STEPS_MAX } {
                 let did = self.machinery(at, part)?;
                 // Nodes keep asking each other. What has no watch is told of with every walk, changed or not.
                 let recurs =

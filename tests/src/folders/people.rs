@@ -18,6 +18,7 @@ use pickbox_store::folder::Kind;
 use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::folder::simulated::user::Open;
 
+use super::disk::hash;
 use super::features::Features;
 use super::lone::Lone;
 use super::tally::Tally;
@@ -328,7 +329,7 @@ pub(super) fn contents(fs: &FileSystem, dir: &str, found: &mut Vec<ContentId>) {
         match fs.stat(&path).map(|stat| stat.kind) {
             Ok(Kind::Directory) => contents(fs, &path, found),
             Ok(Kind::File) if !path.ends_with("index.redb") => {
-                found.extend(fs.read(&path).ok().map(|bytes| ContentId::of(&bytes)));
+                found.extend(fs.read(&path).ok().map(|bytes| hash(&bytes)));
             }
             _ => {}
         }

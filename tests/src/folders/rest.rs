@@ -10,13 +10,13 @@ use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::ignored::IGNORE_FILE;
 use pickbox_store::scrub::ScrubKind;
 
-use super::disk::tree;
+use super::disk::{hash, tree};
 use super::features::Feature;
 use super::people::{SECRET, contents, lock};
 use super::world::World;
 
 /// Rounds until all is quiet; a second of simulated time each.
-const ROUNDS_MAX: usize = 600;
+const ROUNDS_MAX: usize = 240;
 /// Rounds without anything to do that are rest.
 const QUIET_ROUNDS: usize = 8;
 /// The same where directories without a watch are listed every 30 s.
@@ -32,7 +32,7 @@ impl World {
                 let path = if dir.is_empty() { name } else { format!("{dir}/{name}") };
                 let found = match fs.stat(&path).map(|stat| stat.kind) {
                     Ok(Kind::Directory) => search(fs, &path, content),
-                    Ok(Kind::File) => fs.read(&path).ok().filter(|b| ContentId::of(b) == content),
+                    Ok(Kind::File) => fs.read(&path).ok().filter(|b| hash(b) == content),
                     _ => None,
                 };
                 if found.is_some() {
@@ -79,7 +79,7 @@ impl World {
             self.pass(1_000_000);
             // A walk of what has no watch begins every 30 s, and may go on into the next round.
             let open = !unwatched && !self.hosts.iter().all(super::host::Host::is_idle);
-            quiet = if any || !self.is_settled()? { 0 } else { quiet + 1 };
+            quiet = if any || !self.is_settled(quiet == 0)? { 0 } else { quiet + 1 };
             if quiet >= enough && !open {
                 return Ok(());
             }
@@ -133,11 +133,14 @@ impl World {
         Err(format!("{name} keeps coming back"))
     }
 
-    fn is_settled(&mut self) -> Result<bool, String> {
+    /// Whether no host has work left. `is_news` says that the statuses have to be judged.
+    fn is_settled(&mut self, is_news: bool) -> Result<bool, String> {
         let mut settled = self.admin.unanswered().next().is_none();
         for at in 0..self.hosts.len() {
             let status = self.hosts[at].status(self.now_us)?;
-            self.judge_status(at, &status)?;
+            if is_news {
+                self.judge_status(at, &status)?;
+            }
             if status.held > 0 {
                 settled = false;
                 let decisions = [Query::Approve, Query::Approve, Query::Reject];

@@ -9,7 +9,7 @@ use crate::engine::gates::Gates;
 use crate::engine::outbound::snapshot_offers::Sending;
 use crate::engine::pending::explanation::{Circumstances, Explanation, Obstacle, TransferState};
 use crate::engine::state::Engine;
-use crate::name::{DEPTH_MAX, RelPath};
+use crate::name::RelPath;
 use crate::placed::LocalId;
 use crate::record::FileId;
 
@@ -212,21 +212,6 @@ impl Engine {
 
     /// The path under which users know a row. For a row in quarantine, or below one, that is where it belongs.
     pub(in crate::engine) fn shown_path(&self, id: LocalId) -> Result<RelPath, Fatal> {
-        let (mut names, mut at, mut top) = (Vec::new(), id, RelPath::root());
-        while names.len() < DEPTH_MAX
-            && let Some(row) = self.row(at)?
-        {
-            if let Some(home) = self.home_of(&row)? {
-                top = home
-                    .parent
-                    .map_or(Ok(None), |parent| self.index.path_of(parent))?
-                    .unwrap_or_default();
-                names.push(home.name);
-                break;
-            }
-            names.push(row.name);
-            at = row.parent;
-        }
-        Ok(top.join_all(names.iter().rev()))
+        Ok(self.home_path(id)?.unwrap_or_default())
     }
 }

@@ -15,7 +15,7 @@ mod folder_mode;
 mod foreign_group;
 pub(super) mod long_lists;
 mod owners;
-mod returning;
+
 mod root;
 mod shortage;
 mod space;

@@ -343,6 +343,6 @@ impl Engine {
 
     /// Whether a file has this path both in the log and on this disk.
     fn is_at(&self, id: FileId, path: &RelPath) -> Result<bool, Fatal> {
-        Ok(self.index.resolve(path)? == Some(id) && self.path_of_file(Some(id))? == *path)
+        Ok(self.index.resolve(path)? == Some(id) && self.path_of_file(id)?.as_ref() == Some(path))
     }
 }

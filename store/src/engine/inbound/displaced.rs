@@ -1,14 +1,17 @@
 //! Files in quarantine: their names there, and whether they are complete and free of writers.
 
+use pickbox_raft::core::ids::Incarnation;
+
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::UNREADABLE;
+use crate::engine::inbound::staged::parse_file_id;
 use crate::folder::FolderError;
 use crate::folder::{Dir, File};
 use crate::lease::Lease;
-use crate::name::Name;
+use crate::name::{NAME_BYTES_MAX, Name};
 use crate::placed::{LocalId, Placed};
 use crate::reconcile::Place;
-use crate::record::Body;
+use crate::record::{Body, FileId};
 
 /// Whether a program may still write to a file that has left the folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +70,27 @@ pub(super) fn was_unreadable(row: &Placed) -> bool {
     matches!(body, Some(Body::File { content: UNREADABLE, .. }))
 }
 
+/// The name in quarantine for a row of a run. It has the file and its former name, as far as they are known, so that the
+/// file finds its way back even if the row is lost.
+pub(super) fn kept_name(
+    (run, row): (Incarnation, LocalId),
+    file: Option<FileId>,
+    stood: Option<&Name>,
+) -> Name {
+    let file = file.map(|it| format!("-{}-{}-{}", it.epoch, it.index, it.ordinal));
+    let kept = format!("q.{run}.{}{}", row.get(), file.unwrap_or_default());
+    let Some(stood) = stood else { return Name::made(kept) };
+    let mut bytes = [kept.as_bytes(), b".", stood.as_bytes()].concat();
+    bytes.truncate(NAME_BYTES_MAX);
+    Name::new(bytes).unwrap_or_else(|_| Name::made(kept))
+}
+
+/// The file of the log that a name in quarantine was made for.
+pub(super) fn former_file(kept: &Name) -> Option<FileId> {
+    let numbers = kept.as_bytes().split(|byte| *byte == b'.').nth(2)?;
+    parse_file_id(str::from_utf8(numbers).ok()?.split('-').skip(1))
+}
+
 /// The name that a file had before it went to quarantine; its name there if that does not contain it.
 pub(super) fn former_name(kept: &Name) -> Name {
     let stood = kept.as_bytes().splitn(4, |byte| *byte == b'.').nth(3);
@@ -86,6 +110,20 @@ pub(super) fn evicted(mut row: Placed, kept: Name) -> Placed {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn a_name_in_quarantine_tells_its_file(
+            ordinal in proptest::option::of(0..u32::MAX),
+            stood in "[-.0-9a]{3,255}",
+        ) {
+            let file = ordinal.map(|ordinal| FileId { ordinal, ..FileId::ROOT });
+            let stood = Name::new(stood).unwrap();
+            let kept = kept_name((Incarnation::new(17), LocalId::ROOT), file, Some(&stood));
+            assert_eq!(former_file(&kept), file);
+            assert!(stood.as_bytes().starts_with(former_name(&kept).as_bytes()));
+        }
+    }
 
     /// A file comes back from quarantine under the name that it had, not under its name there.
     #[test]

@@ -9,6 +9,7 @@
 //! edit of this disk is undecided) is overtaken by the rest.
 
 use crate::content_id::ContentId;
+use crate::engine::clients::explain::PendingItem;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
@@ -183,7 +184,7 @@ impl Engine {
                     self.metrics.counters.blocked += 1;
                     if self.may_log() {
                         // The error may name a file in staging. Users need the path in the folder.
-                        let path = self.path_of_file(Some(id))?;
+                        let path = self.path_of_item(PendingItem::File(id))?;
                         log::info!("event=blocked path=\"{path}\" error=\"{error}\"");
                     }
                 }

@@ -8,28 +8,23 @@
 //!   where it was. Only its content matters: the expected version goes to history as soon as no program can write to it
 //!   any more. Anything else is an edit, and is proposed on the base that it was made from (traps T10 to T12).
 
-use rustix::io::Errno;
-
-use crate::agreed::conflict::CONFLICT_TRIES_MAX;
-use crate::agreed::conflict_name::CopyNames;
-use crate::agreed::level::Level;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::UNREADABLE;
 use crate::contents::history::Stored;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::{
-    Writers, Written, evicted, former_name, is_closed_with, verifies, was_unreadable, writers,
+    Writers, Written, evicted, is_closed_with, kept_name, verifies, was_unreadable, writers,
 };
 use crate::engine::inbound::displaced_hashes::Hashed;
+use crate::engine::inbound::staged::file_of_staged;
 use crate::engine::pending::reason::Quarantined;
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Kind, Stat};
-use crate::name::{NAME_BYTES_MAX, Name};
-use crate::op::Note;
+use crate::name::Name;
 use crate::placed::{LocalId, Placed, Seen};
-use crate::reconcile::{Base, Place};
+use crate::reconcile::Base;
 use crate::record::Body;
 
 /// How long a displaced file is kept where the file system cannot tell whether a program writes to it.
@@ -111,7 +106,8 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let local = self.rows.new_id();
         let stood = base.as_ref().map(|base| &base.view.place.name);
-        let kept = self.quarantine_name(local, stood);
+        let file = base.as_ref().map(|base| base.id).or_else(|| file_of_staged(name));
+        let kept = kept_name((self.incarnation, local), file, stood);
         // Its content is read once no program writes to it any more.
         let seen = Some(Seen { body: None, ..seen });
         let row = Placed { parent: LocalId::QUARANTINE, name: kept, seen, base, hold: None };
@@ -133,14 +129,9 @@ impl Engine {
         self.sweep_one(local, row)
     }
 
-    /// A name in quarantine for a row. It contains the former name, if that is known, so that the file comes back under
-    /// it even if the row is lost.
-    pub(in crate::engine) fn quarantine_name(&self, local: LocalId, stood: Option<&Name>) -> Name {
-        let kept = format!("q.{}.{}", self.incarnation, local.get());
-        let Some(stood) = stood else { return Name::made(kept) };
-        let bytes = [kept.as_bytes(), b".", stood.as_bytes()].concat();
-        let room = bytes.get(..NAME_BYTES_MAX).unwrap_or(&bytes).to_vec();
-        Name::new(room).unwrap_or_else(|_| Name::made(kept))
+    /// The name in quarantine for a row that is in the folder.
+    pub(in crate::engine) fn quarantine_name(&self, local: LocalId, row: &Placed) -> Name {
+        kept_name((self.incarnation, local), row.base.as_ref().map(|base| base.id), Some(&row.name))
     }
 
     /// Notes that a file of the log is in quarantine until its own name is free.
@@ -190,6 +181,10 @@ impl Engine {
         if self.sweep_database(id, &row, &stat)? {
             return Ok(());
         }
+        if self.pending.is_queued(id) && self.home_in_log(&row)?.directory().is_none() {
+            // It cannot be proposed from here: its directories have to be made again.
+            return self.return_to_folder(id, row);
+        }
         let waits = self.waits_for_its_name(id, &row)?;
         if waits {
             self.pending.keep_quarantined(id, Quarantined::ForName);
@@ -231,7 +226,7 @@ impl Engine {
 
     /// Leaves a row in quarantine until a later sweep.
     #[expect(clippy::unnecessary_wraps, reason = "it ends a step of the sweep")]
-    fn keep(&mut self, id: LocalId, why: Quarantined) -> Result<(), Fatal> {
+    pub(super) fn keep(&mut self, id: LocalId, why: Quarantined) -> Result<(), Fatal> {
         self.pending.keep_quarantined(id, why);
         Ok(())
     }
@@ -305,7 +300,7 @@ impl Engine {
             if self.may_log() {
                 log::warn!("event=history_failed name=\"{}\" error=\"{error}\"", row.name);
             }
-            return self.keep(id, Quarantined::Failed(error.errno()));
+            return self.keep(id, Quarantined::NotKept(error.errno()));
         }
         self.pending.release(id);
         self.set_row(id, None)
@@ -454,7 +449,7 @@ impl Engine {
         if let Some((id, row)) = &known
             && row.base.is_some()
         {
-            let kept = self.quarantine_name(*id, Some(name));
+            let kept = self.quarantine_name(*id, row);
             if from.rename_no_replace(name, &self.disk.quarantine, &kept).is_ok() {
                 self.set_aside(*id, row.clone(), kept)?;
                 self.settle(*id)?;
@@ -468,7 +463,7 @@ impl Engine {
     }
 
     /// Notes where an entry is now, and has it looked at.
-    fn handed_over(
+    pub(super) fn handed_over(
         &mut self,
         known: Option<(LocalId, Placed)>,
         into: LocalId,
@@ -484,83 +479,7 @@ impl Engine {
         self.look_again(id)
     }
 
-    /// Moves a displaced file back into the folder, as a new one under a name of its own.
-    pub(in crate::engine) fn return_to_folder(
-        &mut self,
-        id: LocalId,
-        mut row: Placed,
-    ) -> Result<(), Fatal> {
-        let file = row.base.as_ref().map(|base| base.id);
-        let place = row.base.take().map(|base| base.view.place);
-        let (parent, name) = match place {
-            Some(Place { parent: Some(parent), name }) => {
-                (self.row_of(parent)?.unwrap_or(LocalId::ROOT), name)
-            }
-            // It has no former place. Its name in quarantine contains the one that it had.
-            _ => (LocalId::ROOT, former_name(&row.name)),
-        };
-        let (parent, dir) = match self.dir(parent) {
-            Ok(dir) => (parent, dir),
-            // That directory is gone, or not on this disk.
-            Err(_) => match self.dir(LocalId::ROOT) {
-                Ok(dir) => (LocalId::ROOT, dir),
-                Err(_) => return Ok(()),
-            },
-        };
-        if let Some((file, seen)) = file.zip(row.seen.as_ref())
-            && seen.stat.kind == Kind::File
-            && self.index.level() >= Level::RULES
-        {
-            self.inbound.carried.came_late(&seen.stat, file);
-            self.save_carried();
-        }
-        let name = match self.move_beside((&self.disk.quarantine, &row.name), (parent, &dir), &name)
-        {
-            Ok(name) => name,
-            Err(errno) => return self.keep(id, Quarantined::Failed(errno)),
-        };
-        self.pending.release(id);
-        if row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Special) {
-            // A pipe, socket or device is not replicated.
-            self.set_row(id, None)?;
-            return self.ask_examine(parent, &name);
-        }
-        self.handed_over(Some((id, row)), parent, &name)
-    }
-
-    /// The note for a new file, if it is a displaced edit that went back into the folder: its conflict is to be listed.
-    pub(in crate::engine) fn late_edit_note(&self, row: &Placed) -> Option<Note> {
-        let file = self.inbound.carried.late_edit_of(&row.seen.as_ref()?.stat)?;
-        // A user who has renamed it has dealt with it.
-        String::from_utf8_lossy(row.name.as_bytes())
-            .contains(".conflict-")
-            .then_some(Note::CopyOf(file))
-    }
-
-    /// Moves a file to a free name like that of a conflict copy of `stood`. Returns the name.
-    pub(in crate::engine) fn move_beside(
-        &self,
-        (from, name): (&Dir, &Name),
-        (into, to): (LocalId, &Dir),
-        stood: &Name,
-    ) -> Result<Name, Errno> {
-        let parent = self.path_of_row(into).map_err(|_| Errno::IO)?.unwrap_or_default();
-        let is_directory = from.stat(name).is_ok_and(|stat| stat.kind == Kind::Directory);
-        let names =
-            CopyNames::new((&parent, stood), is_directory, self.index.level(), self.index.rules());
-        let index = self.index.position().index;
-        for number in 1..=CONFLICT_TRIES_MAX {
-            let beside = names.name(&self.name, index, number).ok_or(Errno::NAMETOOLONG)?;
-            match from.rename_no_replace(name, to, &beside) {
-                Ok(()) => return Ok(beside),
-                Err(FolderError::Exists(_)) => {}
-                Err(error) => return Err(error.errno()),
-            }
-        }
-        Err(Errno::EXIST)
-    }
-
-    fn is_directory(&self, id: LocalId) -> Result<bool, Fatal> {
+    pub(super) fn is_directory(&self, id: LocalId) -> Result<bool, Fatal> {
         let seen = self.row(id)?.and_then(|row| row.seen);
         Ok(id == LocalId::ROOT || seen.is_some_and(|seen| seen.stat.kind == Kind::Directory))
     }

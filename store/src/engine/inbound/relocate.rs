@@ -100,7 +100,7 @@ impl Engine {
         let dir = self.dir_step(row.parent)?;
         let _database = self.hold_for_eviction(&row)?;
         let (parent, old, before) = (row.parent, row.name.clone(), row.clone());
-        let name = self.quarantine_name(local, Some(&old));
+        let name = self.quarantine_name(local, &row);
         let row = evicted(row, name);
         self.note_intent(local, &row)?;
         if let Err(error) = dir.rename_no_replace(&old, &self.disk.quarantine, &row.name) {

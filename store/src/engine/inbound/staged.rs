@@ -1,5 +1,7 @@
 //! Files in staging, the directory beside the folder where new versions are made, and their names there.
 
+use pickbox_raft::core::ids::Index as LogIndex;
+
 use crate::content_id::ContentId;
 use crate::folder::{Dir, Stat};
 use crate::name::Name;
@@ -55,4 +57,18 @@ pub(super) fn displaced_name(row: &Placed) -> Name {
         Some(base) => Name::made(format!("{}.out.{short}", base.id)),
         None => Name::made(format!("out.{short}")),
     }
+}
+
+/// The file that a name in staging is about.
+pub(in crate::engine) fn file_of_staged(name: &Name) -> Option<FileId> {
+    parse_file_id(str::from_utf8(name.as_bytes()).ok()?.split('.'))
+}
+
+/// The file whose epoch, index and ordinal come first in these parts of a name.
+pub(super) fn parse_file_id<'a>(mut parts: impl Iterator<Item = &'a str>) -> Option<FileId> {
+    Some(FileId {
+        epoch: parts.next()?.parse().ok()?,
+        index: LogIndex::new(parts.next()?.parse().ok()?),
+        ordinal: parts.next()?.parse().ok()?,
+    })
 }

@@ -9,6 +9,7 @@ use crate::agreed::level::Level;
 use crate::agreed::swaps::MERGED_ENTRIES_MAX;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
+use crate::engine::pending::reason::Wait;
 use crate::engine::row_view::place_in_log;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Kind};
@@ -108,11 +109,12 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Result<NewDirectory, Fatal> {
-        if self.successor_of(id, row)?.is_none() {
-            return Ok(NewDirectory::Created);
-        }
+        let Some(successor) = self.successor_of(id, row)? else { return Ok(NewDirectory::Created) };
         let is_clashing = self.inbound.swaps.clashing.take_if(|it| *it == id).is_some();
-        Ok(if is_clashing { NewDirectory::Apart } else { NewDirectory::Merged })
+        // A local change of the successor comes before its placing, and may itself need this directory.
+        let own_change = self.row_of(successor)?.and_then(|local| self.pending.reason(local));
+        let may_need_it = matches!(own_change, Some(Wait::Queued(Some(_))));
+        Ok(if is_clashing || may_need_it { NewDirectory::Apart } else { NewDirectory::Merged })
     }
 
     /// Moves the directory `local` to its name in `parent`, if a directory that the log does not have is there and can
@@ -193,7 +195,10 @@ impl Engine {
             room -= names.len();
             for name in names {
                 let (entry, same) = (self.row_at(from, &name)?, self.row_at(into, &name)?);
-                if let Some((_, row @ Placed { base: Some(base), .. })) = &entry
+                // An entry with a local change moves along: that change may be waiting for this merge.
+                if let Some((id, row @ Placed { base: Some(base), .. })) = &entry
+                    && !self.pending.is_queued(*id)
+                    && !self.pending.is_offered(*id)
                     && self.inbound.unplaced.since_of(base.id).is_some()
                     && (directory_of(row).is_none() || self.is_logged(row)?)
                 {

@@ -5,15 +5,13 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::Index as LogIndex;
-
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::staging::hash_file;
 use crate::engine::databases::late_writes::parse_kept_wal;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::Written;
-use crate::engine::inbound::staged::{content_of_whole, whole_name};
+use crate::engine::inbound::staged::{content_of_whole, file_of_staged, whole_name};
 use crate::engine::state::Engine;
 use crate::folder::{FolderError, Kind, Stat, UNFINISHED_FILE};
 use crate::name::Name;
@@ -42,7 +40,7 @@ impl Engine {
             if self.finish_quarantining(&name, &stat)? {
                 continue;
             }
-            let file = parse_file_id(&text);
+            let file = file_of_staged(&name);
             let hash = text.rsplit('.').next().unwrap_or_default();
             self.recover_staged(&name, stat, file, hash, before)?;
         }
@@ -147,14 +145,4 @@ impl Engine {
         }
         Ok(())
     }
-}
-
-/// The file id in a staged name `EPOCH.INDEX.ORDINAL.CHANGED.HASH`.
-fn parse_file_id(text: &str) -> Option<FileId> {
-    let mut parts = text.split('.');
-    Some(FileId {
-        epoch: parts.next()?.parse().ok()?,
-        index: LogIndex::new(parts.next()?.parse().ok()?),
-        ordinal: parts.next()?.parse().ok()?,
-    })
 }

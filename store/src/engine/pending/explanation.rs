@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use rustix::io::Errno;
+
 use crate::content_id::ContentId;
 use crate::engine::clock::TICK_MS;
 use crate::engine::gates::{Activity, Gates};
@@ -283,11 +285,16 @@ impl Explanation {
     }
 
     fn of_quarantined(why: Quarantined, now_ms: u64, gates: Gates) -> Self {
-        // An edit that the sweep finds goes to the outbox, so a flush need not wait here.
+        // A flush passes only what is known to have no edit.
         let passing = |code, text: Text| Self { flush: FlushRule::Passes, ..Self::new(code, text) };
+        let failed = |errno: Errno, what: &str| {
+            let code = Reason::Blocked("STATE-DIR/quarantine".to_owned(), errno.raw_os_error());
+            let text = format!("its previous version in STATE-DIR/quarantine {what}");
+            Self { health: HealthRule::Alarm, ..Self::new(code, text) }.action(errno_words(errno))
+        };
         match why {
             Quarantined::Unexamined => {
-                passing(Reason::LookedAtAgain, "its previous version is being checked".into())
+                Self::new(Reason::LookedAtAgain, "its previous version is being checked")
             }
             Quarantined::ForName => {
                 passing(Reason::Placing, "is moved aside until its new name is free".into())
@@ -309,12 +316,18 @@ impl Explanation {
                     .within(until_ms.saturating_sub(now_ms))
                     .reported()
             }
-            Quarantined::Failed(errno) => {
-                let code = Reason::Blocked("STATE-DIR/quarantine".to_owned(), errno.raw_os_error());
-                let text = "its previous version in STATE-DIR/quarantine cannot be read or moved";
-                Self { health: HealthRule::Alarm, ..passing(code, text.into()) }
-                    .action(errno_words(errno))
+            Quarantined::Failed(errno) => failed(errno, "cannot be read or moved"),
+            Quarantined::NotKept(errno) => {
+                Self { flush: FlushRule::Passes, ..failed(errno, "cannot be moved to the history") }
             }
+            Quarantined::Returning(Some(errno)) => {
+                failed(errno, "was edited, and cannot be moved back into the folder")
+            }
+            Quarantined::Returning(None) => Self::new(
+                Reason::Placing,
+                "its previous version was edited, and is being moved back",
+            )
+            .needs(Activity::Place, gates),
         }
     }
 

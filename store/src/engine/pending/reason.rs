@@ -73,6 +73,17 @@ pub(in crate::engine) enum Quarantined {
     PossibleWriter { until_ms: u64 },
     /// The file system refuses to read or move it.
     Failed(Errno),
+    /// It is a former version without an edit, and the history cannot take it.
+    NotKept(Errno),
+    /// It has an edit and has to go back into the folder. The file system may have refused that.
+    Returning(Option<Errno>),
+}
+
+impl Quarantined {
+    /// The reason after an error on the way back. A missing directory is none to report: a user has just deleted it.
+    pub(in crate::engine) fn returning(errno: Errno) -> Self {
+        Self::Returning(Some(errno).filter(|errno| *errno != Errno::NOENT))
+    }
 }
 
 impl Blocker {

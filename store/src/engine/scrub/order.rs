@@ -3,6 +3,7 @@
 use super::Scrubs;
 use super::folder_check::FolderCheck;
 use crate::contents::ContentCommand;
+use crate::engine::clients::explain::PendingItem;
 use crate::engine::databases::late_writes::parse_kept_wal;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
@@ -83,7 +84,7 @@ impl Engine {
         }
         for content in self.contents.transfers.missing().collect::<Vec<_>>() {
             for id in self.inbound.stuck.waiting_for(content) {
-                let path = self.path_of_file(Some(id))?;
+                let path = self.path_of_item(PendingItem::File(id))?;
                 problems.add(format!("{path}: {}", self.contents.transfers.why_missing(content)));
             }
         }

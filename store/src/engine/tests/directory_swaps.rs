@@ -88,7 +88,7 @@ fn a_large_edit_of_what_was_set_aside_gets_to_the_others() {
         let engine = fleet.hosts[0].engine();
         let id = engine.resolve_local(&rel("f")).unwrap().unwrap();
         let row = engine.row(id).unwrap().unwrap();
-        let kept = engine.quarantine_name(id, Some(&row.name));
+        let kept = engine.quarantine_name(id, &row);
         engine.set_aside(id, row, kept.clone()).unwrap();
         engine.pending.quarantine(id);
         let away = fleet.hosts[0].state().join(format!("quarantine/{kept}"));
@@ -180,7 +180,7 @@ fn what_is_in_a_directory_that_comes_back_is_looked_at() {
     let id = engine.resolve_local(&rel("f")).unwrap().unwrap();
     let mut row = engine.row(id).unwrap().unwrap();
     let away = engine.rows.new_id();
-    let kept = engine.quarantine_name(away, Some(&row.name));
+    let kept = engine.quarantine_name(away, &row);
     let path = fleet.hosts[0].state().join(format!("quarantine/{kept}"));
     fs::create_dir(&path).unwrap();
     fs::write(path.join("g"), "kept").unwrap();
@@ -223,7 +223,7 @@ fn what_belongs_into_a_directory_that_is_away_goes_there() {
     let engine = fleet.hosts[0].engine();
     let [away, other] = ["d", "x"].map(|path| engine.resolve_local(&rel(path)).unwrap().unwrap());
     let row = engine.row(away).unwrap().unwrap();
-    let (name, kept) = (row.name.clone(), engine.quarantine_name(away, Some(&row.name)));
+    let (name, kept) = (row.name.clone(), engine.quarantine_name(away, &row));
     engine.set_aside(away, row, kept.clone()).unwrap();
     engine.pending.quarantine(away);
     let mut row = engine.row(other).unwrap().unwrap();
@@ -252,7 +252,7 @@ fn what_was_set_aside_goes_into_what_stands_in_for_it() {
     let engine = fleet.hosts[0].engine();
     let id = engine.resolve_local(&rel("d")).unwrap().unwrap();
     let row = engine.row(id).unwrap().unwrap();
-    let kept = engine.quarantine_name(id, Some(&row.name));
+    let kept = engine.quarantine_name(id, &row);
     let path = fleet.hosts[0].state().join(format!("quarantine/{kept}"));
     fs::rename(fleet.hosts[0].path("d"), &path).unwrap();
     fs::create_dir(fleet.hosts[0].path("d")).unwrap();

@@ -282,7 +282,7 @@ fn what_waits_outside_the_folder_does_not_hold_up_an_adoption() {
     let id = engine.resolve_local(&rel("d")).unwrap().unwrap();
     let below = engine.resolve_local(&rel("d/f")).unwrap().unwrap();
     let row = engine.row(id).unwrap().unwrap();
-    let kept = engine.quarantine_name(id, Some(&row.name));
+    let kept = engine.quarantine_name(id, &row);
     engine.set_aside(id, row, kept.clone()).unwrap();
     let mut row = engine.row(below).unwrap().unwrap();
     row.seen.as_mut().unwrap().body = None;

@@ -18,7 +18,7 @@ fn what_waits_for_its_name_is_not_left_when_the_log_has_it_no_more() {
     let engine = fleet.hosts[0].engine();
     let id = engine.resolve_local(&rel("f")).unwrap().unwrap();
     let mut row = engine.row(id).unwrap().unwrap();
-    let kept = engine.quarantine_name(id, Some(&row.name));
+    let kept = engine.quarantine_name(id, &row);
     row.base.as_mut().unwrap().id.ordinal = 1_000;
     engine.set_aside(id, row, kept.clone()).unwrap();
     let away = fleet.hosts[0].state().join(format!("quarantine/{kept}"));
@@ -42,7 +42,7 @@ fn a_large_edit_of_what_waits_and_is_deleted_comes_back_beside() {
     let engine = fleet.hosts[0].engine();
     let id = engine.resolve_local(&rel("f")).unwrap().unwrap();
     let mut row = engine.row(id).unwrap().unwrap();
-    let kept = engine.quarantine_name(id, Some(&row.name));
+    let kept = engine.quarantine_name(id, &row);
     let away = fleet.hosts[0].state().join(format!("quarantine/{kept}"));
     fs::rename(fleet.hosts[0].path("f"), &away).unwrap();
     fs::write(&away, &new).unwrap();

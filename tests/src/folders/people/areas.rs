@@ -2,6 +2,8 @@
 //!
 //! No deed takes anything from one area to another. So whatever leaves its area was moved by a daemon.
 
+use pickbox_store::engine::LOST_AND_FOUND;
+
 use super::People;
 use crate::folders::features::Feature;
 
@@ -43,6 +45,9 @@ impl Area {
 
     /// The area of a path on a volume; `None` in the directory of a lone writer. A conflict may add to the name of an area.
     pub(in crate::folders) fn of(path: &str) -> Option<Self> {
+        if path.strip_prefix("folder/").is_some_and(|it| it.starts_with(LOST_AND_FOUND)) {
+            return Some(Self::Private);
+        }
         let named =
             [Self::Private, Self::Secrets].into_iter().find(|it| path.starts_with(it.top()));
         named.or((!path.starts_with("folder/alone")).then_some(Self::Common))

@@ -181,8 +181,7 @@ impl Engine {
         if self.waits_for_rules(id, row, &draft.rules)? {
             return Ok(None);
         }
-        let Some(parent) = self.parent_ref(row, draft)? else { return Ok(None) };
-        let to = self.at_of(row, parent)?;
+        let Some(to) = self.location_of(row, draft)? else { return Ok(None) };
         let bytes = to.path.as_bytes().len() * 2;
         if !draft.has_room(bytes) {
             return Ok(Some(Drafted::Full));
@@ -201,7 +200,9 @@ impl Engine {
         let Some(Record { parent, name, .. }) = self.index.record(file)? else {
             return Ok(Drafted::Blocked(Blocker::OtherChange));
         };
-        let directory = self.index.path_of(parent)?.unwrap_or_default();
+        let Some(directory) = self.index.path_of(parent)? else {
+            return Ok(Drafted::Blocked(Blocker::Directory));
+        };
         let at =
             |name: Name| Location { parent: Parent::Id(parent), path: directory.join(&name), name };
         let (home, to) = (at(name), at(Name::made(format!(".pickbox-aside-{file}"))));
@@ -234,14 +235,22 @@ impl Engine {
         Ok(())
     }
 
-    fn parent_ref(&self, row: &Placed, draft: &Draft) -> Result<Option<Parent>, Fatal> {
-        if let Some(parent) = draft.made_parent(row.parent) {
-            return Ok(Some(parent));
-        }
-        if let Some(home) = self.home_of(row)? {
-            return Ok(home.parent.map(Parent::Id));
-        }
-        Ok(self.file_of(row.parent)?.map(Parent::Id))
+    /// The place of a row for a proposal; `None` while its directory is neither in the log nor in the draft.
+    fn location_of(&self, row: &Placed, draft: &Draft) -> Result<Option<Location>, Fatal> {
+        let (parent, above, name) = if row.parent == LocalId::QUARANTINE {
+            let home = self.home_in_log(row)?;
+            let Some(directory) = home.directory() else { return Ok(None) };
+            (Some(Parent::Id(directory)), self.path_of_file(directory)?, home.name)
+        } else {
+            let parent =
+                draft.made_parent(row.parent).or(self.file_of(row.parent)?.map(Parent::Id));
+            (parent, self.home_path(row.parent)?, row.name.clone())
+        };
+        Ok(parent.zip(above).map(|(parent, above)| Location {
+            parent,
+            path: above.join(&name),
+            name,
+        }))
     }
 
     fn draft_create(
@@ -250,17 +259,15 @@ impl Engine {
         row: &Placed,
         draft: &mut Draft,
     ) -> Result<Drafted, Fatal> {
-        let Some(parent) = self.parent_ref(row, draft)? else {
+        let lost_name = self.databases.lost_name(id).filter(|_| row.base.is_none());
+        let renamed = lost_name.map(|name| Placed { name: name.clone(), ..row.clone() });
+        let Some(at) = self.location_of(renamed.as_ref().unwrap_or(row), draft)? else {
             return Ok(Drafted::Blocked(Blocker::Directory));
         };
         let how = self.new_directory(id, row)?;
         if how == NewDirectory::Merged {
             return Ok(Drafted::Blocked(Blocker::OtherChange));
         }
-        let at = match self.databases.lost_name(id).filter(|_| row.base.is_none()) {
-            Some(name) => self.at_of(&Placed { name: name.clone(), ..row.clone() }, parent)?,
-            None => self.at_of(row, parent)?,
-        };
         if !is_directory(row)
             && let Err(rate) = self.outbound.traffic.pace.check(&at.path, self.clock.now_ms)
         {
@@ -301,10 +308,9 @@ impl Engine {
         let Some(base) = row.base.clone() else {
             return Ok(Drafted::Blocked(Blocker::OtherChange));
         };
-        let Some(parent) = self.parent_ref(row, draft)? else {
+        let Some(at) = self.location_of(row, draft)? else {
             return Ok(Drafted::Blocked(Blocker::Directory));
         };
-        let at = self.at_of(row, parent)?;
         let path = at.path.clone();
         let is_answer = parts.content == Part::Change && self.is_by_another(base.id)?;
         if is_answer && let Err(rate) = self.outbound.traffic.pace.check(&path, self.clock.now_ms) {

@@ -1,0 +1,238 @@
+//! Moves files from quarantine back into the folder, as new ones, below the directories of their [home](super::home).
+
+use std::sync::Arc;
+
+use rustix::io::Errno;
+
+use crate::agreed::conflict::CONFLICT_TRIES_MAX;
+use crate::agreed::conflict_name::CopyNames;
+use crate::agreed::level::Level;
+use crate::engine::fatal::Fatal;
+use crate::engine::gates::Activity;
+use crate::engine::inbound::home::{Home, MissingDirectory};
+use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
+use crate::engine::pending::reason::Quarantined;
+use crate::engine::state::Engine;
+use crate::folder::{Dir, FolderError, Kind, Properties};
+use crate::name::{Name, RelPath};
+use crate::observation::{self, Observation};
+use crate::op::Note;
+use crate::owner::OwnerRule;
+use crate::placed::{LocalId, Placed};
+
+/// The permissions that the daemon needs on a directory to fill it, unless it is root.
+const OWNER_RIGHTS: u16 = 0o700;
+
+/// A directory on the way to a home.
+#[derive(Debug)]
+struct Station {
+    /// `None` for an ignored directory.
+    row: Option<LocalId>,
+    dir: Arc<Dir>,
+    path: RelPath,
+}
+
+/// Directories that deny their owner something, and get their properties once they are filled.
+type Unfinished = Vec<(Arc<Dir>, Properties)>;
+
+impl Engine {
+    /// Moves a file from quarantine back into the folder. If that is not possible now, the sweep tries again.
+    pub(in crate::engine) fn return_to_folder(
+        &mut self,
+        id: LocalId,
+        row: Placed,
+    ) -> Result<(), Fatal> {
+        if !self.may(Activity::Place) {
+            return self.keep(id, Quarantined::Returning(None));
+        }
+        let (home, mut unfinished) = (self.home_on_disk(id, &row)?, Unfinished::new());
+        let returned = match or_waits(self.open_home(&home, &mut unfinished))? {
+            Ok(station) => self.move_home((id, row), &station, &home.name),
+            Err(WaitReason::Blocked(error)) => self.keep(id, Quarantined::returning(error.errno())),
+            Err(_) => self.keep(id, Quarantined::Returning(None)),
+        };
+        for (dir, properties) in unfinished {
+            if let Err(error) = dir.set_own_properties(properties) {
+                log::warn!("event=mode_not_set error=\"{error}\"");
+            }
+        }
+        returned
+    }
+
+    fn move_home(
+        &mut self,
+        (id, mut row): (LocalId, Placed),
+        to: &Station,
+        name: &Name,
+    ) -> Result<(), Fatal> {
+        let file = row.base.as_ref().map(|base| base.id);
+        // An edit wins over the deletion of its directory, and nothing is left there for it to conflict with.
+        let keeps_name = file.is_some() && self.home_in_log(&row)?.directory().is_none();
+        if let Some((file, seen)) = file.zip(row.seen.as_ref())
+            && seen.stat.kind == Kind::File
+            && self.index.level() >= Level::RULES
+        {
+            self.inbound.carried.came_late(&seen.stat, file);
+            self.save_carried();
+        }
+        let names = keeps_name.then(|| name.clone()).into_iter();
+        let names = names.chain(self.copy_names(&to.path, name, self.is_directory(id)?));
+        let name = match move_to_first_free((&self.disk.quarantine, &row.name), &to.dir, names) {
+            Ok(name) => name,
+            Err(errno) => return self.keep(id, Quarantined::returning(errno)),
+        };
+        self.pending.release(id);
+        row.base = None;
+        let is_special = row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Special);
+        match to.row {
+            Some(parent) if !is_special => self.handed_over(Some((id, row)), parent, &name),
+            // It is not replicated.
+            parent => {
+                self.children_vanish(id)?;
+                self.set_row(id, None)?;
+                parent.map_or(Ok(()), |parent| self.ask_examine(parent, &name))
+            }
+        }
+    }
+
+    /// Opens the directory of a home, after making those that are missing.
+    fn open_home(&mut self, home: &Home<LocalId>, unfinished: &mut Unfinished) -> Placing<Station> {
+        let path = if home.missing.is_empty() {
+            self.home_path(home.top)?
+        } else {
+            self.path_of_row(home.top)?
+        };
+        let path = path.ok_or(WaitReason::Undecided)?;
+        let top = Station { row: Some(home.top), dir: self.dir_step(home.top)?, path };
+        home.missing
+            .iter()
+            .try_fold(top, |above, missing| self.make_again(&above, missing, unfinished))
+    }
+
+    /// Makes a directory with its former rights. One that has its name by now serves instead, unless more users can
+    /// read that one: then it gets the name of a conflict copy.
+    fn make_again(
+        &mut self,
+        above: &Station,
+        missing: &MissingDirectory,
+        unfinished: &mut Unfinished,
+    ) -> Placing<Station> {
+        let properties = self.properties(&missing.attributes).map_err(WaitReason::from)?;
+        let mut former = missing.attributes.clone();
+        former.owner = former.owner.filter(|_| self.disk.owners.rule == OwnerRule::Keep);
+        for name in [missing.name.clone()].into_iter().chain(self.copy_names(
+            &above.path,
+            &missing.name,
+            true,
+        )) {
+            match above.dir.mkdir(&name, OWNER_RIGHTS).map(Arc::new) {
+                Ok(dir) => {
+                    let mode = properties.mode | OWNER_RIGHTS;
+                    dir.set_own_user_attributes(&former.xattrs)
+                        .and_then(|()| {
+                            dir.set_own_properties(Properties { mode, ..properties.clone() })
+                        })
+                        .map_err(WaitReason::Blocked)?;
+                    unfinished.extend((mode != properties.mode).then(|| (dir.clone(), properties)));
+                    return self.take_in(above, &name, dir);
+                }
+                Err(FolderError::Exists(_)) => {}
+                Err(error) => return Err(WaitReason::Blocked(error).into()),
+            }
+            let Ok(dir) = above.dir.open_dir(&name) else { continue };
+            let mode = dir.stat_self().map_err(WaitReason::Blocked)?.mode;
+            let there = self.take_in(above, &name, Arc::new(dir))?;
+            let seen = there.row.map_or(Ok(None), |id| self.row(id))?.and_then(|row| row.seen);
+            if seen.map_or(mode == properties.mode, |seen| {
+                seen.attributes().shows_no_more_than(&former)
+            }) {
+                return Ok(there);
+            }
+        }
+        Err(WaitReason::Blocked(FolderError::Exists(above.path.join(&missing.name))).into())
+    }
+
+    /// Gives a directory its row, without waiting for the watcher.
+    fn take_in(&mut self, above: &Station, name: &Name, dir: Arc<Dir>) -> Placing<Station> {
+        let path = above.path.join(name);
+        let is_ignored = self.ignored_here(&path, true)?.is_some();
+        let Some(parent) = above.row.filter(|_| !is_ignored) else {
+            return Ok(Station { row: None, dir, path });
+        };
+        let stat = dir.stat_self().map_err(WaitReason::Blocked)?;
+        let above_ino = above.dir.stat_self().map_err(WaitReason::Blocked)?.ino;
+        let look = Observation::from_walk((&above.path, above_ino), name, stat);
+        self.observe(Observation { seen: observation::Seen::Directory(stat), ..look })?;
+        let is_it =
+            |row: &Placed| row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(&stat));
+        let (id, _) = self
+            .row_at(parent, name)?
+            .filter(|(_, row)| is_it(row))
+            .ok_or(WaitReason::Undecided)?;
+        Ok(Station { row: Some(id), dir, path })
+    }
+
+    /// The note for a new file, if it is a displaced edit that went back into the folder: its conflict is to be listed.
+    pub(in crate::engine) fn late_edit_note(&self, row: &Placed) -> Option<Note> {
+        let file = self.inbound.carried.late_edit_of(&row.seen.as_ref()?.stat)?;
+        // A user who has renamed it has dealt with it.
+        String::from_utf8_lossy(row.name.as_bytes())
+            .contains(".conflict-")
+            .then_some(Note::CopyOf(file))
+    }
+
+    /// Moves a file to a free name like that of a conflict copy of `stood`. Returns the name.
+    pub(in crate::engine) fn move_beside(
+        &self,
+        (from, name): (&Dir, &Name),
+        (into, to): (LocalId, &Dir),
+        stood: &Name,
+    ) -> Result<Name, Errno> {
+        let parent = self.home_path(into).map_err(|_| Errno::IO)?.ok_or(Errno::NOENT)?;
+        let is_directory = from.stat(name).is_ok_and(|stat| stat.kind == Kind::Directory);
+        move_to_first_free((from, name), to, self.copy_names(&parent, stood, is_directory))
+    }
+
+    /// The names that a conflict copy of this node may get, in order.
+    fn copy_names<'a>(
+        &self,
+        parent: &RelPath,
+        name: &'a Name,
+        is_directory: bool,
+    ) -> impl Iterator<Item = Name> + use<'a> {
+        let names =
+            CopyNames::new((parent, name), is_directory, self.index.level(), self.index.rules());
+        let (node, index) = (self.name.clone(), self.index.position().index);
+        (1..=CONFLICT_TRIES_MAX).filter_map(move |number| names.name(&node, index, number))
+    }
+
+    /// Moves a user's file that came into quarantine by mistake back into its directory, beside the file that has its
+    /// name now.
+    pub(in crate::engine) fn give_back_stranger(
+        &mut self,
+        kept: &Name,
+        (parent, dir): (LocalId, &Dir),
+        name: &Name,
+    ) -> Result<(), Fatal> {
+        if let Ok(beside) = self.move_beside((&self.disk.quarantine, kept), (parent, dir), name) {
+            return self.ask_examine(parent, &beside);
+        }
+        // It cannot go back now: the sweep of the quarantine returns it.
+        self.claim_file(kept.clone())
+    }
+}
+
+fn move_to_first_free(
+    (from, name): (&Dir, &Name),
+    to: &Dir,
+    names: impl Iterator<Item = Name>,
+) -> Result<Name, Errno> {
+    for free in names {
+        match from.rename_no_replace(name, to, &free) {
+            Ok(()) => return Ok(free),
+            Err(FolderError::Exists(_)) => {}
+            Err(error) => return Err(error.errno()),
+        }
+    }
+    Err(Errno::EXIST)
+}
