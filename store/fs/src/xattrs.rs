@@ -68,7 +68,12 @@ impl Dir {
         if !entry.stat().map_err(failed)?.same_inode(expected) {
             return Err(FolderError::Unstable(self.path().join(name)));
         }
-        change(&entry, before, wanted).map_err(failed)
+        let judge = |set| match set {
+            // Its owner could set it, so the file belongs to another user. That is reported, as for its mode.
+            Err(Errno::ACCESS) if expected.mode & 0o200 != 0 => set,
+            set => ignore_unsupported(set),
+        };
+        changes(&entry, before, wanted).try_for_each(judge).map_err(failed)
     }
 
     /// Reads the extended attributes of users and the access lists of this directory.
@@ -135,14 +140,20 @@ pub(super) fn change(
     before: &Xattrs,
     wanted: &Xattrs,
 ) -> std::result::Result<(), Errno> {
+    changes(thing, before, wanted).try_for_each(ignore_unsupported)
+}
+
+/// Makes the calls of [`change`] one by one, and gives their results.
+fn changes(
+    thing: &FileHandle,
+    before: &Xattrs,
+    wanted: &Xattrs,
+) -> impl Iterator<Item = std::result::Result<(), Errno>> {
     let whole = |xattr: &Xattr| [XATTR_PREFIX, xattr.name()].concat();
-    for xattr in before.of_users().filter(|xattr| wanted.get(xattr.name()).is_none()) {
-        ignore_unsupported(thing.remove_attribute(&whole(xattr)))?;
-    }
-    for xattr in wanted.of_users().filter(|it| before.get(it.name()) != Some(it.value())) {
-        ignore_unsupported(thing.set_attribute(&whole(xattr), xattr.value()))?;
-    }
-    Ok(())
+    let gone = before.of_users().filter(|xattr| wanted.get(xattr.name()).is_none());
+    let new = wanted.of_users().filter(|it| before.get(it.name()) != Some(it.value()));
+    gone.map(move |xattr| thing.remove_attribute(&whole(xattr)))
+        .chain(new.map(move |xattr| thing.set_attribute(&whole(xattr), xattr.value())))
 }
 
 /// Ignores errors that mean that the disk cannot hold an attribute. Reading the file again shows

@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
+use crate::engine::row_changes::in_short;
 use crate::engine::state::Engine;
-use crate::placed::Placed;
 use crate::record::Record;
 
 /// Rows and records that are printed.
@@ -23,10 +23,7 @@ impl Engine {
         // Writing to a String cannot fail.
         let rows = self.tables().and_then(|tables| Ok(tables.page(None, DUMPED_MAX)?));
         for (id, row) in rows.unwrap_or_default() {
-            let Placed { parent, name, seen, base, .. } = row;
-            let seen = seen.map(|seen| (seen.stat.ino, seen.stat.mode, seen.body));
-            let base = base.map(|it| (it.id, it.view.body, it.view.place, it.version));
-            let _ = write!(text, "\nrow {id:?} in {parent:?} {name} seen {seen:?} base {base:?}");
+            let _ = write!(text, "\nrow {} {}", id.get(), in_short(&row));
         }
         for (id, record) in self.index.records(None, DUMPED_MAX).unwrap_or_default() {
             let Record { parent, name, body, version, attributes, .. } = record;

@@ -218,6 +218,8 @@ impl Engine {
             return Ok(None);
         }
         let actual = match self.actual(row)? {
+            // The first scan may have failed to reach it, and the status says so.
+            Actual::Unread if !self.sightings.left_out.is_empty() => return Ok(None),
             Actual::Unread => return Ok(Some("to be read".to_owned())),
             other => other.known(),
         };

@@ -9,7 +9,7 @@ use crate::engine::state::Engine;
 use crate::folder::{FolderError, Kind};
 use crate::name::{DEPTH_MAX, RelPath};
 use crate::placed::{LocalId, Placed};
-use crate::record::FileId;
+use crate::record::{Attributes, FileId};
 
 impl Engine {
     /// Writes or deletes a row. A deleted row that others are still below stays, without a file and a base, until the
@@ -76,6 +76,7 @@ impl Engine {
 
     /// Writes a row and returns the file of the log that it had as its base.
     fn write_row(&mut self, id: LocalId, row: Option<&Placed>) -> Result<Option<FileId>, Fatal> {
+        log::trace!("event=row id={} {}", id.get(), row.map(in_short).unwrap_or_default());
         let moved_by = self.before_row_changes(id, row)?;
         let RowChange { former, had_name, deprived } = self.rows.put(&self.index, id, row)?;
         self.lifecycle.index_changed = true;
@@ -98,6 +99,8 @@ impl Engine {
             .is_some_and(|seen| seen.stat.kind != Kind::Directory);
         if !holds_nothing && former.as_ref().is_some_and(|old| file(old) != row.and_then(file)) {
             self.sightings.renamed.insert(id);
+            // The ignore rules of that directory of the log apply to this one now.
+            row.into_iter().for_each(|row| self.rules_moved(row));
         }
         if let (Some(former), Some(row)) = (&former, row)
             && !holds_nothing
@@ -202,4 +205,15 @@ fn exposes(before: &Placed, now: &Placed) -> bool {
     let Some((was, is)) = before.seen.as_ref().zip(now.seen.as_ref()) else { return false };
     (before.parent, &before.name) != (now.parent, &now.name)
         || is.attributes().may_open(&was.attributes())
+}
+
+/// A row in one line.
+pub(super) fn in_short(row: &Placed) -> String {
+    let Placed { parent, name, seen, base, .. } = row;
+    let rights = |it: &Attributes| format!("{:o}+{}", it.mode, it.xattrs.iter().count());
+    let seen = seen.as_ref().map(|it| (it.stat.ino, rights(&it.attributes()), &it.body));
+    let base = base
+        .as_ref()
+        .map(|it| (it.id, rights(&it.view.attributes), &it.view.body, &it.view.place, &it.version));
+    format!("in {} {name} seen {seen:?} base {base:?}", parent.get())
 }

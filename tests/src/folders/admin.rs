@@ -38,6 +38,8 @@ pub(super) struct Admin {
     has_resumed_all: bool,
     /// Whether it has asked a node to forget something.
     has_forgotten: bool,
+    /// Whether it has allowed ignored files to go with their directories.
+    pub(super) has_disposables: bool,
     /// The contents that must leave all disks, each with the length of the log that says so.
     forgotten: BTreeSet<(ContentId, usize)>,
 }
@@ -70,8 +72,8 @@ impl Admin {
     /// Forgets all that it knew of the log, which has lost entries.
     pub(super) fn forget_log(&mut self) {
         let answers = self.answers.clone();
-        let (last_number, has_forgotten) = (self.last_number, self.has_forgotten);
-        *self = Self { last_number, answers, has_forgotten, ..Self::default() };
+        let Self { last_number, has_forgotten, has_disposables, .. } = *self;
+        *self = Self { last_number, answers, has_forgotten, has_disposables, ..Self::default() };
     }
 
     pub(super) fn may_have_forgotten(&self) -> bool {

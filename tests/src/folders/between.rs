@@ -74,6 +74,8 @@ impl Between {
                 self.dies_in = None;
                 self.killed_after = self.last.iter().nth_back(1).cloned().unwrap_or_default();
                 self.tally.note("an end at some call");
+                let last: Vec<_> = self.last.iter().rev().take(4).collect();
+                lock(&self.people).story.push(format!("  killed before the first of {last:?}"));
                 self.fs.kill();
                 return Ok(());
             }

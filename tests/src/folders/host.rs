@@ -2,7 +2,7 @@
 
 mod worker;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -32,6 +32,7 @@ use pickbox_watch::simulated::Steps;
 use self::worker::Worker;
 use super::between::Between;
 use super::people::{People, Shared, Written, lock};
+use super::said;
 
 /// Sightings that the watcher may be ahead.
 const SIGHTINGS_MAX: usize = 8;
@@ -66,6 +67,8 @@ pub(super) struct Host {
     /// Whether neither the log nor other nodes reach it.
     pub(super) is_cut_off: bool,
     pub(super) past: Past,
+    /// The contents that power cuts took out of its folder. Users may have changed what was left.
+    pub(super) damaged: BTreeSet<ContentId>,
     /// While its folder is being filled: the length of the log when it joined.
     pub(super) joined_at: Option<usize>,
     pub(super) fs: FileSystem,
@@ -110,6 +113,7 @@ impl Host {
             existing_files: ExistingFilesPolicy::Merge,
             is_cut_off: false,
             past: Past::Plain,
+            damaged: BTreeSet::new(),
             joined_at: None,
             fs,
             people,
@@ -270,6 +274,8 @@ impl Host {
         let Some(up) = &mut self.up else { return Ok(()) };
         up.engine.set_time((now_us - up.started_us) / 1000);
         let acted = act(up);
+        let at = self.at;
+        lock(&self.people).story.extend(said::take().iter().map(|line| format!("host {at}{line}")));
         if self.fs.life() != up.life {
             self.bury();
             return Ok(());
@@ -278,6 +284,8 @@ impl Host {
         up.invariants.after_turn(&up.engine).map_err(|broken| format!("{name}: {broken}"))?;
         if let Some(next) = up.take_outgoing() {
             self.next = next;
+            // The outcome of its last change is not known to it (P9).
+            lock(&self.people).lone.begin_elsewhere();
         }
         let mut between = lock(&self.between);
         up.invariants.take_reasons().into_iter().for_each(|reason| between.tally.note(reason));

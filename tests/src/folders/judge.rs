@@ -53,7 +53,7 @@ fn area_of(path: &str) -> Option<Area> {
 
 impl World {
     /// Whether no ignore rule can apply to a path. A directory stays on a host for the ignored files in it.
-    fn is_replicated(&self, path: &str, body: Option<&Body>) -> bool {
+    pub(super) fn is_replicated(&self, path: &str, body: Option<&Body>) -> bool {
         match area_of(path) {
             Some(Area::Common) => !self.features.has(Feature::IgnoreFiles),
             Some(Area::Secrets) => !path.contains(SECRET) && body != Some(&Body::Directory),
@@ -80,10 +80,8 @@ impl World {
         }
         let (tree, disk) = (self.log.tree(length), bodies(&host.fs, "folder"));
         let mut shown: Vec<_> = disk.values().filter_map(content_of).collect();
-        if host.next > length {
-            // A later change may have moved it aside.
-            contents(&host.fs, "state/quarantine", &mut shown);
-        }
+        // A later change may have moved it aside, or a user to a name that a new version took.
+        contents(&host.fs, "state/quarantine", &mut shown);
         let paths: BTreeSet<_> = tree.keys().chain(disk.keys()).collect();
         for path in paths.into_iter().filter(|path| is_within(path, below)) {
             let (agreed, actual) = (tree.get(path).map(|(_, body)| body), disk.get(path));
@@ -98,7 +96,10 @@ impl World {
             } else if path.starts_with(&format!("alone{at}-")) {
                 false
             } else {
-                let is_ended = |content| lock(&self.written).ended.contains(&(at, content));
+                let is_ended = |content| {
+                    lock(&self.written).ended.contains(&(at, content))
+                        || host.damaged.contains(&content) && !Self::is_left_alone(host, path)
+                };
                 agreed.and_then(content_of).is_some_and(|it| !shown.contains(&it) && !is_ended(it))
             };
             if is_wrong {
@@ -169,7 +170,7 @@ impl World {
         length: usize,
     ) -> Result<(), String> {
         let people = lock(&self.hosts[at].people);
-        if people.lone.needs_scan || people.lone.top() != before.lone_top {
+        if !people.lone.is_exact() || people.lone.top() != before.lone_top {
             return Ok(());
         }
         let (tree, top) = (self.log.tree(length), before.lone_top.trim_start_matches("folder/"));

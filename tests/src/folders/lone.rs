@@ -9,6 +9,7 @@ use pickbox_store::folder::simulated::FileSystem;
 use rustix::io::Errno;
 
 use super::disk::tree;
+use super::host::Past;
 use super::people::{Shared, Written, lock};
 use crate::lone::{Call, Habits};
 
@@ -33,6 +34,7 @@ pub(super) struct Lone {
     pub(super) needs_scan: bool,
     /// Whether the level of the log has access lists.
     pub(super) uses_lists: bool,
+    has_stopped: bool,
 }
 
 fn remove(fs: &FileSystem, path: &str) -> Result<(), Errno> {
@@ -102,6 +104,7 @@ impl Lone {
             differs,
             needs_scan,
             uses_lists: false,
+            has_stopped: false,
         }
     }
 
@@ -114,11 +117,26 @@ impl Lone {
     pub(super) fn begin_elsewhere(&mut self) {
         self.calls.clear();
         self.count += 1;
+        self.has_stopped = false;
         self.plain = FileSystem::new();
+    }
+
+    /// Another host may send old entries into his directory (P9), so he leaves it as it is. His files must survive.
+    pub(super) fn stop(&mut self) {
+        self.calls.clear();
+        self.has_stopped = true;
+    }
+
+    /// Whether the log has to show exactly what he did, once it is flushed.
+    pub(super) fn is_exact(&self) -> bool {
+        !self.needs_scan && !self.has_stopped
     }
 
     /// Does one call, in both directories; tells of it.
     pub(super) fn act(&mut self) -> String {
+        if self.has_stopped {
+            return String::new();
+        }
         if self.plain.make_dir(PLAIN).is_ok() {
             // The name is used once.
             let _ = self.folder.make_dir(&self.top());
@@ -167,8 +185,9 @@ impl Lone {
         told
     }
 
-    /// Whether a folder shows what he did, and nothing else.
-    pub(super) fn judge(&self, fs: &FileSystem, at: &str) -> Result<(), String> {
+    /// Whether a folder shows what he did, and nothing else. `past` is the worst of all hosts: one that has lost rows
+    /// may send old files again (P9).
+    pub(super) fn judge(&self, fs: &FileSystem, at: &str, past: Past) -> Result<(), String> {
         if let Some(differs) = &self.differs {
             return Err(differs.clone());
         }
@@ -180,7 +199,11 @@ impl Lone {
             };
             found.into_iter().filter_map(below).collect::<BTreeMap<_, _>>()
         };
-        let (is, must) = (all(fs, &self.top()), all(&self.plain, PLAIN));
+        let (mut is, mut must) = (all(fs, &self.top()), all(&self.plain, PLAIN));
+        if past != Past::Plain {
+            must.retain(|_, what| what.starts_with("file"));
+            is.retain(|path, _| must.contains_key(path));
+        }
         if is == must {
             return Ok(());
         }

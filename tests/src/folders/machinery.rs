@@ -5,6 +5,7 @@ use pickbox_store::content_id::ContentId;
 use pickbox_store::engine::Event;
 use pickbox_store::op::Op;
 
+use super::host::Past;
 use super::people::lock;
 use super::replicated_log::{change_of, content_of};
 use super::world::World;
@@ -75,6 +76,7 @@ impl World {
         if did && !matches!(part, Part::Hear | Part::Send) {
             self.tell(format!("host {at}: {part:?} ({})", self.hosts[at].next));
         }
+        self.tell(String::new());
         self.collect_answers()?;
         if did {
             self.judge_filling(at)?;
@@ -153,10 +155,15 @@ impl World {
             if written.secrets.contains_key(&content) {
                 return Err(format!("host {at} commits an ignored file as {path}: {}", text()));
             }
-            if !written.may_commit(content, self.now_us) {
+            // A node that adopts its folder takes large files as they are, open or not.
+            let is_adopted = self.hosts[at].past == Past::LostState
+                && new.inline.is_none()
+                && written.passed.contains_key(&content);
+            if !is_adopted && !written.may_commit(content, self.now_us) {
                 return Err(format!("host {at} commits what nobody finished: {}", text()));
             }
             self.committed.insert(content);
+            self.held.extend(new.inline.clone().map(|bytes| (content, bytes)));
         }
         Ok(())
     }
@@ -183,7 +190,9 @@ fn in_short(op: &Op) -> String {
         Op::Replace { at, new, .. } => format!("replace {} {:?}", at.path, new.body),
         Op::Move { id, to } => format!("move {id} to {}", to.path),
         Op::Delete { id, .. } => format!("delete {id}"),
-        Op::Attributes { id, attributes, .. } => format!("mode {id} {:o}", attributes.mode),
+        Op::Attributes { id, attributes, .. } => {
+            format!("mode {id} {:o} {:?}", attributes.mode, attributes.xattrs.lists().access)
+        }
         other => format!("{other:?}"),
     };
     text.chars().take(110).collect()

@@ -295,6 +295,7 @@ impl People {
 
     /// All programs end, and what nobody can place anything over goes.
     pub(super) fn close_all(&mut self) {
+        self.deeds += 1;
         self.bring_folder_back();
         self.finish_steps();
         self.story.extend(self.lone.finish());

@@ -10,8 +10,9 @@ use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::ignored::IGNORE_FILE;
 use pickbox_store::scrub::ScrubKind;
 
-use super::disk::{hash, tree};
+use super::disk::{bodies, hash, tree};
 use super::features::Feature;
+use super::host::Past;
 use super::people::{SECRET, contents, lock};
 use super::world::World;
 
@@ -57,12 +58,16 @@ impl World {
                 self.start(at)?;
             }
             self.set_cut_off(at, false)?;
-            if self.features.has(Feature::Pause) {
-                self.ask(at, Query::SetPause(Scope::Here, None))?;
-            }
+
             if lock(&self.hosts[at].people).lone.needs_scan {
                 self.hosts[at].scan();
             }
+        }
+        let has_pauses = self.features.has(Feature::Pause);
+        // Of two orders the later one counts, and clocks differ a little.
+        for at in (0..self.hosts.len()).filter(|_| has_pauses) {
+            self.pass(100_000);
+            self.ask(at, Query::SetPause(Scope::Here, None))?;
         }
         let mut quiet = 0;
         let mut busy = false;
@@ -152,6 +157,7 @@ impl World {
             if status.blocked > 0 {
                 // The status asks a person to act where the daemon may not change a file of another user.
                 lock(&host.people).hand_over("folder");
+                self.remove_ignored_obstacles(at);
             }
             settled &= status.live && status.undecided + status.unplaced == 0;
             // What could not be read while calls were refused can be by now, and is tried again.
@@ -159,6 +165,19 @@ impl World {
             settled &= host.next == self.log.len();
         }
         Ok(settled)
+    }
+
+    /// A user deletes what only this host has where ignore rules apply, since an ignored file may be in the way.
+    fn remove_ignored_obstacles(&self, at: usize) {
+        let (host, tree) = (&self.hosts[at], self.log.newest_tree());
+        for (path, body) in bodies(&host.fs, "folder") {
+            let is_local = tree.get(&path).is_none_or(|(_, agreed)| *agreed != body);
+            if is_local && !self.is_replicated(&path, Some(&body)) {
+                let mut people = lock(&host.people);
+                people.deeds += 1;
+                people.delete(&format!("folder/{path}"));
+            }
+        }
     }
 
     /// Has each node compare its folder with the log, as `fsck` does. At rest it must find no difference.
@@ -208,20 +227,37 @@ impl World {
                 continue;
             };
             if *tree != own {
-                return Err(format!("the trees differ: {tree:#?} and on {} {own:#?}", host.name()));
+                let path = tree.keys().chain(own.keys()).find(|it| tree.get(*it) != own.get(*it));
+                let [first, here] = [tree, &own].map(|it| path.and_then(|path| it.get(path)));
+                return Err(format!(
+                    "{path:?} is {first:?} on node1, and {here:?} on {}",
+                    host.name()
+                ));
             }
             if *digest != status.digest {
                 return Err(format!("the digests differ: {digest} and {}", status.digest));
             }
         }
+        let past = self.hosts.iter().fold(Past::Plain, |worst, host| worst.max(host.past));
         for writer in &self.hosts {
             for host in &self.hosts {
-                lock(&writer.people).lone.judge(&host.fs, &host.name())?;
+                lock(&writer.people).lone.judge(&host.fs, &host.name(), past)?;
             }
         }
         self.check_folders_at_rest()?;
         self.check_forgotten()?;
         self.check_nothing_is_lost()
+    }
+
+    /// Whether a small content is among others in a file of some history.
+    fn is_packed(&self, content: ContentId) -> bool {
+        let Some(bytes) = self.held.get(&content) else { return false };
+        self.hosts.iter().any(|host| {
+            let paths = bodies(&host.fs, "state/history").into_keys();
+            let mut packs =
+                paths.filter_map(|path| host.fs.read(&format!("state/history/{path}")).ok());
+            packs.any(|pack| pack.windows(bytes.len().max(1)).any(|part| part == bytes))
+        })
     }
 
     fn check_nothing_is_lost(&self) -> Result<(), String> {
@@ -235,8 +271,14 @@ impl World {
         // after a power cut may put one there (P2).
         let lost = written.kept.iter().find(|(content, (host, _))| {
             let may_be_hidden = self.committed.contains(content) || self.lost_power.contains(host);
+            let may_be_ignored =
+                written.secrets.contains_key(content) || self.features.has(Feature::IgnoreFiles);
+            if may_be_ignored && self.admin.has_disposables {
+                return false;
+            }
             !if may_be_hidden { &found } else { &shown }.contains(content)
-                && !(may_be_hidden && self.admin.may_have_forgotten())
+                && !(may_be_hidden
+                    && (self.admin.may_have_forgotten() || self.is_packed(**content)))
         });
         match lost {
             Some((content, (host, begin))) => {

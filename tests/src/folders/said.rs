@@ -25,7 +25,12 @@ pub(super) fn listen() {
     drop(take());
     // Who listens already goes on.
     if log::set_logger(&Said).is_ok() {
-        log::set_max_level(log::LevelFilter::Debug);
+        let tells_rows = std::env::var_os("FOLDER_ROWS").is_some();
+        log::set_max_level(if tells_rows {
+            log::LevelFilter::Trace
+        } else {
+            log::LevelFilter::Debug
+        });
     }
 }
 

@@ -14,12 +14,13 @@ use pickbox_store::op::{Change, Op};
 
 use super::admin::Admin;
 use super::conditions::Conditions;
+use super::disk::bodies;
 use super::features::{Feature, Features};
 use super::host::{Host, Past};
 use super::machinery::Part;
 use super::membership::founders;
 use super::people::{Presence, Shared, Written, lock};
-use super::replicated_log::ReplicatedLog;
+use super::replicated_log::{ReplicatedLog, content_of};
 use super::{Failure, Options, Report, said};
 use crate::sim::{Random, fold};
 
@@ -35,7 +36,7 @@ pub(super) struct World {
     pub(super) hosts: Vec<Host>,
     pub(super) log: ReplicatedLog,
     pub(super) admin: Admin,
-    /// Large contents that a majority has.
+    /// The contents that a majority has: in the log, or after an offer.
     pub(super) held: HashMap<ContentId, Vec<u8>>,
     /// All contents that the log names, or named before a recovery.
     pub(super) committed: BTreeSet<ContentId>,
@@ -330,12 +331,19 @@ impl World {
 
     fn cut_power(&mut self, at: usize) {
         self.tell(format!("host {at}: power cut"));
+        self.hosts.iter().for_each(|host| lock(&host.people).lone.stop());
         let (host, random, committed) = (&mut self.hosts[at], &mut self.random, &self.committed);
         lock(&host.people).bring_folder_back();
+        let shown = |host: &Host| -> BTreeSet<_> {
+            bodies(&host.fs, "folder").values().filter_map(content_of).collect()
+        };
+        let before = shown(host);
         host.fs.cut_power(&mut |below| {
             u64::try_from(random.below(usize::try_from(below).unwrap_or(1))).unwrap_or(0)
         });
         lock(&host.people).after_cut(|content| committed.contains(&content));
+        let after = shown(host);
+        host.damaged.extend(before.difference(&after));
         host.past = host.past.max(Past::PowerCut);
         self.lost_power.push(at);
         self.report.tally.note("a power cut");

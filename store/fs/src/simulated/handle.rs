@@ -316,7 +316,7 @@ impl SimulatedHandle {
 
     pub(crate) fn remove_attribute(&self, name: &[u8]) -> Result<()> {
         let mut volume = self.call("removexattr", b"")?;
-        volume.inode(self.at.id)?.check_daemon_owns()?;
+        volume.inode(self.at.id)?.check_daemon_changes(name)?;
         if !volume.inode(self.at.id)?.attributes.contains_key(name) {
             return Err(Errno::NODATA);
         }
@@ -327,7 +327,7 @@ impl SimulatedHandle {
 
     pub(crate) fn set_attribute(&self, name: &[u8], value: &[u8]) -> Result<()> {
         let mut volume = self.call("setxattr", b"")?;
-        volume.inode(self.at.id)?.check_daemon_owns()?;
+        volume.inode(self.at.id)?.check_daemon_changes(name)?;
         volume.inode(self.at.id)?.check_attribute(name)?;
         volume.change_inode(self.at.id, self.at.link, |inode| inode.set_attribute(name, value))
     }

@@ -37,6 +37,12 @@ impl Inode {
         if self.uid == DAEMON_UID { Ok(()) } else { Err(Errno::PERM) }
     }
 
+    /// An attribute of users needs the permission to write, which only the owner has here.
+    pub(super) fn check_daemon_changes(&self, attribute: &[u8]) -> Result<()> {
+        self.check_daemon_owns()
+            .map_err(|errno| if attribute.starts_with(b"user.") { Errno::ACCESS } else { errno })
+    }
+
     /// As chmod(2): the access list follows.
     pub(super) fn set_mode(&mut self, mode: u16) {
         self.mode = mode;

@@ -212,6 +212,15 @@ impl Engine {
 
     /// The path under which users know a row. For a row in quarantine, or below one, that is where it belongs.
     pub(in crate::engine) fn shown_path(&self, id: LocalId) -> Result<RelPath, Fatal> {
-        Ok(self.home_path(id)?.unwrap_or_default())
+        if let Some(path) = self.home_path(id)? {
+            return Ok(path);
+        }
+        // A row that has lost its name can outlive that of its directory.
+        let Some(row) = self.row(id)? else { return Ok(RelPath::root()) };
+        Ok(self
+            .home_path_in_log(&row)?
+            .and_then(|path| path.split())
+            .map_or_else(RelPath::root, |it| it.0)
+            .join(&row.name))
     }
 }

@@ -81,7 +81,7 @@ impl Engine {
         let position = self.index.position().index;
         let outdated = self.inbound.outdated.all().next().map(|(since, _)| since);
         let placed = match self.inbound.unplaced.since().into_iter().chain(outdated).min() {
-            _ if !self.is_live() || self.may_be_damaged() => self.inbound.unplaced.floor,
+            _ if !self.is_live() || self.may_lack_files() => self.inbound.unplaced.floor,
             // The changes of that entry are missing, those before are placed. A rejected deletion brings back a file
             // that was placed once: then this index goes down, and new waits include that file.
             Some(since) => LogIndex::new(since.get().saturating_sub(1)),
@@ -90,9 +90,10 @@ impl Engine {
         placed.min(position)
     }
 
-    /// Whether a power cut may have damaged files that the first scan has yet to find.
-    fn may_be_damaged(&self) -> bool {
-        self.lifecycle.cut.is_some() && !self.has_scanned()
+    /// Whether the folder may lack files that are not queued yet: those that a power cut has damaged, until the first scan,
+    /// and those below an ignore file whose rules are still being fetched.
+    fn may_lack_files(&self) -> bool {
+        self.lifecycle.cut.is_some() && !self.has_scanned() || self.misses_rules()
     }
 
     /// Tells the log which entries this node has applied and placed, if that has changed.
@@ -116,7 +117,7 @@ impl Engine {
         Ok(FolderProgress {
             placed: self.placed_index(),
             blocked: blocked.into_iter().filter_map(|id| Some((self.lacks_since(id)?, id))).min(),
-            can_vouch: self.may(Activity::Vouch) && !self.may_be_damaged(),
+            can_vouch: self.may(Activity::Vouch) && !self.may_lack_files(),
             is_halted: !self.may(Activity::Barrier),
         })
     }

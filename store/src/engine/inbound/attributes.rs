@@ -27,6 +27,10 @@ impl Engine {
             return self.examine_and_wait(error, row.parent, &row.name);
         }
         let mut properties = self.properties(&record.attributes)?;
+        if seen.xattrs.has_lists() {
+            // The row has its lists, so they are not among those that the first scan still has to read.
+            properties.lists.get_or_insert_default();
+        }
         if wanted.owner.is_none() && seen.owner.is_some() {
             // A restore took the owner out of the log, so the file belongs to the daemon's user again.
             properties.owner = self.disk.staging.stat_self().ok().map(|stat| stat.ids());

@@ -73,13 +73,21 @@ impl Engine {
         let top = loop {
             let Some(row) = self.row(at)?.filter(|_| names.len() < DEPTH_MAX) else { break None };
             if row.parent == LocalId::QUARANTINE {
-                let home = self.home_in_log(&row)?;
-                break self.index.path_of(home.top)?.map(|top| home.path_from(top));
+                break self.home_path_in_log(&row)?;
             }
             names.push(row.name);
             at = row.parent;
         };
         Ok(top.map(|top| top.join_all(names.iter().rev())))
+    }
+
+    /// The path of [`Self::home_in_log`].
+    pub(in crate::engine) fn home_path_in_log(
+        &self,
+        row: &Placed,
+    ) -> Result<Option<RelPath>, Fatal> {
+        let home = self.home_in_log(row)?;
+        Ok(self.index.path_of(home.top)?.map(|top| home.path_from(top)))
     }
 
     fn home<Id: Copy>(

@@ -86,7 +86,7 @@ pub(super) struct Inbound {
     unchecked_files: u64,
     links: WaitingLinks,
     strict: StrictQueue,
-    swaps: Swaps,
+    pub(super) swaps: Swaps,
     content_search: ContentSearch,
 }
 

@@ -318,6 +318,13 @@ impl Engine {
             self.exchange(local, id, record)?;
         } else if parts.attributes == Part::Change {
             self.set_attributes(local, record)?;
+        } else if self
+            .row(local)?
+            .and_then(|row| row.base)
+            .is_some_and(|it| it.version != record.version)
+        {
+            // On its former version, the next edit would be a conflict.
+            self.settle(local)?;
         }
         Ok(())
     }

@@ -208,6 +208,7 @@ impl Engine {
         self.lifecycle.unsynced.insert(local);
         self.set_row(local, Some(&row))?;
         self.rules_moved(&row);
+        self.review_moved(local, &row)?;
         if row.seen.as_ref().is_some_and(|seen| seen.body.is_none()) {
             self.settle(local)?;
             return Err(WaitReason::Undecided.into());

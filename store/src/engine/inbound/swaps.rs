@@ -19,8 +19,6 @@ use crate::record::{Body, FileId, Record};
 
 /// How long a name from which a directory was renamed on this host stays free for its successor.
 pub(in crate::engine) const VACANT_MS: u64 = 2_000;
-/// The most such names.
-const VACANT_MAX: usize = 64;
 /// How deep directories of the same name are merged.
 const MERGED_DEPTH_MAX: usize = 32;
 /// The permissions that the daemon needs on a directory to move its entries, unless it is root.
@@ -63,18 +61,19 @@ impl Engine {
     /// Notes that a user renamed the directory of this row.
     pub(in crate::engine) fn vacate_name(&mut self, row: &Placed) {
         if directory_of(row).is_some() && self.index.level() >= Level::RULES {
-            let vacant = &mut self.inbound.swaps.vacant;
-            vacant.truncate(VACANT_MAX - 1);
-            vacant.push_front((row.parent, row.name.clone(), self.clock.now_ms + VACANT_MS));
+            self.inbound.swaps.vacate(row.parent, row.name.clone(), self.clock.now_ms);
         }
     }
 
     /// Waits before another node's new directory takes a name between the two renames of a swap on this host: the
     /// second rename would fail, or with `mv` go into that directory.
     pub(super) fn await_swap(&self, parent: LocalId, record: &Record) -> Placing<()> {
-        let mut recent = self.inbound.swaps.vacant.iter().take_while(|it| self.clock.now_ms < it.2);
         if record.body == Body::Directory
-            && recent.any(|(above, name, _)| (*above, name) == (parent, &record.name))
+            && self
+                .inbound
+                .swaps
+                .vacated_ms(parent, &record.name)
+                .is_some_and(|ms| self.clock.now_ms < ms + VACANT_MS)
             && self.row_at(parent, &record.name)?.is_none()
         {
             return Err(WaitReason::NameVacated.into());

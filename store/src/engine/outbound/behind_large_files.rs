@@ -57,14 +57,18 @@ impl Engine {
         Ok(false)
     }
 
-    /// Whether a row is a directory that was just renamed, so that another one may be about to take its name.
+    /// Whether a row is a directory that was just renamed, so that one with a large file may be about to take its name.
+    ///
+    /// The time counts from the rename, not from the row's entry into the outbox. Each look at the row renews that, and a
+    /// placing that waits for this rename asks for a look at every tick.
     fn may_be_half_a_swap(&self, id: LocalId) -> Result<bool, Fatal> {
-        let is_recent =
-            self.pending.queued_ms(id).is_some_and(|ms| self.clock.now_ms < ms + MISSING_MS);
-        // Each comparison queues the row anew, so repeated looks at it would keep it recent for ever.
-        let is_overdue =
-            self.pending.since_ms(id).is_some_and(|ms| self.clock.now_ms >= ms + WAIT_MS);
-        Ok(is_recent && !is_overdue && self.left_name(id)?.is_some())
+        let Some(Place { parent: Some(parent), name }) = self.left_name(id)? else {
+            return Ok(false);
+        };
+        let vacated_ms =
+            self.row_of(parent)?.and_then(|parent| self.inbound.swaps.vacated_ms(parent, &name));
+        Ok(self.contents.transfers.file_order.going_out.has_files()
+            && vacated_ms.is_some_and(|ms| self.clock.now_ms < ms + MISSING_MS))
     }
 
     /// The former place of a directory that a user has renamed.

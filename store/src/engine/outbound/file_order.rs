@@ -102,6 +102,11 @@ impl<T: Copy + Ord> Moving<T> {
         now_ms < held.since_ms.saturating_add(WAIT_MS)
     }
 
+    pub(super) fn has_files(&self) -> bool {
+        !self.above.is_empty()
+    }
+
+    /// Whether [`Self::holds_back`] has nothing to report and nothing to forget.
     pub(super) fn is_idle(&self) -> bool {
         self.above.is_empty() && self.held_back.is_empty()
     }

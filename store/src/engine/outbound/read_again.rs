@@ -60,7 +60,11 @@ impl Engine {
                 self.ask_watch(WatchRequest::Rescan(RelPath::root()));
                 continue;
             }
-            self.end_missing(id)?;
+            match self.row(id)? {
+                // The watcher reports nothing at an ignored path.
+                Some(row) if self.settle_ignored(id, &row)? => {}
+                _ => self.end_missing(id)?,
+            }
         }
         Ok(())
     }

@@ -96,6 +96,8 @@ pub(in crate::engine) struct IgnoreRules {
     edited: BTreeMap<LocalId, Arc<Rules>>,
     /// Directories that the log has deleted and that are kept for the ignored files in them.
     pub(in crate::engine) kept: BTreeSet<LocalId>,
+    /// Dormant rows whose files are gone. No walk finds them when their rule goes.
+    dormant_gone: BTreeSet<LocalId>,
     /// Whether the folder has been walked since the last rules became known.
     walk: Walk,
     pins: Pins,

@@ -161,11 +161,11 @@ impl AllLeftOut {
         moved
     }
 
-    /// The names that are left out in a directory.
-    pub(in crate::engine) fn names_in(&self, directory: &RelPath) -> Vec<Name> {
+    /// The names in a directory at or below which something is left out.
+    pub(in crate::engine) fn names_in(&self, directory: &RelPath) -> BTreeSet<Name> {
         let below = self.paths.range(directory..).map(|(path, _)| path);
-        let split = paths_below(below, directory).into_iter().filter_map(|path| path.split());
-        split.filter(|(parent, _)| parent == directory).map(|(_, name)| name).collect()
+        let depth = directory.names().count();
+        paths_below(below, directory).iter().filter_map(|path| path.names().nth(depth)).collect()
     }
 
     /// Whether a path is left out, or something below it.

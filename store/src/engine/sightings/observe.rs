@@ -282,7 +282,9 @@ impl Engine {
         }
         for name in self.sightings.left_out.names_in(path) {
             if names.binary_search(&name).is_err() && self.is_absent(parent, &name) {
-                self.sightings.left_out.remove(&path.join(&name));
+                let path = path.join(&name);
+                self.sightings.left_out.remove(&path);
+                self.sightings.left_out.moved(&path, None);
             }
         }
         let mut after = None;

@@ -377,3 +377,24 @@ fn a_flush_that_was_not_taken_is_asked_again() {
     fleet.answer_asks(0);
     assert!(matches!(answers.try_recv(), Ok(Answer::Flushed(_))));
 }
+
+/// P4: the holder of a lock must not start on a file that the log has replaced.
+#[test]
+fn a_wait_passes_a_local_edit_only_on_top_of_the_current_version() {
+    let mut fleet = Fleet::new(2);
+    share(&mut fleet, 0, "f", "one");
+    fleet.hosts[1].write("f", "local");
+    fleet.look(1);
+    let index = index_of(&mut fleet, 1);
+    assert_eq!(wait(&mut fleet, 1, index, Scope::Here).try_recv(), Ok(Answer::Placed(index)));
+    fleet.hosts[0].write("f", "two");
+    fleet.look(0);
+    fleet.commit(0);
+    while fleet.deliver(1) {}
+    let index = index_of(&mut fleet, 1);
+    let answers = wait(&mut fleet, 1, index, Scope::Here);
+    assert!(is_waiting(&answers));
+    fleet.settle();
+    assert_eq!(answers.try_recv(), Ok(Answer::Placed(index)));
+    assert_eq!(fleet.hosts[1].read("f"), "two");
+}

@@ -5,6 +5,7 @@ use std::fs;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::fleet::{Fleet, Host, rel, share};
+use crate::engine::ports::{Query, Scope};
 use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
 
@@ -313,4 +314,26 @@ fn refused_ring(looks: [&str; 2]) {
     for text in ["one", "two"] {
         assert_eq!(files.iter().filter(|(_, file)| file.contains(text)).count(), 1, "{files:?}");
     }
+}
+
+/// P12: the merge waited for the edited file, that for its move, and the move for the merge.
+#[test]
+fn a_renamed_directory_and_a_new_one_with_an_edited_file_become_one() {
+    let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
+    fleet.raise(0);
+    fs::create_dir(fleet.hosts[0].path("2025")).unwrap();
+    share(&mut fleet, 0, "2025/report", "report");
+    share(&mut fleet, 0, "notes", "notes");
+    fleet.ask(1, Query::SetPause(Scope::Here, Some("test".to_owned())));
+    fs::rename(fleet.hosts[0].path("2025"), fleet.hosts[0].path("archive")).unwrap();
+    share(&mut fleet, 0, "notes", "more");
+    fs::create_dir(fleet.hosts[1].path("archive")).unwrap();
+    fs::rename(fleet.hosts[1].path("notes"), fleet.hosts[1].path("archive/notes")).unwrap();
+    fleet.look(1);
+    fleet.ask(1, Query::SetPause(Scope::Here, None));
+    fleet.converge();
+    fleet.assert_same();
+    let paths: Vec<_> = fleet.hosts[1].tree().into_keys().collect();
+    assert_eq!(paths, ["archive", "archive/notes", "archive/report"]);
+    assert_eq!(fleet.hosts[1].read("archive/notes"), "more");
 }

@@ -254,22 +254,34 @@ fn a_link_that_was_turned_while_the_daemon_was_down_is_turned_first() {
     assert!(changed("r1/page") <= changed("current") && changed("current") <= gone);
 }
 
+/// The removal of `gone` waits for the rename, and has its entries looked at again at every tick.
 #[test]
-fn a_renamed_directory_that_is_compared_again_and_again_does_not_wait_for_ever() {
+fn a_directory_that_is_renamed_into_a_deleted_one_waits_only_a_moment_for_a_swap() {
     let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
-    fs::create_dir(fleet.hosts[0].path("old")).unwrap();
+    for directory in ["old", "gone"] {
+        fs::create_dir(fleet.hosts[0].path(directory)).unwrap();
+    }
     share(&mut fleet, 0, "old/f", "text");
     fleet.raise(0);
+    fs::remove_dir(fleet.hosts[1].path("gone")).unwrap();
+    fleet.look(1);
+    fleet.settle_others(0);
     fleet.has_slow_offers = true;
     fleet.hosts[0].write("large", &pack());
     fleet.look(0);
-    fs::rename(fleet.hosts[0].path("old"), fleet.hosts[0].path("new")).unwrap();
+    fleet.answer_asks(0);
+    fleet.pass(0, 2 * ORDER_MS);
+    fs::rename(fleet.hosts[0].path("old"), fleet.hosts[0].path("gone/new")).unwrap();
     fleet.look(0);
-    let row = fleet.hosts[0].engine().resolve_local(&rel("new")).unwrap().unwrap();
-    for step in 0..WAIT_MS / 250 + 4 {
-        assert!(step != 20 || fleet.hosts[0].engine().pending.is_queued(row), "it waits at first");
-        fleet.hosts[0].engine().settle(row).unwrap();
-        fleet.pass(0, 250);
+    let mut ticks = 0;
+    while fleet.hosts[0].engine().index.resolve(&rel("gone/new")).unwrap().is_none()
+        && ticks < 2_500
+    {
+        fleet.commit(0);
+        while fleet.deliver(0) {}
+        fleet.answer_asks(0);
+        fleet.pass(0, 100);
+        ticks += 1;
     }
-    assert!(fleet.hosts[0].engine().pending.is_in_flight(row));
+    assert!((4..20).contains(&ticks), "{ticks} ticks");
 }

@@ -33,6 +33,7 @@ mod ignored_files_stay;
 mod ignoring;
 mod interactions;
 mod keeping;
+mod late_edits;
 mod locks;
 mod lookups;
 mod mirrors;

@@ -9,6 +9,7 @@ use super::fleet::{Fleet, Way, rel, share};
 use crate::agreed::level::Level;
 use crate::content_id::ContentId;
 use crate::contents::ContentCommand;
+use crate::engine::LOST_AND_FOUND;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::{Answer, Query};
 use crate::engine::{FolderMismatch, FolderRule};
@@ -430,14 +431,18 @@ fn what_lay_in_quarantine_and_staging_is_kept() {
         fleet.readmit(1, way);
         finish(&mut fleet);
         let tree = fleet.hosts[2].tree();
-        assert_eq!(tree.len(), 4, "{way:?} {tree:?}");
+        assert_eq!(tree.len(), 5, "{way:?} {tree:?}");
         let texts: Vec<_> = tree.values().collect();
         for text in ["an edit that nobody has", "a large edit ", "an edit on its way"] {
             assert!(texts.iter().any(|found| found.contains(text)), "{texts:?}");
         }
-        for name in tree.keys().filter(|name| *name != "f") {
-            assert!(name.contains(".conflict-node2-"), "{name}");
+        for name in tree.keys().filter(|name| *name != "f" && *name != LOST_AND_FOUND) {
+            assert!(name.contains(".conflict-node2-") && !name.starts_with("q."), "{name}");
         }
+        assert!(
+            tree[LOST_AND_FOUND].contains("700"),
+            "files of unknown origin are private: {tree:?}"
+        );
         assert_eq!(fs::read_dir(fleet.hosts[1].state().join("quarantine")).unwrap().count(), 0);
     }
 }

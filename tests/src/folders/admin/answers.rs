@@ -10,6 +10,7 @@ use pickbox_store::forget::ForgetMode;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{PastAnswer, PastQuery, TreePage};
 use pickbox_store::record::Body;
+use pickbox_store::rules::{Assignment, IgnoredFiles, RuleChange};
 
 use super::draws::Drawer;
 use super::{HeldLock, OpenRequest};
@@ -31,6 +32,10 @@ impl World {
             }
             Query::Reject(_) => {
                 self.hosts.iter().for_each(|host| lock(&host.people).lone.begin_elsewhere());
+            }
+            Query::ChangeRules(RuleChange::Set(_, values)) => {
+                self.admin.has_disposables |=
+                    values.contains(&Assignment::Ignored(IgnoredFiles::Disposable));
             }
             Query::Forget(_, ForgetMode::Remove) => self.admin.has_forgotten = true,
             Query::File(FileQuery::Unlock { token, .. }) => {

@@ -212,7 +212,7 @@ impl People {
         })
     }
 
-    pub(super) fn delete(&mut self, path: &str) -> Option<&'static str> {
+    pub(in crate::folders) fn delete(&mut self, path: &str) -> Option<&'static str> {
         let kind = self.kind(path)?;
         self.end(path);
         self.remove(path).then_some(match kind {

@@ -9,9 +9,10 @@ use crate::folders::features::Feature;
 
 /// The name that is ignored in all of [`Area::Secrets`].
 pub(in crate::folders) const SECRET: &str = ".env";
-/// Rules that match only in [`Area::Common`] if they are at the top of the folder.
-const ANCHORED: [&str; 5] = ["/a\n", "/b\n", "/c/\n", "d/a\n", "a/**\n"];
-const OTHERS: [&str; 3] = ["a\n", "c/\n", "*\n!c\n"];
+/// Rules that match only in [`Area::Common`] if they are at the top of the folder. They name backups, rotated logs and
+/// the files of a burst, and never a directory: the log keeps ignored directories, and a move into one may never end.
+const ANCHORED: [&str; 4] = ["/*~\n!/*~/\n", "/*.1\n!/*.1/\n", "/?/m*\n!/?/m*/\n", "/a\n!/a/\n"];
+const OTHERS: [&str; 3] = ["m*\n!m*/\n", "c\n!c/\n", "*~\n!*~/\n"];
 
 fn secret_rule() -> (String, String) {
     (format!("{}/{IGNORE_FILE}", Area::Secrets.top()), format!("{SECRET}\n"))
@@ -71,6 +72,7 @@ impl People {
 
     /// Deletes the files below a directory whose names begin so; whether there was any.
     pub(in crate::folders) fn delete_named(&mut self, dir: &str, begin: &str) -> bool {
+        self.is_reader = false;
         let mut any = false;
         for name in self.fs.names(dir).unwrap_or_default() {
             let path = format!("{dir}/{name}");

@@ -9,6 +9,7 @@ use crate::engine::lifecycle::open_index::note_installed;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::index::{Cursor, ImportError, Received};
+use crate::placed::LocalId;
 
 impl Engine {
     /// The log cannot bring this node up to date: `from` leads, and its log begins behind `at_least`.
@@ -125,6 +126,7 @@ impl Engine {
     }
 
     fn installed(&mut self) -> Result<(), Fatal> {
+        let had_rules = !self.sightings.ignoring.is_empty();
         self.find_rules()?;
         self.rules_changed()?;
         self.keeping.start_over();
@@ -160,6 +162,10 @@ impl Engine {
             }
         }
         if self.is_live() {
+            if had_rules {
+                // Changes were not reported where a rule applied that the new state may lack.
+                self.ask_rescan(LocalId::ROOT)?;
+            }
             return self.compare_all();
         }
         // The state may contain the entry that opens this run: then no other one follows.

@@ -148,6 +148,10 @@ impl Engine {
         if self.waits_for_rules(id, row, &draft.rules)? {
             return Ok(Drafted::Blocked(Blocker::Rules));
         }
+        // A directory above may have come under a rule since the row was queued.
+        if self.settle_ignored(id, row)? {
+            return Ok(Drafted::Blocked(Blocker::Rules));
+        }
         let agreed = match &row.base {
             Some(base) => self.agreed(base.id)?,
             None => None,

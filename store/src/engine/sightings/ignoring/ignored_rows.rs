@@ -81,6 +81,8 @@ impl Engine {
                     let is_over = row.seen.is_none() && self.index.record(base.id)?.is_none();
                     if is_over {
                         self.set_row(id, None)?;
+                    } else if row.seen.is_none() {
+                        self.sightings.ignoring.dormant_gone.insert(id);
                     }
                 }
             }

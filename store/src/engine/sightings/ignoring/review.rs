@@ -7,7 +7,7 @@ use crate::engine::sightings::ignoring::ignore_state::{IgnoreState, is_directory
 use crate::engine::sightings::ignoring::{FormerRules, RuleChange};
 use crate::engine::state::Engine;
 use crate::name::RelPath;
-use crate::placed::LocalId;
+use crate::placed::{LocalId, Placed};
 use crate::record::{Body, FileId};
 
 impl Engine {
@@ -30,12 +30,30 @@ impl Engine {
         let local = if dir == FileId::ROOT { Some(LocalId::ROOT) } else { self.row_of(dir)? };
         let Some(local) = local else { return Ok(()) };
         self.review_rows(local, before)?;
+
         // Changes of ignored files were not reported.
         self.ask_rescan(local)
     }
 
+    /// Compares the rows below a directory that has followed the log to another path. When the log moved it, they still
+    /// had their former paths here, and a rule for those kept them dormant.
+    pub(in crate::engine) fn review_moved(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+    ) -> Result<(), Fatal> {
+        if self.sightings.ignoring.is_empty() || !is_directory(row) {
+            return Ok(());
+        }
+        self.review_rows(id, None)?;
+        self.ask_rescan(id)
+    }
+
     /// Settles rows that waited for something and are ignored now.
     fn review_open(&mut self) -> Result<(), Fatal> {
+        for id in std::mem::take(&mut self.sightings.ignoring.dormant_gone) {
+            self.settle(id)?;
+        }
         let ids: BTreeSet<LocalId> = self.pending.ids().collect();
         for id in ids {
             let Some(row) = self.row(id)? else { continue };

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use pickbox_raft::core::ids::Index as LogIndex;
 use serde::{Deserialize, Serialize};
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
@@ -210,6 +211,8 @@ impl Engine {
                 self.sightings.ignoring.stale = true;
                 self.store_rules()?;
                 self.refresh_rules()?;
+                // The files that were passed over may be as old as any.
+                self.inbound.unplaced.begin(LogIndex::ZERO);
                 self.review(record.parent, RuleChange::TakesBack, &before)?;
                 self.check_pins_soon();
                 self.walk_for_adoption();
