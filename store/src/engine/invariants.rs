@@ -214,12 +214,12 @@ impl Engine {
             row.base.as_ref().is_some_and(|base| self.inbound.unplaced.since_of(base.id).is_some());
         // Ignored rows stay as they are, and rows in a directory with a new identity are compared by the next draft.
         let is_exempt = !self.sightings.ignoring.is_empty() || !self.sightings.renamed.is_empty();
-        if is_exempt || is_unplaced || self.pending.reason(id).is_some() {
+        // The first scan may have failed to reach it, and the status says so.
+        let is_unreached = !self.sightings.left_out.is_empty();
+        if is_exempt || is_unreached || is_unplaced || self.pending.reason(id).is_some() {
             return Ok(None);
         }
         let actual = match self.actual(row)? {
-            // The first scan may have failed to reach it, and the status says so.
-            Actual::Unread if !self.sightings.left_out.is_empty() => return Ok(None),
             Actual::Unread => return Ok(Some("to be read".to_owned())),
             other => other.known(),
         };

@@ -116,6 +116,7 @@ impl Engine {
         if let Some(position) = position {
             note_installed(&self.index, position)?;
         }
+        self.drop_stored_rules()?;
         match self.index.import_install(importer) {
             Ok(()) => {}
             Err(ImportError::Index(error)) => return Err(error.into()),

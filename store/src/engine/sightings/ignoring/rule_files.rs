@@ -63,6 +63,12 @@ impl Engine {
         Ok(())
     }
 
+    /// Makes the next start search for the rules, unless they are stored again before. Another node's state is durable as
+    /// soon as it is installed, and the rules of the former one must not outlive a kill beside it.
+    pub(in crate::engine) fn drop_stored_rules(&mut self) -> Result<(), Fatal> {
+        self.drop_meta(IGNORE_ROW)
+    }
+
     /// Searches all records for ignore files.
     pub(in crate::engine) fn find_rules(&mut self) -> Result<(), Fatal> {
         self.refresh_rules()?;
