@@ -7,16 +7,22 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use pickbox_admin::client::{Address, Target};
-use pickbox_admin::files::client::{Client, FileError, Opened, Watch};
+use pickbox_admin::files::client::{Client, FileError, Opened, TreeWalk, Watch};
+use pickbox_admin::files::past::SnapshotList;
 use pickbox_admin::files::{
-    EntryAnswer, EntryReport, Listing, Mode, NamedEntry, Terms, WatchedChange,
+    EntryAnswer, EntryReport, HistoryPage, Listing, Mode, NamedEntry, Terms, WatchedChange,
 };
 use pickbox_admin::node::Freshness;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::files::{Check, Expect, Index, Source, Step, Transaction};
 use pickbox_store::name::{Name, RelPath};
+use pickbox_store::past::{At, ChangePage, ChangeQuery, Depth, Moment, PastEntry, TreeQuery};
+use pickbox_store::snapshots::SnapshotChange;
 
 type Answer<T> = Result<T, FileError>;
+type Bits = Option<u16>;
+type Entries = Vec<(RelPath, PastEntry)>;
+type Key<'a> = Option<&'a str>;
 type In<'a> = &'a mut dyn Read;
 type Out<'a> = &'a mut dyn Write;
 type Told<'a> = &'a mut dyn FnMut(u64);
@@ -49,19 +55,28 @@ variants! {
     Step::Put { path: RelPath, content: Source };
 }
 
-const _: fn(PathBuf) -> Address = Address::Unix;
 const _: fn(SocketAddr) -> Address = Address::Tcp;
+const _: fn(PathBuf) -> Address = Address::Unix;
+const _: fn(&mut Client, SnapshotChange) -> Answer<Index> = Client::change_snapshots;
+const _: fn(&mut Client, &ChangeQuery, Freshness) -> Answer<ChangePage> = Client::changes;
 const _: fn(&mut Client) -> Answer<()> = Client::connect;
+const _: fn(&mut Client, u64, ContentId, Out) -> Answer<()> = Client::content;
 const _: fn(&mut Client, &RelPath, Terms) -> Answer<Index> = Client::delete;
+const _: fn(&mut Client, &RelPath, Index) -> Answer<Option<PastEntry>> = Client::entry_at;
 const _: fn(&mut Client, &RelPath, Freshness, Out, ToldOf) -> Answer<Opened> = Client::get;
+const _: fn(&mut Client, &RelPath, Key, Freshness) -> Answer<HistoryPage> = Client::history;
 const _: fn(&mut Client, &RelPath, Option<Name>, Freshness) -> Answer<Listing> = Client::list;
 const _: fn(&mut Client, &RelPath, Duration, Option<Index>) -> Answer<Index> = Client::lock;
 const _: fn(&mut Client, &RelPath, Terms) -> Answer<Index> = Client::make_directory;
+const _: fn(&mut Client, &At, Freshness) -> Answer<Moment> = Client::moment;
 const _: fn(Vec<Target>) -> Client = Client::new;
+const _: fn(&mut Client, &[u8], Duration, u64) -> Answer<Index> = Client::once;
 const _: fn(&mut Client, &RelPath, Mode, Freshness) -> Answer<Opened> = Client::open;
 const _: fn(&mut Client, &RelPath, Terms, In, Told) -> Answer<Index> = Client::put;
+const _: fn(&mut Client, &RelPath, Bits, Terms, In, Told) -> Answer<Index> = Client::put_as;
 const _: fn(&mut Client, u64, u64, usize) -> Answer<Vec<u8>> = Client::read;
 const _: fn(&mut Client, &RelPath, &RelPath, Terms) -> Answer<Index> = Client::rename;
+const _: fn(&mut Client, Freshness) -> Answer<SnapshotList> = Client::snapshots;
 const _: fn(&mut Client, &RelPath, Freshness) -> Answer<EntryAnswer> = Client::stat;
 const _: fn(&mut Client, Transaction) -> Answer<Index> = Client::transact;
 const _: fn(&mut Client, &RelPath, Index) -> Answer<Index> = Client::unlock;
@@ -86,5 +101,8 @@ const _: fn(RelPath) -> Step = Step::MakeDirectory;
 const _: fn(RelPath) -> Step = Step::Remove;
 const _: fn(RelPath, RelPath) -> Step = Step::Rename;
 const _: fn(SocketAddr) -> Target = Target::from;
+const _: fn(TreeQuery) -> TreeWalk = TreeWalk::from_query;
+const _: fn(&RelPath, Index, Depth) -> TreeWalk = TreeWalk::new;
+const _: fn(&mut TreeWalk, &mut Client) -> Answer<Option<Entries>> = TreeWalk::next_page;
 const _: fn(&mut Watch) -> Answer<Vec<WatchedChange>> = Watch::next_changes;
 const _: fn(&Watch) -> Option<Index> = Watch::upto;

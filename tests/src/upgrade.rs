@@ -3,8 +3,8 @@
 //! At no moment may it be without a quorum: a client goes on writing, and each step waits for a write that was
 //! asked for after it. At rest everything that was acknowledged is there, and what was saved last on every node,
 //! all digests are equal, and no node complains. Once the upgrade is finished all go by the rules of the next
-//! version, and the former one refuses to work with what they left. First of all, this version's client must work
-//! with the former daemons.
+//! version. If that has a new level, the former one refuses to work with what they left; otherwise it still works.
+//! First of all, this version's client must work with the former daemons.
 
 mod behaviour;
 mod client;
@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use pickbox_raft::clock;
+use pickbox_store::node_status::Rules;
 
 use crate::cluster::{Cluster, Load, Signal};
 
@@ -82,12 +83,13 @@ pub fn run(options: &Options) -> Report {
     if *beginning == Beginning::Release {
         // The way back must work after this version has made conflict copies, too.
         restart_all(&mut cluster, next);
-        behaviour::is_as_released(&cluster);
+        behaviour::is_as_released(&cluster, levels(&cluster).level);
         restart_all(&mut cluster, former);
     }
     let over = AtomicBool::new(false);
     let folders: Vec<PathBuf> = (0..*nodes).map(|node| cluster.folder(node).to_owned()).collect();
     let mut load = Load::start(&cluster.doors(), 2, CLIENT_PAUSE);
+    let mut has_new_level = false;
     let saved: BTreeMap<_, _> = std::thread::scope(|scope| {
         // Also when something fails: else the scope would wait for them for ever.
         let end = Ends(&over);
@@ -101,7 +103,7 @@ pub fn run(options: &Options) -> Report {
                 step(&mut cluster, &mut load, node, program, number.is_multiple_of(3));
             }
         }
-        finish(&cluster);
+        has_new_level = finish(&cluster);
         let _ = load.await_write_after(clock::now(), PATIENCE);
         std::thread::sleep(TOGETHER);
         drop(end);
@@ -122,7 +124,13 @@ pub fn run(options: &Options) -> Report {
         }
     }
     behaviour::is_new(&cluster);
-    refuse(&mut cluster, former);
+    if has_new_level {
+        refuse(&mut cluster, former);
+    } else {
+        assert_eq!(*beginning, Beginning::Release, "the level for tests was not reached");
+        restart_all(&mut cluster, former);
+        check(&cluster, *nodes);
+    }
     Report { acknowledged: acknowledged.len(), saved: saved.len() }
 }
 
@@ -137,14 +145,16 @@ fn restart_all(cluster: &mut Cluster, program: &Path) {
     cluster.await_agreement();
 }
 
-/// The next version's rules from now on.
-fn finish(cluster: &Cluster) {
-    let level = |node| {
-        let report = cluster.status(node).expect("a status");
-        let own = report.nodes.into_iter().find(|other| other.node_id == report.node_id);
-        own.and_then(|own| own.vitals).expect("it says how it is").rules.level
-    };
-    let before = level(0);
+/// The level of the cluster, and the newest one that the first node knows.
+fn levels(cluster: &Cluster) -> Rules {
+    let report = cluster.status(0).expect("a status");
+    let own = report.nodes.into_iter().find(|other| other.node_id == report.node_id);
+    own.and_then(|own| own.vitals).expect("it says how it is").rules
+}
+
+/// Finishes the upgrade. Returns whether that raised the level.
+fn finish(cluster: &Cluster) -> bool {
+    let Rules { level, newest } = levels(cluster);
     // It is refused while a member is too busy to say what it knows.
     let end = clock::now() + PATIENCE;
     let answer = loop {
@@ -155,7 +165,8 @@ fn finish(cluster: &Cluster) {
         let is_early = answer.starts_with("ERROR blocked") && clock::now() < end;
         assert!(is_early, "{answer}\n{}", cluster.describe());
     };
-    assert!(level(0) > before, "{answer}\n{}", cluster.describe());
+    assert_eq!(levels(cluster).level, newest, "{answer}\n{}", cluster.describe());
+    newest > level
 }
 
 /// There is no way back any more, and the former version says so and harms nothing.

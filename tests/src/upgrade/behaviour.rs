@@ -1,6 +1,8 @@
-//! What users see of the newest level: nothing before `finish-upgrade`, and all of it afterwards.
+//! What users see of the levels that a release lacks: nothing before `finish-upgrade`, and all of it afterwards.
 
 use std::fs;
+
+use pickbox_store::agreed::level::Level;
 
 use crate::cluster::Cluster;
 
@@ -8,7 +10,13 @@ const SET_RULE: [&str; 4] = ["rule", "set", "/hidden", "conflicts=hidden"];
 const CREATE_SNAPSHOT: [&str; 3] = ["snapshot", "create", "upgraded"];
 
 /// All nodes run this version, but the cluster has the level of a release.
-pub(super) fn is_as_released(cluster: &Cluster) {
+pub(super) fn is_as_released(cluster: &Cluster, level: Level) {
+    if level >= Level::RULES {
+        cluster.assert_prints(0, &["rule", "set", "/ordered", "order=strict"], 0, &[]);
+        cluster.assert_prints(0, &["snapshot", "create", "released"], 0, &[]);
+        assert_eq!(copy_of_a_script(cluster, "released"), ["a.php.conflict-node2-N.php"]);
+        return;
+    }
     cluster.assert_prints(0, &SET_RULE, 1, &["pickbox finish-upgrade"]);
     cluster.assert_prints(0, &["rule", "list"], 0, &["no rules"]);
     cluster.assert_prints(0, &CREATE_SNAPSHOT, 1, &["pickbox finish-upgrade"]);
@@ -23,7 +31,7 @@ pub(super) fn is_new(cluster: &Cluster) {
     takes_back_files_of_the_release(cluster);
 }
 
-/// Files that the release stored are part of the exact past, which begins with the upgrade.
+/// Files that the release stored are part of the exact past, which begins with the upgrade at the latest.
 fn takes_back_files_of_the_release(cluster: &Cluster) {
     let (path, moved) = ("before0/0", "before0/moved");
     let content = cluster.read(0, path).expect("a file of the release");

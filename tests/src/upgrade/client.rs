@@ -64,4 +64,11 @@ pub(super) fn use_everyday_commands(cluster: &Cluster) {
         run(&format!("restore {{addr}} {oldest}"), "");
         cluster.await_content("everyday/a", "first");
     }
+    // These came with 0.3.0.
+    if cluster.ask(0, "MOMENT").expect("an answer").starts_with("OK") {
+        run("once {addr} everyday -- echo ran", "ran");
+        run("snapshot create {addr} everyday", "");
+        run("get {addr} --at @everyday everyday/a", "first");
+        run("wait {addr} --all --hooks --mirrors everyday", "");
+    }
 }

@@ -9,7 +9,10 @@ use std::time::Duration;
 use pickbox_admin::StatusReport;
 use pickbox_raft::clock;
 use pickbox_tests::cluster::hosts::{Network, are_wanted};
-use pickbox_tests::cluster::{Door, Host, Place, Tree, daemon_program, read_tree, read_whole_tree};
+use pickbox_tests::cluster::{
+    Door, Host, Place, Tree, daemon_program, read_tree, read_whole_tree, tool_program,
+};
+use serde_json::Value;
 
 /// Each archive holds a stopped cluster of three, as a release left it: `data/nodeN` and `data/.nodeN.pickbox`.
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/released");
@@ -17,6 +20,11 @@ const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/released");
 const FIRST_DIGEST: &str = "9eec0bffbc61ffe0abaddae674a3e7a94e0e084a27d47b4a50c6993cb16e4825";
 /// What the nodes of ab6a817 agreed on.
 const SECOND_DIGEST: &str = "5031b80abf41a2e9efd32fdb8439048bc96a08937bf6047e323934dfd8892704";
+/// The names by which two members of 030526e are known. They had other addresses then.
+const HOSTS: &str = "127.0.0.1 localhost\n127.0.2.1 web1.test\n127.0.2.2 web2.test\n";
+/// Runs a program with the sample at `/mnt`, where it was made: hooks and mirrors store absolute paths.
+const IN_PLACE: &str = r#"mount --bind "$0" bin && mount --bind hosts /etc/hosts && mount --rbind . /mnt &&
+                          cd /mnt && exec "$@""#;
 /// Ignored by the rules of the samples: only node1 has them.
 const IGNORED: [&[u8]; 2] = [b"left.tmp", b"cache/blob"];
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -28,6 +36,8 @@ struct Sample {
     root: PathBuf,
     host: Host,
     daemons: Vec<Child>,
+    /// How many of the first nodes are members by a name of [`HOSTS`].
+    named: u16,
 }
 
 impl Drop for Sample {
@@ -44,22 +54,50 @@ impl Sample {
             .arg(Path::new(SAMPLES).join(archive));
         let unpacked = tar.arg("-C").arg(&root).status().expect("tar");
         assert!(unpacked.success(), "tar: {unpacked:?}");
-        Self { root: root.join("data"), host, daemons: Vec::new() }
+        fs::create_dir(root.join("bin")).unwrap();
+        fs::write(root.join("hosts"), HOSTS).unwrap();
+        Self { root, host, daemons: Vec::new(), named: 0 }
+    }
+
+    fn command(&self, program: &Path) -> Command {
+        let mut command = self.host.command();
+        command.args(["unshare", "--mount", "sh", "-c", IN_PLACE]).arg(program.parent().unwrap());
+        command.arg(Path::new("/mnt/bin").join(program.file_name().unwrap()));
+        command.current_dir(&self.root).stdin(Stdio::null());
+        command
+    }
+
+    fn tool(&self, line: &str) -> Command {
+        let mut command = self.command(&tool_program());
+        command.args(line.split(' ')).env("PICKBOX_HOOKS", "/mnt/hooks");
+        command
+    }
+
+    /// Runs `pickbox`, and checks its exit code.
+    fn run(&self, line: &str, code: i32) {
+        let output = self.tool(line).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
+    }
+
+    fn json(&self, number: u16, line: &str) -> Value {
+        let answer = self.ask(number, line).unwrap();
+        serde_json::from_str(answer.trim_start_matches("OK ")).expect(&answer)
     }
 
     fn folder(&self, number: u16) -> PathBuf {
-        self.root.join(format!("node{number}"))
+        self.root.join(format!("data/node{number}"))
     }
 
     /// Starts all. The files have other inode numbers than they had: that has to be accepted.
     fn start(&mut self) {
         for number in 1..=3 {
             let log = File::create(self.root.join(format!("log{number}"))).unwrap();
-            let mut command = self.host.command();
-            command.arg(daemon_program()).arg("--config=none").arg("--accept-folder");
+            let mut command = self.command(&daemon_program());
+            command.arg("--config=none").arg("--accept-folder");
             command.arg(format!("--node-id=node{number}")).arg(format!("--port={}", 8000 + number));
-            command.arg("--dashboard-port=0").arg("--data-dir").arg(self.folder(number));
-            command.stdin(Stdio::null()).stderr(log.try_clone().unwrap()).stdout(log);
+            command.arg("--dashboard-port=0").arg(format!("--data-dir=/mnt/data/node{number}"));
+            command.args((number <= self.named).then(|| format!("--host=web{number}.test")));
+            command.stderr(log.try_clone().unwrap()).stdout(log);
             self.daemons.push(command.spawn().unwrap());
         }
     }
@@ -144,7 +182,7 @@ fn what_the_first_release_stored_opens_whole() {
     let versions = sample.ask(1, "LOG docs/note00.txt").unwrap();
     assert!(versions.contains(r#""index":28,"change":"write","node_id":"node3""#), "{versions}");
     sample.end();
-    let _ = fs::remove_dir_all(sample.root.parent().unwrap());
+    let _ = fs::remove_dir_all(&sample.root);
 }
 
 /// In this sample node1 was killed after its last checkpoint, and node3 is paused, behind, and has edits that it never
@@ -179,5 +217,67 @@ fn what_the_second_release_stored_opens_whole() {
     let versions = sample.ask(2, "LOG big/rewritten").unwrap();
     assert!(versions.contains(r#""index":50,"change":"write","node_id":"node3""#), "{versions}");
     sample.end();
-    let _ = fs::remove_dir_all(sample.root.parent().unwrap());
+    let _ = fs::remove_dir_all(&sample.root);
+}
+
+/// Whether an answer has all that the manifest has. Later versions may add fields, and schedules add snapshots.
+fn includes(found: &Value, wanted: &Value) -> bool {
+    match (found, wanted) {
+        (_, Value::Object(fields)) => fields.iter().all(|(name, it)| includes(&found[name], it)),
+        (Value::Array(all), Value::Array(items)) => {
+            items.iter().all(|item| all.iter().any(|it| includes(it, item)))
+        }
+        _ => found == wanted,
+    }
+}
+
+/// This sample adds members by host name, rules, snapshots, forgotten versions and SQLite databases. A mirror and the
+/// hooks of node2 were stopped before the last change of `site`. `MANIFEST.json` has what the release answered.
+#[test]
+#[ignore = "make test-cluster"]
+fn what_the_third_release_stored_opens_whole() {
+    if !are_wanted() {
+        return;
+    }
+    let mut network = Network::new();
+    let mut sample = Sample::new(network.add_host(), "030526e.tar.xz");
+    let root = sample.root.clone();
+    let tree = |path: &str| read_whole_tree(&root.join(path));
+    let manifest: Value =
+        serde_json::from_slice(&fs::read(root.join("MANIFEST.json")).unwrap()).unwrap();
+    // No rule matches this ignored file any more. With another inode it would count as a new file.
+    let directory = File::open(root.join("data/node2/app-moved")).unwrap();
+    let modified = directory.metadata().unwrap().modified().unwrap();
+    fs::remove_file(root.join("data/node2/app-moved/.env")).unwrap();
+    directory.set_modified(modified).unwrap();
+    let before = ["data/node1", "data/node3"].map(tree);
+    sample.named = 2;
+    sample.start();
+    sample.await_all(|_, report| manifest["root_digest"] == report.root_digest);
+    sample.run("wait", 0);
+    assert_eq!(["data/node1", "data/node3"].map(tree), before);
+    for (line, name) in [("RULE LIST json", "rules"), ("MEMBERS json", "members")] {
+        let answer = sample.json(1, line);
+        assert!(includes(&answer, &manifest[name]), "{line}: {answer}");
+    }
+    assert_eq!(sample.json(1, "SNAPSHOT LIST")["schedule"], manifest["snapshots"]["schedule"]);
+    sample.run("export . --at @first --to first", 0);
+    assert_eq!(tree("first/app"), tree("data/node1/app-moved"));
+    sample.run("cat keys/env@28", 1);
+
+    let site = tree("data/node1/site");
+    sample.run("mirror /mnt/edge/www --once", 0);
+    assert_eq!(tree("edge/www"), site);
+    sample.run("mirror /mnt/edge/revoked --once", 64);
+    sample.daemons.push(sample.tool("hook serve").stderr(Stdio::null()).spawn().unwrap());
+    let was_told = || fs::read_to_string(root.join("ran/site")).is_ok_and(|it| it.contains("site"));
+    sample.await_all(|_, _| was_told());
+    assert_eq!(tree("live/site/"), site);
+
+    assert!(sample.ask(3, "RESUME").unwrap().starts_with("OK"));
+    sample.await_all(|number, report| {
+        report.pending == 0 && sample.folder(number).join("unsent.log").exists()
+    });
+    sample.end();
+    let _ = fs::remove_dir_all(&root);
 }

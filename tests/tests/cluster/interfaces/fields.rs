@@ -81,6 +81,15 @@ pub(super) fn in_trouble(report: &Value) -> Value {
     report["members"][0]["replaces"] = json!(1);
     report["nodes"][0]["waits"] = json!("a file");
     report["nodes"][0]["late"] = json!({ "for_ms": 1, "what": "placing", "detail": "a file" });
+    report["unservable"] = json!("missing");
+    report["nodes"][0]["hooks"] = json!([{
+        "path": "a", "active_index": 1, "last_run_ms": 1,
+        "failure": { "step": "check", "index": 1, "count": 1, "text": "a sentence" },
+    }]);
+    report["mirrors"] = json!([{
+        "directory": "a", "served_by": "node1", "heard_ms_ago": 1, "behind": 1, "problem": "a sentence",
+        "hooks": { "failure": "a sentence" },
+    }]);
     written_again(report)
 }
 

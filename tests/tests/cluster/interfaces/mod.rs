@@ -138,6 +138,7 @@ fn a_node_answers_as_in_a_release() {
     let entry = &entry["entry"];
     let asked = asked
         .with("{version}", &entry["version"])
+        .with("{size}", &entry["size"])
         .with("{sha256}", &entry["sha256"].as_str().expect("a hash"));
     let report = fields::in_trouble(&asked.json("STATUS json")[0]);
 
@@ -167,7 +168,7 @@ fn words_taken(words: &List, report: &Value) -> BTreeSet<String> {
     words.names().into_iter().filter(is_taken).map(str::to_owned).collect()
 }
 
-/// Three nodes with files, a conflict, and deletions that the first one holds.
+/// Three nodes with files, a snapshot, a rule, a hook, a conflict, and deletions that the first one holds.
 fn eventful_cluster(dashboard: u16) -> Cluster {
     let dashboard = format!("--dashboard-port={dashboard}");
     let cluster = Cluster::start_with(3, &[&dashboard, "--hold-deletes=5,10"]);
@@ -183,6 +184,10 @@ fn eventful_cluster(dashboard: u16) -> Cluster {
     // A later version has more fields than a first one, and a quarrel alone may leave either.
     cluster.write(0, "note", "first");
     cluster.await_converged();
+    let hook = r#"HOOK SET {"name":"site","state":"idle","path":"note","last_run_ms":1}"#;
+    for change in ["SNAPSHOT CREATE first", "RULE SET conflicts=hidden /hidden", hook] {
+        assert!(cluster.ask(0, change).unwrap().starts_with("OK "), "{change}");
+    }
     quarrel(&cluster, "note");
     for path in &held {
         fs::remove_file(path).unwrap();
