@@ -1,5 +1,5 @@
 //! The plan of the house, read from the sources: which crate may know which, and which file is the
-//! one door to what. Fast, and needs nothing but the checkout.
+//! daemon's one door to what. Fast, and needs nothing but the checkout.
 //!
 //! A door is a file (or a directory of them) in which certain words may stand. Tests may use what
 //! they need: modules under `#[cfg(test)]`, `tests/` directories and the crate `tests` are not
@@ -88,6 +88,15 @@ mod tests {
         except: &'static [(&'static str, &'static str)],
     }
 
+    /// The code of clients. The doors are the daemon's, which runs for long, in a sandbox and in simulations.
+    const CLIENTS: [&str; 5] = [
+        "admin/src/client/",
+        "admin/src/files/client/",
+        "cli/src/client/",
+        "cli/src/commands/",
+        "cli/src/supervision/",
+    ];
+
     const FOLDER: &str = "store/fs/src/";
     const DISK: &str = "raft/src/disk/";
 
@@ -142,28 +151,16 @@ mod tests {
             of: "files by name in cli",
             words: BY_NAME,
             within: &["cli"],
-            at: &["cli/src/commands/cluster/"],
+            at: &[],
             except: &[
                 (
                     "cli/src/settings/config/file.rs",
                     "reads the configuration that the command line names",
                 ),
                 (
-                    "cli/src/commands/doctor/disk.rs",
-                    "tries what the file system can do, in a directory of its own beside the folder",
-                ),
-                (
-                    "cli/src/commands/doctor/host.rs",
-                    "reads the kernel's limits, and counts directories as the watcher would",
-                ),
-                (
                     "cli/src/daemon/opening.rs",
                     "makes the folder and the state directory at the first start: there is nothing \
                      yet that a door could be opened on",
-                ),
-                (
-                    "cli/src/commands/open_files.rs",
-                    "reads what the kernel tells of processes below /proc, no file of anybody",
                 ),
                 (
                     "cli/src/daemon/process_usage.rs",
@@ -173,41 +170,8 @@ mod tests {
                     "cli/src/settings/secret_file.rs",
                     "reads or makes a secret that the command line names",
                 ),
-                (
-                    "cli/src/commands/setup/host.rs",
-                    "the tool: makes settings, directories and units of a host on which no node runs yet",
-                ),
-                (
-                    "cli/src/commands/files/local.rs",
-                    "the tool: the file that is put, or that is got",
-                ),
-                (
-                    "cli/src/commands/past/export/directory.rs",
-                    "the tool: makes the directory of an export",
-                ),
-                (
-                    "cli/src/supervision/",
-                    "the tool: processes below /proc, their marker, the terminal",
-                ),
-                (
-                    "cli/src/commands/hooks/",
-                    "the runner: definitions, its state, the copies of --copy-to",
-                ),
-                (
-                    "cli/src/commands/mirror/state.rs",
-                    "a mirror: makes its directories, keeps its state",
-                ),
-                ("cli/src/commands/mirror/ledger.rs", "a mirror: the list of what it wrote"),
                 ("cli/src/daemon/logging.rs", "the metadata of a log record, not of a file"),
-                ("cli/src/client/folders.rs", "the tool: finds the folder that contains a path"),
-                ("cli/src/client/path_word.rs", "the tool: where a path on its command line leads"),
-                (
-                    "cli/src/commands/rules.rs",
-                    "the tool: whether a pattern names a directory of the folder",
-                ),
-                ("cli/src/client/running.rs", "reads the command lines of daemons below /proc"),
                 ("cli/src/daemon/accounts/groups.rs", "reads the groups of processes below /proc"),
-                ("cli/src/client/session.rs", "the tool: whether a name exists on the disk only"),
             ],
         },
         Door {
@@ -216,22 +180,8 @@ mod tests {
             within: &ROOMS,
             at: &[FOLDER, DISK],
             except: &[
-                ("cli/src/client/folders.rs", "the tool: reads the mark on a directory"),
                 ("cli/src/daemon/kernel.rs", "tests whether the kernel has openat2; reads no file"),
                 ("cli/src/daemon/sandbox.rs", "the type of a umask"),
-                ("cli/src/commands/files/local.rs", "the same"),
-                (
-                    "cli/src/commands/doctor/disk.rs",
-                    "tries them in a directory of its own, beside the folder",
-                ),
-                (
-                    "cli/src/commands/hooks/live_link.rs",
-                    "the runner: opens and syncs the directory of its copies",
-                ),
-                (
-                    "cli/src/commands/hooks/launcher.rs",
-                    "the runner: a file in memory for standard input",
-                ),
                 ("watch/src/source.rs", "takes an inotify watch off, by its number"),
                 (
                     "admin/src/server/socket_file.rs",
@@ -251,35 +201,20 @@ mod tests {
             words: &["nix::"],
             within: &ROOMS,
             at: &[FOLDER],
-            except: &[
-                (
-                    "admin/src/server/admin_group.rs",
-                    "whether a client's user is in the admin group",
-                ),
-                (
-                    "cli/src/supervision/",
-                    "the tool: signal masks, which rustix has no safe call for",
-                ),
-            ],
+            except: &[(
+                "admin/src/server/admin_group.rs",
+                "whether a client's user is in the admin group",
+            )],
         },
         Door {
             of: "the opening of directory trees",
             words: &["Folder::open("],
             within: &ROOMS,
             at: &["cli/src/daemon/mod.rs", "cli/src/daemon/opening.rs"],
-            except: &[
-                (
-                    "store/src/engine/disk/state_dir.rs",
-                    "StateDir: the store's door to our own files",
-                ),
-                (
-                    "cli/src/commands/doctor/attributes.rs",
-                    "the tool: reads the folder as a daemon would",
-                ),
-                ("cli/src/commands/mirror/state.rs", "a mirror: its directory and its state"),
-                ("cli/src/commands/setup/host_state.rs", "the tool: reads the mark on a folder"),
-                ("cli/src/commands/past/export/", "the tool: reads the folder, and writes a copy"),
-            ],
+            except: &[(
+                "store/src/engine/disk/state_dir.rs",
+                "StateDir: the store's door to our own files",
+            )],
         },
         Door {
             of: "the opening of the state directory for the log",
@@ -335,13 +270,10 @@ mod tests {
             words: &["Instant::now", "SystemTime", "UNIX_EPOCH", "clock_gettime", ".elapsed()"],
             within: &ROOMS,
             at: &["raft/src/clock.rs"],
-            except: &[
-                (
-                    "store/src/engine/run.rs",
-                    "Instant::elapsed, the time of one turn: the same clock, asked past its door",
-                ),
-                ("cli/src/supervision/guard.rs", "the same clock, as a number for another process"),
-            ],
+            except: &[(
+                "store/src/engine/run.rs",
+                "Instant::elapsed, the time of one turn: the same clock, asked past its door",
+            )],
         },
         Door {
             of: "sleep without an event",
@@ -355,42 +287,10 @@ mod tests {
                     "cli/src/daemon/mirrors/feed/journal.rs",
                     "the thread of a mirror, to gather changes",
                 ),
-                ("cli/src/commands/setup/mirror.rs", "the tool, waiting for a mirror to start"),
                 (
                     "cli/src/daemon/threads.rs",
                     "waits for threads that have no channel left, at the end",
                 ),
-                ("cli/src/commands/cluster/ready.rs", "the tool, waiting for daemons"),
-                ("cli/src/commands/cluster/restart.rs", "the same"),
-                (
-                    "cli/src/commands/cluster/script.rs",
-                    "the tool, waiting for a file to be everywhere",
-                ),
-                (
-                    "cli/src/commands/cluster/process.rs",
-                    "the tool, waiting for a process of another parent",
-                ),
-                ("cli/src/commands/member.rs", "the tool, waiting for a member to be a voter"),
-                ("cli/src/commands/files/handover.rs", "the tool, before it asks again"),
-                ("cli/src/commands/files/once.rs", "the same"),
-                ("cli/src/supervision/", "the tool, waiting for locks and for processes to end"),
-                ("admin/src/files/client/mod.rs", "a client, before it asks again"),
-                ("admin/src/files/client/watching.rs", "the same"),
-                ("cli/src/commands/pause.rs", "the tool, waiting for nodes to confirm"),
-                ("cli/src/commands/hook_waits.rs", "the tool, waiting for hooks to run"),
-                ("cli/src/commands/mirror_waits.rs", "the tool, waiting for mirrors to follow"),
-                (
-                    "cli/src/commands/forget.rs",
-                    "the tool, waiting for nodes to remove old versions",
-                ),
-                ("cli/src/commands/scrub.rs", "the tool, waiting for the end of a scrub"),
-                ("cli/src/commands/snapshot_bytes.rs", "the tool, waiting for nodes to copy"),
-                (
-                    "cli/src/commands/hooks/manage.rs",
-                    "the tool, waiting for the runner to end a hook",
-                ),
-                ("cli/src/commands/top.rs", "the tool, between two looks"),
-                ("cli/src/commands/setup/serving.rs", "the tool, waiting for the service to serve"),
                 (
                     "cli/src/daemon/member_admin.rs",
                     "its own thread, waiting for a member to be gone",
@@ -414,42 +314,19 @@ mod tests {
                 ("store/src/engine/uneven_rows.rs", "they only read, and end within the call"),
                 ("store/src/contents/worker/syncs.rs", "they only sync, and end within the call"),
                 ("cli/src/daemon/founding.rs", "answers while it asks, and ends within the call"),
-                (
-                    "cli/src/commands/recover.rs",
-                    "the tool: one thread gives up root, the other not",
-                ),
-                (
-                    "cli/src/commands/transfers.rs",
-                    "the tool: shows progress beside a request that waits",
-                ),
-                (
-                    "cli/src/commands/past/export/copier.rs",
-                    "the tool: lists and reads while it writes",
-                ),
             ],
         },
         Door {
             of: "the birth of processes",
             words: &["process::Command", "Command::new", "process::{Child"],
             within: &ROOMS,
-            at: &["cli/src/commands/cluster/process.rs"],
+            at: &[],
             except: &[
                 (
                     "cli/src/daemon/mod.rs",
                     "exec: the daemon becomes itself anew, no process is born",
                 ),
                 ("cli/src/daemon/dashboard/tool.rs", "this program as the tool, in the sandbox"),
-                ("cli/src/commands/files/lock.rs", "the tool: the command that runs under a lock"),
-                (
-                    "cli/src/commands/hooks/launcher.rs",
-                    "the runner: the check and the command of a hook",
-                ),
-                ("cli/src/commands/files/once.rs", "the tool: becomes the command that runs once"),
-                ("cli/src/supervision/", "the tool: supervised commands and their guards"),
-                (
-                    "cli/src/commands/setup/host.rs",
-                    "the tool: systemctl, and who is who on the host",
-                ),
                 (
                     "cli/src/daemon/accounts.rs",
                     "before the sandbox: the process that may see what accounts there are now",
@@ -484,10 +361,7 @@ mod tests {
             words: &["landlock", "rustix::thread", "umask"],
             within: &ROOMS,
             at: &["cli/src/daemon/sandbox.rs", "cli/src/daemon/sandbox/"],
-            except: &[(
-                "cli/src/commands/files/local.rs",
-                "the tool: asks what new files of its user lack",
-            )],
+            except: &[],
         },
         Door {
             of: "standard output and error",
@@ -571,12 +445,12 @@ mod tests {
 
     /// Source: one door per resource.
     #[test]
-    fn each_resource_has_one_door() {
+    fn each_resource_of_the_daemon_has_one_door() {
         let mut broken = Vec::new();
         for door in &DOORS {
             let mut used: BTreeSet<&str> = BTreeSet::new();
             for path in door.within.iter().flat_map(|room| production(room)) {
-                if door.at.iter().any(|place| is_at(&path, place)) {
+                if door.at.iter().chain(&CLIENTS).any(|place| is_at(&path, place)) {
                     continue;
                 }
                 for (number, line) in code(&read(&path)).iter().enumerate() {

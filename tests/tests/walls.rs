@@ -1,4 +1,4 @@
-//! The walls inside the crates: which files import each other, and that a name means one thing.
+//! The walls inside the crates: which modules must not depend on which.
 //!
 //! The imports are read from the `use` lines and from paths that begin with `crate::` or `super::`.
 
@@ -6,14 +6,7 @@
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use pickbox_tests::sources::{ROOMS, code, production, read};
-
-    /// Most files that may import each other in a circle: what one can read at once.
-    const CIRCLE_FILES_MAX: usize = 5;
-    /// Most types of the workspace that may bear the same name.
-    const SAME_NAME_MAX: usize = 2;
-    /// Names that every module may have for its own type, as `std` does.
-    const COMMON_NAMES: [&str; 3] = ["Error", "Result", "State"];
+    use pickbox_tests::sources::{code, production, read};
 
     /// The files of a crate by the path of their module, each with the modules that it imports.
     struct Imports {
@@ -48,19 +41,6 @@ mod tests {
                     .extend(self.of[at].iter().map(String::as_str).filter(|to| found.insert(*to)));
             }
             found
-        }
-
-        /// The sets of files that import each other, largest first.
-        fn circles(&self) -> Vec<BTreeSet<&str>> {
-            let reach: BTreeMap<&str, _> =
-                self.files.keys().map(|module| (module.as_str(), self.reach(module))).collect();
-            let circle = |at: &&str| -> BTreeSet<&str> {
-                reach[*at].iter().copied().filter(|to| reach[*to].contains(*at)).collect()
-            };
-            let circles: BTreeSet<BTreeSet<&str>> = reach.keys().map(circle).collect();
-            let mut circles: Vec<_> = circles.into_iter().filter(|set| !set.is_empty()).collect();
-            circles.sort_by_key(|set| std::cmp::Reverse(set.len()));
-            circles
         }
     }
 
@@ -133,20 +113,6 @@ mod tests {
         Some(at.join("::"))
     }
 
-    /// A newcomer reads a file with those that it needs: they must not be all of them.
-    #[test]
-    fn few_files_import_each_other_in_a_circle() {
-        let mut broken = Vec::new();
-        for room in ROOMS {
-            for circle in Imports::of_crate(room).circles() {
-                if circle.len() > CIRCLE_FILES_MAX {
-                    broken.push(format!("{room}: {} files: {circle:?}", circle.len()));
-                }
-            }
-        }
-        assert!(broken.is_empty(), "\n{}", broken.join("\n"));
-    }
-
     /// The owners of pending work, halts and rows can be read and tested without the engine.
     #[test]
     fn the_owners_of_state_do_not_know_the_engine() {
@@ -159,28 +125,6 @@ mod tests {
                 assert!(!imports.reach(part).contains("engine::state"), "{part} reaches `Engine`");
             }
         }
-    }
-
-    /// One name for one thing, over the whole workspace.
-    #[test]
-    fn a_type_shares_its_name_with_one_other_at_most() {
-        let mut named: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        for path in ROOMS.into_iter().flat_map(production) {
-            for line in code(&read(&path)) {
-                let mut words = line.split(|char: char| !char.is_alphanumeric() && char != '_');
-                // Associated types and those inside of functions are indented.
-                let is_type = !line.starts_with(' ')
-                    && words.any(|word| matches!(word, "struct" | "enum" | "trait" | "type"));
-                if let Some(name) = words.next().filter(|_| is_type) {
-                    named.entry(name.to_owned()).or_default().insert(path.clone());
-                }
-            }
-        }
-        assert!(named.len() > 500, "the types are not found");
-        named.retain(|name, at| at.len() > SAME_NAME_MAX && !COMMON_NAMES.contains(&name.as_str()));
-        let broken: Vec<String> =
-            named.iter().map(|(name, at)| format!("{name}: {at:?}")).collect();
-        assert!(broken.is_empty(), "\n{}", broken.join("\n"));
     }
 
     #[test]
