@@ -343,3 +343,28 @@ fn a_client_survives_its_node() {
         assert!(matches!(error, FileError::Unreachable(_)));
     });
 }
+
+/// A node that takes each request, and hangs up in place of the answer.
+#[test]
+fn a_change_whose_answer_is_lost_is_not_sent_again() {
+    type Change = fn(&mut Client) -> Result<Index, FileError>;
+    let changes: [Change; 4] = [
+        |client| client.delete(&path("a"), Terms::default()),
+        |client| client.rename(&path("a"), &path("b"), Terms::default()),
+        |client| client.lock(&path("a"), PATIENCE, None),
+        |client| client.once(b"a", PATIENCE, 1),
+    ];
+    for change in changes {
+        let node = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                let (mut stream, _) = node.accept().unwrap();
+                stream.write_all(b"OK session\n").unwrap();
+                BufReader::new(stream).lines().nth(1)
+            });
+            assert!(change(&mut client(node.local_addr().unwrap())).unwrap_err().is_unknown());
+        });
+        node.set_nonblocking(true).unwrap();
+        assert!(node.accept().is_err());
+    }
+}

@@ -13,6 +13,7 @@
 //! | `HISTORY [path] [before KEY]` | `OK {json}`: the versions displaced at or below a path, a [`HistoryPage`] |
 //! | `TXN {json}` | `OK index N`: all of it or nothing, see [`txn`] |
 //! | `LOCK path TTL [renew N]`, `UNLOCK path N` | `OK token N`, `OK index N` |
+//! | `LOCKS` | `OK [json]`: a [`LockReport`] for each lock, the oldest first |
 //! | `WATCH [path] [from N]` | `OK {"upto":N}`, then lines of JSON without end, each a [`WatchLine`] |
 //! | `LOCAL` before `OPEN`, `STAT`, `LIST` or `HISTORY` | the same from this node's own state, at once; it may be old |
 //!
@@ -56,8 +57,8 @@ use crate::protocol::arguments::parse_number;
 
 pub(crate) use parse::parse;
 pub use report::{
-    Ended, EntryAnswer, EntryReport, HistoryPage, Listing, NamedEntry, PastReport, WatchLine,
-    WatchedChange,
+    Ended, EntryAnswer, EntryReport, HistoryPage, Listing, LockReport, NamedEntry, PastReport,
+    WatchLine, WatchedChange,
 };
 pub(crate) use session::{FileSession, Next};
 use words::{name_word, word};
@@ -217,6 +218,8 @@ pub enum FileCommand {
         /// The token of the lock to renew, if any.
         renew: Option<Index>,
     },
+    /// `LOCKS`.
+    Locks,
     /// `UNLOCK`.
     Unlock {
         /// The path of the lock.
@@ -266,6 +269,7 @@ impl FileCommand {
             Self::Rename { .. } => "RENAME",
             Self::Transact(_) => "TXN",
             Self::Lock { .. } => "LOCK",
+            Self::Locks => "LOCKS",
             Self::Unlock { .. } => "UNLOCK",
             Self::Once { .. } => "ONCE",
             Self::Watch { .. } => "WATCH",
@@ -300,6 +304,8 @@ impl FileCommand {
             | Self::Transact(_)
             | Self::Lock { .. }
             | Self::Once { .. }
+            // It shows the tokens.
+            | Self::Locks
             | Self::Unlock { .. } => false,
             Self::Past { query, .. } => !query.is_change(),
         }
@@ -314,6 +320,7 @@ impl FileCommand {
             | Self::Stat { .. }
             | Self::List { .. }
             | Self::History { .. }
+            | Self::Locks
             | Self::Watch { .. } => false,
             Self::Close { .. }
             | Self::Put { .. }
@@ -421,6 +428,7 @@ impl fmt::Display for FileCommand {
                 write!(f, " {} {}s", word(path), ttl.as_secs())?;
                 renew.iter().try_for_each(|token| write!(f, " renew {token}"))
             }
+            Self::Locks => Ok(()),
             Self::Unlock { path, token } => write!(f, " {} {token}", word(path)),
             Self::Once { key, ttl, ticket } => {
                 write!(f, " {} {}s {ticket}", words::text_word(key), ttl.as_secs())

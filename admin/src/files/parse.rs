@@ -38,6 +38,7 @@ pub(crate) fn parse(
         b"DELETE" | b"MKDIR" => parse_one,
         b"RENAME" => parse_rename,
         b"LOCK" => parse_lock,
+        b"LOCKS" => parse_locks,
         b"UNLOCK" => parse_unlock,
         b"ONCE" => parse_once,
         b"WATCH" => parse_watch,
@@ -219,6 +220,11 @@ fn parse_lock(_: &[u8], rest: &[u8]) -> Result<FileCommand, Refusal> {
     };
     words.end(USAGE)?;
     Ok(FileCommand::Lock { path, ttl, renew })
+}
+
+fn parse_locks(_: &[u8], rest: &[u8]) -> Result<FileCommand, Refusal> {
+    Words::of(rest)?.end("LOCKS takes no arguments")?;
+    Ok(FileCommand::Locks)
 }
 
 /// Parses a number of seconds, or a number with `s`, `m` or `h`.

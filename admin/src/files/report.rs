@@ -11,6 +11,18 @@ use crate::protocol::holds::ReportedPath;
 use crate::protocol::node::VersionState;
 use crate::text::{json, path_text};
 
+/// A lock that is held.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LockReport {
+    /// The locked path.
+    #[serde(with = "path_text::json")]
+    pub path: RelPath,
+    /// The index of the entry that granted the lock.
+    pub token: Index,
+    /// How long it lasts after its latest renewal.
+    pub ttl_ms: u64,
+}
+
 /// The entry at a path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntryReport {

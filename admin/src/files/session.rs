@@ -9,6 +9,7 @@ use pickbox_types::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_types::files::{
     DraftId, Entry, Expect, FileAnswer, FileQuery, Index, Source, Step, Transaction,
 };
+use pickbox_types::locks::Locks;
 use pickbox_types::name::RelPath;
 use pickbox_types::once::{KeyClaim, KeyHash};
 use pickbox_types::record::Body;
@@ -17,8 +18,8 @@ use super::past::{ChangesReport, SnapshotList, TreeReport};
 use super::refused::refused;
 use super::report::watch_lines;
 use super::{
-    EntryAnswer, FileCommand, HANDLES_MAX, HistoryPage, Listing, Mode, NamedEntry, READ_BYTES_MAX,
-    Terms, key_words,
+    EntryAnswer, FileCommand, HANDLES_MAX, HistoryPage, Listing, LockReport, Mode, NamedEntry,
+    READ_BYTES_MAX, Terms, key_words,
 };
 use crate::protocol::answer;
 use crate::protocol::node::{Freshness, Lookup, Reply, Request};
@@ -220,6 +221,7 @@ impl FileSession {
                 let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
                 self.ask_fresh(Task::Lock, FileQuery::Lock { path, ttl_ms, renew })
             }
+            FileCommand::Locks => self.ask_fresh(Task::Lock, FileQuery::Locks),
             FileCommand::Unlock { path, token } => {
                 self.ask_fresh(Task::Change(None), FileQuery::Unlock { path, token })
             }
@@ -308,6 +310,7 @@ impl FileSession {
             }),
             (Task::Past, Reply::File(FileAnswer::Past(answer))) => send_past(answer),
             (Task::Change(_), Reply::File(FileAnswer::Done(index))) => send_index(index),
+            (Task::Lock, Reply::File(FileAnswer::Locks(locks))) => send_locks(&locks),
             (Task::Lock, Reply::File(FileAnswer::Locked { token })) => {
                 send(format_args!("OK token {token}"))
             }
@@ -547,6 +550,15 @@ fn no_handle() -> Refusal {
 
 fn send(words: std::fmt::Arguments<'_>) -> Next {
     Next::Send(format!("{words}\n").into_bytes())
+}
+
+fn send_locks(locks: &Locks) -> Next {
+    let reports = locks.iter().map(|(token, lock)| LockReport {
+        path: lock.path.clone(),
+        token,
+        ttl_ms: lock.ttl_ms,
+    });
+    send_json(&reports.collect::<Vec<_>>())
 }
 
 fn send_index(index: Index) -> Next {

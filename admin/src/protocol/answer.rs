@@ -75,6 +75,7 @@ MKDIR path                create a directory and its parents
 RENAME path path          rename the first path to the second
 TXN {json}                change several paths atomically: \"if\", \"do\", \"tokens\"
 LOCK path TTL [renew N]   answers OK token N; until the lock expires, changes at or below path need that token
+LOCKS                     list the locks that are held
 UNLOCK path N             release a lock
 ONCE key TTL TICKET       take the key of a job that runs on one host
 WATCH [path] [from N]     print each change at or below path as a line, until you disconnect

@@ -83,49 +83,69 @@ pub enum Code {
     Unsupported,
 }
 
-impl fmt::Display for Code {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::BadRequest => "bad-request",
-            Self::UnknownCommand => "unknown-command",
-            Self::Denied => "denied",
-            Self::TooLong => "too-long",
-            Self::TooLarge => "too-large",
-            Self::HashMismatch => "hash-mismatch",
-            Self::Busy => "busy",
-            Self::Idle => "idle",
-            Self::NoSpace => "no-space",
-            Self::NoQuorum => "no-quorum",
-            Self::Unknown => "unknown",
-            Self::Ignored => "ignored",
-            Self::NotFound => "not-found",
-            Self::Changed => "changed",
-            Self::Conflict => "conflict",
-            Self::Locked => "locked",
-            Self::NoLock => "no-lock",
-            Self::NoHandle => "no-handle",
-            Self::NotAFile => "not-a-file",
-            Self::Compacted => "compacted",
-            Self::Several => "several",
-            Self::Gone => "gone",
-            Self::NotADirectory => "not-a-directory",
-            Self::IsADirectory => "is-a-directory",
-            Self::Taken => "taken",
-            Self::Connected => "connected",
-            Self::TooMany => "too-many",
-            Self::InProgress => "in-progress",
-            Self::TooFew => "too-few",
-            Self::LastVoter => "last-voter",
-            Self::NotAVoter => "not-a-voter",
-            Self::TimedOut => "timed-out",
-            Self::Partial => "partial",
-            Self::Blocked => "blocked",
-            Self::Unreachable => "unreachable",
-            Self::Starting => "starting",
-            Self::Stopping => "stopping",
-            Self::Unsupported => "unsupported",
-        })
-    }
+/// Defines both directions from one list, which the compiler checks for completeness.
+macro_rules! words {
+    ($($code:ident = $word:literal,)*) => {
+        impl Code {
+            /// The code that this word of an answer names; `None` if only a later version has it.
+            #[must_use]
+            pub fn from_word(word: &str) -> Option<Self> {
+                match word {
+                    $($word => Some(Self::$code),)*
+                    _ => None,
+                }
+            }
+        }
+
+        impl fmt::Display for Code {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(match self {
+                    $(Self::$code => $word,)*
+                })
+            }
+        }
+    };
+}
+
+words! {
+    BadRequest = "bad-request",
+    UnknownCommand = "unknown-command",
+    Denied = "denied",
+    TooLong = "too-long",
+    TooLarge = "too-large",
+    HashMismatch = "hash-mismatch",
+    Busy = "busy",
+    Idle = "idle",
+    NoSpace = "no-space",
+    NoQuorum = "no-quorum",
+    Unknown = "unknown",
+    Ignored = "ignored",
+    NotFound = "not-found",
+    Changed = "changed",
+    Conflict = "conflict",
+    Locked = "locked",
+    NoLock = "no-lock",
+    NoHandle = "no-handle",
+    NotAFile = "not-a-file",
+    Compacted = "compacted",
+    Several = "several",
+    Gone = "gone",
+    NotADirectory = "not-a-directory",
+    IsADirectory = "is-a-directory",
+    Taken = "taken",
+    Connected = "connected",
+    TooMany = "too-many",
+    InProgress = "in-progress",
+    TooFew = "too-few",
+    LastVoter = "last-voter",
+    NotAVoter = "not-a-voter",
+    TimedOut = "timed-out",
+    Partial = "partial",
+    Blocked = "blocked",
+    Unreachable = "unreachable",
+    Starting = "starting",
+    Stopping = "stopping",
+    Unsupported = "unsupported",
 }
 
 /// A request that was not carried out.

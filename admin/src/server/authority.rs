@@ -207,6 +207,7 @@ mod tests {
         ("RENAME a b", "omt-----"),
         (r#"TXN {"do":[{"op":"delete","path":"a"}]}"#, "omt-----"),
         ("LOCK a 30s", "omt-----"),
+        ("LOCKS", "omt-----"),
         ("UNLOCK a 7", "omt-----"),
         ("ONCE a 1h 7", "omt-----"),
         ("WATCH", "omtr----"),

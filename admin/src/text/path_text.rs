@@ -110,6 +110,18 @@ pub(crate) mod json {
     }
 }
 
+/// An argument for the end of a request line, where blanks around it would be lost: they are escaped.
+#[must_use]
+pub fn last_argument(text: &str) -> String {
+    let text = text.replace('\n', "\\n").replace('\r', "\\r").replace('\t', "\\t");
+    let is_blank = |char: char| char.is_ascii_whitespace();
+    let (rest, middle) = (text.trim_start_matches(is_blank), text.trim_matches(is_blank));
+    let escape = |blanks: &str| blanks.replace(' ', "\\x20").replace('\x0c', "\\x0c");
+    let before = text.strip_suffix(rest).map(escape).unwrap_or_default();
+    let behind = rest.strip_prefix(middle).map(escape).unwrap_or_default();
+    format!("{before}{middle}{behind}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -154,5 +166,20 @@ mod tests {
         }
         assert_eq!(from_json("a\x0000"), Err(PathTextError::Path(NameError::Zero)));
         assert_eq!(from_json("../a"), Err(PathTextError::Path(NameError::Dots)));
+    }
+
+    /// A name may begin or end with a blank: what is sent names that file, and no other.
+    #[test]
+    fn blanks_around_a_name_are_kept() {
+        for (name, sent) in [
+            (" a b ", "\\x20a b\\x20"),
+            ("a  ", "a\\x20\\x20"),
+            ("\ta\n", "\\ta\\n"),
+            (" ", "\\x20"),
+            ("a", "a"),
+            ("", ""),
+        ] {
+            assert_eq!(last_argument(name), sent, "{name:?}");
+        }
     }
 }

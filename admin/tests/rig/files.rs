@@ -93,6 +93,7 @@ impl FakeFiles {
                 left_ms: claim.ttl_ms,
             }),
             FileQuery::Transact(transaction) => self.transact(transaction),
+            FileQuery::Locks => FileAnswer::Locks(pickbox_types::locks::Locks::default()),
             FileQuery::Lock { path, renew, .. } => match self.locks.get(&path) {
                 Some(token) if renew.map(Index::get) != Some(*token) => {
                     FileAnswer::Not(FileRefusal::Locked { path })

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::history_rows::{HistoryKey, Reason};
 use crate::level::Level;
+use crate::locks::Locks;
 use crate::name::{Name, RelPath};
 use crate::once::KeyClaim;
 use crate::op::Refusal;
@@ -82,6 +83,8 @@ pub enum FileQuery {
         /// The token of the lock to extend.
         renew: Option<Index>,
     },
+    /// Lists all locks that are held.
+    Locks,
     /// Releases a lock. Releasing an ended lock is no error.
     Unlock {
         /// The locked path.
@@ -372,6 +375,8 @@ pub enum FileAnswer {
         /// so it can be used for fencing.
         token: Index,
     },
+    /// To [`FileQuery::Locks`].
+    Locks(Locks),
     /// To [`FileQuery::Changes`].
     Changes {
         /// The answer has all changes up to this entry; use it as the next `after`.

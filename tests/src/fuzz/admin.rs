@@ -61,6 +61,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         r#"TXN {"do":[{"op":"set","path":"a","state":{"kind":"symlink","target":"b","mode":"0777","mtime":1,"mtime_ns":2}}]}"#.to_owned(),
         r#"TXN {"do":[{"op":"attributes","path":"a","attributes":{"mode":"0600","owner":{"user":"u","uid":1,"group":"","gid":2},"xattrs":[["YQ==","Yg=="]]}}]}"#.to_owned(),
         "LOCK jobs 30s renew 12".to_owned(),
+        "LOCKS".to_owned(),
         "UNLOCK jobs 12".to_owned(),
         "ONCE \"daily backup\" 24h 12".to_owned(),
         "WATCH d from 99".to_owned(),

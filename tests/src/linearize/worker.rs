@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use pickbox_admin::Code;
 use pickbox_admin::files::Terms;
 use pickbox_admin::files::client::{Client, FileError};
 use pickbox_admin::node::Freshness;
@@ -193,7 +194,7 @@ impl<'a> Worker<'a> {
         let begun = self.now();
         let outcome = match work(&mut self.client, &path(key), terms) {
             Ok(index) => Outcome::Changed { index: index.get(), change },
-            Err(error) if error.is("conflict") => Outcome::Conflict(change.expected),
+            Err(error) if error.has(Code::Conflict) => Outcome::Conflict(change.expected),
             Err(error) if error.is_unknown() => Outcome::Unknown(change),
             Err(_) => Outcome::Refused,
         };

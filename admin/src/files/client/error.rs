@@ -3,6 +3,8 @@
 use std::fmt;
 use std::io;
 
+use crate::protocol::refusal::Code;
+
 /// Why a request failed.
 #[derive(Debug)]
 pub enum FileError {
@@ -27,7 +29,22 @@ pub enum FileError {
 }
 
 impl FileError {
+    /// The code with which the node refused; `None` for other errors, and for a code of a later version.
+    #[must_use]
+    pub fn code(&self) -> Option<Code> {
+        match self {
+            Self::Refused { code, .. } => Code::from_word(code),
+            _ => None,
+        }
+    }
+
     /// Whether the node refused with this code.
+    #[must_use]
+    pub fn has(&self, code: Code) -> bool {
+        self.code() == Some(code)
+    }
+
+    /// Like [`FileError::has`], with the word of the protocol.
     #[must_use]
     pub fn is(&self, wanted: &str) -> bool {
         matches!(self, Self::Refused { code, .. } if code == wanted)
@@ -37,14 +54,14 @@ impl FileError {
     #[must_use]
     pub fn is_unknown(&self) -> bool {
         matches!(self, Self::Unknown(_) | Self::Answer(_))
-            || self.is("unknown")
-            || self.is("stopping")
+            || self.has(Code::Unknown)
+            || self.has(Code::Stopping)
     }
 
     /// Whether a retry may help and does no harm.
     pub(super) fn is_passing(&self) -> bool {
         matches!(self, Self::Unreachable(_))
-            || ["busy", "idle", "no-quorum"].into_iter().any(|code| self.is(code))
+            || matches!(self.code(), Some(Code::Busy | Code::Idle | Code::NoQuorum))
     }
 }
 

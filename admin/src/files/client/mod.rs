@@ -7,6 +7,7 @@
 //! any other change gets no answer, the client returns [`FileError::Unknown`]: the change may have been made.
 
 mod error;
+mod node;
 mod past;
 mod watching;
 
@@ -20,15 +21,19 @@ use pickbox_types::hasher::Hasher;
 use pickbox_types::name::{Name, RelPath};
 use serde::de::DeserializeOwned;
 
-use super::{EntryAnswer, FileCommand, HistoryPage, Listing, Mode, READ_BYTES_MAX, Terms};
+use super::{
+    EntryAnswer, FileCommand, HistoryPage, Listing, LockReport, Mode, READ_BYTES_MAX, Terms,
+};
 use crate::client::Target;
 use crate::client::wire::Wire;
 use crate::protocol::answer::SESSION;
 use crate::protocol::node::{Freshness, VERSIONS_BACK, names_versions};
+use crate::protocol::refusal::Code;
 use crate::server::access::AUTHENTICATED;
 
 pub use error::FileError;
-pub use past::TreeWalk;
+pub use node::request;
+pub use past::{ChangeWalk, NoPast, TreeWalk};
 pub use watching::Watch;
 
 /// How long one answer may take: longer than the node's own timeout.
@@ -144,7 +149,7 @@ impl Client {
         let mut busy_until = None;
         while offset < size {
             let data = match self.read(opened.handle, offset, READ_BYTES_MAX) {
-                Err(error) if error.is("busy") => {
+                Err(error) if error.has(Code::Busy) => {
                     let until = *busy_until.get_or_insert_with(|| clock::now() + self.patience);
                     if clock::now() >= until {
                         return Err(error);
@@ -157,7 +162,7 @@ impl Client {
                     if opened.version != version {
                         let text =
                             "the file changed while it was being read: read it again".to_owned();
-                        return Err(FileError::Refused { code: "changed".to_owned(), text });
+                        return Err(FileError::Refused { code: Code::Changed.to_string(), text });
                     }
                     continue;
                 }
@@ -292,6 +297,14 @@ impl Client {
         number_behind(&answer, "token ").map(Index::new)
     }
 
+    /// All locks that are held, the oldest first.
+    ///
+    /// # Errors
+    /// See [`Client::stat`]. The code is `unknown-command` if the node is older than 0.4.0.
+    pub fn locks(&mut self) -> Result<Vec<LockReport>, FileError> {
+        parse(&self.ask(&FileCommand::Locks, &[])?)
+    }
+
     /// Releases a lock.
     ///
     /// # Errors
@@ -361,19 +374,27 @@ impl Client {
         index_of(&self.ask(command, bytes)?)
     }
 
-    /// Retries until there is an answer that a retry would not change, or the time is over.
     fn ask(&mut self, command: &FileCommand, bytes: &[u8]) -> Result<String, FileError> {
+        self.retry(Repetition::of(command), |client| client.exchange(command, bytes))
+    }
+
+    /// Retries until there is an answer that a retry would not change, or the time is over.
+    fn retry(
+        &mut self,
+        repetition: Repetition,
+        mut send: impl FnMut(&mut Self) -> Result<String, FileError>,
+    ) -> Result<String, FileError> {
         let end = clock::now() + self.patience;
         let mut perhaps = None;
         loop {
-            let error = match self.exchange(command, bytes) {
+            let error = match send(self) {
                 Ok(answer) => return Ok(answer),
                 // The conflict may be with what an earlier try has done.
-                Err(error) if error.is("conflict") => return Err(perhaps.unwrap_or(error)),
+                Err(error) if error.has(Code::Conflict) => return Err(perhaps.unwrap_or(error)),
                 Err(error) => error,
             };
             let is_over = clock::now() >= end;
-            if error.is_unknown() && !is_over && is_repeatable(command) {
+            if error.is_unknown() && !is_over && repetition == Repetition::Harmless {
                 perhaps.get_or_insert(error);
             } else if is_over || !error.is_passing() {
                 return Err(perhaps.unwrap_or(error));
@@ -411,7 +432,7 @@ impl Client {
         let Some(rest) = line.strip_prefix("OK ") else {
             let error = refused(&line);
             // Some refusals end the connection: that of unread content, and that of a client that was too slow.
-            if command.content_length().is_none() && !error.is("idle") && !is_long {
+            if command.content_length().is_none() && !error.has(Code::Idle) && !is_long {
                 self.wire = Some(wire);
             }
             return Err(error);
@@ -422,9 +443,12 @@ impl Client {
         Ok(rest)
     }
 
+    fn target(&self) -> Result<&Target, FileError> {
+        self.targets.first().ok_or_else(|| FileError::Unreachable(io::ErrorKind::NotFound.into()))
+    }
+
     fn open_wire(&self) -> Result<Wire, FileError> {
-        let none = || FileError::Unreachable(io::ErrorKind::NotFound.into());
-        let target = self.targets.first().ok_or_else(none)?;
+        let target = self.target()?;
         let mut wire = Wire::connect(target, ANSWER).map_err(FileError::Unreachable)?;
         if target.token.is_some() {
             greeted(wire.line(), AUTHENTICATED.trim_end())?;
@@ -452,23 +476,38 @@ fn refused(line: &str) -> FileError {
     }
 }
 
-/// Whether a request may be sent twice. A change that depends on a version may: it ends that version, so it
-/// cannot happen twice. (One that depends on an absent file may not: somebody may have deleted the file in
-/// between.)
-fn is_repeatable(command: &FileCommand) -> bool {
-    let depends = |expect: &Expect| matches!(expect, Expect::Version(_));
-    match command {
-        FileCommand::Put { terms, .. }
-        | FileCommand::Delete { terms, .. }
-        | FileCommand::Rename { terms, .. } => terms.expect.as_ref().is_some_and(depends),
-        other => !other.is_change(),
+/// Whether a request whose outcome is unknown may be sent again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Repetition {
+    Harmless,
+    Forbidden,
+}
+
+impl Repetition {
+    /// A change that depends on a version ends that version, so it cannot happen twice. One that depends on an absent
+    /// file can: somebody may have deleted the file in between.
+    fn of(command: &FileCommand) -> Self {
+        match command {
+            FileCommand::Put { terms, .. }
+            | FileCommand::Delete { terms, .. }
+            | FileCommand::Rename { terms, .. }
+                if matches!(terms.expect, Some(Expect::Version(_))) =>
+            {
+                Self::Harmless
+            }
+            _ if command.is_change() => Self::Forbidden,
+            _ => Self::Harmless,
+        }
     }
 }
 
 /// Whether the connection is gone, and its handles with it.
 fn is_broken(error: &FileError) -> bool {
     matches!(error, FileError::Unreachable(_))
-        || ["no-handle", "idle", "stopping", "unknown"].into_iter().any(|code| error.is(code))
+        || matches!(
+            error.code(),
+            Some(Code::NoHandle | Code::Idle | Code::Stopping | Code::Unknown)
+        )
 }
 
 /// What was written by a handle has no effect until the handle is closed.

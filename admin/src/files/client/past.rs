@@ -16,6 +16,7 @@ use pickbox_types::snapshots::SnapshotChange;
 use super::{Client, FileError, parse, wide};
 use crate::files::FileCommand;
 use crate::files::past::{ChangesReport, SnapshotList, TreeReport};
+use crate::protocol::refusal::Code;
 
 fn invalid(what: &str) -> FileError {
     FileError::Answer(format!("an invalid {what}"))
@@ -60,16 +61,70 @@ impl TreeWalk {
     }
 }
 
+/// The changes that a query selects, page by page. The client is free for other requests between two pages.
+#[derive(Clone, Debug)]
+pub struct ChangeWalk {
+    next: Option<ChangeQuery>,
+    freshness: Freshness,
+}
+
+impl ChangeWalk {
+    /// A walk that begins where the query says. Nothing is asked yet.
+    #[must_use]
+    pub fn new(query: ChangeQuery, freshness: Freshness) -> Self {
+        Self { next: Some(query), freshness }
+    }
+
+    /// The next page, which may be empty; `None` at the end. After an error, the same page is asked for again.
+    ///
+    /// # Errors
+    /// See [`Client::moment`].
+    pub fn next_page(&mut self, client: &mut Client) -> Result<Option<ChangePage>, FileError> {
+        let Some(query) = &self.next else { return Ok(None) };
+        let page = client.changes(query, self.freshness)?;
+        self.next = page.next.map(|next| ChangeQuery { after: Some(next), ..query.clone() });
+        Ok(Some(page))
+    }
+}
+
+/// Why the exact past cannot answer a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoPast {
+    /// There is none: the node is older than 0.3.0 or a mirror, or the upgrade of its cluster is not finished.
+    NotRecorded,
+    /// It begins after the moment that was asked for.
+    TooEarly,
+}
+
+impl NoPast {
+    /// What the code of a failed request about the past says; `None` if it failed for another reason.
+    #[must_use]
+    pub fn of(code: Option<Code>) -> Option<Self> {
+        match code? {
+            Code::UnknownCommand | Code::Blocked => Some(Self::NotRecorded),
+            Code::Compacted => Some(Self::TooEarly),
+            _ => None,
+        }
+    }
+}
+
 impl Client {
     fn ask_past(&mut self, query: PastQuery, freshness: Freshness) -> Result<String, FileError> {
-        self.ask(&FileCommand::Past { query, freshness }, &[])
+        match self.ask(&FileCommand::Past { query, freshness }, &[]) {
+            // After `LOCAL`, a node calls a request that it does not know malformed.
+            Err(error) if error.has(Code::BadRequest) && freshness == Freshness::Local => {
+                let plain = self.moment(&At::Now, Freshness::Fresh).err();
+                Err(plain.filter(|plain| plain.has(Code::UnknownCommand)).unwrap_or(error))
+            }
+            answer => answer,
+        }
     }
 
     /// Finds a moment of the exact past.
     ///
     /// # Errors
     /// See [`FileError`]. The code is `compacted` for a moment before the exact past, `blocked` while the cluster
-    /// records none, and `unknown-command` if the node is older than 0.3.0.
+    /// records none, and `unknown-command` if the node is older than 0.3.0. [`NoPast::of`] interprets them.
     pub fn moment(&mut self, at: &At, freshness: Freshness) -> Result<Moment, FileError> {
         parse(&self.ask_past(PastQuery::Moment(at.clone()), freshness)?)
     }
@@ -93,7 +148,7 @@ impl Client {
         parse::<TreeReport>(&answer)?.page().ok_or_else(|| invalid("entry"))
     }
 
-    /// A page of changes. For the next one, set [`ChangeQuery::after`] to its `next`.
+    /// A page of changes. [`ChangeWalk`] reads all pages.
     ///
     /// # Errors
     /// See [`Client::moment`].

@@ -10,6 +10,7 @@ use pickbox_types::name::RelPath;
 use super::{Client, FileError, PAUSE, parse, refused};
 use crate::files::report::WatchedChange;
 use crate::files::{FileCommand, WatchLine};
+use crate::protocol::refusal::Code;
 
 /// The changes below a path, in the order of the log, each entry once.
 #[derive(Debug)]
@@ -40,7 +41,7 @@ impl Watch {
         loop {
             match self.batch() {
                 // A group of changes that was cut off is sent again.
-                Err(error) if error.is_passing() || error.is("stopping") => {
+                Err(error) if error.is_passing() || error.has(Code::Stopping) => {
                     let since = *lost.get_or_insert_with(clock::now);
                     if clock::now() >= since + self.client.patience {
                         return Err(error);

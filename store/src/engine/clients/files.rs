@@ -45,6 +45,7 @@ impl Engine {
             | FileQuery::History { .. }
             | FileQuery::Past(_)
             | FileQuery::Once(_)
+            | FileQuery::Locks
             | FileQuery::Changes { after: None, .. } => self.read(request),
             // Another node may have made the named versions a moment ago.
             FileQuery::Transact(asked)
@@ -68,14 +69,12 @@ impl Engine {
                 (request.reply)(Answer::File(FileAnswer::Done(Index::ZERO)));
                 Ok(())
             }
-            FileQuery::Lock { path, ttl_ms, renew } => {
-                self.take_write(ApiWrite::new(
-                    request,
-                    Op::Lock(match renew {
-                        Some(token) => LockOp::Renew { path, token, ttl_ms },
-                        None => LockOp::Take { path, ttl_ms },
-                    }),
-                ));
+            FileQuery::Lock { path, ttl_ms, renew: None } => {
+                self.lock_request(request, path, ttl_ms)
+            }
+            FileQuery::Lock { path, ttl_ms, renew: Some(token) } => {
+                let asked = LockOp::Renew { path, token, ttl_ms };
+                self.take_write(ApiWrite::new(request, Op::Lock(asked)));
                 Ok(())
             }
             FileQuery::Unlock { path, token } => {
@@ -100,6 +99,7 @@ impl Engine {
             }
             FileQuery::List { path, after } => self.list(path, after.as_ref())?,
             FileQuery::History { below, before } => self.displaced_below(below, *before)?,
+            FileQuery::Locks => FileAnswer::Locks(self.index.locks().clone()),
             // The entry from which a client follows changes. No other query gets here.
             _ => FileAnswer::Changes { upto: at, changes: Vec::new() },
         })

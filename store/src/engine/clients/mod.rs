@@ -21,6 +21,7 @@ mod hook_board;
 mod hooks;
 mod large_transactions;
 mod lock_clocks;
+mod lock_requests;
 mod locks;
 mod mirror_board;
 mod mirrors;

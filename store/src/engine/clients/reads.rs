@@ -103,6 +103,20 @@ impl Engine {
         }
     }
 
+    fn answer_file_read(&mut self, request: Request, query: FileQuery) -> Result<(), Fatal> {
+        match query {
+            FileQuery::Draft { from, announced_bytes } => {
+                self.begin_draft(request, from, announced_bytes)?;
+            }
+            FileQuery::Transact(asked) => self.bring_back(request, asked)?,
+            FileQuery::Lock { path, ttl_ms, .. } => self.lock_after_read(request, path, ttl_ms),
+            FileQuery::Once(_) => self.claim_request(request)?,
+            FileQuery::Past(query) => self.past_request(request, query)?,
+            query => (request.reply)(Answer::File(self.read_file(&query)?)),
+        }
+        Ok(())
+    }
+
     fn answer_read(&mut self, request: Request) -> Result<(), Fatal> {
         let lines = match &request.query {
             Query::Log(path) => self.versions(path)?,
@@ -139,24 +153,9 @@ impl Engine {
             Query::RaiseLevel | Query::CompareClocks => {
                 return self.request_cluster_status(request);
             }
-            Query::File(FileQuery::Draft { from, announced_bytes }) => {
-                let (from, announced_bytes) = (from.clone(), *announced_bytes);
-                return self.begin_draft(request, from, announced_bytes);
-            }
-            Query::File(FileQuery::Transact(asked)) => {
-                let asked = asked.clone();
-                return self.bring_back(request, asked);
-            }
-
-            Query::File(FileQuery::Once(_)) => return self.claim_request(request),
-            Query::File(FileQuery::Past(query)) => {
-                let query = query.clone();
-                return self.past_request(request, query);
-            }
             Query::File(query) => {
-                let answer = self.read_file(query)?;
-                (request.reply)(Answer::File(answer));
-                return Ok(());
+                let query = query.clone();
+                return self.answer_file_read(request, query);
             }
             Query::Put { .. }
             | Query::Remove { .. }

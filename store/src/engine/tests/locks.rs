@@ -129,3 +129,13 @@ fn the_time_of_a_lock_starts_after_the_turn_that_counted_it() {
     fleet.settle();
     assert_eq!(fleet.lock(0, "f", Some(token)), FileAnswer::Locked { token });
 }
+
+#[test]
+fn polling_for_a_lock_writes_nothing_to_the_log() {
+    let mut fleet = Fleet::new(2);
+    let token = fleet.locked(0, "d");
+    assert_eq!(fleet.lock(1, "d/f", None), FileAnswer::Not(FileRefusal::Locked { path: rel("d") }));
+    let listed = fleet.file(1, FileQuery::Locks);
+    assert!(matches!(listed, FileAnswer::Locks(locks) if locks.get(token).is_some()));
+    assert_eq!(fleet.locked(1, "other").get(), token.get() + 1);
+}

@@ -61,6 +61,7 @@ requests! {
     Query::File(FileQuery::Changes { .. }), "changes" => Drawn(FileApi, 1, |it| Some(it.changes()));
     Query::File(FileQuery::History { .. }), "history" => Drawn(FileApi, 1, |it| Some(it.history()));
     Query::File(FileQuery::Lock { .. }), "lock" => Drawn(Locks, 8, |it| Some(it.lock()));
+    Query::File(FileQuery::Locks), "locks" => Drawn(Locks, 2, |_| Some(Query::File(FileQuery::Locks)));
     Query::File(FileQuery::Unlock { .. }), "unlock" => Drawn(Locks, 4, |it| it.unlock());
     Query::File(FileQuery::Once(_)), "once" => Drawn(Locks, 4, |it| Some(it.once()));
     Query::SetPause(..), "pause or resume" => Drawn(Pause, 10, |it| Some(it.pause()));

@@ -78,7 +78,11 @@ fn request(name: &str, cluster: &Cluster) -> String {
         ended.unwrap();
     });
     let sent = sent.into_inner().unwrap();
-    sent.iter().find_map(|line| line.strip_prefix(verb)).unwrap_or("not sent").trim().to_owned()
+    sent.iter()
+        .find_map(|line| line.strip_prefix(verb)?.strip_prefix(' '))
+        .unwrap_or("not sent")
+        .trim()
+        .to_owned()
 }
 
 fn relay(client: &TcpStream, node: SocketAddr, sent: &Mutex<Vec<String>>) -> io::Result<()> {

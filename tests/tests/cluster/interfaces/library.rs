@@ -29,5 +29,6 @@ mod raft_core;
 fn codes_of_errors_are_called_as_in_a_release() {
     for (code, word) in codes::CODES {
         assert_eq!(code.to_string(), *word);
+        assert_eq!(pickbox_admin::Code::from_word(word), Some(*code));
     }
 }

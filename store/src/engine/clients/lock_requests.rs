@@ -1,0 +1,39 @@
+//! Requests for a new lock. Clients poll with them, so one that is refused does not go through the log.
+
+use crate::engine::fatal::Fatal;
+use crate::engine::gates::Activity;
+use crate::engine::outbound::api_write::ApiWrite;
+use crate::engine::ports::{Answer, Freshness, Request};
+use crate::engine::state::Engine;
+use crate::files::FileAnswer;
+use crate::locks::LockOp;
+use crate::name::RelPath;
+use crate::op::Op;
+
+impl Engine {
+    /// Accepts a request. A refusal needs a fresh read, since this node may not have applied the release yet.
+    pub(super) fn lock_request(
+        &mut self,
+        request: Request,
+        path: RelPath,
+        ttl_ms: u64,
+    ) -> Result<(), Fatal> {
+        if self.may(Activity::Write) && self.index.locks().is_free(&path, &[]).is_err() {
+            return self.read(Request { freshness: Freshness::Fresh, ..request });
+        }
+        self.propose_lock(request, path, ttl_ms);
+        Ok(())
+    }
+
+    /// Goes on after that read.
+    pub(super) fn lock_after_read(&mut self, request: Request, path: RelPath, ttl_ms: u64) {
+        match self.index.locks().is_free(&path, &[]) {
+            Ok(()) => self.propose_lock(request, path, ttl_ms),
+            Err(refusal) => (request.reply)(Answer::File(FileAnswer::Not(refusal))),
+        }
+    }
+
+    fn propose_lock(&mut self, request: Request, path: RelPath, ttl_ms: u64) {
+        self.take_write(ApiWrite::new(request, Op::Lock(LockOp::Take { path, ttl_ms })));
+    }
+}
