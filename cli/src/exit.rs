@@ -6,7 +6,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 
-use crate::client::refusal_text::in_words_of_the_tool;
+use pickbox_admin::Code;
+
 use crate::settings::options::ADMIN_PORT_ABOVE;
 
 /// The exit codes.
@@ -79,7 +80,7 @@ pub enum CliError {
     /// The daemon answered `ERROR code: text`.
     Refused {
         /// The code, for programs.
-        code: String,
+        code: Code,
         /// The explanation, for people.
         text: String,
     },
@@ -105,9 +106,21 @@ impl CliError {
         match self {
             Self::Usage(_) => Exit::Usage,
             Self::Unreachable { .. } | Self::NotServed(_) => Exit::Unreachable,
-            Self::Refused { code, .. } if code == "no-quorum" => Exit::NoQuorum,
+            Self::Refused { code: Code::NoQuorum, .. } => Exit::NoQuorum,
             _ => Exit::Failed,
         }
+    }
+
+    /// The code of a refusal.
+    pub(crate) fn code(&self) -> Option<Code> {
+        if let Self::Refused { code, .. } = self { Some(*code) } else { None }
+    }
+
+    /// Whether a restart of the daemon, an election or a peak of load explains it. A change may have been made anyway.
+    pub(crate) fn is_transient(&self) -> bool {
+        use Code::{Busy, Idle, NoQuorum, Starting, Stopping, Unknown};
+        self.exit() == Exit::Unreachable
+            || matches!(self.code(), Some(Starting | Stopping | Busy | Idle | NoQuorum | Unknown))
     }
 
     /// For `map_err`: an error of this host while it was doing something.
@@ -143,7 +156,7 @@ impl fmt::Display for CliError {
                 "no daemon answers for the replicated folder {folder}. Is pickboxd running? To ask another \
                  node, pass --folder NAME or --addr HOST:PORT."
             ),
-            Self::Refused { code, text } => refusal(f, code, &in_words_of_the_tool(text)),
+            Self::Refused { code, text } => refusal(f, *code, text),
             Self::Answer(text) => write!(
                 f,
                 "Cannot understand the answer: {text}. Is this the admin port of a pickboxd?"
@@ -159,16 +172,11 @@ impl fmt::Display for CliError {
 }
 
 /// The node's text says what happened and what to do. The code is for people who search, and for scripts.
-fn refusal(f: &mut fmt::Formatter<'_>, code: &str, text: &str) -> fmt::Result {
+fn refusal(f: &mut fmt::Formatter<'_>, code: Code, text: &str) -> fmt::Result {
     match code {
-        "starting" => write!(f, "The node is still starting: {text}."),
-        "timed-out" => write!(f, "Timed out: {text} ({code})."),
-        // The node names only the one that it cannot reach.
-        "unreachable" if !text.contains(' ') => write!(
-            f,
-            "Cannot wait for a node that is offline: {text} ({code}). It catches up when it returns."
-        ),
-        "unknown-command" => write!(
+        Code::Starting => write!(f, "The node is still starting: {text}."),
+        Code::TimedOut => write!(f, "Timed out: {text} ({code})."),
+        Code::UnknownCommand => write!(
             f,
             "The daemon runs an older version, which lacks this feature ({code}). Upgrade and restart \
              pickboxd."

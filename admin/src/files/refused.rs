@@ -16,9 +16,10 @@ const KEYS_NEED_UPGRADE: &str = "keys for jobs need the format of version 0.3.0:
 pub(super) fn refused(why: FileRefusal) -> Refusal {
     let (code, text) = match why {
         FileRefusal::NotFound(path) => (Code::NotFound, format!("{path} does not exist")),
-        FileRefusal::NoVersion(none) => {
-            (Code::NotFound, format!("{none}; LOG lists all versions; nothing was changed"))
-        }
+        FileRefusal::NoVersion(none) => (
+            Code::NotFound,
+            format!("{none}; `pickbox log PATH` lists all versions; nothing was changed"),
+        ),
         FileRefusal::Conflict { path, now: Some(now) } => (
             Code::Conflict,
             format!(
@@ -56,19 +57,19 @@ pub(super) fn refused(why: FileRefusal) -> Refusal {
             Code::Compacted,
             format!(
                 "changes before index {index} are no longer recorded: read the current state \
-                 with LIST, then WATCH from {index}"
+                 with `pickbox ls`, then run `pickbox watch` with --from {index}"
             ),
         ),
         FileRefusal::NoDraft => (
             Code::NoHandle,
-            "the data written to this handle has expired: OPEN the file and write it again; \
+            "the data written to this handle has expired: open the file and write it again; \
              nothing was changed"
                 .to_owned(),
         ),
         FileRefusal::TooMuch => (
             Code::TooMany,
             "the request is too large for one step, or too many writes are in progress on \
-             this node: PUT the files one by one, or try again later; nothing was changed"
+             this node: `pickbox put` the files one by one, or try again later; nothing was changed"
                 .to_owned(),
         ),
     };

@@ -530,11 +530,11 @@ fn opened(
         Some(Entry { body: Body::Directory, .. }) => {
             return Err(Refusal::new(
                 Code::IsADirectory,
-                format!("{path} is a directory: use LIST to see its contents"),
+                format!("{path} is a directory: use `pickbox ls` to see its contents"),
             ));
         }
         Some(Entry { body: Body::Symlink { .. }, .. }) => {
-            let text = format!("{path} is a symlink: STAT shows its target");
+            let text = format!("{path} is a symlink: `pickbox stat` shows its target");
             return Err(Refusal::new(Code::NotAFile, text));
         }
     };

@@ -129,8 +129,8 @@ pub fn parse(json: &[u8]) -> Result<Transaction, Refusal> {
     let steps = fields.steps.into_iter().map(step).collect::<Result<Vec<Step>, Refusal>>()?;
     if steps.iter().map(content_bytes).sum::<usize>() > TRANSACTION_BYTES_MAX {
         let text = format!(
-            "the contents exceed {TRANSACTION_BYTES_MAX} bytes in total: PUT large files one \
-             by one"
+            "the contents exceed {TRANSACTION_BYTES_MAX} bytes in total: \
+             `pickbox put` large files one by one"
         );
         return Err(Refusal::new(Code::TooLarge, text));
     }

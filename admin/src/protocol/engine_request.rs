@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use pickbox_types::content_id::ContentId;
-use pickbox_types::files::Index;
+use pickbox_types::files::{FileQuery, Index};
 use pickbox_types::hook_status::HOOKS_MAX;
 use pickbox_types::ignored::IGNORE_BYTES_MAX;
 use pickbox_types::op::Refusal as Cannot;
@@ -85,7 +85,7 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         }
         Request::File(query, freshness) => {
             wanted = freshness;
-            (Query::File(query), read!(Answer::File(answer) => Reply::File(answer), else unread))
+            file_question(query)
         }
         Request::Why(path) => {
             (Query::Why(path), read!(Answer::Why(report) => Reply::Why(report), else refusal))
@@ -125,6 +125,17 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         | Request::RotateKey(_) => return None,
     };
     Some(EngineRequest { query, freshness: wanted, read })
+}
+
+fn file_question(query: FileQuery) -> (Query, Read) {
+    let is_about_locks = matches!(query, FileQuery::Lock { .. } | FileQuery::Locks);
+    let read = move |answer| match answer {
+        Answer::File(answer) => Ok(Reply::File(answer)),
+        // These need no content, so only the node itself can be unavailable.
+        Answer::Unavailable(why) if is_about_locks => Err(Refusal::new(Code::Stopping, why)),
+        other => Err(unread(other)),
+    };
+    (Query::File(query), Box::new(read))
 }
 
 fn forgotten(answer: Answer) -> Result<Reply, Refusal> {
@@ -215,12 +226,12 @@ pub fn refusal(answer: Answer) -> Refusal {
         Answer::NoQuorum => Refusal::new(
             Code::NoQuorum,
             "there is no leader, because a majority of the voters cannot be reached or an \
-             election is in progress: nothing was done; see STATUS and try again",
+             election is in progress: nothing was done; see `pickbox status` and try again",
         ),
         Answer::Unknown => Refusal::new(
             Code::Unknown,
             "the change was sent, but then contact with the majority was lost: it may still \
-             be committed later; check with LOG PATH before you retry",
+             be committed later; check with `pickbox log PATH` before you retry",
         ),
         Answer::NoSpace => Refusal::new(
             Code::NoSpace,
@@ -240,7 +251,7 @@ pub fn refusal(answer: Answer) -> Refusal {
         Answer::NoVersion(none) => Refusal::new(
             Code::NotFound,
             format!(
-                "{none}; LOG lists all versions, and CAT +as-of shows the file as it was at any index"
+                "{none}; `pickbox log PATH` lists all versions, and `pickbox cat --as-of` shows the file as it was at any index"
             ),
         ),
         Answer::NotFound => Refusal::new(Code::NotFound, "no such file, version or content"),
@@ -323,14 +334,14 @@ fn unread(answer: Answer) -> Refusal {
         Answer::NoQuorum => Refusal::new(
             Code::NoQuorum,
             "the latest state cannot be confirmed with a majority of the voters: try again, \
-             or use another node; LOCAL before the request (pickbox: --local) reads this node's copy, \
-             which may be out of date",
+             or use another node; `pickbox log`, `cat` or `ls` with --local (in the protocol: LOCAL) \
+             reads this node's copy, which may be out of date",
         ),
         Answer::Behind => Refusal::new(
             Code::Busy,
             "this node has not caught up with the cluster yet: try again, or use another \
-             node; LOCAL before the request (pickbox: --local) reads this node's copy, which may be \
-             out of date",
+             node; `pickbox log`, `cat` or `ls` with --local (in the protocol: LOCAL) reads this \
+             node's copy, which may be out of date",
         ),
         other => refusal(other),
     }
@@ -342,7 +353,7 @@ fn unresolved(answer: Answer) -> Refusal {
         Answer::Changed => Refusal::new(
             Code::Changed,
             "the file or its conflict copy has changed, or a local change is still being \
-             sent: nothing was done; review both with CONFLICTS and \
+             sent: nothing was done; review both with `pickbox conflicts` and \
              try again",
         ),
         Answer::Several(copies) => {
@@ -355,9 +366,9 @@ fn unresolved(answer: Answer) -> Refusal {
         }
         Answer::NotFound => Refusal::new(
             Code::NotFound,
-            "this path has no open conflict; CONFLICTS lists them. A \
+            "this path has no open conflict; `pickbox conflicts` lists them. A \
              conflict whose losing version is only in the history needs no resolving: \
-             CAT path@index shows that version",
+             `pickbox cat PATH@INDEX` shows that version",
         ),
         Answer::Refused(Cannot::NotEmpty) => Refusal::new(
             Code::IsADirectory,

@@ -121,7 +121,7 @@ pub(crate) fn parse(decision: HoldDecision, rest: &[u8]) -> Result<HoldChoice, R
     };
     choice.ok_or_else(|| {
         let word = decision.word();
-        bad(format!("say {word} id or {word} all; HELD lists the ids"))
+        bad(format!("say {word} id or {word} all; `pickbox held` lists the ids"))
     })
 }
 

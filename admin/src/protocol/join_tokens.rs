@@ -170,7 +170,7 @@ pub(crate) fn parse_revoke(words: &[&str]) -> Result<TokenRequest, Refusal> {
         [id] => parse_id(id),
         _ => None,
     };
-    let usage = "expected a token id of 16 hex digits, as TOKEN LIST shows it";
+    let usage = "expected a token id of 16 hex digits, as `pickbox token list` shows it";
     id.map(TokenRequest::Revoke).ok_or_else(|| bad(usage))
 }
 

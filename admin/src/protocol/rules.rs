@@ -72,7 +72,7 @@ pub(crate) fn refusal(reason: RuleRefusal) -> Refusal {
     match reason {
         RuleRefusal::NotSet => Refusal::new(
             Code::NotFound,
-            "there is no such rule, so nothing was changed: write the pattern exactly as RULE LIST shows it",
+            "there is no such rule, so nothing was changed: write the pattern exactly as `pickbox rule list` shows it",
         ),
         RuleRefusal::TooMany => Refusal::new(
             Code::TooLarge,

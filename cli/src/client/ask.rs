@@ -4,12 +4,15 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs}
 use std::path::Path;
 use std::time::Duration;
 
+use pickbox_admin::StatusReport;
 use pickbox_admin::client::{Address, Target};
+use pickbox_admin::files::client::{Client, FileError, request};
+use pickbox_admin::path_text::last_argument;
 use pickbox_admin::token::Secret;
-use pickbox_admin::{StatusReport, client};
 use pickbox_raft::credentials::{self, Uid};
 use serde::Deserialize;
 
+use crate::client::failed;
 use crate::exit::CliError;
 use crate::settings::secret_file;
 use crate::text::output;
@@ -35,8 +38,18 @@ pub(super) fn default_address() -> SocketAddr {
 
 /// The status of one node.
 pub(crate) fn fetch_status(target: impl Into<Target>) -> Result<StatusReport, CliError> {
-    // Nodes of 0.1.0 and 0.2.0 do not escape their messages.
-    parse(&ask(target, "STATUS json")?).map(StatusReport::escaped)
+    with_client(target, |client| client.status(PATIENCE))
+}
+
+/// Makes requests with a client that does not retry.
+pub(crate) fn with_client<T>(
+    target: impl Into<Target>,
+    work: impl FnOnce(&mut Client) -> Result<T, FileError>,
+) -> Result<T, CliError> {
+    let target = target.into();
+    let mut client = Client::new(vec![target.clone()]);
+    client.patience = Duration::ZERO;
+    work(&mut client).map_err(|error| failed(&target, error))
 }
 
 /// The form of standard output.
@@ -52,20 +65,9 @@ impl From<bool> for Output {
     }
 }
 
-/// An argument for the end of a request line, where blanks around it would be lost: they are escaped.
-pub(crate) fn one_line(text: &str) -> String {
-    let text = text.replace('\n', "\\n").replace('\r', "\\r").replace('\t', "\\t");
-    let is_blank = |char: char| char.is_ascii_whitespace();
-    let (rest, middle) = (text.trim_start_matches(is_blank), text.trim_matches(is_blank));
-    let escape = |blanks: &str| blanks.replace(' ', "\\x20").replace('\x0c', "\\x0c");
-    let before = text.strip_suffix(rest).map(escape).unwrap_or_default();
-    let behind = rest.strip_prefix(middle).map(escape).unwrap_or_default();
-    format!("{before}{middle}{behind}")
-}
-
 /// A path as the last argument of a request line.
 pub(crate) fn path_argument(path: &RelPath) -> String {
-    one_line(&path.to_string())
+    last_argument(&path.to_string())
 }
 
 /// The beginning of a request that reads.
@@ -157,22 +159,7 @@ pub(crate) fn ask_within(
     patience: Duration,
 ) -> Result<String, CliError> {
     let target = target.into();
-    let address = target.address.to_string();
-    let unreachable = |source| CliError::Unreachable { address, source };
-    let answer = client::ask(target, line, patience).map_err(unreachable)?;
-    if answer.starts_with("HTTP/") {
-        let text = "it is HTTP, so this is the port of the metrics or the dashboard";
-        return Err(CliError::Answer(text.to_owned()));
-    }
-    match answer
-        .strip_prefix("ERROR ")
-        .map(|reason| reason.split_once(": ").unwrap_or((reason, "")))
-    {
-        Some((code, text)) => {
-            Err(CliError::Refused { code: code.to_owned(), text: text.to_owned() })
-        }
-        None => Ok(answer),
-    }
+    request(&target, line, patience).map_err(|error| failed(&target, error))
 }
 
 /// Sends a request and returns what follows the `OK` of its answer.
@@ -195,21 +182,6 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, CliError
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// A name may begin or end with a blank: what is sent names that file, and no other.
-    #[test]
-    fn blanks_around_a_name_are_kept() {
-        for (name, sent) in [
-            (" a b ", "\\x20a b\\x20"),
-            ("a  ", "a\\x20\\x20"),
-            ("\ta\n", "\\ta\\n"),
-            (" ", "\\x20"),
-            ("a", "a"),
-            ("", ""),
-        ] {
-            assert_eq!(one_line(name), sent, "{name:?}");
-        }
-    }
 
     #[test]
     fn localhost_is_the_loopback_address_that_listens() {

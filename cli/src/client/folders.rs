@@ -10,10 +10,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use pickbox_admin::Code;
 use pickbox_admin::client::Address;
+use pickbox_admin::node::Scope;
 use pickbox_admin::{StatusReport, fits_socket};
 use pickbox_raft::credentials::{self, Uid};
 use pickbox_raft::terminal::shell_path;
+use pickbox_store::files::Index;
+use pickbox_store::name::RelPath;
 
 use crate::client::ask::{self, is_person};
 use crate::client::path_word::{physical, shown};
@@ -98,8 +102,10 @@ impl Folders {
         all.dedup();
         let (mut possible, mut is_allowed) = (Vec::new(), false);
         for address in all.into_iter().filter(|address| Address::Tcp(*address) != *other) {
-            match ask::ask(address, "WAIT 0 timeout 1") {
-                Err(CliError::Refused { code, .. }) if code == "denied" => continue,
+            match ask::with_client(address, |it| {
+                it.wait(Some(Index::ZERO), Scope::Here, &RelPath::root(), Duration::from_secs(1))
+            }) {
+                Err(CliError::Refused { code: Code::Denied, .. }) => continue,
                 Err(CliError::Unreachable { .. }) => {}
                 _ => is_allowed = true,
             }
@@ -250,8 +256,7 @@ fn daemons(is_trusted: impl Fn(Uid) -> bool) -> Vec<(SocketAddr, StatusReport)> 
     }
     addresses.retain(|address| credentials::listener_at(*address).is_none_or(&is_trusted));
     let with_status = |address: SocketAddr| {
-        let answer = ask::ask_within(address, "STATUS json", PROBE).ok()?;
-        let mut report: StatusReport = ask::parse(&answer).ok()?;
+        let mut report = ask::with_client(address, |client| client.status(PROBE)).ok()?;
         let started_with = || running.get(&address)?.as_ref()?.to_str().map(str::to_owned);
         report.data_dir = report.data_dir.or_else(started_with);
         Some((address, report))

@@ -3,17 +3,17 @@
 //! A command gets the [`SharedFlags`] and opens a [`Session`], which has chosen the folder and reads paths in it.
 
 pub(crate) mod ask;
-pub(crate) mod barriers;
 mod folders;
 pub(crate) mod hook_reports;
 pub(crate) mod moment;
 mod node_client;
 mod path_word;
 mod reading;
-pub(crate) mod refusal_text;
 mod running;
 mod session;
 mod shared_flags;
+mod status_poll;
+mod version;
 
 pub(crate) use folders::folder_around;
 pub(crate) use node_client::{NodeClient, failed};
@@ -21,3 +21,5 @@ pub(crate) use path_word::physical;
 pub(crate) use reading::Access;
 pub(crate) use session::Session;
 pub(crate) use shared_flags::SharedFlags;
+pub(crate) use status_poll::StatusPoll;
+pub(crate) use version::is_older;

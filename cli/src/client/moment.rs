@@ -20,11 +20,7 @@ impl FromStr for AtArgument {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let Some(name) = text.strip_prefix('@') else {
-            let with_others = |why: String| {
-                let is_form = why.starts_with("expected");
-                if is_form { format!("{why}; or @INDEX, or @SNAPSHOT") } else { why }
-            };
-            return time_text::parse(text).map(|ms| Self(At::Time(ms))).map_err(with_others);
+            return time_text::parse(text).map(|ms| Self(At::Time(ms)));
         };
         Ok(Self(match name.parse() {
             Ok(index) => At::Index(Index::new(index)),

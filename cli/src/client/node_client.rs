@@ -1,19 +1,14 @@
 //! The client of the file API, with the errors of this program.
 
-use std::time::Duration;
-
+use pickbox_admin::Code;
 use pickbox_admin::client::Target;
-use pickbox_admin::files::client::{Client, FileError};
-use pickbox_admin::node::{Freshness, VersionReport};
+use pickbox_admin::files::client::{ChangeWalk, Client, FileError, NoPast};
+use pickbox_admin::node::Freshness;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::ChangeQuery;
 
-use crate::client::ask::{ask_ok, parse, path_argument, read_prefix};
 use crate::client::reading::Access;
 use crate::exit::CliError;
-
-/// How long a node that has answered once may be gone or without a leader.
-const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A client of a node that has answered.
 pub(crate) struct NodeClient {
@@ -24,8 +19,7 @@ pub(crate) struct NodeClient {
 impl NodeClient {
     /// Connects. If the node is not there, the user learns it at once.
     pub(crate) fn connect(target: &Target) -> Result<Self, CliError> {
-        let mut client = Client::new(vec![target.clone()]);
-        client.patience = PATIENCE;
+        let client = Client::new(vec![target.clone()]);
         let mut node = Self { client, target: target.clone() };
         node.ask(Client::connect)?;
         Ok(node)
@@ -53,16 +47,6 @@ impl NodeClient {
         Ok((found.index, found.entry.map(|entry| entry.kind)))
     }
 
-    /// The versions of a file, the newest first, as `pickbox log` lists them.
-    pub(crate) fn versions(
-        &self,
-        path: &RelPath,
-        freshness: Freshness,
-    ) -> Result<Vec<VersionReport>, CliError> {
-        let line = format!("{}LOG {}", read_prefix(freshness), path_argument(path));
-        parse(&ask_ok(&self.target, &line)?)
-    }
-
     /// Whether the part of the exact past that a command reads has a path. It may have left no other trace, since a
     /// rename displaces no version.
     pub(crate) fn knew(&mut self, path: &RelPath, access: Access) -> Result<bool, CliError> {
@@ -73,14 +57,13 @@ impl NodeClient {
             Access::ReadChanges(_) | Access::Revert => access.freshness(),
             _ => return Ok(false),
         };
-        let mut query = ChangeQuery { path: path.clone(), ..ChangeQuery::default() };
-        while let Some(page) = found(self.ask(|client| client.changes(&query, freshness)))? {
+        let query = ChangeQuery { path: path.clone(), ..ChangeQuery::default() };
+        let mut walk = ChangeWalk::new(query, freshness);
+        while let Some(page) = found(self.ask(|client| walk.next_page(client)))?.flatten() {
             let mut paths = page.changes.iter().flat_map(|it| it.from.iter().chain([&it.path]));
-            let is_known = paths.any(|it| it.is_within(path));
-            if is_known || page.next.is_none() {
-                return Ok(is_known);
+            if paths.any(|it| it.is_within(path)) {
+                return Ok(true);
             }
-            query.after = page.next;
         }
         Ok(false)
     }
@@ -91,7 +74,9 @@ impl NodeClient {
         {
             return Ok(true);
         }
-        if found(self.versions(path, freshness))?.is_some_and(|versions| !versions.is_empty()) {
+        if found(self.ask(|client| client.versions(path, freshness)))?
+            .is_some_and(|versions| !versions.is_empty())
+        {
             return Ok(true);
         }
         // A directory that was deleted before level 7 is known only by the files below it.
@@ -110,9 +95,9 @@ impl NodeClient {
 
 /// `None` if the node has nothing there, or is too old to keep that kind of record.
 fn found<T>(answer: Result<T, CliError>) -> Result<Option<T>, CliError> {
-    const NOTHING: [&str; 4] = ["not-found", "not-a-directory", "unknown-command", "blocked"];
     match answer {
-        Err(CliError::Refused { code, .. }) if NOTHING.contains(&code.as_str()) => Ok(None),
+        Err(CliError::Refused { code: Code::NotFound | Code::NotADirectory, .. }) => Ok(None),
+        Err(error) if NoPast::of(error.code()).is_some() => Ok(None),
         other => other.map(Some),
     }
 }
@@ -123,10 +108,11 @@ pub(crate) fn failed(target: &Target, error: FileError) -> CliError {
         FileError::Unreachable(source) => {
             CliError::Unreachable { address: target.address.to_string(), source }
         }
-        FileError::Refused { code, text } => CliError::Refused { code, text },
-        FileError::Unknown(_) => {
-            CliError::Refused { code: "unknown".to_owned(), text: error.to_string() }
-        }
+        FileError::Refused { code, text } => match Code::from_word(&code) {
+            Some(code) => CliError::Refused { code, text },
+            None => CliError::Cluster(format!("{text} ({code}).")),
+        },
+        FileError::Unknown(_) => CliError::Refused { code: Code::Unknown, text: error.to_string() },
         FileError::Answer(text) => CliError::Answer(text),
         FileError::Damaged(text) => CliError::Damaged(text),
         FileError::Local(source) => {

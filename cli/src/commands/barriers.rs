@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::node::Scope;
 use pickbox_raft::clock;
+use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use serde::Serialize;
 
-use crate::client::barriers::{flush_below, wait_below, wait_everywhere};
+use crate::client::ask::with_client;
 use crate::client::{Access, Session, SharedFlags};
 use crate::commands::hook_waits::{self, HookGoal};
 use crate::commands::mirror_waits::{self, MirrorGoal};
@@ -73,17 +75,46 @@ struct UpTo {
 pub(crate) fn flush(arguments: &FlushArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let FlushArguments { path, timeout } = arguments;
     let index = in_folder(shared, path.as_deref(), |target, below| {
-        with_progress(target, || flush_below(target, below, *timeout))
+        flush_with_progress(target, below, Duration::from_secs(*timeout))
     })?;
     show_index(index, shared.json)
+}
+
+/// Flushes a path, while a terminal shows the progress.
+pub(crate) fn flush_with_progress(
+    target: &Target,
+    below: &RelPath,
+    timeout: Duration,
+) -> Result<u64, CliError> {
+    with_progress(target, || with_client(target, |client| client.flush(below, timeout)))
+        .map(Index::get)
+}
+
+/// Waits for a path, while a terminal shows the progress.
+pub(crate) fn wait_with_progress(
+    target: &Target,
+    index: Option<u64>,
+    scope: Scope,
+    below: &RelPath,
+    timeout: Duration,
+) -> Result<u64, CliError> {
+    let wait = || with_client(target, |it| it.wait(index.map(Index::new), scope, below, timeout));
+    match with_progress(target, wait) {
+        Err(CliError::Refused { code: code @ Code::Unreachable, text }) => {
+            Err(CliError::Cluster(format!(
+                "Cannot wait for a node that is offline: {text} ({code}). It catches up when it returns."
+            )))
+        }
+        other => other.map(Index::get),
+    }
 }
 
 /// Lets the cluster take this host's latest changes before a command works on the committed state. Changes that cannot be
 /// committed soon do not stop the command: it warns, and `without` says what that means.
 pub(crate) fn flush_first(session: &Session, without: &str) -> Result<(), CliError> {
     let target = session.target();
-    match with_progress(target, || flush_below(target, &RelPath::root(), TIMEOUT_SECONDS)) {
-        Err(CliError::Refused { code, text }) if code == "partial" || code == "timed-out" => {
+    match flush_with_progress(target, &RelPath::root(), Duration::from_secs(TIMEOUT_SECONDS)) {
+        Err(CliError::Refused { code: Code::Partial | Code::TimedOut, text }) => {
             say(format_args!("pickbox: warning: {without}: {}", harmless(&text)));
             Ok(())
         }
@@ -95,11 +126,10 @@ pub(crate) fn wait(arguments: &WaitArguments, shared: &SharedFlags) -> Result<Ex
     let WaitArguments { words, all, hooks, mirrors, timeout } = arguments;
     let (index, path) = index_and_path(words)?;
     let started = clock::now();
-    let ask = if *all { wait_everywhere } else { wait_below };
+    let scope = if *all { Scope::All } else { Scope::Here };
     let index = in_folder(shared, path, |target, below| {
-        let index = with_progress(target, || ask(target, index, below, *timeout))?;
+        let index = wait_with_progress(target, index, scope, below, Duration::from_secs(*timeout))?;
         if *hooks {
-            let scope = if *all { Scope::All } else { Scope::Here };
             let goal = HookGoal { index, below: below.clone(), scope };
             hook_waits::wait(target, &goal, started + Duration::from_secs(*timeout))?;
         }
@@ -154,7 +184,7 @@ fn in_folder(
     let below = path.map(|path| session.path(path, Access::Await)).transpose()?;
     let below = below.unwrap_or_default();
     let result = barrier(session.target(), &below);
-    let is_denied = matches!(&result, Err(CliError::Refused { code, .. }) if code == "denied");
+    let is_denied = matches!(&result, Err(CliError::Refused { code: Code::Denied, .. }));
     if is_denied
         && session.is_default(shared)
         && let Some(own) = session.in_own_folder()?

@@ -11,13 +11,12 @@ use pickbox_store::forget::{ForgetReport, NamedFiles};
 use serde::Serialize;
 
 use crate::client::ask::{Output, ask_ok, fetch_status, parse, path_argument};
-use crate::client::{Access, Session, SharedFlags};
+use crate::client::{Access, Session, SharedFlags, StatusPoll};
 use crate::commands::barriers::flush_first;
 use crate::exit::{CliError, Exit};
 use crate::text::duration::seconds;
 use crate::text::output::{show_json, show_text};
 
-const ASK_AGAIN: Duration = Duration::from_millis(250);
 const TIMEOUT_SECONDS: u64 = 30;
 
 /// Remove the old versions of a file or directory from the history, the snapshots and the replicated log of all
@@ -113,19 +112,16 @@ fn await_nodes(
     index: u64,
     timeout: Duration,
 ) -> Result<Vec<NodeResult>, CliError> {
-    let begun = clock::now();
+    let mut poll = StatusPoll::new(session.target(), clock::now().checked_add(timeout));
     loop {
-        let status = fetch_status(session.target().clone())?;
+        let status = poll.next_report()?;
         let nodes: Vec<_> = status.nodes.iter().map(|node| NodeResult::of(node, index)).collect();
         let is_at_work = |(node, result): (&NodeReport, &NodeResult)| {
             !result.done && node.reached != Reached::No
         };
-        if !status.nodes.iter().zip(&nodes).any(is_at_work)
-            || clock::now().duration_since(begun) >= timeout
-        {
+        if !status.nodes.iter().zip(&nodes).any(is_at_work) || poll.is_late() {
             return Ok(nodes);
         }
-        std::thread::sleep(ASK_AGAIN);
     }
 }
 

@@ -3,10 +3,10 @@
 //! The holds of other nodes come from the status report, which daemons of all versions have.
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::StatusReport;
 use pickbox_admin::holds::{HoldReport, ReportedPath};
 use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::path_text;
+use pickbox_admin::{Code, StatusReport};
 use pickbox_store::node_status::{HeldOverwrites, Hold};
 use serde::Serialize;
 
@@ -234,7 +234,7 @@ fn check_holder_is_online(session: &Session, id: &str) -> Result<(), CliError> {
         "{name} is offline, and only {name} can release or undo its held changes. Nothing was changed. \
          Try again when it is back"
     );
-    Err(CliError::Refused { code: "unreachable".to_owned(), text })
+    Err(CliError::Refused { code: Code::Unreachable, text })
 }
 
 fn decide(request: &str, choice: &str, shared: &SharedFlags) -> Result<Exit, CliError> {

@@ -2,23 +2,19 @@
 
 use std::time::{Duration, Instant};
 
-use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
 use pickbox_admin::hooks::{failure_words, state_word, trouble_words};
 use pickbox_admin::node::Scope;
 use pickbox_admin::node_report::{NodeReport, Reached};
+use pickbox_admin::{Code, StatusReport};
 use pickbox_raft::clock;
 use pickbox_store::hook_status::{HookState, HookStatus, HookStep, HookTrigger};
 use pickbox_store::name::RelPath;
 
-use crate::client::ask::{ask_within, parse};
+use crate::client::StatusPoll;
 use crate::exit::CliError;
 use crate::text::output::say;
 
-/// The pause between two looks.
-const PAUSE: Duration = Duration::from_millis(100);
-/// The time for one status report. A node waits a second for the others.
-const PATIENCE: Duration = Duration::from_secs(5);
 /// A node reuses the reports of the others for a moment. Even the shortest wait outlasts that.
 const SHORTEST: Duration = Duration::from_millis(400);
 
@@ -42,35 +38,26 @@ enum HookProgress {
 pub(super) fn wait(target: &Target, goal: &HookGoal, until: Instant) -> Result<(), CliError> {
     let (started, index) = (clock::now(), goal.index);
     let until = until.max(started + SHORTEST);
+    let mut poll = StatusPoll::new(target, Some(until));
     loop {
-        let answer = ask_within(target.clone(), "STATUS json", PATIENCE);
-        let now = clock::now();
-        match answer.and_then(|answer| parse(&answer)).map(StatusReport::escaped) {
-            Ok(report) => {
-                let age = now.saturating_duration_since(started);
-                let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-                match progress(&report.nodes, &report.node_id, goal, age_ms) {
-                    HookProgress::Done => return check_versions(&report, goal.scope),
-                    HookProgress::Failed(lines) => {
-                        return Err(listed(
-                            &format!("The hooks did not succeed for index {index}"),
-                            &lines,
-                        ));
-                    }
-                    HookProgress::Behind(lines) if now >= until => {
-                        let text = format!(
-                            "Timed out: not all hooks have run for index {index} (timed-out)"
-                        );
-                        return Err(listed(&text, &lines));
-                    }
-                    HookProgress::Behind(_) => {}
-                }
+        let report = poll.next_report()?;
+        let age = clock::now().saturating_duration_since(started);
+        let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+        match progress(&report.nodes, &report.node_id, goal, age_ms) {
+            HookProgress::Done => return check_versions(&report, goal.scope),
+            HookProgress::Failed(lines) => {
+                return Err(listed(
+                    &format!("The hooks did not succeed for index {index}"),
+                    &lines,
+                ));
             }
-            // The daemon may be restarting.
-            Err(CliError::Unreachable { .. } | CliError::Refused { .. }) if now < until => {}
-            Err(error) => return Err(error),
+            HookProgress::Behind(lines) if poll.is_late() => {
+                let text =
+                    format!("Timed out: not all hooks have run for index {index} (timed-out)");
+                return Err(listed(&text, &lines));
+            }
+            HookProgress::Behind(_) => {}
         }
-        std::thread::sleep(PAUSE);
     }
 }
 
@@ -88,7 +75,7 @@ fn check_versions(report: &StatusReport, scope: Scope) -> Result<(), CliError> {
         let text =
             format!("{node_id} runs version {}, which does not report hooks", vitals.version);
         if *node_id == report.node_id {
-            return Err(CliError::Refused { code: "unsupported".to_owned(), text });
+            return Err(CliError::Refused { code: Code::Unsupported, text });
         }
         if scope == Scope::All {
             say(format_args!("pickbox: warning: {text}."));

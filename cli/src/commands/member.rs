@@ -10,13 +10,12 @@ use pickbox_raft::clock;
 use serde::Serialize;
 
 use crate::client::ask::{self, Output};
-use crate::client::{Session, SharedFlags};
+use crate::client::{Session, SharedFlags, StatusPoll};
 use crate::exit::{CliError, Exit};
 use crate::text::output::{say, show, show_json, table};
 
 /// How long to wait for a member that makes no progress.
 const STANDSTILL: Duration = Duration::from_mins(1);
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// Shortest time between two messages about progress.
 const TELL: Duration = Duration::from_secs(1);
 
@@ -343,8 +342,9 @@ pub(crate) fn one_word(text: &str) -> Result<&str, CliError> {
 pub(crate) fn await_settled(target: &Target, name: &str) -> Result<MemberRole, CliError> {
     let mut moved = (clock::now(), None);
     let mut told = (None, String::new());
+    let mut poll = StatusPoll::new(target, None);
     loop {
-        let report = ask::fetch_status(target)?;
+        let report = poll.next_report()?;
         if let Some(role) = settled(&report, name)? {
             return Ok(role);
         }
@@ -365,7 +365,6 @@ pub(crate) fn await_settled(target: &Target, name: &str) -> Result<MemberRole, C
             say(&words);
             told = (Some(now), words);
         }
-        std::thread::sleep(LOOK_AGAIN);
     }
 }
 

@@ -2,19 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
 use pickbox_raft::clock;
 use pickbox_store::mirror_status::MirrorStatus;
 use pickbox_store::name::RelPath;
 
-use crate::client::ask::{ask_within, parse};
+use crate::client::StatusPoll;
 use crate::exit::CliError;
 
-/// The pause between two looks.
-const PAUSE: Duration = Duration::from_millis(100);
-/// The time for one status report. A node waits a second for the others.
-const PATIENCE: Duration = Duration::from_secs(5);
 /// A node reuses the reports of the others for a moment. Even the shortest wait outlasts that.
 const SHORTEST: Duration = Duration::from_millis(400);
 /// Most mirrors that an error names.
@@ -40,36 +35,26 @@ enum Lack {
 
 pub(super) fn wait(target: &Target, goal: &MirrorGoal, until: Instant) -> Result<(), CliError> {
     let (until, index) = (until.max(clock::now() + SHORTEST), goal.index);
+    let mut poll = StatusPoll::new(target, Some(until));
     loop {
-        let answer = ask_within(target.clone(), "STATUS json", PATIENCE);
-        let is_late = clock::now() >= until;
-        match answer.and_then(|answer| parse(&answer)).map(StatusReport::escaped) {
-            Ok(report) => {
-                let (mut behind, mut failed) = (Vec::new(), Vec::new());
-                for mirror in &report.mirrors {
-                    match lack(mirror, goal) {
-                        Some(Lack::Behind(why)) => behind.push(format!("{}: {why}", mirror.name)),
-                        Some(Lack::Failed(why)) => failed.push(format!("{}: {why}", mirror.name)),
-                        None => {}
-                    }
-                }
-                if !failed.is_empty() {
-                    let text = format!("The hooks of mirrors did not succeed for index {index}");
-                    return Err(listed(&text, &failed));
-                } else if behind.is_empty() {
-                    return Ok(());
-                } else if is_late {
-                    let text = format!(
-                        "Timed out: not all mirrors have reached index {index} (timed-out)"
-                    );
-                    return Err(listed(&text, &behind));
-                }
+        let report = poll.next_report()?;
+        let (mut behind, mut failed) = (Vec::new(), Vec::new());
+        for mirror in &report.mirrors {
+            match lack(mirror, goal) {
+                Some(Lack::Behind(why)) => behind.push(format!("{}: {why}", mirror.name)),
+                Some(Lack::Failed(why)) => failed.push(format!("{}: {why}", mirror.name)),
+                None => {}
             }
-            // The daemon may be restarting.
-            Err(CliError::Unreachable { .. } | CliError::Refused { .. }) if !is_late => {}
-            Err(error) => return Err(error),
         }
-        std::thread::sleep(PAUSE);
+        if !failed.is_empty() {
+            let text = format!("The hooks of mirrors did not succeed for index {index}");
+            return Err(listed(&text, &failed));
+        } else if behind.is_empty() {
+            return Ok(());
+        } else if poll.is_late() {
+            let text = format!("Timed out: not all mirrors have reached index {index} (timed-out)");
+            return Err(listed(&text, &behind));
+        }
     }
 }
 

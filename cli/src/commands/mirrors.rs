@@ -1,11 +1,10 @@
 //! `pickbox mirrors`: lists and revokes the mirrors of a folder.
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::StatusReport;
 use pickbox_admin::mirror_report::mirror_table;
 use serde::Serialize;
 
-use crate::client::ask::{Output, ask, ask_ok, parse};
+use crate::client::ask::{Output, ask_ok, fetch_status};
 use crate::client::{Session, SharedFlags};
 use crate::commands::member::one_word;
 use crate::exit::{CliError, Exit};
@@ -67,7 +66,7 @@ pub(crate) fn run(arguments: &MirrorsArguments, shared: &SharedFlags) -> Result<
 }
 
 fn list(session: &Session, output: Output) -> Result<(), CliError> {
-    let mirrors = parse(&ask(session.target(), "STATUS json")?).map(StatusReport::escaped)?.mirrors;
+    let mirrors = fetch_status(session.target())?.mirrors;
     match output {
         Output::Json => show_json(&mirrors),
         Output::People if mirrors.is_empty() => {

@@ -8,14 +8,13 @@ use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_raft::clock;
 use serde::Serialize;
 
-use crate::client::ask::{Output, ask_ok, fetch_status};
-use crate::client::{Session, SharedFlags};
+use crate::client::ask::{Output, ask_ok};
+use crate::client::{Session, SharedFlags, StatusPoll};
 use crate::exit::{CliError, Exit};
 use crate::text::output::{show_json, show_text};
 
 /// How long the nodes may take to show that they follow an order.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(5);
-const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Stop replicating, for maintenance or during an incident. A paused node sends no changes and writes none to its
 /// folder. The folder stays usable, and `pickbox status` shows who paused it and why.
@@ -107,19 +106,19 @@ impl PauseState {
             let status = node.vitals.as_ref().filter(|_| node.reached == Reached::Yes);
             status.is_some_and(|status| status.is_paused() == self.paused)
         };
+        let mut poll = StatusPoll::new(target, None);
         loop {
-            let mut report = fetch_status(target.clone())?;
+            let mut report = poll.next_report()?;
             report.nodes.retain(|node| self.all && !follows(node));
             if report.nodes.iter().all(|node| node.reached == Reached::No) || clock::now() >= end {
                 let unconfirmed = report.nodes.into_iter().map(|node| node.node_id).collect();
                 return Ok(Self { node_id: report.node_id, unconfirmed, ..self });
             }
-            std::thread::sleep(ASK_AGAIN);
         }
     }
 }
 
-/// What the node had to say of the state before, as a line.
+/// The note about the former state that an answer may have after a semicolon, as a line.
 fn besides(answer: &str) -> String {
     let Some((_, before)) = answer.trim_end().split_once("; ") else { return String::new() };
     format!("Note: {before}.\n")

@@ -5,14 +5,16 @@ mod choice;
 use std::collections::BTreeMap;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::Code;
 use pickbox_admin::conflicts::{ConflictReport, CopyPath};
 use pickbox_admin::node::{Freshness, Take};
 use pickbox_admin::path_text;
+use pickbox_admin::path_text::last_argument;
 use pickbox_store::name::RelPath;
 use serde::Serialize;
 
 use self::choice::VersionChoice;
-use crate::client::ask::{Output, ask_ok, one_line, path_argument};
+use crate::client::ask::{Output, ask_ok, path_argument};
 use crate::client::{Access, Session, SharedFlags};
 use crate::commands::conflicts::fetch_conflicts;
 use crate::exit::{CliError, Exit};
@@ -66,7 +68,8 @@ pub(crate) fn run(arguments: &ResolveArguments, shared: &SharedFlags) -> Result<
     let path =
         path.as_ref().map_or_else(|| Ok(session.here()), |it| session.path(it, Access::Change))?;
     if is_one_request {
-        let seen = seen.as_ref().map(|seen| format!("+{} ", one_line(seen))).unwrap_or_default();
+        let seen =
+            seen.as_ref().map(|seen| format!("+{} ", last_argument(seen))).unwrap_or_default();
         let index = request(&session, take, &seen, &path)?;
         match shared.output() {
             Output::Json => show(format!("{{\"index\":{index}}}\n").as_bytes())?,
@@ -82,7 +85,7 @@ pub(crate) fn run(arguments: &ResolveArguments, shared: &SharedFlags) -> Result<
     if files.is_empty() && !all {
         let text =
             format!("{} has no open conflict. `pickbox conflicts` lists them", session.name(&path));
-        return Err(CliError::Refused { code: "not-found".to_owned(), text });
+        return Err(CliError::Refused { code: Code::NotFound, text });
     }
     let mut report = ResolveReport::default();
     for (file, conflicts) in files {
@@ -165,10 +168,10 @@ fn resolve_file(
         let seen = format!("+{},{} ", file.index, conflict.loser.index);
         match (!is_dry_run).then(|| request(session, word, &seen, copy)) {
             None | Some(Ok(_)) => {}
-            Some(Err(CliError::Refused { code, text }))
-                if ["changed", "not-found", "is-a-directory", "locked"]
-                    .contains(&code.as_str()) =>
-            {
+            Some(Err(CliError::Refused {
+                code: Code::Changed | Code::NotFound | Code::IsADirectory | Code::Locked,
+                text,
+            })) => {
                 return Ok(Err(text));
             }
             Some(Err(error)) => return Err(error),

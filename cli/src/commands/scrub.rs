@@ -1,18 +1,15 @@
 //! `pickbox scrub` and `pickbox fsck`: a node checks its disk, and the command waits for the result.
 
-use std::time::Duration;
-
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::table::bytes_words;
 use pickbox_store::scrub::{Findings, ScrubReport};
 
-use crate::client::ask::{Output, ask_ok, fetch_status};
-use crate::client::{Session, SharedFlags};
+use crate::client::ask::{Output, ask_ok};
+use crate::client::{Session, SharedFlags, StatusPoll};
 use crate::exit::{CliError, Exit};
 use crate::text::output::{Progress, show_json, show_text};
-
-const ASK_AGAIN: Duration = Duration::from_millis(250);
 
 /// Check this node's files for corruption, and repair them. Reads every file and old version, and fetches good
 /// copies from other nodes. The exit code is 1 if damage remains. The check continues in the daemon if you
@@ -49,17 +46,18 @@ fn check(request: &str, target: &Target, output: Output) -> Result<Exit, CliErro
 
 fn await_report(target: &Target) -> Result<(String, ScrubReport), CliError> {
     let mut progress = Progress::new("read".to_owned());
+    let mut poll = StatusPoll::new(target, None);
     loop {
-        let status = fetch_status(target.clone())?;
-        let Some(report) = status.scrub else {
+        let status = poll.next_report()?;
+        // After a restart, a report would be that of another check.
+        let Some(report) = status.scrub.filter(|_| !poll.was_interrupted()) else {
             let text = format!("{} was restarted during the check: run this again", status.node_id);
-            return Err(CliError::Refused { code: "unknown".to_owned(), text });
+            return Err(CliError::Refused { code: Code::Unknown, text });
         };
         if report.done {
             return Ok((status.node_id, report));
         }
         progress.tell(report.bytes, None);
-        std::thread::sleep(ASK_AGAIN);
     }
 }
 

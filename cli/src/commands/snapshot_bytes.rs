@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use pickbox_admin::StatusReport;
 use pickbox_admin::files::client::TreeWalk;
 use pickbox_admin::node::Freshness;
 use pickbox_admin::node_report::NodeReport;
 use pickbox_admin::table::bytes_words;
+use pickbox_admin::{Code, StatusReport};
+use pickbox_raft::clock;
 use pickbox_store::history_status::{HistoryStatus, SnapshotGap};
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{At, Depth};
@@ -14,17 +15,15 @@ use pickbox_store::record::Body;
 use pickbox_store::snapshots::{NamedSnapshot, SnapshotName};
 use serde::Serialize;
 
-use crate::client::Session;
 use crate::client::ask::fetch_status;
+use crate::client::{Session, StatusPoll};
 use crate::exit::CliError;
 use crate::text::output::Progress;
 
-/// The daemon reuses the answers of other nodes for this long.
-const ASK_AGAIN: Duration = Duration::from_millis(250);
-/// How often `list` asks again for nodes that have not checked the newest snapshot yet.
-const LIST_ASKS_MAX: usize = 8;
-/// `--copy` gives up on the remaining nodes after so many answers in a row in which none of them can go on.
-const STUCK_ASKS_MAX: usize = 40;
+/// How long `list` waits for nodes that have not checked the newest snapshot yet.
+const LIST_WAIT: Duration = Duration::from_secs(2);
+/// How long a node may be unable to copy before the command gives up.
+const STUCK_MAX: Duration = Duration::from_secs(10);
 /// A file takes whole blocks of this size.
 const BLOCK_BYTES: u64 = 4096;
 
@@ -69,15 +68,13 @@ pub(super) fn status_for(
 ) -> Result<StatusReport, CliError> {
     let is_checking =
         |node: &NodeReport| node.history().is_some() && node.gap_of(newest.index.get()).is_none();
-    let mut report = fetch_status(session.target().clone())?;
-    for _ in 0..LIST_ASKS_MAX {
-        if !report.nodes.iter().any(is_checking) {
-            break;
+    let mut poll = StatusPoll::new(session.target(), Some(clock::now() + LIST_WAIT));
+    loop {
+        let report = poll.next_report()?;
+        if poll.is_late() || !report.nodes.iter().any(is_checking) {
+            return Ok(report);
         }
-        std::thread::sleep(ASK_AGAIN);
-        report = fetch_status(session.target().clone())?;
     }
-    Ok(report)
 }
 
 /// The files that a copy would add to each history.
@@ -130,7 +127,7 @@ pub(super) fn check_room(session: &Session) -> Result<(), CliError> {
         return Ok(());
     }
     Err(CliError::Refused {
-        code: "no-space".to_owned(),
+        code: Code::NoSpace,
         text: format!(
             "no snapshot was created, because there is no room for a copy of the files: {}. Free some \
              space, delete other snapshots, or leave out --copy",
@@ -176,9 +173,10 @@ pub(super) fn await_copies(
     name: &SnapshotName,
     index: u64,
 ) -> Result<usize, CliError> {
-    let (mut progress, mut stuck_asks) = (Progress::new("copying".to_owned()), 0);
+    let (mut progress, mut stuck_since) = (Progress::new("copying".to_owned()), None);
+    let mut poll = StatusPoll::new(session.target(), None);
     loop {
-        let nodes = fetch_status(session.target().clone())?.nodes;
+        let nodes = poll.next_report()?.nodes;
         let (mut left, mut stuck) = (None, Vec::new());
         for node in &nodes {
             match CopyState::of(node, index) {
@@ -187,11 +185,11 @@ pub(super) fn await_copies(
                 CopyState::Stuck(why) => stuck.push(format!("{} {why}", node.node_id)),
             }
         }
-        stuck_asks = if left.is_some() { 0 } else { stuck_asks + 1 };
+        stuck_since = left.is_none().then(|| stuck_since.unwrap_or_else(clock::now));
         match left {
             Some(files) => progress.tell_text(&format!("at least {files} files are left")),
             None if stuck.is_empty() => return Ok(nodes.len()),
-            None if stuck_asks < STUCK_ASKS_MAX => {}
+            None if stuck_since.is_some_and(|since| clock::now() < since + STUCK_MAX) => {}
             None => {
                 return Err(CliError::Cluster(format!(
                     "the snapshot @{name} was created, but not all nodes have a copy: {}. They copy it as \
@@ -200,6 +198,5 @@ pub(super) fn await_copies(
                 )));
             }
         }
-        std::thread::sleep(ASK_AGAIN);
     }
 }

@@ -147,7 +147,7 @@ mod tests {
             9001 => Ok(("OK  3/3 nodes\n".to_owned(), Exit::Ok)),
             9002 => Ok(("NO-QUORUM  1/3 nodes\n".to_owned(), Exit::NoQuorum)),
             _ => {
-                let (code, text) = ("starting".to_owned(), "it catches up".to_owned());
+                let (code, text) = (pickbox_admin::Code::Starting, "it catches up".to_owned());
                 Err(CliError::Refused { code, text })
             }
         })

@@ -2,11 +2,11 @@
 
 use argh::{ArgsInfo, FromArgs};
 use crossbeam_channel::{RecvTimeoutError, bounded};
-use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
 use pickbox_admin::transfers::transfers_table;
+use pickbox_admin::{Code, StatusReport};
 
-use crate::client::ask::{ask_within, fetch_status, parse};
+use crate::client::ask::{fetch_status, with_client};
 use crate::client::{Session, SharedFlags};
 use crate::exit::{CliError, Exit};
 use crate::text::output::{Progress, show, show_json};
@@ -22,7 +22,7 @@ pub(crate) fn transfers(shared: &SharedFlags) -> Result<Exit, CliError> {
         fetch_status(Session::open(shared, &[])?.target())?;
     if !counters.contains_key("transfers") {
         let text = format!("{node_id} runs version {version}, which does not report its transfers");
-        return Err(CliError::Refused { code: "unsupported".to_owned(), text });
+        return Err(CliError::Refused { code: Code::Unsupported, text });
     }
     if shared.json {
         show_json(&transfers)?;
@@ -45,8 +45,8 @@ pub(crate) fn with_progress<T>(target: &Target, wait: impl FnOnce() -> T) -> T {
         scope.spawn(move || {
             while end.recv_timeout(Progress::INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 // The wait itself reports a node that does not answer.
-                let answer = ask_within(target.clone(), "STATUS json", 4 * Progress::INTERVAL);
-                if let Ok(report) = answer.and_then(|answer| parse(&answer)) {
+                let answer = with_client(target, |client| client.status(4 * Progress::INTERVAL));
+                if let Ok(report) = answer {
                     progress.tell_text(&progress_text(&report));
                 }
             }

@@ -3,12 +3,14 @@
 use argh::{ArgsInfo, FromArgs};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::node::{VersionReport, VersionState};
+use pickbox_admin::path_text::last_argument;
 use pickbox_store::contents::hasher::Hasher;
 use serde::Deserialize;
 
-use crate::client::ask::{Output, ask_ok, freshness, one_line, parse, read_prefix};
+use crate::client::ask::{Output, ask_ok, freshness, parse, read_prefix};
 use crate::client::{Access, Session, SharedFlags};
 use crate::commands::files::Times;
 use crate::exit::{CliError, Exit};
@@ -55,8 +57,11 @@ pub(crate) struct FindArguments {
 }
 
 pub(crate) fn find(arguments: &FindArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let line =
-        format!("{}FIND {}", read_prefix(freshness(arguments.local)), one_line(&arguments.sha256));
+    let line = format!(
+        "{}FIND {}",
+        read_prefix(freshness(arguments.local)),
+        last_argument(&arguments.sha256)
+    );
     let answer = ask_ok(Session::open(shared, &[])?.target(), &line)?;
     show_versions(&parse::<Vec<VersionReport>>(&answer)?, shared.output())
 }
@@ -144,7 +149,8 @@ pub(crate) fn cat(arguments: &CatArguments, shared: &SharedFlags) -> Result<Exit
     };
     let freshness = freshness(arguments.local);
     let session = Session::open(shared, &[word])?;
-    let version = one_line(&format!("{}@{index}", session.path(word, Access::Read(freshness))?));
+    let version =
+        last_argument(&format!("{}@{index}", session.path(word, Access::Read(freshness))?));
     let (target, prefix) = (session.target(), read_prefix(freshness));
     let mut offset: u64 = 0;
     let mut hasher = Hasher::default();
@@ -183,7 +189,7 @@ fn ask_for_piece(target: &Target, line: &str) -> Result<String, CliError> {
     let mut answer = ask_ok(target, line);
     for _ in 1..PIECE_TRIES {
         match &answer {
-            Err(CliError::Refused { code, .. }) if code == "unknown" => {}
+            Err(CliError::Refused { code: Code::Unknown, .. }) => {}
             _ => break,
         }
         answer = ask_ok(target, line);

@@ -202,7 +202,10 @@ fn order(change: &MemberChange, members: &[MemberStatus]) -> Result<Change, Refu
 fn find(name: &NodeName, members: &[MemberStatus]) -> Result<NodeId, Refusal> {
     let found = members.iter().find(|known| known.member.name == name.as_str());
     found.map(|known| known.member.id).ok_or_else(|| {
-        Refusal::new(Code::NotFound, format!("no member is called {name}; MEMBERS lists them"))
+        Refusal::new(
+            Code::NotFound,
+            format!("no member is called {name}; `pickbox member list` lists them"),
+        )
     })
 }
 
@@ -216,7 +219,7 @@ fn not_changed(refusal: ChangeRefusal) -> Refusal {
     let (code, text) = match refusal {
         ChangeRefusal::NotLeader(_) => (
             Code::NoQuorum,
-            "the cluster has no leader or no majority, so nothing was changed; see STATUS, and try again \
+            "the cluster has no leader or no majority, so nothing was changed; see `pickbox status`, and try again \
              when there is a leader"
                 .to_owned(),
         ),
@@ -224,14 +227,14 @@ fn not_changed(refusal: ChangeRefusal) -> Refusal {
             Code::InProgress,
             format!(
                 "another change of the members or the leader is in progress (entry {at}), so nothing was \
-                 changed; try again in a moment. MEMBERS shows the current members"
+                 changed; try again in a moment. `pickbox member list` shows the current members"
             ),
         ),
         ChangeRefusal::Taken(Member { name, address, .. }) => (
             Code::Taken,
             format!(
                 "{name} at {address} is already a member, and two members cannot share a name or an \
-                 address: choose another name and address, or REMOVE {name} first"
+                 address: choose another name and address, or remove {name} first"
             ),
         ),
         ChangeRefusal::Connected(Member { name, address, .. }) => (
@@ -243,12 +246,12 @@ fn not_changed(refusal: ChangeRefusal) -> Refusal {
         ),
         ChangeRefusal::NoSuchMember(id) => (
             Code::NotFound,
-            format!("that node (number {id}) is no longer a member; MEMBERS lists the current ones"),
+            format!("that node (number {id}) is no longer a member; `pickbox member list` lists the current ones"),
         ),
         ChangeRefusal::LastVoter => (
             Code::LastVoter,
             "it is the only voter, and a cluster needs at least one, so nothing was changed; add another \
-             voter or promote a learner, and wait until MEMBERS shows it as a voter"
+             voter or promote a learner, and wait until `pickbox member list` shows it as a voter"
                 .to_owned(),
         ),
         ChangeRefusal::TooFew { heard, needed, missing } => (
@@ -273,8 +276,8 @@ fn not_changed(refusal: ChangeRefusal) -> Refusal {
         ),
         ChangeRefusal::Unknown => (
             Code::Unknown,
-            "the leader changed or did not answer in time, so the change may or may not have been made; see \
-             MEMBERS, and repeat the request if needed (that is safe)"
+            "the leader changed or did not answer in time, so the change may or may not have been made; \
+             see `pickbox member list`, and repeat the request if needed (that is safe)"
                 .to_owned(),
         ),
         other => return not_admitted(other),
@@ -287,7 +290,7 @@ fn not_admitted(refusal: ChangeRefusal) -> Refusal {
     let (code, text) = match refusal {
         ChangeRefusal::NoSuchToken => (
             Code::NotFound,
-            "there is no such join token: it was used, was revoked or has expired; TOKEN LIST shows the \
+            "there is no such join token: it was used, was revoked or has expired; `pickbox token list` shows the \
              valid ones"
                 .to_owned(),
         ),
@@ -297,13 +300,13 @@ fn not_admitted(refusal: ChangeRefusal) -> Refusal {
         ChangeRefusal::TooManyTokens => (
             Code::TooMany,
             format!(
-                "there are already {TOKENS_MAX} join tokens, which is the limit; TOKEN LIST shows them, and \
-                 TOKEN REVOKE ends one early"
+                "there are already {TOKENS_MAX} join tokens, which is the limit; `pickbox token list` shows them, and \
+                 `pickbox token revoke` ends one early"
             ),
         ),
         ChangeRefusal::NotListed => (
             Code::Taken,
-            "the key differs from the one that the cluster has for this name; MEMBERS shows the keys".to_owned(),
+            "the key differs from the one that the cluster has for this name; `pickbox member list` shows the keys".to_owned(),
         ),
         _ => (Code::BadRequest, "this change of the members is not possible".to_owned()),
     };
@@ -315,11 +318,11 @@ fn not_transferred(failure: TransferFailure, to: Option<&str>) -> Refusal {
     match (failure, to) {
         (TransferFailure::NotLeader, _) => Refusal::new(
             Code::NoQuorum,
-            "the cluster has no leader; see STATUS, and try again when there is one",
+            "the cluster has no leader; see `pickbox status`, and try again when there is one",
         ),
         (TransferFailure::NoTarget, Some(to)) => Refusal::new(
             Code::NotAVoter,
-            format!("{to} is not a voter, and only a voter can lead: PROMOTE {to} first"),
+            format!("{to} is not a voter, and only a voter can lead: promote {to} first"),
         ),
         (TransferFailure::NoTarget, None) => Refusal::new(
             Code::NotAVoter,
@@ -328,7 +331,7 @@ fn not_transferred(failure: TransferFailure, to: Option<&str>) -> Refusal {
         (TransferFailure::TimedOut, to) => {
             let to = to.unwrap_or("the other voters");
             let text = format!(
-                "{to} did not take over in time, so the leader is unchanged; see in MEMBERS which nodes are \
+                "{to} did not take over in time, so the leader is unchanged; see in `pickbox member list` which nodes are \
                  connected and up to date, then try again"
             );
             Refusal::new(Code::TimedOut, text)
@@ -441,7 +444,7 @@ mod tests {
         let expected = Change::Replace { old: NodeId::new(1), name, address };
         assert_eq!(order(&replace, &members).unwrap(), expected);
         let unknown = order(&MemberChange::Demote(id("node2")), &members).unwrap_err();
-        let text = "not-found: no member is called node2; MEMBERS lists them";
+        let text = "not-found: no member is called node2; `pickbox member list` lists them";
         assert_eq!(unknown.to_string(), text);
     }
 
@@ -474,7 +477,7 @@ mod tests {
     #[test]
     fn a_refused_handover_says_who_could_not() {
         let text = |failure, to| not_transferred(failure, to).to_string();
-        assert!(text(TransferFailure::NoTarget, Some("node4")).contains("PROMOTE node4"));
+        assert!(text(TransferFailure::NoTarget, Some("node4")).contains("promote node4"));
         assert!(text(TransferFailure::NoTarget, None).starts_with("not-a-voter: "));
         assert!(text(TransferFailure::TimedOut, Some("node4")).starts_with("timed-out: node4 did"));
         assert!(text(TransferFailure::NotLeader, None).starts_with("no-quorum: "));

@@ -106,7 +106,7 @@ impl DaemonNode {
 fn removed() -> Refusal {
     Refusal::new(
         Code::Blocked,
-        "this node was removed from the cluster, so changes in its folder do not reach other nodes; see \
-         STATUS for how to rejoin",
+        "this node was removed from the cluster, so changes in its folder do not reach other nodes; \
+         see `pickbox status` for how to rejoin",
     )
 }

@@ -71,7 +71,7 @@ impl KeyAdmin {
                 Code::TooMany,
                 format!(
                     "all join tokens together can have {TOKENS_MAX} uses, and they have {valid}; ask for fewer, \
-                     or see TOKEN LIST and end one with TOKEN REVOKE"
+                     or revoke one with `pickbox token revoke`"
                 ),
             ));
         }
@@ -122,7 +122,7 @@ impl KeyAdmin {
             return Err(Refusal::new(
                 Code::Unknown,
                 "the cluster accepted the new key, but this node has not received the confirmation yet; it \
-                 switches to the key automatically when it does. MEMBERS shows the current key",
+                 switches to the key automatically when it does. `pickbox member list` shows the current key",
             ));
         }
         self.keys.settle(&self.disk).map_err(|error| not_settled(&error))?;
@@ -161,7 +161,7 @@ pub(crate) fn own_entry(status: &Status) -> Result<&Member, Refusal> {
     own.map(|known| &known.member).ok_or_else(|| {
         Refusal::new(
             Code::NotFound,
-            "this node is not a member of the cluster; send the request to a member (MEMBERS lists them)",
+            "this node is not a member of the cluster; send the request to a member (`pickbox member list` lists them)",
         )
     })
 }
@@ -176,7 +176,7 @@ fn not_reached(Member { name, address, .. }: &Member) -> Refusal {
     let text = format!(
         "{name} at {address} cannot be reached, so nothing was changed. If all other nodes changed their \
          keys while it is offline, it could not connect again. Start {name} or remove it first. If the key \
-         was stolen, do not wait: ROTATE_KEY anyway (pickbox: --anyway)"
+         was stolen, do not wait: `pickbox member rotate-key --anyway`"
     );
     Refusal::new(Code::TooFew, text)
 }

@@ -3,7 +3,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, TryRecvError, bounded};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::files::client::{Client, FileError};
 use pickbox_raft::clock;
@@ -107,7 +108,7 @@ impl HeldLock {
         }
         match answer {
             Ok(token) => Self::hold(&node.target, (path, token), ttl, sent).map(Some),
-            Err(error) if error.is("locked") || error.is("no-lock") => Ok(None),
+            Err(error) if error.has(Code::Locked) || error.has(Code::NoLock) => Ok(None),
             Err(error) => Err(failed(&node.target, error)),
         }
     }
@@ -135,11 +136,6 @@ impl HeldLock {
     /// The lock cannot have expired before this time. It is in the past once the lock is lost.
     pub(crate) fn safe_until(&self) -> Instant {
         term_of(&self.term).safe_until
-    }
-
-    /// Whether the cluster has said that the lock has ended.
-    pub(super) fn is_lost(&self) -> bool {
-        self.ended.try_recv() == Err(TryRecvError::Disconnected)
     }
 
     /// Why the last renewal failed, if it did.
@@ -195,7 +191,7 @@ impl LockRenewer {
                     term.safe_until = sent + certain(self.ttl);
                     due = sent + self.ttl / RENEWALS;
                 }
-                Err(error) if error.is("no-lock") => {
+                Err(error) if error.has(Code::NoLock) => {
                     term.safe_until = term.safe_until.min(sent);
                     return;
                 }

@@ -1,23 +1,30 @@
 //! Waits for a lock on a path, in the order of arrival.
 //!
 //! The cluster only grants or refuses a lock, so a script that takes it again at once would starve a client that polls.
-//! So each waiter holds a *ticket*: a lock below the path of the queue. An attempt to lock the whole queue is refused
-//! with the path of the oldest ticket, and only its holder asks for the real lock. This works with every version of the
-//! daemon, and the ticket of a waiter that dies expires.
+//! So each waiter holds a *ticket*: a lock below the path of the queue. Waiters read the list of locks, which writes
+//! nothing to the log, and only the one with the oldest ticket asks for the real lock. Clients of 0.3.0 use the same
+//! tickets. The queue decides only the order: the real lock alone keeps two holders apart.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
+use pickbox_admin::Code;
+use pickbox_admin::files::LockReport;
+use pickbox_admin::files::client::Client;
 use pickbox_raft::clock;
+use pickbox_store::files::Index;
 use pickbox_store::name::{Name, RelPath};
 
 use super::held_lock::{HeldLock, LockName};
+use super::queue_place::{QueuePlace, SHORT_TTL};
 use crate::client::NodeClient;
 use crate::exit::CliError;
 
-/// How long a waiter that was killed or stopped delays the others.
-const TICKET_TTL: Duration = Duration::from_secs(3);
-/// The shortest pause between two attempts. Each attempt is an entry of the log.
+/// How long a ticket lasts. A waiter that was killed delays clients of 0.3.0 for so long, since they challenge none.
+const TICKET_TTL: Duration = Duration::from_mins(1);
+/// How long a waiter outlasts the absence of its daemon or of a majority.
+const OUTAGE_MAX: Duration = Duration::from_mins(1);
+/// The shortest pause between two looks.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// The longest one.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
@@ -29,83 +36,120 @@ pub(crate) fn take_in_turn(
     ttl: Duration,
     until: Option<Instant>,
 ) -> Result<Option<HeldLock>, CliError> {
-    let name = LockName::Path(path.clone());
     let left =
         || until.map_or(Duration::MAX, |until| until.saturating_duration_since(clock::now()));
-    let mut queue = LockQueue::of(path)?;
-    let lock = attempt(node, &name, ttl)?;
-    if left().is_zero() || lock.is_some() && queue.is_next(node)? {
-        return Ok(lock);
+    let mut waiter = Waiter::new(node, path, ttl)?;
+    if waiter.queue.is_within(path) {
+        // Its own ticket would be in the way.
+        return waiter.take();
     }
-    drop(lock);
-    let (mut since, mut is_next) = (clock::now(), false);
+    let mut answered_at = clock::now();
     while !left().is_zero() {
-        queue.join(node)?;
-        if !is_next && queue.is_next(node)? {
-            (since, is_next) = (clock::now(), true);
+        match waiter.step() {
+            Ok(None) => answered_at = clock::now(),
+            Err(error) if waiter.outlasts(&error) && clock::now() < answered_at + OUTAGE_MAX => {
+                std::thread::sleep(PAUSE_MAX.min(left()));
+            }
+            end => return end,
         }
-        if is_next && let Some(lock) = attempt(node, &name, ttl)? {
-            return Ok(Some(lock));
-        }
-        let pause = (clock::now().duration_since(since) / 8).clamp(PAUSE_MIN, PAUSE_MAX);
+        let pause = (clock::now().duration_since(waiter.since) / 8).clamp(PAUSE_MIN, PAUSE_MAX);
         std::thread::sleep(pause.min(left()));
     }
-    attempt(node, &name, ttl)
+    waiter.take()
 }
 
-/// The waiters for one path, and this client's place among them. Dropping it gives the place up.
-#[derive(Debug)]
-struct LockQueue {
-    path: RelPath,
-    ticket_path: RelPath,
-    ticket: Option<HeldLock>,
+/// This client in the queue for one path. Dropping it gives its place up.
+struct Waiter<'a> {
+    node: &'a mut NodeClient,
+    wanted: &'a RelPath,
+    ttl: Duration,
+    queue: RelPath,
+    ticket: RelPath,
+    renew_at: Instant,
+    place: QueuePlace,
+    /// Since when the place has been the same.
+    since: Instant,
 }
 
-impl LockQueue {
-    fn of(locked: &RelPath) -> Result<Self, CliError> {
-        let path = LockName::Named(format!("queue {locked}")).path()?;
+impl<'a> Waiter<'a> {
+    fn new(node: &'a mut NodeClient, wanted: &'a RelPath, ttl: Duration) -> Result<Self, CliError> {
+        let queue = LockName::Named(format!("queue {wanted}")).path()?;
         let number = RandomState::new().hash_one(std::process::id());
-        let ticket_path = path.join(&Name::made(format!("{number:016x}")));
-        Ok(Self { path, ticket_path, ticket: None })
+        let ticket = queue.join(&Name::made(format!("{number:016x}")));
+        let (place, now) = (QueuePlace::default(), clock::now());
+        Ok(Self { node, wanted, ttl, queue, ticket, renew_at: now, place, since: now })
     }
 
-    /// Takes a ticket, unless this client has a valid one.
-    fn join(&mut self, node: &mut NodeClient) -> Result<(), CliError> {
-        if self.ticket.as_ref().is_none_or(HeldLock::is_lost) {
-            self.ticket = attempt(node, &LockName::Path(self.ticket_path.clone()), TICKET_TTL)?;
+    /// Takes the lock if it is this client's turn, and otherwise keeps its place.
+    fn step(&mut self) -> Result<Option<HeldLock>, CliError> {
+        let asked_at = clock::now();
+        let (is_turn, ticket_ttl) = match self.node.ask(Client::locks) {
+            Err(CliError::Refused { code: Code::UnknownCommand, .. }) => (self.probe()?, SHORT_TTL),
+            locks => (self.advance(&locks?)?, TICKET_TTL),
+        };
+        if is_turn && let Some(lock) = self.take()? {
+            return Ok(Some(lock));
         }
-        Ok(())
+        if self.place.own.is_none() || self.place.is_challenged || self.renew_at <= clock::now() {
+            self.place.own = set_ticket(self.node, &self.ticket, ticket_ttl, self.place.own)?;
+            self.renew_at = asked_at + ticket_ttl / 2;
+        }
+        Ok(None)
     }
 
-    /// Whether nobody has waited longer than this client.
-    fn is_next(&self, node: &mut NodeClient) -> Result<bool, CliError> {
-        match node.ask(|client| client.lock(&self.path, TICKET_TTL, None)) {
-            Ok(token) => {
-                // If this fails, it expires.
-                let _ = node.client.unlock(&self.path, token);
-                Ok(true)
+    /// Whether the wait goes on after an error. A lock whose answer was lost is held by nobody until it expires.
+    fn outlasts(&self, error: &CliError) -> bool {
+        self.place.own.is_some() && error.is_transient()
+            || matches!(error.code(), Some(Code::Unknown | Code::Stopping))
+    }
+
+    fn take(&mut self) -> Result<Option<HeldLock>, CliError> {
+        HeldLock::take_with(self.node, &LockName::Path(self.wanted.clone()), self.ttl, None)
+    }
+
+    /// Notes the place, and challenges the tickets of a stalled queue. Returns whether it is this client's turn.
+    fn advance(&mut self, locks: &[LockReport]) -> Result<bool, CliError> {
+        let place = QueuePlace::of(locks, self.wanted, &self.queue, &self.ticket);
+        if place != self.place {
+            (self.place, self.since) = (place, clock::now());
+        }
+        for suspect in self.place.suspects(clock::now().duration_since(self.since)) {
+            set_ticket(self.node, &suspect.path, SHORT_TTL, Some(suspect.token))?;
+        }
+        Ok(self.place.is_turn())
+    }
+
+    /// Whether nobody has waited longer, for daemons up to 0.3.0. They reveal the oldest ticket only by naming it when
+    /// they refuse a lock on the whole queue. Each such request is an entry of their log.
+    fn probe(&mut self) -> Result<bool, CliError> {
+        match self.node.ask(|client| client.lock(&self.queue, SHORT_TTL, None)) {
+            Ok(token) => self.node.ask(|client| client.unlock(&self.queue, token)).map(|_| true),
+            Err(CliError::Refused { code: Code::Locked, text }) => {
+                Ok(text.contains(&self.ticket.to_string()))
             }
-            Err(CliError::Refused { code, text }) if code == "locked" => {
-                Ok(text.contains(&self.ticket_path.to_string()))
-            }
-            Err(error) if is_answer_lost(&error) => Ok(false),
             Err(error) => Err(error),
         }
     }
 }
 
-/// One attempt. If its answer is lost, the lock may be held by nobody until it expires, and the wait goes on.
-fn attempt(
+/// Takes a ticket, or with its token sets its time; `None` if it has ended, or another client is probing.
+fn set_ticket(
     node: &mut NodeClient,
-    name: &LockName,
+    ticket: &RelPath,
     ttl: Duration,
-) -> Result<Option<HeldLock>, CliError> {
-    match HeldLock::take_with(node, name, ttl, None) {
-        Err(error) if is_answer_lost(&error) => HeldLock::take_with(node, name, ttl, None),
-        other => other,
+    token: Option<Index>,
+) -> Result<Option<Index>, CliError> {
+    match node.ask(|client| client.lock(ticket, ttl, token)) {
+        Err(CliError::Refused { code: Code::Locked | Code::NoLock, .. }) => Ok(None),
+        other => other.map(Some),
     }
 }
 
-fn is_answer_lost(error: &CliError) -> bool {
-    matches!(error, CliError::Refused { code, .. } if code == "unknown" || code == "stopping")
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        if let Some(token) = self.place.own {
+            // If this fails, the ticket expires.
+            let _ = self.node.client.unlock(&self.ticket, token);
+        }
+    }
 }

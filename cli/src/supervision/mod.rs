@@ -7,6 +7,7 @@ mod held_lock;
 mod lock_queue;
 mod marker;
 mod processes;
+mod queue_place;
 mod signals;
 mod terminal;
 

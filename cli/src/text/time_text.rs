@@ -12,7 +12,7 @@ use crate::text::duration;
 
 /// The accepted forms, for people.
 const FORMS: &str = "expected a time such as '2026-12-20 14:30', 14:30, 'yesterday 10:00' or \
-                     '2026-12-20 14:30 +01:00', or an age such as 90s, 30m, 2h or 3d";
+                     '2026-12-20 14:30 +01:00', or an age such as 90s, 30m, 2h or 3d; or @INDEX, or @SNAPSHOT";
 
 /// A time in milliseconds since 1970 as text, to the second, in the time zone of this host.
 pub(crate) fn local(wall_ms: u64) -> String {

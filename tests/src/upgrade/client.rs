@@ -61,6 +61,7 @@ pub(super) fn use_everyday_commands(cluster: &Cluster) {
     // 0.1.0 cannot restore, or list the history of a directory.
     if cluster.ask(0, "HISTORY .").expect("an answer").starts_with("OK") {
         run("log {addr} everyday", "everyday/a@");
+        run("log {addr} --local everyday/a", "everyday/a@");
         run(&format!("restore {{addr}} {oldest}"), "");
         cluster.await_content("everyday/a", "first");
     }

@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use pickbox_tests::cluster::{Cluster, OpenFile, env_number, tool_program};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -162,26 +163,67 @@ fn scripts_keep_their_streams_signals_and_exit_codes() {
         0,
         "warning: some changes are not on the other hosts",
     );
-    run(r#""$P" lock $A logs -- true"#, 0, "logs/open");
-    run(r#"mkdir "$F/b"; "$P" lock $A b -- echo hello > "$F/b/output""#, 0, "");
+    run(r#""$P" lock $A logs -- true"#, 1, "logs/open");
+    run(r#"mkdir "$F/b"; "$P" lock $A b -- sh -c 'echo hello > "$F/b/output"'"#, 0, "");
 }
 
-/// The test holds the ticket of a waiter. A script that takes the lock again at once is such a newcomer.
+/// The first ticket is never used, and the waiter with the second one is killed.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
-fn a_waiter_gets_the_lock_before_a_newcomer() {
-    let cluster = Cluster::start(1);
+fn waiters_write_only_their_tickets_and_keep_their_order_across_a_restart() {
+    let mut cluster = Cluster::start(1);
+    let lock = |path: &str| -> u64 {
+        cluster
+            .ask(0, &format!("LOCK {path} 1h"))
+            .unwrap()
+            .replace("OK token ", "")
+            .parse()
+            .unwrap()
+    };
+    let token = lock("a");
     // The queue is named by the XXH3 of "queue a".
-    let ticket = ".pickbox-state/locks/1faff26a58732c99/waiter";
-    let token = cluster.ask(0, &format!("LOCK {ticket} 5m")).unwrap().replace("OK token ", "");
-    let before = cluster.status(0).unwrap().applied_index;
-    let newcomer = start(&cluster, 0, r#""$P" lock $A a -- cat first"#);
-    // It has taken the free lock, seen the queue, released the lock and taken a ticket.
-    let has_queued = |it: &Cluster| it.status(0).is_some_and(|it| it.applied_index > before + 4);
-    cluster.await_that("its ticket", has_queued);
-    finish(start(&cluster, 0, r#""$P" lock $A --wait 0 a -- sh -c 'echo waiter > first'"#), 0, "");
-    cluster.ask(0, &format!("UNLOCK {ticket} {token}")).unwrap();
-    assert_eq!(finish(newcomer, 0, ""), "waiter\n");
+    let first = lock(".pickbox-state/locks/1faff26a58732c99/waiter");
+    let script = |name| format!(r#"exec "$P" lock $A a -- sh -c 'echo {name} >> order'"#);
+    let count = |it: &Cluster| it.ask(0, "LOCKS").unwrap().matches("token").count();
+    let [mut killed, second, third] = [1, 2, 3].map(|number| {
+        let waiter = start(&cluster, 0, &script(number));
+        cluster.await_that("its ticket", |it| count(it) == 2 + number);
+        waiter
+    });
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+    finish(start(&cluster, 0, r#""$P" lock $A --wait 1 a -- true"#), 1, "(locked)");
+    // Four tickets, one release, and a margin for the node's own entries.
+    assert!(lock("b") <= first + 10);
+    cluster.terminate(0);
+    cluster.restart(0);
+    let _ = cluster.leader();
+    cluster.ask(0, &format!("UNLOCK a {token}")).unwrap();
+    for waiter in [second, third, start(&cluster, 0, &script(4))] {
+        finish(waiter, 0, "");
+    }
+    assert_eq!(fs::read_to_string(cluster.root().join("order")).unwrap(), "2\n3\n4\n");
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_host_without_the_files_fails_and_leaves_the_job_to_another() {
+    let cluster = Cluster::start_with(2, &["--hold-deletes=5,10"]);
+    let run =
+        |node, script: &str, code, message| finish(start(&cluster, node, script), code, message);
+    run(0, r#"mkdir "$F/spool"; cd "$F/spool"; touch $(seq 30); "$P" flush $A"#, 0, "");
+    let job = r#""$P" once $A --timeout 1 backup -- echo ran"#;
+    let leaves_the_job = || assert_eq!(run(1, job, 1, "left to the other hosts"), "");
+
+    run(1, r#""$P" lock $A spool -- sh -c 'rm "$F"/spool/*'"#, 1, "held: spool/");
+    leaves_the_job();
+    run(1, r#""$P" reject $A node2-1 && "$P" pause $A"#, 0, "");
+    run(0, r#"echo new | "$P" put $A new"#, 0, "");
+    leaves_the_job();
+    run(1, r#""$P" resume $A && "$P" wait $A && mv "$F" lost && mkdir "$F""#, 0, "");
+    leaves_the_job();
+    assert_eq!(run(1, r#""$P" lock $A spool -- echo ran"#, 1, "was not run"), "");
+    assert_eq!(run(0, r#""$P" once $A backup -- cat "$F/new""#, 0, ""), "new\n");
 }
 
 /// An interactive shell under `script`, which gives it a terminal.
@@ -241,29 +283,54 @@ fn a_key_runs_one_command_also_across_restarts_and_then_ends() {
         .await_that("the end of the key", |it| finish(start(it, leader, short), 0, "") == "ran\n");
 }
 
-/// A relay drops the connection in place of the first answer to the claim.
-#[test]
-#[ignore = "needs built daemons: make test-cluster"]
-fn a_claim_whose_answer_is_lost_runs_the_command_once() {
-    let cluster = Cluster::start(1);
+/// Runs a job through a relay. `change` gets each request, its answer and the number of claims so far, and returns the
+/// answer to pass on, or nothing to drop the connection. Returns the ended job and its number of claims.
+fn relayed_job(
+    cluster: &Cluster,
+    change: fn(&str, String, usize) -> Option<String>,
+) -> (Child, usize) {
     let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+    relay.set_nonblocking(true).unwrap();
     let script = format!(r#""$P" once --addr {} key -- echo ran"#, relay.local_addr().unwrap());
-    let job = start(&cluster, 0, &script);
-    let mut claims = 0;
-    // The two claims, and the wait for the folder.
-    for client in relay.incoming().take(3).map(Result::unwrap) {
-        let node = TcpStream::connect(cluster.daemon(0).admin_address()).unwrap();
+    let mut job = start(cluster, 0, &script);
+    let (claims, address) = (AtomicUsize::new(0), cluster.daemon(0).admin_address());
+    let serve = &|client: TcpStream| {
+        let node = TcpStream::connect(address).unwrap();
         let mut answers = BufReader::new(&node).lines();
         for line in BufReader::new(&client).lines().map_while(Result::ok) {
             (&node).write_all(format!("{line}\n").as_bytes()).unwrap();
             let answer = answers.next().unwrap().unwrap();
-            let is_claim = line.starts_with("ONCE ");
-            claims += usize::from(is_claim);
-            if is_claim && claims == 1 {
-                break;
-            }
+            claims.fetch_add(usize::from(line.starts_with("ONCE ")), Ordering::SeqCst);
+            let Some(answer) = change(&line, answer, claims.load(Ordering::SeqCst)) else { break };
             (&client).write_all(format!("{answer}\n").as_bytes()).unwrap();
         }
-    }
+    };
+    std::thread::scope(|scope| {
+        cluster.await_that("the end of the job", |_| {
+            if let Ok((client, _)) = relay.accept() {
+                scope.spawn(move || serve(client));
+            }
+            job.try_wait().unwrap().is_some()
+        });
+    });
+    (job, claims.into_inner())
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_claim_whose_answer_is_lost_runs_the_command_once() {
+    let (job, claims) = relayed_job(&Cluster::start(1), |line, answer, claims| {
+        (claims != 1 || !line.starts_with("ONCE ")).then_some(answer)
+    });
     assert_eq!((finish(job, 0, "").as_str(), claims), ("ran\n", 2));
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_folder_that_fails_after_the_claim_runs_no_command() {
+    let (job, _) = relayed_job(&Cluster::start(1), |line, answer, claims| {
+        let fails = claims > 0 && line.starts_with("WAIT ");
+        Some(if fails { "ERROR blocked: the folder is missing".to_owned() } else { answer })
+    });
+    assert_eq!(finish(job, 1, "no host runs the command"), "");
 }

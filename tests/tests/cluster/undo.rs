@@ -220,7 +220,7 @@ fn an_unfinished_restore_says_what_is_missing_and_stays_one_job() {
         0,
         &words,
         1,
-        &["Restored 1 file", "/z: z is locked", "1 path could not"],
+        &["Restored 1 file", "/z: it is locked", "1 path could not"],
     );
     cluster.await_content("a", "1\n");
     assert!(cluster.ask(0, &format!("UNLOCK z {token}")).unwrap().starts_with("OK"));

@@ -3,7 +3,6 @@
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
-use pickbox_admin::client;
 use pickbox_admin::members::NodeName;
 use pickbox_admin::status::StatusReport;
 
@@ -109,9 +108,7 @@ fn address(flag: &str, text: &str) -> Result<SocketAddr, CliError> {
 /// The peer address of the member at this address. Users mix up the two ports of a node: if the
 /// address speaks the admin protocol, it reports the peer address of its leader.
 fn peer_address(given: SocketAddr) -> SocketAddr {
-    let report = client::ask(given, "STATUS json", GREETING)
-        .ok()
-        .and_then(|answer| serde_json::from_str::<StatusReport>(&answer).ok());
+    let report = ask::with_client(given, |client| client.status(GREETING)).ok();
     let leader = report.as_ref().and_then(|report| {
         let known = |name: &String| report.members.iter().find(|member| member.node_id == *name);
         known(report.leader_id.as_ref().unwrap_or(&report.node_id))

@@ -267,8 +267,7 @@ fn runs(node: &LocalNode) -> Result<bool, CliError> {
 fn answer_of_foreign(node: &LocalNode) -> Option<(Address, StatusReport)> {
     let ask = |address: Address| {
         let target = Target { address: address.clone(), token: None };
-        let answer = ask::ask_within(target, "STATUS json", STATUS_TIMEOUT).ok()?;
-        let report: StatusReport = ask::parse(&answer).ok()?;
+        let report = ask::with_client(target, |client| client.status(STATUS_TIMEOUT)).ok()?;
         let is_it = report.data_dir.as_ref().is_some_and(|at| Path::new(at) == node.folder);
         is_it.then_some((address, report))
     };

@@ -1,6 +1,7 @@
 //! `pickbox ls` and `pickbox stat`.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::Code;
 use pickbox_admin::files::{EntryReport, NamedEntry};
 use pickbox_store::name::{Name, RelPath};
 
@@ -131,7 +132,7 @@ fn show_stat(
 ) -> Result<(), CliError> {
     let Some(entry) = entry else {
         let text = format!("{} does not exist at index {index}", session.name(path));
-        return Err(CliError::Refused { code: "not-found".to_owned(), text });
+        return Err(CliError::Refused { code: Code::NotFound, text });
     };
     let EntryReport { version, kind, size, sha256, target, mode, mtime, node_id } = entry;
     let target = target.map(|target| target.escape_debug().to_string());

@@ -6,12 +6,15 @@ use std::process::{Command, ExitCode, ExitStatus};
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::Code;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
+use pickbox_store::files::LOCK_TTL_MS;
 use pickbox_store::name::RelPath;
 
 use super::TOKENS;
-use super::handover::{Handover, HandoverStep};
+use super::barrier::Barrier;
+use super::handover::Handover;
 use crate::client::{Access, Session, SharedFlags};
 use crate::exit::CliError;
 use crate::supervision::{HeldLock, LockedEnd, run_while_held, take_in_turn};
@@ -19,7 +22,8 @@ use crate::text::duration::seconds;
 use crate::text::output::say;
 
 /// Run a command while holding a cluster-wide lock on a path. The command sees the last holder's changes in the folder,
-/// and its own are sent before the lock is released. It is killed if the lock cannot be renewed. Meanwhile, other
+/// and its own are sent before the lock is released. If either fails for the path, the exit code is not 0.
+/// The command is killed if the lock cannot be renewed. Meanwhile, other
 /// clients cannot take that lock, or change anything at or below the path with pickbox. Programs that write to the
 /// folder directly are not stopped. The command finds the token of the lock in `PICKBOX_LOCK`.
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -54,13 +58,18 @@ pub(crate) fn run_locked(
     let (program, words) = command.split_first().ok_or_else(|| without_command(arguments))?;
     let session = Session::open(shared, &[&arguments.path])?;
     let path = session.path(&arguments.path, Access::Change)?;
+    if !LOCK_TTL_MS.contains(&arguments.ttl.saturating_mul(1_000)) {
+        // The node would say so only when it is this client's turn.
+        let text = "--ttl must be between 1s and 24h".to_owned();
+        return Err(CliError::Refused { code: Code::BadRequest, text });
+    }
     let ttl = Duration::from_secs(arguments.ttl);
     let until = arguments.wait.and_then(|wait| clock::now().checked_add(Duration::from_secs(wait)));
     let Some(lock) = take_in_turn(&mut session.client()?, &path, ttl, until)? else {
         let text = format!(
             "{path} is locked by another client, so the command was not run. Try again later, or pass a longer --wait"
         );
-        return Err(CliError::Refused { code: "locked".to_owned(), text });
+        return Err(CliError::Refused { code: Code::Locked, text });
     };
     let turn = LockTurn { session, path, ttl, lock };
     turn.wait()?;
@@ -94,7 +103,7 @@ struct LockTurn {
 impl LockTurn {
     /// Waits for the last holder's changes. They were committed before the entry that granted this lock.
     fn wait(&self) -> Result<(), CliError> {
-        let step = HandoverStep::Wait(self.lock.token().get());
+        let step = Barrier::Wait(Some(self.lock.token()));
         let trouble = self.hand_over(step).inspect_err(|_| {
             say("pickbox: the command was not run, because this host's folder is not up to date.");
         })?;
@@ -106,8 +115,10 @@ impl LockTurn {
 
     /// Sends the command's changes to the cluster.
     fn flush(&self) -> Result<(), CliError> {
-        let trouble = self.hand_over(HandoverStep::Flush).inspect_err(|_| {
-            say("pickbox: the command has ended, but the next holder of the lock may not see its changes.");
+        let trouble = self.hand_over(Barrier::Flush).inspect_err(|_| {
+            say(format_args!(
+                "pickbox: the command has ended, but the next holder of the lock may not see its changes of {}. \
+                 `pickbox status` shows what to do.", self.path));
         })?;
         if let Some(trouble) = trouble {
             say(format_args!(
@@ -122,9 +133,9 @@ impl LockTurn {
         Ok(())
     }
 
-    fn hand_over(&self, step: HandoverStep) -> Result<Option<String>, CliError> {
+    fn hand_over(&self, step: Barrier) -> Result<Option<String>, CliError> {
         let (target, until) = (self.session.target().clone(), clock::now() + self.ttl);
-        Handover { target, step, locked: Some(self.path.clone()), until }.run()
+        Handover { target, step, locked: self.path.clone(), until }.run()
     }
 
     /// The error for a lock that was not renewed in time.

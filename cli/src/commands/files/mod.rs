@@ -6,6 +6,7 @@
 //! finds the token of the lock in its environment ([`TOKENS`]), and so do these commands when they change
 //! something.
 
+mod barrier;
 mod change;
 mod directory_log;
 mod handover;

@@ -1,32 +1,39 @@
 //! `pickbox once`: runs a command on only one of the hosts that ask with the same key.
+//!
+//! A key cannot be given back. So a host asks for it only when its folder shows the cluster's files.
 
 use std::ffi::OsString;
 use std::hash::{BuildHasher, RandomState};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::Code;
+use pickbox_admin::client::Target;
+use pickbox_admin::serving::Unservable;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::files::Index;
+use pickbox_store::name::RelPath;
 use pickbox_store::once::{KEY_BYTES, KEY_TTL_MS};
 
-use super::handover::{Handover, HandoverStep};
-use crate::client::{NodeClient, Session, SharedFlags, failed};
+use super::barrier::{Barrier, TIMEOUT_MAX, TIMEOUT_MIN};
+use crate::client::{NodeClient, Session, SharedFlags, StatusPoll, failed};
 use crate::exit::{CliError, Exit};
 use crate::text::duration::seconds;
 use crate::text::output::{is_watched, say};
 
-/// How long the command waits for the folder to be up to date.
-const WAIT: Duration = Duration::from_secs(10);
+/// How long the host with the key waits at least for the changes just before its claim. No other host can step in.
+const LAST_CHANGES: Duration = Duration::from_mins(5);
 /// How long a claim is repeated whose answer was lost.
 const DOUBT: Duration = Duration::from_mins(1);
 /// The pause between those attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Run a command on only one host. Put the same line into the crontab of every host: the first host that asks for the
-/// key runs the command, and the others exit with 0. A command that fails or is killed is not run again.
+/// key runs the command, and the others exit with 0. A host whose folder is missing or not up to date leaves the key to
+/// the others, and exits with 1. A command that fails or is killed is not run again.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "once")]
 pub(crate) struct OnceArguments {
@@ -37,6 +44,10 @@ pub(crate) struct OnceArguments {
     /// how long the key stays taken, at most 366d (default 1d)
     #[argh(option, long = "for", default = "86_400", arg_name = "duration", from_str_fn(seconds))]
     ttl: u64,
+
+    /// how long to wait for this host's folder to be up to date, at most half of --for (default 10s)
+    #[argh(option, default = "10", arg_name = "duration", from_str_fn(seconds))]
+    timeout: u64,
 }
 
 /// Replaces this process by `command` if it gets the key.
@@ -45,7 +56,7 @@ pub(crate) fn run_once(
     shared: &SharedFlags,
     command: &[OsString],
 ) -> Result<Exit, CliError> {
-    let OnceArguments { key, ttl } = arguments;
+    let OnceArguments { key, ttl, timeout } = arguments;
     let shown = shell_word(key);
     let Some((program, words)) = command.split_first() else {
         let text = format!("The command to run is missing: pickbox once {shown} -- COMMAND...");
@@ -59,8 +70,16 @@ pub(crate) fn run_once(
         return Err(CliError::Usage("--for must be between 1s and 366d.".to_owned()));
     }
     let session = Session::open(shared, &[])?;
-    let index = match claim(session.client()?, key, Duration::from_secs(*ttl)) {
-        Err(CliError::Refused { code, text }) if code == "taken" => {
+    let (node, ttl) = (session.client()?, Duration::from_secs(*ttl));
+    // After a longer wait, the key of a host that ran the job meanwhile might be free again.
+    let timeout = Duration::from_secs(*timeout).min(ttl / 2).min(TIMEOUT_MAX);
+    await_folder(session.target(), clock::now() + timeout).inspect_err(|_| {
+        say(format_args!(
+            "pickbox: {shown} is left to the other hosts, because this folder is not known to be up to date."
+        ));
+    })?;
+    let index = match claim(node, key, ttl) {
+        Err(CliError::Refused { code: Code::Taken, text }) => {
             if is_watched() {
                 say(format_args!("pickbox: {shown} is not run here: {text}."));
             }
@@ -68,14 +87,37 @@ pub(crate) fn run_once(
         }
         other => other?,
     };
-    let (target, step) = (session.target().clone(), HandoverStep::Wait(index.get()));
-    let waited = Handover { target, step, locked: None, until: clock::now() + WAIT }.run();
-    if let Some(trouble) = waited.unwrap_or_else(|error| Some(error.to_string())) {
-        say(format_args!("pickbox: warning: the folder is not up to date: {trouble}"));
-    }
+    let until = clock::now() + timeout.max(LAST_CHANGES);
+    Barrier::Wait(Some(index)).pass(session.target(), &RelPath::root(), until).inspect_err(|_| {
+        say(format_args!(
+            "pickbox: this host took the key {shown}, but then its folder fell behind, so no host runs the \
+             command. Run it by hand, or with another key."
+        ));
+    })?;
     let source = Command::new(program).args(words).exec();
     let doing = format!("The key is taken, but {} cannot be run", program.to_string_lossy());
     Err(CliError::Local { doing, source })
+}
+
+/// Waits until the folder has all of the cluster's files.
+fn await_folder(target: &Target, until: Instant) -> Result<(), CliError> {
+    let catch_up = || Barrier::Wait(None).pass(target, &RelPath::root(), until);
+    catch_up()?;
+    // This lets the node judge the latest deletions. The job does not need them to be committed.
+    let _ = Barrier::Flush.pass_within(target, &RelPath::root(), until, TIMEOUT_MIN);
+    let report = StatusPoll::new(target, Some(until)).next_report()?;
+    // A daemon of 0.3.0 lets a wait pass without its folder.
+    if let Some(why @ Unservable::Missing) = report.unservable {
+        return Err(CliError::Refused { code: Code::Blocked, text: why.to_string() });
+    }
+    // A wait lets local changes pass, but these may be an accident that has emptied the folder.
+    if report.pending_parts.held > 0 {
+        let text =
+            "deletions or overwrites on this host await approval: see `pickbox held`".to_owned();
+        return Err(CliError::Refused { code: Code::Blocked, text });
+    }
+    // The first wait may have taken long. As little as possible must be left for after the claim.
+    catch_up()
 }
 
 /// Asks for the key. If an answer is lost, it asks again with the same ticket until it knows who has the key.
@@ -87,7 +129,7 @@ fn claim(mut node: NodeClient, key: &str, ttl: Duration) -> Result<Index, CliErr
             Ok(index) => return Ok(index),
             Err(error) => error,
         };
-        if error.is("taken") || doubt_until.is_none() && !error.is_unknown() {
+        if error.has(Code::Taken) || doubt_until.is_none() && !error.is_unknown() {
             return Err(failed(&node.target, error));
         }
         if *doubt_until.get_or_insert_with(|| clock::now() + DOUBT) <= clock::now() {
@@ -95,7 +137,7 @@ fn claim(mut node: NodeClient, key: &str, ttl: Duration) -> Result<Index, CliErr
                 "The command was not run here, and it is unknown whether this host got the key: {error}. If it \
                  did, no host runs the command; run it by hand"
             );
-            return Err(CliError::Refused { code: "no-quorum".to_owned(), text });
+            return Err(CliError::Refused { code: Code::NoQuorum, text });
         }
         std::thread::sleep(PAUSE);
     }

@@ -8,7 +8,9 @@ mod selection;
 use std::collections::BTreeSet;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::Code;
 use pickbox_admin::files::HistoryPage;
+use pickbox_admin::files::client::NoPast;
 use pickbox_admin::node::Freshness;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
@@ -21,7 +23,7 @@ pub(crate) use self::selection::Times;
 use self::selection::{FoundVersion, Moment, Plan, SkipReason};
 use super::DIRECTORY;
 use super::revert::former_tree::LaterItems;
-use super::revert::job::{self, JobMeter, JobRun, has_no_exact_past};
+use super::revert::job::{self, JobMeter, JobRun};
 use super::tree::{Past, Reading, Tree};
 use crate::client::moment::AtArgument;
 use crate::client::{Access, NodeClient, Session, SharedFlags};
@@ -82,7 +84,7 @@ pub(crate) fn restore(
     let begun = JobRun::begin((&session, shared), &mut node, &[command, &path.to_string(), moment]);
     let needs_past = arguments.exact || matches!(at, Some(At::Snapshot(_)));
     let mut job = match begun {
-        Err(error) if has_no_exact_past(&error) && !needs_past => None,
+        Err(error) if NoPast::of(error.code()) == Some(NoPast::NotRecorded) && !needs_past => None,
         begun => Some(begun?),
     };
     let mut is_approximate = at.is_some() && job.is_none();
@@ -90,7 +92,7 @@ pub(crate) fn restore(
         match to_moment(arguments, (&session, job), &mut node, (&path, at)) {
             Ok(Some(exit)) => return Ok(exit),
             Ok(None) => {}
-            Err(CliError::Refused { code, .. }) if code == "compacted" && !needs_past => {
+            Err(error) if NoPast::of(error.code()) == Some(NoPast::TooEarly) && !needs_past => {
                 is_approximate = true;
             }
             Err(error) => return Err(error),
@@ -173,8 +175,8 @@ fn from_versions(
 /// The path of a missing directory about which the history has nothing: it was deleted before directories were
 /// recorded.
 fn is_unknown(node: &mut NodeClient, path: &RelPath) -> Result<Option<RelPath>, CliError> {
-    let lines = match node.versions(path, Freshness::Fresh) {
-        Err(CliError::Refused { code, .. }) if code == "not-found" => Vec::new(),
+    let lines = match node.ask(|client| client.versions(path, Freshness::Fresh)) {
+        Err(CliError::Refused { code: Code::NotFound, .. }) => Vec::new(),
         lines => lines?,
     };
     Ok(Some(path.clone()).filter(|_| !lines.iter().any(selection::is_directory)))
@@ -202,7 +204,7 @@ fn meant<'a>(word: &'a str, at: Option<&str>) -> Result<(&'a str, Option<At>), C
 }
 
 fn not_found(text: String) -> CliError {
-    CliError::Refused { code: "not-found".to_owned(), text }
+    CliError::Refused { code: Code::NotFound, text }
 }
 
 /// Whether a path that is gone was a directory. The newest displaced version there or below tells.
@@ -237,7 +239,7 @@ fn plan_file(
     name: &str,
     wanted: Wanted,
 ) -> Result<Plan, CliError> {
-    let mut lines = node.versions(path, Freshness::Fresh)?;
+    let mut lines = node.ask(|client| client.versions(path, Freshness::Fresh))?;
     lines.retain(|line| !selection::is_directory(line));
     let found = match wanted {
         Wanted::Last => {

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::client::{Client, FileError, Opened};
+use pickbox_store::agreed::level::Version;
 use pickbox_store::name::RelPath;
 use serde::Serialize;
 
 use super::{changed, local, show_json, terms};
 use crate::client::ask::freshness;
 use crate::client::moment::AtArgument;
-use crate::client::{Access, NodeClient, Session, SharedFlags, failed};
+use crate::client::{Access, NodeClient, Session, SharedFlags, failed, is_older};
 use crate::commands::past::PastFile;
 use crate::exit::{CliError, Exit};
 use crate::text::output::{Progress, StandardOutput};
@@ -137,8 +138,8 @@ pub(crate) fn put(arguments: &PutArguments, shared: &SharedFlags) -> Result<Exit
     let terms = terms(arguments.if_version.as_deref())?;
     let local::Input { mut content, size, mode } = local::open(file)?;
     let mut node = session.client()?;
-    let mode = match (arguments.mode.unwrap_or(mode), session.status()?.version.starts_with("0.1."))
-    {
+    let takes_no_mode = is_older(&session.status()?.version, Version(0, 2, 0));
+    let mode = match (arguments.mode.unwrap_or(mode), takes_no_mode) {
         (mode, false) => Some(mode),
         (mode, true) => {
             check_without_mode(&mut node, &path, mode, arguments.mode.is_some())?;

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use pickbox_admin::Code;
 use pickbox_admin::files::{Ended, EntryReport, HistoryPage, PastReport};
 use pickbox_admin::node::{Freshness, VersionReport, VersionState};
 use pickbox_store::name::{Name, RelPath};
@@ -92,9 +93,7 @@ fn list_all(
         loop {
             let page = match node.ask(|client| client.list(&directory, after.take(), freshness)) {
                 // It was deleted or replaced in the meantime.
-                Err(CliError::Refused { code, .. })
-                    if ["not-found", "not-a-directory"].contains(&code.as_str()) =>
-                {
+                Err(CliError::Refused { code: Code::NotFound | Code::NotADirectory, .. }) => {
                     break;
                 }
                 page => page?,

@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::Code;
 use pickbox_admin::files::client::TreeWalk;
 use pickbox_admin::node::Freshness;
 use pickbox_raft::terminal::shell_word;
@@ -182,7 +183,7 @@ fn ranges(
 /// The index of `--since`. A time before the exact past will do if that began with an empty folder.
 fn start(node: &mut NodeClient, since: &AtArgument) -> Result<Index, CliError> {
     let refusal = match since.resolve(node, Freshness::Fresh) {
-        Err(CliError::Refused { code, text }) if code == "compacted" => {
+        Err(CliError::Refused { code: code @ Code::Compacted, text }) => {
             CliError::Refused { code, text }
         }
         moment => return Ok(moment?.index),
@@ -206,7 +207,7 @@ fn check_names(session: &Session, arguments: &UndoArguments) -> Result<(), CliEr
 }
 
 fn not_found(text: String) -> CliError {
-    CliError::Refused { code: "not-found".to_owned(), text }
+    CliError::Refused { code: Code::NotFound, text }
 }
 
 /// Says what to pass, with the command for the latest group of changes. `command` completes flags to a command.

@@ -6,7 +6,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use pickbox_admin::node::Freshness;
+use pickbox_admin::Code;
+use pickbox_admin::files::client::NoPast;
+use pickbox_admin::node::{Freshness, Scope};
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
 use pickbox_store::hook_status::{HookState, HookStep};
@@ -21,17 +23,15 @@ use super::live_link::{LiveLink, TreeName};
 use super::settled::earlier_trees;
 use super::turn::{HookTurn, TurnAnswer};
 use crate::client::Session;
-use crate::client::barriers::wait_below;
+use crate::client::ask::with_client;
 use crate::commands::past::{PastView, write_tree};
-use crate::exit::{CliError, Exit};
+use crate::exit::CliError;
 use crate::text::output::say;
 
-/// The folder is awaited in parts of so many seconds, to notice an order to stop.
-const WAIT_SECONDS: u64 = 2;
+/// The folder is awaited in parts of this length, to notice an order to stop.
+const WAIT: Duration = Duration::from_secs(2);
 /// The pause before a host asks for the turn again, at first and while another host has failed.
 const TURN_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
-/// Refusals that say nothing about the hook, and pass by themselves.
-const PASSING: [&str; 6] = ["starting", "stopping", "busy", "unknown", "no-quorum", "timed-out"];
 
 /// Why a run did not succeed.
 #[derive(Debug)]
@@ -44,8 +44,8 @@ pub(super) enum Setback {
 impl Setback {
     fn of(step: HookStep) -> impl Fn(CliError) -> Self {
         move |error| match error {
-            CliError::Refused { code, .. } if PASSING.contains(&code.as_str()) => Self::Postponed,
-            error if error.exit() == Exit::Unreachable => Self::Postponed,
+            CliError::Refused { code: Code::TimedOut, .. } => Self::Postponed,
+            error if error.is_transient() => Self::Postponed,
             error => Self::failed(step, error.to_string().trim_end_matches('.').to_owned()),
         }
     }
@@ -114,11 +114,10 @@ impl HookAttempt<'_, '_> {
     }
 
     fn await_folder(&self) -> Result<(), Setback> {
-        let (target, index) = (&self.launcher.hook.target, Some(self.batch.upto.index));
+        let (target, index) = (&self.launcher.hook.target, Some(Index::new(self.batch.upto.index)));
         loop {
-            match wait_below(target, index, self.below, WAIT_SECONDS) {
-                Err(CliError::Refused { code, .. })
-                    if code == "timed-out" && !self.is_stopping() => {}
+            match with_client(target, |client| client.wait(index, Scope::Here, self.below, WAIT)) {
+                Err(CliError::Refused { code: Code::TimedOut, .. }) if !self.is_stopping() => {}
                 Err(error) => return Err(Setback::of(HookStep::Wait)(error)),
                 Ok(_) => break,
             }
@@ -231,7 +230,9 @@ impl HookAttempt<'_, '_> {
         let moment = node.ask(|client| {
             match client.moment(&At::Index(Index::new(index)), Freshness::Local) {
                 // Until its upgrade is finished, a cluster knows only the present.
-                Err(error) if error.is("blocked") => client.moment(&At::Now, Freshness::Local),
+                Err(error) if NoPast::of(error.code()) == Some(NoPast::NotRecorded) => {
+                    client.moment(&At::Now, Freshness::Local)
+                }
                 other => other,
             }
         })?;

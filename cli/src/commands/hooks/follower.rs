@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use pickbox_admin::files::client::{Client, FileError};
+use pickbox_admin::Code;
+use pickbox_admin::files::client::{ChangeWalk, Client, FileError, NoPast};
 use pickbox_admin::node::Freshness;
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
@@ -19,8 +20,6 @@ use crate::text::output::say;
 
 /// The pause before the daemon is asked again.
 const RECONNECT: Duration = Duration::from_millis(250);
-/// The error codes of a daemon that lacks the wanted part of the exact past.
-const NO_PAST: [&str; 4] = ["blocked", "compacted", "unknown-command", "bad-request"];
 
 /// Follows one path through restarts of the daemon.
 pub(super) struct PathFollower<'a> {
@@ -64,7 +63,7 @@ impl PathFollower<'_> {
         loop {
             let from = self.inbox.with_backlog(|backlog| backlog.upto().index);
             match self.watch(from, &status.node_id, last_error) {
-                Err(error) if error.is("compacted") => {}
+                Err(error) if error.has(Code::Compacted) => {}
                 other => return other.map_err(failed),
             }
             // The changes came faster than they were read, or the node took over the state of another one.
@@ -102,15 +101,17 @@ impl PathFollower<'_> {
     fn add_from_past(&self, since: u64, until: u64) -> Result<bool, FileError> {
         let (mut client, path) = (self.client(), self.below.clone());
         let (since, upto) = (Index::new(since), Index::new(until));
-        let mut query =
+        let query =
             ChangeQuery { path, since: Some(since), until: Some(upto), ..ChangeQuery::default() };
+        let mut walk = ChangeWalk::new(query, Freshness::Local);
         loop {
-            let page = match client.changes(&query, Freshness::Local) {
-                Ok(page) if page.exact_since <= since => page,
-                Err(error) if !NO_PAST.iter().any(|code| error.is(code)) => return Err(error),
+            let page = match walk.next_page(&mut client) {
+                Ok(None) => return Ok(true),
+                Ok(Some(page)) if page.exact_since <= since => page,
+                Err(error) if NoPast::of(error.code()).is_none() => return Err(error),
                 _ => return Ok(false),
             };
-            let is_done = self.inbox.with_backlog(|backlog| {
+            self.inbox.with_backlog(|backlog| {
                 for change in &page.changes {
                     for path in change.from.iter().chain([&change.path]) {
                         backlog.add(path, change.key.index.get(), clock::now());
@@ -119,12 +120,7 @@ impl PathFollower<'_> {
                 if page.next.is_none() {
                     backlog.advance(until);
                 }
-                page.next.is_none()
             });
-            if is_done {
-                return Ok(true);
-            }
-            query.after = page.next;
         }
     }
 

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use pickbox_admin::Code;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
 use serde::Serialize;
@@ -62,7 +63,7 @@ fn find(name: &str, shared: &SharedFlags) -> Result<Option<HookFiles>, CliError>
 fn not_found(name: &str) -> CliError {
     let text =
         format!("this host has no hook {name}; `pickbox hook list` shows the hooks of all hosts");
-    CliError::Refused { code: "not-found".to_owned(), text }
+    CliError::Refused { code: Code::NotFound, text }
 }
 
 /// The output of `remove --json`.

@@ -10,7 +10,7 @@ use super::backlog::{Backlog, LogPlace};
 use super::journal::{HookJournal, RunRecord, StepFailure, wall_ms};
 use super::launcher::{CommandEnd, HookLauncher};
 use super::notices::{StatusSummary, VerdictFilter};
-use crate::client::ask::{ask_within, parse};
+use crate::client::ask::with_client;
 use crate::exit::CliError;
 use crate::text::output::harmless;
 use crate::text::time_text;
@@ -72,7 +72,7 @@ pub(super) fn notify(launcher: &HookLauncher<'_>, journal: &mut HookJournal<'_>)
 }
 
 fn look(launcher: &HookLauncher<'_>) -> Result<StatusReport, CliError> {
-    parse(&ask_within(&launcher.hook.target, "STATUS json", PATIENCE)?).map(StatusReport::escaped)
+    with_client(&launcher.hook.target, |client| client.status(PATIENCE))
 }
 
 fn body(summary: &StatusSummary, report: &Result<StatusReport, CliError>) -> String {

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use pickbox_admin::files::client::{ChangeWalk, NoPast};
 use pickbox_admin::node::Freshness;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
@@ -32,7 +33,7 @@ pub(super) fn earlier_trees(
         session.status()?.nodes.iter().flat_map(|node| &node.vitals).flat_map(|it| &it.hooks);
     let twins = hooks.filter(|other| other.name == hook.name && other.path.as_ref() == Some(path));
     let served: Vec<u64> = twins.filter_map(|other| other.active_index).collect();
-    let mut query = ChangeQuery {
+    let query = ChangeQuery {
         path: path.clone(),
         since: Some(Index::new(since)),
         until: Some(Index::new(until)),
@@ -40,16 +41,17 @@ pub(super) fn earlier_trees(
         ..ChangeQuery::default()
     };
     let (mut node, mut changes, mut found) = (session.client()?, Vec::new(), Vec::new());
+    let mut walk = ChangeWalk::new(query, Freshness::Local);
     for _ in 0..PAGES_MAX {
-        let page = match node.client.changes(&query, Freshness::Local) {
-            Err(error) if error.is("blocked") || error.is("compacted") => break,
-            page => node.ask(|_| page)?,
+        let page = match node.ask(|client| walk.next_page(client)) {
+            Ok(Some(page)) => page,
+            Err(error) if NoPast::of(error.code()).is_none() => return Err(error),
+            _ => break,
         };
         changes.extend(page.changes.iter().map(|change| (change.key.index.get(), change.wall_ms)));
         changes.dedup_by_key(|(index, _)| *index);
         found = candidates(&changes, hook.job.quiet_time(), &served);
-        query.after = page.next;
-        if query.after.is_none() || found.len() >= STATES_MAX {
+        if found.len() >= STATES_MAX {
             break;
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pickbox_raft::clock;
+use pickbox_store::files::Index;
 use pickbox_store::hook_status::{HookState, HookStep};
 use pickbox_store::name::RelPath;
 
@@ -19,7 +20,7 @@ use super::live_link::{LiveLink, TreeName};
 use super::notifier;
 use super::state_directory::HookStateDirectory;
 use super::turn::HookTurn;
-use crate::client::barriers::flush_below;
+use crate::client::ask::with_client;
 use crate::daemon::threads::start_detached;
 use crate::exit::CliError;
 use crate::text::output::say;
@@ -192,7 +193,9 @@ impl PathWorker<'_, '_> {
     /// has such changes in its batch, so other runs are spared the question.
     fn look_for_echo(&self, batch: &HookBatch) {
         if batch.own_change.is_some()
-            && let Ok(upto) = flush_below(&self.launcher.hook.target, self.below, ECHO_SECONDS)
+            && let Ok(upto) = with_client(&self.launcher.hook.target, |client| {
+                client.flush(self.below, Duration::from_secs(ECHO_SECONDS)).map(Index::get)
+            })
         {
             self.launcher.inbox.with_backlog(|backlog| backlog.expect_echo(upto, clock::now()));
         }

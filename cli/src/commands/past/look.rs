@@ -3,6 +3,7 @@
 
 use std::io::Write;
 
+use pickbox_admin::Code;
 use pickbox_admin::files::client::{FileError, Opened, TreeWalk};
 use pickbox_admin::files::{EntryReport, NamedEntry};
 use pickbox_admin::node::Freshness;
@@ -155,8 +156,8 @@ impl PastFile {
                     content,
                 });
             }
-            _ if view.is_directory() => ("is-a-directory", "directory", "export"),
-            Some(_) => ("not-a-file", "symlink", "stat"),
+            _ if view.is_directory() => (Code::IsADirectory, "directory", "export"),
+            Some(_) => (Code::NotAFile, "symlink", "stat"),
             None => return Err(view.not_found(session)),
         };
         let (name, index) = (session.name(&view.path), view.moment.index);
@@ -164,7 +165,7 @@ impl PastFile {
             "{name} is a {kind} at index {index}: use `pickbox {command} {} --at @{index}`",
             shell_word(word)
         );
-        Err(CliError::Refused { code: code.to_owned(), text })
+        Err(CliError::Refused { code, text })
     }
 
     /// Writes the verified content. `told` is called with the number of bytes received and their total.

@@ -1,5 +1,6 @@
 //! A path at a moment, and the entries below it.
 
+use pickbox_admin::Code;
 use pickbox_admin::files::client::TreeWalk;
 use pickbox_admin::node::Freshness;
 use pickbox_store::name::RelPath;
@@ -9,9 +10,6 @@ use pickbox_store::record::Body;
 use crate::client::moment::AtArgument;
 use crate::client::{Access, NodeClient, Session};
 use crate::exit::CliError;
-
-/// The error code for a content that no node has.
-pub(super) const GONE: &str = "gone";
 
 /// What a path of the command line named at a moment.
 #[derive(Debug)]
@@ -59,7 +57,7 @@ impl PastView {
     pub(super) fn not_found(&self, session: &Session) -> CliError {
         let (name, index) = (session.name(&self.path), self.moment.index);
         let text = format!("{name} does not exist at index {index}");
-        CliError::Refused { code: "not-found".to_owned(), text }
+        CliError::Refused { code: Code::NotFound, text }
     }
 
     /// Whether the path is a directory or the folder itself.

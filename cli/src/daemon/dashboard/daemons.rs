@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use pickbox_admin::Code;
 use pickbox_raft::credentials::{self, Uid};
 use serde::Serialize;
 
@@ -62,7 +63,7 @@ impl HostDaemons {
             return Ok(address);
         }
         let text = format!("No daemon of this dashboard is running at {address}.");
-        Err(CliError::Refused { code: "not-found".to_owned(), text })
+        Err(CliError::Refused { code: Code::NotFound, text })
     }
 }
 

@@ -15,6 +15,7 @@ mod walks;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use pickbox_admin::Code;
 use pickbox_admin::http::{Answer, Exchange, JSON, Status, WORKER_PATH, Worker};
 use pickbox_raft::credentials::{Uid, is_self_or_root};
 use serde_json::json;
@@ -119,7 +120,7 @@ fn failure(error: &CliError) -> Answer {
         CliError::Usage(text) => Answer::text(Status::BadRequest, text),
         CliError::Cluster(text) => Answer::text(Status::Conflict, text),
         CliError::Refused { code, text } => {
-            let is_absent = ["not-found", "gone", "compacted"].contains(&code.as_str());
+            let is_absent = matches!(code, Code::NotFound | Code::Gone | Code::Compacted);
             Answer::text(if is_absent { Status::NotFound } else { Status::Unavailable }, text)
         }
         _ => Answer::text(Status::Unavailable, &error.to_string()),

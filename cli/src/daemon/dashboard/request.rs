@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use pickbox_admin::Code;
 use pickbox_admin::http::head::Method;
 use pickbox_admin::http::{Get, WORKER_PATH};
 use pickbox_admin::{dashboard, path_text};
@@ -71,7 +72,7 @@ impl FolderRequest {
             _ => {
                 let text =
                     "There is no such route. Actions need POST, and all else GET.".to_owned();
-                return Err(CliError::Refused { code: "not-found".to_owned(), text });
+                return Err(CliError::Refused { code: Code::NotFound, text });
             }
         })
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_admin::Code;
 use pickbox_admin::node::Freshness;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
@@ -30,8 +31,8 @@ impl ExactRestore<'_> {
         if self.path.is_root() {
             return Ok(false);
         }
-        let lines = match node.versions(self.path, Freshness::Fresh) {
-            Err(CliError::Refused { code, .. }) if code == "not-found" => return Ok(false),
+        let lines = match node.ask(|client| client.versions(self.path, Freshness::Fresh)) {
+            Err(CliError::Refused { code: Code::NotFound, .. }) => return Ok(false),
             lines => lines?,
         };
         let selection::FoundVersion::Former(line) = selection::version(&lines, self.at.get())

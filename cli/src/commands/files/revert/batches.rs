@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_admin::Code;
 use pickbox_store::content_id::INLINE_BYTES_MAX;
 use pickbox_store::engine::VERSIONS_AHEAD_MAX;
 use pickbox_store::files::{Source, Step};
@@ -28,19 +29,19 @@ const LARGE_MAX: usize = VERSIONS_AHEAD_MAX - 16;
 /// Most bytes of large files. Every node needs room for them beside the files that they replace.
 pub(super) const LARGE_BYTES_MAX: u64 = 64 << 20;
 /// The refusals that may concern a single path.
-const OF_ONE_PATH: [&str; 12] = [
-    "conflict",
-    "gone",
-    "locked",
-    "ignored",
-    "not-found",
-    "not-a-directory",
-    "is-a-directory",
-    "bad-request",
-    "too-many",
-    "too-large",
-    "too-long",
-    "no-space",
+const OF_ONE_PATH: [Code; 12] = [
+    Code::Conflict,
+    Code::Gone,
+    Code::Locked,
+    Code::Ignored,
+    Code::NotFound,
+    Code::NotADirectory,
+    Code::IsADirectory,
+    Code::BadRequest,
+    Code::TooMany,
+    Code::TooLarge,
+    Code::TooLong,
+    Code::NoSpace,
 ];
 
 /// The tasks of one transaction.
@@ -88,16 +89,16 @@ pub(super) fn carry_out(
             let (before, is_last) = (tasks.len() - rest.len(), after.is_empty());
             match send(TaskBatch { steps, before, is_last, large_bytes }) {
                 Ok(index) => Ok(index),
-                Err(CliError::Refused { code, text }) if OF_ONE_PATH.contains(&code.as_str()) => {
+                Err(CliError::Refused { code, text }) if OF_ONE_PATH.contains(&code) => {
                     if count > 1 {
                         limit = count / 2;
                         continue;
                     }
-                    achieved.is_any_gone |= code == "gone";
+                    achieved.is_any_gone |= code == Code::Gone;
                     // A new release or an encrypted copy may be all that is left of such a file.
-                    keeps_files |= (code == "gone" || code == "no-space")
+                    keeps_files |= (code == Code::Gone || code == Code::NoSpace)
                         && first.changes.iter().any(|change| change.verb == Verb::Create);
-                    Err(reason(&code, &text))
+                    Err(reason(code, &text).to_owned())
                 }
                 Err(error) => return Achieved { stopped: Some(error), ..achieved },
             }
@@ -196,13 +197,15 @@ impl BatchLoad {
 }
 
 /// Why a task failed, without what the node says about the whole transaction.
-fn reason(code: &str, text: &str) -> String {
-    let mut parts = text.split(": nothing was ").flat_map(|part| part.split("; nothing was "));
-    let text = parts.next().unwrap_or(text);
+fn reason(code: Code, text: &str) -> &str {
     match code {
-        "conflict" => "it was changed while this command ran".to_owned(),
-        // The text begins with the hash of the content.
-        "gone" => text.split_once(": ").map_or(text, |(_, why)| why).to_owned(),
-        _ => text.to_owned(),
+        Code::Conflict | Code::NotFound => "it was changed while this command ran",
+        Code::Gone => "its content could not be fetched from any node",
+        Code::Locked => "it is locked by another client",
+        Code::Ignored => "it is ignored; `pickbox why` names the rule",
+        Code::NotADirectory => "one of its parents is not a directory",
+        Code::IsADirectory => "a directory is in the way, or is not empty",
+        Code::NoSpace => "the disk of the node has no room for it",
+        _ => text,
     }
 }

@@ -9,10 +9,12 @@ use std::ops::ControlFlow;
 use std::str::FromStr;
 use std::time::Duration;
 
-use pickbox_admin::node::Freshness;
+use pickbox_admin::Code;
+use pickbox_admin::node::{Freshness, Scope};
 use pickbox_raft::clock;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::files::{Index, Step, Transaction};
+use pickbox_store::name::RelPath;
 use pickbox_store::past::At;
 use pickbox_store::restoring::JobMark;
 use pickbox_store::snapshots::SnapshotChange;
@@ -21,8 +23,8 @@ use super::batches::{Achieved, LARGE_BYTES_MAX, carry_out};
 use super::planner::Task;
 use super::reading;
 use super::summary::{JobSummary, LeftPath};
-use crate::client::ask::ask_ok;
 use crate::client::{NodeClient, Session, SharedFlags};
+use crate::commands::barriers::{flush_with_progress, wait_with_progress};
 use crate::commands::files::tokens;
 use crate::commands::transfers::with_progress;
 use crate::exit::{CliError, Exit};
@@ -37,7 +39,7 @@ const SAME_MEANING: Duration = Duration::from_mins(15);
 /// The space that a file takes in the history is a multiple of this.
 const BLOCK_BYTES: u64 = 4096;
 /// How long to wait for this host's edits before a job, and for its folder afterwards.
-const BARRIER_SECONDS: u64 = 10;
+const BARRIER: Duration = Duration::from_secs(10);
 
 /// The name of a job on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,14 +100,13 @@ impl<'a> JobRun<'a> {
     /// first, so that they can be taken back, and are in the history if they are replaced.
     ///
     /// # Errors
-    /// One for which [`has_no_exact_past`] holds, among others.
+    /// Among others, if there is no exact past.
     pub(crate) fn begin(
         (session, shared): (&'a Session, &'a SharedFlags),
         node: &mut NodeClient,
         arguments: &[&str],
     ) -> Result<Self, CliError> {
-        let flush = format!("FLUSH timeout {BARRIER_SECONDS}");
-        let flushed = with_progress(session.target(), || ask_ok(session.target(), &flush));
+        let flushed = flush_with_progress(session.target(), &RelPath::root(), BARRIER);
         let now = node.ask(|client| client.moment(&At::Now, Freshness::Fresh))?.index;
         node.ask(|client| client.moment(&At::Index(now), Freshness::Fresh))?;
         if let Err(error) = flushed {
@@ -170,7 +171,7 @@ impl<'a> JobRun<'a> {
         let create = SnapshotChange::Create { name, is_copied: false };
         // If the name is taken, an earlier run took the snapshot.
         if let Err(error) = node.ask(|client| client.change_snapshots(create))
-            && !matches!(&error, CliError::Refused { code, .. } if code == "taken")
+            && !matches!(&error, CliError::Refused { code: Code::Taken, .. })
         {
             return Err(error);
         }
@@ -243,16 +244,12 @@ pub(crate) fn transaction(mark: Option<JobMark>, steps: Vec<Step>) -> Transactio
     Transaction { steps, tokens: tokens(), ..Transaction::default() }
 }
 
-/// Whether an error says that the node or the cluster records no exact past.
-pub(crate) fn has_no_exact_past(error: &CliError) -> bool {
-    matches!(error, CliError::Refused { code, .. } if ["blocked", "unknown-command"].contains(&code.as_str()))
-}
-
 /// Waits until the node's folder has the changes. The cluster has them in any case, so a delay is no failure.
 pub(crate) fn await_folder(session: &Session, shared: &SharedFlags, indices: &[u64]) {
     let Some(last) = indices.last() else { return };
-    let wait = format!("WAIT {last} timeout {BARRIER_SECONDS}");
-    if with_progress(session.target(), || ask_ok(session.target(), &wait)).is_err() {
+    if wait_with_progress(session.target(), Some(*last), Scope::Here, &RelPath::root(), BARRIER)
+        .is_err()
+    {
         say(format_args!(
             "pickbox: the changes are committed, but not yet in {}. To wait for them: {}",
             session.folder_name(),

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
-use pickbox_admin::files::client::TreeWalk;
+use pickbox_admin::Code;
+use pickbox_admin::files::client::{ChangeWalk, TreeWalk};
 use pickbox_admin::node::Freshness;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
@@ -69,27 +70,27 @@ pub(crate) fn picture(
 /// Visits changes until `visit` has enough.
 pub(crate) fn changes(
     node: &mut NodeClient,
-    mut query: ChangeQuery,
+    query: ChangeQuery,
     mut visit: impl FnMut(PastChange) -> ControlFlow<()>,
 ) -> Result<(), CliError> {
     let (mut progress, mut count) = (Progress::new("reading the history".to_owned()), 0);
-    loop {
-        let page = node.ask(|client| client.changes(&query, Freshness::Fresh))?;
-        if query.since.is_some_and(|since| since < page.exact_since) {
+    let (since, mut walk) = (query.since, ChangeWalk::new(query, Freshness::Fresh));
+    while let Some(page) = node.ask(|client| walk.next_page(client))? {
+        if since.is_some_and(|since| since < page.exact_since) {
             let text = format!(
                 "the exact past begins at index {}, so earlier changes cannot be taken back: pass \
                  --since @{0} or a later moment",
                 page.exact_since
             );
-            return Err(CliError::Refused { code: "compacted".to_owned(), text });
+            return Err(CliError::Refused { code: Code::Compacted, text });
         }
         count += page.changes.len();
         progress.tell_text(&format!("{count} changes"));
-        if page.changes.into_iter().try_for_each(&mut visit).is_break() || page.next.is_none() {
-            return Ok(());
+        if page.changes.into_iter().try_for_each(&mut visit).is_break() {
+            break;
         }
-        query.after = page.next;
     }
+    Ok(())
 }
 
 /// The query for all changes, the newest first.

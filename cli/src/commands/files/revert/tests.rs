@@ -1,5 +1,6 @@
 //! Restores and undos against a model of the folder.
 
+use pickbox_admin::Code;
 use pickbox_store::files::{Source, Step};
 use pickbox_store::name::RelPath;
 use pickbox_store::record::{Attributes, Body, FileId};
@@ -199,10 +200,10 @@ fn send_all(folder: &mut FolderModel, tasks: &[Task]) -> (Achieved, u64) {
         requests += 1;
         let code = match batch.steps.iter().any(is_gone) {
             false if folder.commit(&batch.steps, &Maker::ThisCommand) => return Ok(requests),
-            false => "conflict",
-            true => "gone",
+            false => Code::Conflict,
+            true => Code::Gone,
         };
-        Err(CliError::Refused { code: code.to_owned(), text: String::new() })
+        Err(CliError::Refused { code, text: String::new() })
     });
     (achieved, requests)
 }

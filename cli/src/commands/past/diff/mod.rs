@@ -6,6 +6,7 @@ mod patch;
 use std::borrow::Cow;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::Code;
 use pickbox_admin::holds::ReportedPath;
 use pickbox_admin::node::Freshness;
 use pickbox_raft::terminal::escaped;
@@ -18,7 +19,7 @@ pub(crate) use self::patch::hunks;
 use self::patch::{PatchSection, sections};
 use super::difference::{EntryAt, in_words};
 use super::look::FullReport;
-use super::view::{GONE, PastView};
+use super::view::PastView;
 use crate::client::moment::AtArgument;
 use crate::client::{NodeClient, Session, SharedFlags, failed};
 use crate::exit::{CliError, Exit};
@@ -62,7 +63,7 @@ pub(crate) fn diff(arguments: &DiffArguments, shared: &SharedFlags) -> Result<Ex
     if !old.is_there() && !new.is_there() {
         let (name, from) = (session.name(&old.path), old.moment.index);
         let text = format!("{name} exists neither at index {from} nor at index {}", moment.index);
-        return Err(CliError::Refused { code: "not-found".to_owned(), text });
+        return Err(CliError::Refused { code: Code::NotFound, text });
     }
     let (mut progress, mut count) = (Progress::new("comparing".to_owned()), 0_u64);
     let mut old_entries = entries(&old, session.client()?);
@@ -203,7 +204,7 @@ fn show_patch(node: &mut NodeClient, sections: &[PatchSection<'_>]) -> Result<Ex
         "the diff is incomplete: no node that is online has both contents of the files listed above \
          ({gone_count} in all)"
     );
-    Err(CliError::Refused { code: GONE.to_owned(), text })
+    Err(CliError::Refused { code: Code::Gone, text })
 }
 
 /// The texts of both sides of a section.
@@ -223,7 +224,7 @@ fn texts(
         match entry.map(|entry| &entry.body) {
             Some(Body::File { size, content }) => {
                 match node.client.content(*size, *content, &mut bytes) {
-                    Err(error) if error.is(GONE) => return Ok(Err(Unshown::Gone)),
+                    Err(error) if error.has(Code::Gone) => return Ok(Err(Unshown::Gone)),
                     other => other.map_err(|error| failed(&node.target, error))?,
                 }
             }

@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use pickbox_admin::Code;
 use pickbox_admin::files::client::FileError;
 use pickbox_admin::table::bytes_words;
 use pickbox_store::content_id::ContentId;
@@ -19,7 +20,7 @@ use serde::Serialize;
 use super::local_copy::{LocalCopies, PIECE_BYTES, VerifiedFile};
 use super::sink::TreeSink;
 use crate::client::{NodeClient, Session, failed};
-use crate::commands::past::view::{GONE, PastView};
+use crate::commands::past::view::PastView;
 use crate::exit::CliError;
 use crate::text::output::Progress;
 
@@ -186,7 +187,7 @@ fn find(
     let mut bytes = Vec::new();
     match node.client.content(size, content, &mut bytes) {
         Ok(()) => Ok(Supply::Ready(bytes)),
-        Err(error) if error.is(GONE) => Ok(Supply::Gone),
+        Err(error) if error.has(Code::Gone) => Ok(Supply::Gone),
         Err(error) => Err(failed(&node.target, error)),
     }
 }
@@ -226,9 +227,10 @@ impl CopyOutput<'_> {
             let fetched = node.client.content(size, content, &mut rest);
             match (fetched, rest.error) {
                 (_, Some(error)) => return Err(error),
-                (Err(error), _) if error.is(GONE) && rest.done == 0 => return Ok(false),
+                (Err(error), _) if error.has(Code::Gone) && rest.done == 0 => return Ok(false),
                 (Err(FileError::Refused { code, text }), _) => {
-                    return Err(CliError::Refused { code, text: format!("{path}: {text}") });
+                    let text = format!("{path}: {text}");
+                    return Err(failed(&node.target, FileError::Refused { code, text }));
                 }
                 (fetched, _) => fetched.map_err(|error| failed(&node.target, error))?,
             }

@@ -12,6 +12,7 @@ use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::Code;
 use pickbox_admin::node::Freshness;
 use pickbox_admin::table::bytes_words;
 use pickbox_raft::terminal::{shell_path, shell_word};
@@ -22,7 +23,7 @@ use serde::Serialize;
 use self::archive::Archive;
 use self::copier::{CopyTally, TreeCopy};
 use self::directory::{DirectoryWriter, Shortfalls};
-use super::view::{GONE, PastView};
+use super::view::PastView;
 use crate::client::moment::AtArgument;
 use crate::client::{Session, SharedFlags};
 use crate::exit::{CliError, Exit};
@@ -100,7 +101,7 @@ pub(crate) fn export(arguments: &ExportArguments, shared: &SharedFlags) -> Resul
             "the export lacks {}, listed above, whose content no node that is online has; the rest was exported",
             files_words(tally.missing)
         );
-        return Err(CliError::Refused { code: GONE.to_owned(), text });
+        return Err(CliError::Refused { code: Code::Gone, text });
     }
     Ok(exit)
 }
@@ -122,7 +123,7 @@ pub(crate) fn write_tree(
     }
     let Some(path) = gone else { return Ok(()) };
     let text = format!("no node that is online has the content of {path}");
-    Err(CliError::Refused { code: GONE.to_owned(), text })
+    Err(CliError::Refused { code: Code::Gone, text })
 }
 
 /// A copy whose top keeps its last name.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_admin::files::client::ChangeWalk;
 use pickbox_admin::node::Freshness;
 use pickbox_store::files::Index;
 use pickbox_store::history_rows::HistoryKey;
@@ -73,12 +74,12 @@ impl ChangeSearch<'_> {
         // Below the top, the renames of other nodes are needed to follow the path.
         let node_name = self.node_name.filter(|_| path.is_root()).map(str::to_owned);
         let (since, order) = (self.since, ChangeOrder::NewestFirst);
-        let mut query =
+        let query =
             ChangeQuery { path: path.clone(), node: node_name, since, until, order, after: None };
         // The entry that decided it, and the length of the path that it moved.
         let mut origin = None::<(Index, usize, Provenance)>;
-        loop {
-            let page = node.ask(|client| client.changes(&query, self.freshness))?;
+        let mut walk = ChangeWalk::new(query, self.freshness);
+        while let Some(page) = node.ask(|client| walk.next_page(client))? {
             for (change, state) in page.changes.into_iter().zip(page.states) {
                 let (index, depth) = (change.key.index, change.path.as_bytes().len());
                 let is_full = found.len() >= self.count_max
@@ -97,11 +98,8 @@ impl ChangeSearch<'_> {
                     }
                 }
             }
-            query.after = page.next;
-            if query.after.is_none() {
-                return Ok(origin.map(|it| it.2));
-            }
         }
+        Ok(origin.map(|it| it.2))
     }
 }
 

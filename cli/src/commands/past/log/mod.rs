@@ -10,6 +10,8 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::Code;
+use pickbox_admin::files::client::NoPast;
 use pickbox_admin::node::{Freshness, VersionReport, VersionState};
 use pickbox_raft::terminal::escaped;
 use pickbox_store::files::Index;
@@ -30,8 +32,6 @@ use crate::text::time_text;
 
 /// Most lines to list without `--since`.
 const LINES_MAX: usize = 1_000;
-/// The error codes of a node or a cluster that has no exact past, and of a moment before it.
-const NOT_EXACT: [&str; 3] = ["unknown-command", "blocked", "compacted"];
 
 /// List the changes of a file or directory with their host and time: writes, deletions, renames, modes, owners and
 /// attributes. The newest come first. VERSION is PATH@INDEX, where the index is the sequence number of the change;
@@ -72,8 +72,12 @@ enum PeriodEnd {
 impl PeriodEnd {
     fn of(node: &mut NodeClient, at: &AtArgument, freshness: Freshness) -> Result<Self, CliError> {
         match (at.resolve(node, freshness), &at.0) {
-            (Err(error), At::Index(index)) if is_not_exact(&error) => Ok(Self::Entry(*index)),
-            (Err(error), At::Time(wall_ms)) if is_not_exact(&error) => Ok(Self::Time(*wall_ms)),
+            (Err(error), At::Index(index)) if NoPast::of(error.code()).is_some() => {
+                Ok(Self::Entry(*index))
+            }
+            (Err(error), At::Time(wall_ms)) if NoPast::of(error.code()).is_some() => {
+                Ok(Self::Time(*wall_ms))
+            }
             (moment, _) => moment.map(|moment| Self::Entry(moment.index)),
         }
     }
@@ -84,10 +88,6 @@ impl PeriodEnd {
             Self::Time(end) => wall_ms <= end,
         }
     }
-}
-
-fn is_not_exact(error: &CliError) -> bool {
-    matches!(error, CliError::Refused { code, .. } if NOT_EXACT.contains(&code.as_str()))
 }
 
 /// The changes that are asked for.
@@ -166,7 +166,7 @@ fn check_names(
         ),
         _ => return Ok(()),
     };
-    Err(CliError::Refused { code: "not-found".to_owned(), text })
+    Err(CliError::Refused { code: Code::NotFound, text })
 }
 
 /// The lines, the newest first.
@@ -184,7 +184,7 @@ fn read(
         freshness,
     };
     let (mut lines, exact_since) = match search.run(node, path) {
-        Err(error) if is_not_exact(&error) => (Vec::new(), u64::MAX),
+        Err(error) if NoPast::of(error.code()).is_some() => (Vec::new(), u64::MAX),
         found => (exact_lines(found?), AtArgument::NOW.resolve(node, freshness)?.exact_since.get()),
     };
     // The list begins after this entry, if it does not reach back before the exact past.
@@ -255,9 +255,12 @@ fn displaced(
         Some(newest) => newest.kind != "directory",
         None => false,
     };
-    let mut own = match if path.is_root() { Ok(Vec::new()) } else { node.versions(path, freshness) }
-    {
-        Err(CliError::Refused { code, .. }) if code == "not-found" => Vec::new(),
+    let mut own = match if path.is_root() {
+        Ok(Vec::new())
+    } else {
+        node.ask(|client| client.versions(path, freshness))
+    } {
+        Err(CliError::Refused { code: Code::NotFound, .. }) => Vec::new(),
         other => other?,
     };
     let is_file = is_file(&own);
@@ -267,9 +270,7 @@ fn displaced(
     }
     match of_directory(node) {
         // A node of 0.1.0 has no history of directories.
-        Err(CliError::Refused { code, .. }) if code == "unknown-command" && !path.is_root() => {
-            Ok(own)
-        }
+        Err(CliError::Refused { code: Code::UnknownCommand, .. }) if !path.is_root() => Ok(own),
         other => other.map(|versions| versions.unwrap_or(own)),
     }
 }

@@ -1,0 +1,64 @@
+//! A wait or a flush that outlasts a restart of the daemon and an election. Both are safe to repeat.
+
+use std::time::{Duration, Instant};
+
+use pickbox_admin::client::Target;
+use pickbox_admin::node::Scope;
+use pickbox_raft::clock;
+use pickbox_store::files::Index;
+use pickbox_store::name::RelPath;
+
+use crate::client::ask::with_client;
+use crate::exit::CliError;
+
+/// The pause before the node is asked again.
+pub(super) const PAUSE: Duration = Duration::from_millis(20);
+/// The shortest timeout of a request.
+pub(super) const TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// The longest one.
+pub(super) const TIMEOUT_MAX: Duration = Duration::from_hours(24);
+
+/// What to wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Barrier {
+    /// The folder shows the changes up to this index, or else up to the latest.
+    Wait(Option<Index>),
+    /// The changes in the folder are committed.
+    Flush,
+}
+
+impl Barrier {
+    /// Waits for a path until a deadline.
+    pub(super) fn pass(
+        self,
+        target: &Target,
+        below: &RelPath,
+        until: Instant,
+    ) -> Result<(), CliError> {
+        self.pass_within(target, below, until, TIMEOUT_MAX)
+    }
+
+    /// The same, but a node that works gets at most `timeout`.
+    pub(super) fn pass_within(
+        self,
+        target: &Target,
+        below: &RelPath,
+        until: Instant,
+        timeout: Duration,
+    ) -> Result<(), CliError> {
+        loop {
+            let timeout =
+                until.saturating_duration_since(clock::now()).min(timeout).max(TIMEOUT_MIN);
+            let answer = with_client(target, |client| match self {
+                Self::Wait(index) => client.wait(index, Scope::Here, below, timeout),
+                Self::Flush => client.flush(below, timeout),
+            });
+            match answer {
+                Err(error) if error.is_transient() && clock::now() < until => {
+                    std::thread::sleep(PAUSE);
+                }
+                _ => return answer.map(drop),
+            }
+        }
+    }
+}
