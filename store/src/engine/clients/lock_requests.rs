@@ -3,7 +3,7 @@
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::outbound::api_write::ApiWrite;
-use crate::engine::ports::{Answer, Freshness, Request};
+use crate::engine::ports::{Answer, Request};
 use crate::engine::state::Engine;
 use crate::files::FileAnswer;
 use crate::locks::LockOp;
@@ -19,7 +19,7 @@ impl Engine {
         ttl_ms: u64,
     ) -> Result<(), Fatal> {
         if self.may(Activity::Write) && self.index.locks().is_free(&path, &[]).is_err() {
-            return self.read(Request { freshness: Freshness::Fresh, ..request });
+            return self.read(request);
         }
         self.propose_lock(request, path, ttl_ms);
         Ok(())
