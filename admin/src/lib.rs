@@ -53,7 +53,7 @@ pub use protocol::{
 pub use report::mirrors as mirror_report;
 pub use report::status::StatusReport;
 pub use report::verdict::ClusterVerdict;
-pub use report::{history, hooks, node_report, serving, status, transfers, verdict, why};
+pub use report::{history, hooks, node_report, problems, serving, status, transfers, verdict, why};
 pub use server::admin_group::{GroupSource, SystemGroups, user_number};
 pub use server::denial::{DEFAULT_ADMIN_GROUP, READER_GRANT, admin_grant};
 pub use server::limits::Limits;

@@ -1,4 +1,7 @@
 # Alerts for Prometheus (rule_files:). docs/settings.md, "Alerts", says what to do about each.
+#
+# pickbox_problem has a series for each problem that `pickbox status` lists, for as long as it lasts. Every node reports
+# the problems of all, so the rules merge the reports. PickboxAlarm covers each kind that has no rule of its own.
 groups:
   - name: pickbox
     rules:
@@ -10,32 +13,32 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           description: "Its folder is still usable, but is not replicated until pickboxd runs again. See journalctl -u pickboxd."
       - alert: PickboxNoLeader
-        expr: pickbox_has_leader == 0
+        expr: pickbox_problem{kind="no-quorum"}
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no leader"
           description: "This node cannot commit changes. Either a majority of the voters is down, or this node cannot reach them."
       - alert: PickboxDigestsDiffer
-        expr: increase(pickbox_digest_differences_total[1h]) > 0
+        expr: max by (cluster, member) (pickbox_problem{kind="digests-differ"})
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} and another node have different file indexes (root digests)"
+          summary: "{{ $labels.member }} and another node have different file indexes (root digests)"
           description: "Run `pickbox status` on each node. The node that differs from the majority reports what to do."
       - alert: PickboxDiskFull
-        expr: increase(pickbox_space_shortages_total[10m]) > 0 or increase(pickbox_log_full_total[10m]) > 0
+        expr: max by (cluster, member) (pickbox_problem{kind="disk-full"})
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full"
+          summary: "The disk of {{ $labels.member }} is full"
           description: "No data is lost, but replication is stopped on this node until you free some space."
       - alert: PickboxDeletionsHeld
-        expr: pickbox_pending{part="held"} > 0
+        expr: max by (cluster, member, hold) (pickbox_problem{kind="held"})
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} holds {{ $value }} deletions"
+          summary: "Changes of {{ $labels.member }} are held as {{ $labels.hold }}"
           description: "Unusually many files were deleted or overwritten. Review them with `pickbox held`, then approve or reject the change."
       - alert: PickboxMemberUnreachable
-        expr: pickbox_member_connected == 0
+        expr: pickbox_problem{kind="unreachable"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -56,33 +59,49 @@ groups:
           summary: "Changes are not being written to the folder of {{ $labels.instance }}"
           description: "`pickbox status` on that node lists the waiting files and the reasons."
       - alert: PickboxBlocked
-        expr: pickbox_pending{part="blocked"} > 0
+        expr: max by (cluster, member) (pickbox_problem{kind="blocked"})
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} files cannot be written to the folder on {{ $labels.instance }}"
+          summary: "Changes cannot be written to the folder on {{ $labels.member }}"
           description: "`pickbox status` on that node lists the files and what to do."
       - alert: PickboxAlarm
-        expr: pickbox_alarms > 0
+        expr: >-
+          max by (cluster, kind, member, mirror) (pickbox_problem{
+            kind!~"no-quorum|digests-differ|disk-full|held|unreachable|blocked|unwatched|hook-.*|mirror-failing|mirror-offline"
+          })
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has a problem that needs attention"
-          description: "`pickbox status` on that node describes it."
+          summary: '{{ or $labels.member $labels.mirror "The cluster" }} needs attention: {{ $labels.kind }}'
+          description: "`pickbox status` describes the problem."
       - alert: PickboxHookFailing
-        # Every node reports the hooks of all nodes: one alert for each hook is enough.
-        expr: max by (cluster, member, hook) (pickbox_hook_failing * on (job, instance) group_left (cluster) pickbox_node_info) > 0
+        expr: max by (cluster, kind, member, mirror, hook) (pickbox_problem{kind=~"hook-.*"})
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "The hook {{ $labels.hook }} is failing on {{ $labels.member }}"
+          summary: "The hook {{ $labels.hook }} is failing on {{ or $labels.member $labels.mirror }}: {{ $labels.kind }}"
           description: "Its service may still use the previous files. `pickbox status` shows the error and what to do."
+      - alert: PickboxMirrorFailing
+        expr: max by (cluster, mirror) (pickbox_problem{kind="mirror-failing"})
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} cannot follow the cluster"
+          description: "Its files may be outdated. `pickbox status` shows the error."
+      - alert: PickboxMirrorOffline
+        expr: max by (cluster, mirror) (pickbox_problem{kind="mirror-offline"})
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} is offline"
+          description: "Its files may be outdated. Start it, or remove it with `pickbox mirrors revoke`."
       - alert: PickboxUnwatched
-        expr: pickbox_unwatched_directories > 0
+        expr: max by (cluster, member) (pickbox_problem{kind="unwatched"})
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} directories on {{ $labels.instance }} have no inotify watch"
+          summary: "Directories on {{ $labels.member }} have no inotify watch"
           description: "Changes in them are found by scans, up to 30 s late. Raise fs.inotify.max_user_watches."
       - alert: PickboxSlowDisk
         expr: histogram_quantile(0.99, rate(pickbox_log_sync_seconds_bucket[10m])) > 0.25

@@ -152,6 +152,7 @@ pub struct RoleChange {
 
 /// The status of the log at one moment.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent fact")]
 pub struct Status {
     /// The cluster.
     pub cluster: ClusterId,
@@ -173,8 +174,10 @@ pub struct Status {
     pub changing: bool,
     /// The join tokens in force, including expired ones, which leaders refuse.
     pub tokens: Vec<JoinToken>,
-    /// Problems that need an operator's attention, as text.
+    /// Why other members refuse this node, as texts for an operator.
     pub alarms: Vec<String>,
+    /// Whether a write of the log waits for disk space.
+    pub is_log_full: bool,
     /// Whether this node was removed for good. False for a node that still catches up with the log
     /// in which it joined.
     pub is_removed: bool,

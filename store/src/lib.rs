@@ -50,4 +50,6 @@ pub use pickbox_types::{
     past, pattern, reconcile, record, reftable, requests, restoring, rules, scrub, sessions,
     snapshots, status, thinning, time, transfers, why, xattr,
 };
-pub use pickbox_types::{brake, forget, hook_status, mirror_status, mirrors};
+pub use pickbox_types::{
+    alarm, brake, forget, hook_status, mirror_contact, mirror_status, mirrors, problem_kind,
+};

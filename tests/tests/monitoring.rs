@@ -6,6 +6,8 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
+    use pickbox_admin::problems::ProblemKind;
+
     fn read(path: &str) -> String {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         fs::read_to_string(root.join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
@@ -23,7 +25,7 @@ mod tests {
         for path in ["packaging/monitoring/alerts.yml", "packaging/monitoring/grafana.json"] {
             let text = read(path);
             let asked = metrics(&text);
-            assert!(asked.len() > 10, "{path}: {asked:?}");
+            assert!(asked.contains("pickbox_ready"), "{path}: {asked:?}");
             let unknown: Vec<_> = asked.into_iter().filter(|name| !known.contains(*name)).collect();
             assert!(unknown.is_empty(), "{path} asks for {unknown:?}");
         }
@@ -43,5 +45,20 @@ mod tests {
         for name in names {
             assert!(manual.contains(&format!("`{name}`")), "{name} is not in docs/settings.md");
         }
+    }
+
+    #[test]
+    fn each_kind_of_problem_is_explained_and_the_alerts_name_no_other() {
+        let (alerts, manual) = (read("packaging/monitoring/alerts.yml"), read("docs/problems.md"));
+        for kind in ProblemKind::ALL.iter().filter(|kind| **kind != ProblemKind::Unstated) {
+            assert!(manual.contains(&format!("`{}`", kind.word())), "{kind:?}");
+        }
+        let after = |start: &str| -> BTreeSet<&str> {
+            let values = alerts.split(start).skip(1).filter_map(|rest| rest.split('"').next());
+            values.flat_map(|value| value.split('|')).collect()
+        };
+        let named = after("kind=\"");
+        assert!(named.iter().all(|word| ProblemKind::ALL.iter().any(|it| it.word() == *word)));
+        assert_eq!(after("kind!~\""), &named | &after("kind=~\""), "each kind has one alert");
     }
 }

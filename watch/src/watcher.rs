@@ -135,7 +135,7 @@ pub struct Counts {
     pub linked: usize,
     /// Some of the files that are open for writing, those with snapshots first.
     pub open_files: Vec<OpenFile>,
-    /// Problems that need attention, a sentence each.
+    /// The message about missing watches, if there are any.
     pub alarms: Vec<String>,
     /// Facts worth knowing that need no action, a sentence each.
     pub notices: Vec<String>,

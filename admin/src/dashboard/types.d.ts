@@ -8,18 +8,20 @@ interface Folder { daemon: string; rights: Rights; rights_max: Rights; status: S
 
 interface Status {
   verdict: 'ok' | 'degraded' | 'no-quorum';
-  reasons: { node_id: string; text: string; detail: string | null }[];
+  reasons: Problem[];
   node_id: string; cluster_id: string; leader_id: string | null; version: string; data_dir: string | null;
   is_removed: boolean; upgrade: string | null; commit_index: number; applied_index: number;
   conflicts: number; root_digest: string; counters: Record<string, number>;
   nodes: Host[]; mirrors?: Mirror[];
 }
 
+interface Problem { kind: string; node_id: string; is_mirror: boolean; hook: string | null; text: string; detail: string | null }
+
 interface Host {
   node_id: string; reached: 'yes' | 'silent' | 'no'; leads: boolean; member: string;
   behind: number | null; heard_ms_ago: number | null;
   version?: string; term?: number; commit_index?: number; placed_index?: number; pending?: number; held?: number;
-  watcher?: string; alarms?: string[]; spread?: { counts: number[] };
+  watcher?: string; spread?: { counts: number[] };
   disk?: { free_bytes: number; total_bytes: number } | null;
   holds?: Hold[]; overwrites?: { id: string; undo_since: number | null }[];
   hooks?: Hook[]; transfers?: Transfer[];
@@ -28,8 +30,8 @@ interface Host {
 interface Hold { id: string; since_ms: number; files: number; directories: number; paths: string[] }
 
 interface Hook {
-  name: string; trigger: 'changes' | 'status'; path: string | null; state: string; failure: object | null;
-  is_looping: boolean; runs: number; failures: number; last_run_ms: number | null;
+  name: string; trigger: 'changes' | 'status'; path: string | null; state: string;
+  runs: number; failures: number; last_run_ms: number | null;
 }
 
 interface Mirror { name: string; directory: string | null; served_by: string | null; behind: number | null; problem: string | null }

@@ -1,5 +1,6 @@
 //! The table of metrics: the name, the kind and the meaning of each figure in a [`StatusReport`].
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Write};
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use pickbox_types::hook_status::HookStatus;
 use pickbox_types::mirror_status::MirrorStatus;
 
 use crate::report::node_report::Reached;
+use crate::report::problems::{Problem, ProblemId, ProblemKind};
 use crate::report::status::{Distribution, StatusReport};
 
 /// The kind of a metric.
@@ -324,9 +326,24 @@ const REPORT_METRICS: &[ReportMetric] = &[
         values: |report| one(report.conflicts),
     },
     ReportMetric {
+        name: "pickbox_problems",
+        kind: MetricKind::Gauge,
+        help: "Problems of the cluster, its mirrors and their hooks; 0 if the verdict is OK.",
+        values: |report| one(wide(problem_ids(report).len())),
+    },
+    ReportMetric {
+        name: "pickbox_problem",
+        kind: MetricKind::Gauge,
+        help: "1 for each problem while it lasts; the labels identify it, and `pickbox status` describes it.",
+        values: |report| {
+            let value = |id| (problem_labels(&report.cluster_id, &id), Value::Count(1));
+            problem_ids(report).into_iter().map(value).collect()
+        },
+    },
+    ReportMetric {
         name: "pickbox_alarms",
         kind: MetricKind::Gauge,
-        help: "Problems that need attention; `pickbox status` lists them.",
+        help: "Alarms that this node raises; they are part of pickbox_problems.",
         values: |report| one(wide(report.alarms.len())),
     },
     ReportMetric {
@@ -353,7 +370,7 @@ const REPORT_METRICS: &[ReportMetric] = &[
     ReportMetric {
         name: "pickbox_hook_failing",
         kind: MetricKind::Gauge,
-        help: "Whether the member's hook has failed, triggers itself, or has no runner.",
+        help: "Whether the member's hook has a problem.",
         values: |report| of_hooks(report, |hook| Some(Value::Count(u64::from(hook.is_failing())))),
     },
     ReportMetric {
@@ -394,7 +411,12 @@ const REPORT_METRICS: &[ReportMetric] = &[
         name: "pickbox_mirror_failing",
         kind: MetricKind::Gauge,
         help: "Whether the mirror reports a problem or a failed hook.",
-        values: |report| of_mirrors(report, |mirror| Some(u64::from(mirror.is_failing()))),
+        values: |report| {
+            let reported = |it: &&Problem| it.is_mirror && it.kind != ProblemKind::MirrorOffline;
+            let failing: BTreeSet<_> =
+                report.reasons.iter().filter(reported).map(|it| &it.node_id).collect();
+            of_mirrors(report, |mirror| Some(u64::from(failing.contains(&mirror.name))))
+        },
     },
     ReportMetric {
         name: "pickbox_threads",
@@ -424,6 +446,20 @@ const REPORT_METRICS: &[ReportMetric] = &[
     },
 ];
 
+fn problem_ids(report: &StatusReport) -> BTreeSet<ProblemId> {
+    report.reasons.iter().map(Problem::id).collect()
+}
+
+fn problem_labels(cluster: &str, id: &ProblemId) -> String {
+    // Other nodes choose the values. A report has no control characters.
+    let label = |(name, value): (&str, &str)| {
+        format!("{name}=\"{}\"", value.replace('\\', r"\\").replace('"', "\\\""))
+    };
+    let own = [("cluster", cluster), ("kind", id.kind.word())];
+    let labels: Vec<_> = own.into_iter().chain(id.labels()).map(label).collect();
+    format!("{{{}}}", labels.join(","))
+}
+
 /// A value for each hook of each member that is connected.
 fn of_hooks(
     report: &StatusReport,
@@ -442,7 +478,7 @@ fn of_hooks(
 /// A value for each mirror.
 fn of_mirrors(
     report: &StatusReport,
-    count: fn(&MirrorStatus) -> Option<u64>,
+    count: impl Fn(&MirrorStatus) -> Option<u64>,
 ) -> Vec<(String, Value)> {
     let value = |mirror: &MirrorStatus| {
         Some((format!("{{mirror=\"{}\"}}", mirror.name), Value::Count(count(mirror)?)))
@@ -517,7 +553,7 @@ fn write_histogram(out: &mut String, name: &str, distribution: &Distribution) ->
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
+    use std::collections::BTreeMap;
 
     use super::*;
     use crate::report::hooks::tests::failing;
@@ -538,7 +574,7 @@ mod tests {
         report.nodes[1].vitals.as_mut().unwrap().hooks = vec![failing()];
         let name = "edge".to_owned();
         report.mirrors = vec![MirrorStatus { name, behind: Some(2), ..MirrorStatus::default() }];
-        StatusReport { counters, histograms: timed.collect::<BTreeMap<_, _>>(), ..report }
+        StatusReport { counters, histograms: timed.collect::<BTreeMap<_, _>>(), ..report }.judged()
     }
 
     /// Source: Prometheus' conventions, <https://prometheus.io/docs/practices/naming/>.
@@ -590,5 +626,13 @@ mod tests {
         let waiting = vec!["secret: no space left".to_owned()];
         let report = StatusReport { waiting, alarms: vec!["secret".into()], ..full() };
         assert!(!text(&report).contains("secret"));
+    }
+
+    #[test]
+    fn a_problem_is_one_series_whatever_its_names_are() {
+        let problem = Problem::new(ProblemKind::Clock, r#"a"\"#, "");
+        let text = text(&StatusReport { reasons: vec![problem; 2], ..healthy() });
+        assert_eq!(text.matches(r#",kind="clock",member="a\"\\"} 1"#).count(), 1, "{text}");
+        assert!(text.contains("\npickbox_problems 1\n"), "{text}");
     }
 }

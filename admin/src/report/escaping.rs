@@ -2,11 +2,12 @@
 
 use std::borrow::Cow;
 
+use pickbox_types::alarm::Alarm;
 use pickbox_types::node_status::NodeStatus;
 use pickbox_types::terminal::escaped;
 
+use crate::report::problems::Problem;
 use crate::report::status::StatusReport;
-use crate::report::verdict::StatusReason;
 
 impl StatusReport {
     /// Escapes the characters that would control a terminal in all names of nodes and in all messages. Paths
@@ -18,8 +19,8 @@ impl StatusReport {
         for lines in [&mut self.waiting, &mut self.ignoring, &mut self.alarms, &mut self.notices] {
             escape(lines);
         }
-        for StatusReason { node_id, text, detail } in &mut self.reasons {
-            escape([node_id, text].into_iter().chain(detail));
+        for Problem { node_id, text, detail, hook, hold, .. } in &mut self.reasons {
+            escape([node_id, text].into_iter().chain(detail).chain(hook).chain(hold));
         }
         for member in &mut self.members {
             escape([&mut member.node_id, &mut member.address]);
@@ -42,6 +43,7 @@ impl StatusReport {
 fn escape_node(node: &mut NodeStatus) {
     escape([&mut node.version, &mut node.root_digest]);
     escape(node.alarms.iter_mut().chain(&mut node.waits));
+    escape(node.typed_alarms.iter_mut().flat_map(Alarm::texts));
     escape(node.late.iter_mut().flat_map(|late| &mut late.detail));
     escape(node.overwrites.iter_mut().map(|held| &mut held.id));
     escape(&mut node.forgetting.waits);
@@ -68,6 +70,7 @@ mod tests {
     use pickbox_types::terminal::is_misleading;
 
     use super::*;
+    use crate::report::problems::ProblemKind;
     use crate::report::status::BusyPath;
     use crate::report::status::tests::healthy;
 
@@ -85,6 +88,12 @@ mod tests {
         report.nodes[1].vitals = Some(NodeStatus {
             version: raw(),
             alarms: vec![raw()],
+            typed_alarms: vec![Alarm {
+                kind: ProblemKind::Held,
+                member: Some(raw()),
+                hold: Some(raw()),
+                text: raw(),
+            }],
             blocked: 1,
             waits: Some(raw()),
             late: Some(OverdueWork { for_ms: 1, what: WorkKind::Proposing, detail: Some(raw()) }),

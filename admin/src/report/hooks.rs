@@ -1,4 +1,4 @@
-//! The hooks in a status report: their table, and their troubles in words.
+//! The hooks in a status report: their table, and their states in words.
 
 use pickbox_types::hook_status::{HookFailure, HookState, HookStatus, HookStep, HookTrigger};
 
@@ -28,30 +28,6 @@ pub fn failure_words(failure: &HookFailure) -> &'static str {
         HookStep::Turn => "did not run because it failed on another host",
         HookStep::Command => "failed in its command",
     }
-}
-
-/// What is wrong with a hook on a node and what to do, without names of files. It begins with `hook NAME `.
-#[must_use]
-pub fn trouble_words(node: &str, hook: &HookStatus) -> Option<String> {
-    let name = &hook.name;
-    if hook.state == HookState::Stopped {
-        return Some(format!(
-            "hook {name} is stopped, because its runner does not report: check `systemctl status pickbox-hooks` \
-             on {node}, or remove the hook there with `pickbox hook remove {name}`"
-        ));
-    }
-    let what = match &hook.failure {
-        Some(failure) => failure_words(failure),
-        None if hook.is_looping => {
-            "triggers itself, because its command keeps changing the path that it follows"
-        }
-        None => return None,
-    };
-    Some(if hook.is_transient {
-        format!("hook {name} {what}: see the output of `pickbox run` on {node}")
-    } else {
-        format!("hook {name} {what}: run `pickbox hook log {name}` on {node}")
-    })
 }
 
 impl NodeReport {

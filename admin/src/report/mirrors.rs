@@ -1,4 +1,4 @@
-//! The mirrors in a status report. They do not change its verdict.
+//! The mirrors in a status report.
 
 use pickbox_types::mirror_status::MirrorStatus;
 

@@ -5,6 +5,7 @@ pub mod history;
 pub mod hooks;
 pub mod mirrors;
 pub mod node_report;
+pub mod problems;
 pub mod serving;
 pub mod status;
 pub mod transfers;

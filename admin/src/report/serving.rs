@@ -1,19 +1,15 @@
 //! What a host can still do without a majority: serve its folder. And what a cluster of two voters should know
 //! about that beforehand.
 
-use crate::report::status::{BEHIND_MAX, Role, StatusReport};
+use crate::report::status::StatusReport;
 pub use crate::report::unservable::Unservable;
 
 impl StatusReport {
-    /// Why a load balancer should not send requests to this host, if so. Neither a lost majority nor the scan after a
-    /// restart is a reason: either would take the last server out of service.
+    /// Why a load balancer should not send requests to this host, if so. A folder that has been whole stays in service
+    /// while it lags, without a majority and during the scan after a restart: each can hit all servers at once.
     #[must_use]
     pub fn unserving(&self) -> Option<String> {
-        let behind = self.commit_index.saturating_sub(self.applied_index);
-        let follows = self.leader_id.is_some() && self.role != Role::Leader;
-        let late = (follows && behind > BEHIND_MAX)
-            .then(|| format!("the node is catching up: it is {behind} log entries behind"));
-        self.unservable.map(|why| why.to_string()).or(late)
+        self.unservable.map(|why| why.to_string())
     }
 
     /// Whether the node must rejoin to take part again.
@@ -46,17 +42,16 @@ impl StatusReport {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::status::MemberRole;
     use crate::report::status::tests::healthy;
+    use crate::report::status::{MemberRole, Role};
     use crate::report::verdict::ClusterVerdict;
 
     #[test]
-    fn only_an_unusable_or_lagging_folder_is_not_served() {
+    fn only_an_unusable_folder_is_not_served() {
         let restarted_alone = StatusReport { leader_id: None, is_live: false, ..healthy() };
         assert!(restarted_alone.unready().is_some() && restarted_alone.unserving().is_none());
-        let replaying = StatusReport { applied_index: 100, ..healthy() };
-        assert_eq!(replaying.unserving(), None, "no folder is newer than the leader's");
-        assert!(StatusReport { role: Role::Follower, ..replaying }.unserving().is_some());
+        let lagging = StatusReport { applied_index: 100, role: Role::Follower, ..healthy() };
+        assert!(lagging.unready().is_some() && lagging.unserving().is_none());
         for why in [Unservable::Excluded, Unservable::Missing, Unservable::Incomplete] {
             assert!(StatusReport { unservable: Some(why), ..healthy() }.unserving().is_some());
         }

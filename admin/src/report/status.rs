@@ -11,22 +11,23 @@ use serde::{Deserialize, Serialize};
 
 use crate::report::history::HistoryExtent;
 use crate::report::node_report::NodeReport;
+use crate::report::problems::Problem;
 use crate::report::transfers::TransferReport;
 use crate::report::unservable::Unservable;
-use crate::report::verdict::{ClusterVerdict, StatusReason, judge};
+use crate::report::verdict::ClusterVerdict;
 use crate::text::path_text;
 use crate::text::table::bytes_words;
 
 /// How many entries a node may be behind and still count as caught up: under load there are always some.
-pub(super) const BEHIND_MAX: u64 = 1024;
+const BEHIND_MAX: u64 = 1024;
 
 /// One node's view at one moment. The fields have the same names in JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusReport {
     /// Whether the whole cluster is well, see [`StatusReport::judged`].
     pub verdict: ClusterVerdict,
-    /// Why it is not.
-    pub reasons: Vec<StatusReason>,
+    /// Why it is not: the list of problems.
+    pub reasons: Vec<Problem>,
     /// This node's name.
     pub node_id: String,
     /// Which cluster, in hex.
@@ -275,14 +276,6 @@ impl StatusReport {
         self.verdict
     }
 
-    /// The report with the verdict and the upgrade message that follow from its other fields.
-    #[must_use]
-    pub fn judged(mut self) -> Self {
-        (self.verdict, self.reasons) = judge(&self);
-        self.upgrade = self.upgrade_words();
-        self.escaped()
-    }
-
     /// Why this node does not take full part in the cluster, if so.
     #[must_use]
     pub fn unready(&self) -> Option<String> {
@@ -345,7 +338,8 @@ impl StatusReport {
             vitals.holds.iter_mut().for_each(|hold| hold.paths.clear());
             vitals.late.iter_mut().for_each(|late| late.detail = None);
         }
-        self.judged()
+        self.reasons.iter_mut().for_each(|problem| problem.detail = None);
+        self.escaped()
     }
 
     /// The message for a node that was removed, with what to do about it.

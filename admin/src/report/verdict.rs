@@ -1,17 +1,15 @@
-//! Whether the whole cluster is well, and if not: what is wrong, why, and what to do.
+//! Whether the whole cluster is well.
 //!
-//! The verdict follows from a list of reasons: without a reason the cluster is well. So every bad verdict comes
-//! with an explanation.
+//! The verdict follows from the [list of problems](super::problems) alone, so every bad verdict comes with an
+//! explanation.
 
 use std::fmt;
 
-use pickbox_types::node_status::{NodeStatus, OverdueWork, WorkKind};
 use serde::{Deserialize, Serialize};
 
-use crate::report::hooks::trouble_words;
-use crate::report::node_report::{NodeReport, Reached};
-use crate::report::status::{MemberReport, MemberRole, StatusReport};
-use crate::text::table::bytes_words;
+use crate::report::node_report::NodeReport;
+use crate::report::problems::{Problem, ProblemKind, of_hook, of_members};
+use crate::report::status::{Role, StatusReport};
 
 /// The answer to "is everything well?".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,164 +35,79 @@ impl fmt::Display for ClusterVerdict {
     }
 }
 
-/// Why the cluster is not well.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StatusReason {
-    /// The node that has the problem, or that reports it.
-    pub node_id: String,
-    /// What is wrong and what to do, without names of files.
-    pub text: String,
-    /// One of the files and what is wrong with it, or the error of a hook. None for clients that may not read.
-    pub detail: Option<String>,
-}
-
-impl fmt::Display for StatusReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.node_id, self.text)?;
-        self.detail.iter().try_for_each(|detail| write!(f, " ({detail})"))
+impl ClusterVerdict {
+    /// The verdict that follows from problems of these kinds.
+    #[must_use]
+    pub fn of(kinds: impl IntoIterator<Item = ProblemKind>) -> Self {
+        kinds.into_iter().fold(Self::Ok, |verdict, kind| match (verdict, kind) {
+            (Self::NoQuorum, _) | (_, ProblemKind::NoQuorum) => Self::NoQuorum,
+            _ => Self::Degraded,
+        })
     }
 }
 
-/// Judges the whole cluster by what is known about its nodes.
-pub(crate) fn judge(report: &StatusReport) -> (ClusterVerdict, Vec<StatusReason>) {
-    if report.is_removed {
-        let (node_id, text) = (report.node_id.clone(), report.removed_words());
-        return (ClusterVerdict::Degraded, vec![StatusReason { node_id, text, detail: None }]);
+impl StatusReport {
+    /// The report with the problems, the verdict and the upgrade message that follow from its other fields.
+    #[must_use]
+    pub fn judged(self) -> Self {
+        self.judged_with(Vec::new())
     }
-    let mut reasons: Vec<StatusReason> = no_quorum(report).into_iter().collect();
-    let verdict =
-        if reasons.is_empty() { ClusterVerdict::Degraded } else { ClusterVerdict::NoQuorum };
-    for node in &report.nodes {
-        let found = reasons_of(node, report).into_iter();
-        // Several nodes may raise the same alarm about a third one, or about all. Other reasons are about the node.
-        let is_alarm =
-            |text| node.vitals.as_ref().is_some_and(|vitals| vitals.alarms.contains(text));
-        let repeated: Vec<_> =
-            reasons.iter().map(|known| &known.text).filter(|text| is_alarm(text)).collect();
-        let is_new = |reason: &StatusReason| !repeated.contains(&&reason.text);
-        let new: Vec<StatusReason> = found.filter(is_new).collect();
-        reasons.extend(new);
-    }
-    if reasons.is_empty() { (ClusterVerdict::Ok, reasons) } else { (verdict, reasons) }
-}
 
-fn no_quorum(report: &StatusReport) -> Option<StatusReason> {
-    let voters = || report.members.iter().filter(|member| member.role == MemberRole::Voter);
-    let (all, reached) = (voters().count(), voters().filter(|voter| voter.connected).count());
-    let needed = all / 2 + 1;
-    let text = if all == 0 {
-        "this node has not heard from the leader since it joined: check that the other nodes \
-         can reach its --host and --port"
-            .to_owned()
-    } else if reached < needed {
-        let lost = voters().filter(|voter| !voter.connected);
-        let lost: Vec<&str> = lost.map(|voter| voter.node_id.as_str()).collect();
-        format!(
-            "only {reached} of {all} voters can be reached and {needed} are needed, so no \
-             change can be committed. Changes in the folders are kept and will be replicated \
-             later. Check that pickboxd is running and reachable on {}",
-            lost.join(" and ")
-        )
-    } else if report.leader_id.is_none() {
-        "there is no leader at the moment; an election usually takes a few seconds. If this \
-         lasts, check the daemons' logs"
-            .to_owned()
-    } else {
-        return None;
-    };
-    Some(StatusReason { node_id: report.node_id.clone(), text, detail: None })
-}
+    /// The same, with problems of mirrors that the fields do not show.
+    #[must_use]
+    pub fn judged_with(mut self, of_mirrors: Vec<Problem>) -> Self {
+        self.reasons = if self.role == Role::Mirror {
+            let hooks = self.nodes.iter().flat_map(NodeReport::hooks);
+            let of_hooks = hooks.flat_map(|hook| of_hook(&self.node_id, hook));
+            of_mirrors.into_iter().chain(of_hooks).map(Problem::on_mirror).collect()
+        } else if self.is_removed {
+            of_members(&self)
+        } else {
+            [of_members(&self), of_mirrors].concat()
+        };
+        self.verdict = ClusterVerdict::of(self.reasons.iter().map(|problem| problem.kind));
+        self.upgrade = self.upgrade_words();
+        self.escaped()
+    }
 
-fn reasons_of(node: &NodeReport, report: &StatusReport) -> Vec<StatusReason> {
-    let reason = |text: String, detail: Option<String>| {
-        let node_id = node.node_id.clone();
-        StatusReason { node_id, text, detail }
-    };
-    let mut reasons = Vec::new();
-    match node.reached {
-        Reached::Yes => {}
-        Reached::No => {
-            let found = report.members.iter().find(|member| member.node_id == node.node_id);
-            let address = found.map_or("its address", |MemberReport { address, .. }| address);
-            // With a leader, a node that has moved finds the others by itself.
-            let moved = if report.leader_id.is_none() {
-                ". If it runs at another address now, set join = \"HOST:PORT\" to that in this \
-                 node's settings, and restart this node"
-            } else {
-                ""
-            };
-            reasons.push(reason(
-                format!(
-                    "cannot be reached from {} at {address}: check that the host is up, and \
-                     that pickboxd is running there with the same --data-dir as before{moved}",
-                    report.node_id
-                ),
-                None,
-            ));
-            return reasons;
-        }
-        Reached::Silent => reasons.push(reason(
-            "is connected but does not answer: its daemon is overloaded or hung. Check the \
-             daemon's log on that host"
-                .to_owned(),
-            None,
-        )),
+    /// The verdict without the problems of mirrors.
+    #[must_use]
+    pub fn verdict_of_members(&self) -> ClusterVerdict {
+        if self.reasons.iter().all(|it| it.is_mirror) { ClusterVerdict::Ok } else { self.verdict }
     }
-    let Some(vitals) = &node.vitals else { return reasons };
-    reasons.extend(vitals.alarms.iter().map(|alarm| reason(alarm.clone(), None)));
-    if vitals.blocked > 0 {
-        let changes = if vitals.blocked == 1 { "change" } else { "changes" };
-        let text = format!(
-            "{} {changes} cannot be written to its folder until you fix the cause: `pickbox \
-             why PATH` shows what to do",
-            vitals.blocked
-        );
-        reasons.push(reason(text, vitals.waits.clone()));
-    }
-    reasons.extend(late(vitals).map(|(text, detail)| reason(text, detail)));
-    if let Some(disk) = vitals.disk.filter(|disk| disk.is_low()) {
-        let (free, total) = (bytes_words(disk.free_bytes), bytes_words(disk.total_bytes));
-        let text = format!(
-            "its disk is nearly full ({free} of {total} free): free some space, because \
-             replication stops on a node with a full disk"
-        );
-        reasons.push(reason(text, None));
-    }
-    for hook in &vitals.hooks {
-        let error = hook.failure.as_ref().map(|failure| failure.text.clone());
-        let detail = error.filter(|text| !text.is_empty());
-        reasons.extend(trouble_words(&node.node_id, hook).map(|text| reason(text, detail)));
-    }
-    reasons
-}
 
-/// What has waited for long. Blocked changes are left out: they are reported already.
-fn late(vitals: &NodeStatus) -> Option<(String, Option<String>)> {
-    let OverdueWork { for_ms, what, detail } = vitals.late.as_ref()?;
-    let seconds = for_ms / 1000;
-    let text = match what {
-        WorkKind::Proposing => format!(
-            "a change made on this node has been waiting for {seconds} s to be committed: \
-             `pickbox why PATH` shows the reason"
-        ),
-        WorkKind::Placing if vitals.blocked > 0 => return None,
-        WorkKind::Placing => format!(
-            "it has been behind for {seconds} s: some committed changes are not in its folder yet. `pickbox why PATH` \
-             shows the reason"
-        ),
-        WorkKind::Scanning => {
-            format!("it started {seconds} s ago and is still catching up or scanning its folder")
-        }
-    };
-    Some((text, detail.clone()))
+    /// The report with a kind for each problem, also if it comes from a daemon up to 0.3.0.
+    #[must_use]
+    pub fn with_kinds(self) -> Self {
+        let Some(first) = self.reasons.first().filter(|it| it.kind == ProblemKind::Unstated) else {
+            return self;
+        };
+        // Such a mirror lists its own problem, if it has one, and then one for each failing hook.
+        let hooks = self.nodes.iter().flat_map(NodeReport::hooks).filter(|it| it.is_failing());
+        let has_own = self.role == Role::Mirror && self.reasons.len() > hooks.count();
+        let own = has_own.then(|| Problem { kind: ProblemKind::MirrorFailing, ..first.clone() });
+        self.judged_with(Vec::from_iter(own))
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use pickbox_types::node_status::DiskSpace;
+    use pickbox_types::alarm::Alarm;
+    use pickbox_types::node_status::{DiskSpace, NodeStatus, OverdueWork, WorkKind};
+    use proptest::prelude::*;
 
     use super::*;
+    use crate::report::node_report::Reached;
     use crate::report::status::tests::healthy;
+
+    fn judge(report: &StatusReport) -> (ClusterVerdict, Vec<Problem>) {
+        let report = report.clone().judged();
+        (report.verdict, report.reasons)
+    }
+
+    fn ids(report: &StatusReport) -> Vec<String> {
+        report.reasons.iter().map(|problem| problem.id().to_string()).collect()
+    }
 
     /// The verdict after this was done to the third node, and the last reason.
     fn with_third(change: impl FnOnce(&mut NodeStatus)) -> (ClusterVerdict, String) {
@@ -265,12 +178,43 @@ mod tests {
     }
 
     #[test]
-    fn the_same_is_said_once() {
-        let mut report = healthy();
-        for node in &mut report.nodes {
-            node.vitals.as_mut().unwrap().alarms.push("digests differ".to_owned());
+    fn the_problems_in_the_report_of_a_released_daemon_get_their_kinds() {
+        let reasons = serde_json::from_str(r#"[{"node_id":"node1","text":"a"}]"#).unwrap();
+        let mut report = StatusReport { reasons, ..healthy() };
+        report.nodes[2].reached = Reached::No;
+        assert_eq!(ids(&report.clone().with_kinds()), ["unreachable,member=node3"]);
+        report.role = Role::Mirror;
+        assert_eq!(ids(&report.with_kinds()), ["mirror-failing,mirror=node1"]);
+    }
+
+    proptest! {
+        #[test]
+        fn identities_depend_neither_on_figures_nor_on_texts_nor_on_the_reporters(
+            figure in 1..u64::MAX,
+            text in ".*",
+            first_reporter in 0..3_usize,
+        ) {
+            let mut report = healthy();
+            let mut raise = |first: usize, alarm: Alarm| {
+                for node in &mut report.nodes[first..] {
+                    node.vitals.as_mut().unwrap().typed_alarms.push(alarm.clone());
+                }
+            };
+            let member = Some("node1".to_owned());
+            raise(first_reporter, Alarm::new(ProblemKind::LostRefs, &text));
+            raise(first_reporter, Alarm { member, ..Alarm::new(ProblemKind::Clock, &text) });
+            raise(1, Alarm::new(ProblemKind::FolderMissing, &text));
+            report.nodes[0].vitals.as_mut().unwrap().blocked = figure;
+            let mut found = ids(&report.judged());
+            found.sort();
+            prop_assert_eq!(found, [
+                "blocked,member=node1",
+                "clock,member=node1",
+                "folder-missing,member=node2",
+                "folder-missing,member=node3",
+                "lost-refs",
+            ]);
         }
-        assert_eq!(judge(&report).1.len(), 1);
     }
 
     #[test]

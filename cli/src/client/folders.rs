@@ -181,6 +181,16 @@ pub(crate) fn folder_around(place: &Path) -> Option<PathBuf> {
     Some(Folders::of_this_host().containing(place.parent()?).ok()??.path)
 }
 
+/// The daemon of the folder or mirror that has this absolute path, if that one is set up or running.
+pub(crate) fn daemon_of(place: &Path) -> Option<Address> {
+    Some(Folders::of_this_host().containing(place).ok()??.address)
+}
+
+/// The daemons that run on this host and name their folders to this user.
+pub(crate) fn running_daemons() -> Vec<Address> {
+    started_by_hand().into_iter().map(|folder| folder.address).collect()
+}
+
 /// The folder whose top is this directory, if it is one.
 fn recognise(top: &Path) -> Result<Option<LocalFolder>, CliError> {
     let Some(owner) = owner_of(top) else { return Ok(None) };

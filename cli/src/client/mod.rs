@@ -15,7 +15,7 @@ mod shared_flags;
 mod status_poll;
 mod version;
 
-pub(crate) use folders::folder_around;
+pub(crate) use folders::{daemon_of, folder_around, running_daemons};
 pub(crate) use node_client::{NodeClient, failed};
 pub(crate) use path_word::physical;
 pub(crate) use reading::Access;

@@ -3,9 +3,11 @@
 use std::time::{Duration, Instant};
 
 use pickbox_admin::client::Target;
-use pickbox_admin::hooks::{failure_words, state_word, trouble_words};
+use pickbox_admin::hooks::{failure_words, state_word};
 use pickbox_admin::node::Scope;
 use pickbox_admin::node_report::{NodeReport, Reached};
+use pickbox_admin::problems::of_hook;
+use pickbox_admin::status::Role;
 use pickbox_admin::{Code, StatusReport};
 use pickbox_raft::clock;
 use pickbox_store::hook_status::{HookState, HookStatus, HookStep, HookTrigger};
@@ -68,6 +70,9 @@ fn listed(text: &str, lines: &[String]) -> CliError {
 /// Up to 0.2.0, nodes know nothing of hooks. Another such node gets a warning, so that deployments go on during an
 /// upgrade.
 fn check_versions(report: &StatusReport, scope: Scope) -> Result<(), CliError> {
+    if report.role == Role::Mirror {
+        return Ok(());
+    }
     for NodeReport { node_id, vitals, .. } in &report.nodes {
         let Some(vitals) = vitals.as_ref().filter(|vitals| vitals.history.is_none()) else {
             continue;
@@ -139,10 +144,10 @@ fn has_failed_anywhere(nodes: &[NodeReport], name: &str, index: u64, age_ms: u64
 }
 
 fn trouble_line(node: &str, hook: &HookStatus) -> String {
-    let line = format!("{node}: {}", trouble_words(node, hook).unwrap_or_default());
-    match hook.failure.as_ref().filter(|failure| !failure.text.is_empty()) {
-        Some(failure) => format!("{line}\n    {}", failure.text),
-        None => line,
+    let problem = of_hook(node, hook).into_iter().next().unwrap_or_default();
+    match problem.detail {
+        Some(error) => format!("{node}: {}\n    {error}", problem.text),
+        None => format!("{node}: {}", problem.text),
     }
 }
 

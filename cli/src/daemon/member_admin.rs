@@ -18,6 +18,8 @@ use pickbox_raft::clock;
 use pickbox_raft::core::ids::NodeId;
 use pickbox_raft::core::limits::{MEMBERS_MAX, TOKENS_MAX};
 use pickbox_raft::core::members::{Member, MemberRole as RaftRole};
+use pickbox_store::alarm::Alarm;
+use pickbox_store::problem_kind::ProblemKind;
 
 use crate::daemon::mirrors::list::MirrorList;
 use crate::daemon::status_report::tell;
@@ -367,22 +369,26 @@ pub(crate) fn member_report(known: &MemberStatus, log: &Status) -> MemberReport 
 }
 
 /// Conditions that need attention, as far as the log and its members know them.
-pub(crate) fn alarms(log: &Status) -> Vec<String> {
+pub(crate) fn alarms(log: &Status) -> Vec<Alarm> {
     let lost = log.members.iter().filter_map(|known| came_back_empty(&known.member, log));
-    log.alarms.iter().cloned().chain(lost).collect()
+    let refused = log.alarms.iter().map(|text| Alarm::new(ProblemKind::Excluded, text));
+    let text = "the disk has no space for the replicated log: this node stores no changes until you free some space";
+    let full = log.is_log_full.then(|| Alarm::new(ProblemKind::DiskFull, text));
+    refused.chain(full).chain(lost).collect()
 }
 
 /// The alarm for a member that came back without its state. Its former self was removed at once, so it replaces
 /// a number that is no longer a member.
-fn came_back_empty(member: &Member, log: &Status) -> Option<String> {
+fn came_back_empty(member: &Member, log: &Status) -> Option<Alarm> {
     let RaftRole::Staging { replaces: Some(former) } = member.role else { return None };
     let is_member = log.members.iter().any(|known| known.member.id == former);
     (!is_member).then(|| {
-        format!(
+        let text = format!(
             "{} came back without its state (was number {former}, is {} now) and is catching up; it does \
              not vote until it has caught up",
             member.name, member.id
-        )
+        );
+Alarm { member: Some(member.name.clone()), ..Alarm::new(ProblemKind::Rejoining, text) }
     })
 }
 
@@ -422,6 +428,7 @@ mod tests {
             changing: false,
             tokens: Vec::new(),
             alarms: Vec::new(),
+            is_log_full: false,
             is_removed: false,
             is_excluded: false,
             counters: Counters::default(),
@@ -489,13 +496,13 @@ mod tests {
         let replaces = |number| RaftRole::Staging { replaces: Some(NodeId::new(number)) };
         let planned =
             vec![member(1, RaftRole::Voter), member(2, RaftRole::Voter), member(4, replaces(2))];
-        assert_eq!(alarms(&status_of(planned)), Vec::<String>::new());
+        assert_eq!(alarms(&status_of(planned)), []);
         let lost = vec![member(1, RaftRole::Voter), member(4, replaces(2))];
         let mut status = status_of(lost);
         status.alarms.push("the log has one too".to_owned());
         let all = alarms(&status);
         let words = "node4 came back without its state (was number 2, is 4 now) and is catching up";
-        assert!(all.len() == 2 && all[1].starts_with(words), "{all:?}");
+        assert!(all.len() == 2 && all[1].text.starts_with(words), "{all:?}");
     }
 
     #[test]

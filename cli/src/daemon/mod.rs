@@ -219,7 +219,6 @@ fn start(
         lost: Arc::clone(lost),
     };
     let (index, position) = open_index(&state).map_err(|error| index_error(&error, &state_loss))?;
-    let applied = position.applied;
     let known = position.members.clone();
     let opened = pickbox_raft::open(pickbox_raft::Options {
         disk,
@@ -228,7 +227,7 @@ fn start(
         name: options.node_id.as_str().to_owned(),
         address: options.peer_address.to_string(),
         start,
-        applied,
+        applied: position.applied,
         installed: position.installed.then_some(position.members),
         runs: index.sessions().runs().collect(),
         trace: start_trace(trace, threads)?,
@@ -266,6 +265,7 @@ fn start(
         state_loss,
         own,
         places: [options.data_dir.clone(), options.state_dir.clone()],
+        mirror_timeout: options.mirror_timeout,
     };
     spawn(threads, daemon)
 }

@@ -1,6 +1,7 @@
 //! The node as the admin protocol sees it: requests go to the engine, the log and the watcher.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use crossbeam_channel::Sender;
 use pickbox_admin::engine_request::{self, EngineRequest};
@@ -27,6 +28,8 @@ pub(crate) struct DaemonNode {
     pub(crate) started: u64,
     /// The folder and the state directory.
     pub(crate) places: [PathBuf; 2],
+    /// How long a mirror may be offline before that is a problem.
+    pub(crate) mirror_timeout: Option<Duration>,
 }
 
 impl Node for DaemonNode {
@@ -90,7 +93,7 @@ impl DaemonNode {
 
     fn status(&self, query: Query, ticket: Ticket) {
         let (log, watch) = (self.log.clone(), self.watch.clone());
-        let (name, started) = (self.name.clone(), self.started);
+        let (own, mirror_timeout) = ((self.name.clone(), self.started), self.mirror_timeout);
         let places = self.places.clone().map(|path| path.into_os_string().into_string().ok());
         self.ask(query, Freshness::default(), ticket, move |answer| {
             let (store, others) = match answer {
@@ -98,7 +101,7 @@ impl DaemonNode {
                 Answer::Cluster(store, others) => (store, Some(others)),
                 other => return Err(engine_request::refusal(other)),
             };
-            status_report::of((name, started), places, &store, others, (&log, &watch))
+            status_report::of(own, places, mirror_timeout, &store, others, (&log, &watch))
         });
     }
 }

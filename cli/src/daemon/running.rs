@@ -85,6 +85,8 @@ pub(super) struct DaemonParts {
     pub(super) own: KeyAdmin,
     /// The folder and the state directory.
     pub(super) places: [PathBuf; 2],
+    /// How long a mirror may be offline before that is a problem.
+    pub(super) mirror_timeout: Option<Duration>,
 }
 
 pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Running, AnyError> {
@@ -98,6 +100,7 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
         state_loss,
         own,
         places,
+        mirror_timeout,
     } = daemon;
     let (requests, asked) = bounded(REQUESTS_MAX);
     let (engine_stop, engine_stops) = bounded(1);
@@ -152,6 +155,7 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
         name: node_name,
         started: clock::wall().as_secs(),
         places,
+        mirror_timeout,
     });
     Ok(running)
 }

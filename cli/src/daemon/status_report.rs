@@ -6,14 +6,17 @@ use std::time::Duration;
 use crossbeam_channel::{Sender, bounded};
 use pickbox_admin::history::HistoryExtent;
 use pickbox_admin::node_report::{NodeReport, Reached, name_order};
+use pickbox_admin::problems::{self, ProblemKind};
 use pickbox_admin::serving::Unservable;
 use pickbox_admin::status::{BusyPath, Distribution, MemberReport, Pending, Role as ShownRole};
 use pickbox_admin::{ClusterVerdict, Code, Refusal, Reply, StatusReport};
 use pickbox_raft::api::{Command, Role, Status};
 use pickbox_raft::histogram::{BOUNDS, Histogram};
 use pickbox_store::agreed::level::VERSION;
+use pickbox_store::alarm::{self, Alarm};
 use pickbox_store::engine::ports::{FolderCondition, PeerReport, StoreStatus};
 use pickbox_store::ignored::line_for;
+use pickbox_store::mirror_contact::MirrorContact;
 use pickbox_store::mirror_status::{self, MirrorStatus};
 use pickbox_store::name::RelPath;
 use pickbox_store::node_status::{NodeStatus, Watcher};
@@ -36,6 +39,7 @@ struct WatcherState {
 pub(crate) fn of(
     own: (String, u64),
     places: [Option<String>; 2],
+    mirror_timeout: Option<Duration>,
     store: &StoreStatus,
     others: Option<Vec<PeerReport>>,
     (log, watch): (&pickbox_raft::Handle, &pickbox_watch::Handle),
@@ -50,11 +54,12 @@ pub(crate) fn of(
     let mut nodes = others.map(|others| nodes(&report, &log, vitals(), others)).unwrap_or_default();
     let mirrors =
         mirror_status::merged(store.mirrors.clone(), take_mirrors(&mut nodes), log.commit);
+    let of_mirrors = problems::of_mirrors(&mirrors, &take_contacts(&mut nodes), mirror_timeout);
     let members = with_what_they_say(report.members, &nodes);
     let [data_dir, state_dir] = places;
     let history = HistoryExtent::of(&nodes);
     let report = StatusReport { nodes, members, data_dir, state_dir, history, mirrors, ..report };
-    Ok(Reply::Status(Box::new(report.judged())))
+    Ok(Reply::Status(Box::new(report.judged_with(of_mirrors))))
 }
 
 /// How the log and the watcher are. This runs where sightings are taken: what was open at the moment of the
@@ -125,7 +130,7 @@ fn report(
         waiting: waiting(store, watch),
         ignoring: store.ignoring.clone(),
         busiest: store.busiest.iter().map(|(path, bytes)| busy_path(path, *bytes)).collect(),
-        alarms: all_alarms(store, Some(log), watch),
+        alarms: alarm::messages(&all_alarms(store, Some(log), watch)),
         notices: [watched(|counts| &counts.notices), store.notices.clone()].concat(),
         upgrade: None,
         conflicts: store.conflicts,
@@ -158,10 +163,11 @@ fn all_alarms(
     store: &StoreStatus,
     log: Option<&Status>,
     watch: Option<&WatcherState>,
-) -> Vec<String> {
-    let watched = watch.map(|watch| watch.counts.alarms.clone());
-    let told = [Some(store.alarms.clone()), log.map(alarms), watched];
-    told.into_iter().flatten().flatten().collect()
+) -> Vec<Alarm> {
+    let unwatched = watch.iter().flat_map(|watch| &watch.counts.alarms);
+    let unwatched = unwatched.map(|text| Alarm::new(ProblemKind::Unwatched, text)).collect();
+    // The store's come last, since only their number is open.
+    [log.map(alarms).unwrap_or_default(), unwatched, store.alarms.clone()].concat()
 }
 
 fn own_node_status(
@@ -182,9 +188,9 @@ fn own_node_status(
             Some(counts) if counts.unwatched > 0 => Watcher::Degraded,
             Some(_) => Watcher::Ok,
         },
-        alarms: all_alarms(store, log, watch),
         ..NodeStatus::of(store)
     }
+    .with_alarms(all_alarms(store, log, watch))
 }
 
 /// All members side by side.
@@ -236,6 +242,19 @@ fn take_mirrors(nodes: &mut [NodeReport]) -> Vec<MirrorStatus> {
             mirror.heard_ms_ago = mirror.heard_ms_ago.map(|ms| ms.saturating_add(delay_ms));
             mirror.served_by.take_if(|_| *reached != Reached::Yes);
             all.push(mirror);
+        }
+    }
+    all
+}
+
+/// Takes out the nodes' contacts with mirrors, with their ages as of now.
+fn take_contacts(nodes: &mut [NodeReport]) -> Vec<MirrorContact> {
+    let mut all = Vec::new();
+    for NodeReport { vitals, heard_ms_ago, .. } in nodes {
+        for mut contact in vitals.iter_mut().flat_map(|it| std::mem::take(&mut it.mirror_contacts))
+        {
+            contact.ms_ago = contact.ms_ago.saturating_add(heard_ms_ago.unwrap_or_default());
+            all.push(contact);
         }
     }
     all

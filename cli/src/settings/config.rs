@@ -40,7 +40,7 @@ const ONCE: [&str; 4] = ["rejoin", "accept-folder", "merge", "discard-local"];
 /// Flags about the configuration itself, flags that end the program, and other spellings of a setting.
 const NO_SETTINGS: [&str; 5] = ["config", "check-config", "help", "version", "keep-owners"];
 /// Settings that take a number of seconds, or a text with units.
-const DURATIONS: [&str; 2] = ["scan-interval", "scrub-interval"];
+const DURATIONS: [&str; 3] = ["scan-interval", "scrub-interval", "mirror-timeout"];
 /// The first of each, also overrides the others in a weaker source.
 const RIVALS: [(&str, &[&str]); 4] = [
     ("keep-owners", &["owners"]),

@@ -197,6 +197,11 @@ pub(crate) struct DaemonArguments {
     #[argh(option, default = "604_800", from_str_fn(duration::seconds))]
     scrub_interval: u64,
 
+    /// how long a mirror may be offline before this node reports that as a problem. For example 10m or 2h; a
+    /// number alone is seconds, and 0 never reports it (default 1m)
+    #[argh(option, default = "60", from_str_fn(duration::seconds))]
+    mirror_timeout: u64,
+
     /// how much to log: error, warn, info, debug or trace (default info)
     #[argh(option, default = "LevelFilter::Info")]
     log_level: LevelFilter,
@@ -274,6 +279,8 @@ pub struct DaemonOptions {
     pub bulk_rate: BulkRate,
     /// The pause between two scrubs in the background, if there are any.
     pub scrub_interval: Option<Duration>,
+    /// How long a mirror may be offline, if that is limited.
+    pub mirror_timeout: Option<Duration>,
     /// The log level.
     pub log_level: LevelFilter,
     /// How much of the sandbox is required.
@@ -450,6 +457,8 @@ impl DaemonArguments {
             watch: watch_options(self.scan_interval, &self.hot)?,
             bulk_rate: self.bulk_rate,
             scrub_interval: scrub_interval(self.scrub_interval)?,
+            mirror_timeout: Some(Duration::from_secs(self.mirror_timeout))
+                .filter(|it| !it.is_zero()),
             log_level: self.log_level,
             sandbox: self.sandbox,
         })

@@ -28,6 +28,8 @@ pub(super) struct Metrics {
     pub(super) leader_changes: u64,
     /// Times that the log ran out of disk space.
     pub(super) log_full: u64,
+    /// Whether it still waits for space.
+    pub(super) is_log_full: bool,
     leader: Option<NodeId>,
     /// The newest entry since this node became leader.
     newest: Option<Index>,
@@ -38,6 +40,7 @@ impl Metrics {
     /// A batch is durable.
     pub(super) fn synced(&mut self, wal: WalCounters, took: Duration) {
         self.wal = wal;
+        self.is_log_full = false;
         self.syncs.record(took);
     }
 

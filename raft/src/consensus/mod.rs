@@ -363,6 +363,7 @@ impl Consensus {
                 }
                 LogEvent::Full(text) => {
                     self.metrics.log_full += 1;
+                    self.metrics.is_log_full = true;
                     log::warn!("no space for the replicated log: error=\"{text}\"");
                 }
                 LogEvent::Failed { cause: Failure::Rotten, text } => return Err(self.lost(text)),
@@ -607,6 +608,7 @@ impl Consensus {
             changing: self.core.is_changing_members(),
             tokens: self.core.members().tokens.clone(),
             alarms: self.alarms(),
+            is_log_full: self.metrics.is_log_full,
             is_removed: self.is_removed(),
             is_excluded: self.is_excluded(),
             counters: self.counters(),

@@ -16,6 +16,8 @@
 //! | `FolderMode`     |         |       | x     |        |       |      |         |       |       |
 //! | `NoLeader`       |         |       |       | x      |       |      |         |       |       |
 
+use crate::problem_kind::ProblemKind;
+
 /// A state of the whole node that stops some of its work. If several hold, reports name the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Halt {
@@ -150,9 +152,16 @@ impl Halt {
         }
     }
 
-    /// Whether STATUS has it among its alarms.
-    pub(super) fn is_alarm(self) -> bool {
-        matches!(self, Self::FolderGone | Self::ExistingFiles | Self::OldVersion | Self::Paused)
+    /// The kind of its alarm in STATUS, if it raises one.
+    pub(super) fn alarm(self) -> Option<ProblemKind> {
+        match self {
+            Self::FolderGone => Some(ProblemKind::FolderMissing),
+            Self::ExistingFiles => Some(ProblemKind::ExistingFiles),
+            Self::NoSpace => Some(ProblemKind::DiskFull),
+            Self::OldVersion => Some(ProblemKind::OldVersion),
+            Self::Paused => Some(ProblemKind::Paused),
+            _ => None,
+        }
     }
 
     /// Whether STATUS counts it as one blocked change, so that `pending` is not 0.
@@ -240,7 +249,7 @@ mod tests {
     #[test]
     fn a_halt_that_needs_a_person_shows_in_status() {
         for halt in Halt::ALL.into_iter().filter(|halt| *halt != Halt::NoLeader) {
-            let is_shown = halt.is_alarm() || halt.counts_as_blocked();
+            let is_shown = halt.alarm().is_some() || halt.counts_as_blocked();
             assert_eq!(halt.action().is_some(), is_shown, "{halt:?}");
         }
     }

@@ -5,10 +5,13 @@
 use serde::{Deserialize, Serialize};
 
 use crate::name::RelPath;
+use crate::problem_kind::ProblemKind;
 use crate::why::cut_to;
 
 /// A runner repeats its report this often, in milliseconds.
 pub const REPORT_EVERY_MS: u64 = 5_000;
+/// A hook without a report for so long is stopped.
+pub const SILENT_MS: u64 = 3 * REPORT_EVERY_MS;
 /// Most hooks of one folder on one host.
 pub const HOOKS_MAX: usize = 64;
 /// Longest name of a hook.
@@ -19,8 +22,14 @@ pub const FAILURE_BYTES_MAX: usize = 1024;
 const DETAIL_BYTES_MAX: usize = 16 * 1024;
 /// Longest path and failure text of the hooks for which that room does not suffice.
 const SHORT_BYTES_MAX: usize = 128;
+/// An index that no log reaches, and that every reader of JSON can hold.
+const EVERY_INDEX: u64 = (1 << 53) - 1;
+/// The [`HookStatus::active_index`] of a link that no longer leads to its copy. No tree has this index.
+pub const BROKEN_LINK: u64 = 0;
 
 /// One hook on one host.
+///
+/// Released nodes and mirrors store and send it by position, so neither it nor its parts can get new fields or variants.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HookStatus {
@@ -35,7 +44,7 @@ pub struct HookStatus {
     pub state: HookState,
     /// Its command has succeeded after all changes below its path up to this index; zero if it never has.
     pub done_index: u64,
-    /// The index of the tree that its `--copy-to` link points to.
+    /// The index of the tree that its `--copy-to` link points to, or [`BROKEN_LINK`].
     pub active_index: Option<u64>,
     /// The number of its runs, including those that failed.
     pub runs: u64,
@@ -47,15 +56,62 @@ pub struct HookStatus {
     pub failure: Option<HookFailure>,
     /// Whether its command keeps changing the path that it follows.
     pub is_looping: bool,
-    /// Whether it is a `pickbox run` in the foreground. The daemon forgets such a hook when its reports end.
+    /// Whether the daemon forgets it when its reports end, as for a `pickbox run` in the foreground.
     pub is_transient: bool,
 }
 
 impl HookStatus {
+    /// The report about a hook whose definition cannot be used: a failure without a run. Its path is not known for
+    /// certain, so it fails for every change, also in the eyes of earlier versions.
+    #[must_use]
+    pub fn invalid(name: String, why: &str) -> Self {
+        let mut text = why.to_owned();
+        cut_to(&mut text, FAILURE_BYTES_MAX);
+        let failure =
+            Some(HookFailure { step: HookStep::Check, index: EVERY_INDEX, count: 0, text });
+        Self {
+            name,
+            path: Some(RelPath::root()),
+            state: HookState::Pending,
+            failure,
+            ..Self::default()
+        }
+    }
+
+    /// Whether it was made by [`Self::invalid`].
+    #[must_use]
+    pub fn is_invalid(&self) -> bool {
+        self.failure.as_ref().is_some_and(|failure| failure.count == 0)
+    }
+
+    /// What is wrong with it, the most basic problem first. Nothing else is known about a hook without a runner.
+    #[must_use]
+    pub fn problems(&self) -> Vec<ProblemKind> {
+        if self.state == HookState::Stopped {
+            return vec![ProblemKind::HookStopped];
+        }
+        if self.is_invalid() {
+            return vec![ProblemKind::HookInvalid];
+        }
+        let all = [
+            (ProblemKind::HookFailed, self.failure.is_some()),
+            (ProblemKind::HookLinkBroken, self.active_index == Some(BROKEN_LINK)),
+            (ProblemKind::HookLooping, self.is_looping),
+        ];
+        all.into_iter().filter_map(|(kind, holds)| holds.then_some(kind)).collect()
+    }
+
     /// Whether a person has to look at it.
     #[must_use]
     pub fn is_failing(&self) -> bool {
-        self.failure.is_some() || self.is_looping || self.state == HookState::Stopped
+        !self.problems().is_empty()
+    }
+
+    /// The part of a report whose change is worth a write to the disk; `None` if the hook is not stored.
+    #[must_use]
+    pub fn stored_part(&self) -> Option<impl PartialEq + use<'_>> {
+        let failure = self.failure.as_ref().map(|failure| (failure.step, &failure.text));
+        (!self.is_transient).then_some((self.trigger, &self.path, failure))
     }
 }
 
@@ -82,7 +138,7 @@ pub enum HookTrigger {
     /// A change at or below its path.
     #[default]
     Changes,
-    /// A new verdict, conflict or hold.
+    /// A new verdict, problem, conflict or hold.
     Status,
 }
 
@@ -110,7 +166,7 @@ pub struct HookFailure {
     pub step: HookStep,
     /// The run included all changes below the hook's path up to this index.
     pub index: u64,
-    /// The number of runs in a row that failed.
+    /// The number of runs in a row that failed; zero if the hook cannot run at all.
     pub count: u64,
     /// What happened, with the end of the command's output. Empty for clients that may not see names.
     pub text: String,

@@ -29,6 +29,7 @@
 //! ask of the store. [`breaker`] and [`data_loss`] decide when mass deletions are held.
 
 pub mod access_list;
+pub mod alarm;
 pub mod brake;
 pub mod breaker;
 pub mod bytes;
@@ -48,6 +49,7 @@ pub mod ignored;
 pub mod json_path;
 pub mod level;
 pub mod locks;
+pub mod mirror_contact;
 pub mod mirror_status;
 pub mod mirrors;
 pub mod name;
@@ -58,6 +60,7 @@ pub mod op;
 pub mod owner;
 pub mod past;
 pub mod pattern;
+pub mod problem_kind;
 pub mod reconcile;
 pub mod record;
 pub mod reftable;

@@ -2,17 +2,20 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::alarm::{self, Alarm};
 use crate::forget::ForgetProgress;
 use crate::history_status::{GAPS_MAX, HistoryStatus};
 use crate::hook_status::{self, HookStatus};
 use crate::level::Level;
+use crate::mirror_contact::{self, MirrorContact};
 use crate::mirror_status::{self, MirrorStatus};
+use crate::problem_kind::ProblemKind;
 use crate::status::{HoldLine, StoreStatus};
 use crate::transfers::TransferLine;
 use crate::why::cut_to;
 
-/// Most alarms in one report.
-const ALARMS_MAX: usize = 8;
+/// Most alarms in one report. There is room for one of each kind, and for several holds.
+const ALARMS_MAX: usize = 32;
 /// Longest text in a report, in bytes.
 const TEXT_BYTES_MAX: usize = 1024;
 /// Most holds in one report, and most files named for each.
@@ -22,9 +25,6 @@ const HELD_NAMED_MAX: usize = 4;
 const TRANSFERS_MAX: usize = 8;
 const SENDERS_MAX: usize = 8;
 const SENDER_BYTES_MAX: usize = 64;
-
-/// The first word of the alarm about a pause.
-pub const PAUSED: &str = "paused";
 
 /// The state of one node, as it reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +63,7 @@ pub struct NodeStatus {
     pub late: Option<OverdueWork>,
     /// How long edits made there took to reach all folders.
     pub spread: ReplicationLatency,
-    /// Problems that need attention, a sentence each.
+    /// The messages of its alarms. Decisions use [`Self::alarms()`].
     pub alarms: Vec<String>,
     /// The levels in force and supported. The first release does not report them.
     #[serde(default)]
@@ -92,6 +92,12 @@ pub struct NodeStatus {
     /// Some of the large files that it sends or receives. Not reported up to 0.2.0.
     #[serde(default)]
     pub transfers: Vec<TransferLine>,
+    /// Its alarms with their kinds. Not reported up to 0.3.0.
+    #[serde(default)]
+    pub typed_alarms: Vec<Alarm>,
+    /// Its latest contact with each mirror. Not reported up to 0.3.0. A status report turns them into problems.
+    #[serde(default)]
+    pub mirror_contacts: Vec<MirrorContact>,
 }
 
 /// The levels that a node uses and supports.
@@ -233,7 +239,22 @@ impl NodeStatus {
     /// Whether a person paused the node.
     #[must_use]
     pub fn is_paused(&self) -> bool {
-        self.alarms.iter().any(|alarm| alarm.starts_with(PAUSED))
+        self.alarms().iter().any(|alarm| alarm.kind == ProblemKind::Paused)
+    }
+
+    /// Its alarms, whichever version it runs.
+    #[must_use]
+    pub fn alarms(&self) -> Vec<Alarm> {
+        if self.typed_alarms.is_empty() {
+            return self.alarms.iter().map(|text| Alarm::of_released(text)).collect();
+        }
+        self.typed_alarms.clone()
+    }
+
+    /// The status with these alarms in place of its own.
+    #[must_use]
+    pub fn with_alarms(self, alarms: Vec<Alarm>) -> Self {
+        Self { alarms: alarm::messages(&alarms), typed_alarms: alarms, ..self }
     }
 
     /// The part that the store knows. The log and the watcher fill in the rest.
@@ -255,7 +276,6 @@ impl NodeStatus {
             waits: store.waiting.first().cloned(),
             late: store.late.clone(),
             spread: store.spread,
-            alarms: store.alarms.clone(),
             rules: store.rules,
             wall_ms: store.wall_ms,
             accepts_decisions: true,
@@ -270,13 +290,17 @@ impl NodeStatus {
             hooks,
             mirrors,
             transfers: bounded_transfers(&store.transfers),
+            mirror_contacts: store.mirror_contacts.clone(),
             ..Self::default()
         }
+        .with_alarms(store.alarms.clone())
     }
 
     /// Limits the size of what another node reported.
     pub fn bound(&mut self) {
         self.alarms.truncate(ALARMS_MAX);
+        self.typed_alarms.truncate(ALARMS_MAX);
+        mirror_contact::bound(&mut self.mirror_contacts);
         self.transfers = bounded_transfers(&self.transfers);
         hook_status::bound(&mut self.hooks);
         mirror_status::bound(&mut self.mirrors);
@@ -293,6 +317,7 @@ impl NodeStatus {
             paths.iter_mut().chain([id]).for_each(|text| cut_to(text, TEXT_BYTES_MAX));
         }
         let texts = [&mut self.version, &mut self.root_digest].into_iter().chain(detail);
+        let texts = texts.chain(self.typed_alarms.iter_mut().flat_map(Alarm::texts));
         texts.chain(&mut self.alarms).for_each(|text| cut_to(text, TEXT_BYTES_MAX));
     }
 }
@@ -335,6 +360,7 @@ mod tests {
             late: Some(late),
             waits: Some(long.clone()),
             alarms: vec![long.clone(); 100],
+            typed_alarms: vec![Alarm::new(ProblemKind::Other, &long); 100],
             ..NodeStatus::default()
         };
         let (id, paths) = (long.clone(), vec![long; 100]);
@@ -342,7 +368,7 @@ mod tests {
         vitals.bound();
         let bytes = postcard::to_allocvec(&vitals).unwrap().len();
         assert!(
-            bytes < (ALARMS_MAX + HOLDS_MAX * (HELD_NAMED_MAX + 1) + 5) * (TEXT_BYTES_MAX + 32),
+            bytes < (2 * ALARMS_MAX + HOLDS_MAX * (HELD_NAMED_MAX + 1) + 5) * (TEXT_BYTES_MAX + 32),
             "{bytes}"
         );
     }

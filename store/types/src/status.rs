@@ -2,10 +2,12 @@
 
 use pickbox_raft::core::ids::Index;
 
+use crate::alarm::Alarm;
 use crate::counters::Counters;
 use crate::forget::ForgetProgress;
 use crate::history_status::HistoryStatus;
 use crate::hook_status::HookStatus;
+use crate::mirror_contact::MirrorContact;
 use crate::mirror_status::MirrorStatus;
 use crate::name::RelPath;
 use crate::node_status::{DiskSpace, HeldOverwrites, OverdueWork, ReplicationLatency, Rules};
@@ -77,8 +79,8 @@ pub struct StoreStatus {
     pub held: u64,
     /// The held deletions, grouped as they were deleted.
     pub holds: Vec<HoldLine>,
-    /// Problems that need attention, a sentence each.
-    pub alarms: Vec<String>,
+    /// Problems that need attention.
+    pub alarms: Vec<Alarm>,
     /// The paths with the most replicated bytes in the last hour, with a lower bound of these bytes.
     pub busiest: Vec<(RelPath, u64)>,
     /// Whether the start is complete: the log is applied, and the folder was scanned once.
@@ -117,4 +119,6 @@ pub struct StoreStatus {
     pub hooks: Vec<HookStatus>,
     /// All listed mirrors, by name, with what this node has heard of them.
     pub mirrors: Vec<MirrorStatus>,
+    /// Its latest contact with each of them.
+    pub mirror_contacts: Vec<MirrorContact>,
 }

@@ -6,22 +6,23 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="pickbox"}', values: '0x120'}
-      - {series: 'pickbox_has_leader', values: '0x120'}
-      - {series: 'pickbox_digest_differences_total', values: '0+1x120'}
-      - {series: 'pickbox_space_shortages_total', values: '0+1x120'}
-      - {series: 'pickbox_log_full_total', values: '0x120'}
-      - {series: 'pickbox_pending{part="held"}', values: '11x120'}
-      - {series: 'pickbox_pending{part="blocked"}', values: '1x120'}
-      - {series: 'pickbox_member_connected{member="node2"}', values: '0x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="no-quorum",member="node2"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="digests-differ",member="node2"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="disk-full",member="node2"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="held",member="node2"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="unreachable",member="node2"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="blocked",member="node2"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="unwatched",member="node2"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="paused",member="node2"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="of-a-later-version",member="node2"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="hook-failed",member="node2",hook="nginx"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="b",cluster="c",kind="hook-failed",member="node2",hook="nginx"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="hook-invalid",mirror="edge",hook="nginx"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="mirror-failing",mirror="edge"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="mirror-offline",mirror="far"}', values: '1x120'}
       - {series: 'pickbox_ready', values: '0x120'}
       - {series: 'pickbox_commit_index', values: '9x120'}
       - {series: 'pickbox_placed_index', values: '8x120'}
-      - {series: 'pickbox_alarms', values: '1x120'}
-      - {series: 'pickbox_node_info{instance="a",cluster="c"}', values: '1x120'}
-      - {series: 'pickbox_node_info{instance="b",cluster="c"}', values: '1x120'}
-      - {series: 'pickbox_hook_failing{instance="a",member="node2",hook="nginx"}', values: '1x120'}
-      - {series: 'pickbox_hook_failing{instance="b",member="node2",hook="nginx"}', values: '1x120'}
-      - {series: 'pickbox_unwatched_directories', values: '5x120'}
       - {series: 'pickbox_log_sync_seconds_bucket{le="0.25"}', values: '0x120'}
       - {series: 'pickbox_log_sync_seconds_bucket{le="0.5"}', values: '0+9x120'}
       - {series: 'pickbox_log_sync_seconds_bucket{le="+Inf"}', values: '0+9x120'}
@@ -32,14 +33,16 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 2h
         exp_samples:
-          - {labels: '{alertname="PickboxAlarm"}', value: 1}
+          - {labels: '{alertname="PickboxAlarm"}', value: 2}
           - {labels: '{alertname="PickboxBlocked"}', value: 1}
           - {labels: '{alertname="PickboxConflicts"}', value: 1}
           - {labels: '{alertname="PickboxDeletionsHeld"}', value: 1}
           - {labels: '{alertname="PickboxDigestsDiffer"}', value: 1}
           - {labels: '{alertname="PickboxDiskFull"}', value: 1}
           - {labels: '{alertname="PickboxDown"}', value: 1}
-          - {labels: '{alertname="PickboxHookFailing"}', value: 1}
+          - {labels: '{alertname="PickboxHookFailing"}', value: 2}
+          - {labels: '{alertname="PickboxMirrorFailing"}', value: 1}
+          - {labels: '{alertname="PickboxMirrorOffline"}', value: 1}
           - {labels: '{alertname="PickboxMemberUnreachable"}', value: 1}
           - {labels: '{alertname="PickboxNoLeader"}', value: 1}
           - {labels: '{alertname="PickboxNotReady"}', value: 1}
@@ -52,20 +55,10 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="pickbox"}', values: '1x120'}
-      - {series: 'pickbox_has_leader', values: '1x120'}
-      - {series: 'pickbox_digest_differences_total', values: '3x120'}
-      - {series: 'pickbox_space_shortages_total', values: '1x120'}
-      - {series: 'pickbox_log_full_total', values: '1x120'}
-      - {series: 'pickbox_pending{part="held"}', values: '0x120'}
-      - {series: 'pickbox_pending{part="blocked"}', values: '0x120'}
-      - {series: 'pickbox_member_connected{member="node2"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="disk-full",member="node2"}', values: '1x118 stale'}
       - {series: 'pickbox_ready', values: '1x120'}
       - {series: 'pickbox_commit_index', values: '9+5x120'}
       - {series: 'pickbox_placed_index', values: '8+5x120'}
-      - {series: 'pickbox_alarms', values: '0x120'}
-      - {series: 'pickbox_node_info{instance="a",cluster="c"}', values: '1x120'}
-      - {series: 'pickbox_hook_failing{instance="a",member="node2",hook="nginx"}', values: '0x120'}
-      - {series: 'pickbox_unwatched_directories', values: '0x120'}
       - {series: 'pickbox_log_sync_seconds_bucket{le="0.25"}', values: '0+9x120'}
       - {series: 'pickbox_log_sync_seconds_bucket{le="0.5"}', values: '0+9x120'}
       - {series: 'pickbox_log_sync_seconds_bucket{le="+Inf"}', values: '0+9x120'}

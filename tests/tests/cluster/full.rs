@@ -53,8 +53,14 @@ fn a_full_disk_stops_placing_and_nothing_else() {
         cluster.write(0, &format!("more{number}"), noise(number, 30 << 10));
     }
 
+    let is_alerted = |cluster: &Cluster| {
+        let metrics = cluster.daemon(0).monitor("/metrics", "").unwrap().body;
+        metrics.contains("kind=\"disk-full\",member=\"node3\"} 1")
+    };
+    cluster.await_that("the alert lasts", is_alerted);
     disk.empty();
     cluster.await_converged();
+    cluster.await_that("the alert ends", |cluster| !is_alerted(cluster));
     assert_eq!(cluster.daemon(2).pid(), pid);
     assert_eq!(cluster.read(2, "f299").unwrap(), b"content 299");
 }

@@ -60,6 +60,7 @@ mod pause;
 mod peers;
 mod places;
 mod power;
+mod problems;
 mod provisioning;
 mod recipes;
 mod recovery;

@@ -94,7 +94,7 @@ fn a_mirror_is_served_by_any_node_and_listed_by_all_until_it_is_revoked() {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_token_admits_exactly_its_number_of_mirrors_and_they_outlast_a_restart() {
-    let mut cluster = Cluster::start(1);
+    let mut cluster = Cluster::start_with(1, &["--mirror-timeout=0"]);
     let token = create_token(&cluster, &["/", "--uses", "100"]);
     let keys: Vec<_> = (0..110).map(|number| key(&cluster, &number.to_string())).collect();
     let admitted = |token: Option<&Token>, at: &Token| {

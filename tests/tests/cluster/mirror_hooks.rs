@@ -87,7 +87,7 @@ fn a_mirror_shows_its_files_and_refuses_changes() {
 
     let answer = cluster.forward_write(0, "site/app/conf", b"next");
     let index = answer.split_whitespace().last().unwrap();
-    assert_eq!(on(&mirror, &runner, &["wait", index, "--timeout=2m"]).1, Some(0));
+    assert_eq!(on(&mirror, &runner, &["wait", index, "--hooks", "--timeout=2m"]).1, Some(0));
     let export = cluster.root().join("export");
     let (said, code) = on(&mirror, &runner, &["export", ".", "--to", export.to_str().unwrap()]);
     assert_eq!(code, Some(0), "{said}");

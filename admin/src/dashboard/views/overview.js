@@ -11,21 +11,27 @@ import { changeLink } from './timeline.js';
 
 const RECENT_MAX = 6;
 /** @type {Record<string, string>} */
+const HOOK_PROBLEMS = { 'hook-stopped': 'stopped', 'hook-looping': 'looping', 'hook-invalid': 'invalid', 'hook-link-broken': 'broken link' };
+/** @type {Record<string, string>} */
 const SIGNS = {
   ok: 'M5 12.5l4.5 4.5L19 7.5',
   warn: 'M12 4L21 20H3z M12 10v4.5 M12 17.2v.1',
   bad: 'M8 3h8l5 5v8l-5 5H8l-5-5V8z M9 9l6 6 M15 9l-6 6',
 };
 
-/** @param {Host} node */
-const isPaused = (node) => node.reached === 'yes' && Boolean(node.alarms?.some((alarm) => alarm.startsWith('paused')));
+/** @param {Status} status @param {string} name */
+const memberProblems = ({ reasons }, name) => reasons.filter((it) => !it.is_mirror && it.node_id === name);
+
+/** @param {Status} status @param {Host} node */
+const isPaused = (status, node) => node.reached === 'yes' && memberProblems(status, node.node_id).some((it) => it.kind === 'paused');
 
 /** @param {Status} status */
 function verdictText(status) {
   if (status.is_removed) return 'This host is no longer a member. Open the dashboard of a current member to see the others.';
   if (status.verdict === 'no-quorum') return 'Nothing is replicated until more than half of the hosts are reachable again.';
   if (status.verdict === 'degraded') return 'These problems need attention:';
-  return status.nodes.some((node) => node.behind || node.pending) ? 'Changes are being replicated.' : 'Every change is on every host.';
+  if (status.nodes.some((node) => node.behind || node.pending)) return 'Changes are being replicated.';
+  return status.mirrors?.some((mirror) => mirror.behind !== 0) ? 'Some mirrors do not have every change yet.' : 'Every change is on every host.';
 }
 
 /** @param {Status} status */
@@ -47,17 +53,17 @@ function verdictCard(status) {
   );
 }
 
-/** @param {Host} node */
-function hostState(node) {
+/** @param {Status} status @param {Host} node */
+function hostState(status, node) {
   if (node.reached !== 'yes') return badge(node.reached === 'no' ? 'offline' : 'no answer', 'bad');
-  if (isPaused(node)) return badge('paused', 'warn');
+  if (isPaused(status, node)) return badge('paused', 'warn');
   if (node.held) return badge(`${number(node.held)} held`, 'warn');
   if (node.pending) return badge(`${number(node.pending)} pending`);
   return node.behind || node.transfers?.length ? badge('syncing') : badge('up to date', 'ok');
 }
 
-/** @param {Host} node */
-function hostCard(node) {
+/** @param {Status} status @param {Host} node */
+function hostCard(status, node) {
   const disk = node.reached === 'yes' && node.disk;
   const details = {
     Role: node.leads ? 'leader' : node.member,
@@ -71,7 +77,7 @@ function hostCard(node) {
   return make(
     'li',
     { class: 'card node', 'data-reached': node.reached },
-    titleBar(make('h3', {}, node.node_id), hostState(node)),
+    titleBar(make('h3', {}, node.node_id), hostState(status, node)),
     disk && note(`${bytes(disk.free_bytes)} free on its disk`),
     node.reached !== 'yes' && note(node.heard_ms_ago === null ? 'Not seen yet' : `Last seen ${duration(node.heard_ms_ago)} ago`),
     facts(details, 'facts detail'),
@@ -79,17 +85,18 @@ function hostCard(node) {
 }
 
 /** @param {Status} status */
-function pauseButtons({ nodes, node_id: name }) {
+function pauseButtons(status) {
+  const { nodes, node_id: name } = status;
   const all = { name: 'all', label: `On all hosts, not only on ${name}`, value: true };
   return [
-    nodes.some((node) => node.reached === 'yes' && !isPaused(node)) && actionButton('Pause', {
+    nodes.some((node) => node.reached === 'yes' && !isPaused(status, node)) && actionButton('Pause', {
       title: 'Pause replication',
       text: 'A paused host sends no changes and writes none to its folder. Programs can still read and write the files.',
       verb: 'Pause',
       fields: { action: 'pause' },
       inputs: [{ name: 'why', label: 'Reason', value: '' }, all],
     }),
-    nodes.some(isPaused) && actionButton('Resume', {
+    nodes.some((node) => isPaused(status, node)) && actionButton('Resume', {
       title: 'Resume replication',
       text: 'The changes that were made during the pause are replicated.',
       verb: 'Resume',
@@ -129,22 +136,21 @@ function transfersTable({ nodes }) {
   return titledTable('Transfers', { File: 'name', Hosts: '', Progress: '', Done: 'figure', Rate: 'figure', 'Time left': 'figure labelled' }, rows);
 }
 
-/** The state of a hook, as `pickbox status` shows it. @param {Hook} hook */
-function hookState({ state, failure, is_looping: isLooping }) {
-  const isResting = state === 'idle' || state === 'pending';
-  if (isResting && (failure || isLooping)) return badge(failure ? 'failed' : 'looping', 'bad');
-  return badge(state, state === 'stopped' ? 'bad' : undefined);
+/** @param {Status} status @param {string} host @param {Hook} hook */
+function hookState(status, host, { name, state }) {
+  const problem = memberProblems(status, host).find((it) => it.hook === name);
+  return problem ? badge(HOOK_PROBLEMS[problem.kind] ?? 'failed', 'bad') : badge(state);
 }
 
 /** @param {?string} path */
 const scope = (path) => (path === null ? '–' : pathText(path) || 'the whole folder');
 
 /** @param {Status} status */
-function hooksTable({ nodes }) {
-  const rows = nodes.flatMap(({ node_id: name, reached, hooks = [] }) => hooks.map((hook) => [
+function hooksTable(status) {
+  const rows = status.nodes.flatMap(({ node_id: name, reached, hooks = [] }) => hooks.map((hook) => [
     hook.name,
     name,
-    reached === 'yes' ? hookState(hook) : badge('unknown'),
+    reached === 'yes' ? hookState(status, name, hook) : badge('unknown'),
     hook.trigger === 'status' ? 'the status' : scope(hook.path),
     time(hook.last_run_ms) || 'never',
     `${number(hook.failures)} of ${counted(hook.runs, 'run')}`,
@@ -152,15 +158,17 @@ function hooksTable({ nodes }) {
   return titledTable('Hooks', { Hook: 'name', Host: '', State: '', Watches: 'long labelled', 'Last run': 'labelled', Failed: 'figure labelled' }, rows);
 }
 
-/** @param {Mirror} mirror */
-function mirrorState({ served_by: host, problem, behind }) {
+/** @param {Problem[]} problems @param {Mirror} mirror */
+function mirrorState(problems, { name, served_by: host, problem, behind }) {
   if (!host) return badge('offline', 'bad');
+  if (problems.some((it) => it.is_mirror && it.node_id === name)) return badge('failing', 'bad');
+  // A daemon of 0.3.0 lists no problems of mirrors.
   return problem ?? (behind === 0 ? badge('up to date', 'ok') : badge('syncing'));
 }
 
 /** @param {Status} status */
-function mirrorsTable({ mirrors = [] }) {
-  const rows = mirrors.map((it) => [it.name, mirrorState(it), scope(it.directory), it.served_by ?? '–']);
+function mirrorsTable({ mirrors = [], reasons }) {
+  const rows = mirrors.map((it) => [it.name, mirrorState(reasons, it), scope(it.directory), it.served_by ?? '–']);
   return titledTable('Mirrors', { Mirror: 'name', State: 'long', Receives: 'long labelled', From: 'labelled' }, rows);
 }
 
@@ -197,7 +205,7 @@ export function overviewView() {
       // A removed host reaches none of the others, which says nothing about them.
       hostsPart.hidden = hooks.hidden = status.is_removed;
       refill(buttons, snapshotButton(), ...pauseButtons(status));
-      refill(hosts, ...status.nodes.map(hostCard));
+      refill(hosts, ...status.nodes.map((node) => hostCard(status, node)));
       refill(transfers, ...transfersTable(status));
       refill(mirrors, ...mirrorsTable(status));
       refill(hooks, ...hooksTable(status));

@@ -414,7 +414,8 @@ fn overall(views: &[NodeView]) -> Exit {
     let reports = || views.iter().filter_map(|view| view.status.as_ref());
     // A removed node does not know the state of the cluster.
     let members = reports().filter(|report| !report.is_removed);
-    let verdicts: Vec<ClusterVerdict> = members.map(StatusReport::verdict).collect();
+    // Mirrors are no part of a local cluster: one that is offline must not fail its start.
+    let verdicts: Vec<ClusterVerdict> = members.map(StatusReport::verdict_of_members).collect();
     if reports().next().is_some() && verdicts.is_empty() {
         exit_of(ClusterVerdict::Degraded)
     } else if verdicts.is_empty() {

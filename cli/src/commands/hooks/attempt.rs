@@ -19,6 +19,7 @@ use pickbox_store::record::Body;
 use super::backlog::HookBatch;
 use super::journal::{HookJournal, RunRecord, StepFailure};
 use super::launcher::{CommandEnd, FinishedCommand, HookLauncher};
+use super::link_health::{may_have_files, served_tree};
 use super::live_link::{LiveLink, TreeName};
 use super::settled::earlier_trees;
 use super::turn::{HookTurn, TurnAnswer};
@@ -88,6 +89,10 @@ impl HookAttempt<'_, '_> {
                 top.join(OsStr::from_bytes(self.below.as_bytes())).components().collect();
             self.check(&tree, index)?;
             self.await_turn(self.batch.last_change)?;
+            if hook.job.check.is_some() || hook.job.is_one_at_a_time {
+                // Both may have taken long, and the command reads the folder itself.
+                self.ask_folder().map_err(Setback::of(HookStep::Wait))?;
+            }
             return self.command(&tree, index, None);
         };
         let live = LiveLink::open(link).map_err(Setback::of(HookStep::Copy))?;
@@ -96,8 +101,10 @@ impl HookAttempt<'_, '_> {
         let result = self.deploy(&live, link, good.as_ref());
         // Requests that began before the switch may still read the former copy.
         self.prune(&live, before.as_ref());
-
-        self.journal.show(|status| status.active_index = live.active().and_then(|it| it.index()));
+        if result.is_ok() && served_tree(link, self.journal.memory()).is_none() {
+            let text = "the link of --copy-to or its copy was removed while the command ran";
+            return Err(Setback::failed(HookStep::Copy, text.to_owned()));
+        }
         result
     }
 
@@ -113,13 +120,18 @@ impl HookAttempt<'_, '_> {
         self.launcher.inbox.stop_order().is_some()
     }
 
-    fn await_folder(&self) -> Result<(), Setback> {
+    /// Succeeds only if the node says that the folder shows all changes of the batch.
+    fn ask_folder(&self) -> Result<(), CliError> {
         let (target, index) = (&self.launcher.hook.target, Some(Index::new(self.batch.upto.index)));
+        with_client(target, |client| client.wait(index, Scope::Here, self.below, WAIT)).map(drop)
+    }
+
+    fn await_folder(&self) -> Result<(), Setback> {
         loop {
-            match with_client(target, |client| client.wait(index, Scope::Here, self.below, WAIT)) {
+            match self.ask_folder() {
                 Err(CliError::Refused { code: Code::TimedOut, .. }) if !self.is_stopping() => {}
                 Err(error) => return Err(Setback::of(HookStep::Wait)(error)),
-                Ok(_) => break,
+                Ok(()) => break,
             }
         }
         let inbox = self.launcher.inbox;
@@ -150,7 +162,10 @@ impl HookAttempt<'_, '_> {
         live.activate(&staged.name, staged.file.as_deref()).map_err(Setback::of(HookStep::Copy))?;
         let ran = self.command(link, staged.name.index().unwrap_or(0), None);
         match (&ran, good) {
-            (Ok(()), _) => self.journal.remember(|memory| memory.good_tree = Some(staged.name.0)),
+            (Ok(()), _) => self.journal.remember(|memory| {
+                memory.good_tree = Some(staged.name.0);
+                memory.good_tree_has_files = may_have_files(link);
+            }),
             (Err(Setback::Failed(_)), Some(good)) => {
                 self.record.print(&format!("Going back to the tree {}.", good.0));
                 let back = live
@@ -195,7 +210,8 @@ impl HookAttempt<'_, '_> {
         live: &LiveLink,
         good: Option<&TreeName>,
     ) -> Result<Option<StagedTree>, Setback> {
-        let (hook, active) = (self.launcher.hook, live.active());
+        let (hook, active) =
+            (self.launcher.hook, live.active().filter(|_| !self.journal.shows_broken_link()));
         let since = active.as_ref().and_then(TreeName::index).unwrap_or(0);
         let range = (since.min(self.batch.upto.index), self.batch.upto.index);
         let found = earlier_trees(hook, self.below, range);

@@ -123,6 +123,12 @@ impl Backlog {
         self.extend_burst(now);
     }
 
+    /// Asks for a run with all paths, since the result of the former runs is lost.
+    pub(super) fn repeat(&mut self, now: Instant) {
+        self.paths.add_everything();
+        self.extend_burst(now);
+    }
+
     fn extend_burst(&mut self, now: Instant) {
         self.burst.get_or_insert(Burst { first: now, last: now }).last = now;
     }

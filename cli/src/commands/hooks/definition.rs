@@ -1,13 +1,15 @@
 //! The file that defines a hook.
 
-use std::path::PathBuf;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
 use pickbox_admin::path_text;
 use pickbox_store::name::RelPath;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::hook::HookJob;
+use crate::client::physical;
 use crate::exit::CliError;
 use crate::text::duration;
 
@@ -33,8 +35,11 @@ pub(super) struct HookDefinition {
     one_at_a_time: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     null: bool,
+    #[serde(default, deserialize_with = "duration_text")]
     quiet_time: Option<String>,
+    #[serde(default, deserialize_with = "duration_text")]
     max_delay: Option<String>,
+    #[serde(default, deserialize_with = "duration_text")]
     timeout: Option<String>,
 }
 
@@ -74,7 +79,7 @@ impl HookDefinition {
 
     /// Reads a file. The error says what is wrong in it.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let definition: Self = toml::from_str(text).map_err(|error| error.to_string())?;
+        let definition: Self = toml::from_str(text).map_err(|error| mistake(text, &error))?;
         definition.job().map(|_| definition)
     }
 
@@ -88,11 +93,7 @@ impl HookDefinition {
     pub(super) fn job(&self) -> Result<HookJob, String> {
         let path = match (self.on.as_deref(), self.on_status) {
             (None, true) => None,
-            (Some("."), false) => Some(RelPath::root()),
-            (Some(text), false) => {
-                let path = path_text::from_line(text.trim_end_matches('/').as_bytes());
-                Some(path.map_err(|error| format!("on: {error}"))?)
-            }
+            (Some(text), false) => Some(self.path_of(text).map_err(|why| format!("on: {why}"))?),
             _ => return Err("it needs either `on` or `on-status = true`".to_owned()),
         };
         if self.folder.is_relative() {
@@ -115,6 +116,40 @@ impl HookDefinition {
         job.validate().map_err(|error| error.to_string())?;
         Ok(job)
     }
+
+    /// Reads a path from the top of the folder, or an absolute one in it.
+    fn path_of(&self, text: &str) -> Result<RelPath, String> {
+        let mut path = Path::new(text.trim_end_matches('/'));
+        if path.is_absolute() {
+            let within = path
+                .strip_prefix(&self.folder)
+                .or_else(|_| path.strip_prefix(physical(&self.folder)));
+            path = within.map_err(|_| format!("{text} is not in the folder"))?;
+        }
+        let plain: PathBuf = path.components().filter(|part| *part != Component::CurDir).collect();
+        path_text::from_line(plain.as_os_str().as_bytes()).map_err(|error| error.to_string())
+    }
+}
+
+/// A duration may be written as a number of seconds, as on the command line. It is parsed with the rest of the job.
+fn duration_text<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    Ok(Some(match toml::Value::deserialize(from)? {
+        toml::Value::String(text) => text,
+        other => other.to_string(),
+    }))
+}
+
+/// The error in one line. It does not quote the line, which may have a password: other hosts show the error too.
+fn mistake(text: &str, error: &toml::de::Error) -> String {
+    let before = error.span().filter(|span| span.end > 0).and_then(|span| text.get(..span.start));
+    let line = before.map(|before| format!("line {}: ", before.matches('\n').count() + 1));
+    line.unwrap_or_default() + error.message()
+}
+
+/// The string that a file gives to a key, whatever is wrong in its other lines.
+pub(super) fn salvage(text: &str, key: &str) -> Option<String> {
+    text.lines()
+        .find_map(|line| Some(line.parse::<toml::Table>().ok()?.get(key)?.as_str()?.to_owned()))
 }
 
 /// A path as users write it.
@@ -136,7 +171,8 @@ mod tests {
             assert_eq!(HookDefinition::parse(&text).unwrap().job(), Ok(HookJob::example("site")));
         }
         for (line, words) in [
-            ("chek = 'x'", "unknown field `chek`"),
+            ("chek = 'x'", "line 4: unknown field `chek`"),
+            ("timeout = -1", "timeout: expected a duration"),
             ("on-status = true", "either"),
             ("timeout = 'soon'", "timeout: expected a duration"),
             ("copy-to = 'live'", "absolute path"),
@@ -146,7 +182,31 @@ mod tests {
         }
     }
 
+    #[test]
+    fn values_may_be_written_as_on_the_command_line() {
+        let (timeout, quiet_time) =
+            (Some(Duration::from_mins(1)), Some(Duration::from_millis(500)));
+        let wanted = HookJob { quiet_time, timeout, ..HookJob::example("site") };
+        let read = |on| {
+            let text = SMALLEST.replace("site/", on) + "timeout = 60\nquiet-time = 0.5";
+            HookDefinition::parse(&text)?.job()
+        };
+        for on in ["./site", "/srv/www/site/", "site/."] {
+            assert_eq!(read(on), Ok(wanted.clone()), "{on}");
+        }
+        for on in ["/srv/www2/site", "/srv/www/../site", "../site"] {
+            assert!(read(on).unwrap_err().starts_with("on: "), "{on}");
+        }
+    }
+
     proptest! {
+        #[test]
+        fn the_folder_is_found_among_any_other_lines(before in ".*", after in "(?s).*") {
+            let text = format!("{before}\n{SMALLEST}{after}");
+            let _ = HookDefinition::parse(&text);
+            prop_assert_eq!(salvage(&text, "folder"), Some("/srv/www".to_owned()));
+        }
+
         #[test]
         fn a_job_is_read_as_it_was_written(
             path in prop::collection::vec(1_u8.., 0..12),

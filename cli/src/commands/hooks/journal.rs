@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use pickbox_raft::clock;
 use pickbox_store::hook_status::{
-    FAILURE_BYTES_MAX, HookFailure, HookState, HookStatus, HookStep, HookTrigger,
+    BROKEN_LINK, FAILURE_BYTES_MAX, HookFailure, HookState, HookStatus, HookStep, HookTrigger,
 };
 
 use super::backlog::LogPlace;
@@ -74,11 +74,19 @@ impl<'a> HookJournal<'a> {
         let status = first_status(hook);
         let reporter = HookReporter::start(hook.target.clone(), with_memory(&status, &memory))
             .map_err(CliError::local("Cannot start a thread"))?;
-        Ok(Self { hook, directory, memory, stored_at: clock::now(), status, reporter })
+        let mut journal =
+            Self { hook, directory, memory, stored_at: clock::now(), status, reporter };
+        journal.remember(|memory| memory.daemon = Some(hook.target.address.to_string()));
+        Ok(journal)
     }
 
     pub(super) fn memory(&self) -> &HookMemory {
         &self.memory
+    }
+
+    /// Whether the report says that the link of `--copy-to` is broken.
+    pub(super) fn shows_broken_link(&self) -> bool {
+        self.status.active_index == Some(BROKEN_LINK)
     }
 
     /// Changes what the hook remembers, and stores it.

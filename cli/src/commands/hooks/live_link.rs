@@ -91,9 +91,7 @@ impl LiveLink {
 
     /// The copy that the link points to, if it exists.
     pub(super) fn active(&self) -> Option<TreeName> {
-        let target = fs::read_link(self.held_link()).ok()?;
-        let within = target.strip_prefix(trees_of(&self.link).file_name()?).ok()?;
-        Some(TreeName(within.iter().next()?.to_str()?.to_owned())).filter(|tree| self.has(tree))
+        tree_of(&self.link, &fs::read_link(self.held_link()).ok()?).filter(|tree| self.has(tree))
     }
 
     pub(super) fn has(&self, tree: &TreeName) -> bool {
@@ -204,6 +202,12 @@ fn remove_tree(top: &Path) -> io::Result<()> {
         }
     }
     fs::remove_dir_all(top)
+}
+
+/// The copy that a link with this target names.
+pub(super) fn tree_of(link: &Path, target: &Path) -> Option<TreeName> {
+    let within = target.strip_prefix(trees_of(link).file_name()?).ok()?;
+    Some(TreeName(within.iter().next()?.to_str()?.to_owned()))
 }
 
 /// The directory of the copies for a link.

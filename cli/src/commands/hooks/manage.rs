@@ -11,6 +11,7 @@ use serde::Serialize;
 use super::arguments::LogHook;
 use super::inbox::StopOrder;
 use super::journal::wall_ms;
+use super::recipients::owners;
 use super::registry::{HookFiles, HookRegistry, target_of};
 use super::serve::{GRACE, RunningHook, stop_signals};
 use super::state_directory::LoggedRun;
@@ -95,7 +96,8 @@ pub(super) fn remove(name: &str, shared: &SharedFlags) -> Result<Exit, CliError>
 }
 
 fn remove_files(files: &HookFiles) -> Result<(), CliError> {
-    let definition = files.read().ok();
+    let target = files.read().and_then(|it| target_of(&it, &installed_nodes()));
+    let targets = target.map_or_else(|_| owners(files), |target| vec![target]);
     files.delete()?;
     let cannot = || CliError::local(format!("Cannot remove {}", shell_path(&files.state.0)));
     let until = clock::now() + GRACE * 3;
@@ -111,10 +113,9 @@ fn remove_files(files: &HookFiles) -> Result<(), CliError> {
         std::thread::sleep(LOOK);
     }
     files.state.remove().map_err(cannot())?;
-    if let Some(target) = definition.and_then(|it| target_of(&it, &installed_nodes()).ok())
-        && let Err(error) = hook_reports::clear(&target, &files.name)
-        && error.exit() == Exit::Unreachable
-    {
+    let errors: Vec<_> =
+        targets.iter().filter_map(|it| hook_reports::clear(it, &files.name).err()).collect();
+    if errors.iter().any(|error| error.exit() == Exit::Unreachable) {
         say(
             "pickbox: warning: the daemon is not running, and will show the hook as stopped. Repeat this command \
              when it is back.",

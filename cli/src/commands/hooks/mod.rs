@@ -6,6 +6,7 @@
 //! For each hook, a [`follower`] adds the changes of its path to a [`backlog`], which decides when a run is due. The
 //! [`worker`] then makes an [`attempt`]: it waits for the folder, copies the tree ([`live_link`]), checks it, takes its
 //! [`turn`] and runs the command ([`launcher`]). The [`journal`] stores the result and reports it to the daemon.
+//! A hook that cannot be started is reported as [`invalid`].
 
 mod add;
 mod arguments;
@@ -18,13 +19,16 @@ mod foreground;
 mod guards;
 mod hook;
 mod inbox;
+mod invalid;
 mod journal;
 mod launcher;
+mod link_health;
 mod list;
 mod live_link;
 mod manage;
 mod notices;
 mod notifier;
+mod recipients;
 mod registry;
 mod reporter;
 mod serve;

@@ -1,8 +1,10 @@
 //! Decides when the state of the cluster is worth a run of an `--on-status` hook, and words the message.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use pickbox_admin::problems::{Problem, ProblemId};
+use pickbox_admin::status::Role;
 use pickbox_admin::{ClusterVerdict, StatusReport};
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +38,8 @@ pub(super) struct StatusSummary {
     conflicts: u64,
     /// The id of each hold, with the name of its node.
     holds: BTreeSet<(String, String)>,
+    /// The problems other than holds.
+    problems: BTreeSet<ProblemId>,
 }
 
 impl StatusSummary {
@@ -45,12 +49,21 @@ impl StatusSummary {
         let Some(report) = report else {
             return Self { verdict: NoticedVerdict::Unreachable, ..self.clone() };
         };
-        let own = format!("hook {hook_name} ");
-        let verdict = match report.verdict {
-            ClusterVerdict::NoQuorum => NoticedVerdict::NoQuorum,
-            _ if report.reasons.iter().all(|it| it.text.starts_with(&own)) => NoticedVerdict::Ok,
-            _ => NoticedVerdict::Degraded,
+        let is_own = |it: &Problem| {
+            let is_here =
+                it.node_id == report.node_id && it.is_mirror == (report.role == Role::Mirror);
+            is_here && it.hook.as_deref() == Some(hook_name)
         };
+        let listed: Vec<_> =
+            report.reasons.iter().filter(|it| !is_own(it)).map(Problem::id).collect();
+        let verdict = match ClusterVerdict::of(listed.iter().map(|id| id.kind)) {
+            ClusterVerdict::Ok => NoticedVerdict::Ok,
+            ClusterVerdict::Degraded => NoticedVerdict::Degraded,
+            ClusterVerdict::NoQuorum => NoticedVerdict::NoQuorum,
+        };
+        let hidden = self.problems.iter().filter(|old| listed.iter().any(|id| id.hides(old)));
+        let problems =
+            listed.iter().filter(|id| id.hold.is_none()).chain(hidden).cloned().collect();
         let mut holds = BTreeSet::new();
         for node in &report.nodes {
             match &node.vitals {
@@ -60,7 +73,15 @@ impl StatusSummary {
                     .extend(self.holds.iter().filter(|(name, _)| *name == node.node_id).cloned()),
             }
         }
-        Self { verdict, conflicts: report.conflicts, holds }
+        Self { verdict, conflicts: report.conflicts, holds, problems }
+    }
+
+    /// The problems that an earlier summary did not have.
+    pub(super) fn problems_since<'a>(
+        &'a self,
+        earlier: &'a Self,
+    ) -> impl Iterator<Item = &'a ProblemId> {
+        self.problems.difference(&earlier.problems)
     }
 
     /// What is new in comparison with an earlier summary, as words for `PICKBOX_EVENTS`.
@@ -69,6 +90,7 @@ impl StatusSummary {
             ("verdict", self.verdict != earlier.verdict),
             ("conflict", self.conflicts > earlier.conflicts),
             ("hold", !self.holds.is_subset(&earlier.holds)),
+            ("problem", self.problems_since(earlier).next().is_some()),
         ];
         events.into_iter().filter_map(|(word, is_new)| is_new.then_some(word)).collect()
     }
@@ -77,6 +99,7 @@ impl StatusSummary {
     pub(super) fn subject(&self, earlier: &Self, place: &str) -> String {
         let events = self.events_since(earlier).into_iter().map(|event| match event {
             "verdict" => format!(" (was {})", earlier.verdict.word().to_uppercase()),
+            "problem" if earlier.verdict == NoticedVerdict::Ok => String::new(),
             other => format!(", new {other}"),
         });
         format!(
@@ -98,16 +121,38 @@ impl StatusSummary {
     }
 }
 
-/// Keeps a verdict that passes quickly from counting.
+/// Keeps a change of the verdict or of a problem from counting if it passes quickly.
 #[derive(Debug, Default)]
-pub(super) struct VerdictFilter {
+pub(super) struct QuietFilter {
     /// Since when the verdict has differed from the one that counts.
     differs_since: Option<Instant>,
+    /// Since when each problem has been there, or gone, without that counting. One that comes and goes delays no other.
+    changed_since: BTreeMap<ProblemId, Instant>,
 }
 
-impl VerdictFilter {
-    /// The verdict that counts now. A cluster that moves from one kind of trouble to another is not well either.
+impl QuietFilter {
+    /// The summary that counts now.
     pub(super) fn pass(
+        &mut self,
+        (counted, seen): (&StatusSummary, StatusSummary),
+        quiet_time: Duration,
+        now: Instant,
+    ) -> StatusSummary {
+        let changed = counted.problems.symmetric_difference(&seen.problems);
+        let since =
+            |id: &ProblemId| (id.clone(), self.changed_since.get(id).copied().unwrap_or(now));
+        self.changed_since =
+            changed.map(since).filter(|(_, since)| now < *since + quiet_time).collect();
+        let too_recent = self.changed_since.keys().cloned().collect();
+        StatusSummary {
+            verdict: self.verdict((counted.verdict, seen.verdict), quiet_time, now),
+            problems: &seen.problems ^ &too_recent,
+            ..seen
+        }
+    }
+
+    /// The verdict that counts now. A cluster that moves from one kind of trouble to another is not well either.
+    fn verdict(
         &mut self,
         (counted, seen): (NoticedVerdict, NoticedVerdict),
         quiet_time: Duration,
@@ -123,17 +168,19 @@ impl VerdictFilter {
 
 #[cfg(test)]
 mod tests {
+    use pickbox_admin::problems::ProblemKind;
     use pickbox_raft::clock;
+    use proptest::prelude::*;
 
     use super::NoticedVerdict::{Degraded, NoQuorum, Ok};
     use super::*;
 
     #[test]
     fn a_verdict_counts_when_it_has_differed_for_the_quiet_time() {
-        let (mut filter, mut counted, mut now) = (VerdictFilter::default(), Ok, clock::now());
+        let (mut filter, mut counted, mut now) = (QuietFilter::default(), Ok, clock::now());
         let counted = [NoQuorum, NoQuorum, Ok, NoQuorum, Degraded, Degraded, Ok].map(|seen| {
             now += Duration::from_secs(1);
-            counted = filter.pass((counted, seen), Duration::from_secs(2), now);
+            counted = filter.verdict((counted, seen), Duration::from_secs(2), now);
             counted
         });
         assert_eq!(counted, [Ok, Ok, Ok, Ok, Ok, Degraded, Degraded]);
@@ -144,6 +191,7 @@ mod tests {
         let summary = |conflicts, holds: &[&str]| StatusSummary {
             verdict: Ok,
             conflicts,
+            problems: BTreeSet::new(),
             holds: holds.iter().map(|id| ("web1".to_owned(), (*id).to_owned())).collect(),
         };
         let before = summary(2, &["a"]);
@@ -156,5 +204,29 @@ mod tests {
             before.after(None, "page").subject(&before, "x"),
             "Pickbox x: UNREACHABLE (was OK)"
         );
+    }
+
+    proptest! {
+        #[test]
+        fn a_problem_that_lasts_is_news_once_whatever_the_others_do(
+            others in prop::collection::vec(prop::collection::vec(1..4_u8, 0..4), 20),
+            begin in 0..10_usize,
+            length in 0..10_usize,
+        ) {
+            let id = |host: u8| Problem::new(ProblemKind::Unreachable, &host.to_string(), "").id();
+            let (mut filter, mut counted) = (QuietFilter::default(), StatusSummary::default());
+            let (mut now, mut told) = (clock::now(), Vec::new());
+            for (second, mut hosts) in others.into_iter().enumerate() {
+                hosts.extend((begin..begin + length).contains(&second).then_some(0));
+                let problems = hosts.into_iter().map(id).collect();
+                let seen = StatusSummary { problems, ..StatusSummary::default() };
+                let next = filter.pass((&counted, seen), Duration::from_secs(2), now);
+                if next.problems_since(&counted).any(|it| *it == id(0)) {
+                    told.push((second, next.events_since(&counted)));
+                }
+                (counted, now) = (next, now + Duration::from_secs(1));
+            }
+            prop_assert_eq!(told, Vec::from_iter((length > 2).then(|| (begin + 2, vec!["problem"]))));
+        }
     }
 }

@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 
 use pickbox_admin::client::{Address, Target};
 use pickbox_raft::terminal::shell_path;
-use pickbox_store::hook_status::is_hook_name;
+use pickbox_store::hook_status::{HOOK_NAME_BYTES_MAX, is_hook_name};
 
 use super::definition::HookDefinition;
 use super::guards::{check_link, check_writers, refuse_within, replicated_folders};
 use super::hook::{Hook, HookHost, short_hash};
 use super::state_directory::{HookStateDirectory, create_private, replace_file};
 use crate::client::{ask, physical};
-use crate::commands::setup::{InstalledNode, installed_nodes};
+use crate::commands::setup::{InstalledNode, installed_mirrors, installed_nodes};
 use crate::exit::CliError;
 
 const DEFINITIONS: &str = "/etc/pickbox/hooks";
@@ -63,6 +63,11 @@ impl HookRegistry {
         &self.definitions
     }
 
+    /// Stands for the hooks that are unknown because the directory cannot be listed.
+    pub(super) fn unlisted(&self) -> HookFiles {
+        self.files(Path::new(""), ".unlisted")
+    }
+
     /// The place for a new hook. Each folder has a directory, so that two folders can have hooks of the same name.
     pub(super) fn files_for(&self, folder: &Path, name: &str) -> HookFiles {
         let last = folder.file_name().unwrap_or_default().to_string_lossy();
@@ -79,7 +84,7 @@ impl HookRegistry {
         }
     }
 
-    /// All hooks: the files `NAME.toml` in the directory and in its subdirectories.
+    /// All hooks: the files `NAME.toml` in the directory and in its subdirectories, except hidden ones.
     pub(super) fn all(&self) -> Result<Vec<HookFiles>, CliError> {
         let list = || -> io::Result<Vec<HookFiles>> {
             let mut all = Vec::new();
@@ -87,7 +92,9 @@ impl HookRegistry {
                 let names = names_in(&self.definitions.join(&group))?;
                 let names = names.iter().filter_map(|name| name.to_str()?.strip_suffix(".toml"));
                 all.extend(
-                    names.filter(|name| is_hook_name(name)).map(|name| self.files(&group, name)),
+                    names
+                        .filter(|name| !name.is_empty() && !name.starts_with('.'))
+                        .map(|name| self.files(&group, name)),
                 );
             }
             Ok(all)
@@ -123,13 +130,28 @@ impl HookFiles {
         self.definition.exists()
     }
 
+    /// The content of the definition.
+    pub(super) fn bytes(&self) -> io::Result<Vec<u8>> {
+        // Opening a pipe would stop the runner.
+        if !fs::metadata(&self.definition)?.is_file() {
+            return Err(io::Error::other("it is not a regular file"));
+        }
+        fs::read(&self.definition)
+    }
+
     pub(super) fn read(&self) -> Result<HookDefinition, CliError> {
         let shown = shell_path(&self.definition);
-        let text = fs::read_to_string(&self.definition);
-        let text = text.map_err(CliError::local(format!("Cannot read {shown}")))?;
-        HookDefinition::parse(&text).map_err(|why| {
+        let invalid = |why: &str| {
             CliError::Cluster(format!("{shown} is not a valid hook: {}", why.trim_end()))
-        })
+        };
+        if !is_hook_name(&self.name) {
+            return Err(invalid(&format!(
+                "rename it, since a name has up to {HOOK_NAME_BYTES_MAX} letters, digits, dashes and underscores"
+            )));
+        }
+        let bytes = self.bytes().map_err(CliError::local(format!("Cannot read {shown}")))?;
+        let text = str::from_utf8(&bytes).map_err(|_| invalid("it must be saved as UTF-8"))?;
+        HookDefinition::parse(text).map_err(|why| invalid(&why))
     }
 
     pub(super) fn write(&self, definition: &HookDefinition) -> Result<(), CliError> {
@@ -183,18 +205,30 @@ pub(super) fn target_of(
     definition: &HookDefinition,
     installed: &[InstalledNode],
 ) -> Result<Target, CliError> {
+    if let Some(addr) = &definition.addr {
+        return ask::target(addr, None);
+    }
     let folder = physical(&definition.folder);
-    match (installed.iter().find(|node| physical(&node.folder) == folder), &definition.addr) {
-        (_, Some(addr)) => ask::target(addr, None),
-        (Some(node), None) => {
-            let address = node.socket.clone().map_or(Address::Tcp(node.admin), Address::Unix);
-            Ok(Target { address, token: None })
-        }
-        (None, None) => Err(CliError::Cluster(format!(
+    let found = set_up_daemons(installed).into_iter().find(|(top, _)| *top == folder);
+    found.map(|(_, target)| target).ok_or_else(|| {
+        CliError::Cluster(format!(
             "The folder {} is not set up on this host. Run `pickbox setup`, or remove the hook.",
             shell_path(&folder)
-        ))),
-    }
+        ))
+    })
+}
+
+/// The folders and mirrors that are set up on this host, each with its daemon.
+pub(super) fn set_up_daemons(installed: &[InstalledNode]) -> Vec<(PathBuf, Target)> {
+    let nodes = installed.iter().map(|node| {
+        (
+            physical(&node.folder),
+            node.socket.clone().map_or(Address::Tcp(node.admin), Address::Unix),
+        )
+    });
+    let mirrors =
+        installed_mirrors().into_iter().map(|it| (it.folder.clone(), Address::Unix(it.socket())));
+    nodes.chain(mirrors).map(|(top, address)| (top, Target { address, token: None })).collect()
 }
 
 #[cfg(test)]

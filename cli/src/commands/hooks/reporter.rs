@@ -59,7 +59,7 @@ fn report(target: &Target, latest: &Mutex<HookStatus>, woken: &Receiver<()>) {
         // A daemon of 0.2.0 refuses reports, and so does any daemon from a user with read-only rights.
         let pause = match hook_reports::send(target, &status) {
             Err(error) if error.exit() == Exit::Unreachable => RETRY,
-            Err(_) if status.is_transient => Duration::from_mins(10),
+            Err(_) if status.is_transient && !status.is_invalid() => Duration::from_mins(10),
             _ => Duration::from_millis(REPORT_EVERY_MS),
         };
         if woken.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected) {

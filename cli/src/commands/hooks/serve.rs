@@ -14,6 +14,8 @@ use signal_hook::iterator::Signals;
 use super::definition::HookDefinition;
 use super::hook::Hook;
 use super::inbox::{HookInbox, StopOrder};
+use super::invalid::{InvalidHook, InvalidReports};
+use super::recipients::check_address;
 use super::registry::{HookFiles, HookRegistry};
 use super::state_directory::HookStateDirectory;
 use super::worker;
@@ -30,6 +32,7 @@ const END: Duration = Duration::from_secs(10);
 
 /// A hook whose worker runs on a thread.
 pub(super) struct RunningHook {
+    hook: Hook,
     inbox: Arc<HookInbox>,
     threads: ThreadGroup,
     directory: Option<HookStateDirectory>,
@@ -53,14 +56,15 @@ impl RunningHook {
             lock => lock,
         };
         let (inbox, mut threads) = (Arc::new(HookInbox::new(&hook.job)), ThreadGroup::new());
-        let (own_inbox, own_directory) = (Arc::clone(&inbox), directory.clone());
+        let (own_hook, own_inbox, own_directory) =
+            (hook.clone(), Arc::clone(&inbox), directory.clone());
         let work = move || {
-            let result = worker::work(&hook, own_directory.as_ref(), &own_inbox);
+            let result = worker::work(&own_hook, own_directory.as_ref(), &own_inbox);
             drop(lock);
             result.err().map(|error| error.to_string())
         };
         threads.start("hook", work).map_err(CliError::local("Cannot start a thread"))?;
-        Ok(Some(Self { inbox, threads, directory, request: None }))
+        Ok(Some(Self { hook, inbox, threads, directory, request: None }))
     }
 
     /// Gives the worker the request of `pickbox hook run`, if there is a new one.
@@ -100,11 +104,18 @@ pub(crate) fn stop_signals() -> Result<Receiver<()>, CliError> {
     Ok(receiver)
 }
 
+/// The process that runs a hook, and reports it.
+enum Runner {
+    This,
+    Other,
+}
+
 /// The hooks of the service, by the paths of their definitions.
 #[derive(Default)]
 struct HookService {
     running: BTreeMap<PathBuf, (HookDefinition, RunningHook)>,
-    /// The problems that were reported, and that still exist.
+    invalid: InvalidReports,
+    /// The problems that were logged, and that still exist.
     problems: Vec<String>,
 }
 
@@ -130,33 +141,44 @@ pub(super) fn serve() -> Result<Exit, CliError> {
 
 impl HookService {
     fn update(&mut self, registry: &HookRegistry) {
-        let mut problems = Vec::new();
+        let (mut problems, mut invalid) = (Vec::new(), Vec::new());
         self.running.retain(|_, (_, hook)| {
             let ending = hook.ending();
             problems.extend(ending.iter().filter(|text| !text.is_empty()).cloned());
             ending.is_none()
         });
         match registry.all() {
-            Err(error) => problems.push(error.to_string()),
+            Err(error) => {
+                problems.push(error.to_string());
+                invalid.push(InvalidHook { files: registry.unlisted(), why: error.to_string() });
+            }
             Ok(all) => {
                 for (path, (_, hook)) in &self.running {
                     if !all.iter().any(|files| files.definition == *path) {
                         hook.stop(StopOrder { deadline: clock::now() + GRACE, is_final: true });
                     }
                 }
-                for files in &all {
-                    let result = self.update_hook(files);
-                    problems
-                        .extend(result.err().map(|error| format!("hook {}: {error}", files.name)));
+                for files in all {
+                    match self.update_hook(&files) {
+                        Ok(Runner::This) => {}
+                        Ok(Runner::Other) => problems
+                            .push(format!("hook {}: another process is running it", files.name)),
+                        Err(error) => {
+                            problems.push(format!("hook {}: {error}", files.name));
+                            invalid.push(InvalidHook { files, why: error.to_string() });
+                        }
+                    }
                 }
             }
         }
+        let running: Vec<_> = self.running.values().map(|(_, it)| &it.hook).collect();
+        self.invalid.update(invalid, &running);
         problems.iter().filter(|text| !self.problems.contains(text)).for_each(say);
         self.problems = problems;
     }
 
     /// Starts a hook that is new. One whose definition has changed is stopped, and started by a later call.
-    fn update_hook(&mut self, files: &HookFiles) -> Result<(), CliError> {
+    fn update_hook(&mut self, files: &HookFiles) -> Result<Runner, CliError> {
         let definition = files.read();
         if let Some((known, hook)) = self.running.get_mut(&files.definition) {
             if definition.as_ref().ok() == Some(known) {
@@ -164,7 +186,7 @@ impl HookService {
             } else {
                 hook.stop(StopOrder { deadline: clock::now() + GRACE, is_final: !files.exists() });
             }
-            return definition.map(drop);
+            return Ok(Runner::This);
         }
         let definition = definition?;
         let is_twin = |(path, (other, _)): &(&PathBuf, &(HookDefinition, _))| {
@@ -176,10 +198,13 @@ impl HookService {
                 "{own} is not run, since {twin} defines the same hook"
             )));
         }
-        let started = RunningHook::start(files.hook(&definition)?, Some(files.state.clone()))?;
-        let hook =
-            started.ok_or_else(|| CliError::Cluster("another process is running it".to_owned()))?;
-        self.running.insert(files.definition.clone(), (definition, hook));
-        Ok(())
+        let hook = files.hook(&definition)?;
+        check_address(files, &hook)?;
+        self.invalid.give_way(&files.name);
+        let Some(started) = RunningHook::start(hook, Some(files.state.clone()))? else {
+            return Ok(Runner::Other);
+        };
+        self.running.insert(files.definition.clone(), (definition, started));
+        Ok(Runner::This)
     }
 }

@@ -23,6 +23,8 @@ const REQUEST: &str = "request";
 pub(super) struct HookMemory {
     /// That of the job whose command succeeded.
     pub(super) fingerprint: String,
+    /// The admin address that it last ran with, for the time when its definition cannot be read.
+    pub(super) daemon: Option<String>,
     pub(super) cluster_id: String,
     /// The command has succeeded after all changes up to this index of that cluster.
     pub(super) done_index: u64,
@@ -34,6 +36,8 @@ pub(super) struct HookMemory {
     pub(super) is_command_failing: bool,
     /// The copy with which the command last succeeded.
     pub(super) good_tree: Option<String>,
+    /// Whether that copy had a file when the command ended.
+    pub(super) good_tree_has_files: bool,
     /// The token of the lock for `--one-at-a-time`, while this host has it.
     pub(super) turn: Option<u64>,
     /// The state of the cluster that the command was last told.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
-use pickbox_store::hook_status::{HookState, HookStep};
+use pickbox_store::hook_status::{BROKEN_LINK, HookState, HookStep};
 use pickbox_store::name::RelPath;
 
 use super::attempt::{HookAttempt, Setback};
@@ -16,6 +16,7 @@ use super::hook::Hook;
 use super::inbox::HookInbox;
 use super::journal::{HookJournal, RunRecord};
 use super::launcher::HookLauncher;
+use super::link_health::served_tree;
 use super::live_link::{LiveLink, TreeName};
 use super::notifier;
 use super::state_directory::HookStateDirectory;
@@ -52,7 +53,15 @@ pub(super) fn work(
         .map_err(CliError::local("Cannot start a thread"))?;
         let mut turn = HookTurn::new(hook, journal.memory().turn);
         let (journal, rejected) = (&mut journal, BTreeSet::new());
-        PathWorker { launcher: &launcher, journal, turn: &mut turn, rejected, below }.run();
+        PathWorker {
+            launcher: &launcher,
+            journal,
+            turn: &mut turn,
+            rejected,
+            below,
+            is_repairing: false,
+        }
+        .run();
         if is_final() {
             turn.release();
         }
@@ -72,7 +81,6 @@ pub(super) fn work(
 fn resume(hook: &Hook, journal: &mut HookJournal<'_>, inbox: &HookInbox) {
     if let Some(link) = &hook.job.copy_to {
         let active = LiveLink::open(link).ok().and_then(|live| resume_link(&live, journal));
-        journal.show(|status| status.active_index = active.as_ref().and_then(TreeName::index));
         if active.is_none() {
             journal.remember(|memory| memory.done_index = 0);
         }
@@ -97,6 +105,10 @@ fn resume_link(live: &LiveLink, journal: &mut HookJournal<'_>) -> Option<TreeNam
                 say(error);
             }
         }
+        // The definition was changed, and names another link now.
+        Some(good) if memory.done_index == 0 && memory.failure.is_none() && !live.has(&good) => {
+            journal.remember(|memory| memory.good_tree = None);
+        }
         // The service has been running with this copy, which a removed hook has left.
         None if memory.runs == 0 => {
             journal.remember(|memory| memory.good_tree = live.active().map(|tree| tree.0));
@@ -113,6 +125,8 @@ struct PathWorker<'a, 'b> {
     turn: &'b mut HookTurn<'a>,
     rejected: BTreeSet<u64>,
     below: &'b RelPath,
+    /// Whether a run is to come for a broken link.
+    is_repairing: bool,
 }
 
 impl PathWorker<'_, '_> {
@@ -127,7 +141,36 @@ impl PathWorker<'_, '_> {
         self.report();
     }
 
+    /// Reports where the link of `--copy-to` leads. One that has just broken gets a run, which repairs it.
+    fn check_link(&mut self) {
+        let (hook, inbox) = (self.launcher.hook, self.launcher.inbox);
+        let Some(link) = &hook.job.copy_to else { return };
+        let memory = self.journal.memory();
+        let served = served_tree(link, memory);
+        // A run that was cut short leaves the link at a newer copy, and is repeated anyway.
+        let is_right = |tree: &TreeName, good: &String| {
+            tree.0 == *good || tree.index() > Some(memory.done_index) && memory.done_index > 0
+        };
+        let is_broken = memory
+            .good_tree
+            .as_ref()
+            .is_some_and(|good| served.as_ref().is_none_or(|tree| !is_right(tree, good)));
+        if is_broken && !self.is_repairing {
+            say(format_args!(
+                "hook {}: {} does not lead to its copy, so the hook runs again",
+                hook.name,
+                link.display()
+            ));
+            self.journal.remember(|memory| memory.done_index = 0);
+            inbox.with_backlog(|backlog| backlog.repeat(clock::now()));
+        }
+        self.is_repairing = is_broken;
+        let active = if is_broken { Some(BROKEN_LINK) } else { served.and_then(|it| it.index()) };
+        self.journal.show(|status| status.active_index = active);
+    }
+
     fn report(&mut self) {
+        self.check_link();
         let (upto, has_news, is_pending, is_looping) =
             self.launcher.inbox.with_backlog(|backlog| {
                 (
@@ -172,7 +215,11 @@ impl PathWorker<'_, '_> {
             self.look_for_echo(batch);
         }
         match result {
-            Ok(()) => self.journal.succeed(record, batch.upto.clone()),
+            Ok(()) => {
+                self.journal.succeed(record, batch.upto.clone());
+                // If the link is broken again by now, that needs another run.
+                self.is_repairing = false;
+            }
             Err(Setback::Failed(failure)) => {
                 let pause = self.journal.fail(record, failure);
                 inbox.with_backlog(|backlog| backlog.fail(batch, clock::now() + pause));

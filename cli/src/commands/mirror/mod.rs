@@ -10,6 +10,7 @@ mod copy;
 mod failure;
 mod fetch;
 mod follow;
+mod hook_list;
 mod ledger;
 mod local;
 mod place;
@@ -124,7 +125,7 @@ pub(crate) fn run(arguments: &MirrorArguments) -> Result<Exit, CliError> {
     let other_files =
         if arguments.discard_local { OtherFiles::MoveAside } else { OtherFiles::Refuse };
     let directory = MirroredDirectory::open(path.clone(), state_path.clone(), other_files)?;
-    let (board, placing) = (MirrorBoard::default(), directory.placing());
+    let (board, placing) = (MirrorBoard::open(&state_path), directory.placing());
     let _socket = MirrorSocket::open(&board, &path, &state_path)?;
     let lifetime = if arguments.once { Lifetime::OneTree } else { Lifetime::UntilStopped };
     let mirror = MirrorLoop::new(directory, uplink, board, lifetime);

@@ -1,20 +1,19 @@
 //! What the thread that keeps a mirror shares with the mirror's admin socket.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use pickbox_admin::Ticket;
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
-use pickbox_store::hook_status::{HOOKS_MAX, HookState, HookStatus, REPORT_EVERY_MS};
+use pickbox_store::hook_status::HookStatus;
 use pickbox_store::name::RelPath;
 use pickbox_store::record::{Attributes, Body};
 
+use super::hook_list::HookList;
 use super::local::{ParkedRequest, PlacedTree};
-
-/// A hook without a report for so long is stopped.
-const SILENT: Duration = Duration::from_millis(3 * REPORT_EVERY_MS);
 
 /// What `pickbox status` says about a mirror.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,34 +37,10 @@ pub(super) struct BoardState {
     pub(super) tree: Option<PlacedTree>,
     /// The requests that wait for the next tree.
     pub(super) parked: VecDeque<(ParkedRequest, Ticket)>,
-    /// The latest report of each hook, and when it came.
-    hooks: BTreeMap<String, (HookStatus, Instant)>,
+    pub(super) hooks: HookList,
 }
 
 impl BoardState {
-    /// Takes the report of a hook. Returns false if there is no room for another one.
-    pub(super) fn set_hook(&mut self, status: HookStatus, now: Instant) -> bool {
-        self.hooks.retain(|_, (hook, heard)| !hook.is_transient || now < *heard + SILENT);
-        let has_room = self.hooks.len() < HOOKS_MAX || self.hooks.contains_key(&status.name);
-        if has_room {
-            self.hooks.insert(status.name.clone(), (status, now));
-        }
-        has_room
-    }
-
-    pub(super) fn clear_hook(&mut self, name: &str) {
-        self.hooks.remove(name);
-    }
-
-    pub(super) fn hooks(&self, now: Instant) -> Vec<HookStatus> {
-        let shown = |(hook, heard): &(HookStatus, Instant)| match *heard + SILENT {
-            until if now < until => Some(hook.clone()),
-            _ if hook.is_transient => None,
-            _ => Some(HookStatus { state: HookState::Stopped, ..hook.clone() }),
-        };
-        self.hooks.values().filter_map(shown).collect()
-    }
-
     /// Answers the parked requests that need not wait any longer.
     pub(super) fn answer_parked(&mut self, now: Instant) {
         for (request, ticket) in std::mem::take(&mut self.parked) {
@@ -82,6 +57,12 @@ impl BoardState {
 pub(crate) struct MirrorBoard(Arc<Mutex<BoardState>>);
 
 impl MirrorBoard {
+    /// The board at the start of a run, with the hooks that the former run knew.
+    pub(super) fn open(state_dir: &Path) -> Self {
+        let hooks = HookList::open(state_dir, clock::now());
+        Self(Arc::new(Mutex::new(BoardState { hooks, ..BoardState::default() })))
+    }
+
     pub(super) fn state(&self) -> MutexGuard<'_, BoardState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -121,6 +102,6 @@ impl MirrorBoard {
 
     /// The hooks of this host, for the report to the cluster.
     pub(crate) fn hooks(&self) -> Vec<HookStatus> {
-        self.state().hooks(clock::now())
+        self.state().hooks.statuses(clock::now())
     }
 }

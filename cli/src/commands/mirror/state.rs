@@ -10,6 +10,7 @@ use pickbox_raft::guest::GuestKey;
 use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::Token;
 use pickbox_store::folder::Folder;
+use pickbox_store::hook_status::HookStatus;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -18,6 +19,7 @@ use crate::exit::CliError;
 use crate::settings::secret_file;
 
 const CLUSTER: &str = "mirror.json";
+const HOOKS: &str = "hook-reports.json";
 const KEY_DIRECTORY: &str = "key";
 /// A file that only the state of a member has.
 const MEMBER_IDENTITY: &str = "identity";
@@ -93,6 +95,26 @@ pub(super) fn load(state: &Path) -> Result<KnownCluster, CliError> {
             ))
         }),
     }
+}
+
+/// Reads the stored reports of hooks. A damaged file must not keep the mirror from starting.
+pub(super) fn load_hooks(state: &Path) -> Vec<HookStatus> {
+    let read = fs::read(state.join(HOOKS)).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+    read.unwrap_or_else(|error| {
+        if error.kind() != ErrorKind::NotFound {
+            log::error!("event=hooks_damaged file={HOOKS} error=\"{error}\"");
+        }
+        Vec::new()
+    })
+}
+
+pub(super) fn store_hooks(state: &Path, hooks: &[&HookStatus]) -> io::Result<()> {
+    replace_file(&state.join(HOOKS), &serde_json::to_vec(hooks)?).map(drop)
+}
+
+/// Whether a directory is at this path, and no symlink to one.
+pub(super) fn is_in_place(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|found| found.is_dir())
 }
 
 /// Reads the token. An enrolled mirror needs none, so its file may be gone.

@@ -75,6 +75,7 @@ impl Dashboard {
         let value = match request {
             FolderRequest::Status => {
                 let status = fetch_status(daemon)?;
+                let status = status.with_kinds();
                 let status = if rights == Rights::None { status.without_names() } else { status };
                 let limit = Rights::of(Some(Uid::ROOT), daemon)?;
                 json!({ "daemon": daemon, "rights": rights, "rights_max": limit, "status": status })

@@ -80,6 +80,7 @@ pub(super) fn settings(options: &DaemonOptions) -> Vec<(&'static str, Option<Val
         ("hot", Some(Value::Array(watch.hot.text().iter().map(text).collect()))),
         ("bulk-rate", Some(text(&options.bulk_rate))),
         ("scrub-interval", seconds(options.scrub_interval)),
+        ("mirror-timeout", seconds(options.mirror_timeout)),
         ("log-level", Some(text(&options.log_level.to_string().to_lowercase()))),
         ("sandbox", Some(text(&options.sandbox))),
     ]

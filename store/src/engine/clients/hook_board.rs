@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use pickbox_raft::core::ids::Index as LogIndex;
 
 use crate::engine::clients::recent_changes::RecentChanges;
-use crate::hook_status::{FAILURE_BYTES_MAX, HOOKS_MAX, HookState, HookStatus, REPORT_EVERY_MS};
+use crate::hook_status::{
+    FAILURE_BYTES_MAX, HOOKS_MAX, HookState, HookStatus, REPORT_EVERY_MS, SILENT_MS,
+};
 use crate::why::cut_to;
-
-/// A hook without a report for so long is stopped.
-const SILENT_MS: u64 = 3 * REPORT_EVERY_MS;
 
 #[derive(Debug)]
 struct KnownHook {
@@ -40,12 +39,6 @@ impl KnownHook {
 fn last_change(status: &HookStatus, changes: &RecentChanges) -> LogIndex {
     let known = status.path.as_ref().and_then(|path| changes.last_change(path, LogIndex::ZERO));
     known.unwrap_or(changes.floor)
-}
-
-/// The part of a report that is worth a write to the disk; `None` if the hook is not stored.
-fn stored_part(status: &HookStatus) -> Option<impl PartialEq + use<'_>> {
-    let failure = status.failure.as_ref().map(|failure| (failure.step, &failure.text));
-    (!status.is_transient).then_some((status.trigger, &status.path, failure))
 }
 
 /// The hooks of this host.
@@ -85,7 +78,7 @@ impl HookBoard {
             cut_to(&mut failure.text, FAILURE_BYTES_MAX);
         }
         self.is_unsaved |=
-            former.and_then(|hook| stored_part(&hook.status)) != stored_part(&status);
+            former.and_then(|hook| hook.status.stored_part()) != status.stored_part();
         let same = former.filter(|hook| hook.status.path == status.path);
         let last = same.map_or_else(|| last_change(&status, changes), |hook| hook.changed);
         self.hooks.insert(status.name.clone(), KnownHook::new(status, now_ms, last));

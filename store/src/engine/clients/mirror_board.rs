@@ -1,30 +1,74 @@
-//! The latest report of each mirror that this node has served. Times are milliseconds of this run.
+//! The latest report of each mirror that this node has served, and how long each has been away. Times are milliseconds of this run.
 
 use std::collections::BTreeMap;
 
 use pickbox_raft::core::ids::Index as LogIndex;
+use serde::{Deserialize, Serialize};
 
 use crate::engine::clients::recent_changes::RecentChanges;
+use crate::hook_status::HookStatus;
+use crate::mirror_contact::{self, MirrorContact};
 use crate::mirror_status::{self, MirrorHooks, MirrorStatus};
 use crate::mirrors::{Mirror, MirrorReport, MirrorSet};
 use crate::name::RelPath;
+
+/// A change of the contacts is stored after this time, so that many mirrors that come or go cause one write.
+const SAVE_AFTER_MS: u64 = 1_000;
+
+/// The entry that admitted a mirror, and its name.
+type MirrorId = (LogIndex, String);
 
 #[derive(Debug)]
 struct Heard {
     placed: LogIndex,
     problem: Option<String>,
+    /// Whether the report before had a problem too. A mirror that has just changed to this node still reports the loss
+    /// of the former one.
+    had_problem: bool,
     hooks: Option<MirrorHooks>,
-    at_ms: u64,
+    failing_hooks: Vec<HookStatus>,
     is_connected: bool,
 }
 
-/// The reports, by the entry that admitted each mirror and its name.
 #[derive(Debug, Default)]
-pub(super) struct MirrorBoard {
-    heard: BTreeMap<(LogIndex, String), Heard>,
+struct KnownMirror {
+    /// Its latest report in this run.
+    heard: Option<Heard>,
+    /// Whether it has reported in any run.
+    has_reported: bool,
+    /// When it last did, or else when this node learned of it. Zero if that was in a former run.
+    at_ms: u64,
+    /// How long before this run that was.
+    earlier_ms: u64,
 }
 
-fn id_of(mirror: &Mirror) -> (LogIndex, String) {
+impl KnownMirror {
+    fn ms_ago(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_sub(self.at_ms).saturating_add(self.earlier_ms)
+    }
+
+    fn is_connected(&self) -> bool {
+        self.heard.as_ref().is_some_and(|heard| heard.is_connected)
+    }
+}
+
+/// What the next run has to know about a mirror, so that a restart does not hide its absence.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct StoredContact {
+    id: MirrorId,
+    has_reported: bool,
+    /// Since when it is away, in milliseconds since 1970; `None` while it is connected.
+    away_since_ms: Option<u64>,
+}
+
+/// The listed mirrors.
+#[derive(Debug, Default)]
+pub(super) struct MirrorBoard {
+    known: BTreeMap<MirrorId, KnownMirror>,
+    save_at_ms: Option<u64>,
+}
+
+fn id_of(mirror: &Mirror) -> MirrorId {
     (mirror.enrolled, mirror.name.clone())
 }
 
@@ -39,22 +83,80 @@ fn advanced(path: &RelPath, index: u64, changes: &RecentChanges, applied: LogInd
 }
 
 impl MirrorBoard {
+    /// The board at the start of a run.
+    pub(super) fn of(stored: Vec<StoredContact>, wall_ms: u64) -> Self {
+        let known = |StoredContact { id, has_reported, away_since_ms }| {
+            let earlier_ms = away_since_ms.map_or(0, |since_ms| wall_ms.saturating_sub(since_ms));
+            (id, KnownMirror { has_reported, earlier_ms, ..KnownMirror::default() })
+        };
+        // The mirrors that were connected are away from now on.
+        let save_at_ms =
+            stored.iter().any(|it| it.away_since_ms.is_none()).then_some(SAVE_AFTER_MS);
+        Self { known: stored.into_iter().map(known).collect(), save_at_ms }
+    }
+
     /// Takes a report; `None` says that the connection has ended.
     pub(super) fn note(&mut self, mirror: &Mirror, report: Option<MirrorReport>, now_ms: u64) {
+        let known = self.known.entry(id_of(mirror)).or_default();
+        if known.is_connected() != report.is_some() {
+            self.save_at_ms.get_or_insert(now_ms + SAVE_AFTER_MS);
+        }
         if let Some(MirrorReport { placed_index: placed, problem, hooks }) = report {
-            let hooks = MirrorHooks::of(&hooks);
-            let heard = Heard { placed, problem, hooks, at_ms: now_ms, is_connected: true };
-            self.heard.insert(id_of(mirror), heard);
-        } else if let Some(heard) = self.heard.get_mut(&id_of(mirror)) {
+            let heard = Some(Heard {
+                placed,
+                problem,
+                had_problem: known.heard.as_ref().is_some_and(|it| it.problem.is_some()),
+                hooks: MirrorHooks::of(&hooks),
+                failing_hooks: hooks.into_iter().filter(HookStatus::is_failing).collect(),
+                is_connected: true,
+            });
+            *known = KnownMirror { heard, has_reported: true, at_ms: now_ms, earlier_ms: 0 };
+        } else if let Some(heard) = &mut known.heard {
             heard.is_connected = false;
         }
     }
 
-    /// Forgets the mirrors that were revoked.
-    pub(super) fn keep(&mut self, set: &MirrorSet) {
-        self.heard.retain(|(enrolled, name), _| {
-            set.named(name).is_some_and(|mirror| mirror.enrolled == *enrolled)
+    /// Follows the list as of the entry `applied`. A former run may have known mirrors of later entries.
+    pub(super) fn keep(&mut self, set: &MirrorSet, applied: LogIndex, now_ms: u64) {
+        self.known.retain(|(enrolled, name), _| {
+            *enrolled > applied || set.named(name).is_some_and(|it| it.enrolled == *enrolled)
         });
+        for mirror in set.all() {
+            self.known.entry(id_of(mirror)).or_insert_with(|| {
+                self.save_at_ms.get_or_insert(now_ms + SAVE_AFTER_MS);
+                KnownMirror { at_ms: now_ms, ..KnownMirror::default() }
+            });
+        }
+    }
+
+    /// When [`Self::take_unsaved`] has to be called.
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        self.save_at_ms
+    }
+
+    /// The contacts to store.
+    pub(super) fn take_unsaved(&mut self, now_ms: u64, wall_ms: u64) -> Vec<StoredContact> {
+        self.save_at_ms = None;
+        let stored = |(id, known): (&MirrorId, &KnownMirror)| StoredContact {
+            id: id.clone(),
+            has_reported: known.has_reported,
+            away_since_ms: (!known.is_connected())
+                .then(|| wall_ms.saturating_sub(known.ms_ago(now_ms))),
+        };
+        self.known.iter().map(stored).collect()
+    }
+
+    /// The latest contact with each mirror.
+    pub(super) fn contacts(&self, now_ms: u64) -> Vec<MirrorContact> {
+        let contact = |((_, name), known): (&MirrorId, &KnownMirror)| MirrorContact {
+            name: name.clone(),
+            has_reported: known.has_reported,
+            ms_ago: known.ms_ago(now_ms),
+            failing_hooks: known.heard.iter().flat_map(|it| it.failing_hooks.clone()).collect(),
+        };
+        let mut all = self.known.iter().map(contact).collect();
+        mirror_contact::bound(&mut all);
+        all
     }
 
     /// All listed mirrors, as the node `me` knows them.
@@ -75,11 +177,13 @@ impl MirrorBoard {
                     .or_insert_with(|| advanced(path, index, changes, applied))
             };
             let mut status = MirrorStatus::unheard(mirror);
-            if let Some(heard) = self.heard.get(&id_of(mirror)) {
+            if let Some(contact) = self.known.get(&id_of(mirror))
+                && let Some(heard) = &contact.heard
+            {
                 status.served_by = heard.is_connected.then(|| me.to_owned());
-                status.heard_ms_ago = Some(now_ms.saturating_sub(heard.at_ms));
+                status.heard_ms_ago = Some(contact.ms_ago(now_ms));
                 status.placed_index = advance(heard.placed.get());
-                status.problem.clone_from(&heard.problem);
+                status.problem = heard.problem.clone().filter(|_| heard.had_problem);
                 status.hooks = heard.hooks.clone().map(|hooks| MirrorHooks {
                     done_index: advance(hooks.done_index),
                     failed_index: advance(hooks.failed_index),

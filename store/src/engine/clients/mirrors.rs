@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use crate::agreed::level::Level;
+use crate::engine::clients::mirror_board::MirrorBoard;
+use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::ports::{Answer, Query, Request};
@@ -11,7 +13,33 @@ use crate::mirror_status::MirrorStatus;
 use crate::mirrors::{MirrorChange, MirrorQuery, MirrorRefusal};
 use crate::op::Op;
 
+/// The file of the state directory that says since when each mirror is away. Without it, they count from the start.
+const CONTACTS_FILE: &str = "mirror-contacts";
+
 impl Engine {
+    /// Reads the contacts of the former run.
+    pub(in crate::engine) fn load_mirror_contacts(&mut self) -> Result<(), Fatal> {
+        let stored = state_file::load(&self.disk.state.dir()?, CONTACTS_FILE)?;
+        self.clients.mirrors = MirrorBoard::of(stored.unwrap_or_default(), self.wall_now_ms());
+        self.mirrors_changed();
+        Ok(())
+    }
+
+    /// Stores the contacts if that is due.
+    pub(super) fn mirrors_tick(&mut self) {
+        if self.clients.mirrors.due_ms().is_none_or(|due_ms| self.clock.now_ms < due_ms) {
+            return;
+        }
+        let wall_ms = self.wall_now_ms();
+        let contacts = self.clients.mirrors.take_unsaved(self.clock.now_ms, wall_ms);
+        let save = |dir| state_file::save(&dir, CONTACTS_FILE, &contacts, Survives::Kill);
+        if let Err(error) = self.disk.state.dir().map_err(Into::into).and_then(save)
+            && self.may_log()
+        {
+            log::warn!("event=mirror_contacts_not_saved error=\"{error}\"");
+        }
+    }
+
     /// Accepts a request about mirrors.
     pub(super) fn mirror_request(
         &mut self,
@@ -62,7 +90,8 @@ impl Engine {
 
     /// Called after a state was taken over, and after each entry that changed the mirrors.
     pub(in crate::engine) fn mirrors_changed(&mut self) {
-        self.clients.mirrors.keep(self.index.mirrors());
+        let applied = self.index.position().index;
+        self.clients.mirrors.keep(self.index.mirrors(), applied, self.clock.now_ms);
         if let Some(follower) = self.clients.mirror_follower.take() {
             (follower.reply)(self.mirror_list());
         }

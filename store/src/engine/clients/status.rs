@@ -1,5 +1,6 @@
 //! The status of this node: figures, alarms and the changes that wait.
 
+use crate::alarm::Alarm;
 use crate::contents::{TransferProgress, TransferSubject};
 use crate::engine::clients::explain::CHECKED_MAX;
 use crate::engine::deletions::held_deletions::alarm;
@@ -10,6 +11,7 @@ use crate::engine::outbound::in_flight::Flight;
 use crate::engine::pending::explanation::{Explanation, HealthRule};
 use crate::engine::ports::{HoldLine, StoreStatus};
 use crate::engine::state::Engine;
+use crate::problem_kind::ProblemKind;
 use crate::transfers::TransferLine;
 use crate::why::Reason;
 
@@ -37,23 +39,26 @@ impl Engine {
         let (mut waiting, ignoring) = (self.waiting(NAMED_MAX)?, self.ignore_lines()?);
         let hook_statuses = self.hook_statuses();
         let holds = self.holds()?;
-        let mut alarms = self.alarms(&holds);
+        let mut alarms = self.alarms();
         let history_status = self.history_status()?;
         alarms.extend(self.snapshot_alarms(&history_status));
         // Any user of the host may read alarms, so the names go with the waiting files.
         let long_lists = self.long_list_paths()?;
         if !long_lists.is_empty() {
-            alarms.push(format!(
+            let text = format!(
                 "some files on {} have an ACL that cannot be replicated; `pickbox status` \
                  there lists them in its `waiting` lines. For each of them, {}",
                 self.name,
                 long_list_advice()
-            ));
+            );
+            alarms.push(Alarm::new(ProblemKind::LongAcl, text));
         }
         waiting.extend(
             long_lists.iter().map(|path| format!("{path}: its ACL is too long to be replicated")),
         );
         self.report_lost_refs(&mut alarms, &mut waiting)?;
+        // There can be many holds, and a report to another node is cut at its end.
+        alarms.extend(holds.iter().map(hold_alarm));
         let (counts, history) = (self.index.counts(), self.disk.history.held());
         let trouble = self.troubles().len();
         let wide = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
@@ -93,6 +98,7 @@ impl Engine {
             scrub: self.scrub_report(),
             hooks: hook_statuses,
             mirrors: self.mirror_statuses(),
+            mirror_contacts: self.clients.mirrors.contacts(self.clock.now_ms),
         })
     }
 
@@ -117,14 +123,16 @@ impl Engine {
     }
 
     /// Problems that a person has to solve.
-    fn alarms(&self, holds: &[HoldLine]) -> Vec<String> {
-        let halts = self.gates().halts().filter(|halt| halt.is_alarm());
-        let mut alarms: Vec<String> = halts.map(|halt| self.halt_line(halt)).collect();
-        alarms.extend(self.progress_alarm());
-        alarms.extend(self.database_alarm());
-        alarms.extend(self.rot_alarm());
-        alarms.extend(holds.iter().map(alarm));
-        alarms
+    fn alarms(&self) -> Vec<Alarm> {
+        let of_halt = |halt: Halt| Some(Alarm::new(halt.alarm()?, self.halt_line(halt)));
+        let others = [
+            (ProblemKind::DigestsDiffer, self.digest_trouble()),
+            (ProblemKind::Stuck, self.progress_alarm()),
+            (ProblemKind::StaleDatabase, self.database_alarm()),
+            (ProblemKind::Corrupt, self.rot_alarm()),
+        ];
+        let others = others.into_iter().filter_map(|(kind, text)| Some(Alarm::new(kind, text?)));
+        self.gates().halts().filter_map(of_halt).chain(others).collect()
     }
 
     /// The alarm about work that makes no progress. Any user of the host may read alarms, so it names no file.
@@ -180,4 +188,8 @@ impl Engine {
         lines.truncate(limit);
         Ok(lines)
     }
+}
+
+fn hold_alarm(hold: &HoldLine) -> Alarm {
+    Alarm { hold: Some(hold.id.clone()), ..Alarm::new(ProblemKind::Held, alarm(hold)) }
 }

@@ -12,6 +12,7 @@ impl Engine {
         self.drafts_tick();
         self.count_locks();
         self.clients.hooks.pass_time(now_ms);
+        self.mirrors_tick();
         self.clients.reads.refuse_late(now_ms, applied);
         self.clients.barriers.decisions.give_up(|sent| sent.until_ms <= now_ms);
         self.flushes_tick()?;
@@ -27,7 +28,7 @@ impl Engine {
             drafts,
             changes,
             hooks,
-            mirrors: _,
+            mirrors,
             mirror_follower: _,
             lock_clocks,
         } = &self.clients;
@@ -40,6 +41,7 @@ impl Engine {
             drafts.due_ms(),
             changes.due_ms(),
             hooks.due_ms(),
+            mirrors.due_ms(),
             lock_clocks.due_ms(),
         ]
         .into_iter()

@@ -3,9 +3,11 @@
 
 use pickbox_raft::core::ids::NodeId;
 
+use crate::alarm::Alarm;
 use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::ports::PeerReport;
 use crate::engine::state::Engine;
+use crate::problem_kind::ProblemKind;
 
 const MINUTE_MS: u64 = 60_000;
 /// Clocks that differ by no more than this are good enough for people who compare times.
@@ -75,36 +77,32 @@ impl Engine {
         is_trusted(&self.clocks_of(others))
     }
 
-    /// The alarm about clocks that are off.
-    pub(in crate::engine) fn clock_alarm(&self, others: &[PeerReport]) -> Option<String> {
+    /// The alarms about clocks that are off.
+    pub(in crate::engine) fn clock_alarms(&self, others: &[PeerReport]) -> Vec<Alarm> {
         let told = self.clocks_of(others).into_iter();
         let mut clocks = vec![(self.me, 0)];
         clocks.extend(told.filter_map(|(id, apart)| Some((id, apart?))));
         let off = off(&clocks);
-        let (_, first) = off.first()?;
+        let Some((_, first)) = off.first() else { return Vec::new() };
         if off.len() == clocks.len() {
             let far = off.iter().map(|(_, one)| one.abs_diff(*first)).max().unwrap_or_default();
-            return Some(format!(
+            let text = format!(
                 "the clocks of the nodes are {} apart: correct them, and enable time \
                  synchronization on every host (`timedatectl set-ntp true`)",
                 words(far)
-            ));
+            );
+            return vec![Alarm::new(ProblemKind::ClocksDiffer, text)];
         }
-        let named: Vec<_> = off
-            .iter()
-            .map(|(id, ms)| {
-                let which = if *ms > 0 { "ahead" } else { "behind" };
-                format!(
-                    "the clock of {} is {} {which}",
-                    self.member_name(*id),
-                    words(ms.unsigned_abs())
-                )
-            })
-            .collect();
-        Some(format!(
-            "{}: correct it, and enable time synchronization there (`timedatectl set-ntp true`)",
-            named.join(", ")
-        ))
+        let alarm = |(id, ms): (NodeId, i64)| {
+            let (name, which) = (self.member_name(id), if ms > 0 { "ahead" } else { "behind" });
+            let text = format!(
+                "the clock of {name} is {} {which}: correct it, and enable time synchronization \
+                 there (`timedatectl set-ntp true`)",
+                words(ms.unsigned_abs())
+            );
+            Alarm { member: Some(name), ..Alarm::new(ProblemKind::Clock, text) }
+        };
+        off.into_iter().map(alarm).collect()
     }
 }
 

@@ -17,7 +17,6 @@ use crate::engine::ports::{Answer, Scope};
 use crate::engine::state::Engine;
 use crate::folder::{NewFile, Properties};
 use crate::name::Name;
-use crate::node_status::PAUSED;
 use crate::why::cut;
 use crate::xattr::Xattrs;
 
@@ -139,8 +138,9 @@ impl Engine {
             _ => format!("{} h ago", minutes / 60),
         };
         let (here, there) = (self.pending.active_count(), self.inbound.unplaced.all().len());
+        // Versions up to 0.3.0 recognise a paused node by the first word.
         Some(format!(
-            "{PAUSED} {since} on {node}: {why}. Replication is stopped; {here} local changes \
+            "paused {since} on {node}: {why}. Replication is stopped; {here} local changes \
              and {there} changes from other nodes are waiting. Run `pickbox resume` on {} to \
              resume that node, or `pickbox resume --all` to resume all nodes",
             self.name

@@ -2,13 +2,16 @@
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
+use crate::alarm::Alarm;
 use crate::content_id::ContentId;
 use crate::engine::cluster::pause_order::Order;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse, QUESTIONS_VERSION};
 use crate::engine::peer_message::PeerMessage;
 use crate::hook_status::HookStatus;
+use crate::mirror_contact::MirrorContact;
 use crate::name::RelPath;
 use crate::node_status::{NodeStatus, OverdueWork, WorkKind};
+use crate::problem_kind::ProblemKind;
 use crate::why::PendingWork;
 use crate::why::{Disk, FileOnDisk, Kind, NodeFacts, Program, Reason, VersionSummary};
 
@@ -54,12 +57,7 @@ pub fn examples() -> Vec<Vec<u8>> {
             action: None,
         }],
     };
-    let late =
-        OverdueWork { for_ms: 12_000, what: WorkKind::Placing, detail: Some("docs/a".to_owned()) };
-    let hook =
-        HookStatus { name: "a".to_owned(), path: Some(path.clone()), ..HookStatus::default() };
-    let (alarms, hooks) = (vec!["look".to_owned()], vec![hook]);
-    let vitals = NodeStatus { late: Some(late), alarms, hooks, ..NodeStatus::default() };
+    let vitals = example_status(&path);
     let contents = vec![ContentId::of(b"a"), ContentId::of(b"b")];
     let asks = [
         PeerRequest::Placed { index, below: path.clone() },
@@ -92,6 +90,16 @@ pub fn examples() -> Vec<Vec<u8>> {
     let asks = asks.map(|question| PeerMessage::Ask { version, number, question });
     let tells = tells.map(|told| PeerMessage::Tell { version, number, told });
     asks.iter().chain(&tells).filter_map(|message| postcard::to_allocvec(message).ok()).collect()
+}
+
+fn example_status(path: &RelPath) -> NodeStatus {
+    let late =
+        OverdueWork { for_ms: 12_000, what: WorkKind::Placing, detail: Some(path.to_string()) };
+    let hook = HookStatus { name: "a".to_owned(), ..HookStatus::default() };
+    let contact = MirrorContact { failing_hooks: vec![hook.clone()], ..MirrorContact::default() };
+    let hooks = vec![HookStatus { path: Some(path.clone()), ..hook }];
+    NodeStatus { late: Some(late), hooks, mirror_contacts: vec![contact], ..NodeStatus::default() }
+        .with_alarms(vec![Alarm::new(ProblemKind::Stuck, "look")])
 }
 
 /// The response with the status of this node.

@@ -41,7 +41,7 @@ impl Engine {
         let (peers, now_ms) = (self.peers(), self.clock.now_ms);
         let others: Vec<_> =
             peers.into_iter().map(|id| self.cluster.peer_statuses.neighbour(id, now_ms)).collect();
-        status.alarms.extend(self.clock_alarm(&others));
+        status.alarms.extend(self.clock_alarms(&others));
         for request in self.cluster.peer_statuses.take_waiting() {
             match request.query {
                 Query::RaiseLevel => self.raise_level(request, &others),

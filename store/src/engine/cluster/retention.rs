@@ -93,8 +93,8 @@ impl Engine {
         if self.is_clock_trusted(others) {
             self.cluster.retention.trusted_until = self.clock.now_ms + TRUST_MS;
             self.cluster.retention.next_ms = self.clock.now_ms;
-        } else if let Some(alarm) = self.clock_alarm(others) {
-            log::warn!("event=nothing_forgotten why=\"{alarm}\"");
+        } else if let Some(alarm) = self.clock_alarms(others).first() {
+            log::warn!("event=nothing_forgotten why=\"{}\"", alarm.text);
         }
     }
 }

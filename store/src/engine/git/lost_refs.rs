@@ -6,9 +6,11 @@
 use pickbox_raft::terminal::shell_word;
 
 use super::reading::named;
+use crate::alarm::Alarm;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
+use crate::problem_kind::ProblemKind;
 use crate::record::FileId;
 use crate::reftable::{self, Recovery};
 
@@ -29,7 +31,7 @@ impl Engine {
     /// Adds an alarm if refs are lost, and a line for each repository that says how to recover them.
     pub(in crate::engine) fn report_lost_refs(
         &mut self,
-        alarms: &mut Vec<String>,
+        alarms: &mut Vec<Alarm>,
         waiting: &mut Vec<String>,
     ) -> Result<(), Fatal> {
         self.lost_lists.catch_up(&self.index)?;
@@ -39,7 +41,7 @@ impl Engine {
                 lines.extend(self.lost_refs_line(list)?);
             }
         }
-        alarms.extend((!lines.is_empty()).then(|| ALARM.to_owned()));
+        alarms.extend((!lines.is_empty()).then(|| Alarm::new(ProblemKind::LostRefs, ALARM)));
         waiting.extend(lines);
         Ok(())
     }

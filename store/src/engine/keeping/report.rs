@@ -1,9 +1,11 @@
 //! The status of the history, and its alarms.
 
+use crate::alarm::Alarm;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::history_status::{HistoryStatus, Horizon, SnapshotGap};
 use crate::node_status::DiskSpace;
+use crate::problem_kind::ProblemKind;
 
 /// Snapshots fill a disk when less than this part of it can still be pinned,
 const LEFT_DIVISOR: u64 = 20;
@@ -54,28 +56,30 @@ impl Engine {
     }
 
     /// The alarms about snapshots. Any user of the host may read alarms, so they name none.
-    pub(in crate::engine) fn snapshot_alarms(&self, history: &HistoryStatus) -> Vec<String> {
+    pub(in crate::engine) fn snapshot_alarms(&self, history: &HistoryStatus) -> Vec<Alarm> {
         let count =
             |of: fn(&SnapshotGap) -> u64| history.gaps.iter().filter(|gap| of(gap) > 0).count();
         let mut alarms = Vec::new();
         if count(|gap| gap.refused) > 0 || self.disk().is_some_and(|disk| fills(history, disk)) {
-            alarms.push(format!(
+            let text = format!(
                 "snapshots are filling the disk of {}: they keep {} MiB there, and are never removed \
                  automatically. Add space, or delete snapshots with `pickbox snapshot delete NAME`",
                 self.name,
                 history.pinned_bytes.div_ceil(1024 * 1024)
-            ));
+            );
+            alarms.push(Alarm::new(ProblemKind::SnapshotsFillDisk, text));
         }
         let incomplete = match count(|gap| gap.lost) {
             0 => return alarms,
             1 => "1 snapshot is".to_owned(),
             count => format!("{count} snapshots are"),
         };
-        alarms.push(format!(
+        let text = format!(
             "{incomplete} incomplete: no reachable node has the old contents of some files, for example \
              because they were overwritten in place on all nodes. Run `pickbox snapshot list`, and start \
              any node that is offline or delete the snapshot. `pickbox snapshot create --copy` prevents this"
-        ));
+        );
+        alarms.push(Alarm::new(ProblemKind::SnapshotIncomplete, text));
         alarms
     }
 }

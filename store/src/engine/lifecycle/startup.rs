@@ -154,6 +154,7 @@ impl Engine {
         self.snapshots_changed();
         self.load_changes()?;
         self.load_hooks()?;
+        self.load_mirror_contacts()?;
         self.load_verdict()?;
         self.recover_staging(&before)?;
         self.recover_quarantine()?;

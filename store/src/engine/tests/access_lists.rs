@@ -379,7 +379,7 @@ fn long_list(fleet: &mut Fleet, mode: u32) -> Vec<u8> {
 fn alarms(fleet: &mut Fleet, at: usize) -> String {
     let status = fleet.hosts[at].engine().store_status().unwrap();
     assert_eq!(status.alarms.len(), status.waiting.len());
-    assert!(status.alarms.iter().all(|alarm| alarm.starts_with("some files on node")));
+    assert!(status.alarms.iter().all(|alarm| alarm.text.starts_with("some files on node")));
     status.waiting.join("\n")
 }
 

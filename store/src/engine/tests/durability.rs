@@ -556,7 +556,11 @@ fn a_leader_with_a_wrong_clock_forgets_nothing() {
         assert_eq!(versions(&mut fleet, host, "f").len(), 2, "host {host}");
         let Answer::Cluster(status, _) = fleet.ask(host, Query::Cluster) else { panic!() };
         let alarm = "the clock of node3 is 40 days ahead: correct it";
-        assert!(status.alarms.iter().any(|told| told.starts_with(alarm)), "{:?}", status.alarms);
+        assert!(
+            status.alarms.iter().any(|told| told.text.starts_with(alarm)),
+            "{:?}",
+            status.alarms
+        );
     }
 }
 

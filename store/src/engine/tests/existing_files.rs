@@ -121,7 +121,7 @@ fn what_differs_waits_for_a_word() {
     for round in 0..2 {
         let before = fleet.hosts[0].tree();
         let status = fleet.hosts[2].engine().store_status().unwrap();
-        let alarm = status.alarms.first().unwrap_or_else(|| panic!("{round}: {status:?}"));
+        let alarm = &status.alarms.first().unwrap_or_else(|| panic!("{round}: {status:?}")).text;
         assert!(alarm.contains("3 files") && alarm.contains("--merge"), "{alarm}");
         assert!(alarm.contains("--discard-local"), "{alarm}");
         assert!(status.waiting.iter().any(|line| line.contains("d/differs")), "{status:?}");

@@ -145,13 +145,13 @@ fn a_lost_list_destroys_no_table_and_its_refs_can_be_recovered() {
         for host in &mut fleet.hosts {
             assert!(host.path(&table_path(FIRST_TABLE)).exists(), "{way:?}");
             let status = host.engine().store_status().unwrap();
-            assert!(status.alarms.concat().contains("reftable"), "{status:?}");
+            assert!(status.alarms[0].text.contains("reftable"), "{status:?}");
             assert!(status.waiting.concat().ends_with(&command), "{:?}", status.waiting);
         }
         let table = table_of(3, &[("refs/heads/topic", 3, 0x33)]);
         push(&fleet, 2, (&[FIRST_TABLE, "0x02-0x02-won.ref"], &[]), "0x03-0x03-back.ref", &table);
         fleet.converge();
-        assert_eq!(fleet.hosts[1].engine().store_status().unwrap().alarms, [""; 0]);
+        assert_eq!(fleet.hosts[1].engine().store_status().unwrap().alarms, []);
     }
 }
 

@@ -68,7 +68,7 @@ fn an_emptied_folder_is_held_whole() {
     assert_eq!((lines[0].id.as_str(), lines[0].files, lines[0].directories), ("node2-1", 10, 1));
     let status = fleet.hosts[1].engine().store_status().unwrap();
     assert_eq!((status.held, status.undecided, status.counters.holds), (11, 0, 1));
-    let alarm = &status.alarms[0];
+    let alarm = &status.alarms[0].text;
     assert!(alarm.contains("pickbox approve node2-1"), "{alarm}");
     assert!(alarm.contains("pickbox reject node2-1") && alarm.contains("10 files"), "{alarm}");
 }
@@ -602,6 +602,8 @@ fn a_decision_is_not_sent_to_an_older_node() {
             status.hooks,
             status.mirrors,
             status.transfers,
+            status.typed_alarms,
+            status.mirror_contacts,
         );
         bytes.truncate(bytes.len() - postcard::to_allocvec(&later).unwrap().len());
     });

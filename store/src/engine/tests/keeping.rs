@@ -65,7 +65,7 @@ impl Fleet {
 
     fn snapshot_alarm(&mut self, at: usize) -> Option<String> {
         let alarms = self.hosts[at].engine().store_status().unwrap().alarms;
-        alarms.into_iter().find(|alarm| alarm.contains("snapshot"))
+        alarms.into_iter().map(|alarm| alarm.text).find(|alarm| alarm.contains("snapshot"))
     }
 
     fn change_snapshots(&mut self, change: SnapshotChange) -> u64 {

@@ -89,3 +89,43 @@ fn only_changes_of_its_directory_put_a_mirror_behind() {
     share(&mut fleet, 1, "site/b", "three");
     assert!(!is_current(&mut fleet));
 }
+
+fn report(fleet: &mut Fleet, problem: Option<&str>) {
+    let report = MirrorReport { problem: problem.map(str::to_owned), ..MirrorReport::default() };
+    fleet.ask(0, Query::Mirrors(MirrorQuery::Report(KEY, Some(Box::new(report)))));
+}
+
+#[test]
+fn the_problem_of_a_mirror_counts_when_it_is_repeated() {
+    let mut fleet = Fleet::of(1, Level::RULES);
+    fleet.settle();
+    enrol(&mut fleet);
+    let shown = [Some("lost node2"), None, Some("full"), Some("full"), None].map(|problem| {
+        report(&mut fleet, problem);
+        fleet.hosts[0].engine().store_status().unwrap().mirrors[0].is_failing()
+    });
+    assert_eq!(shown, [false, false, false, true, false]);
+}
+
+#[test]
+fn a_restart_neither_hides_the_absence_of_a_mirror_nor_invents_one() {
+    const HOUR_MS: u64 = 3_600_000;
+    for has_left in [false, true] {
+        let mut fleet = Fleet::of(1, Level::RULES);
+        fleet.settle();
+        enrol(&mut fleet);
+        // The next run begins two hours later.
+        fleet.hosts[0].engine().clock.ahead = -2 * HOUR_MS.cast_signed();
+        report(&mut fleet, None);
+        if has_left {
+            fleet.ask(0, Query::Mirrors(MirrorQuery::Report(KEY, None)));
+        }
+        fleet.pass(0, 2_000);
+        fleet.kill(0);
+        fleet.hosts[0].now_ms = 0;
+        fleet.start(0);
+        fleet.settle();
+        let contact = &fleet.hosts[0].engine().store_status().unwrap().mirror_contacts[0];
+        assert_eq!((contact.has_reported, contact.ms_ago > HOUR_MS), (true, has_left));
+    }
+}

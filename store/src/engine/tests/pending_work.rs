@@ -48,7 +48,7 @@ fn a_deletion_on_a_paused_node_has_one_reason() {
         status.waiting,
         ["gone: is waiting because the node is paused: run `pickbox resume`"]
     );
-    assert!(status.alarms[0].contains("1 local changes"), "{:?}", status.alarms);
+    assert!(status.alarms[0].text.contains("1 local changes"), "{:?}", status.alarms);
     let [work] = &pending(&mut fleet, 0, "gone")[..] else { panic!("one reason") };
     assert_eq!(work.action.as_deref(), Some("run `pickbox resume`"));
 }
@@ -198,11 +198,11 @@ fn a_change_that_is_sent_again_and_again_raises_an_alarm_and_rests() {
     set_pause(&mut fleet, 0, None);
     assert!(fleet.hosts[0].proposed.is_none());
     let now = status(&mut fleet, 0);
-    assert!(now.alarms[0].starts_with("1 file is stuck on node1"), "{now:?}");
+    assert!(now.alarms[0].text.starts_with("1 file is stuck on node1"), "{now:?}");
     assert!(now.waiting[0].starts_with("f: the same change was sent many times"), "{now:?}");
     fleet.pass(0, REST_MS);
     fleet.settle();
-    assert_eq!(status(&mut fleet, 0).alarms, [""; 0]);
+    assert_eq!(status(&mut fleet, 0).alarms, []);
     fleet.assert_same();
 }
 
@@ -216,8 +216,8 @@ fn a_file_that_is_placed_again_and_again_raises_an_alarm_and_rests() {
     engine.inbound.unplaced.insert(file);
     (0..REPEATS_MAX).for_each(|_| engine.inbound.unplaced.placed(file, now_ms));
     fleet.pass(0, 1_000);
-    assert!(status(&mut fleet, 0).alarms[0].starts_with("1 file is stuck"));
+    assert!(status(&mut fleet, 0).alarms[0].text.starts_with("1 file is stuck"));
     fleet.pass(0, REST_MS);
-    assert_eq!(status(&mut fleet, 0).alarms, [""; 0]);
+    assert_eq!(status(&mut fleet, 0).alarms, []);
     fleet.assert_same();
 }

@@ -39,7 +39,11 @@ fn a_node_stops_at_an_entry_of_a_later_version() {
         fleet.settle();
         let status = fleet.hosts[1].engine().store_status().unwrap();
         assert_eq!(status.applied, applied);
-        assert!(status.alarms[0].contains("needs Pickbox 7.1.2 or later"), "{:?}", status.alarms);
+        assert!(
+            status.alarms[0].text.contains("needs Pickbox 7.1.2 or later"),
+            "{:?}",
+            status.alarms
+        );
         let put = Query::Put { path: rel("put"), data: b"x".to_vec() };
         for query in [Query::Flush { below: rel(""), timeout_ms: 9 }, put] {
             let answer = fleet.ask_only(1, query).try_recv();
@@ -200,7 +204,11 @@ fn who_does_not_know_the_new_level_stops_where_it_begins() {
     fleet.settle();
     assert_eq!([fleet.level(0), fleet.level(1)], [level::TEST_LEVEL, Level::FIRST]);
     let status = fleet.hosts[1].engine().store_status().unwrap();
-    assert!(status.alarms[0].contains("needs Pickbox 0.250.0 or later"), "{:?}", status.alarms);
+    assert!(
+        status.alarms[0].text.contains("needs Pickbox 0.250.0 or later"),
+        "{:?}",
+        status.alarms
+    );
     fleet.put(1, level::TEST_LEVEL);
     assert_eq!(fleet.level(1), level::TEST_LEVEL);
     share(&mut fleet, 1, "after", "text");

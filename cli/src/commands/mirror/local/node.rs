@@ -15,6 +15,7 @@ use super::parked::{Awaited, ParkedRequest};
 use super::status::report;
 use super::tree::PlacedTree;
 use crate::commands::mirror::shared::{BoardState, MirrorBoard};
+use crate::commands::mirror::state::is_in_place;
 
 /// A watch gets a sign of life after this time.
 const WATCH_QUIET: Duration = Duration::from_millis(FileQuery::CHANGES_MS / 2);
@@ -32,6 +33,10 @@ impl Node for MirrorNode {
         let (mut state, now) = (self.board.state(), clock::now());
         let (awaited, patience) = match request {
             Request::Wait { index: Some(index), scope: Scope::Here, timeout, .. } => {
+                if !is_in_place(&self.folder) {
+                    let text = "the directory of this mirror is missing; see `pickbox status`";
+                    return ticket.answer(Err(Refusal::new(Code::Blocked, text)));
+                }
                 (Awaited::Tree(Index::new(index)), timeout)
             }
             Request::File(FileQuery::Changes { below, after: Some(after) }, _) => {
@@ -57,10 +62,10 @@ impl MirrorNode {
             }
             Request::SetHook(status) => {
                 let full = || Refusal::new(Code::TooMany, "this mirror has too many hooks");
-                state.set_hook(*status, now).then_some(Reply::HookNoted).ok_or_else(full)
+                state.hooks.set(*status, now).then_some(Reply::HookNoted).ok_or_else(full)
             }
             Request::ClearHook(name) => {
-                state.clear_hook(&name);
+                state.hooks.clear(&name);
                 Ok(Reply::HookNoted)
             }
             Request::File(query, _) => {

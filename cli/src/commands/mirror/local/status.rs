@@ -5,12 +5,10 @@ use std::path::Path;
 use std::time::Instant;
 
 use pickbox_admin::history::HistoryExtent;
-use pickbox_admin::hooks::trouble_words;
 use pickbox_admin::node_report::{NodeReport, Reached};
+use pickbox_admin::problems::{Problem, ProblemKind};
 use pickbox_admin::status::{MemberRole, Pending, ProcessReport, Role};
-use pickbox_admin::verdict::StatusReason;
 use pickbox_admin::{ClusterVerdict, StatusReport};
-use pickbox_store::hook_status::HookStatus;
 use pickbox_store::node_status::NodeStatus;
 
 use crate::commands::mirror::shared::{BoardState, MirrorFacts};
@@ -21,9 +19,8 @@ pub(super) fn report(
     state_dir: &Path,
     now: Instant,
 ) -> StatusReport {
-    let (facts, hooks) = (&state.facts, state.hooks(now));
+    let (facts, hooks) = (&state.facts, state.hooks.statuses(now));
     let index = state.tree.as_ref().map_or(0, |tree| tree.index().get());
-    let reasons = reasons(state, &hooks);
     let vitals = NodeStatus { placed_index: index, hooks, ..NodeStatus::default() };
     let own = NodeReport {
         node_id: facts.name.clone(),
@@ -35,8 +32,8 @@ pub(super) fn report(
         vitals: Some(vitals),
     };
     StatusReport {
-        verdict: if reasons.is_empty() { ClusterVerdict::Ok } else { ClusterVerdict::Degraded },
-        reasons,
+        verdict: ClusterVerdict::default(),
+        reasons: Vec::new(),
         node_id: facts.name.clone(),
         cluster_id: facts.cluster_id.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -72,7 +69,7 @@ pub(super) fn report(
         history: HistoryExtent::default(),
         mirrors: Vec::new(),
     }
-    .escaped()
+    .judged_with(Vec::from_iter(own_problem(state)))
 }
 
 fn origin(facts: &MirrorFacts) -> Option<String> {
@@ -84,21 +81,12 @@ fn origin(facts: &MirrorFacts) -> Option<String> {
     })
 }
 
-fn reasons(state: &BoardState, hooks: &[HookStatus]) -> Vec<StatusReason> {
-    let facts = &state.facts;
-    let reason = |text: &str, detail: Option<String>| StatusReason {
-        node_id: facts.name.clone(),
-        text: text.to_owned(),
-        detail,
+fn own_problem(state: &BoardState) -> Option<Problem> {
+    let MirrorFacts { name, problem, .. } = &state.facts;
+    let (kind, text) = match (problem, &state.tree) {
+        (Some(_), _) => (ProblemKind::MirrorFailing, "its files may be outdated"),
+        (None, None) => (ProblemKind::MirrorStarting, "it is starting, and compares its files"),
+        (None, Some(_)) => return None,
     };
-    let own = match (&facts.problem, &state.tree) {
-        (Some(problem), _) => Some(reason("its files may be outdated", Some(problem.clone()))),
-        (None, None) => Some(reason("it is starting, and compares its files", None)),
-        (None, Some(_)) => None,
-    };
-    let of_hook = |hook: &HookStatus| {
-        let detail = hook.failure.as_ref().map(|failure| failure.text.clone());
-        Some(reason(&trouble_words(&facts.name, hook)?, detail))
-    };
-    own.into_iter().chain(hooks.iter().filter_map(of_hook)).collect()
+    Some(Problem::new(kind, name, text).with_detail(problem.clone()))
 }

@@ -1,0 +1,134 @@
+//! The problems of the members, from what each reports and from who is reached.
+
+use pickbox_types::alarm::Alarm;
+use pickbox_types::node_status::{NodeStatus, OverdueWork, WorkKind};
+
+use super::{Problem, ProblemKind, of_hook};
+use crate::report::node_report::{NodeReport, Reached};
+use crate::report::status::{MemberReport, MemberRole, StatusReport};
+use crate::text::table::bytes_words;
+
+/// The problems of all members, a lost majority first.
+pub(in crate::report) fn of_members(report: &StatusReport) -> Vec<Problem> {
+    if report.is_removed {
+        return vec![Problem::new(ProblemKind::Excluded, &report.node_id, report.removed_words())];
+    }
+    let mut all = Vec::from_iter(no_quorum(report));
+    for node in &report.nodes {
+        let name = &node.node_id;
+        all.extend(
+            unreached(node, report).map(|it| Problem::new(ProblemKind::Unreachable, name, it)),
+        );
+        if let Some(vitals) = node.vitals.as_ref().filter(|_| node.reached != Reached::No) {
+            // Several nodes may raise the same alarm about a third one, or about all.
+            let known: Vec<_> = all.iter().map(Problem::id).collect();
+            all.extend(reported(name, vitals).into_iter().filter(|it| !known.contains(&it.id())));
+        }
+    }
+    all
+}
+
+fn no_quorum(report: &StatusReport) -> Option<Problem> {
+    let voters = || report.members.iter().filter(|member| member.role == MemberRole::Voter);
+    let (all, reached) = (voters().count(), voters().filter(|voter| voter.connected).count());
+    let needed = all / 2 + 1;
+    let text = if all == 0 {
+        "this node has not heard from the leader since it joined: check that the other nodes \
+         can reach its --host and --port"
+            .to_owned()
+    } else if reached < needed {
+        let lost = voters().filter(|voter| !voter.connected);
+        let lost: Vec<&str> = lost.map(|voter| voter.node_id.as_str()).collect();
+        format!(
+            "only {reached} of {all} voters can be reached and {needed} are needed, so no \
+             change can be committed. Changes in the folders are kept and will be replicated \
+             later. Check that pickboxd is running and reachable on {}",
+            lost.join(" and ")
+        )
+    } else if report.leader_id.is_none() {
+        "there is no leader at the moment; an election usually takes a few seconds. If this \
+         lasts, check the daemons' logs"
+            .to_owned()
+    } else {
+        return None;
+    };
+    Some(Problem::new(ProblemKind::NoQuorum, &report.node_id, text))
+}
+
+/// Why a node does not answer, if it does not.
+fn unreached(node: &NodeReport, report: &StatusReport) -> Option<String> {
+    match node.reached {
+        Reached::Yes => None,
+        Reached::No => {
+            let found = report.members.iter().find(|member| member.node_id == node.node_id);
+            let address = found.map_or("its address", |MemberReport { address, .. }| address);
+            // With a leader, a node that has moved finds the others by itself.
+            let moved = if report.leader_id.is_none() {
+                ". If it runs at another address now, set join = \"HOST:PORT\" to that in this \
+                 node's settings, and restart this node"
+            } else {
+                ""
+            };
+            Some(format!(
+                "cannot be reached from {} at {address}: check that the host is up, and \
+                 that pickboxd is running there with the same --data-dir as before{moved}",
+                report.node_id
+            ))
+        }
+        Reached::Silent => Some(
+            "is connected but does not answer: its daemon is overloaded or hung. Check the \
+             daemon's log on that host"
+                .to_owned(),
+        ),
+    }
+}
+
+/// The problems in the report of one node.
+fn reported(name: &str, vitals: &NodeStatus) -> Vec<Problem> {
+    let of_alarm = |Alarm { kind, member, hold, text }| Problem {
+        hold,
+        ..Problem::new(kind, member.as_deref().unwrap_or(name), text)
+    };
+    let mut all: Vec<_> = vitals.alarms().into_iter().map(of_alarm).collect();
+    if vitals.blocked > 0 {
+        let changes = if vitals.blocked == 1 { "change" } else { "changes" };
+        let text = format!(
+            "{} {changes} cannot be written to its folder until you fix the cause: `pickbox \
+             why PATH` shows what to do",
+            vitals.blocked
+        );
+        all.push(Problem::new(ProblemKind::Blocked, name, text).with_detail(vitals.waits.clone()));
+    }
+    all.extend(late(name, vitals));
+    if let Some(disk) = vitals.disk.filter(|disk| disk.is_low()) {
+        let (free, total) = (bytes_words(disk.free_bytes), bytes_words(disk.total_bytes));
+        let text = format!(
+            "its disk is nearly full ({free} of {total} free): free some space, because \
+             replication stops on a node with a full disk"
+        );
+        all.push(Problem::new(ProblemKind::DiskLow, name, text));
+    }
+    all.extend(vitals.hooks.iter().flat_map(|hook| of_hook(name, hook)));
+    all
+}
+
+/// What has waited for long. Blocked changes are left out: they are reported already.
+fn late(name: &str, vitals: &NodeStatus) -> Option<Problem> {
+    let OverdueWork { for_ms, what, detail } = vitals.late.as_ref()?;
+    let seconds = for_ms / 1000;
+    let text = match what {
+        WorkKind::Proposing => format!(
+            "a change made on this node has been waiting for {seconds} s to be committed: \
+             `pickbox why PATH` shows the reason"
+        ),
+        WorkKind::Placing if vitals.blocked > 0 => return None,
+        WorkKind::Placing => format!(
+            "it has been behind for {seconds} s: some committed changes are not in its folder yet. `pickbox why PATH` \
+             shows the reason"
+        ),
+        WorkKind::Scanning => {
+            format!("it started {seconds} s ago and is still catching up or scanning its folder")
+        }
+    };
+    Some(Problem::new(ProblemKind::Late, name, text).with_detail(detail.clone()))
+}

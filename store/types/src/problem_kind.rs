@@ -1,0 +1,132 @@
+//! The kinds of problems that make a cluster need attention.
+
+use serde::{Deserialize, Serialize};
+
+/// Defines each kind with its word, so that the list of all kinds cannot miss one.
+macro_rules! problem_kinds {
+    ($($(#[$attribute:meta])* $kind:ident = $word:literal,)*) => {
+        /// What is wrong. It is sent as its word, so versions that know different kinds understand each other.
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[serde(from = "String", into = "&str")]
+        pub enum ProblemKind {
+            $($(#[$attribute])* $kind,)*
+        }
+
+        impl ProblemKind {
+            /// All kinds.
+            pub const ALL: &[Self] = &[$(Self::$kind,)*];
+
+            /// Its name in JSON, in metrics and for hooks.
+            #[must_use]
+            pub fn word(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $word,)*
+                }
+            }
+        }
+    };
+}
+
+problem_kinds! {
+    /// The node reaches no leader, or no majority of the voters.
+    NoQuorum = "no-quorum",
+    /// The node is offline, or does not answer.
+    Unreachable = "unreachable",
+    /// The node was removed, or other members refuse it.
+    Excluded = "excluded",
+    /// The node came back without its state, and does not vote yet.
+    Rejoining = "rejoining",
+    /// The folder was removed, moved or unmounted.
+    FolderMissing = "folder-missing",
+    /// The folder had other files when the node joined.
+    ExistingFiles = "existing-files",
+    /// The replicated log needs a later version.
+    OldVersion = "old-version",
+    /// Replication is paused.
+    Paused = "paused",
+    /// The disk is nearly full.
+    DiskLow = "disk-low",
+    /// Replication is stopped because the disk is full.
+    DiskFull = "disk-full",
+    /// The node's file index differs from that of another node.
+    DigestsDiffer = "digests-differ",
+    /// Deletions or overwrites await a decision.
+    Held = "held",
+    /// Changes cannot be written to the folder.
+    Blocked = "blocked",
+    /// The work on some files makes no progress.
+    Stuck = "stuck",
+    /// A change or the start has taken unusually long.
+    Late = "late",
+    /// A SQLite database cannot be copied.
+    StaleDatabase = "stale-database",
+    /// Corrupt files could not be repaired.
+    Corrupt = "corrupt",
+    /// An ACL is too long to be replicated.
+    LongAcl = "long-acl",
+    /// Directories have no inotify watch.
+    Unwatched = "unwatched",
+    /// The node's clock differs from the others.
+    Clock = "clock",
+    /// The clocks differ, and no majority of them agrees.
+    ClocksDiffer = "clocks-differ",
+    /// A conflict has lost branches or tags of a git repository.
+    LostRefs = "lost-refs",
+    /// Snapshots are filling the disk.
+    SnapshotsFillDisk = "snapshots-fill-disk",
+    /// No reachable node has some contents of a snapshot.
+    SnapshotIncomplete = "snapshot-incomplete",
+    /// The hook's file cannot be read, or the runner refuses it.
+    HookInvalid = "hook-invalid",
+    /// The hook's runner does not report.
+    HookStopped = "hook-stopped",
+    /// The hook's latest run failed.
+    HookFailed = "hook-failed",
+    /// The hook triggers itself.
+    HookLooping = "hook-looping",
+    /// The link of `--copy-to` does not lead to the hook's copy.
+    HookLinkBroken = "hook-link-broken",
+    /// The mirror has no whole tree yet. Only its own status lists this.
+    MirrorStarting = "mirror-starting",
+    /// The mirror cannot follow the cluster.
+    MirrorFailing = "mirror-failing",
+    /// No node has served the mirror for a long time.
+    MirrorOffline = "mirror-offline",
+    /// A problem that only another version knows.
+    Other = "other",
+    /// The report is from a daemon up to 0.3.0, which names no kinds.
+    #[default]
+    Unstated = "unstated",
+}
+
+impl ProblemKind {
+    /// Whether it is one problem of the whole cluster, whichever nodes report it.
+    #[must_use]
+    pub fn is_cluster_wide(self) -> bool {
+        matches!(self, Self::ClocksDiffer | Self::LostRefs | Self::SnapshotIncomplete)
+    }
+}
+
+impl From<String> for ProblemKind {
+    fn from(word: String) -> Self {
+        Self::ALL.iter().copied().find(|kind| kind.word() == word).unwrap_or(Self::Other)
+    }
+}
+
+impl From<ProblemKind> for &str {
+    fn from(kind: ProblemKind) -> Self {
+        kind.word()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_kind_has_its_own_word_and_a_later_one_is_read() {
+        let bytes = postcard::to_allocvec(&(ProblemKind::ALL, "of-a-later-version")).unwrap();
+        let read: (Vec<ProblemKind>, ProblemKind) = postcard::from_bytes(&bytes).unwrap();
+        assert_eq!(read, (ProblemKind::ALL.to_vec(), ProblemKind::Other));
+    }
+}
