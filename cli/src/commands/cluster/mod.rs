@@ -267,8 +267,7 @@ fn runs(node: &LocalNode) -> Result<bool, CliError> {
 fn answer_of_foreign(node: &LocalNode) -> Option<(Address, StatusReport)> {
     let ask = |address: Address| {
         let target = Target { address: address.clone(), token: None };
-        let answer = ask::ask_within(target, "STATUS json", STATUS_TIMEOUT).ok()?;
-        let report: StatusReport = ask::parse(&answer).ok()?;
+        let report = ask::with_client(target, |client| client.status(STATUS_TIMEOUT)).ok()?;
         let is_it = report.data_dir.as_ref().is_some_and(|at| Path::new(at) == node.folder);
         is_it.then_some((address, report))
     };
@@ -415,7 +414,8 @@ fn overall(views: &[NodeView]) -> Exit {
     let reports = || views.iter().filter_map(|view| view.status.as_ref());
     // A removed node does not know the state of the cluster.
     let members = reports().filter(|report| !report.is_removed);
-    let verdicts: Vec<ClusterVerdict> = members.map(StatusReport::verdict).collect();
+    // Mirrors are no part of a local cluster: one that is offline must not fail its start.
+    let verdicts: Vec<ClusterVerdict> = members.map(StatusReport::verdict_of_members).collect();
     if reports().next().is_some() && verdicts.is_empty() {
         exit_of(ClusterVerdict::Degraded)
     } else if verdicts.is_empty() {

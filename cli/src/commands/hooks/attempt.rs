@@ -6,7 +6,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use pickbox_admin::node::Freshness;
+use pickbox_admin::Code;
+use pickbox_admin::files::client::NoPast;
+use pickbox_admin::node::{Freshness, Scope};
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
 use pickbox_store::hook_status::{HookState, HookStep};
@@ -17,21 +19,20 @@ use pickbox_store::record::Body;
 use super::backlog::HookBatch;
 use super::journal::{HookJournal, RunRecord, StepFailure};
 use super::launcher::{CommandEnd, FinishedCommand, HookLauncher};
+use super::link_health::{may_have_files, served_tree};
 use super::live_link::{LiveLink, TreeName};
 use super::settled::earlier_trees;
 use super::turn::{HookTurn, TurnAnswer};
 use crate::client::Session;
-use crate::client::barriers::wait_below;
+use crate::client::ask::with_client;
 use crate::commands::past::{PastView, write_tree};
-use crate::exit::{CliError, Exit};
+use crate::exit::CliError;
 use crate::text::output::say;
 
-/// The folder is awaited in parts of so many seconds, to notice an order to stop.
-const WAIT_SECONDS: u64 = 2;
+/// The folder is awaited in parts of this length, to notice an order to stop.
+const WAIT: Duration = Duration::from_secs(2);
 /// The pause before a host asks for the turn again, at first and while another host has failed.
 const TURN_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
-/// Refusals that say nothing about the hook, and pass by themselves.
-const PASSING: [&str; 6] = ["starting", "stopping", "busy", "unknown", "no-quorum", "timed-out"];
 
 /// Why a run did not succeed.
 #[derive(Debug)]
@@ -44,8 +45,8 @@ pub(super) enum Setback {
 impl Setback {
     fn of(step: HookStep) -> impl Fn(CliError) -> Self {
         move |error| match error {
-            CliError::Refused { code, .. } if PASSING.contains(&code.as_str()) => Self::Postponed,
-            error if error.exit() == Exit::Unreachable => Self::Postponed,
+            CliError::Refused { code: Code::TimedOut, .. } => Self::Postponed,
+            error if error.is_transient() => Self::Postponed,
             error => Self::failed(step, error.to_string().trim_end_matches('.').to_owned()),
         }
     }
@@ -88,6 +89,10 @@ impl HookAttempt<'_, '_> {
                 top.join(OsStr::from_bytes(self.below.as_bytes())).components().collect();
             self.check(&tree, index)?;
             self.await_turn(self.batch.last_change)?;
+            if hook.job.check.is_some() || hook.job.is_one_at_a_time {
+                // Both may have taken long, and the command reads the folder itself.
+                self.ask_folder().map_err(Setback::of(HookStep::Wait))?;
+            }
             return self.command(&tree, index, None);
         };
         let live = LiveLink::open(link).map_err(Setback::of(HookStep::Copy))?;
@@ -96,8 +101,10 @@ impl HookAttempt<'_, '_> {
         let result = self.deploy(&live, link, good.as_ref());
         // Requests that began before the switch may still read the former copy.
         self.prune(&live, before.as_ref());
-
-        self.journal.show(|status| status.active_index = live.active().and_then(|it| it.index()));
+        if result.is_ok() && served_tree(link, self.journal.memory()).is_none() {
+            let text = "the link of --copy-to or its copy was removed while the command ran";
+            return Err(Setback::failed(HookStep::Copy, text.to_owned()));
+        }
         result
     }
 
@@ -113,14 +120,18 @@ impl HookAttempt<'_, '_> {
         self.launcher.inbox.stop_order().is_some()
     }
 
+    /// Succeeds only if the node says that the folder shows all changes of the batch.
+    fn ask_folder(&self) -> Result<(), CliError> {
+        let (target, index) = (&self.launcher.hook.target, Some(Index::new(self.batch.upto.index)));
+        with_client(target, |client| client.wait(index, Scope::Here, self.below, WAIT)).map(drop)
+    }
+
     fn await_folder(&self) -> Result<(), Setback> {
-        let (target, index) = (&self.launcher.hook.target, Some(self.batch.upto.index));
         loop {
-            match wait_below(target, index, self.below, WAIT_SECONDS) {
-                Err(CliError::Refused { code, .. })
-                    if code == "timed-out" && !self.is_stopping() => {}
+            match self.ask_folder() {
+                Err(CliError::Refused { code: Code::TimedOut, .. }) if !self.is_stopping() => {}
                 Err(error) => return Err(Setback::of(HookStep::Wait)(error)),
-                Ok(_) => break,
+                Ok(()) => break,
             }
         }
         let inbox = self.launcher.inbox;
@@ -151,7 +162,10 @@ impl HookAttempt<'_, '_> {
         live.activate(&staged.name, staged.file.as_deref()).map_err(Setback::of(HookStep::Copy))?;
         let ran = self.command(link, staged.name.index().unwrap_or(0), None);
         match (&ran, good) {
-            (Ok(()), _) => self.journal.remember(|memory| memory.good_tree = Some(staged.name.0)),
+            (Ok(()), _) => self.journal.remember(|memory| {
+                memory.good_tree = Some(staged.name.0);
+                memory.good_tree_has_files = may_have_files(link);
+            }),
             (Err(Setback::Failed(_)), Some(good)) => {
                 self.record.print(&format!("Going back to the tree {}.", good.0));
                 let back = live
@@ -196,7 +210,8 @@ impl HookAttempt<'_, '_> {
         live: &LiveLink,
         good: Option<&TreeName>,
     ) -> Result<Option<StagedTree>, Setback> {
-        let (hook, active) = (self.launcher.hook, live.active());
+        let (hook, active) =
+            (self.launcher.hook, live.active().filter(|_| !self.journal.shows_broken_link()));
         let since = active.as_ref().and_then(TreeName::index).unwrap_or(0);
         let range = (since.min(self.batch.upto.index), self.batch.upto.index);
         let found = earlier_trees(hook, self.below, range);
@@ -231,7 +246,9 @@ impl HookAttempt<'_, '_> {
         let moment = node.ask(|client| {
             match client.moment(&At::Index(Index::new(index)), Freshness::Local) {
                 // Until its upgrade is finished, a cluster knows only the present.
-                Err(error) if error.is("blocked") => client.moment(&At::Now, Freshness::Local),
+                Err(error) if NoPast::of(error.code()) == Some(NoPast::NotRecorded) => {
+                    client.moment(&At::Now, Freshness::Local)
+                }
                 other => other,
             }
         })?;
