@@ -3,7 +3,7 @@
 # `make setup` installs the rest.
 SHELL := bash
 .DEFAULT_GOAL := help
-.PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim model fuzz crash hammer bank \
+.PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim sim-hour model fuzz crash hammer bank \
   linearize lone recorder planted bench bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts \
   test-manual test-names test-snapshot test-nginx bench-hooks bench-mirrors test-package test-containers pictures image dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
 
@@ -101,6 +101,10 @@ sim: ## run both simulators for longer (SEEDS=1000 STEPS=20000); SEED=1234 or FO
 	  cargo test $(OPTIMISED) -p pickbox-tests --test sim -- --nocapture $(if $(SEED),no_seed)
 	$(if $(SEED),true,$(if $(FOLDER),FOLDER_SEED=$(FOLDER)) FOLDER_SEEDS=$(FOLDERS) \
 	  cargo test $(OPTIMISED) -p pickbox-tests --test folders -- --nocapture)
+
+sim-hour: ## run new seeds of the simulated folder, and count the requests and the reasons to wait (MINUTES=60 FIRST=SEED)
+	FOLDER_MINUTES=$(or $(MINUTES),60) FOLDER_FIRST=$(or $(FIRST),$$(date +%s)) \
+	  cargo test $(OPTIMISED) -p pickbox-tests --test folders -- --nocapture no_seed
 
 model: ## run the model checker on the Raft core (STATES=5000000 for each scenario)
 	MODEL_STATES=$(STATES) \

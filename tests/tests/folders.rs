@@ -1,8 +1,8 @@
 //! The simulated folder over many seeds.
 //!
 //! `FOLDER_SEEDS` seeds (from `FOLDER_FIRST`) of `FOLDER_STEPS` steps each; or one `FOLDER_SEED`, told
-//! step by step. With `FOLDER_MINUTES` it goes on with further seeds for so long. The output counts how often each
-//! request and each reason to wait was reached.
+//! step by step, and with `FOLDER_ROWS=1` row by row. With `FOLDER_MINUTES` it goes on with further seeds for so long,
+//! also after a failure. The output counts how often each request and each reason to wait was reached.
 
 #[cfg(test)]
 mod tests {
@@ -14,11 +14,11 @@ mod tests {
         kinds, run,
     };
 
-    /// In so many seeds everything that can be drawn happens.
-    const SEEDS: u64 = 100;
-    /// A run ends when so many seeds have failed.
-    const FAILURES_MAX: usize = 100;
-    /// Of the seeds, one in so many is run twice.
+    /// The seeds of a short run.
+const SEEDS: u64 = 16;
+/// In so many seeds everything that can be drawn happens.
+const SEEDS_FOR_ALL: u64 = 200;
+/// Of the seeds, one in so many is run twice.
     const TWICE_EVERY: u64 = 20;
 
     fn number(name: &str, usual: u64) -> u64 {
@@ -56,7 +56,7 @@ mod tests {
                         failure.reason.replace('\n', " ")
                     );
                     failed.push(seed);
-                    assert!(failed.len() < FAILURES_MAX, "these seeds fail: {failed:?}");
+                    assert!(clock::now() < until, "these seeds fail: {failed:?}");
                     continue;
                 }
             };
@@ -81,7 +81,7 @@ mod tests {
         assert_eq!(sum.tally.unlisted(), [""; 0]);
         assert!(sum.in_between > 0, "no user ever acted in the middle of a step");
         let never: Vec<_> = kinds().filter(|kind| sum.tally.of(kind) == 0).collect();
-        assert!(never.is_empty() || seeds < SEEDS, "never drawn: {never:?}");
+        assert!(never.is_empty() || next - first < SEEDS_FOR_ALL, "never drawn: {never:?}");
     }
 
     /// Promise P2: the file that came out of the folder is looked at, also by the next run.

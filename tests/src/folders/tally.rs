@@ -24,7 +24,7 @@ pub(super) const FAULTS: &[&str] = &[
     "the kernel writes back",
 ];
 
-/// Everything that is drawn or judged. A hundred seeds reach all of it.
+/// Everything that is drawn or judged. Two hundred seeds reach all of it.
 pub fn kinds() -> impl Iterator<Item = &'static str> {
     let lists = [people::KINDS, &people::KINDS_FOR_ALL, FAULTS, &membership::KINDS, judge::KINDS];
     lists.into_iter().flatten().copied().chain(admin::drawn_requests())

@@ -7,7 +7,8 @@
 //! - A file that cannot be placed yet waits in [`stuck`], with its [`wait_reason`]. One that a change of this disk
 //!   keeps out of the queue is `outdated`.
 //! - An old version that came out of the folder goes to history, by way of `quarantine` if a program may still write to
-//!   it. `unclaimed` sees to it that none stays outside without a row.
+//!   it. `unclaimed` sees to it that none stays outside without a row. An edit that cannot be proposed from there is
+//!   `returning` to its [`home`].
 
 mod applied;
 mod attributes;
