@@ -15,10 +15,10 @@ mod tests {
     };
 
     /// The seeds of a short run.
-const SEEDS: u64 = 16;
-/// In so many seeds everything that can be drawn happens.
-const SEEDS_FOR_ALL: u64 = 200;
-/// Of the seeds, one in so many is run twice.
+    const SEEDS: u64 = 16;
+    /// In so many seeds everything that can be drawn happens.
+    const SEEDS_FOR_ALL: u64 = 200;
+    /// Of the seeds, one in so many is run twice.
     const TWICE_EVERY: u64 = 20;
 
     fn number(name: &str, usual: u64) -> u64 {

@@ -236,7 +236,7 @@ impl World {
             }
             41..=220 => self.act(at),
             221..=235 => self.act_on_all(at),
-            236..=255 if self.features.has(Feature::Contests) => self.contest(at),
+            236..=255 if self.features.has(Feature::Contests) => self.contest(at)?,
             256..=275 => self.change_members(at)?,
             276..=300 if self.features.has(Feature::LostFolder) => self.move_folder(at),
             301..=420 => self.administer(at)?,
@@ -297,13 +297,32 @@ impl World {
         self.tell(String::new());
     }
 
-    /// The users of this host and the next one change the same few paths, each in his own way.
-    fn contest(&mut self, at: usize) {
+    /// The users of this host and the next one change the same few paths, each in his own way. Often both begin with
+    /// the same tree, and one daemon is much faster than the other.
+    fn contest(&mut self, at: usize) -> Result<(), String> {
         let paths = lock(&self.hosts[at].people).draw_contested();
-        for at in [at, (at + 1) % self.hosts.len()] {
+        let (both, is_staged) = ([at, (at + 1) % self.hosts.len()], self.random.per_mille(500));
+        if is_staged {
+            both.into_iter().try_for_each(|at| self.work_alone(at))?;
+        }
+        for at in both {
             lock(&self.hosts[at].people).contest(&paths);
         }
         self.tell(String::new());
+        if is_staged {
+            self.work_alone(at)?;
+            while self.machinery(both[1], Part::Deliver)? {}
+        }
+        Ok(())
+    }
+
+    /// One daemon works for a second.
+    fn work_alone(&mut self, at: usize) -> Result<(), String> {
+        for _ in 0..LOOKS {
+            self.round(at, None)?;
+            self.pass(300_000);
+        }
+        Ok(())
     }
 
     /// Stops or kills a daemon, or takes its power, now or at one of its next calls.

@@ -134,8 +134,24 @@ impl Engine {
         }
         let is_beyond = stat.dev != self.disk.folder.identity().dev;
         let reason = if is_beyond { LeftOut::Beyond } else { LeftOut::Special };
+        // A mount only hides what had the name. A pipe or socket has replaced it, and no other report will say so.
+        if !is_beyond
+            && let Some((id, _)) = self.row_at(parent, name)?.filter(|(_, row)| row.seen.is_some())
+            && self.is_listed_as_special(parent, name)
+        {
+            self.give_up(id)?;
+            self.vanished(id)?;
+        }
         self.sightings.left_out.insert(path, reason);
         Ok(())
+    }
+
+    /// Whether a directory itself has a special file. For a mount point it lists the kind of the hidden entry.
+    fn is_listed_as_special(&mut self, parent: LocalId, name: &Name) -> bool {
+        let Ok(dir) = self.dir(parent) else { return false };
+        dir.list().is_ok_and(|all| {
+            all.map_while(Result::ok).any(|it| it.name == *name && it.kind == Some(Kind::Special))
+        })
     }
 
     /// Takes in that nothing is at a path; `parent` is the row of its directory.

@@ -334,3 +334,15 @@ fn a_directory_that_holds_something_new_is_not_taken_away_for_a_moment() {
     let tree = fleet.hosts[0].tree();
     assert!(["a file", "new"].iter().all(|text| tree.values().any(|file| file.contains(text))));
 }
+
+#[test]
+fn a_file_that_a_pipe_has_replaced_is_deleted() {
+    let mut fleet = Fleet::new(2);
+    share(&mut fleet, 0, "f", "text");
+    let path = fleet.hosts[0].path("f");
+    fs::remove_file(&path).unwrap();
+    rustix::fs::mknodat(CWD, &path, FileType::Fifo, Mode::RUSR, 0).unwrap();
+    fleet.look(0);
+    fleet.settle();
+    assert!(!fleet.hosts[1].path("f").exists());
+}

@@ -164,6 +164,15 @@ impl World {
                 self.judge_lock(HeldLock { path: path.clone(), token: *token, until_us })?;
                 self.go_on(open.at, |it| it.wait_for(Some(*token)))
             }
+            (FileQuery::Locks, FileAnswer::Locks(listed)) => {
+                let mut held =
+                    self.admin.locks.iter().filter(|it| {
+                        it.until_us > self.now_us && length_at(it.token) <= open.length
+                    });
+                held.try_for_each(|it| {
+                    require(listed.get(it.token).is_some(), || format!("{it:?} is still held"))
+                })
+            }
             (FileQuery::Once(claim), FileAnswer::Done(_)) => {
                 self.report.tally.note("judged: a key");
                 let former = self.admin.keys.insert(claim.key.0, claim.ticket);

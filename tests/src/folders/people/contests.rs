@@ -24,11 +24,18 @@ fn name_of(path: &str) -> &str {
 impl People {
     pub(in crate::folders) fn draw_contested(&mut self) -> Contested {
         self.area = Area::Common;
-        if self.presence == super::Presence::AtWork && !self.is_reader {
+        if self.begins_shared_deed() {
             self.enter_area();
+            if self.taken_by(Kind::File).is_none() || self.random.per_mille(300) {
+                let top = format!("{}/t{}", self.area.top(), self.random.below(10));
+                self.make_tree(&top);
+            }
         }
-        let directory = self.taken_by(Kind::Directory).unwrap_or_else(|| self.path());
         let file = self.taken_by(Kind::File).unwrap_or_else(|| self.path());
+        let around = file.rsplit_once('/').map(|(parent, _)| parent.to_owned());
+        let around = around.filter(|it| it != self.area.top() && self.random.per_mille(400));
+        let directory =
+            around.or_else(|| self.taken_by(Kind::Directory)).unwrap_or_else(|| self.path());
         let free = format!("{}/n{}", self.area.top(), self.random.below(10));
         Contested { area: self.area, directory, file, free }
     }
@@ -42,10 +49,10 @@ impl People {
         self.tally.note("contest a few paths");
         let into = |directory: &str, path: &str| format!("{directory}/{}", name_of(path));
         for _ in 0..2 + self.random.below(DEEDS_MAX - 1) {
-            let (verb, one, two) = match self.random.below(14) {
+            let (verb, one, two) = match self.random.below(18) {
                 0 | 1 => ("mv", directory, free.clone()),
                 2 => ("mv", free, directory.clone()),
-                3 => ("mv", file, into(free, file)),
+                3 | 13 => ("mv", file, into(free, file)),
                 4 => ("mv", file, into(directory, file)),
                 5 => ("mv", directory, into(free, directory)),
                 6 => ("mv", file, free.clone()),
@@ -53,7 +60,7 @@ impl People {
                 9 => ("mkdir", directory, String::new()),
                 10 => ("append", file, String::new()),
                 11 => ("save", file, String::new()),
-                12 => ("open", file, String::new()),
+                12 | 14 | 15 => ("open", file, String::new()),
                 _ => ("rm", directory, String::new()),
             };
             let done = match verb {

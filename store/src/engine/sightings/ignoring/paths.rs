@@ -68,10 +68,14 @@ impl Engine {
             .map(|file| (file.dir, file.rules.clone()))
             .collect();
         for (dir, rules) in files {
+            let local = if dir == FileId::ROOT { Some(LocalId::ROOT) } else { self.row_of(dir)? };
             if let Some(path) = self.index.path_of(dir)? {
+                if local.is_none() {
+                    // A directory of this disk at that path is about to become that one.
+                    here.entry(path.clone()).or_insert_with(|| rules.clone());
+                }
                 agreed.insert(path, rules.clone());
             }
-            let local = if dir == FileId::ROOT { Some(LocalId::ROOT) } else { self.row_of(dir)? };
             if let Some(local) = local
                 && let Some(path) = self.path_of_row(local)?
                 // A directory that lost its name to another one still has the same path.
