@@ -205,7 +205,7 @@ impl Engine {
                 // Two rows of one directory: this one stays, with all that is below the other.
                 self.take_over(other, id)?;
             } else if displaced.is_none() {
-                self.leave_to_log(other, file)?;
+                self.leave_to_log(other, file, None)?;
                 self.settle(other)?;
             }
         }
@@ -252,16 +252,21 @@ impl Engine {
         or_waits(self.evict(id, row)).map(drop)
     }
 
-    /// Another row stands for the directory `file` from now on. What no user moved out of it follows, and this is not
-    /// proposed as a move.
-    fn leave_to_log(&mut self, directory: LocalId, file: FileId) -> Result<(), Fatal> {
+    /// A row no longer stands for the directory `file`, but for `now` or for none. That is no move of its entries: those
+    /// that no user has moved go to where the log has them.
+    pub(super) fn leave_to_log(
+        &mut self,
+        directory: LocalId,
+        file: FileId,
+        now: Option<FileId>,
+    ) -> Result<(), Fatal> {
         let mut after = None;
         while let Some(page) = self.next_children(directory, &mut after)? {
             for (name, child) in page {
                 let Some(mut row) = self.row(child)? else { continue };
                 let Some(base) = &mut row.base else { continue };
                 if base.view.place == (Place { parent: Some(file), name }) {
-                    base.view.place.parent = None;
+                    base.view.place.parent = now;
                     self.set_row(child, Some(&row))?;
                 }
             }

@@ -16,7 +16,7 @@ use crate::engine::gates::Activity;
 use crate::engine::inbound::staged::displaced_name;
 use crate::engine::inbound::wait_reason::{NotPlaced, Placing, WaitReason, or_waits};
 use crate::engine::outbound::transfers::content_of;
-use crate::engine::row_view::Actual;
+use crate::engine::row_view::{Actual, place_in_log};
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Kind};
 use crate::name::{Name, RelPath};
@@ -251,7 +251,9 @@ impl Engine {
             return Ok(());
         }
         let Some(mut row) = self.row(local)? else { return Ok(()) };
-        if row.parent == LocalId::QUARANTINE && !row.is_displaced() && row.seen.is_some() {
+        let is_aside =
+            row.parent == LocalId::QUARANTINE && !row.is_displaced() && row.seen.is_some();
+        if is_aside || self.leaves_quarantine_unread(&row, record)? {
             // It may have been edited. Only in the folder can its content be read and replicated.
             if self.pending.is_in_flight(local) {
                 return Err(WaitReason::Undecided.into());
@@ -279,6 +281,15 @@ impl Engine {
                 Ok(())
             }
         }
+    }
+
+    /// Whether the log has moved an unread row out of a directory that is in quarantine. The watcher cannot read it there,
+    /// and that directory may be waiting for it to leave.
+    fn leaves_quarantine_unread(&self, row: &Placed, record: &Record) -> Result<bool, Fatal> {
+        Ok(row.seen.as_ref().is_some_and(|seen| seen.body.is_none())
+            && row.parent != LocalId::QUARANTINE
+            && row.base.as_ref().is_some_and(|base| base.view.place != place_in_log(record))
+            && self.rows().is_within(row.parent, LocalId::QUARANTINE)?)
     }
 
     /// The version of a row on this disk, `None` if it is gone. Waits if that is not known or not decided yet, since

@@ -82,6 +82,7 @@ impl Engine {
         if let Some(former) = row.base.take() {
             // It stood for another directory, which the log has deleted. The attributes of that one are no edit.
             view.attributes = former.view.attributes;
+            self.leave_to_log(local, former.id, Some(id))?;
         } else {
             // Neither is known to be older. Only rights that both have remain, and count as an edit of the agreed ones.
             self.close_as_joined(local, &mut row, &view.attributes);

@@ -60,7 +60,9 @@ fn names_of(dir: &Dir, limit: usize) -> Option<Vec<Name>> {
 impl Engine {
     /// Notes that a user renamed the directory of this row.
     pub(in crate::engine) fn vacate_name(&mut self, row: &Placed) {
-        if directory_of(row).is_some() && self.index.level() >= Level::RULES {
+        // A walk may have missed it at its former name first.
+        let was_directory = row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory);
+        if (was_directory || directory_of(row).is_some()) && self.index.level() >= Level::RULES {
             self.inbound.swaps.vacate(row.parent, row.name.clone(), self.clock.now_ms);
         }
     }

@@ -329,7 +329,10 @@ fn a_renamed_directory_and_a_new_one_with_an_edited_file_become_one() {
     share(&mut fleet, 0, "notes", "more");
     fs::create_dir(fleet.hosts[1].path("archive")).unwrap();
     fs::rename(fleet.hosts[1].path("notes"), fleet.hosts[1].path("archive/notes")).unwrap();
-    fleet.look(1);
+    for path in ["archive", "archive/notes"] {
+        let look = fleet.see_moved(1, &rel(path)).unwrap();
+        fleet.tell(1, look);
+    }
     fleet.ask(1, Query::SetPause(Scope::Here, None));
     fleet.converge();
     fleet.assert_same();

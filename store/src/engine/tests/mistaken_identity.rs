@@ -62,7 +62,7 @@ fn a_pipe_does_not_stay_in_quarantine() {
     fleet.look(0);
     fleet.settle();
     assert!(!kept.exists());
-    let names = fs::read_dir(fleet.hosts[0].path("")).unwrap();
+    let names = fs::read_dir(fleet.hosts[0].path(crate::engine::LOST_AND_FOUND)).unwrap();
     let names: Vec<_> = names.map(|entry| entry.unwrap().file_name()).collect();
     assert!(names.iter().any(|name| name.to_string_lossy().starts_with("pipe")), "{names:?}");
 }

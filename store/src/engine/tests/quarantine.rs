@@ -124,15 +124,16 @@ fn what_comes_back_finds_a_name_and_a_place() {
     }
     fs::remove_dir(fleet.hosts[0].path("d")).unwrap();
     let engine = fleet.hosts[0].engine();
-    engine.disk.dirs.clear();
+    let directory = engine.resolve_local(&rel("d")).unwrap().unwrap();
+    engine.vanished(directory).unwrap();
     for (id, row) in rows {
         engine.return_to_folder(id, row).unwrap();
     }
     let tree = fleet.hosts[0].tree();
     let names: Vec<_> = tree.keys().map(String::as_str).collect();
     let index = fleet.hosts[0].engine().index.position().index;
-    let name = format!("f.conflict-node1-{index}");
-    assert_eq!(names, [name.as_str(), format!("{name}-2").as_str()]);
+    let name = format!("d/f.conflict-node1-{index}");
+    assert_eq!(names, ["d", name.as_str(), format!("{name}-2").as_str()]);
 }
 
 /// A row stands for another directory than before: what was open for it is not used for that.

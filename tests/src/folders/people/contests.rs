@@ -26,6 +26,10 @@ impl People {
         self.area = Area::Common;
         if self.begins_shared_deed() {
             self.enter_area();
+            if self.area == Area::Common {
+                // The other areas show whether a file strays.
+                self.enter_area();
+            }
             if self.taken_by(Kind::File).is_none() || self.random.per_mille(300) {
                 let top = format!("{}/t{}", self.area.top(), self.random.below(10));
                 self.make_tree(&top);

@@ -12,8 +12,11 @@ const APPEND: usize = 5;
 
 impl People {
     pub(super) fn open(&mut self, path: &str) -> Option<&'static str> {
-        if self.holding.len() >= OPEN_MAX || self.is_of_other_user(path) {
+        if self.is_of_other_user(path) {
             return None;
+        }
+        if self.holding.len() >= OPEN_MAX {
+            self.close(0);
         }
         let file = self.fs.open(path).ok()?;
         // It may have been made just now.
