@@ -15,7 +15,7 @@ mod tests {
     };
 
     /// The seeds of a short run.
-    const SEEDS: u64 = 16;
+    const SEEDS: u64 = 24;
     /// In so many seeds everything that can be drawn happens.
     const SEEDS_FOR_ALL: u64 = 200;
     /// Of the seeds, one in so many is run twice.

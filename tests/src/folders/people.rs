@@ -299,11 +299,7 @@ impl People {
         self.bring_folder_back();
         self.finish_steps();
         self.story.extend(self.lone.finish());
-        // Many programs write a last line.
-        for _ in 0..self.holding.len() {
-            self.go_on();
-        }
-        while self.close(0).is_some() {}
+        self.end_programs();
         self.remove_pipes("folder");
     }
 

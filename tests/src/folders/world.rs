@@ -312,6 +312,9 @@ impl World {
         if is_staged {
             self.work_alone(at)?;
             while self.machinery(both[1], Part::Deliver)? {}
+            if self.random.per_mille(700) {
+                lock(&self.hosts[both[1]].people).end_programs();
+            }
         }
         Ok(())
     }

@@ -30,6 +30,11 @@ impl Engine {
             return Err(WaitReason::Undecided.into());
         }
         if self.is_ignored_row(other, &row)? {
+            if self.is_absent(parent, name) {
+                // A user has made room. The watcher does not report that for an ignored file.
+                self.set_row(other, None)?;
+                return Ok(None);
+            }
             let path = self.path_of_row(other)?.unwrap_or_default();
             return Err(WaitReason::Blocked(FolderError::Exists(path)).into());
         }

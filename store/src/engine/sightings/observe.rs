@@ -314,7 +314,7 @@ impl Engine {
         Ok(())
     }
 
-    fn is_absent(&mut self, parent: LocalId, name: &Name) -> bool {
+    pub(in crate::engine) fn is_absent(&mut self, parent: LocalId, name: &Name) -> bool {
         let found = self.dir(parent).and_then(|dir| dir.stat(name));
         matches!(found, Err(FolderError::Absent(_)))
     }

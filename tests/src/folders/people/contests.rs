@@ -4,8 +4,33 @@ use pickbox_store::folder::Kind;
 
 use super::{Area, People};
 
-/// The most deeds of one user in a contest.
-const DEEDS_MAX: usize = 4;
+/// What a user does with the contested paths.
+#[derive(Clone, Copy, Debug)]
+enum Deed {
+    RenameDirectory,
+    ReplaceDirectory,
+    NestDirectory,
+    MakeFree,
+    MakeDirectory,
+    RemoveDirectory,
+    MoveIntoFree,
+    MoveIntoDirectory,
+    RenameFile,
+    Append,
+    Save,
+    Open,
+}
+
+const ON_FILE: [Deed; 4] = [Deed::MoveIntoFree, Deed::Append, Deed::Save, Deed::Open];
+const ON_DIRECTORY: [Deed; 2] = [Deed::RenameDirectory, Deed::RemoveDirectory];
+const OTHERS: [Deed; 6] = [
+    Deed::ReplaceDirectory,
+    Deed::NestDirectory,
+    Deed::MakeFree,
+    Deed::MakeDirectory,
+    Deed::MoveIntoDirectory,
+    Deed::RenameFile,
+];
 
 /// What is contested.
 #[derive(Debug)]
@@ -52,20 +77,27 @@ impl People {
         self.area = *area;
         self.tally.note("contest a few paths");
         let into = |directory: &str, path: &str| format!("{directory}/{}", name_of(path));
-        for _ in 0..2 + self.random.below(DEEDS_MAX - 1) {
-            let (verb, one, two) = match self.random.below(18) {
-                0 | 1 => ("mv", directory, free.clone()),
-                2 => ("mv", free, directory.clone()),
-                3 | 13 => ("mv", file, into(free, file)),
-                4 => ("mv", file, into(directory, file)),
-                5 => ("mv", directory, into(free, directory)),
-                6 => ("mv", file, free.clone()),
-                7 | 8 => ("mkdir", free, String::new()),
-                9 => ("mkdir", directory, String::new()),
-                10 => ("append", file, String::new()),
-                11 => ("save", file, String::new()),
-                12 | 14 | 15 => ("open", file, String::new()),
-                _ => ("rm", directory, String::new()),
+        // One of each list at most: after a deed on a path, the next one would mostly fail.
+        let mut deeds = [
+            self.random.pick(&ON_FILE),
+            self.random.pick(&ON_DIRECTORY).filter(|_| self.random.per_mille(600)),
+            self.random.pick(&OTHERS).filter(|_| self.random.per_mille(400)),
+        ];
+        deeds.rotate_left(self.random.below(3));
+        for deed in deeds.into_iter().flatten() {
+            let (verb, one, two) = match deed {
+                Deed::RenameDirectory => ("mv", directory, free.clone()),
+                Deed::ReplaceDirectory => ("mv", free, directory.clone()),
+                Deed::NestDirectory => ("mv", directory, into(free, directory)),
+                Deed::MakeFree => ("mkdir", free, String::new()),
+                Deed::MakeDirectory => ("mkdir", directory, String::new()),
+                Deed::RemoveDirectory => ("rm", directory, String::new()),
+                Deed::MoveIntoFree => ("mv", file, into(free, file)),
+                Deed::MoveIntoDirectory => ("mv", file, into(directory, file)),
+                Deed::RenameFile => ("mv", file, free.clone()),
+                Deed::Append => ("append", file, String::new()),
+                Deed::Save => ("save", file, String::new()),
+                Deed::Open => ("open", file, String::new()),
             };
             let done = match verb {
                 "mv" => self.move_with_parent(one, &two),

@@ -62,6 +62,16 @@ impl People {
         Some(if was_removed { "write to what was removed" } else { kind })
     }
 
+    /// The programs that have files open end, most of them after a last write.
+    pub(in crate::folders) fn end_programs(&mut self) {
+        self.deeds += 1;
+        for _ in 0..2 * self.holding.len() {
+            let text = self.text();
+            self.work_on_open(&text, APPEND);
+        }
+        while self.close(0).is_some() {}
+    }
+
     pub(super) fn close(&mut self, at: usize) -> Option<&'static str> {
         if at >= self.holding.len() {
             return None;
