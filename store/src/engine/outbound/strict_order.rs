@@ -7,6 +7,7 @@ use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::OFFERS_ACTIVE_MAX;
 use crate::engine::fatal::Fatal;
 use crate::engine::pending::explanation::Circumstances;
+use crate::engine::pending::reason::{Blocker, Wait};
 use crate::engine::state::Engine;
 use crate::folder::Kind;
 use crate::name::RelPath;
@@ -58,7 +59,13 @@ impl Engine {
     /// The strict edit that has to be proposed before the deletion of a row.
     pub(super) fn edit_before(&self, id: LocalId) -> Result<Option<LocalId>, Fatal> {
         let Some((edit, _)) = self.contents.unsent.last_edit else { return Ok(None) };
+        // An edit that no large file holds up may itself be waiting for this deletion, as a renamed directory does.
+        let needs_others = matches!(
+            self.pending.reason(edit),
+            Some(Wait::Queued(Some(Blocker::Deletions | Blocker::OtherChange)))
+        );
         let waits = self.pending.is_queued(edit)
+            && !needs_others
             && self.seen_stat(edit)?.is_some()
             && self.seen_stat(id)?.is_none()
             && self.is_strict_row(id)?;
