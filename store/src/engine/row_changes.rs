@@ -99,8 +99,10 @@ impl Engine {
             .is_some_and(|seen| seen.stat.kind != Kind::Directory);
         if !holds_nothing && former.as_ref().is_some_and(|old| file(old) != row.and_then(file)) {
             self.sightings.renamed.insert(id);
-            // The ignore rules of that directory of the log apply to this one now.
-            row.into_iter().for_each(|row| self.rules_moved(row));
+            if let Some(row) = row {
+                // The ignore rules of that directory of the log apply to this one now.
+                self.rules_moved(row);
+            }
         }
         if let (Some(former), Some(row)) = (&former, row)
             && !holds_nothing

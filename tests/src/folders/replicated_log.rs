@@ -10,7 +10,7 @@ use pickbox_raft::core::members::Members;
 use pickbox_store::agreed::payload;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::index::{Index, IndexError};
-use pickbox_store::op::Change;
+use pickbox_store::op::{Change, Op};
 use pickbox_store::record::{Body, FileId, Record};
 
 /// A tree by its paths from the top of the folder.
@@ -49,6 +49,7 @@ pub(super) fn change_of(content: &Content) -> Option<Change> {
     payload::decode(bytes)
 }
 
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
 fn failed(error: IndexError) -> String {
     format!("the log cannot be applied: {error}")
 }
@@ -68,7 +69,7 @@ impl ReplicatedLog {
             self.trees.push(self.trees[length - 1].clone());
             return Ok(());
         };
-        for (_, new) in change.ops.iter().flat_map(|op| op.brings()) {
+        for (_, new) in change.ops.iter().flat_map(Op::brings) {
             if let Some(content) = content_of(&new.body) {
                 self.brought.entry(content).or_default().push(length);
             }

@@ -55,7 +55,7 @@ fn a_late_edit_returns_below_its_directories_with_their_modes() {
 #[test]
 fn a_late_edit_follows_a_directory_above_that_was_renamed() {
     let tree = after_late_edit(Level::RULES, 10, |host| {
-        fs::rename(host.path("site"), host.path("www")).unwrap()
+        fs::rename(host.path("site"), host.path("www")).unwrap();
     });
     assert_eq!(
         tree,

@@ -1,6 +1,11 @@
 //! The table of all requests. A new one does not compile until it has a row here: a way to draw it, or the reason why it
 //! is not drawn.
 
+#![allow(
+    clippy::redundant_closure_for_method_calls,
+    reason = "the path of a method is not generic over the lifetime of `Drawer`"
+)]
+
 use pickbox_store::engine::ports::Query;
 use pickbox_store::files::FileQuery;
 use pickbox_store::past::PastQuery;
