@@ -107,9 +107,14 @@ impl HookStatus {
         !self.problems().is_empty()
     }
 
-    /// The part of a report whose change is worth a write to the disk; `None` if the hook is not stored.
+    /// Whether this report is worth a write to the disk, after the one before it.
     #[must_use]
-    pub fn stored_part(&self) -> Option<impl PartialEq + use<'_>> {
+    pub fn needs_saving(&self, former: Option<&Self>) -> bool {
+        former.and_then(Self::stored_part) != self.stored_part()
+    }
+
+    /// The part of a report that is stored; `None` if the hook is not.
+    fn stored_part(&self) -> Option<impl PartialEq + use<'_>> {
         let failure = self.failure.as_ref().map(|failure| (failure.step, &failure.text));
         (!self.is_transient).then_some((self.trigger, &self.path, failure))
     }

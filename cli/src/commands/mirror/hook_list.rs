@@ -37,7 +37,7 @@ impl HookList {
         if former.is_none() && self.hooks.len() >= HOOKS_MAX {
             return false;
         }
-        self.is_unsaved |= former.and_then(|(hook, _)| hook.stored_part()) != status.stored_part();
+        self.is_unsaved |= status.needs_saving(former.map(|(hook, _)| hook));
         self.hooks.insert(status.name.clone(), (status, now));
         self.save();
         true

@@ -77,8 +77,7 @@ impl HookBoard {
             failure.text = failure.text.split_ascii_whitespace().collect::<Vec<_>>().join(" ");
             cut_to(&mut failure.text, FAILURE_BYTES_MAX);
         }
-        self.is_unsaved |=
-            former.and_then(|hook| hook.status.stored_part()) != status.stored_part();
+        self.is_unsaved |= status.needs_saving(former.map(|hook| &hook.status));
         let same = former.filter(|hook| hook.status.path == status.path);
         let last = same.map_or_else(|| last_change(&status, changes), |hook| hook.changed);
         self.hooks.insert(status.name.clone(), KnownHook::new(status, now_ms, last));
