@@ -198,7 +198,7 @@ mod tests {
     /// Tests get other names and places: a filter that matches none of them finds no bug.
     #[test]
     fn every_planted_bug_names_tests_that_are_there() {
-        let tests: Vec<Test> = ROOMS.into_iter().flat_map(tests_of).collect();
+        let tests: Vec<Test> = ROOMS.into_iter().chain(["tests"]).flat_map(tests_of).collect();
         let doc = read("tests/planted/README.md");
         let rows = rows(&doc);
         let mut failures = Vec::new();
