@@ -5,7 +5,7 @@ SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim sim-hour model fuzz crash hammer bank \
   linearize lone recorder planted bench bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts \
-  test-manual test-names test-snapshot test-nginx bench-hooks bench-mirrors test-package test-containers pictures image dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
+  test-manual test-names test-snapshot test-nginx test-package-managers bench-hooks bench-mirrors test-package test-containers pictures image dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
 N ?= 3
@@ -42,6 +42,8 @@ HOSTS ?=
 # A directory with pickbox and pickboxd, and a Debian package, to test in place of a new build.
 PROGRAMS ?=
 PACKAGE ?=
+# More arguments for cargo in `make build`.
+BUILD_FLAGS ?=
 
 # Where `make install` puts things; DESTDIR before it all, for packages.
 PREFIX ?= /usr/local
@@ -60,7 +62,7 @@ help: ## show this list
 
 # One program has both names, so it is linked once.
 build: ## build bin/pickbox and bin/pickboxd, optimised
-	cargo build --release -p pickbox-cli --bin pickbox
+	cargo build --release $(BUILD_FLAGS) -p pickbox-cli --bin pickbox
 	ln -f $(BIN)/pickbox $(BIN)/pickboxd
 	install -C -D $(BIN)/pickbox bin/pickbox
 	ln -f bin/pickbox bin/pickboxd
@@ -129,6 +131,8 @@ test-nginx: $(BUILT) ## change the configuration of nginx on three hosts under r
 	$(TESTED) CHANGES=$(CHANGES) SEED=$(or $(SEED),1) \
 	  cargo test -p pickbox-tests --test cluster -- --ignored --nocapture recipes::nginx_run
 
+test-package-managers: $(BUILT) ## upgrade packages with pip, npm and Composer in a replicated folder, and undo each upgrade
+	scripts/test-package-managers $(or $(PROGRAMS),$(BIN))
 hammer: $(BUILT) ## write on every node while daemons are killed (MINUTES=5 NODES=3 SEED=1); as root also network faults, and small disks with TIGHT=1
 	TIGHT=$(or $(TIGHT),0) $(TESTED) MINUTES=$(or $(MINUTES),5) \
 	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) \
@@ -180,7 +184,7 @@ bench: build ## run the benchmarks, some minutes; every bench target takes AGAIN
 bench-copies: build ## measure copying photos, larger files and a source tree; SCALE=10 ROUNDS=1 needs 30 GB
 	$(BENCH) copies
 
-bench-costly: build ## measure a growing log, a sparse image, many ignore files, deletions and renames
+bench-costly: build ## measure a growing log, a sparse image, many ignore files and renames
 	$(BENCH) costly
 
 bench-scan: build ## measure the start with many files (FILES=1000000 DIRS=100000); needs 5 GB and 15 minutes

@@ -31,7 +31,9 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" make test-containers
+        with:
+          fetch-depth: 0
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" make test-hosts test-containers
   manual:
     runs-on: ubuntu-24.04
     timeout-minutes: 60

@@ -45,10 +45,10 @@ pub mod syncer;
 pub use pickbox_fs as folder;
 pub use pickbox_fs::lease;
 pub use pickbox_types::{
-    access_list, breaker, bytes, content_id, counters, data_loss, digest, files, git_index, hasher,
-    history_rows, history_status, ignored, locks, name, node_status, observation, once, op, owner,
-    past, pattern, reconcile, record, reftable, requests, restoring, rules, scrub, sessions,
-    snapshots, status, thinning, time, transfers, why, xattr,
+    access_list, breaker, bytes, content_id, counters, data_loss, digest, directory_time, files,
+    git_index, hasher, history_rows, history_status, ignored, locks, name, node_status,
+    observation, once, op, owner, past, pattern, reconcile, record, reftable, requests, restoring,
+    rules, scrub, series, sessions, snapshots, status, thinning, time, transfers, why, xattr,
 };
 pub use pickbox_types::{
     alarm, brake, forget, hook_status, mirror_contact, mirror_status, mirrors, problem_kind,

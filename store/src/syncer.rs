@@ -18,6 +18,10 @@ pub const FILES_MAX: usize = 1_000;
 
 /// How often the size of the history is compared with its share of the disk.
 pub const TRIM_EVERY: Duration = Duration::from_mins(1);
+/// The same while it has borrowed space.
+const TRIM_BORROWED_EVERY: Duration = Duration::from_secs(1);
+/// How long a version may stay in borrowed space.
+const BORROWED_FOR: Duration = Duration::from_hours(24);
 /// How often the history is searched for objects that are too old.
 pub const TRIM_AGE_EVERY: Duration = Duration::from_hours(1);
 /// How often the packs are searched for contents that have left the list of versions. The first time is after an hour.
@@ -52,7 +56,7 @@ pub fn run(
     history.probe_reflinks();
     loop {
         let rest = rest_ends.saturating_duration_since(clock::now());
-        let sleep = if trimmer.share.is_none() { rest } else { TRIM_EVERY };
+        let sleep = if trimmer.share.is_none() { rest } else { trim_every(history) };
         select! {
             recv(jobs) -> job => {
                 let Ok(job) = job else { return };
@@ -67,7 +71,7 @@ pub fn run(
         }
         let begun = clock::now();
         if begun >= rest_ends {
-            trimmer.run_due((history, index), begun, oldest_kept(clock::wall()));
+            trimmer.run_due((history, index), begun, clock::wall());
             let ended = clock::now();
             rest_ends = ended + (2 * ended.saturating_duration_since(begun)).min(REST_MAX);
         }
@@ -83,7 +87,13 @@ struct Trimmer {
 }
 
 impl Trimmer {
-    fn run_due(&mut self, (history, index): (&HistoryStore, &Reader), now: Instant, oldest: Time) {
+    fn run_due(
+        &mut self,
+        (history, index): (&HistoryStore, &Reader),
+        now: Instant,
+        wall: Duration,
+    ) {
+        let oldest = earlier(wall, Duration::from_millis(HISTORY_KEPT_MS));
         let is_due = |last: Option<Instant>, every: Duration| {
             last.is_none_or(|last| now.saturating_duration_since(last) >= every)
         };
@@ -96,17 +106,21 @@ impl Trimmer {
                 log_evicted("age", history.expire_packs(index).map(|()| Evicted::default()));
             }
         }
-        if is_due(self.share, TRIM_EVERY) {
+        if is_due(self.share, trim_every(history)) {
             self.share = Some(now);
-            log_evicted("share", history.trim(index));
+            log_evicted("share", history.trim(index, earlier(wall, BORROWED_FOR)));
         }
     }
 }
 
-/// The age limit of the history: older objects are removed.
-fn oldest_kept(wall: Duration) -> Time {
-    let oldest = wall.saturating_sub(Duration::from_millis(HISTORY_KEPT_MS));
-    Time { secs: i64::try_from(oldest.as_secs()).unwrap_or(i64::MAX), nanos: oldest.subsec_nanos() }
+fn trim_every(history: &HistoryStore) -> Duration {
+    if history.is_borrowing() { TRIM_BORROWED_EVERY } else { TRIM_EVERY }
+}
+
+/// The time that lies `age` before the time of day `wall`.
+fn earlier(wall: Duration, age: Duration) -> Time {
+    let then = wall.saturating_sub(age);
+    Time { secs: i64::try_from(then.as_secs()).unwrap_or(i64::MAX), nanos: then.subsec_nanos() }
 }
 
 fn log_evicted(why: &str, evicted: Result<Evicted, TrimError>) {
@@ -175,7 +189,7 @@ mod tests {
             history.keep(&from, &Name::new("f").unwrap(), content).unwrap();
         };
         let (start, mut trimmer) = (clock::now(), Trimmer::default());
-        let (all, none) = (Time { secs: i64::MAX, nanos: 0 }, Time::default());
+        let (all, none) = (Duration::MAX, Duration::ZERO);
         let index = crate::index::Index::in_memory().unwrap().reader();
         displace();
         trimmer.run_due((&history, &index), start, all);
@@ -192,6 +206,7 @@ mod tests {
     #[test]
     fn thirty_days_are_kept() {
         let day = Duration::from_hours(24);
+        let oldest_kept = |wall| earlier(wall, Duration::from_millis(HISTORY_KEPT_MS));
         assert_eq!(oldest_kept(31 * day), Time { secs: 86_400, nanos: 0 });
         assert_eq!(oldest_kept(day), Time::default());
     }

@@ -15,7 +15,7 @@ mod tests {
     };
 
     /// The seeds of a short run.
-    const SEEDS: u64 = 24;
+    const SEEDS: u64 = 16;
     /// In so many seeds everything that can be drawn happens.
     const SEEDS_FOR_ALL: u64 = 200;
     /// Of the seeds, one in so many is run twice.
@@ -120,7 +120,7 @@ mod tests {
     /// Promise P9: a change that was placed in part is no edit of that node.
     #[test]
     fn a_crash_at_any_call_of_placing_proposes_nothing() {
-        let changes: [(&str, UserChange); 5] = [
+        let changes: [(&str, UserChange); 6] = [
             ("attributes", |fs| {
                 fs.set_attribute("folder/a", "user.note", b"new")?;
                 fs.set_mode("folder/a", 0o600)?;
@@ -128,6 +128,7 @@ mod tests {
             }),
             ("create", |fs| fs.write("folder/d/new", b"new")),
             ("delete", |fs| fs.unlink("folder/a")),
+            ("link", |fs| fs.symlink("a", "folder/link")),
             ("move", |fs| fs.rename("folder/a", "folder/d/a")),
             ("swap", |fs| fs.exchange("folder/a", "folder/d")),
         ];

@@ -6,7 +6,7 @@ mod tests {
     use std::path::Path;
 
     /// The first cell of a row, with the constants or fields whose values the row names.
-    const LIMITS: [(&str, &[(&str, &str)]); 47] = [
+    const LIMITS: [(&str, &[(&str, &str)]); 46] = [
         (
             "file name, path below the folder",
             &[
@@ -40,14 +40,10 @@ mod tests {
         ),
         ("file open for writing", &[("watch/src/dirty.rs", "DEFER_MAX")]),
         (
-            "deletion waits for related changes",
-            &[("watch/src/dirty.rs", "DELETE_QUIET"), ("watch/src/dirty.rs", "DELETE_WAIT_MAX")],
-        ),
-        (
-            "mass deletion waits for matching new files",
+            "deletion waits for the end of its series",
             &[
-                ("store/src/engine/deletions/weigh.rs", "QUIET_MS"),
-                ("store/src/engine/deletions/weigh.rs", "DOUBT_MS_MAX"),
+                ("store/types/src/series.rs", "PAUSE_MS"),
+                ("store/types/src/series.rs", "WAIT_MS_MAX"),
                 ("store/src/engine/deletions/weigh.rs", "GIT_MS_MAX"),
             ],
         ),

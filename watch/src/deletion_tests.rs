@@ -2,7 +2,6 @@
 
 use std::fs;
 
-use pickbox_types::name::RelPath;
 use pickbox_types::observation::{Seen, Sighting};
 
 use crate::tests::Rig;
@@ -33,24 +32,13 @@ fn a_lone_deletion_leaves_at_once_and_those_behind_it_are_gathered() {
     assert!(gone_after(&mut rig, &["c"], 200).is_empty());
     assert_eq!(gone_after(&mut rig, &[], 50), ["b", "c"]);
     rig.watcher.report_deletions_complete();
-    let first = Sighting::SeriesBeganWith(RelPath::new("a").unwrap());
-    assert_eq!(rig.pass(0), [first, Sighting::DeletionsComplete]);
+    assert_eq!(rig.pass(0), [Sighting::DeletionsComplete]);
     assert_eq!(gone_after(&mut rig, &["d/f"], 1), ["d/f"]);
-}
-
-#[test]
-fn deletions_within_the_allowance_leave_at_once() {
-    let mut rig = rig();
-    rig.watcher.lone.allow(2);
-    assert_eq!(gone_after(&mut rig, &["a", "b"], 3), ["a", "b"]);
-    assert_eq!(gone_after(&mut rig, &["c"], 1), ["c"]);
-    assert!(gone_after(&mut rig, &["d/f"], 200).is_empty());
 }
 
 #[test]
 fn no_deletion_overtakes_a_gathered_one() {
     let mut rig = rig();
-    rig.watcher.lone.allow(9);
     assert!(gone_after(&mut rig, &[".pickboxignore"], 10).is_empty());
     assert!(gone_after(&mut rig, &["a"], 10).is_empty());
 }

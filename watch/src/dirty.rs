@@ -26,7 +26,7 @@ pub(crate) const MARKS_MAX: usize = 262_144;
 /// Deleted names wait until there was no other deletion for this long...
 pub(crate) const DELETE_QUIET: Duration = Duration::from_millis(250);
 /// ...but no longer than this after the first.
-pub(crate) const DELETE_WAIT_MAX: Duration = Duration::from_secs(10);
+pub(crate) const DELETE_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Delay before a file with a temporary name is examined.
 pub(crate) const TRANSIENT_WAIT: Duration = Duration::from_secs(2);
 /// Delay before a new file, or one written without a close, is checked for writers.
@@ -223,8 +223,6 @@ pub(crate) struct Marks {
     found: BTreeSet<(Time, u64)>,
     /// Deletions that were released together and are not all examined yet.
     burst: BTreeSet<u64>,
-    /// Whether gathered deletions were released since [`Self::take_released`].
-    released: bool,
     /// The marks that a flush waits for: all except files that stay open for writing.
     owed: BTreeSet<u64>,
     /// The last id or order number.
@@ -610,15 +608,9 @@ impl Marks {
         true
     }
 
-    /// Whether gathered deletions were released since the last call.
-    pub(crate) fn take_released(&mut self) -> bool {
-        std::mem::take(&mut self.released)
-    }
-
     /// Makes all deletions due at once, in their order, so the store can weigh them as a whole.
     fn release_deletes(&mut self, now: Instant) {
         while let Some((_, id)) = self.went.pop_first() {
-            self.released = true;
             self.burst.insert(id);
             if let Some(mark) = self.by_id.get_mut(&id)
                 && let Wait::Deletes(order) = mark.wait
@@ -841,20 +833,20 @@ mod tests {
     #[test]
     fn deletes_gather() {
         let mut script = Script::new();
-        for ms in (0..2000).step_by(200) {
+        for ms in (0..800).step_by(200) {
             script.note(ms, &format!("f{ms}"), Went);
             assert!(script.take(ms + 199).is_empty());
         }
-        assert!(script.names(2049).is_empty());
-        assert_eq!(script.names(2050).len(), 10);
-        for ms in (3000..13_000).step_by(200) {
+        assert!(script.names(849).is_empty());
+        assert_eq!(script.names(850).len(), 4);
+        for ms in (3000..4000).step_by(200) {
             script.note(ms, &format!("g{ms}"), Went);
             assert!(script.take(ms).is_empty());
         }
-        let names = script.names(13_000);
-        assert_eq!((names.len(), names[0].as_str()), (50, "g3000"));
-        script.note(14_000, "h", Went);
-        assert!(script.take(14_249).is_empty(), "the ten seconds begin anew");
+        let names = script.names(4000);
+        assert_eq!((names.len(), names[0].as_str()), (5, "g3000"));
+        script.note(5000, "h", Went);
+        assert!(script.take(5249).is_empty(), "the second begins anew");
     }
 
     /// Source: trap T1. A name that a walk listed does not disappear without a report, whatever was

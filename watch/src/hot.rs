@@ -1,11 +1,10 @@
 //! The rules for files that stay open for writing, by name pattern (trap T7).
 
 use std::fmt;
-use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
 
-use ::ignore::gitignore::{Gitignore, GitignoreBuilder};
 use pickbox_types::name::RelPath;
+use pickbox_types::pattern::{Pattern, PatternError};
 use pickbox_types::rules::{OpenFiles, RuleSet};
 
 /// What to do with a file that a program keeps open for writing.
@@ -39,7 +38,7 @@ impl std::error::Error for BadHotRule {}
 pub struct HotRules {
     /// The rules as they were given.
     text: Vec<String>,
-    rules: Vec<(Gitignore, HotPolicy)>,
+    rules: Vec<(Vec<Pattern>, HotPolicy)>,
     /// The rules of the cluster. Their `open=skip` applies whatever the patterns of this node say.
     shared: Arc<RuleSet>,
 }
@@ -74,9 +73,12 @@ impl HotRules {
                     "the pattern must not be empty, a comment or a negation".to_owned()
                 ));
             }
-            let mut builder = GitignoreBuilder::new("");
-            builder.add_line(None, pattern).map_err(|error| bad(error.to_string()))?;
-            Ok((builder.build().map_err(|error| bad(error.to_string()))?, policy))
+            let alternatives = expand(pattern).map_err(|why| bad(why.to_owned()))?;
+            let patterns = alternatives.iter().filter_map(|text| lenient(text).transpose());
+            Ok((
+                patterns.collect::<Result<_, _>>().map_err(|error| bad(error.to_string()))?,
+                policy,
+            ))
         });
         let rules = rules.collect::<Result<_, _>>()?;
         Ok(Self { text, rules, shared: Arc::default() })
@@ -99,11 +101,44 @@ impl HotRules {
         if self.shared.policy(path.as_bytes(), false).open == OpenFiles::Skip {
             return HotPolicy::Skip;
         }
-        let path = std::path::Path::new(std::ffi::OsStr::from_bytes(path.as_bytes()));
-        let matches = |rule: &&(Gitignore, HotPolicy)| {
-            rule.0.matched_path_or_any_parents(path, false).is_ignore()
-        };
+        let names: Vec<_> = path.as_bytes().split(|byte| *byte == b'/').collect();
+        let matches =
+            |rule: &&(Vec<Pattern>, HotPolicy)| rule.0.iter().any(|it| it.covers(&names, false));
         self.rules.iter().rev().find(matches).map_or(HotPolicy::default(), |(_, policy)| *policy)
+    }
+}
+
+/// The patterns that one with `{a,b}` stands for.
+fn expand(pattern: &str) -> Result<Vec<String>, &'static str> {
+    const PATTERNS_MAX: usize = 1_024;
+    // Each open brace has the beginnings before it, and its alternatives so far.
+    let (mut texts, mut open) = (vec![String::new()], Vec::<(Vec<String>, Vec<String>)>::new());
+    let (mut is_escaped, mut is_class) = (false, false);
+    for char in pattern.chars() {
+        let is_plain = !is_escaped && !is_class;
+        match (char, open.last_mut()) {
+            ('{', _) if is_plain => open.push((texts.clone(), Vec::new())),
+            (',', Some((before, done))) if is_plain => {
+                done.extend(std::mem::replace(&mut texts, before.clone()));
+            }
+            ('}', _) if is_plain => texts.extend(open.pop().ok_or("a } has no {")?.1),
+            _ => texts.iter_mut().for_each(|text| text.push(char)),
+        }
+        if texts.len() + open.iter().map(|(_, done)| done.len()).sum::<usize>() > PATTERNS_MAX {
+            return Err("it has too many alternatives. Use several rules");
+        }
+        is_class = !is_escaped && char == '[' || is_class && char != ']';
+        is_escaped = !is_escaped && char == '\\';
+    }
+    if open.is_empty() { Ok(texts) } else { Err("a { has no }") }
+}
+
+/// Parses a pattern; `None` if it matches nothing. That is no error here, because it would keep a daemon from starting.
+fn lenient(text: &str) -> Result<Option<Pattern>, PatternError> {
+    match Pattern::parse(text) {
+        Err(PatternError::OpenClass) => Ok(Pattern::parse(&text.replace('[', "\\[")).ok()),
+        Err(error @ PatternError::OpenEscape) => Err(error),
+        other => Ok(other.ok()),
     }
 }
 
@@ -125,6 +160,16 @@ mod tests {
         assert_eq!(policy("a=b"), HotPolicy::Skip, "the last sign parts them");
         assert_eq!(policy("x"), HotPolicy::Snapshot);
         assert_eq!(HotRules::default().policy(&RelPath::new("x.db").unwrap()), HotPolicy::Snapshot);
+    }
+
+    #[test]
+    fn braces_stand_for_their_alternatives() {
+        let rules = ["*.{db,sql{,ite}}=skip", "a\\{b=skip", "[{]c=skip", "d[=skip", "./e=skip"];
+        let rules = HotRules::parse(rules).unwrap();
+        let is_skipped = |path: &str| rules.policy(&RelPath::new(path).unwrap()) == HotPolicy::Skip;
+        assert_eq!(["x.db", "x.sql", "x.sqlite", "a{b", "{c", "d["].map(is_skipped), [true; 6]);
+        assert_eq!(["x.ite", "x.{db", "e"].map(is_skipped), [false; 3]);
+        assert!(["{a=skip", "a}=skip"].iter().all(|rule| HotRules::parse([*rule]).is_err()));
     }
 
     #[test]

@@ -1,14 +1,9 @@
-//! Decides which deletions are reported at once. The clock is an argument.
+//! Decides which deletion is reported at once. The clock is an argument.
 //!
-//! Deletions are gathered, so that the store can weigh a mass deletion as a whole (trap T20). A
-//! *series* ends after [`DELETE_QUIET`] without any. Its first deletions are *lone* and need not
-//! wait, up to an allowance that the store keeps far below a hold. Once one deletion of a series is
-//! gathered, so are those behind it, and the store hears which ones escaped the weighing.
+//! Deleted names are gathered, because a name that is made again was replaced and not deleted. A deletion that comes
+//! after [`DELETE_QUIET`] without any is *lone*, and need not wait.
 
-use std::collections::VecDeque;
 use std::time::{Duration, Instant};
-
-use pickbox_types::name::RelPath;
 
 use crate::dirty::DELETE_QUIET;
 use crate::tree::Key;
@@ -16,80 +11,30 @@ use crate::tree::Key;
 /// The time for the deleting program's next system call. It usually shows that more files go
 /// (`rm -r`), or that the name is made again (`install`, `tar`, `git checkout`).
 pub(crate) const LONE_WAIT: Duration = Duration::from_micros(200);
-/// Deletions within this time of each other are a *run*, as of one command. They wait for its end.
-const RUN_GAP: Duration = Duration::from_millis(2);
-/// A longer run is gathered, whatever the allowance is.
-const RUN_MAX: usize = 16;
 
-/// The current series of deletions.
+/// The last deletion.
 #[derive(Debug, Default)]
-pub(crate) struct LoneDeletions {
-    /// How many deletions after the first of a series may be lone.
-    allowance: usize,
+pub(crate) struct LoneDeletion {
     last: Option<Instant>,
-    /// The deletions after the first; `None` while they are gathered.
-    count: Option<usize>,
-    /// Lone deletions that are not reported yet.
-    waiting: VecDeque<Key>,
-    /// How long they wait after the last one.
-    wait: Duration,
-    /// Lone deletions that are reported.
-    reported: Vec<RelPath>,
+    /// Its name, if it is lone and not reported yet.
+    waiting: Option<Key>,
 }
 
-impl LoneDeletions {
-    /// Sets how many deletions after the first of a series may be lone.
-    pub(crate) fn allow(&mut self, allowance: usize) {
-        self.allowance = allowance;
-    }
-
+impl LoneDeletion {
     /// A name was deleted.
     pub(crate) fn deleted(&mut self, key: &Key, now: Instant) {
-        let last = self.last.replace(now);
-        let gap = last.map_or(Duration::MAX, |last| now.saturating_duration_since(last));
-        self.count = self.count.map(|count| count + 1);
-        if gap >= DELETE_QUIET {
-            self.count = Some(0);
-            self.waiting.clear();
-            self.reported.clear();
-        }
-        if self.count.is_none_or(|count| count > self.allowance) || self.waiting.len() == RUN_MAX {
-            return self.gather();
-        }
-        self.wait = if gap < RUN_GAP { RUN_GAP } else { LONE_WAIT };
-        self.waiting.push_back(key.clone());
+        let is_lone = self.last.replace(now).is_none_or(|last| now >= last + DELETE_QUIET);
+        self.waiting = is_lone.then(|| key.clone());
     }
 
-    /// The rest of the series is gathered.
-    pub(crate) fn gather(&mut self) {
-        self.count = None;
-        self.waiting.clear();
-    }
-
-    /// When a lone deletion may be reported.
+    /// When the lone deletion may be reported.
     pub(crate) fn next_due(&self) -> Option<Instant> {
-        self.waiting.front().and(self.last).map(|last| last + self.wait)
+        self.waiting.as_ref().and(self.last).map(|last| last + LONE_WAIT)
     }
 
-    /// Takes the oldest lone deletion if it is due.
+    /// Takes the lone deletion if it is due.
     pub(crate) fn take_due(&mut self, now: Instant) -> Option<Key> {
-        self.next_due().filter(|due| *due <= now).and_then(|_| self.waiting.pop_front())
-    }
-
-    /// The deletion that was taken last has been reported.
-    pub(crate) fn reported(&mut self, path: RelPath) {
-        self.reported.push(path);
-    }
-
-    /// Gathered deletions were reported. Returns the lone ones that they followed. A series that
-    /// goes on has its allowance again.
-    pub(crate) fn released(&mut self) -> Vec<RelPath> {
-        if self.count.is_some() && self.waiting.is_empty() {
-            return Vec::new();
-        }
-        self.count = Some(0);
-        self.waiting.clear();
-        std::mem::take(&mut self.reported)
+        self.next_due().filter(|due| *due <= now).and_then(|_| self.waiting.take())
     }
 }
 
@@ -102,49 +47,22 @@ mod tests {
     use super::*;
     use crate::tree::Tree;
 
-    /// Deletes a name before each pause. Returns those that were lone, and those that are named as
-    /// having escaped.
-    fn series(allowance: usize, pauses: &[Duration]) -> (Vec<RelPath>, Vec<RelPath>) {
+    /// Every sequence of six pauses: none, a short one, just under and exactly the time of quiet.
+    #[test]
+    fn a_deletion_is_lone_if_quiet_comes_before_it_and_a_moment_after_it() {
+        let pauses =
+            [Duration::ZERO, LONE_WAIT, DELETE_QUIET.saturating_sub(LONE_WAIT), DELETE_QUIET];
         let dir = Tree::default().add_root(Place::Folder);
-        let (mut lone, mut now, mut taken) = (LoneDeletions::default(), clock::now(), Vec::new());
-        lone.allow(allowance);
-        for (step, pause) in pauses.iter().enumerate() {
-            lone.deleted(&Key { dir, name: Name::made(step.to_string()) }, now);
-            now += *pause;
-            while let Some(key) = lone.take_due(now) {
-                taken.push(RelPath::root().join(&key.name));
-                lone.reported(RelPath::root().join(&key.name));
+        for sequence in 0..pauses.len().pow(6) {
+            let (mut lone, mut now, mut was_quiet) = (LoneDeletion::default(), clock::now(), true);
+            for step in 0..6 {
+                let key = Key { dir, name: Name::made(step.to_string()) };
+                let pause = pauses[sequence >> (2 * step) & 3];
+                lone.deleted(&key, now);
+                now += pause;
+                assert_eq!(lone.take_due(now), (was_quiet && !pause.is_zero()).then_some(key));
+                was_quiet = pause == DELETE_QUIET;
             }
         }
-        (taken, lone.released())
-    }
-
-    /// Every sequence of six pauses that do not end a series.
-    #[test]
-    fn only_the_first_of_a_series_can_escape_and_they_are_named() {
-        let kinds = [Duration::ZERO, LONE_WAIT, RUN_GAP, DELETE_QUIET.saturating_sub(LONE_WAIT)];
-        for sequence in 0..kinds.len().pow(6) {
-            let pauses = [0, 2, 4, 6, 8, 10].map(|shift| kinds[sequence >> shift & 3]);
-            for allowance in [0, 3] {
-                let (taken, named) = series(allowance, &pauses);
-                assert_eq!(taken, named);
-                assert!(taken.len() <= allowance + 1);
-                assert!(taken.len() > allowance || pauses[allowance] < RUN_GAP);
-                assert!(taken.iter().zip(0..).all(|(path, at)| path.to_string() == at.to_string()));
-            }
-        }
-    }
-
-    #[test]
-    fn a_long_run_is_gathered_whole() {
-        let run = |length| [vec![Duration::ZERO; length - 1], vec![RUN_GAP]].concat();
-        assert_eq!(series(100, &run(RUN_MAX)).0.len(), RUN_MAX);
-        assert_eq!(series(100, &run(RUN_MAX + 1)).0, []);
-    }
-
-    #[test]
-    fn quiet_begins_a_new_series() {
-        let (taken, named) = series(0, &[DELETE_QUIET; 3]);
-        assert_eq!((taken.len(), named.len()), (3, 0));
     }
 }

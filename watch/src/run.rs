@@ -63,8 +63,6 @@ pub enum Ask {
     Rules(Arc<RuleSet>),
     /// From now on, report SQLite databases without waiting for their close.
     ReportOpenDatabases,
-    /// So many deletions after the first of a series need not wait for the others.
-    AllowLoneDeletions(usize),
     /// Stop the thread.
     Stop,
 }
@@ -122,7 +120,6 @@ impl Handle {
             | Ask::Ignore(_)
             | Ask::Rules(_)
             | Ask::ReportOpenDatabases
-            | Ask::AllowLoneDeletions(_)
             | Ask::Stop => &self.controls,
         };
         queue.try_send(ask).map_err(|error| match error {
@@ -283,7 +280,6 @@ impl Watch {
             Ask::Ignore(ignored) => self.watcher.ignore(ignored),
             Ask::Rules(rules) => self.watcher.hot.follow(rules),
             Ask::ReportOpenDatabases => self.watcher.reports_open_databases = true,
-            Ask::AllowLoneDeletions(count) => self.watcher.lone.allow(count),
         }
         ThreadFlow::Go
     }

@@ -68,11 +68,7 @@ impl Watcher {
             && let Some(mut mark) = self.dirty.take_lone(&key)
         {
             mark.hint = mark.hint.with(Hint::LONE);
-            self.lone.reported(dir.path().join(&key.name));
             self.look(mark, place, &dir, now);
-        } else if self.dirty.went().any(|mark| mark.key == key) {
-            // Later deletions must not overtake it.
-            self.lone.gather();
         }
         true
     }
@@ -132,9 +128,17 @@ impl Watcher {
     /// later.
     fn look_again(&mut self, mark: Mark, now: Instant) {
         let Some(mark) = self.dirty.puzzle(mark, now) else { return };
-        // No such event came. That is normal below directories without a watch.
-        if self.unwatched.is_empty() {
+        // No such event came. That is normal below directories without a watch, where a sweep finds the directory, but
+        // none begins during another walk.
+        if self.unwatched.is_empty() || self.walks.count() > 0 {
             self.lost_events();
+            // Marks below a directory that is elsewhere wait for each other's tries. While the store keeps asking, they
+            // would keep the current walk from ending, and so the next one from finding the directory.
+            if self.root() != Some(mark.key.dir)
+                && matches!(self.reach(mark.key.dir), Err(Unreached::Elsewhere))
+            {
+                self.forget(mark.key.dir);
+            }
         }
         match self.tree.path(mark.key.dir) {
             Some((place, dir)) => self.done(&mark, place, &dir, Seen::ParentGone),
@@ -373,9 +377,6 @@ impl Watcher {
     pub(crate) fn report_deletions_complete(&mut self) {
         if self.has_reported_gone && !self.walks.is_running() && self.dirty.is_burst_over() {
             self.has_reported_gone = false;
-            if self.dirty.take_released() {
-                self.outbox.extend(self.lone.released().into_iter().map(Sighting::SeriesBeganWith));
-            }
             self.outbox.push_back(Sighting::DeletionsComplete);
         }
     }

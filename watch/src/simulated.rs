@@ -39,7 +39,6 @@ impl Steps {
             WatchRequest::Ignore(ignored) => self.watcher.ignore(ignored),
             WatchRequest::Rules(rules) => self.watcher.hot.follow(rules),
             WatchRequest::ReportOpenDatabases => self.watcher.reports_open_databases = true,
-            WatchRequest::AllowLoneDeletions(count) => self.watcher.lone.allow(count),
             WatchRequest::Flush(id) => self.barriers.flush(id, &mut self.watcher, now),
         }
     }

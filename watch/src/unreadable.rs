@@ -13,8 +13,8 @@ pub(crate) const RETRY_EVERY: Duration = Duration::from_secs(30);
 /// Most paths that are tried again; others wait for the full scan.
 const UNREADABLE_MAX: usize = 4_096;
 
-/// What failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What failed. A new listing includes a look.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Tried {
     Look,
     Listing,
@@ -37,7 +37,7 @@ impl Unreadable {
     pub(crate) fn add(&mut self, tree: &mut Tree, at: Option<Key>, tried: Tried, now: Instant) {
         self.next.get_or_insert(now + RETRY_EVERY);
         if let Some(known) = self.things.get_mut(&at) {
-            *known = tried;
+            *known = tried.max(*known);
         } else if self.things.len() < UNREADABLE_MAX {
             if let Some(key) = &at {
                 tree.hold(key.dir);
@@ -137,6 +137,15 @@ mod tests {
         assert_eq!(content(world.after(RETRY_EVERY / 2)), None, "not yet");
         assert_eq!(content(world.after(RETRY_EVERY / 2)).as_deref(), Some(&b"newer"[..]));
         assert_eq!(content(world.after(RETRY_EVERY)), None, "and never again");
+    }
+
+    #[test]
+    fn a_failed_look_does_not_cancel_a_new_listing() {
+        let (mut tree, mut unreadable) = (Tree::default(), Unreadable::default());
+        let now = pickbox_raft::clock::now();
+        unreadable.add(&mut tree, None, Tried::Listing, now);
+        unreadable.add(&mut tree, None, Tried::Look, now);
+        assert_eq!(unreadable.take_due(now + RETRY_EVERY).get(&None), Some(&Tried::Listing));
     }
 
     /// Source: fault 50.

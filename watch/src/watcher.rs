@@ -17,7 +17,7 @@ use crate::hot::{HotPolicy, HotRules};
 use crate::lane::Lane;
 use crate::limits::{self, WatchBudget};
 use crate::linked::Linked;
-use crate::lone_deletion::LoneDeletions;
+use crate::lone_deletion::LoneDeletion;
 use crate::moves::Moves;
 use crate::notices::Notices;
 use crate::old_paths::OldPaths;
@@ -164,7 +164,7 @@ pub(crate) struct Watcher {
     pub(crate) tree: Tree,
     pub(crate) wds: WatchDescriptors,
     pub(crate) dirty: Marks,
-    pub(crate) lone: LoneDeletions,
+    pub(crate) lone: LoneDeletion,
     /// The directory that was reached last in this turn, with its inode number. The marks of a
     /// burst come directory by directory.
     pub(crate) reached: RefCell<Option<(u64, Arc<Dir>)>>,
@@ -218,7 +218,7 @@ impl Watcher {
             tree: Tree::default(),
             wds: WatchDescriptors::default(),
             dirty: Marks::default(),
-            lone: LoneDeletions::default(),
+            lone: LoneDeletion::default(),
             reached: RefCell::default(),
             moves: Moves::default(),
             old_paths: OldPaths::default(),
@@ -332,6 +332,7 @@ impl Watcher {
     /// Requests a walk of the whole folder, because events were lost.
     pub(crate) fn lost_events(&mut self) {
         self.overflow_count += 1;
+        self.outbox.push_back(Sighting::EventsLost);
         self.walks.request(RelPath::root());
     }
 

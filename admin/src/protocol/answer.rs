@@ -43,6 +43,8 @@ CONFLICTS [after KEY]     list conflicts and their copies; KEY is the \"next\" f
 RESOLVE ours|theirs|both [+INDEX,INDEX] path  resolve a conflict: keep the file, its conflict copy, or both
 FORGET [+dry-run] path    remove the old versions of a path from all nodes; this cannot be undone
 HELD                      list mass deletions and overwrites that await approval; HELD json prints JSON
+HELD FILES id [skip]      list the files of a hold, a page at a time
+IGNORED [skip]            list the ignored files that FINISH_UPGRADE takes out of the cluster
 APPROVE id|all            replicate held changes
 REJECT id|all             undo held changes and restore the files
 RULE LIST [json]          list the rules by pattern
@@ -142,6 +144,7 @@ fn render_reply(reply: &Reply, form: Form) -> Result<String, Refusal> {
         (Reply::Conflicts(list), _) => json(list).map(|text| format!("OK {text}\n")),
         (Reply::Holds(list), Form::Text) => Ok(holds::list_text(list)),
         (Reply::Holds(list), _) => json(list).map(|text| format!("{text}\n")),
+        (Reply::Paths(page), _) => json(page).map(|text| format!("OK {text}\n")),
         (Reply::Rules(list), Form::Text) => Ok(rules::list_text(list)),
         (Reply::Rules(list), _) => json(list).map(|text| format!("OK {text}\n")),
         (Reply::Paused(before), _) => {

@@ -88,6 +88,8 @@ impl AdminCommand {
             Self::Ask(Request::Mirror(MirrorRequest::Token(_)), _) => "MIRROR TOKEN",
             Self::Ask(Request::Mirror(MirrorRequest::Revoke(_)), _) => "MIRROR REVOKE",
             Self::Ask(Request::Held, _) => "HELD",
+            Self::Ask(Request::HeldFiles(..), _) => "HELD FILES",
+            Self::Ask(Request::IgnoredFiles(_), _) => "IGNORED",
             Self::Ask(Request::Rules, _) => "RULE LIST",
             Self::Ask(Request::ChangeRules(RuleChange::Set(..)), _) => "RULE SET",
             Self::Ask(Request::ChangeRules(RuleChange::Unset(..)), _) => "RULE UNSET",
@@ -131,6 +133,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<AdminCommand, Refusal> {
         b"HOOK" => ask(hooks::parse(rest)?),
         b"MIRROR" => ask(Request::Mirror(mirrors::parse(rest)?)),
         b"HELD" => parse_held(rest),
+        b"IGNORED" => ask(Request::IgnoredFiles(holds::parse_skip(rest)?)),
         b"RULE" => parse_rule(rest),
         b"APPROVE" => ask(parse_decision(HoldDecision::Approve, rest)?),
         b"REJECT" => ask(parse_decision(HoldDecision::Reject, rest)?),
@@ -246,10 +249,16 @@ fn parse_members(rest: &[u8]) -> Result<AdminCommand, Refusal> {
 }
 
 fn parse_held(rest: &[u8]) -> Result<AdminCommand, Refusal> {
+    let (word, arguments) = split_word(rest);
+    if word.eq_ignore_ascii_case(b"files") {
+        let (id, skip) = split_word(arguments);
+        let request = Request::HeldFiles(holds::parse_id(id)?, holds::parse_skip(skip)?);
+        return Ok(AdminCommand::Ask(request, Form::Text));
+    }
     let form = match rest.to_ascii_lowercase().as_slice() {
         b"" => Form::Text,
         b"json" => Form::Json,
-        _ => return Err(bad("usage: HELD or HELD json")),
+        _ => return Err(bad("usage: HELD, HELD json or HELD FILES id [skip]")),
     };
     Ok(AdminCommand::Ask(Request::Held, form))
 }

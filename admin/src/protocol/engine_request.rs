@@ -13,6 +13,7 @@ use pickbox_types::hook_status::HOOKS_MAX;
 use pickbox_types::ignored::IGNORE_BYTES_MAX;
 use pickbox_types::op::Refusal as Cannot;
 use pickbox_types::record::Body;
+use pickbox_types::requests::HeldFiles;
 use pickbox_types::requests::{
     Answer, Availability, ConflictLine, ConflictPage, ConflictSide, Freshness, HoldChoice, Partial,
     Piece as Part, Query, VersionLine,
@@ -21,7 +22,7 @@ use pickbox_types::status::HoldLine;
 
 use crate::protocol::conflicts::{ConflictList, ConflictReport, CopyPath, SideReport};
 use crate::protocol::forward::Operation;
-use crate::protocol::holds::{HoldDecision, HoldReport, ReportedPath};
+use crate::protocol::holds::{HoldDecision, HoldReport, PathPage, ReportedPath};
 use crate::protocol::node::{Lookup, Piece, Reply, Request, VersionReport, VersionState};
 use crate::protocol::refusal::{Code, Refusal};
 use crate::protocol::{mirrors, rules};
@@ -108,10 +109,9 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         Request::Scrub(kind) => {
             (Query::Scrub(kind), read!(Answer::Scrubbing => Reply::Scrubbing, else refusal))
         }
-        Request::Held => (
-            Query::Held,
-            read!(Answer::Held(lines) => Reply::Holds(lines.into_iter().map(hold_report).collect()), else refusal),
-        ),
+        Request::Held => (Query::Held, Box::new(hold_list)),
+        Request::HeldFiles(hold, skip) => (Query::HeldFiles { hold, skip }, Box::new(path_page)),
+        Request::IgnoredFiles(skip) => (Query::IgnoredFiles { skip }, Box::new(path_page)),
         Request::Forget(path, mode) => (Query::Forget(path, mode), Box::new(forgotten)),
         Request::SetHook(status) => (Query::SetHook(status), Box::new(hook_noted)),
         Request::ClearHook(name) => (Query::ClearHook(name), Box::new(hook_noted)),
@@ -412,6 +412,16 @@ fn version_report(line: VersionLine) -> VersionReport {
             Availability::Gone => VersionState::Gone,
         },
     }
+}
+
+fn path_page(answer: Answer) -> Result<Reply, Refusal> {
+    let Answer::HeldFiles(HeldFiles { paths, more }) = answer else { return Err(refusal(answer)) };
+    Ok(Reply::Paths(PathPage { paths: paths.into_iter().map(ReportedPath).collect(), more }))
+}
+
+fn hold_list(answer: Answer) -> Result<Reply, Refusal> {
+    let Answer::Held(lines) = answer else { return Err(refusal(answer)) };
+    Ok(Reply::Holds(lines.into_iter().map(hold_report).collect()))
 }
 
 fn hold_report(line: HoldLine) -> HoldReport {

@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Write};
 
+use pickbox_types::ignored::is_ignore_file;
 use pickbox_types::name::RelPath;
 use pickbox_types::requests::HoldChoice;
 use serde::{Deserialize, Serialize};
@@ -84,6 +85,41 @@ pub struct HoldReport {
     pub undo_since: Option<u64>,
 }
 
+impl HoldReport {
+    /// Whether it holds an ignore file, whose rules would take many files out of the cluster.
+    #[must_use]
+    pub fn is_of_rules(&self) -> bool {
+        let is_rules =
+            |path: &ReportedPath| path.0.split().is_some_and(|(_, name)| is_ignore_file(&name));
+        (self.files, self.directories) == (1, 0) && self.paths.iter().any(is_rules)
+    }
+
+    /// The directory that has all its files. If that is the top of the folder, the one that has most of those named.
+    #[must_use]
+    pub fn directory(&self) -> RelPath {
+        let all: Vec<_> = self.paths.iter().filter_map(|path| Some(path.0.split()?.0)).collect();
+        let common = all.iter().cloned().reduce(|common, other| {
+            let both = common.names().zip(other.names()).take_while(|(one, other)| one == other);
+            RelPath::root().join_all(both.map(|(name, _)| name))
+        });
+        let has_most =
+            |one: &&RelPath| 2 * all.iter().filter(|other| other == one).count() > all.len();
+        common
+            .filter(|it| !it.is_root())
+            .or_else(|| all.iter().find(has_most).cloned())
+            .unwrap_or_default()
+    }
+}
+
+/// A page of a long list of files. The fields have the same names in JSON.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PathPage {
+    /// The files, in the order of their paths.
+    pub paths: Vec<ReportedPath>,
+    /// Whether more follow.
+    pub more: bool,
+}
+
 /// A path in a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -111,6 +147,22 @@ pub(crate) fn list_text(holds: &[HoldReport]) -> String {
         let _ = writeln!(text, "{hold}");
     }
     text
+}
+
+/// Parses the id of a hold.
+pub(crate) fn parse_id(word: &[u8]) -> Result<String, Refusal> {
+    let id = str::from_utf8(word).ok().filter(|id| is_id(id));
+    id.map(str::to_owned).ok_or_else(|| bad("pass the id of a hold; `pickbox held` lists the ids"))
+}
+
+/// Parses the number of files on earlier pages.
+pub(crate) fn parse_skip(word: &[u8]) -> Result<u64, Refusal> {
+    let skip = if word.is_empty() {
+        Some(0)
+    } else {
+        str::from_utf8(word).ok().and_then(|it| it.parse().ok())
+    };
+    skip.ok_or_else(|| bad("skip must be the number of files on earlier pages"))
 }
 
 /// Parses the arguments of `APPROVE` or `REJECT`.

@@ -22,7 +22,7 @@ use crate::files::txn;
 use crate::protocol::conflicts::ConflictList;
 use crate::protocol::content_hash::ContentHash;
 use crate::protocol::forward::Forward;
-use crate::protocol::holds::{HoldDecision, HoldReport};
+use crate::protocol::holds::{HoldDecision, HoldReport, PathPage};
 use crate::protocol::join_tokens::{JoinLine, TokenId, TokenReport, TokenRequest};
 use crate::protocol::members::{MemberChange, NodeName};
 use crate::protocol::mirrors::MirrorRequest;
@@ -112,6 +112,10 @@ pub enum Request {
     Scrub(ScrubKind),
     /// List the deletions that this node holds.
     Held,
+    /// List the files of the hold with this id, without so many at the start.
+    HeldFiles(String, u64),
+    /// List the files that the tree has although they are ignored, without so many at the start.
+    IgnoredFiles(u64),
     /// Approve or reject held deletions.
     Decide(HoldDecision, HoldChoice),
     /// Explain the state of a path, on this node and on the others.
@@ -205,6 +209,8 @@ impl Request {
             | Self::Own
             | Self::Read(..)
             | Self::Held
+            | Self::HeldFiles(..)
+            | Self::IgnoredFiles(_)
             | Self::Flush { .. }
             | Self::Wait { .. }
             | Self::Why(_)
@@ -297,6 +303,8 @@ pub enum Reply {
     },
     /// To [`Request::Held`], the oldest first.
     Holds(Vec<HoldReport>),
+    /// To [`Request::HeldFiles`] and [`Request::IgnoredFiles`].
+    Paths(PathPage),
     /// To [`Request::Pause`]: if it was paused already, the node that did it and its reason.
     Paused(Option<(String, String)>),
     /// To [`Request::Resume`]: whether it was paused.

@@ -158,6 +158,8 @@ fn say(request: &Request, form: Form) -> String {
         }
         Request::Held if form == Form::Json => "HELD json".into(),
         Request::Held => "HELD".into(),
+        Request::HeldFiles(id, skip) => format!("HELD FILES {id} {skip}"),
+        Request::IgnoredFiles(skip) => format!("IGNORED {skip}"),
         Request::Rules if form == Form::Json => "RULE LIST json".into(),
         Request::Rules => "RULE LIST".into(),
         Request::ChangeRules(change) => crate::protocol::rules::line(change),

@@ -83,7 +83,7 @@ pub(crate) fn refusal(reason: RuleRefusal) -> Refusal {
         ),
         RuleRefusal::NeedsUpgrade => Refusal::new(
             Code::Blocked,
-            "the cluster still uses the format of an earlier version, which has no rules: upgrade all nodes, then run \
+            "the cluster still uses the format of an earlier version, which does not have this rule: upgrade all nodes, then run \
              `pickbox finish-upgrade`",
         ),
     }

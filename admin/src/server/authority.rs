@@ -31,7 +31,12 @@ impl Request {
         match self {
             Self::Status | Self::Own => Need::Local,
             Self::Flush { .. } | Self::Wait { .. } => Need::Barrier,
-            Self::Read(..) | Self::Held | Self::Rules | Self::Why(_) => Need::Read,
+            Self::Read(..)
+            | Self::Held
+            | Self::HeldFiles(..)
+            | Self::IgnoredFiles(_)
+            | Self::Rules
+            | Self::Why(_) => Need::Read,
             // Listing join tokens too: who may join, and for how long, concerns only those who decide it.
             Self::Forward(_)
             | Self::Change(_)
@@ -222,6 +227,8 @@ mod tests {
         ("FORGET +dry-run a", "omt-----"),
         ("HELD", "omtr----"),
         ("HELD json", "omtr----"),
+        ("HELD FILES node1-1", "omtr----"),
+        ("IGNORED", "omtr----"),
         (r#"HOOK SET {"name":"a","path":"b"}"#, "omt-----"),
         ("HOOK CLEAR a", "omt-----"),
         ("APPROVE node1-1", "omt-----"),

@@ -77,6 +77,12 @@ impl Node for FakeNode {
             Request::Rules => ticket.answer(Ok(Reply::Rules(Vec::new()))),
             Request::Forget(..) => ticket.answer(Ok(Reply::Forgotten(Box::default()))),
             Request::SetHook(_) | Request::ClearHook(_) => ticket.answer(Ok(Reply::HookNoted)),
+            Request::HeldFiles(..) | Request::IgnoredFiles(_) => {
+                ticket.answer(Ok(Reply::Paths(pickbox_admin::holds::PathPage {
+                    paths: Vec::new(),
+                    more: false,
+                })));
+            }
             Request::Held => ticket.answer(Ok(Reply::Holds(Vec::new()))),
             Request::Pause(..) => ticket.answer(Ok(Reply::Paused(None))),
             Request::Scrub(_) => ticket.answer(Ok(Reply::Scrubbing)),

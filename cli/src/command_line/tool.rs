@@ -130,7 +130,7 @@ fn dispatch(
         ToolCommand::Mirrors(it) => mirrors::run(&it, shared),
         ToolCommand::Rule(it) => rules::run(&it, shared),
         ToolCommand::Token(it) => token::run(&it, shared),
-        ToolCommand::FinishUpgrade(_) => upgrade::finish(shared),
+        ToolCommand::FinishUpgrade(it) => upgrade::finish(&it, shared),
         ToolCommand::Cluster(it) => cluster::run(&it),
         ToolCommand::Recover(it) => recover::run(&it),
         ToolCommand::Pause(it) => pause::pause(&it, shared),

@@ -3,10 +3,11 @@
 //! The holds of other nodes come from the status report, which daemons of all versions have.
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::holds::{HoldReport, ReportedPath};
+use pickbox_admin::holds::{HoldReport, PathPage, ReportedPath};
 use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::path_text;
 use pickbox_admin::{Code, StatusReport};
+use pickbox_store::ignored::line_for;
 use pickbox_store::node_status::{HeldOverwrites, Hold};
 use serde::Serialize;
 
@@ -14,6 +15,7 @@ use crate::client::ask::{Output, ask, ask_ok, parse};
 use crate::client::{Session, SharedFlags};
 use crate::exit::{CliError, Exit};
 use crate::text::output::{say, show_json, show_text, table};
+use pickbox_raft::terminal::shell_word;
 
 /// List the mass deletions and overwrites that any node holds back until you approve or reject them. The exit code is 1 if
 /// the node that is asked holds any.
@@ -24,6 +26,10 @@ pub(crate) struct HeldArguments {
     /// also 1 if a node cannot be asked
     #[argh(switch)]
     all: bool,
+
+    /// list all files of the hold with this id, such as web3-1
+    #[argh(option, arg_name = "id")]
+    files: Option<String>,
 }
 
 /// Approve held deletions or overwrites: they are replicated to all nodes. You can run this on any node.
@@ -110,7 +116,7 @@ impl HoldList {
             format!(
                 "No deletions are held on {nodes}, and no overwrites. A new hold takes a few seconds to appear here.\n"
             )
-        } else if self.holds.iter().any(|hold| hold.overwritten > 0) {
+        } else if self.holds.iter().any(|hold| hold.overwritten > 0 || hold.is_of_rules()) {
             let mut text = hold_table(&self.holds);
             text.extend(self.holds.iter().map(advice));
             text
@@ -121,6 +127,7 @@ impl HoldList {
                 hold_table(&self.holds)
             )
         };
+        text.extend(self.holds.iter().filter(|hold| !hold.is_of_rules()).map(exemption));
         text.extend(self.gaps.iter().flat_map(|gap| [gap, "\n"]));
         text
     }
@@ -149,6 +156,13 @@ fn undo_command(hold: &HoldReport) -> Option<String> {
 /// What happened in one hold, and the commands that decide it.
 fn advice(hold: &HoldReport) -> String {
     let HoldReport { hold_id: id, node_id: node, files, .. } = hold;
+    if hold.is_of_rules() {
+        return format!(
+            "\n{id}: new ignore rules on {node} would stop the replication of many files, and remove them from mirrors \
+             and copies.\nTo list them:\n  pickbox held --files {id}\nTo apply the rules:\n  pickbox approve {id}\n\
+             To restore the former rules:\n  pickbox reject {id}\n"
+        );
+    }
     let what = if hold.overwritten > 0 {
         format!(
             "overwritten or replaced on {node}, and the history has no room for their old versions"
@@ -163,12 +177,52 @@ fn advice(hold: &HoldReport) -> String {
     )
 }
 
+/// How to list the files of a hold, and the rule that lets such changes pass.
+fn exemption(hold: &HoldReport) -> String {
+    let pattern =
+        line_for(&hold.directory()).map_or_else(|| "PATTERN".to_owned(), |line| shell_word(&line));
+    format!(
+        "\nTo list all files of {0}:\n  pickbox held --files {0}\nIf such changes are routine there, as in a cache, \
+         a spool or a directory of dumps:\n  pickbox rule set {pattern} hold=never\n",
+        hold.hold_id
+    )
+}
+
+/// All pages of the answer to a request that takes the number of files to skip.
+pub(super) fn all_paths(session: &Session, request: &str) -> Result<Vec<ReportedPath>, CliError> {
+    let mut paths = Vec::new();
+    loop {
+        let page: PathPage =
+            parse(&ask_ok(session.target(), &format!("{request} {}", paths.len()))?)?;
+        paths.extend(page.paths);
+        if !page.more {
+            return Ok(paths);
+        }
+    }
+}
+
+/// One path on each line.
+pub(super) fn path_lines(paths: &[ReportedPath]) -> String {
+    paths.iter().map(|path| path.0.to_string() + "\n").collect()
+}
+
 fn own_holds(session: &Session) -> Result<Vec<HoldReport>, CliError> {
     parse(&ask(session.target(), "HELD json")?)
 }
 
 pub(crate) fn held(arguments: &HeldArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let session = Session::open(shared, &[])?;
+    if let Some(id) = &arguments.files {
+        let paths = all_paths(
+            &session,
+            &format!("HELD FILES {}", which("held --files", Some(id), false)?),
+        )?;
+        match shared.output() {
+            Output::Json => show_json(&paths)?,
+            Output::People => show_text(&path_lines(&paths))?,
+        }
+        return Ok(Exit::Ok);
+    }
     let own = own_holds(&session)?;
     let is_clear_here = own.is_empty();
     // Scripts of 0.2.0 take the JSON and the exit code for those of one node.
@@ -278,6 +332,9 @@ fn chosen(choice: &str, own: Vec<HoldReport>, others: Vec<HoldReport>) -> Vec<Ho
 /// A hold in one line, with its node and some of its files.
 fn summary(hold: &HoldReport) -> String {
     let HoldReport { hold_id, node_id, files, directories, paths, .. } = hold;
+    if hold.is_of_rules() {
+        return format!("{hold_id}: the ignore rules in {} on {node_id}", some_paths(hold));
+    }
     let counted =
         |count: u64, one, many| format!("{count} {}", if count == 1 { one } else { many });
     let verb = if hold.overwritten > 0 { "overwritten or replaced" } else { "deleted" };

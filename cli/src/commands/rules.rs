@@ -40,7 +40,9 @@ struct ListRules {}
 /// Set a rule for the paths that a pattern covers. conflicts=hidden gives conflict copies a leading dot, so that
 /// programs do not load them. ignored=disposable lets ignored files be deleted with their directory. order=strict makes
 /// a change wait for the large files that were written before it. open=skip replicates a file only after its writer has
-/// closed it. The defaults are conflicts=copy, ignored=keep, order=relaxed and open=default.
+/// closed it. hold=never lets mass deletions and overwrites pass without approval. follow=none and follow=all say which
+/// ignored entries a directory gets from the one that it replaces. The defaults are conflicts=copy, ignored=keep,
+/// order=relaxed, open=default, hold=default and follow=files.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "set")]
 struct SetRule {

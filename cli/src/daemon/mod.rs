@@ -137,6 +137,12 @@ pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyErr
     }
 }
 
+/// The ending that explains the first one. The syncer ends when the engine does, and may be the quicker to say so.
+fn cause_of(first: Ended, endings: &Receiver<Ended>) -> Ended {
+    let follows_engine = first.name == "syncer" && first.failure.is_none();
+    follows_engine.then(|| endings.recv_timeout(END).ok()).flatten().unwrap_or(first)
+}
+
 /// Waits for a signal, or the end of any thread; says meanwhile that the node is at work, if it is.
 fn wait(
     running: &Running,
@@ -149,7 +155,7 @@ fn wait(
     loop {
         select! {
             recv(stops) -> _ => return Ok(None),
-            recv(endings) -> ended => return Ok(Some(ended?)),
+            recv(endings) -> ended => return Ok(Some(cause_of(ended?, endings))),
             recv(looks) -> _ => {
                 if watchdog.look() {
                     notifier.alive();

@@ -208,7 +208,6 @@ fn spawn_store(
                 WatchRequest::Ignore(ignored) => Ask::Ignore(ignored.clone()),
                 WatchRequest::Rules(rules) => Ask::Rules(rules.clone()),
                 WatchRequest::ReportOpenDatabases => Ask::ReportOpenDatabases,
-                WatchRequest::AllowLoneDeletions(count) => Ask::AllowLoneDeletions(*count),
             };
             match watch.ask(ask) {
                 // One that has ended is the end of the node as well.

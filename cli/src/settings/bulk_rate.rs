@@ -74,6 +74,13 @@ fn period(word: &str) -> Result<(Time, Option<NonZeroU64>), String> {
     Ok((start, rate(limit)?))
 }
 
+/// A decimal number such as `1.5` times a unit.
+pub(super) fn scaled(number: &str, unit: u64) -> Option<u64> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let scale = 10_u64.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+    Some(format!("{whole}{fraction}").parse::<u64>().ok()?.checked_mul(unit)? / scale)
+}
+
 /// Bytes a second. `K`, `M` and `G` alone are binary, as in rsync and rclone.
 fn rate(word: &str) -> Result<Option<NonZeroU64>, String> {
     if word.eq_ignore_ascii_case("off") || word == "0" {
@@ -100,11 +107,7 @@ fn rate(word: &str) -> Result<Option<NonZeroU64>, String> {
         "gbit" | "gbps" => 125_000_000,
         _ => return Err(format!("'{word}' is not a rate")),
     };
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let scale = u32::try_from(fraction.len()).ok().and_then(|digits| 10_u64.checked_pow(digits));
-    let scaled =
-        format!("{whole}{fraction}").parse::<u64>().ok().and_then(|it| it.checked_mul(unit_bytes));
-    match scaled.zip(scale).map(|(scaled, scale)| scaled / scale) {
+    match scaled(number, unit_bytes) {
         Some(bytes @ RATE_BYTES_MIN..) => Ok(NonZeroU64::new(bytes)),
         Some(_) => Err(format!("'{word}' is below {}K, the lowest limit", RATE_BYTES_MIN >> 10)),
         None => Err(format!("'{word}' is not a rate")),

@@ -3,6 +3,7 @@
 pub(crate) mod addresses;
 pub(crate) mod bulk_rate;
 pub mod config;
+pub(crate) mod history_size;
 pub mod options;
 pub(crate) mod secret_file;
 pub(crate) mod system_paths;

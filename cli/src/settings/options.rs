@@ -19,6 +19,7 @@ use crate::daemon::sandbox::SandboxMode;
 use crate::exit::CliError;
 use crate::settings::addresses::{self, Availability};
 use crate::settings::bulk_rate::BulkRate;
+use crate::settings::history_size::HistorySize;
 use crate::text::{duration, text_input};
 
 /// The default admin port is this far above the port for peers.
@@ -192,6 +193,11 @@ pub(crate) struct DaemonArguments {
     #[argh(option, default = "BulkRate::default()")]
     bulk_rate: BulkRate,
 
+    /// disk space for old versions, for example 500M or 20G. With auto they get a tenth of the disk, and may borrow
+    /// free space for a day (default auto)
+    #[argh(option, default = "HistorySize::default()")]
+    history_size: HistorySize,
+
     /// time between scrubs, which slowly read all files to find and repair corruption. For example 12h or
     /// 30d; a number alone is seconds, and 0 turns scrubs off (default 7d)
     #[argh(option, default = "604_800", from_str_fn(duration::seconds))]
@@ -277,6 +283,8 @@ pub struct DaemonOptions {
     pub watch: WatchOptions,
     /// The limit for large files.
     pub bulk_rate: BulkRate,
+    /// The space for old versions.
+    pub history_size: HistorySize,
     /// The pause between two scrubs in the background, if there are any.
     pub scrub_interval: Option<Duration>,
     /// How long a mirror may be offline, if that is limited.
@@ -456,9 +464,9 @@ impl DaemonArguments {
             account_mapping: account_mapping(owners),
             watch: watch_options(self.scan_interval, &self.hot)?,
             bulk_rate: self.bulk_rate,
+            history_size: self.history_size,
             scrub_interval: scrub_interval(self.scrub_interval)?,
-            mirror_timeout: Some(Duration::from_secs(self.mirror_timeout))
-                .filter(|it| !it.is_zero()),
+            mirror_timeout: unless_zero(self.mirror_timeout),
             log_level: self.log_level,
             sandbox: self.sandbox,
         })
@@ -480,6 +488,10 @@ impl DaemonArguments {
         };
         Ok((data_dir, state_dir))
     }
+}
+
+fn unless_zero(seconds: u64) -> Option<Duration> {
+    (seconds > 0).then(|| Duration::from_secs(seconds))
 }
 
 fn scrub_interval(seconds: u64) -> Result<Option<Duration>, CliError> {

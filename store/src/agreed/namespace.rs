@@ -107,7 +107,10 @@ impl<'a, 't> Namespace<'a, 't> {
             Op::Forget(path) if self.context.level >= Level::RULES => {
                 Ok(Outcome::Forgotten(path.clone()))
             }
-            Op::KeepIgnored { .. } | Op::Note(_) | Op::Forget(_) => Ok(Outcome::Nothing),
+            Op::Untrack { id } if self.context.level >= Level::UNTRACK => self.untrack(*id),
+            Op::KeepIgnored { .. } | Op::Note(_) | Op::Forget(_) | Op::Untrack { .. } => {
+                Ok(Outcome::Nothing)
+            }
             Op::Mirror(change) => Ok(Outcome::Mirrors(self.change_mirrors(change)?)),
             Op::Snapshot(change) => self.change_snapshots(change),
             Op::PruneChanges { before_wall_ms, rows_max } => {
@@ -285,7 +288,7 @@ impl<'a, 't> Namespace<'a, 't> {
     }
 
     fn change_rules(&mut self, change: &RuleChange) -> Result<(), RuleRefusal> {
-        if self.context.level < Level::RULES {
+        if self.context.level < change.level() {
             return Err(RuleRefusal::NeedsUpgrade);
         }
         self.state.rules = Arc::new(self.state.rules.changed(change)?);

@@ -17,6 +17,13 @@ impl Namespace<'_, '_> {
         Ok(self.delete_found(id, record)?)
     }
 
+    /// Removes an ignored file from the tree, whatever version it has.
+    pub(super) fn untrack(&mut self, id: FileId) -> Result<Outcome, Stop> {
+        not_root(id)?;
+        let Some(record) = self.record(id)? else { return Ok(Outcome::Nothing) };
+        Ok(self.delete_found(id, record)?)
+    }
+
     /// Deletes a file, or a directory without entries.
     pub(super) fn delete_found(
         &mut self,

@@ -74,6 +74,10 @@ struct Usage {
     /// Whether the committed index has all entries that the former run applied.
     is_caught_up: bool,
     limit: Allowance,
+    /// The bytes that the admin allows unpinned versions.
+    size: Option<u64>,
+    /// The space that young versions were last found to take beside the share.
+    borrowed: HistorySize,
     /// Free bytes needed by a file that was refused.
     wanted: u64,
     /// Counts the additions and removals of objects.
@@ -88,6 +92,10 @@ struct Usage {
 impl Usage {
     fn unpinned(&self) -> HistorySize {
         self.held.minus(self.pinned)
+    }
+
+    fn fits(&self, (share, ceiling): (HistorySize, HistorySize)) -> bool {
+        self.unpinned().is_within(share.plus(self.borrowed).at_most(ceiling))
     }
 
     fn spares(&self, content: ContentId) -> bool {
@@ -150,6 +158,8 @@ impl HistoryStore {
             spared: None,
             is_caught_up: false,
             limit: Allowance::ALL,
+            size: None,
+            borrowed: HistorySize::default(),
             wanted: 0,
             changes: 0,
             removals: 0,
@@ -174,6 +184,23 @@ impl HistoryStore {
         let limit = store.allowance_for(0)?;
         store.usage().limit = limit;
         Ok(store)
+    }
+
+    /// Limits the unpinned versions to so many bytes, in place of a share of the disk. Nothing is borrowed then.
+    #[must_use]
+    pub fn limited_to(self, bytes: Option<u64>) -> Self {
+        self.usage().size = bytes;
+        let limit = self.allowance();
+        self.usage().limit = limit;
+        self
+    }
+
+    /// Whether the versions take more than their share, so that they must give way as soon as the disk fills.
+    #[must_use]
+    pub fn is_borrowing(&self) -> bool {
+        let usage = self.usage();
+        !usage.unpinned().is_within(usage.limit.versions)
+            && usage.fits((usage.limit.versions, usage.limit.ceiling))
     }
 
     /// The space that all objects take.
@@ -203,7 +230,7 @@ impl HistoryStore {
     /// The space that unpinned versions may take now.
     #[must_use]
     pub fn room(&self) -> HistorySize {
-        self.allowance().versions
+        self.allowance().ceiling
     }
 
     fn allowance_for(&self, wanted: u64) -> Result<Allowance, FolderError> {
@@ -212,7 +239,8 @@ impl HistoryStore {
         let space = self.usage().space.unwrap_or(space);
         let packed_bytes = self.packed_bytes();
         let removable = Removable { versions: self.usage().unpinned(), packed_bytes };
-        Ok(Allowance::of(&space, removable, wanted))
+        let size = self.usage().size;
+        Ok(Allowance::of(&space, removable, wanted, size))
     }
 
     /// A number that changes whenever contents are removed.
@@ -272,12 +300,12 @@ impl HistoryStore {
             }
         }
         let is_first = !std::mem::replace(&mut usage.is_caught_up, true);
-        let (limit, unpinned) = (usage.limit, usage.unpinned());
+        let limit = usage.limit;
+        let has_room = usage.fits((limit.versions, limit.ceiling));
         drop(usage);
         let mut packs = self.packs();
         packs.settle();
-        let fits =
-            unpinned.is_within(limit.versions) && packs.is_within(limit.packed_bytes, PACKS_MAX);
+        let fits = has_room && packs.is_within(limit.packed_bytes, PACKS_MAX);
         if is_first || !fits {
             self.request_trim();
         }
@@ -303,7 +331,12 @@ impl HistoryStore {
         let stat = file.and_then(|file| file.stat().ok()).map_or_else(|| from.stat(name), Ok)?;
         self.take_ownership((from, name), file, &stat);
         let _moves = lock(&self.moves);
-        let (stored, added) = match self.move_in((from, name), &stat, content) {
+        let copied =
+            copying::needs_own_inode(&stat).then(|| self.copy_in((from, name), content).ok());
+        let (stored, added) = match copied
+            .flatten()
+            .map_or_else(|| self.move_in((from, name), &stat, content), Ok)
+        {
             Err(error) if error.errno() == Errno::XDEV => self.copy_in((from, name), content)?,
             moved => moved?,
         };

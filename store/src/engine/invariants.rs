@@ -183,6 +183,10 @@ impl Engine {
                 && self.tables()?.shared(id)?.is_none()
             {
                 Some("it has no row")
+            } else if let Some(row) = self.tables()?.shared(id)?.filter(|_| id != LocalId::ROOT)
+                && self.rows().is_within(row.parent, id)?
+            {
+                Some("it is below itself")
             } else if self.pending.is_unsettled(id)
                 && !needs_person
                 && self.flush_rule(id) == FlushRule::Passes
@@ -212,10 +216,14 @@ impl Engine {
     fn forgotten_work(&self, id: LocalId, row: &Placed) -> Result<Option<String>, Fatal> {
         let is_unplaced =
             row.base.as_ref().is_some_and(|base| self.inbound.unplaced.since_of(base.id).is_some());
+        if row.parent == LocalId::QUARANTINE && !is_unplaced && self.pending.reason(id).is_none() {
+            return Ok(Some("to leave quarantine".to_owned()));
+        }
         // Ignored rows stay as they are, and rows in a directory with a new identity are compared by the next draft.
         let is_exempt = !self.sightings.ignoring.is_empty() || !self.sightings.renamed.is_empty();
         // The first scan may have failed to reach it, and the status says so.
-        let is_unreached = !self.sightings.left_out.is_empty();
+        // What is below a directory in quarantine is listed when that returns.
+        let is_unreached = !self.sightings.left_out.is_empty() || self.path_of_row(id)?.is_none();
         if is_exempt || is_unreached || is_unplaced || self.pending.reason(id).is_some() {
             return Ok(None);
         }

@@ -32,6 +32,7 @@ mod inbound;
 mod invariants;
 mod keeping;
 mod lifecycle;
+mod order;
 mod outbound;
 mod past;
 mod peer_message;

@@ -7,7 +7,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::engine::uneven_rows::uneven_rows;
 use crate::placed::{LocalId, Placed, Tables};
-use crate::record::{Body, Record};
+use crate::record::{Body, FileId, Record};
 
 /// Rows that are read together.
 const PAGE_ROWS: usize = 1024;
@@ -15,6 +15,7 @@ const PAGE_ROWS: usize = 1024;
 impl Engine {
     /// Compares every record with its row, and every row with its record.
     pub(super) fn compare_all(&mut self) -> Result<(), Fatal> {
+        self.search_for_ignored(FileId::ROOT);
         let rows = self.rows_to_settle()?;
         // If all rows equal records, each another one, and there are no more records, none lacks a row.
         let records = self.index.record_count()?;

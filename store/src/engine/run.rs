@@ -12,8 +12,10 @@ use crate::engine::deliveries::Deliveries;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::outbound::Outbound;
+use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::ports::{Answer, Channels, Event, Outgoing, Reached, Taken};
 use crate::engine::sightings::left_out::LeftOut;
+use crate::engine::sightings::owed_walk::Walk;
 use crate::engine::state::Engine;
 use crate::name::Name;
 use crate::observation::{Seen, Sighting};
@@ -86,6 +88,7 @@ impl Engine {
             || self.has_pages_to_send()
             || self.clients.drafts.has_to_copy()
             || self.has_restore_work()
+            || self.has_versions_to_copy()
             || self.has_folder_to_check()
             || self.has_reads_to_answer()
     }
@@ -161,6 +164,7 @@ impl Engine {
         self.send_pages()?;
         self.fill_drafts();
         self.restores_turn()?;
+        self.copy_last_versions()?;
         self.folder_check_turn()?;
         self.answer_change_polls();
         self.save_carried();
@@ -365,10 +369,6 @@ impl Engine {
                 self.deletions.held.end_gathering();
                 Ok(())
             }
-            Sighting::SeriesBeganWith(path) => {
-                self.deletions.held.fresh_began_with(path);
-                Ok(())
-            }
             Sighting::Looked { dir, ino, looks } => self.looked(dir, ino, looks),
             Sighting::Listed { dir, ino, names } => {
                 self.deletions.held.gather();
@@ -381,16 +381,24 @@ impl Engine {
                 self.sightings.left_out.insert(dir, LeftOut::of_list(errno));
                 Ok(())
             }
+            Sighting::EventsLost => {
+                self.sightings.after_loss = Walk::Asked;
+                Ok(())
+            }
             Sighting::WalkStarted(top) => {
                 if top.is_root() {
-                    self.sightings.ignoring.walk_started();
+                    self.sightings.after_loss.started();
+                    self.sightings.ignoring.walk.started();
+                    self.sightings.review.walk_started(wall_time(&self.disk.folder));
                 }
                 self.deletions.held.walk_started();
                 Ok(())
             }
             Sighting::WalkDone { top, complete } => {
                 if top.is_root() {
-                    self.sightings.ignoring.walk_done();
+                    self.sightings.after_loss.ended();
+                    self.sightings.ignoring.walk.ended();
+                    self.sightings.review.walk_done();
                 }
                 self.deletions.held.walk_done();
                 self.walk_done(&top, complete);
@@ -420,7 +428,6 @@ impl Engine {
         }
         self.clock.next_tick_ms = self.clock.now_ms + TICK_MS;
         self.end_overdue_missing()?;
-        self.allow_lone_deletions();
         self.disk_tick()?;
         self.sightings_tick()?;
         self.inbound_tick()?;
@@ -449,7 +456,7 @@ impl Engine {
             self.lifecycle_deadline(),
             self.outbound_deadline(),
             self.clients_deadline(),
-            self.deletions.rejections.deadline(),
+            self.guard_deadline(),
             self.scrubs.deadline(),
             self.forgetting_deadline(),
             self.keeping_deadline(),

@@ -16,6 +16,7 @@ use crate::engine::git::LostLists;
 use crate::engine::inbound::Inbound;
 use crate::engine::keeping::Keeping;
 use crate::engine::lifecycle::{Lifecycle, StartPhase};
+use crate::engine::order::Order;
 use crate::engine::outbound::{Contents, Outbound};
 use crate::engine::pending::Pending;
 use crate::engine::ports::Outgoing;
@@ -50,6 +51,7 @@ pub struct Engine {
     pub(super) databases: Databases,
     pub(super) scrubs: Scrubs,
     pub(super) forgetting: Forgetting,
+    pub(super) order: Order,
     pub(super) metrics: Metrics,
 }
 

@@ -154,6 +154,12 @@ impl State {
             if self.level < Level::RULES && to >= Level::RULES {
                 self.past = PastExtent::beginning_at(at, wall_ms);
             }
+            // Deployments of such a cluster may rely on it. The clusters of other levels never had that behaviour.
+            if self.level == Level::RULES
+                && let Some(rules) = self.rules.following_all()
+            {
+                self.rules = Arc::new(rules);
+            }
             (self.level, self.format, self.raised) = (to, edition.index, at);
         }
     }

@@ -224,6 +224,8 @@ pub enum Hold {
     Overwrite(HoldNote),
     /// A user approved that.
     OverwriteApproved,
+    /// With this content, the ignore file would take too many files out of the tree: a user decides. From level 9 on.
+    Rules(HoldNote, ContentId),
 }
 
 /// The hold to which a vanished file belongs.
@@ -239,7 +241,10 @@ impl Placed {
     /// Drops the hold unless a file of the log vanished, or this one overwrites or replaces one.
     #[must_use]
     pub fn without_idle_hold(mut self) -> Self {
-        let is_overwrite = matches!(self.hold, Some(Hold::Overwrite(_) | Hold::OverwriteApproved));
+        let is_overwrite = matches!(
+            self.hold,
+            Some(Hold::Overwrite(_) | Hold::OverwriteApproved | Hold::Rules(..))
+        );
         let can_be_held = if self.seen.is_some() { is_overwrite } else { self.base.is_some() };
         if !can_be_held {
             self.hold = None;

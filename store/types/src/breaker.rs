@@ -2,13 +2,12 @@
 //! person to decide (trap T20).
 //!
 //! Pure. Deletions are held if, since some moment in the last ten minutes, too many files *and* too
-//! large a share of the folder *at that moment* were deleted. So it does not matter whether they
+//! large a share of the folder *at that moment* were lost. So it does not matter whether they
 //! were deleted at once or one by one. A program that creates and deletes a file every second is
-//! not stopped: its files did not exist at that moment.
-//!
-//! Only one moment a minute is checked, with two numbers each, so memory is bounded.
+//! not stopped: its files did not exist at that moment. A file whose place another one has taken is
+//! not lost.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use crate::record::FileId;
@@ -40,6 +39,15 @@ impl Default for HoldRule {
     }
 }
 
+impl HoldRule {
+    /// Whether `lost` files are too many in a folder that had `of`.
+    #[must_use]
+    pub fn is_exceeded(self, lost: u64, of: u64) -> bool {
+        let Self::Above { files, percent } = self else { return false };
+        lost > files && lost.saturating_mul(100) > of.saturating_mul(percent)
+    }
+}
+
 impl fmt::Display for HoldRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -66,8 +74,15 @@ struct Baseline {
     files: u64,
     /// An id above all that the log had assigned: files with a lower id existed then.
     newest: FileId,
-    /// Number of these files that were deleted since.
-    deleted: u64,
+    /// Number of these files that were lost since.
+    lost: u64,
+}
+
+impl Baseline {
+    /// Whether a file that was lost at this time counts here.
+    fn counts(&self, file: FileId, at_ms: u64) -> bool {
+        file < self.newest && at_ms >= self.at_ms
+    }
 }
 
 /// The size of the folder when deletions are weighed.
@@ -81,51 +96,87 @@ pub struct FolderSize {
     pub newest: FileId,
 }
 
-/// The moments that are remembered.
-#[derive(Clone, Debug, Default)]
-pub struct Breaker {
+/// The files that were lost lately, each with a `T` of the caller.
+#[derive(Clone, Debug)]
+pub struct Breaker<T> {
+    /// The oldest first: one a minute, and those that began a mass deletion.
     moments: VecDeque<Baseline>,
+    /// The moment of the last deletions, unless it is among the others.
+    latest: Option<Baseline>,
+    /// Each loss with its time.
+    losses: BTreeMap<FileId, (u64, T)>,
 }
 
-impl Breaker {
-    /// Weighs the deletion of the files `gone` (without directories, which hold no data of their
-    /// own). The deletion counts from then on even if it is held, since the files are deleted here.
-    pub fn weigh(&mut self, rule: HoldRule, scale: FolderSize, gone: &[FileId]) -> Verdict {
-        let HoldRule::Above { files, percent } = rule else { return Verdict::Pass };
-        let FolderSize { now_ms, files: there, newest } = scale;
-        while self.moments.front().is_some_and(|moment| moment.at_ms + WINDOW_MS < now_ms) {
-            self.moments.pop_front();
-        }
+impl<T> Default for Breaker<T> {
+    fn default() -> Self {
+        Self { moments: VecDeque::new(), latest: None, losses: BTreeMap::new() }
+    }
+}
+
+impl<T> Breaker<T> {
+    /// Counts deleted files, without directories. They count even if they are held, since they are deleted here.
+    pub fn count(&mut self, size: FolderSize, gone: impl IntoIterator<Item = (FileId, T)>) {
+        let FolderSize { now_ms, files, newest } = size;
+        self.expire(now_ms);
+        self.latest = Some(Baseline { at_ms: now_ms, files, newest, lost: 0 });
         if self.moments.back().is_none_or(|last| last.at_ms + MOMENT_EVERY_MS <= now_ms) {
-            self.moments.push_back(Baseline { at_ms: now_ms, files: there, newest, deleted: 0 });
+            self.moments.extend(self.latest.take());
         }
-        for moment in &mut self.moments {
-            let old = gone.iter().filter(|id| **id < moment.newest).count();
-            moment.deleted = moment.deleted.saturating_add(count(old));
+        for (file, loss) in gone {
+            self.remove(file);
+            self.losses.insert(file, (now_ms, loss));
+            self.counting(file, now_ms).for_each(|moment| moment.lost += 1);
         }
-        let of_now = Baseline { at_ms: now_ms, files: there, newest, deleted: count(gone.len()) };
-        let too_many = |moment: &Baseline| {
-            moment.deleted > files
-                && moment.deleted.saturating_mul(100) > moment.files.saturating_mul(percent)
+    }
+
+    fn expire(&mut self, now_ms: u64) {
+        let count = self.moments.len();
+        self.moments.retain(|moment| moment.at_ms + WINDOW_MS >= now_ms);
+        if self.moments.len() < count {
+            self.losses.retain(|_, (at_ms, _)| *at_ms + WINDOW_MS >= now_ms);
+        }
+    }
+
+    fn counting(&mut self, file: FileId, at_ms: u64) -> impl Iterator<Item = &mut Baseline> {
+        let all = self.moments.iter_mut().chain(&mut self.latest);
+        all.filter(move |moment| moment.counts(file, at_ms))
+    }
+
+    /// Stops counting a file, because it is back or another one has its place.
+    pub fn remove(&mut self, file: FileId) -> Option<T> {
+        let (at_ms, loss) = self.losses.remove(&file)?;
+        self.counting(file, at_ms).for_each(|moment| moment.lost = moment.lost.saturating_sub(1));
+        Some(loss)
+    }
+
+    /// If too many files are lost: an id above those of all files that belong to the mass deletion.
+    pub fn mass(&mut self, rule: HoldRule) -> Option<FileId> {
+        let newest = |moment: &Baseline| {
+            rule.is_exceeded(moment.lost, moment.files).then_some(moment.newest)
         };
-        let trips = self.moments.iter().chain([&of_now]).any(too_many);
-        if trips { Verdict::Hold } else { Verdict::Pass }
+        let (earlier, latest) =
+            (self.moments.iter().filter_map(newest).max(), self.latest.as_ref().and_then(newest));
+        if latest.is_some() && earlier.is_none() {
+            // The next deletions may be the rest of it.
+            self.moments.extend(self.latest.take());
+        }
+        earlier.max(latest)
     }
 
-    /// How many more files can be deleted without a hold, if the folder has `scale.files` now.
+    /// The lost files, each with the time of its deletion.
+    pub fn losses(&self) -> impl Iterator<Item = (FileId, u64, &T)> {
+        self.losses.iter().map(|(file, (at_ms, loss))| (*file, *at_ms, loss))
+    }
+
+    /// The note on a lost file.
+    pub fn get_mut(&mut self, file: FileId) -> Option<&mut T> {
+        self.losses.get_mut(&file).map(|(_, loss)| loss)
+    }
+
+    /// The number of lost files.
     #[must_use]
-    pub fn margin(&self, rule: HoldRule, scale: FolderSize) -> u64 {
-        let HoldRule::Above { files, percent } = rule else { return u64::MAX };
-        let limit = |there: u64| files.max(there.saturating_mul(percent) / 100);
-        let recent = self.moments.iter().filter(|moment| moment.at_ms + WINDOW_MS >= scale.now_ms);
-        recent
-            .map(|moment| limit(moment.files).saturating_sub(moment.deleted))
-            .fold(limit(scale.files), u64::min)
-    }
-
-    /// Clears the count after a person has looked at the deletions.
-    pub fn forget(&mut self) {
-        self.moments.clear();
+    pub fn lost_count(&self) -> u64 {
+        count(self.losses.len())
     }
 }
 
@@ -139,6 +190,18 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    impl Breaker<()> {
+        pub(crate) fn weigh(
+            &mut self,
+            rule: HoldRule,
+            size: FolderSize,
+            gone: &[FileId],
+        ) -> Verdict {
+            self.count(size, gone.iter().map(|id| (*id, ())));
+            if self.mass(rule).is_some() { Verdict::Hold } else { Verdict::Pass }
+        }
+    }
 
     fn id(index: u64) -> FileId {
         FileId { epoch: 0, index: Index::new(index), ordinal: 0 }
@@ -203,13 +266,16 @@ mod tests {
     }
 
     #[test]
-    fn what_a_person_has_looked_at_counts_no_more() {
-        let mut breaker = Breaker::default();
-        let rule = HoldRule::default();
+    fn newer_files_are_no_part_of_a_mass_deletion_and_replaced_ones_end_it() {
+        let (mut breaker, rule) = (Breaker::default(), HoldRule::default());
         assert_eq!(breaker.weigh(rule, scale(0, 200, 999), &ids(0..150)), Verdict::Hold);
-        assert_eq!(breaker.weigh(rule, scale(9, 200, 999), &[id(170)]), Verdict::Hold);
-        breaker.forget();
-        assert_eq!(breaker.weigh(rule, scale(9, 200, 999), &[id(171)]), Verdict::Pass);
+        breaker.count(scale(9, 201, 2_000), [(id(1_500), ())]);
+        assert_eq!(breaker.mass(rule), Some(id(999)));
+        for (number, file) in ids(0..50).into_iter().enumerate() {
+            assert!(breaker.mass(rule).is_some(), "{number}");
+            breaker.remove(file);
+        }
+        assert_eq!(breaker.mass(rule), None);
     }
 
     /// One weighing: the time since the last, the number of the oldest files that are deleted, the
@@ -262,19 +328,6 @@ mod tests {
                     breaker.weigh(HoldRule::default(), scale(now_ms, 1, 999), &[id(count(n))]);
                 prop_assert_eq!(verdict, Verdict::Pass);
             }
-        }
-    }
-
-    #[test]
-    fn the_margin_is_what_passes() {
-        let id = |ordinal| FileId { ordinal, ..FileId::ROOT };
-        for (files, deleted) in [(150, 0), (150, 70), (2_001, 0), (2_001, 499)] {
-            let (rule, mut breaker) = (HoldRule::default(), Breaker::default());
-            let scale = FolderSize { now_ms: 0, files, newest: id(1) };
-            breaker.weigh(rule, scale, &vec![id(0); deleted]);
-            let margin = usize::try_from(breaker.margin(rule, scale)).unwrap();
-            assert_eq!(breaker.weigh(rule, scale, &vec![id(0); margin]), Verdict::Pass);
-            assert_eq!(breaker.weigh(rule, scale, &[id(0)]), Verdict::Hold);
         }
     }
 }

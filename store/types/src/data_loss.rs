@@ -4,8 +4,12 @@
 //! after a move at the source) deletes every file of it and loses nothing. So each deletion is
 //! offset by one remaining file with the same content, one for one: if five hundred equal files are
 //! deleted, one remaining file offsets one of them.
+//!
+//! An upgrade deletes files too, and puts others in their place. These offset deletions in the same way.
 
 use std::collections::BTreeMap;
+
+use pickbox_raft::core::ids::Index;
 
 use crate::content_id::ContentId;
 use crate::record::FileId;
@@ -49,9 +53,21 @@ pub fn lost(gone: &[DeletedFile], surviving_copies: &BTreeMap<ContentId, usize>)
     lost
 }
 
+/// Pairs as many deleted files as possible with files that have arrived in their place. Each deleted file comes with
+/// the first entry at which an arrival counts for it, and each other file with the entry at which it arrived.
+#[must_use]
+pub fn replacements<D, A>(
+    mut deleted: Vec<(Index, D)>,
+    mut arrived: Vec<(Index, A)>,
+) -> Vec<(D, A)> {
+    deleted.sort_by_key(|(since, _)| std::cmp::Reverse(*since));
+    arrived.sort_by_key(|(at, _)| *at);
+    let pair = |(since, file)| Some((file, arrived.pop_if(|(at, _)| *at >= since)?.1));
+    deleted.into_iter().filter_map(pair).collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use pickbox_raft::core::ids::Index;
     use proptest::prelude::*;
 
     use super::*;
@@ -103,6 +119,20 @@ mod tests {
     }
 
     proptest! {
+        /// By Hall's theorem, the deletions that stay unpaired are the worst shortage from any entry on.
+        #[test]
+        fn new_files_replace_as_many_older_ones_as_they_can(
+            deleted in prop::collection::vec(0..6_u64, 0..20),
+            arrived in prop::collection::vec(0..6_u64, 0..20),
+        ) {
+            let keyed = |all: &[u64]| all.iter().map(|at| (Index::new(*at), *at)).collect();
+            let pairs = replacements(keyed(&deleted), keyed(&arrived));
+            prop_assert!(pairs.iter().all(|(since, at)| at >= since));
+            let from = |all: &[u64], first| all.iter().filter(|at| **at >= first).count();
+            let shortage = (0..6).map(|at| from(&deleted, at).saturating_sub(from(&arrived, at))).max();
+            prop_assert_eq!(Some(deleted.len() - pairs.len()), shortage);
+        }
+
         /// The order of the files does not change the result. It has as many files as the remaining copies do
         /// not offset, no more of them with more copies, and only deleted ones.
         #[test]

@@ -77,6 +77,14 @@ pub struct RuleRef {
     pub pattern: String,
 }
 
+impl RuleRef {
+    /// Whether it is a line of a file, and does not just stand for rules that are still being fetched.
+    #[must_use]
+    pub fn is_known(&self) -> bool {
+        self.line != 0
+    }
+}
+
 impl fmt::Display for RuleRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.line {
@@ -289,6 +297,14 @@ impl Ignored {
         Self { files: self.files.clone(), pins }
     }
 
+    /// The same, with other rules in one directory.
+    #[must_use]
+    pub fn with_file(&self, directory: RelPath, rules: Arc<Rules>) -> Self {
+        let mut changed = self.clone();
+        changed.files.insert(directory, rules);
+        changed
+    }
+
     /// The paths of [`Self::with_pins`].
     #[must_use]
     pub fn pins(&self) -> &BTreeMap<RelPath, RuleRef> {
@@ -328,6 +344,12 @@ impl Ignored {
             above.push(at);
         }
         None
+    }
+
+    /// As [`Self::by`], but `None` if the path is only passed over because the rules are not known yet.
+    #[must_use]
+    pub fn certainly_by(&self, path: &RelPath, is_dir: bool) -> Option<RuleRef> {
+        self.by(path, is_dir).filter(RuleRef::is_known)
     }
 
     /// The rule that ignores an entry whose parent directories `above` are not ignored.

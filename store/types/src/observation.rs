@@ -48,7 +48,7 @@ impl Hint {
     /// Still open for writing after the longest wait: a snapshot, perhaps of an unfinished write.
     /// Another observation follows once the file is closed.
     pub const HOT: Self = Self(1 << 9);
-    /// A deletion that did not wait for others, because few came shortly before it.
+    /// A deletion that did not wait for others, because none came shortly before it.
     pub const LONE: Self = Self(1 << 10);
     /// Other events of the file may be lost: the walk that makes up for them is not over, or it
     /// comes from a name whose events are not reported. For a directory that was moved: deletions
@@ -245,6 +245,8 @@ pub enum Sighting {
         /// The error.
         errno: Errno,
     },
+    /// Events were lost. Until a later walk of the whole folder has ended, changes are reported in no order.
+    EventsLost,
     /// A walk of this subtree begins, because events were lost or the store asked for it.
     WalkStarted(RelPath),
     /// A walk of this subtree ended, and everything that it found was reported.
@@ -257,8 +259,6 @@ pub enum Sighting {
     /// All deletions known so far have been reported, and no walk is under way: they may be weighed
     /// as a whole (trap T20). This comes after everything from which a deletion may be concluded.
     DeletionsComplete,
-    /// The deletions that were just reported followed this [lone](Hint::LONE) one without a pause.
-    SeriesBeganWith(RelPath),
     /// The folder was moved, deleted or unmounted: stop placing, raise the alarm (trap T20).
     RootGone,
     /// The same folder is back at its path; a walk of all of it follows.
@@ -297,6 +297,4 @@ pub enum WatchRequest {
     Rules(Arc<RuleSet>),
     /// From now on, observe SQLite databases without waiting for their close.
     ReportOpenDatabases,
-    /// So many deletions after the first of a series may be [lone](Hint::LONE).
-    AllowLoneDeletions(usize),
 }

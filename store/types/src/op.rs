@@ -214,8 +214,8 @@ pub enum Op {
     Raise(Level),
     /// Changes the rules by pattern.
     Rule(RuleChange),
-    /// Says that an ignore file, which the same change deletes or replaces, went with the directory around it. It
-    /// changes nothing in the tree. Each node keeps ignoring the files that it has there.
+    /// Says that an ignore file, which the same change deletes or replaces, was deleted and not edited. It changes
+    /// nothing in the tree. Each node keeps ignoring the files that it has there.
     KeepIgnored {
         /// The ignore file.
         id: FileId,
@@ -263,6 +263,11 @@ pub enum Op {
     Once(KeyClaim),
     /// Changes the mirrors or their tokens.
     Mirror(MirrorChange),
+    /// Removes an ignored file, or an empty directory, from the tree. Unlike [`Op::Delete`], it leaves it on all disks.
+    Untrack {
+        /// The file.
+        id: FileId,
+    },
 }
 
 /// What the origin of an operation knows, and the log cannot find out.
@@ -276,6 +281,8 @@ pub enum Note {
     Backup(ContentId),
     /// The new file is an edit of this one that came too late, under the name of a conflict copy.
     CopyOf(FileId),
+    /// The new directory came to its place by a rename: from outside the folder, or before it was proposed.
+    MovedIn,
 }
 
 impl Op {
@@ -284,8 +291,9 @@ impl Op {
     pub fn level(&self) -> Level {
         match self {
             Self::Raise(to) => *to,
+            Self::Rule(change) => change.level(),
+            Self::Untrack { .. } | Self::Note(Note::MovedIn) => Level::UNTRACK,
             Self::KeepIgnored { .. }
-            | Self::Rule(_)
             | Self::Note(_)
             | Self::Snapshot(_)
             | Self::Forget(_)

@@ -123,6 +123,18 @@ pub enum Query {
     },
     /// The deletions that are held on this node.
     Held,
+    /// A page of the files of one hold, which may be on another node.
+    HeldFiles {
+        /// The id of the hold.
+        hold: String,
+        /// The number of files on earlier pages.
+        skip: u64,
+    },
+    /// A page of the files that the tree has although they are ignored. It is answered like the one above.
+    IgnoredFiles {
+        /// The number of files on earlier pages.
+        skip: u64,
+    },
     /// Propose held deletions.
     Approve(HoldChoice),
     /// Undo held deletions.
@@ -168,6 +180,15 @@ pub enum Scope {
     Here,
     /// All members, voters and learners.
     All,
+}
+
+/// A page of the files of a hold, or of the ignored files in the tree.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct HeldFiles {
+    /// Their paths, in order.
+    pub paths: Vec<RelPath>,
+    /// Whether more follow.
+    pub more: bool,
 }
 
 /// A choice among the held deletions.
@@ -241,6 +262,8 @@ pub enum Answer {
     TimedOut(String),
     /// To [`Query::Held`].
     Held(Vec<HoldLine>),
+    /// To [`Query::HeldFiles`].
+    HeldFiles(HeldFiles),
     /// To [`Query::Approve`] and [`Query::Reject`]: so many deletions are decided.
     Decided {
         /// Files and directories.

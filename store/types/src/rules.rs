@@ -8,6 +8,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::level::Level;
 use crate::pattern::Pattern;
 
 /// The most rules that a folder can have.
@@ -55,6 +56,28 @@ pub enum OpenFiles {
     Skip,
 }
 
+/// The key `hold`: whether deleting, overwriting or ignoring many files waits for approval.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Holding {
+    /// Each node follows its own `--hold-deletes` and `--hold-overwrites`.
+    #[default]
+    Default,
+    /// Changes of these files are neither held nor counted.
+    Never,
+}
+
+/// The key `follow`: which ignored entries a directory gets from the one whose path it takes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Following {
+    /// Copies of the regular files, if it was renamed to that path.
+    #[default]
+    Files,
+    /// None.
+    None,
+    /// All of them, also if it was made anew.
+    All,
+}
+
 /// The values of all keys for one path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
@@ -66,6 +89,10 @@ pub struct Policy {
     pub order: SendOrder,
     /// The key `open`.
     pub open: OpenFiles,
+    /// The key `hold`.
+    pub hold: Holding,
+    /// The key `follow`.
+    pub follow: Following,
 }
 
 /// What a rule is about.
@@ -79,11 +106,16 @@ pub enum RuleKey {
     Order,
     /// See [`OpenFiles`].
     Open,
+    /// See [`Holding`].
+    Hold,
+    /// See [`Following`].
+    Follow,
 }
 
 impl RuleKey {
     /// All keys.
-    pub const ALL: [Self; 4] = [Self::Conflicts, Self::Ignored, Self::Order, Self::Open];
+    pub const ALL: [Self; 6] =
+        [Self::Conflicts, Self::Ignored, Self::Order, Self::Open, Self::Hold, Self::Follow];
 
     /// The key as users write it.
     #[must_use]
@@ -93,21 +125,36 @@ impl RuleKey {
             Self::Ignored => "ignored",
             Self::Order => "order",
             Self::Open => "open",
+            Self::Hold => "hold",
+            Self::Follow => "follow",
+        }
+    }
+
+    /// The lowest level that has it.
+    #[must_use]
+    pub fn level(self) -> Level {
+        match self {
+            Self::Conflicts | Self::Ignored | Self::Order | Self::Open => Level::RULES,
+            Self::Hold | Self::Follow => Level::UNTRACK,
         }
     }
 
     /// Its values, the default first.
     #[must_use]
-    pub fn values(self) -> [Assignment; 2] {
+    pub fn values(self) -> Vec<Assignment> {
         match self {
             Self::Conflicts => {
-                [ConflictNames::Copy, ConflictNames::Hidden].map(Assignment::Conflicts)
+                [ConflictNames::Copy, ConflictNames::Hidden].map(Assignment::Conflicts).into()
             }
             Self::Ignored => {
-                [IgnoredFiles::Keep, IgnoredFiles::Disposable].map(Assignment::Ignored)
+                [IgnoredFiles::Keep, IgnoredFiles::Disposable].map(Assignment::Ignored).into()
             }
-            Self::Order => [SendOrder::Relaxed, SendOrder::Strict].map(Assignment::Order),
-            Self::Open => [OpenFiles::Default, OpenFiles::Skip].map(Assignment::Open),
+            Self::Order => [SendOrder::Relaxed, SendOrder::Strict].map(Assignment::Order).into(),
+            Self::Open => [OpenFiles::Default, OpenFiles::Skip].map(Assignment::Open).into(),
+            Self::Hold => [Holding::Default, Holding::Never].map(Assignment::Hold).into(),
+            Self::Follow => {
+                [Following::Files, Following::None, Following::All].map(Assignment::Follow).into()
+            }
         }
     }
 }
@@ -133,6 +180,10 @@ pub enum Assignment {
     Order(SendOrder),
     /// A value of `open`.
     Open(OpenFiles),
+    /// A value of `hold`.
+    Hold(Holding),
+    /// A value of `follow`.
+    Follow(Following),
 }
 
 impl Assignment {
@@ -144,6 +195,8 @@ impl Assignment {
             Self::Ignored(_) => RuleKey::Ignored,
             Self::Order(_) => RuleKey::Order,
             Self::Open(_) => RuleKey::Open,
+            Self::Hold(_) => RuleKey::Hold,
+            Self::Follow(_) => RuleKey::Follow,
         }
     }
 
@@ -157,8 +210,12 @@ impl Assignment {
             Self::Ignored(IgnoredFiles::Disposable) => "disposable",
             Self::Order(SendOrder::Relaxed) => "relaxed",
             Self::Order(SendOrder::Strict) => "strict",
-            Self::Open(OpenFiles::Default) => "default",
+            Self::Open(OpenFiles::Default) | Self::Hold(Holding::Default) => "default",
             Self::Open(OpenFiles::Skip) => "skip",
+            Self::Hold(Holding::Never) => "never",
+            Self::Follow(Following::Files) => "files",
+            Self::Follow(Following::None) => "none",
+            Self::Follow(Following::All) => "all",
         }
     }
 }
@@ -177,8 +234,9 @@ impl FromStr for Assignment {
             return Err(format!("{text:?} is not of the form KEY=VALUE, such as conflicts=hidden"));
         };
         let values = key.parse::<RuleKey>()?.values();
-        values.into_iter().find(|it| it.value() == value).ok_or_else(|| {
-            format!("{key} must be {}, not {value:?}", values.map(Self::value).join(" or "))
+        values.iter().copied().find(|it| it.value() == value).ok_or_else(|| {
+            let names: Vec<_> = values.iter().map(|it| it.value()).collect();
+            format!("{key} must be {}, not {value:?}", names.join(" or "))
         })
     }
 }
@@ -208,6 +266,16 @@ impl RuleChange {
         let (Self::Set(pattern, _) | Self::Unset(pattern, _)) = self;
         pattern
     }
+
+    /// The lowest level that has all its keys.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        let highest = match self {
+            Self::Set(_, assignments) => assignments.iter().map(|it| it.key().level()).max(),
+            Self::Unset(_, keys) => keys.iter().map(|key| key.level()).max(),
+        };
+        highest.unwrap_or(Level::RULES)
+    }
 }
 
 /// Why the rules were not changed.
@@ -217,7 +285,7 @@ pub enum RuleRefusal {
     NotSet,
     /// The rules would exceed [`RULES_MAX`] or [`PATTERNS_BYTES_MAX`].
     TooMany,
-    /// The cluster is at a level that has no rules.
+    /// The cluster is at a level that has no rules, or lacks one of the keys.
     NeedsUpgrade,
 }
 
@@ -230,6 +298,12 @@ impl RuleSet {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Whether any rule is `hold=never`.
+    #[must_use]
+    pub fn exempts_any(&self) -> bool {
+        self.0.iter().any(|rule| rule.assignment == Assignment::Hold(Holding::Never))
     }
 
     /// The rules, the oldest first.
@@ -266,6 +340,14 @@ impl RuleSet {
         }
     }
 
+    /// The rules with `* follow=all` added, which is how [`Level::RULES`] treats ignored entries. `None` if there is no
+    /// room for it.
+    #[must_use]
+    pub fn following_all(&self) -> Option<Self> {
+        let all = vec![Assignment::Follow(Following::All)];
+        self.changed(&RuleChange::Set(Pattern::parse("*").ok()?, all)).ok()
+    }
+
     fn remove(&mut self, pattern: &Pattern, keys: &[RuleKey]) {
         self.0.retain(|rule| {
             rule.pattern.as_str() != pattern.as_str() || !keys.contains(&rule.assignment.key())
@@ -296,6 +378,8 @@ impl RuleSet {
                 Assignment::Ignored(value) => policy.ignored = value,
                 Assignment::Order(value) => policy.order = value,
                 Assignment::Open(value) => policy.open = value,
+                Assignment::Hold(value) => policy.hold = value,
+                Assignment::Follow(value) => policy.follow = value,
             }
         }
         policy

@@ -27,10 +27,14 @@ pub struct HoldLine {
     pub files: u64,
     /// Number of deleted directories.
     pub directories: u64,
-    /// Some of the files.
+    /// Some of the files. The first two have only those directories in common that all files have.
     pub paths: Vec<RelPath>,
     /// The overwrites among them.
     pub overwrites: Option<HeldOverwrites>,
+    /// Whether the histories have no room for the old versions.
+    pub lacks_room: bool,
+    /// Whether it holds an ignore file, which would take too many files out of the tree.
+    pub is_of_rules: bool,
 }
 
 /// Whether a folder is a copy of the cluster's files.

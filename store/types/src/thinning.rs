@@ -10,19 +10,25 @@
 //!    newest and its oldest version longest, then those that were current for a long time compared with their age.
 //! 4. Contents that the list of versions does not name.
 //!
+//! Young versions may stay beside all that, in space that is borrowed ([`to_remove_borrowing`]).
+//!
 //! A version that exceeds the limit by itself is removed, and nothing is removed for it.
 //!
 //! Versions belong to one file if their files ended at the same path. So a log that is rotated, and a document that is
 //! saved by renaming a new file over it, each count as one file.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use crate::history_rows::{HistoryRow, Reason};
 
 /// Versions of a file that were displaced within this time of its newest belong to one burst.
 const BURST_MS: u64 = crate::brake::PAUSE_MS;
+
+/// Of the young versions of one file, so many of the oldest and of the newest may borrow space. A file that is rewritten
+/// all day must not fill the disk.
+const BORROWING_VERSIONS: usize = 4;
 
 /// The space that old versions take, or may take.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,6 +71,12 @@ impl HistorySize {
     #[must_use]
     pub fn is_within(self, limit: Self) -> bool {
         self.objects <= limit.objects && self.bytes <= limit.bytes
+    }
+
+    /// The smaller of each figure.
+    #[must_use]
+    pub fn at_most(self, limit: Self) -> Self {
+        Self { objects: self.objects.min(limit.objects), bytes: self.bytes.min(limit.bytes) }
     }
 
     /// A tenth less than this limit, so that the next version does not cause another search.
@@ -162,6 +174,40 @@ pub fn to_remove(versions: &[OldVersion], limit: HistorySize) -> Vec<usize> {
         }
     }
     removed
+}
+
+/// As [`to_remove`], but the young versions do not count towards `share` as long as all stays within `ceiling`. Also
+/// returns the space that they borrow.
+#[must_use]
+pub fn to_remove_borrowing(
+    versions: &[OldVersion],
+    is_young: impl Fn(usize) -> bool,
+    (share, ceiling): (HistorySize, HistorySize),
+) -> (Vec<usize>, HistorySize) {
+    let (mut young, mut last_paths) = (Vec::new(), HashMap::new());
+    for (at, version) in versions.iter().enumerate().rev() {
+        if let Lineage::Version { file, path, .. } = version.lineage {
+            let path = *last_paths.entry(file).or_insert(path);
+            young.extend(is_young(at).then_some((path, at, version.bytes)));
+        }
+    }
+    young.sort_unstable();
+    let (mut borrowers, mut borrowed) = (HashSet::new(), HistorySize::default());
+    for file in young.chunk_by(|one, other| one.0 == other.0) {
+        let newest = file.iter().rev().take(BORROWING_VERSIONS);
+        for (_, at, bytes) in file.iter().take(BORROWING_VERSIONS).chain(newest) {
+            if borrowers.insert(*at) {
+                borrowed = borrowed.plus(HistorySize::one(*bytes));
+            }
+        }
+    }
+    if share == ceiling || !borrowed.is_within(ceiling) {
+        return (to_remove(versions, ceiling), ceiling.minus(share));
+    }
+    let others = versions.iter().copied().enumerate().filter(|(at, _)| !borrowers.contains(at));
+    let (positions, others): (Vec<_>, Vec<_>) = others.unzip();
+    let removed = to_remove(&others, share.at_most(ceiling.minus(borrowed)));
+    (removed.into_iter().filter_map(|at| positions.get(at).copied()).collect(), borrowed)
 }
 
 /// Gives each version its priority. They come newest first.

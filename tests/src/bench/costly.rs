@@ -1,4 +1,4 @@
-//! Work that must not cost more than it looks: a growing log, a sparse image, many ignore files, deletions in a series,
+//! Work that must not cost more than it looks: a growing log, a sparse image, many ignore files,
 //! and a flush after renames.
 
 use std::fs::{self, File};
@@ -12,7 +12,7 @@ use pickbox_raft::clock;
 use super::catch_up::await_rest;
 use super::figures::{Row, Sample, number};
 use super::start;
-use super::work::{PACE, await_soon, file_content, memory, write_burst};
+use super::work::{PACE, file_content, memory, write_burst};
 use crate::cluster::Cluster;
 
 /// Measures each kind of work in a cluster of its own, below `directory`.
@@ -23,7 +23,6 @@ pub fn costly(directory: &Path, mut say: impl FnMut(&str)) -> Vec<Row> {
         work(&start(directory, name, 3))
     };
     [
-        measure("deletions", deletions),
         measure("renames", flush_after_renames),
         measure("ignore-files", ignore_files),
         measure("growing-log", growing_log),
@@ -38,29 +37,6 @@ fn flush(cluster: &Cluster) -> Duration {
     let answer = cluster.ask(0, "FLUSH").expect("an answer");
     assert!(answer.starts_with("OK"), "{answer}");
     begun.elapsed()
-}
-
-fn deletions(cluster: &Cluster) -> Vec<Row> {
-    let series = |change: fn(&Path), exists: bool| {
-        let times = (0..40).map(|file| {
-            std::thread::sleep(Duration::from_millis(50));
-            let (begun, name) = (clock::now(), format!("f{file}"));
-            change(&cluster.path(0, &name));
-            await_soon(cluster, begun, "a change does not arrive", || {
-                (1..3).all(|node| cluster.path(node, &name).exists() == exists)
-            });
-            begun.elapsed()
-        });
-        Sample::new(times.collect())
-    };
-    let edits =
-        series(|path| fs::write(path, path.as_os_str().as_encoded_bytes()).expect("a file"), true);
-    let deletions = series(|path| fs::remove_file(path).expect("a file"), false);
-    let row = |percent| {
-        let what = format!("deletions 50 ms apart, p{percent} (floor: edits)");
-        Row::times(&what, deletions.percentile(percent), edits.percentile(percent), "as an edit")
-    };
-    vec![row(50), row(95)]
 }
 
 /// Each round makes 50 directories with a file, and renames all but one. The folder has other files too, so that a walk

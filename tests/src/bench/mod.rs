@@ -146,7 +146,7 @@ fn folder(directory: &Path, plan: Plan, say: &mut impl FnMut(&str)) -> Vec<Row> 
     let placing_us = placing.as_secs_f64() * 1e6 / figures::number(plan.file_count);
     rows.extend(work::burst(&cluster, plan.file_count, best, placing_us));
     say("deletions");
-    rows.push(work::deletions(&cluster, plan.edit_count.min(30), &edit_floor));
+    rows.push(work::deletions(&cluster, plan.edit_count.min(9), &edit_floor));
     say("idle");
     rows.extend(work::idle(&cluster, plan.idle_s));
     say("large file: the floor, then the file");

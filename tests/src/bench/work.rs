@@ -86,10 +86,10 @@ fn counters(cluster: &Cluster) -> [u64; 2] {
     ["wal_syncs", "messages_sent"].map(|key| cluster.counter_sum(key))
 }
 
-/// Deletes the first files of [`latency`] in the same way.
+/// Deletes the first files of [`latency`] in the same way, so far apart that they form no series.
 pub(super) fn deletions(cluster: &Cluster, count: usize, floor: &Sample) -> Row {
     let deletions = (0..count).map(|number| {
-        std::thread::sleep(PACE);
+        std::thread::sleep(Duration::from_millis(pickbox_store::series::PAUSE_MS) + PACE);
         edit(cluster, number, None)
     });
     let median = Sample::new(deletions.collect()).percentile(50);

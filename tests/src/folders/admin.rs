@@ -20,6 +20,7 @@ use super::world::World;
 
 /// What the administrator remembers.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about earlier requests")]
 pub(super) struct Admin {
     /// The requests that have no answer yet, by number.
     open: BTreeMap<u64, OpenRequest>,
@@ -40,6 +41,8 @@ pub(super) struct Admin {
     has_forgotten: bool,
     /// Whether it has allowed ignored files to go with their directories.
     pub(super) has_disposables: bool,
+    /// Whether it has rejected a hold, which moves held edits to the history.
+    pub(super) has_rejected: bool,
     /// The contents that must leave all disks, each with the length of the log that says so.
     forgotten: BTreeSet<(ContentId, usize)>,
 }
@@ -72,8 +75,15 @@ impl Admin {
     /// Forgets all that it knew of the log, which has lost entries.
     pub(super) fn forget_log(&mut self) {
         let answers = self.answers.clone();
-        let Self { last_number, has_forgotten, has_disposables, .. } = *self;
-        *self = Self { last_number, answers, has_forgotten, has_disposables, ..Self::default() };
+        let Self { last_number, has_forgotten, has_disposables, has_rejected, .. } = *self;
+        *self = Self {
+            last_number,
+            answers,
+            has_forgotten,
+            has_disposables,
+            has_rejected,
+            ..Self::default()
+        };
     }
 
     pub(super) fn may_have_forgotten(&self) -> bool {

@@ -11,6 +11,8 @@ use crate::sim::Random;
 
 /// Calls of a story.
 const CALLS_MAX: usize = 40;
+/// Deeds between the calls of one host. Each causes more calls, so without a limit some runs would never end.
+const DEEDS_MAX: u64 = 1_500;
 
 /// What happens before calls of the daemon.
 #[derive(Debug)]
@@ -93,7 +95,7 @@ impl Between {
         if call.what == "rename" && call.path.starts_with("state/staging/") {
             self.bring_again();
         }
-        if self.random.per_mille(self.users) {
+        if self.random.per_mille(self.users) && self.deeds < DEEDS_MAX {
             self.deeds += 1;
             let mut people = lock(&self.people);
             people.story.push(format!("  in between, before {} {}:", call.what, call.path));

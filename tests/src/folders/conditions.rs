@@ -68,6 +68,11 @@ impl Conditions {
         self.watches < usize::MAX
     }
 
+    /// Whether only a full scan finds some changes: those that have no event, and leave the change time as it was.
+    pub(super) fn needs_scan(&self) -> bool {
+        self.lacks_watches() && self.stamp_ns > 1
+    }
+
     pub(super) fn apply(&self, host: &mut Host, features: &Features) {
         if features.has(Feature::Holds) {
             host.holds = HoldRule::Above { files: 2, percent: 5 };
@@ -78,6 +83,6 @@ impl Conditions {
         (between.users, between.refusals) = (self.users, self.refusals);
         let mut people = lock(&host.people);
         people.features = features.clone();
-        people.lone.uses_lists = self.is_upgraded;
+        (people.is_upgraded, people.lone.uses_lists) = (self.is_upgraded, self.is_upgraded);
     }
 }

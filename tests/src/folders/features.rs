@@ -45,12 +45,14 @@ pub(super) enum Feature {
     Deployments,
     /// Users of two hosts change the same few paths before either hears of the other.
     Contests,
+    /// The run has few other steps, and many such contests, each between hosts at rest.
+    Duels,
     /// One host has no users in the shared directories, so its folder can be judged path by path.
     Reader,
 }
 
 /// Each feature, and in how many of a thousand seeds it is on.
-const CHANCES: [(Feature, u64); 21] = [
+const CHANCES: [(Feature, u64); 22] = [
     (Feature::Barriers, 700),
     (Feature::Reports, 400),
     (Feature::FileApi, 300),
@@ -72,6 +74,7 @@ const CHANCES: [(Feature, u64); 21] = [
     (Feature::Deployments, 300),
     (Feature::Contests, 500),
     (Feature::Reader, 300),
+    (Feature::Duels, 200),
 ];
 
 /// The features of one seed.

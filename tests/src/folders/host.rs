@@ -141,8 +141,10 @@ impl Host {
     /// Starts the daemon over what is on the disk. `false`: it died on the way.
     pub(super) fn start(&mut self, epoch: Instant, now_us: u64) -> Result<bool, String> {
         self.runs += 1;
-        let between = self.between.clone();
-        self.fs.set_hook(Some(Box::new(move |call| lock(&between).call(call))));
+        // `between` owns the file system. A strong reference in the hook would keep the disk of every seed in memory.
+        let between = Arc::downgrade(&self.between);
+        let hook = move |call: &_| between.upgrade().map_or(Ok(()), |it| lock(&it).call(call));
+        self.fs.set_hook(Some(Box::new(hook)));
         let life = self.fs.life();
         match self.open(epoch, now_us, life) {
             _ if self.fs.life() != life => Ok(false),
@@ -360,11 +362,9 @@ impl Host {
             if let Some(ask) = up.asks.pop_front() {
                 up.watch.ask(ask, now);
             }
+            up.take_sightings();
             failed = up.watch.turn(now).err();
-            while up.sightings.len() < SIGHTINGS_MAX {
-                let Some(sighting) = up.watch.take() else { break };
-                up.sightings.push_back(sighting);
-            }
+            up.take_sightings();
             Ok(())
         })?;
         failed.map_or(Ok(()), |error| Err(in_words(&error)))
@@ -465,6 +465,11 @@ fn in_short(sighting: &Sighting) -> String {
 }
 
 impl Up {
+    fn take_sightings(&mut self) {
+        let room = SIGHTINGS_MAX.saturating_sub(self.sightings.len());
+        self.sightings.extend(std::iter::from_fn(|| self.watch.take()).take(room));
+    }
+
     /// Hands on what the engine said. Returns the length of the log that a state included, if it has installed one.
     fn take_outgoing(&mut self) -> Option<usize> {
         if !self.engine.is_journal_written() {

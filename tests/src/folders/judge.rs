@@ -97,8 +97,11 @@ impl World {
                 false
             } else {
                 let is_ended = |content| {
+                    // A user has moved it over another file, which a newer version may have replaced.
+                    let is_moved = self.log.bringers(content).len() > 1;
                     lock(&self.written).ended.contains(&(at, content))
-                        || host.damaged.contains(&content) && !Self::is_left_alone(host, path)
+                        || (is_moved || host.damaged.contains(&content))
+                            && !Self::is_left_alone(host, path)
                 };
                 agreed.and_then(content_of).is_some_and(|it| !shown.contains(&it) && !is_ended(it))
             };
@@ -114,13 +117,14 @@ impl World {
     /// Notes what a flush that is asked for now has to send.
     pub(super) fn unflushed(&self, at: usize) -> Unflushed {
         let (fs, people) = (&self.hosts[at].fs, lock(&self.hosts[at].people));
-        let bodies = bodies(fs, "folder");
+        let folder = people.folder_path();
+        let bodies = bodies(fs, folder);
         let files =
             bodies.iter().filter_map(|(path, body)| Some((path.clone(), content_of(body)?)));
         let saved = files.filter(|(path, content)| {
             people.saved.contains(content)
                 && self.is_replicated(path, None)
-                && !fs.is_open(&format!("folder/{path}"))
+                && !fs.is_open(&format!("{folder}/{path}"))
         });
         let (saved, deeds) = (saved.collect(), people.deeds);
         Unflushed { bodies, saved, deeds, lone_top: people.lone.top() }
@@ -276,7 +280,8 @@ impl World {
                 disk.keys().filter(|it| !it.contains('/') && area_of(it) == Some(Area::Private));
             for top in tops {
                 let mode = host.fs.stat(&format!("folder/{top}")).map_or(0, |stat| stat.mode);
-                if mode != Area::PRIVATE_MODE {
+                // The first level makes a deleted directory again with the usual mode.
+                if mode != Area::PRIVATE_MODE && self.conditions.is_upgraded {
                     return Err(format!("{top} has the mode {mode:o} on host {}", host.at));
                 }
             }

@@ -201,7 +201,12 @@ impl Lone {
         };
         let (mut is, mut must) = (all(fs, &self.top()), all(&self.plain, PLAIN));
         if past != Past::Plain {
-            must.retain(|_, what| what.starts_with("file"));
+            // A host that has lost rows may send old files as new ones, and a later file then becomes a conflict copy.
+            let has_copy = |path: &str, what: &String| {
+                let copy = format!("{path}.conflict-");
+                is.iter().any(|(path, found)| path.starts_with(&copy) && found == what)
+            };
+            must.retain(|path, what| what.starts_with("file") && !has_copy(path, what));
             is.retain(|path, _| must.contains_key(path));
         }
         if is == must {

@@ -34,6 +34,7 @@ mod replicated_log;
 mod rest;
 mod said;
 mod tally;
+mod trials;
 mod world;
 
 use std::fmt;

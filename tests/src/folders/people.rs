@@ -137,6 +137,8 @@ pub(super) struct People {
     pub(super) presence: Presence,
     /// Whether nobody works in the shared areas on this host.
     pub(super) is_reader: bool,
+    /// Whether the cluster has the newest level.
+    pub(super) is_upgraded: bool,
     /// Where the present deed takes place.
     area: Area,
     /// What they finished since the last power cut.
@@ -165,6 +167,7 @@ impl People {
             features: Features::default(),
             presence: Presence::AtWork,
             is_reader: false,
+            is_upgraded: false,
             area: Area::Common,
             saved: BTreeSet::new(),
             folder_moves: 0,
@@ -315,7 +318,9 @@ impl People {
         // An empty file is what a cut leaves of many.
         written.finished.insert(ContentId::of(b""));
         written.finished.extend(found.iter().copied());
-        let found: BTreeSet<_> = found.into_iter().collect();
+        // The cut has undone the renames that gave such a file a name in the folder.
+        let nameless = self.fs.read("state/staging/w.half").ok().map(|bytes| hash(&bytes));
+        let found: BTreeSet<_> = found.into_iter().filter(|it| Some(*it) != nameless).collect();
         let host = self.host;
         written.kept.retain(|content, (by, _)| {
             *by != host || committed(*content) || found.contains(content)

@@ -1,19 +1,23 @@
 //! Coming to rest, and what must hold then.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use pickbox_store::content_id::ContentId;
 use pickbox_store::engine::Event;
 use pickbox_store::engine::ports::{Freshness, HoldChoice, Query, Request, Scope};
 use pickbox_store::folder::Kind;
 use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::ignored::IGNORE_FILE;
+use pickbox_store::ignored::{IGNORE_FILE, Ignored, Rules, line_for};
+use pickbox_store::name::RelPath;
+use pickbox_store::record::Body;
 use pickbox_store::scrub::ScrubKind;
 
 use super::disk::{bodies, hash, tree};
 use super::features::Feature;
-use super::host::Past;
+use super::host::{Host, Past};
 use super::people::{SECRET, contents, lock};
+use super::replicated_log::content_of;
 use super::world::World;
 
 /// Rounds until all is quiet; a second of simulated time each.
@@ -47,6 +51,14 @@ impl World {
 
     /// All faults end, all programs end, and everything that can happen happens.
     pub(super) fn come_to_rest(&mut self) -> Result<(), String> {
+        if self.conditions.needs_scan() {
+            self.hosts.iter_mut().for_each(Host::scan);
+        }
+        self.settle(if self.conditions.lacks_watches() { QUIET_UNWATCHED } else { QUIET_ROUNDS })
+    }
+
+    /// The same, until no host has had work for `enough` rounds.
+    pub(super) fn settle(&mut self, enough: usize) -> Result<(), String> {
         self.tell("--- all faults end".to_owned());
         self.conditions.lost_messages = 0;
         for at in 0..self.hosts.len() {
@@ -72,7 +84,6 @@ impl World {
         let mut quiet = 0;
         let mut busy = false;
         let unwatched = self.conditions.lacks_watches();
-        let enough = if unwatched { QUIET_UNWATCHED } else { QUIET_ROUNDS };
         for _ in 0..ROUNDS_MAX {
             let mut any = false;
             for at in 0..self.hosts.len() {
@@ -83,7 +94,7 @@ impl World {
             busy = any;
             self.pass(1_000_000);
             // A walk of what has no watch begins every 30 s, and may go on into the next round.
-            let open = !unwatched && !self.hosts.iter().all(super::host::Host::is_idle);
+            let open = !unwatched && !self.hosts.iter().all(Host::is_idle);
             quiet = if any || !self.is_settled(quiet == 0)? { 0 } else { quiet + 1 };
             if quiet >= enough && !open {
                 return Ok(());
@@ -119,11 +130,75 @@ impl World {
         self.check_secrets()?;
         self.check_nothing_is_lost()?;
         self.delete_everywhere(SECRET)?;
-        self.delete_everywhere(IGNORE_FILE)?;
-        // A file stays ignored when it is renamed away from its rule. A rule that comes and goes releases it.
-        lock(&self.hosts[0].people).write_rules(&format!("folder/{IGNORE_FILE}"), "*\n");
-        self.come_to_rest()?;
+        // A held rule may be rejected, and is written again then.
+        for round in 0..2 * CLEAN_UPS_MAX {
+            self.delete_everywhere(IGNORE_FILE)?;
+            // A file stays ignored when it loses its rule. A rule that is written and then edited away releases it.
+            let lines = self.lines_for_differences(round > 1);
+            if lines.is_empty() {
+                return Ok(());
+            }
+            for rules in [lines.as_str(), "# no rules\n"] {
+                lock(&self.hosts[0].people).write_rules(&format!("folder/{IGNORE_FILE}"), rules);
+                self.come_to_rest()?;
+            }
+        }
         self.delete_everywhere(IGNORE_FILE)
+    }
+
+    /// An ignore line for each path that a rule may have covered, and that the hosts and the log do not agree on.
+    /// A host may also ignore a directory above it that the others have replicated since.
+    fn lines_for_differences(&self, names_directories: bool) -> String {
+        let mut trees = vec![BTreeMap::new(); self.hosts.len()];
+        self.hosts.iter().zip(&mut trees).for_each(|(host, found)| tree(&host.fs, "folder", found));
+        let logged = self.log.newest_tree().keys().map(|path| format!("folder/{path}"));
+        let paths: BTreeSet<_> =
+            trees.iter().flat_map(BTreeMap::keys).cloned().chain(logged).collect();
+        let differing = paths.iter().filter_map(|full| {
+            let path = full.strip_prefix("folder/")?;
+            let is_agreed = self.log.newest_tree().contains_key(path)
+                && trees
+                    .iter()
+                    .all(|it| it.contains_key(full) && it.get(full) == trees[0].get(full));
+            (!is_agreed && !self.is_replicated(path, None)).then_some(path)
+        });
+        let mut named = BTreeSet::new();
+        for path in differing {
+            let above = path.match_indices('/').map(|(end, _)| &path[..end]);
+            named.extend(above.filter(|_| names_directories).chain([path]));
+        }
+        let lines = named.into_iter().filter_map(|path| line_for(&RelPath::new(path).ok()?));
+        lines.map(|line| line + "\n").collect()
+    }
+
+    /// At rest the log's tree has no ignored path, and some host can supply each of its contents.
+    pub(super) fn check_settled_tree(&self) -> Result<(), String> {
+        if !self.conditions.is_upgraded {
+            return Ok(());
+        }
+        let (mut found, mut files) = (Vec::new(), BTreeMap::new());
+        self.hosts.iter().for_each(|host| contents(&host.fs, "", &mut found));
+        for (path, (_, body)) in self.log.newest_tree() {
+            let Some(content) = content_of(body) else { continue };
+            if !found.contains(&content) && !self.is_packed(content) {
+                return Err(format!("no host has the content of {path}"));
+            }
+            if let Some(directory) =
+                path.strip_suffix(IGNORE_FILE).filter(|it| it.is_empty() || it.ends_with('/'))
+            {
+                let text = self.find(content).unwrap_or_default();
+                let directory = RelPath::new(directory.trim_end_matches('/')).unwrap_or_default();
+                files.insert(directory, Arc::new(Rules::parse(&text)));
+            }
+        }
+        let rules = Ignored::new(files);
+        let is_ignored = |path: &str, body: &Body| {
+            RelPath::new(path).is_ok_and(|path| rules.by(&path, *body == Body::Directory).is_some())
+        };
+        match self.log.newest_tree().iter().find(|(path, (_, body))| is_ignored(path, body)) {
+            Some((path, _)) => Err(format!("the log has the ignored {path} at rest")),
+            None => Ok(()),
+        }
     }
 
     fn delete_everywhere(&mut self, name: &str) -> Result<(), String> {
@@ -268,9 +343,11 @@ impl World {
         }
         let written = lock(&self.written);
         // No command lists a content that the log never had, so a copy in a history does not count. Only the repair
-        // after a power cut may put one there (P2).
+        // after a power cut (P2) and `reject` may put one there.
         let lost = written.kept.iter().find(|(content, (host, _))| {
-            let may_be_hidden = self.committed.contains(content) || self.lost_power.contains(host);
+            let may_be_hidden = self.committed.contains(content)
+                || self.lost_power.contains(host)
+                || self.admin.has_rejected;
             let may_be_ignored =
                 written.secrets.contains_key(content) || self.features.has(Feature::IgnoreFiles);
             if may_be_ignored && self.admin.has_disposables {

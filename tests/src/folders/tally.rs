@@ -5,7 +5,7 @@ use std::fmt;
 
 use pickbox_store::engine::reasons_to_wait;
 
-use super::{admin, judge, membership, people};
+use super::{admin, judge, membership, people, trials};
 
 /// What befalls hosts, beside what users do there.
 pub(super) const FAULTS: &[&str] = &[
@@ -26,7 +26,14 @@ pub(super) const FAULTS: &[&str] = &[
 
 /// Everything that is drawn or judged. Two hundred seeds reach all of it.
 pub fn kinds() -> impl Iterator<Item = &'static str> {
-    let lists = [people::KINDS, &people::KINDS_FOR_ALL, FAULTS, &membership::KINDS, judge::KINDS];
+    let lists = [
+        people::KINDS,
+        &people::KINDS_FOR_ALL,
+        FAULTS,
+        &membership::KINDS,
+        judge::KINDS,
+        trials::KINDS,
+    ];
     lists.into_iter().flatten().copied().chain(admin::drawn_requests())
 }
 

@@ -28,6 +28,8 @@ use crate::sim::{Random, fold};
 const STORY_LINES: usize = 20_000;
 /// Turns of a watcher in a round in which some part is slow.
 const LOOKS: usize = 4;
+/// A run with duels has one in place of so many steps.
+const STEPS_PER_DUEL: u64 = 10;
 
 pub(super) struct World {
     pub(super) random: Random,
@@ -156,12 +158,18 @@ impl World {
         for at in 0..self.hosts.len() {
             self.start(at)?;
         }
-        for _ in 0..steps {
+        let has_duels = self.features.has(Feature::Duels) && self.hosts.len() > 1;
+        for _ in 0..if has_duels { steps / STEPS_PER_DUEL } else { steps } {
             self.step()?;
             self.note();
         }
+        if has_duels {
+            (0..steps / STEPS_PER_DUEL).try_for_each(|_| self.duel())?;
+        }
         self.come_to_rest()?;
+        self.check_settled_tree()?;
         self.end_ignoring()?;
+        self.hold_trials()?;
         self.check_rest()?;
         self.check_with_fsck()?;
         self.note();
@@ -301,9 +309,13 @@ impl World {
     /// the same tree, and one daemon is much faster than the other.
     fn contest(&mut self, at: usize) -> Result<(), String> {
         let paths = lock(&self.hosts[at].people).draw_contested();
-        let (both, is_staged) = ([at, (at + 1) % self.hosts.len()], self.random.per_mille(500));
-        if is_staged {
-            both.into_iter().try_for_each(|at| self.work_alone(at))?;
+        let (both, is_staged) = ([at, (at + 1) % self.hosts.len()], self.random.per_mille(700));
+        for at in both.into_iter().filter(|_| is_staged) {
+            if self.hosts[at].is_down() {
+                self.start(at)?;
+            }
+            self.set_cut_off(at, false)?;
+            self.work_alone(at)?;
         }
         for at in both {
             lock(&self.hosts[at].people).contest(&paths);
@@ -317,6 +329,13 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// A contest that has to settle by itself. Among other steps, a later deed or a restart ends most deadlocks.
+    fn duel(&mut self) -> Result<(), String> {
+        self.settle(1)?;
+        let at = self.random.below(self.hosts.len());
+        self.contest(at)
     }
 
     /// One daemon works for a second.

@@ -72,6 +72,7 @@ fn check(change: &Change) {
             Op::Attributes { .. }
             | Op::Delete { .. }
             | Op::KeepIgnored { .. }
+            | Op::Untrack { .. }
             | Op::DirectoryTime { .. }
             | Op::PruneHistory { .. }
             | Op::Resolve { .. }

@@ -76,9 +76,11 @@ pub(super) fn restart_ended(cluster: &mut Cluster, book: &Book) -> u64 {
         let Some(status) = cluster.daemon_mut(node).has_ended() else { continue };
         let tail = cluster.daemon(node).log_tail();
         let last_words = tail.lines().rfind(|line| line.starts_with("pickboxd: "));
-        if status.code() != Some(1)
-            || !last_words.is_some_and(|line| line.to_lowercase().contains("no space left"))
-        {
+        let is_full = |line: &str| {
+            line.to_lowercase().contains("no space left")
+                || line.contains("state directory is full")
+        };
+        if status.code() != Some(1) || !last_words.is_some_and(is_full) {
             book.broken(format!("node{} ended: {status}\n{tail}", node + 1));
         }
         cluster.restart(node);

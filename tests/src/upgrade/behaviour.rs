@@ -7,10 +7,23 @@ use pickbox_store::agreed::level::Level;
 use crate::cluster::Cluster;
 
 const SET_RULE: [&str; 4] = ["rule", "set", "/hidden", "conflicts=hidden"];
+const EXEMPT: [&str; 4] = ["rule", "set", "/spool", "hold=never"];
 const CREATE_SNAPSHOT: [&str; 3] = ["snapshot", "create", "upgraded"];
 
 /// All nodes run this version, but the cluster has the level of a release.
 pub(super) fn is_as_released(cluster: &Cluster, level: Level) {
+    cluster.assert_prints(0, &EXEMPT, 1, &["pickbox finish-upgrade"]);
+    fs::create_dir(cluster.path(0, "logs")).expect("a directory");
+    cluster.write(0, "logs/old.log", "replicated");
+    cluster.await_content("logs/old.log", "replicated");
+    cluster.write(0, "logs/.pickboxignore", "*.log\n");
+    cluster.await_content("logs/.pickboxignore", "*.log\n");
+    cluster.assert_prints(
+        0,
+        &["finish-upgrade", "--dry-run"],
+        0,
+        &["logs/old.log\n", "Nothing was changed"],
+    );
     if level >= Level::RULES {
         cluster.assert_prints(0, &["rule", "set", "/ordered", "order=strict"], 0, &[]);
         cluster.assert_prints(0, &["snapshot", "create", "released"], 0, &[]);
@@ -26,6 +39,16 @@ pub(super) fn is_as_released(cluster: &Cluster, level: Level) {
 /// The cluster has the level of this version.
 pub(super) fn is_new(cluster: &Cluster) {
     cluster.assert_prints(0, &SET_RULE, 0, &[]);
+    cluster.assert_prints(0, &EXEMPT, 0, &[]);
+    cluster.assert_prints(0, &["flush"], 0, &[]);
+    cluster.assert_prints(
+        0,
+        &["finish-upgrade", "--dry-run"],
+        0,
+        &[" 0 ignored files would leave"],
+    );
+    let has_log = |node| cluster.read(node, "logs/old.log").is_some();
+    assert!((0..cluster.count()).all(has_log) || !cluster.path(0, "logs").exists());
     assert_eq!(copy_of_a_script(cluster, "new"), ["a.php.conflict-node2-N.php"]);
     assert_eq!(copy_of_a_script(cluster, "hidden"), [".a.php.conflict-node2-N.php"]);
     takes_back_files_of_the_release(cluster);

@@ -77,10 +77,14 @@ fn a_restart_takes_few_calls_for_a_directory() {
     }
     let temp = tempfile::Builder::new().prefix("pickbox-test-").tempdir().unwrap();
     let (mut cluster, traces) = traced(temp.path(), 1);
-    // No files: those that changed just before a stop are read again.
+
     for number in 0..DIRECTORIES {
         fs::create_dir(cluster.path(0, &format!("d{number}"))).unwrap();
     }
+    cluster.await_converged();
+    // A start reads the attributes of all that changed in the 15 s before the last change.
+    std::thread::sleep(std::time::Duration::from_secs(16));
+    fs::create_dir(cluster.path(0, "last")).unwrap();
     cluster.await_converged();
     cluster.terminate(0);
     let before = CALLS_MAX.map(|(call, _)| calls(&traces, call));

@@ -173,7 +173,10 @@ fn what_is_ignored_stays_where_it_is() {
         answer.starts_with("ERROR ignored: the path is ignored by .pickboxignore:1 '*.log'"),
         "{answer}"
     );
-    fs::remove_file(cluster.path(0, IGNORE_FILE)).unwrap();
+    cluster.assert_prints(0, &["flush"], 0, &[]);
+    cluster.assert_prints(0, &["get", "before.log"], 1, &[]);
+    (0..2).for_each(|node| fs::remove_file(cluster.path(node, "before.log")).unwrap());
+    cluster.write(0, IGNORE_FILE, "# no rules\n");
     cluster.await_content("before.log", "edited\n");
     cluster.await_content("build/out", "mine");
     cluster.await_converged();

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::files::noise;
 
-/// MiB of a disk. Its history takes a tenth.
+/// MiB of a disk.
 const DISK: u64 = 480;
 /// The files fill a third of a disk.
 const FILES: usize = 400;
@@ -21,8 +21,11 @@ fn content(number: usize, version: u64) -> Vec<u8> {
     noise(version * 1_000 + u64::try_from(number).unwrap(), FILE_BYTES)
 }
 
+/// A tenth of a disk, without borrowing.
+const TENTH: &str = "48M";
+
 /// Two nodes on small disks with the files; `None` without root.
-fn small_cluster() -> Option<(Cluster, Vec<SmallDisk>)> {
+fn small_cluster(history_size: &str) -> Option<(Cluster, Vec<SmallDisk>)> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }
@@ -34,6 +37,7 @@ fn small_cluster() -> Option<(Cluster, Vec<SmallDisk>)> {
             DISK,
             &["-b4096"],
         ));
+        cluster.daemon_mut(node).entry.push(format!("--history-size={history_size}"));
         cluster.move_to(node, &disks[node]);
     }
     fs::create_dir(cluster.path(0, "docs")).unwrap();
@@ -73,7 +77,10 @@ fn hold(cluster: &Cluster) -> Value {
 fn take_back(cluster: &Cluster) {
     let (advice, _) = cluster.pickbox(1, &["held"]);
     let (_, commands) = advice.split_once("To restore the files:\n").expect(&advice);
-    assert_eq!(commands.lines().count(), 2, "{advice}");
+    let (commands, exemption) = commands.split_once("\n\n").expect(&advice);
+    assert!(exemption.contains("pickbox rule set /docs hold=never"), "{advice}");
+    // `undo` is only named if some old versions were displaced before the hold began.
+    assert!(commands.starts_with("  pickbox reject") && commands.lines().count() <= 2, "{advice}");
     for command in commands.lines() {
         cluster.assert_prints(0, &command.split_whitespace().skip(1).collect::<Vec<_>>(), 0, &[]);
     }
@@ -88,7 +95,7 @@ fn take_back(cluster: &Cluster) {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn all_overwritten_files_come_back_with_two_commands() {
-    let Some((mut cluster, _disks)) = small_cluster() else {
+    let Some((mut cluster, _disks)) = small_cluster(TENTH) else {
         println!("skipped: mounting needs root");
         return;
     };
@@ -123,7 +130,7 @@ fn all_overwritten_files_come_back_with_two_commands() {
 #[test]
 #[ignore = "needs built daemons and root: make test-cluster"]
 fn files_that_are_replaced_under_other_names_come_back_and_deployments_pass() {
-    let Some((cluster, _disks)) = small_cluster() else {
+    let Some((cluster, _disks)) = small_cluster(TENTH) else {
         println!("skipped: mounting needs root");
         return;
     };
@@ -164,4 +171,21 @@ fn files_that_are_replaced_under_other_names_come_back_and_deployments_pass() {
     cluster.write(1, &name(399), content(399, 7));
     settle(&cluster, 1);
     assert_eq!(cluster.read(0, &name(149)), Some(content(149, 6)));
+}
+
+#[test]
+#[ignore = "needs built daemons and root: make test-cluster"]
+fn the_history_borrows_free_space_before_anything_is_held() {
+    let Some((cluster, _disks)) = small_cluster("auto") else {
+        println!("skipped: mounting needs root");
+        return;
+    };
+    let before = format!("@{}", cluster.pickbox(1, &["flush"]).0.trim());
+    // They take more than a tenth of the disk.
+    (0..135).for_each(|number| cluster.write(1, &name(number), ""));
+    settle(&cluster, 1);
+    cluster.assert_prints(1, &["restore", "docs", "--at", &before], 0, &[]);
+    settle(&cluster, 1);
+    let is_back = |number: &usize| cluster.read(1, &name(*number)) == Some(content(*number, 1));
+    assert_eq!((0..FILES).filter(is_back).count(), FILES);
 }

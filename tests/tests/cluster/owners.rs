@@ -174,8 +174,13 @@ fn a_private_file_is_never_seen_as_anything_else() {
         let here = cluster.path(0, &name).metadata().unwrap();
         let mut looks = 0_u64;
         loop {
-            let meta = cluster.path(1, &name).symlink_metadata();
-            let Ok(meta) = meta else { continue };
+            let look = || cluster.path(1, &name).symlink_metadata();
+            let Ok(meta) = look() else { continue };
+            // lstat(2) finds the inode first and reads it then. In between, the former version may move into the
+            // history, where it belongs to the daemon. It never returns to its name.
+            if !look().is_ok_and(|again| again.ino() == meta.ino()) {
+                continue;
+            }
             looks += 1;
             let facts = (meta.uid(), meta.gid(), meta.mode() & 0o7777);
             assert_eq!(facts, (32500, 32600, 0o600), "{name}, look {looks}");

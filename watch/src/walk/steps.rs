@@ -181,19 +181,20 @@ impl Watcher {
     fn forget_unseen(&mut self) {
         let generation = self.walks.generation;
         let root = self.root();
-        let unseen: Vec<DirId> = self
+        let unseen: BTreeSet<DirId> = self
             .tree
             .linked()
             .filter(|(id, node)| node.seen < generation && Some(*id) != root)
             .map(|(id, _)| id)
             .collect();
-        for id in unseen {
+        for &id in &unseen {
             // A previous one may have removed it too.
             let Some(key) = self.tree.key(id) else { continue };
-            if self.reach(id).is_ok() {
-                self.push_fresh(key, EnterReason::Appeared);
-            } else {
+            if self.reach(id).is_err() {
                 self.forget(id);
+            } else if !unseen.contains(&key.dir) {
+                // This lists everything below it too.
+                self.push_fresh(key, EnterReason::Appeared);
             }
         }
     }

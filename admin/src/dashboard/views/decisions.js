@@ -14,9 +14,10 @@ const OPEN_MAX = 5;
 /** @param {Host} node @param {Hold} hold */
 function holdCard({ node_id: host, overwrites }, hold) {
   const overwritten = overwrites?.find((it) => it.id === hold.id);
-  const fate = overwritten ? 'overwritten' : 'deleted';
+  const isOfRules = hold.files === 1 && hold.directories === 0 && hold.paths.some((path) => /(^|\/)\.pickboxignore$/.test(path));
+  const [fate, verb] = isOfRules ? ['changed', 'Apply'] : overwritten ? ['overwritten', 'Overwrite'] : ['deleted', 'Delete'];
   const bar = titleBar(
-    make('div', {}, make('h3', {}, `${heldWords(hold)} ${fate} on ${host}`), note(`${time(hold.since_ms)} · ${hold.id}`)),
+    make('div', {}, make('h3', {}, `${isOfRules ? 'Ignore rules' : heldWords(hold)} ${fate} on ${host}`), note(`${time(hold.since_ms)} · ${hold.id}`)),
     actionButton('Reject', {
       title: `Reject the changes of ${host}`,
       text: `The files are restored on ${host}, as the other hosts have them.`,
@@ -25,8 +26,10 @@ function holdCard({ node_id: host, overwrites }, hold) {
     }),
     actionButton('Approve', {
       title: `Approve the changes of ${host}`,
-      text: `The files are ${fate} on all other hosts too.`,
-      verb: `${overwritten ? 'Overwrite' : 'Delete'} on all hosts`,
+      text: isOfRules
+        ? 'The new rules ignore many files. These stay on each member, but are no longer replicated, and leave mirrors and copies.'
+        : `The files are ${fate} on all other hosts too.`,
+      verb: `${verb} on all hosts`,
       fields: { action: 'approve', hold: hold.id },
     }),
   );

@@ -79,6 +79,7 @@ pub(super) fn settings(options: &DaemonOptions) -> Vec<(&'static str, Option<Val
         ("scan-interval", seconds(watch.scan_every)),
         ("hot", Some(Value::Array(watch.hot.text().iter().map(text).collect()))),
         ("bulk-rate", Some(text(&options.bulk_rate))),
+        ("history-size", Some(text(&options.history_size))),
         ("scrub-interval", seconds(options.scrub_interval)),
         ("mirror-timeout", seconds(options.mirror_timeout)),
         ("log-level", Some(text(&options.log_level.to_string().to_lowercase()))),

@@ -47,6 +47,7 @@ impl Volume {
         }
         let is_dir = matches!(content, InodeContent::Directory { .. });
         let mut inode = self.new_inode(content, mode, self.free_number());
+        self.births.insert(inode.number, inode.btime);
         inode.nlink = if is_dir { 2 } else { 1 };
         inode.inherit_lists(self.inode(at.dir)?);
         let (id, link) = (Id(self.next()), Link(self.next()));

@@ -112,6 +112,8 @@ pub(super) struct Volume {
     pub(super) watches_max: usize,
     pub(super) has_leases: bool,
     pub(super) has_clones: bool,
+    /// The birth time of the last inode that had each number.
+    pub(super) births: BTreeMap<u64, Time>,
     next: u64,
 }
 
@@ -123,6 +125,7 @@ impl Volume {
             inodes: BTreeMap::new(),
             data: BTreeMap::new(),
             opens: BTreeMap::new(),
+            births: BTreeMap::new(),
             links: BTreeMap::new(),
             queues: Queues::default(),
             snapshots: Vec::new(),
@@ -162,10 +165,16 @@ impl Volume {
         Time { secs, nanos: u32::try_from(nanos).unwrap_or(0) }
     }
 
-    /// The lowest free number, as on ext4: a number that was just released is used first.
+    /// The lowest free number, as on ext4: a number that was just released is used first. But no two inodes get the
+    /// same number and birth time, which the daemon cannot tell apart (`docs/guarantees.md`).
     pub(super) fn free_number(&self) -> u64 {
         let mut used: Vec<_> = self.inodes.values().map(|inode| inode.number).collect();
+        let now = self.now();
+        used.extend(
+            self.births.iter().filter(|(_, btime)| **btime == now).map(|(number, _)| *number),
+        );
         used.sort_unstable();
+        used.dedup();
         let mut number = NUMBER_FIRST;
         for taken in used.into_iter().filter(|taken| *taken >= NUMBER_FIRST) {
             if taken != number {

@@ -1,10 +1,18 @@
-//! Takes in a file that cannot be renamed into the history, because that is on another mount.
+//! Takes in a file that cannot be renamed into the history, because that is on another mount or the file has other names.
 
 use super::{HistorySize, HistoryStore, SCRATCH, Stored, names, packs};
 use crate::content_id::ContentId;
 use crate::contents::live_file::copy;
-use crate::folder::{Dir, FolderError, Properties};
+use crate::folder::{Dir, FolderError, Kind, Properties, Stat};
 use crate::name::Name;
+
+/// The largest file with other hard links that is copied. Nothing else is placed meanwhile.
+const LINKED_BYTES_MAX: u64 = 64 << 20;
+
+/// Whether a file is copied because a write through another hard link would destroy the version.
+pub(super) fn needs_own_inode(stat: &Stat) -> bool {
+    stat.kind == Kind::File && stat.nlink > 1 && stat.size <= LINKED_BYTES_MAX
+}
 
 impl HistoryStore {
     /// As `move_in`, by a copy. The original is removed once the copy is durable. The caller holds `moves`.

@@ -1,7 +1,8 @@
 //! How much of the disk the history may take.
 //!
 //! Pinned versions have no limit. All else shares the space that is not needed otherwise: unpinned versions get up to a
-//! tenth of the disk, and the packs up to a twentieth.
+//! tenth of the disk or the size that the admin has set, and the packs up to a twentieth. Unless a size is set, young
+//! versions may borrow more, as long as a fifth of the disk stays free.
 
 use crate::folder::Space;
 use crate::thinning::HistorySize;
@@ -14,6 +15,8 @@ const PACKS_DIVISOR: u64 = 20;
 const PACKS_TIGHT_DIVISOR: u64 = 3;
 /// History shrinks if less than a twentieth of the file system is free.
 const FREE_DIVISOR: u64 = 20;
+/// Borrowing leaves a fifth of the file system free.
+const RESERVE_DIVISOR: u64 = 5;
 /// On any disk, history shrinks if less than this is free. The engine pauses only with less (see
 /// `engine/disk/space.rs`).
 pub(crate) const KEPT_FREE: HistorySize = HistorySize { objects: 1_024, bytes: 96 * 1024 * 1024 };
@@ -30,6 +33,8 @@ pub(super) struct Removable {
 pub struct Allowance {
     /// For unpinned versions.
     pub versions: HistorySize,
+    /// For them together with the young ones that borrow space.
+    pub ceiling: HistorySize,
     /// For the packs.
     pub packed_bytes: u64,
     /// What could be pinned in addition before the disk is nearly full.
@@ -37,11 +42,23 @@ pub struct Allowance {
 }
 
 impl Allowance {
-    pub(super) const ALL: Self =
-        Self { versions: HistorySize::ALL, packed_bytes: u64::MAX, pinnable: HistorySize::ALL };
+    pub(super) const ALL: Self = Self {
+        versions: HistorySize::ALL,
+        ceiling: HistorySize::ALL,
+        packed_bytes: u64::MAX,
+        pinnable: HistorySize::ALL,
+    };
 
-    /// The limits that leave enough of the disk free, and `wanted` bytes if that is possible at all.
-    pub(super) fn of(space: &Space, removable: Removable, wanted: u64) -> Self {
+    /// What other nodes may count on. A version that is restored needs its space a second time, so half of the ceiling.
+    #[must_use]
+    pub fn promised(&self) -> HistorySize {
+        let half = HistorySize { objects: self.ceiling.objects / 2, bytes: self.ceiling.bytes / 2 };
+        self.versions.plus(half.minus(self.versions))
+    }
+
+    /// The limits that leave enough of the disk free, and `wanted` bytes if that is possible at all. `size` is
+    /// what the admin has set.
+    pub(super) fn of(space: &Space, removable: Removable, wanted: u64, size: Option<u64>) -> Self {
         let Removable { versions, packed_bytes } = removable;
         let bytes = space.free.saturating_add(versions.bytes).saturating_add(packed_bytes);
         let wanted = if bytes >= wanted { wanted } else { 0 };
@@ -60,9 +77,15 @@ impl Allowance {
         let beside_packs = pinnable.bytes.saturating_sub(packs.min(packed_bytes));
         let versions = HistorySize {
             objects: part(space.total_files, SHARE_DIVISOR).min(pinnable.objects),
-            bytes: part(space.total, SHARE_DIVISOR).min(beside_packs),
+            bytes: size.unwrap_or_else(|| part(space.total, SHARE_DIVISOR)).min(beside_packs),
         };
-        Self { versions, packed_bytes: packs, pinnable }
+        let reserve = |total: u64, least: u64| (total / RESERVE_DIVISOR).max(least);
+        let objects = left(space.total_files, files, reserve(space.total_files, KEPT_FREE.objects));
+        let bytes = bytes.saturating_sub(packed_bytes);
+        let bytes = left(space.total, bytes, reserve(space.total, KEPT_FREE.bytes.max(wanted)));
+        let more = HistorySize { objects, bytes }.minus(versions);
+        let ceiling = if size.is_some() { versions } else { versions.plus(more) };
+        Self { versions, ceiling, packed_bytes: packs, pinnable }
     }
 }
 
@@ -78,7 +101,7 @@ mod tests {
         let gib = 1 << 30;
         let space = Space { total: 100 * gib, free: 6 * gib, total_files: 0, free_files: 0 };
         let held = Removable { versions: HistorySize::one(10 * gib), packed_bytes: 0 };
-        let limit = |wanted| Allowance::of(&space, held, wanted).versions.bytes;
+        let limit = |wanted| Allowance::of(&space, held, wanted, None).versions.bytes;
         assert_eq!([limit(0), limit(8 * gib)], [10 * gib, 8 * gib]);
         assert_eq!(limit(17 * gib), 10 * gib, "removing all of them would not help");
     }
@@ -101,7 +124,11 @@ mod tests {
             };
             let versions = HistorySize { objects, bytes: objects * block };
             let held = Removable { versions, packed_bytes: packed * block };
-            let limit = Allowance::of(&space, held, 0);
+            let limit = Allowance::of(&space, held, 0, None);
+            let left_free = (space.free + versions.bytes).saturating_sub(limit.ceiling.bytes);
+            prop_assert!(limit.ceiling.bytes == limit.versions.bytes || left_free >= space.total / RESERVE_DIVISOR);
+            let set = Allowance::of(&space, held, 0, Some(block));
+            prop_assert!(set.ceiling == set.versions && set.versions.bytes <= block);
             prop_assert!(limit.versions.objects <= total / SHARE_DIVISOR);
             prop_assert!(limit.versions.bytes <= space.total / SHARE_DIVISOR);
             let freed = versions.minus(limit.versions);

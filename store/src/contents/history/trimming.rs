@@ -50,11 +50,12 @@ struct Unpinned {
 }
 
 impl HistoryStore {
-    /// Compares the history with its share of the disk, and removes what exceeds it.
+    /// Compares the history with its share of the disk, and removes what exceeds it. Objects that became history
+    /// from `young` on may borrow space.
     ///
     /// # Errors
     /// When the disk or the index fails.
-    pub fn trim(&self, index: &Reader) -> Result<Evicted, TrimError> {
+    pub fn trim(&self, index: &Reader, young: Time) -> Result<Evicted, TrimError> {
         let wanted = std::mem::take(&mut self.usage().wanted);
         let needs_recount = std::mem::take(&mut self.usage().needs_recount);
         if needs_recount {
@@ -65,7 +66,7 @@ impl HistoryStore {
         self.usage().limit = limit;
         // The objects are trimmed even if the packs cannot be, as on a full disk.
         let recycled = self.shrink_packs(index, limit.packed_bytes);
-        let evicted = self.evict(index, limit.versions)?;
+        let evicted = self.thin(index, (limit.versions, limit.ceiling), young)?;
         recycled.map(|()| evicted)
     }
 
@@ -74,18 +75,27 @@ impl HistoryStore {
     /// # Errors
     /// As [`Self::trim`].
     pub fn evict(&self, index: &Reader, limit: HistorySize) -> Result<Evicted, TrimError> {
-        let (unpinned, is_caught_up) = {
+        self.thin(index, (limit, limit), Time::default())
+    }
+
+    fn thin(
+        &self,
+        index: &Reader,
+        limits: (HistorySize, HistorySize),
+        young: Time,
+    ) -> Result<Evicted, TrimError> {
+        let (fits, is_caught_up) = {
             let usage = self.usage();
-            (usage.unpinned(), usage.is_caught_up)
+            (usage.fits(limits), usage.is_caught_up)
         };
         // After a crash the index lacks the last pins until the log is applied again, which a full disk would prevent.
-        if unpinned.is_within(limit) || !is_caught_up && !self.is_disk_short() {
+        if fits || !is_caught_up && !self.is_disk_short() {
             return Ok(Evicted::default());
         }
         let mut objects = Vec::new();
         self.survey(index, |claims, object| {
             let is_current = claims.is_current(&object.content.0)?;
-            let described = describe(claims, object, limit, is_current)?;
+            let described = describe(claims, object, limits.0, is_current)?;
             let is_displaced = described.order.0.is_some() && !is_current;
             if is_caught_up || is_displaced || claims.predates_snapshots() {
                 objects.push(described);
@@ -94,7 +104,9 @@ impl HistoryStore {
         })?;
         objects.sort_unstable_by_key(|object| (object.order, object.content));
         let versions: Vec<_> = objects.iter().map(|object| object.version).collect();
-        let removed = thinning::to_remove(&versions, limit);
+        let is_young = |at| objects.get(at).is_some_and(|it: &Unpinned| it.order.1 >= young);
+        let (removed, borrowed) = thinning::to_remove_borrowing(&versions, is_young, limits);
+        self.usage().borrowed = borrowed;
         self.remove_all(index, removed.iter().filter_map(|at| Some(objects.get(*at)?.content)))
     }
 
@@ -111,6 +123,8 @@ impl HistoryStore {
         if !self.usage().is_caught_up {
             return Ok(None);
         }
+        // The next trim finds out which versions are still young.
+        self.usage().borrowed = HistorySize::default();
         let mut old = Vec::new();
         self.survey(index, |_, object| {
             old.extend((object.since < before).then_some(object.content));

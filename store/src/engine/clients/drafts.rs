@@ -44,7 +44,7 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let version = match from {
             None => None,
-            Some((path, index)) => match self.version_at(&path, index)?.map(|it| it.body) {
+            Some((path, index)) => match self.body_as_of(&path, index)? {
                 Some(Body::File { size, content }) => Some((content, size)),
                 other => {
                     let refusal = match other {

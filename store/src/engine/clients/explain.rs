@@ -27,6 +27,8 @@ pub(in crate::engine) enum PendingItem {
     DirectoryTime(LocalId),
     /// A file whose deletion was rejected, on its way back into the log.
     Restore(RestoreId),
+    /// The removal of ignored files from the tree.
+    Untracking,
 }
 
 impl Circumstances for Engine {
@@ -44,6 +46,10 @@ impl Circumstances for Engine {
 
     fn is_overwrite(&self, id: LocalId) -> bool {
         self.is_held_overwrite(id)
+    }
+
+    fn is_ignore_file(&self, id: LocalId) -> bool {
+        self.is_held_rules(id)
     }
 
     fn obstacle(&self, id: LocalId) -> Option<Obstacle> {
@@ -106,6 +112,9 @@ impl Engine {
             PendingItem::Restore(id) => {
                 self.deletions.rejections.path(id).map(|_| Explanation::of_restore(self.gates()))
             }
+            PendingItem::Untracking => {
+                self.has_files_to_untrack().then(|| Explanation::of_untracking(self.gates()))
+            }
         }
     }
 
@@ -127,6 +136,7 @@ impl Engine {
         copies
             .chain(self.deletions.rejections.restores().map(PendingItem::Restore))
             .chain(self.disk.times.owed().map(PendingItem::DirectoryTime))
+            .chain(self.has_files_to_untrack().then_some(PendingItem::Untracking))
     }
 
     /// The files that wait since an entry up to `index`: first those with a reason, then those that wait for their turn.
@@ -203,6 +213,7 @@ impl Engine {
             PendingItem::Restore(id) => {
                 Ok(self.deletions.rejections.path(id).cloned().unwrap_or_default())
             }
+            PendingItem::Untracking => Ok(RelPath::root()),
             PendingItem::File(id) => match (self.index.path_of(id)?, self.row_of(id)?) {
                 (None, Some(local)) => self.shown_path(local),
                 (path, _) => Ok(path.unwrap_or_default()),

@@ -69,13 +69,12 @@ impl Engine {
             WatchRequest::Flush(id) => {
                 let flushes = &mut self.clients.barriers.flushes;
                 if let Some(question) = flushes.take_question(*id) {
-                    flushes.ask_again(question);
+                    flushes.ask_again(question.waiting);
                 }
             }
             WatchRequest::Ignore(_) => self.sightings.ignoring.mark_unsent(),
             WatchRequest::Rules(_) => self.tell_watcher_rules(),
             WatchRequest::ReportOpenDatabases => self.databases.is_watcher_told = false,
-            WatchRequest::AllowLoneDeletions(_) => self.deletions.held.allowance_not_taken(),
             WatchRequest::Examine(_) | WatchRequest::Rescan(_) => {
                 let at_ms = self.clock.now_ms + LOOK_MS;
                 self.pending.await_look(LocalId::ROOT, Look { at_ms, delays_adoption: true });
@@ -89,7 +88,7 @@ impl Engine {
             return Ok(());
         };
         if self.misses_rules() {
-            self.clients.barriers.flushes.ask_again(question);
+            self.clients.barriers.flushes.ask_again(question.waiting);
             return Ok(());
         }
         // A file that left its place and was not found by now was deleted.
@@ -110,6 +109,7 @@ impl Engine {
             self.out.push_back(Outgoing::Watch(WatchRequest::Flush(id)));
             return Ok(());
         }
+        self.guard_flushed()?;
         let serial = self
             .outbound
             .in_flight
@@ -140,15 +140,43 @@ impl Engine {
                 flushed.open.iter().filter(|path| path.overlaps(&below)).cloned().collect();
             let elsewhere = flushed.open.len() - paths.len();
             let open = PathSample { count: flushed.open_count.saturating_sub(elsewhere), paths };
-            let flush = PendingFlush { waiting, below, items, question: flushed.id, serial, open };
+            let unreadable = self.unreadable_at(&below).cloned().collect();
+            self.hurry_deletions(&items);
+            let flush = PendingFlush {
+                waiting,
+                below,
+                items,
+                question: flushed.id,
+                serial,
+                open,
+                unreadable,
+            };
             self.clients.barriers.flushes.landing.push(flush);
         }
         Ok(())
     }
 
+    /// Ends the series of deletions if a flush waits for one of them.
+    fn hurry_deletions(&mut self, items: &BTreeSet<PendingItem>) {
+        let waits =
+            |it: &PendingItem| matches!(it, PendingItem::Row(id) if self.pending.is_weighing(*id));
+        if items.iter().any(waits) {
+            self.deletions.held.series.flush();
+        }
+    }
+
     /// Answers the flushes that are complete, and asks the watcher on behalf of new ones.
     pub(in crate::engine) fn flushes_turn(&mut self) -> Result<(), Fatal> {
         for mut landing in std::mem::take(&mut self.clients.barriers.flushes.landing) {
+            if self.misses_rules() {
+                // Its items may count as ignored now, although they are not in the log.
+                self.clients.barriers.flushes.ask_again(landing.waiting);
+                continue;
+            }
+            if self.has_files_to_untrack() {
+                // They follow from the rules and renames that it has waited for.
+                landing.items.insert(PendingItem::Untracking);
+            }
             while let Some(item) = landing.items.first().copied() {
                 match self.explain(item).map_or(FlushRule::Passes, |why| why.flush) {
                     FlushRule::Passes => {}
@@ -167,6 +195,11 @@ impl Engine {
                 self.clients.barriers.flushes.landing.push(landing);
                 continue;
             }
+            if !landing.unreadable.iter().all(|path| self.sightings.left_out.contains(path)) {
+                // The answer would not name such a path any more, so its changes have to be waited for.
+                self.clients.barriers.flushes.ask_again(landing.waiting);
+                continue;
+            }
             let answer = self.flush_answer(&landing.below, std::mem::take(&mut landing.open))?;
             landing.answer(&answer);
         }
@@ -181,12 +214,8 @@ impl Engine {
 
     fn flush_answer(&self, below: &RelPath, mut open: PathSample) -> Result<Answer, Fatal> {
         let mut unreadable = PathSample::default();
-        for (path, why) in self.sightings.left_out.iter() {
-            if path.overlaps(below)
-                && !matches!(why, LeftOut::Special | LeftOut::Beyond | LeftOut::Mounted)
-            {
-                unreadable.add(path.clone(), NAMED_MAX);
-            }
+        for path in self.unreadable_at(below) {
+            unreadable.add(path.clone(), NAMED_MAX);
         }
         open.paths.truncate(NAMED_MAX);
         let (index, held) = (self.index.position().index, self.held_by_name(below)?);
@@ -195,6 +224,14 @@ impl Engine {
         }
         let has_overwrites = held.count > 0 && self.deletions.held.holds_overwrites(&self.pending);
         Ok(Answer::Partial(Box::new(Partial { index, open, held, has_overwrites, unreadable })))
+    }
+
+    /// The paths that concern `below` and should be replicated, but are not.
+    fn unreadable_at(&self, below: &RelPath) -> impl Iterator<Item = &RelPath> {
+        let should_be = |why| !matches!(why, LeftOut::Special | LeftOut::Beyond | LeftOut::Mounted);
+        let all = self.sightings.left_out.iter();
+        all.filter(move |(path, why)| path.overlaps(below) && should_be(**why))
+            .map(|(path, _)| path)
     }
 
     /// The held deletions and overwrites that concern a path.

@@ -56,6 +56,8 @@ pub(super) struct PendingFlush {
     pub(super) serial: Serial,
     /// Files that are not in the log because programs have them open.
     pub(super) open: PathSample,
+    /// Paths that could not be read at the watcher's answer. No item stands for their changes.
+    pub(super) unreadable: Vec<RelPath>,
 }
 
 impl PendingFlush {
@@ -111,8 +113,8 @@ impl Flushes {
     }
 
     /// Lets flushes wait for the next question, which a later turn or tick puts.
-    pub(super) fn ask_again(&mut self, question: WatcherQuestion) {
-        self.waiting.extend(question.waiting);
+    pub(super) fn ask_again(&mut self, flushes: Vec<FlushRequest>) {
+        self.waiting.extend(flushes);
     }
 
     /// Removes the flushes for which `is_it` holds, wherever they wait.

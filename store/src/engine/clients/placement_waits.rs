@@ -164,6 +164,7 @@ impl PlacementWaits {
             PeerResponse::Waits { why } => (peer.heard_ms, peer.why) = (now_ms, Some(why)),
             PeerResponse::Placed { .. }
             | PeerResponse::Why(_)
+            | PeerResponse::HeldFiles(_)
             | PeerResponse::NodeStatus(_)
             | PeerResponse::Lacks { .. }
             | PeerResponse::Ordered { .. }

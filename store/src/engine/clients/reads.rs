@@ -122,8 +122,8 @@ impl Engine {
             Query::Log(path) => self.versions(path)?,
             Query::Find(content) => self.find(*content)?,
             Query::Cat { path, index, offset } => {
-                let (body, offset) = (self.version_at(path, *index)?, *offset);
-                return self.cat(request, body.map(|version| version.body), offset);
+                let (body, offset) = (self.body_as_of(path, *index)?, *offset);
+                return self.cat(request, body, offset);
             }
             Query::Version { path, index, offset } => {
                 let offset = *offset;
@@ -163,6 +163,8 @@ impl Engine {
             | Query::Flush { .. }
             | Query::Wait { .. }
             | Query::Held
+            | Query::HeldFiles { .. }
+            | Query::IgnoredFiles { .. }
             | Query::SetPause(..)
             | Query::Scrub(_)
             | Query::Approve(_)

@@ -1,4 +1,4 @@
-//! Approves and rejects deletions that another node holds.
+//! Lists, approves and rejects the changes that another node holds.
 //!
 //! The node that gets the request first asks for the status of the holder. So it knows before it sends anything whether
 //! the holder is offline or too old. A decision is sent once and never queued: the hold may have grown by the time an
@@ -6,6 +6,7 @@
 
 use pickbox_raft::core::ids::NodeId;
 
+use crate::agreed::level::Level;
 use crate::engine::clients::sent_decisions::SentDecision;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
 use crate::engine::deletions::rejections::Decider;
@@ -43,20 +44,28 @@ impl Engine {
 
     /// The holder and the message for it, or the answer that says why nothing is sent.
     fn message_for(&self, query: &Query) -> Result<(NodeId, PeerRequest), Answer> {
-        let (choice, question) = match query {
-            Query::Approve(choice @ HoldChoice::One(hold)) => {
-                (choice, PeerRequest::Approve { hold: hold.clone() })
-            }
-            Query::Reject(choice @ HoldChoice::One(hold)) => {
-                (choice, PeerRequest::Reject { hold: hold.clone() })
+        let (hold, question) = match query.clone() {
+            Query::Approve(HoldChoice::One(hold)) => (hold.clone(), PeerRequest::Approve { hold }),
+            Query::Reject(HoldChoice::One(hold)) => (hold.clone(), PeerRequest::Reject { hold }),
+            Query::HeldFiles { hold, skip } => {
+                (hold.clone(), PeerRequest::HeldFiles { hold, skip })
             }
             _ => return Err(Answer::NotFound),
         };
-        let Some(holder) = self.holder_of(choice) else {
+        let is_listing = matches!(question, PeerRequest::HeldFiles { .. });
+        let Some(holder) = self.holder_of(&HoldChoice::One(hold)) else {
             return Err(Answer::NoHold("the node of that hold has left the cluster".to_owned()));
         };
         let name = self.member_name(holder);
         match self.cluster.peer_statuses.current(holder) {
+            None if is_listing => Err(Answer::Unreachable(format!(
+                "{name} is offline or does not answer, and only {name} knows its held files. Try again when it is back"
+            ))),
+            Some(status) if is_listing && status.rules.known().newest < Level::UNTRACK => {
+                Err(Answer::Blocked(format!(
+                    "{name} runs an older version of Pickbox, which cannot list all files of a hold"
+                )))
+            }
             None => Err(Answer::Unreachable(format!(
                 "{name} is offline or does not answer, and only {name} can release or undo its held changes. \
                  Nothing was changed. Try again when it is back"

@@ -5,7 +5,7 @@ use crate::engine::deletions::rejections::Decider;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::{Activity, Halt};
 use crate::engine::outbound::api_write::ApiWrite;
-use crate::engine::ports::{Answer, Freshness, Query, Request};
+use crate::engine::ports::{Answer, Freshness, HoldChoice, Query, Request};
 use crate::engine::state::Engine;
 use crate::files::{FileAnswer, FileRefusal, Source, Step, Transaction};
 use crate::op::Refusal;
@@ -29,6 +29,13 @@ impl Engine {
                 let holds = self.holds()?;
                 (request.reply)(Answer::Held(holds));
             }
+            Query::HeldFiles { hold, .. }
+                if self.holder_of(&HoldChoice::One(hold.clone())).is_some() =>
+            {
+                self.request_cluster_status(request)?;
+            }
+            Query::HeldFiles { hold, skip } => (request.reply)(self.held_files(&hold, skip)?),
+            Query::IgnoredFiles { skip } => (request.reply)(self.ignored_files(skip)?),
             Query::Approve(choice) | Query::Reject(choice) if self.holder_of(&choice).is_some() => {
                 self.request_cluster_status(request)?;
             }

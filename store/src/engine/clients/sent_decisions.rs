@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pickbox_raft::core::ids::NodeId;
 
-use crate::engine::ports::{Answer, Request};
+use crate::engine::ports::{Answer, Query, Request};
 
 /// A decision that is on its way.
 #[derive(Debug)]
@@ -46,6 +46,11 @@ impl SentDecisions {
     /// Tells the clients of these decisions that the outcome is unknown.
     pub(super) fn give_up(&mut self, is_meant: impl Fn(&SentDecision) -> bool) {
         for (_, sent) in self.waiting.extract_if(.., |_, sent| is_meant(sent)) {
+            if matches!(sent.request.query, Query::HeldFiles { .. }) {
+                let why = format!("{} did not answer. Try again", sent.holder_name);
+                (sent.request.reply)(Answer::TimedOut(why));
+                continue;
+            }
             (sent.request.reply)(Answer::TimedOut(format!(
                 "the decision was sent to {}, but no answer came, so it may or may not have taken effect. Run \
                  `pickbox held` to see whether the deletions are still held",

@@ -152,13 +152,21 @@ impl Engine {
         Ok(lines)
     }
 
-    /// The version of a path after entry `index`. If that entry made one there, it is this version, even if
-    /// the same entry displaced it.
-    pub(in crate::engine) fn version_at(
+    /// What a path held after entry `index`. The file that has the path today may have been elsewhere then.
+    pub(in crate::engine) fn body_as_of(
         &self,
         path: &RelPath,
         index: LogIndex,
-    ) -> Result<Option<FileVersion>, Fatal> {
+    ) -> Result<Option<Body>, Fatal> {
+        Ok(match self.exact_entry(path, index)? {
+            Some(exact) => Some(exact.state.body),
+            None => self.version_at(path, index)?.map(|version| version.body),
+        })
+    }
+
+    /// The version of a path after entry `index`. If that entry made one there, it is this version, even if
+    /// the same entry displaced it.
+    fn version_at(&self, path: &RelPath, index: LogIndex) -> Result<Option<FileVersion>, Fatal> {
         let before = LogIndex::new(index.get().saturating_sub(1));
         let after = Some(HistoryKey { index: before, ordinal: u32::MAX });
         let ended_since = |of| self.index.history(&of, after, ROWS_AT_MAX);

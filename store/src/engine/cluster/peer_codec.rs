@@ -7,6 +7,7 @@ use crate::content_id::ContentId;
 use crate::engine::cluster::pause_order::Order;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse, QUESTIONS_VERSION};
 use crate::engine::peer_message::PeerMessage;
+use crate::engine::ports::HeldFiles;
 use crate::hook_status::HookStatus;
 use crate::mirror_contact::MirrorContact;
 use crate::name::RelPath;
@@ -72,6 +73,7 @@ pub fn examples() -> Vec<Vec<u8>> {
         PeerRequest::FolderMode,
         PeerRequest::Approve { hold: "node2-1".to_owned() },
         PeerRequest::Reject { hold: "node2-1".to_owned() },
+        PeerRequest::HeldFiles { hold: "node2-1".to_owned(), skip: 300 },
     ];
     let tells = [
         PeerResponse::Placed { index },
@@ -86,6 +88,7 @@ pub fn examples() -> Vec<Vec<u8>> {
         PeerResponse::Decided { count: 300 },
         PeerResponse::OverwritesDecided { count: 300 },
         PeerResponse::NoHold { why: "node2 has no hold node2-1".to_owned() },
+        PeerResponse::HeldFiles(HeldFiles { paths: vec![RelPath::root()], more: true }),
     ];
     let asks = asks.map(|question| PeerMessage::Ask { version, number, question });
     let tells = tells.map(|told| PeerMessage::Tell { version, number, told });

@@ -68,6 +68,10 @@ impl Engine {
             PeerRequest::Reject { hold } => {
                 return self.reject_with_escaped(decider(hold), &HoldChoice::One(hold.clone()));
             }
+            PeerRequest::HeldFiles { hold, skip } => match self.held_files(hold, *skip)? {
+                Answer::HeldFiles(page) => PeerResponse::HeldFiles(page),
+                refusal => return self.answer_decider(decider(hold), refusal),
+            },
             PeerRequest::NodeStatus => {
                 self.looked_at();
                 let store = Box::new(self.store_status()?);
@@ -108,6 +112,9 @@ impl Engine {
                 let count = usize::try_from(count).unwrap_or(usize::MAX);
                 let answer = Answer::OverwritesDecided { count };
                 self.clients.barriers.decisions.answer(from, number, answer);
+            }
+            PeerResponse::HeldFiles(page) => {
+                self.clients.barriers.decisions.answer(from, number, Answer::HeldFiles(page));
             }
             PeerResponse::NoHold { why } => {
                 self.clients.barriers.decisions.answer(from, number, Answer::NoHold(why));

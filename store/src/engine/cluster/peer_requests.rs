@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::content_id::ContentId;
 use crate::engine::cluster::pause_order::Order;
+use crate::engine::ports::HeldFiles;
 use crate::name::RelPath;
 use crate::node_status::NodeStatus;
 use crate::why::{NodeFacts, cut};
@@ -53,6 +54,13 @@ pub enum PeerRequest {
     Reject {
         /// The id of the hold.
         hold: String,
+    },
+    /// A page of the files of a hold. It is sent only to nodes that know level 9.
+    HeldFiles {
+        /// The id of the hold.
+        hold: String,
+        /// The number of files on earlier pages.
+        skip: u64,
     },
 }
 
@@ -110,6 +118,8 @@ pub enum PeerResponse {
         /// Its files and directories.
         count: u64,
     },
+    /// The page of the files of a hold.
+    HeldFiles(HeldFiles),
 }
 
 impl PeerResponse {
@@ -125,6 +135,7 @@ impl PeerResponse {
             | Self::Ordered { .. }
             | Self::Decided { .. }
             | Self::OverwritesDecided { .. }
+            | Self::HeldFiles(_)
             | Self::FolderMode { .. } => {}
         }
         self

@@ -45,7 +45,9 @@ impl Engine {
         for request in self.cluster.peer_statuses.take_waiting() {
             match request.query {
                 Query::RaiseLevel => self.raise_level(request, &others),
-                Query::Approve(_) | Query::Reject(_) => self.send_decision(request)?,
+                Query::Approve(_) | Query::Reject(_) | Query::HeldFiles { .. } => {
+                    self.send_decision(request)?;
+                }
                 Query::CompareClocks => self.clocks_received(&others),
                 _ => (request.reply)(Answer::Cluster(Box::new(status.clone()), others.clone())),
             }

@@ -97,6 +97,14 @@ impl PeerStatusCache {
         known.heard.as_ref().map(|(_, status)| &**status)
     }
 
+    /// Whether a node was asked, can be reached, and has not reported since a time.
+    pub(in crate::engine) fn is_awaited(&self, id: NodeId, since_ms: u64) -> bool {
+        self.known.get(&id).is_some_and(|it| {
+            let is_old = it.heard.as_ref().is_none_or(|(heard_ms, _)| *heard_ms < since_ms);
+            it.asked_ms.is_some() && !it.is_unreachable && is_old
+        })
+    }
+
     /// The last status of a node, however old.
     pub(in crate::engine) fn last_heard(&self, id: NodeId) -> Option<&NodeStatus> {
         self.known.get(&id)?.heard.as_ref().map(|(_, status)| &**status)

@@ -13,7 +13,7 @@ impl Engine {
     pub(in crate::engine) fn rules_request(&mut self, request: Request) {
         match request.query.clone() {
             // The entry would stop every member that runs a former version.
-            Query::ChangeRules(_) if self.index.level() < Level::RULES => {
+            Query::ChangeRules(change) if self.index.level() < change.level() => {
                 (request.reply)(Answer::RuleRefused(RuleRefusal::NeedsUpgrade));
             }
             Query::ChangeRules(change) => self.take_write(ApiWrite::new(request, Op::Rule(change))),
@@ -32,6 +32,7 @@ impl Engine {
     pub(in crate::engine) fn rules_changed(&mut self) -> Result<(), Fatal> {
         log::debug!("event=rules_in_force count={}", self.index.rules().all().len());
         self.tell_watcher_rules();
+        self.release_exempt()?;
         self.try_all_kept()
     }
 }

@@ -20,6 +20,7 @@ use crate::engine::ports::{Answer, Freshness, Outgoing, PeerReport, Query, Reque
 use crate::engine::state::Engine;
 use crate::node_status::Rules;
 use crate::op::Op;
+use crate::record::FileId;
 
 /// The founder of a cluster tries to raise the level for so long after its start.
 const FOUNDING_MS: u64 = 60_000;
@@ -67,6 +68,7 @@ impl Engine {
         log::info!("event=level_raised level={}", self.index.level());
         self.lifecycle.bytes_since_checkpoint += CHECKPOINT_LOG_BYTES;
         self.require_current_protocol();
+        self.search_for_ignored(FileId::ROOT);
     }
 
     /// Ends the connections of the first release once later rules apply: it would skip entries that it does not

@@ -1,15 +1,12 @@
 //! Decides when a database in use is copied next, and how much that may disturb its programs.
 
 use crate::contents::CopyEffort;
+use crate::engine::outbound::budget::cost_ms;
 
 /// The least time from the start of one version to the start of the next.
 const REST_MS_MIN: u64 = 1_000;
 /// The longest such time, unless a version travels for longer.
 const REST_MS_MAX: u64 = 10_000;
-/// Between those bounds, copies of one database read about so many bytes a millisecond,
-const REST_BYTES_PER_MS: u64 = 20_000;
-/// and are on their way for one part in so many of the time.
-const TRAVEL_PARTS: u64 = 3;
 /// The pause after a failure grows by this with each one in a row,
 const RETRY_MS: u64 = 100;
 /// up to this.
@@ -66,7 +63,7 @@ impl CopyPace {
 
     pub(super) fn succeeded(&mut self, size: u64, now_ms: u64) {
         let Some(began_ms) = self.began_ms.take() else { return };
-        let rest_ms = (size / REST_BYTES_PER_MS).max((now_ms - began_ms) * TRAVEL_PARTS);
+        let rest_ms = cost_ms(size, now_ms - began_ms);
         self.next_ms = Some(began_ms + rest_ms.clamp(REST_MS_MIN, REST_MS_MAX));
         self.failures = None;
     }

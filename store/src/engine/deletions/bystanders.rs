@@ -1,120 +1,123 @@
 //! Keeps deletions out of a hold that are no part of the mass deletion.
 //!
-//! A deployment creates a maintenance flag, empties a cache and removes the flag. If the flag were held with the cache,
-//! the site would stay closed on all other hosts. Two kinds of deletions therefore pass while others are held:
+//! A deployment empties a cache and removes its maintenance flag. If the flag were held with the cache, the site would
+//! stay closed on all other hosts. So a hold covers the directories that are being emptied, and these deletions pass:
 //!
-//! - Those of files that were created after the hold began, unless they are a mass deletion of their own.
-//! - A few from directories that otherwise keep their files. If they are found together with the mass deletion, they
-//!   must also look like flags: empty, or small and newer than all its files.
+//! - those of files that are newer than the mass deletion;
+//! - those of a directory whose files were all replaced;
+//! - a few from directories that keep their other entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::agreed::level::Level;
-use crate::breaker::{FolderSize, Verdict};
-use crate::engine::deletions::bystander_choice::{Bystanders, Deletion, Occasion};
+use crate::breaker::HoldRule;
+use crate::engine::deletions::losses::{DeletedKind, Deletion, Fate, Loss};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::placed::LocalId;
-use crate::record::Body;
+use crate::record::FileId;
+use crate::series::SeriesEnd;
 
-/// The most deletions in one directory that count as few.
-const PER_DIRECTORY_MAX: usize = 3;
+/// The most deletions that count as few: in one directory, and in one series.
+pub(super) const FEW: usize = 16;
+
+/// The deletions in one directory.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct DirectoryLosses {
+    /// Those that are being decided.
+    pub(super) now: usize,
+    /// Earlier ones of files, within the breaker's window.
+    pub(super) earlier: usize,
+}
+
 impl Engine {
-    /// Lets those of the `fresh` deletions pass that are no part of the mass deletion, and returns the others.
-    pub(super) fn without_bystanders(
-        &mut self,
-        mut fresh: BTreeSet<LocalId>,
-        size: FolderSize,
+    /// The rows among `fresh` that pass beside a mass deletion of the files below `newest`.
+    pub(super) fn bystanders(
+        &self,
+        fresh: &[Deletion],
+        replaced: &[Loss],
+        (newest, end): (FileId, SeriesEnd),
     ) -> Result<BTreeSet<LocalId>, Fatal> {
-        if self.index.level() < Level::RULES {
-            return Ok(fresh);
+        let losses = || self.deletions.held.breaker.losses().map(|(.., loss)| loss);
+        let mut renewed: BTreeSet<_> =
+            replaced.iter().map(|loss| self.vacancy_of(&loss.deletion)).collect();
+        for loss in losses().filter(|loss| loss.fate == Fate::Undecided) {
+            renewed.remove(&self.vacancy_of(&loss.deletion));
         }
-        let occasion =
-            if self.pending.held_count() == 0 { Occasion::First } else { Occasion::Later };
-        if occasion == Occasion::First {
-            self.deletions.bystanders = Bystanders::default();
+        let (passing, others): (Vec<&Deletion>, Vec<_>) = fresh.iter().partition(|it| {
+            it.file >= newest || !renewed.is_empty() && renewed.contains(&self.vacancy_of(it))
+        });
+        let mut passing: BTreeSet<_> = passing.into_iter().map(|it| it.row).collect();
+        // While the series goes on, each directory may be the next to be emptied.
+        if end == SeriesEnd::Cut {
+            return Ok(passing);
         }
-        let began = *self.deletions.bystanders.began.get_or_insert(size.newest);
-        let (newer, older): (Vec<_>, Vec<_>) =
-            self.deletions_of(&fresh)?.into_iter().partition(|it| it.file >= began);
-        let intact = self.intact_directories(&older)?;
-        let (rule, bystanders) = (self.deletions.held.rule, &mut self.deletions.bystanders);
-        let mut passing = bystanders.choose(&older, &intact, occasion, size.now_ms);
-        let files: Vec<_> = newer.iter().filter(|it| it.size.is_some()).map(|it| it.file).collect();
-        if bystanders.breaker.weigh(rule, size, &files) == Verdict::Pass {
-            passing.extend(newer.iter().rev().map(|it| it.row));
+        let mut directories = BTreeMap::<_, DirectoryLosses>::new();
+        for it in &others {
+            directories.entry(it.parent).or_default().now += 1;
         }
-        for id in passing {
-            // A directory stays with the held files in it.
-            if self.count_entries(id)?.0 == 0 {
-                // Unlike a deletion that passed the breaker, this one is not recalled by the hold.
-                self.pending.approve_deletion(id);
-                fresh.remove(&id);
-            }
+        for loss in losses().filter(|it| it.fate != Fate::Undecided && it.deletion.file < newest) {
+            directories.entry(loss.deletion.parent).and_modify(|it| it.earlier += 1);
         }
-        Ok(fresh)
+        let intact = self.intact_directories(&directories)?;
+        let few = others
+            .into_iter()
+            .filter(|it| it.kind != DeletedKind::Directory && intact.contains(&it.parent));
+        let few: Vec<_> = few.map(|it| it.row).collect();
+        // Otherwise an accident that takes one file from each directory would never be held.
+        let so_far = losses().filter(|it| it.fate == Fate::Beside && it.deletion.file < newest);
+        let most = match self.deletions.held.rule {
+            HoldRule::Above { files, .. } => usize::try_from(files).unwrap_or(usize::MAX).max(FEW),
+            HoldRule::Off => usize::MAX,
+        };
+        if few.len() <= FEW && so_far.count() + few.len() <= most {
+            passing.extend(few);
+        }
+        Ok(passing)
     }
 
-    /// The deletions of these rows, the oldest file first.
-    fn deletions_of(&self, rows: &BTreeSet<LocalId>) -> Result<Vec<Deletion>, Fatal> {
-        let mut deletions = Vec::with_capacity(rows.len());
-        for id in rows {
-            let Some(row) = self.row(*id)? else { continue };
-            let Some(base) = row.base else { continue };
-            let size = match base.view.body {
-                Body::File { size, .. } => Some(size),
-                Body::Symlink { .. } => Some(1),
-                Body::Directory => None,
-            };
-            deletions.push(Deletion { row: *id, file: base.id, parent: row.parent, size });
-        }
-        deletions.sort_unstable_by_key(|it| it.file);
-        Ok(deletions)
-    }
-
-    /// The directories of these deletions that still have entries and lost only a few files.
-    fn intact_directories(&self, deletions: &[Deletion]) -> Result<BTreeSet<LocalId>, Fatal> {
-        let mut counts = BTreeMap::<LocalId, usize>::new();
-        for deletion in deletions {
-            *counts.entry(deletion.parent).or_default() += usize::from(deletion.size.is_some());
-        }
+    /// Those of these directories that lose few entries, and keep at least as many.
+    pub(super) fn intact_directories(
+        &self,
+        directories: &BTreeMap<LocalId, DirectoryLosses>,
+    ) -> Result<BTreeSet<LocalId>, Fatal> {
         let mut intact = BTreeSet::new();
-        for (directory, count) in counts {
-            if count > PER_DIRECTORY_MAX || self.pending.is_withheld(directory) {
-                continue;
-            }
-            let (withheld, remaining) = self.count_entries(directory)?;
-            let mut lost = self.deletions.bystanders.passed_in(directory);
-            if withheld > 0 {
-                lost += self.count_withheld_files(directory)?;
-            }
-            if remaining > 0 && lost <= PER_DIRECTORY_MAX {
-                intact.insert(directory);
+        for (id, DirectoryLosses { now, earlier }) in directories {
+            let lost = now + earlier;
+            if lost <= FEW && self.is_standing(*id)? && self.kept_entries(*id, lost)? >= lost {
+                intact.insert(*id);
             }
         }
         Ok(intact)
     }
 
-    /// The numbers of entries in a directory whose deletion is held or awaits the check, and of the others.
-    fn count_entries(&self, directory: LocalId) -> Result<(usize, usize), Fatal> {
-        let (mut withheld, mut remaining, mut after) = (0, 0, None);
-        while let Some(page) = self.next_children(directory, &mut after)? {
-            let gone = page.iter().filter(|(_, id)| self.pending.is_withheld(*id)).count();
-            (withheld, remaining) = (withheld + gone, remaining + page.len() - gone);
-        }
-        Ok((withheld, remaining))
-    }
-
-    /// The number of files and symlinks among the former, counted no further than needed.
-    fn count_withheld_files(&self, directory: LocalId) -> Result<usize, Fatal> {
+    /// The entries of a directory that are files or still hold one, counted up to `most`.
+    fn kept_entries(&self, directory: LocalId, most: usize) -> Result<usize, Fatal> {
         let (mut count, mut after) = (0, None);
-        while count <= PER_DIRECTORY_MAX
+        while count < most
             && let Some(page) = self.next_children(directory, &mut after)?
         {
             for (_, id) in page {
-                count += usize::from(self.pending.is_withheld(id) && self.is_no_directory(id)?);
+                count += usize::from(count < most && self.holds_file(id)?);
             }
         }
         Ok(count)
+    }
+
+    /// Whether a row is a file or symlink on the disk, or a directory with one below it.
+    fn holds_file(&self, top: LocalId) -> Result<bool, Fatal> {
+        let mut stack = vec![(top, None)];
+        while let Some((id, mut after)) = stack.pop() {
+            if self.seen_stat(id)?.is_none() {
+                continue;
+            }
+            if self.is_no_directory(id)? {
+                return Ok(true);
+            }
+            if let Some(page) = self.next_children(id, &mut after)? {
+                stack.push((id, after));
+                stack.extend(page.into_iter().map(|(_, child)| (child, None)));
+            }
+        }
+        Ok(false)
     }
 }

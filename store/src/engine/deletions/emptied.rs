@@ -6,7 +6,7 @@
 //! them, and on no later ones.
 
 use crate::engine::fatal::Fatal;
-use crate::engine::outbound::file_order::WAIT_MS;
+use crate::engine::order::WAIT_MS;
 use crate::engine::pending::prerequisites::{DeletionSearch, Prerequisites};
 use crate::engine::pending::reason::Blocker;
 use crate::engine::state::Engine;

@@ -1,111 +1,169 @@
-//! The deletions that may escape a hold.
+//! The deletions that escaped a hold: the first of its series, and earlier ones that counted towards it.
 //!
-//! The watcher reports lone deletions at once. If they were the first of a mass deletion, they are committed before the
-//! others are held. Rejecting the hold then restores those files from the history. Only this run knows which files they
-//! were; after a restart it takes `pickbox restore`.
+//! They are committed before the hold begins. Rejecting the hold restores them from the history.
 
-use crossbeam_channel::bounded;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::engine::deletions::held_deletions::{ALLOWANCE_MAX, chosen};
+use crate::agreed::level::Level;
+use crate::engine::deletions::bystanders::{DirectoryLosses, FEW};
+use crate::engine::deletions::losses::{Fate, Loss};
 use crate::engine::deletions::rejections::Decider;
+use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
-use crate::engine::ports::{Answer, Freshness, HoldChoice, Outgoing, Query, Request, WatchRequest};
+use crate::engine::gates::Activity;
+use crate::engine::ports::{Answer, Freshness, HoldChoice, Query, Request};
 use crate::engine::state::Engine;
 use crate::files::{Check, Expect, FileAnswer, Source, Step, Transaction};
-use crate::history_rows::{HistoryFilter, Reason};
-use crate::name::{Name, RelPath};
-use crate::placed::LocalId;
-use crate::record::Body;
+use crate::history_rows::{HistoryFilter, HistoryRow, Reason};
+use crate::name::RelPath;
+use crate::record::{Body, FileId};
+use crate::restoring::FileData;
 
-/// Files in one restore. So many may have any size.
-const RESTORED_TOGETHER: usize = 32;
+/// The file in the state directory. Like the rows of a hold, it outlasts a restart.
+const ESCAPED_FILE: &str = "escaped";
 
 impl Engine {
-    /// Tells the watcher how many deletions of a series need not wait: as many as could still follow without a hold.
-    /// That number falls as they are counted, so a series gets half of the way.
-    pub(in crate::engine) fn allow_lone_deletions(&mut self) {
-        let (size, held) = (self.folder_size(), &mut self.deletions.held);
-        let is_near = self.pending.held_count() > 0 || held.doubt.is_some();
-        let margin = if is_near { 0 } else { held.breaker.margin(held.rule, size) };
-        // The first deletion of a series comes on top.
-        let allowance =
-            usize::try_from(margin.saturating_sub(1)).unwrap_or(usize::MAX).min(ALLOWANCE_MAX);
-        if held.allowance.replace(allowance) != Some(allowance) {
-            self.out.push_back(Outgoing::Watch(WatchRequest::AllowLoneDeletions(allowance)));
+    pub(in crate::engine) fn load_escaped(&mut self) -> Result<(), Fatal> {
+        match state_file::load(&self.disk.state.dir()?, ESCAPED_FILE)? {
+            Some(escaped) => self.deletions.rejections.resume(escaped),
+            None => log::warn!("event=escaped_damaged file={ESCAPED_FILE}"),
+        }
+        Ok(())
+    }
+
+    /// Writes the list. If that fails, only this run can restore the files.
+    fn save_escaped(&mut self) {
+        self.deletions.rejections.keep_holds(&self.pending.holds().collect());
+        let escaped = self.deletions.rejections.stored();
+        let save = |dir| state_file::save(&dir, ESCAPED_FILE, &escaped, Survives::PowerCut);
+        if let Err(error) = self.disk.state.dir().map_err(Into::into).and_then(save) {
+            log::warn!("event=escaped_not_saved error=\"{error}\"");
         }
     }
 
-    /// Lets a symlink that was deleted alone wait for a successor, and returns whether it is one. After `rm current;
-    /// ln -s NEW current` the new link may wait long for its targets (P10), and the old one must stay until then.
-    pub(in crate::engine) fn awaits_next_link(
-        &mut self,
-        parent: LocalId,
-        name: &Name,
-    ) -> Result<bool, Fatal> {
-        let Some((id, row)) = self.row_at(parent, name)? else { return Ok(false) };
-        let is_link = matches!(row.seen.and_then(|seen| seen.body), Some(Body::Symlink { .. }));
-        if is_link {
-            self.mark_missing(id);
+    /// Adds the deletions to a hold that passed before it, and belong to the mass deletion of the files below `newest`.
+    /// A few earlier ones from directories that keep their other entries do not.
+    pub(super) fn note_escaped(&mut self, number: u32, newest: FileId) -> Result<(), Fatal> {
+        let held = &self.deletions.held;
+        let began_ms = held.series.began_ms();
+        let has_passed = |loss: &Loss| matches!(loss.fate, Fate::Passed | Fate::Beside);
+        let passed =
+            held.breaker.losses().filter(|(file, _, loss)| has_passed(loss) && *file < newest);
+        let mut passed: Vec<_> = passed.map(|(_, at_ms, loss)| (at_ms, loss.clone())).collect();
+        let may_be_apart = |at_ms: u64, loss: &Loss| at_ms < began_ms || loss.fate == Fate::Beside;
+        let mut directories = BTreeMap::<_, DirectoryLosses>::new();
+        for (_, loss) in passed.iter().filter(|(at_ms, loss)| may_be_apart(*at_ms, loss)) {
+            directories.entry(loss.deletion.parent).or_default().now += 1;
         }
-        Ok(is_link)
+        for (.., loss) in held.breaker.losses().filter(|it| matches!(it.2.fate, Fate::Held(_))) {
+            directories.entry(loss.deletion.parent).and_modify(|it| it.earlier += 1);
+        }
+        let intact = self.intact_directories(&directories)?;
+        let is_apart = |(at_ms, loss): &(u64, Loss)| {
+            may_be_apart(*at_ms, loss) && intact.contains(&loss.deletion.parent)
+        };
+        let are_few =
+            passed.iter().filter(|it| is_apart(it) && it.1.fate == Fate::Passed).count() <= FEW;
+        passed.retain(|it| !is_apart(it) || !are_few && it.1.fate == Fate::Passed);
+        let from_ms = passed.iter().map(|(at_ms, _)| *at_ms).fold(began_ms, u64::min);
+        let mut paths = BTreeSet::new();
+        for path in self.deletions.vacancies.deleted_since(from_ms) {
+            paths.extend(self.index.resolve(path)?.is_none().then(|| path.clone()));
+        }
+        for (_, Loss { deletion, .. }) in passed {
+            self.deletions.held.set_fate(deletion.file, Fate::Escaped(number));
+            paths.insert(deletion.path);
+        }
+        if self.deletions.rejections.add_escaped(number, paths) {
+            self.save_escaped();
+        }
+        Ok(())
     }
 
-    /// Rejects held deletions, and begins to restore the files that escaped them.
+    /// Rejects held changes, and begins to restore the files that escaped them.
     pub(in crate::engine) fn reject_with_escaped(
         &mut self,
         decider: Decider,
         choice: &HoldChoice,
     ) -> Result<(), Fatal> {
-        let holds = chosen(&self.pending, choice, &self.name).unwrap_or_default();
-        let paths = Vec::from_iter(self.deletions.held.escaped_with(&holds));
-        let restores =
-            paths.chunks(RESTORED_TOGETHER).map(|paths| self.restore_of(paths.iter().cloned()));
-        let mut restores = restores.collect::<Result<Vec<_>, _>>()?;
-        restores.retain(|restore| !restore.steps.is_empty());
-        let mut count = match self.reject(choice)? {
-            Answer::Decided { count } if !restores.is_empty() => count,
-            answer => return self.answer_decider(decider, answer),
-        };
-        let (failed, failures) = bounded(restores.len());
-        for restore in restores {
-            let (files, failed) = (restore.steps.len(), failed.clone());
-            count += files;
-            let reply = Box::new(move |outcome| {
-                if !matches!(outcome, Answer::File(FileAnswer::Done(_))) {
-                    log::warn!("event=first_deletion_not_restored outcome={outcome:?}");
-                    // The channel has room for all restores.
-                    let _ = failed.try_send(files);
-                }
-            });
-            let (query, freshness) = (Query::Reject(choice.clone()), Freshness::default());
-            self.bring_back(Request { query, freshness, reply }, restore)?;
+        let holds = self.chosen_holds(choice).unwrap_or_default();
+        let mut paths = Vec::new();
+        for path in self.deletions.rejections.take_escaped(&holds) {
+            // Its deletion may still be in flight.
+            let is_owed =
+                self.outbound.in_flight.is_some() || self.own_deletion_at(&path)?.is_some();
+            paths.extend(is_owed.then_some(path));
         }
-        self.deletions.rejections.push(decider, paths, count, failures, self.clock.now_ms);
+        let answer = self.reject(choice)?;
+        if paths.is_empty() {
+            return self.answer_decider(decider, answer);
+        }
+        self.deletions.rejections.push(decider, answer, paths, self.clock.now_ms);
+        self.save_escaped();
         Ok(())
     }
 
-    /// Answers the rejections whose restores have ended or take long.
+    /// Begins the next restore, and answers the rejections whose restores have ended or take long.
     pub(in crate::engine) fn rejections_turn(&mut self) -> Result<(), Fatal> {
-        for (decider, count) in self.deletions.rejections.take_answers(self.clock.now_ms) {
-            self.answer_decider(decider, Answer::Decided { count })?;
+        let had_open = self.deletions.rejections.has_open();
+        self.deletions.rejections.take_outcome();
+        // The deletions that were in flight at the rejection have to land first.
+        while self.outbound.in_flight.is_none()
+            && self.is_live()
+            && self.knows_leader()
+            && self.may(Activity::Write)
+            && let Some((paths, outcome)) = self.deletions.rejections.next_restore()
+        {
+            let restore = self.restore_of(&paths)?;
+            let count = restore.steps.len();
+            let reply = Box::new(move |answer| {
+                let is_done = matches!(answer, Answer::File(FileAnswer::Done(_)));
+                // The channel has room for the one outcome.
+                let _ =
+                    outcome.try_send(if is_done { Ok(count) } else { Err(format!("{answer:?}")) });
+            });
+            if count == 0 {
+                reply(Answer::File(FileAnswer::Done(self.index.position().index)));
+            } else {
+                let (query, freshness) = (Query::Reject(HoldChoice::All), Freshness::default());
+                self.bring_back(Request { query, freshness, reply }, restore)?;
+            }
+            self.deletions.rejections.take_outcome();
+        }
+        for (decider, answer) in self.deletions.rejections.take_answers(self.clock.now_ms) {
+            self.answer_decider(decider, answer)?;
+        }
+        if had_open && !self.deletions.rejections.has_open() {
+            self.save_escaped();
         }
         Ok(())
     }
 
-    /// The transaction that restores the files which this node deleted last at these paths.
-    fn restore_of(&self, paths: impl IntoIterator<Item = RelPath>) -> Result<Transaction, Fatal> {
+    /// The version that this node deleted last at a path, if the path is still free.
+    fn own_deletion_at(&self, path: &RelPath) -> Result<Option<HistoryRow>, Fatal> {
+        let last = self.index.newest_history(&HistoryFilter::Path(path), 1)?.pop();
+        let is_free = self.index.resolve(path)?.is_none();
+        Ok(last.filter(|it| is_free && (it.reason, it.displaced_by) == (Reason::Deleted, self.me)))
+    }
+
+    /// The transaction that restores what this node deleted last at these paths.
+    fn restore_of(&self, paths: &[RelPath]) -> Result<Transaction, Fatal> {
         let mut restore = Transaction::default();
         for path in paths {
-            if let Some(last) = self.index.newest_history(&HistoryFilter::Path(&path), 1)?.pop()
-                && (last.reason, last.displaced_by) == (Reason::Deleted, self.me)
-                && matches!(last.body, Body::File { .. })
-                && self.index.resolve(&path)?.is_none()
-            {
-                restore.checks.push(Check { path: path.clone(), expect: Expect::Absent });
-                restore
-                    .steps
-                    .push(Step::Put { path, content: Source::Version(last.path, last.made) });
-            }
+            let Some(HistoryRow { body, attributes, made, .. }) = self.own_deletion_at(path)?
+            else {
+                continue;
+            };
+            let content = if self.index.level() >= Level::RULES {
+                Source::Past(Box::new(FileData { body, attributes }))
+            } else if body == Body::Directory {
+                // The files in it bring it back.
+                continue;
+            } else {
+                Source::Version(path.clone(), made)
+            };
+            restore.checks.push(Check { path: path.clone(), expect: Expect::Absent });
+            restore.steps.push(Step::Put { path: path.clone(), content });
         }
         Ok(restore)
     }

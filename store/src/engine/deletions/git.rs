@@ -180,11 +180,12 @@ impl Engine {
         Ok(true)
     }
 
-    /// Whether a row was an object of a repository that has a pack. `git gc` moves thousands of objects into packs and
+    /// Whether a row was an object or a pack of a repository that has a pack. `git gc` moves them into a new pack and
     /// deletes them. If the whole repository is deleted, its packs are deleted too.
     fn is_packed_away(&self, row: &Placed) -> Result<bool, Fatal> {
         let Some(fan_out) = self.row(row.parent)? else { return Ok(false) };
-        if !is_loose_object(&fan_out.name, &row.name) {
+        if !is_loose_object(&fan_out.name, &row.name) && !is_part_of_pack(&fan_out.name, &row.name)
+        {
             return Ok(false);
         }
         let packs = named("pack");
@@ -259,4 +260,11 @@ fn is_loose_object(directory: &Name, name: &Name) -> bool {
         && matches!(name.as_bytes().len(), 38 | 62)
         && is_hex(directory)
         && is_hex(name)
+}
+
+/// Whether the names are those of a pack, or of a file that belongs to one, and of their directory: `pack/pack-ID.*`.
+fn is_part_of_pack(directory: &Name, name: &Name) -> bool {
+    let id = name.as_bytes().strip_prefix(b"pack-").unwrap_or_default();
+    let digits = id.iter().take_while(|byte| byte.is_ascii_hexdigit()).count();
+    directory.as_bytes() == b"pack" && matches!(digits, 40 | 64)
 }

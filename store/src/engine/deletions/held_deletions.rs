@@ -3,10 +3,9 @@
 //! They are known only to the node where the files were deleted. The rule is in [`crate::breaker`]. The row of a
 //! deleted file is in one of these states, which [`Pending`] owns:
 //!
-//! - *fresh*: not weighed yet ([`crate::engine::deletions::weigh`]). The watcher says when it has reported all
-//!   deletions that it knows ([`Sighting::DeletionsComplete`](crate::observation::Sighting::DeletionsComplete)), so a
-//!   single deletion waits only for that. None is weighed during a walk of the folder, which may find the same inode
-//!   elsewhere.
+//! - *fresh*: not weighed yet ([`crate::engine::deletions::weigh`]). None is weighed before the watcher has reported all
+//!   deletions that it knows ([`Sighting::DeletionsComplete`](crate::observation::Sighting::DeletionsComplete)), nor
+//!   during a walk of the folder, which may find the same inode elsewhere.
 //! - *passed*: in the outbox like any change.
 //! - *held*: not proposed before a person approves. The state is stored in the row, so that it survives a restart. It
 //!   ends if the file exists again, or is edited or deleted elsewhere.
@@ -15,35 +14,31 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use crate::breaker::{Breaker, HoldRule, WINDOW_MS};
+use crate::engine::deletions::losses::{Fate, Loss};
 use crate::engine::pending::Pending;
 use crate::engine::ports::{HoldChoice, HoldLine};
+use crate::ignored::IGNORE_FILE;
 use crate::name::RelPath;
 use crate::placed::{HoldNote, LocalId};
+use crate::record::FileId;
+use crate::series::{PAUSE_MS, Series, WAIT_MS_MAX};
 use crate::time::Time;
 
-/// The longest time that deletions wait for the watcher's report to be complete.
-const GATHER_MS_MAX: u64 = 10_000;
-/// Most lone deletions after the first of a series. A rejection restores them all.
-pub(super) const ALLOWANCE_MAX: usize = 255;
+/// A review of the holds is followed by a rest of one millisecond for so many held rows.
+const REVIEWED_PER_MS: usize = 10;
 
 /// The state of the mass-deletion check and of its holds.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct HeldDeletions {
     pub(in crate::engine) rule: HoldRule,
-    pub(in crate::engine) breaker: Breaker,
-
-    /// Since when there are fresh rows.
-    fresh_ms: u64,
-    /// The lone deletions that the fresh ones followed.
-    pub(super) escaped: Vec<RelPath>,
-    /// The allowance of lone deletions that the watcher has, if that is known.
-    pub(super) allowance: Option<usize>,
+    pub(in crate::engine) breaker: Breaker<Loss>,
+    pub(in crate::engine) series: Series,
     /// Whether the watcher may report more deletions at once.
     gathering: bool,
     /// Whether the folder is being walked.
     walking: bool,
-    /// The review of fresh deletions that look like too many.
-    pub(in crate::engine) doubt: Option<DeletionReview>,
+    /// The git work trees of the fresh deletions, while these wait for git.
+    pub(super) work_trees: Option<BTreeSet<RelPath>>,
     /// The inodes of deleted files, with their birth times, and their change times if they had the content of their
     /// base.
     pub(in crate::engine) gone: HashMap<u64, (LocalId, Time, Option<Time>)>,
@@ -52,19 +47,43 @@ pub(in crate::engine) struct HeldDeletions {
     /// The hold that takes more deletions, and until when.
     newest: Option<(HoldNote, u64)>,
     /// Whether the holds of the last run were counted by the breaker.
-    pub(in crate::engine) has_recalled: bool,
+    has_recalled: bool,
     /// The highest number of all holds so far.
     pub(super) last: u32,
+    /// Since when a review of the holds is owed.
+    review_since_ms: Option<u64>,
+    /// When the rest after the last review ends.
+    rested_ms: u64,
+    /// The files of the hold that a client is listing.
+    pub(super) listed: Option<(u32, Vec<RelPath>)>,
 }
 
 /// What is known of a hold besides its rows.
 #[derive(Debug, Default)]
 pub(super) struct HoldFacts {
     pub(super) since_ms: u64,
-    /// Lone deletions that these followed.
-    pub(super) escaped: Vec<RelPath>,
-    /// Whether overwrites are among them.
-    has_overwrites: bool,
+    pub(super) kind: HoldKind,
+    /// The directories of its rows.
+    directories: BTreeSet<LocalId>,
+    /// Until when new files can end it, in milliseconds of this run.
+    young_until_ms: u64,
+    /// The number of its losses, and of those that were replaced since.
+    lost: u64,
+    replaced: u64,
+}
+
+/// Why changes are held.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum HoldKind {
+    /// Too many files were deleted.
+    #[default]
+    Deletions,
+    /// The histories have no room for the deleted files, all of which are older than this one.
+    LargeDeletions(FileId),
+    /// The histories have no room for the old versions.
+    Overwrites,
+    /// An ignore file would take too many files out of the tree.
+    Rules,
 }
 
 impl HeldDeletions {
@@ -82,24 +101,6 @@ impl HeldDeletions {
         self.gathering = false;
     }
 
-    /// The fresh deletions followed a lone one.
-    pub(in crate::engine) fn fresh_began_with(&mut self, path: RelPath) {
-        if self.escaped.len() <= ALLOWANCE_MAX {
-            self.escaped.push(path);
-        }
-    }
-
-    /// The watcher has to be sent its allowance again.
-    pub(in crate::engine) fn allowance_not_taken(&mut self) {
-        self.allowance = None;
-    }
-
-    /// The lone deletions that came before these holds.
-    pub(super) fn escaped_with(&self, numbers: &[u32]) -> BTreeSet<RelPath> {
-        let holds = numbers.iter().filter_map(|number| self.holds.get(number));
-        holds.flat_map(|held| &held.escaped).cloned().collect()
-    }
-
     pub(in crate::engine) fn walk_started(&mut self) {
         self.walking = true;
     }
@@ -108,75 +109,168 @@ impl HeldDeletions {
         self.walking = false;
     }
 
-    /// Whether the fresh deletions are complete, or have waited long enough.
-    pub(in crate::engine) fn is_due(&self, now_ms: u64) -> bool {
-        let waited = now_ms.saturating_sub(self.fresh_ms) >= GATHER_MS_MAX;
-        !self.walking && (!self.gathering || waited)
+    /// Whether the watcher has reported all that it knows, or the fresh deletions have waited long enough.
+    pub(super) fn is_reported(&self, now_ms: u64) -> bool {
+        !self.walking && (!self.gathering || self.series.waited_ms(now_ms) >= WAIT_MS_MAX)
     }
 
-    /// The first of some fresh deletions is known.
-    pub(super) fn begin_fresh(&mut self, now_ms: u64) {
-        (self.fresh_ms, self.doubt, self.escaped) = (now_ms, None, Vec::new());
+    /// The fresh deletions pass or are held now.
+    pub(super) fn decided(&mut self) {
+        self.series.decided();
+        self.work_trees = None;
+        self.gone.clear();
     }
 
-    /// Notes a hold that a row names.
-    pub(super) fn note_hold(&mut self, note: HoldNote) {
-        self.holds.entry(note.number).or_default().since_ms = note.since_ms;
-    }
-
-    /// The same for a hold of overwrites. Returns whether it had none so far.
-    pub(super) fn note_overwrites(&mut self, note: HoldNote) -> bool {
+    /// Notes a hold that a row in this directory names.
+    pub(super) fn note_hold(&mut self, note: HoldNote, directory: LocalId) {
         let facts = self.holds.entry(note.number).or_default();
         facts.since_ms = note.since_ms;
-        !std::mem::replace(&mut facts.has_overwrites, true)
+        facts.directories.insert(directory);
+    }
+
+    /// Notes why a hold was made, unless that is [`HoldKind::Deletions`]. Returns whether that is news.
+    pub(super) fn note_kind(&mut self, number: u32, kind: HoldKind) -> bool {
+        std::mem::replace(&mut self.holds.entry(number).or_default().kind, kind) != kind
+    }
+
+    /// Notes that the histories have no room for the deleted files of a hold.
+    pub(super) fn note_lack_of_room(&mut self, number: u32, newest: FileId) {
+        if let Some(facts) =
+            self.holds.get_mut(&number).filter(|it| it.kind != HoldKind::Overwrites)
+        {
+            facts.kind = HoldKind::LargeDeletions(newest);
+        }
+    }
+
+    /// Notes what became of a deletion, if the breaker counts it.
+    pub(super) fn set_fate(&mut self, file: FileId, fate: Fate) {
+        let Some(loss) = self.breaker.get_mut(file) else { return };
+        loss.fate = fate;
+        if let Fate::Held(number) | Fate::Escaped(number) = fate {
+            self.holds.entry(number).or_default().lost += 1;
+        }
+    }
+
+    /// Notes that a loss of a hold is none any more.
+    pub(super) fn note_replaced(&mut self, number: u32) {
+        self.holds.entry(number).and_modify(|facts| facts.replaced += 1);
+    }
+
+    /// Whether at least half of the losses of a hold were replaced. One new file must not end a hold that was made for
+    /// one file too many.
+    pub(super) fn is_mostly_replaced(&self, number: u32) -> bool {
+        self.holds.get(&number).is_some_and(|it| it.replaced > 0 && it.replaced * 2 >= it.lost)
+    }
+
+    /// The holds that new files can still end.
+    pub(super) fn releasable(&self, now_ms: u64) -> Vec<u32> {
+        let is_young =
+            |it: &HoldFacts| it.kind == HoldKind::Deletions && now_ms < it.young_until_ms;
+        let holds = self.holds.iter().filter(|(_, it)| is_young(it) && self.rule != HoldRule::Off);
+        holds.map(|(number, _)| *number).collect()
+    }
+
+    /// Something happened that may end a hold.
+    pub(super) fn review_soon(&mut self, now_ms: u64) {
+        self.review_since_ms.get_or_insert(now_ms);
+    }
+
+    /// When the holds are reviewed: like a series of deletions, after the last file has arrived.
+    pub(super) fn review_ms(&self, arrived_ms: Option<u64>) -> Option<u64> {
+        let since_ms = self.review_since_ms?;
+        let quiet_ms = arrived_ms.unwrap_or(since_ms) + PAUSE_MS;
+        Some(quiet_ms.min(since_ms + WAIT_MS_MAX).max(self.rested_ms))
+    }
+
+    /// Whether a review is owed. It counts as done then.
+    pub(super) fn begin_review(&mut self, pending: &Pending, now_ms: u64) -> bool {
+        if self.review_since_ms.take().is_none() {
+            return false;
+        }
+        self.drop_decided(pending);
+        self.rested_ms =
+            now_ms + u64::try_from(pending.held_count() / REVIEWED_PER_MS).unwrap_or(0);
+        true
+    }
+
+    /// The open holds.
+    pub(super) fn open<'a>(&'a self, pending: &'a Pending) -> impl Iterator<Item = &'a HoldFacts> {
+        pending.holds().filter_map(|number| self.holds.get(&number))
+    }
+
+    /// The directories that have held rows, or had some.
+    pub(super) fn directories(&self) -> impl Iterator<Item = LocalId> + '_ {
+        self.holds.values().flat_map(|it| &it.directories).copied()
     }
 
     /// Whether overwrites wait for a decision.
     pub(in crate::engine) fn holds_overwrites(&self, pending: &Pending) -> bool {
-        pending.holds().any(|number| self.holds.get(&number).is_some_and(|it| it.has_overwrites))
+        self.open(pending).any(|it| it.kind == HoldKind::Overwrites)
     }
 
-    /// The rows of holds that are younger than the window, by the wall clock. The newest of these holds takes more
-    /// deletions.
-    pub(in crate::engine) fn recall(
-        &mut self,
-        pending: &Pending,
-        now_ms: u64,
-        wall_ms: u64,
-    ) -> Vec<LocalId> {
-        self.has_recalled = true;
-        self.drop_decided(pending);
-        let age_ms = |held: &HoldFacts| wall_ms.saturating_sub(held.since_ms);
-        let young: Vec<_> =
-            self.holds.iter().filter(|(_, held)| age_ms(held) < WINDOW_MS).collect();
-        if let Some((number, held)) = young.last() {
-            let note = HoldNote { number: **number, since_ms: held.since_ms };
-            self.newest = Some((note, now_ms + WINDOW_MS - age_ms(held)));
+    /// The holds of the last run that are younger than the window, by the wall clock; none after the first call. The
+    /// newest of them takes more deletions.
+    pub(super) fn recall(&mut self, pending: &Pending, now_ms: u64, wall_ms: u64) -> Vec<u32> {
+        if std::mem::replace(&mut self.has_recalled, true) {
+            return Vec::new();
         }
-        young.iter().flat_map(|(number, _)| pending.held_in(**number)).collect()
+        self.drop_decided(pending);
+        let mut young = Vec::new();
+        for (number, facts) in self.holds.iter_mut().filter(|(_, it)| it.kind != HoldKind::Rules) {
+            let left_ms = (facts.since_ms + WINDOW_MS).saturating_sub(wall_ms).min(WINDOW_MS);
+            if left_ms > 0 {
+                facts.young_until_ms = now_ms + left_ms;
+                let note = HoldNote { number: *number, since_ms: facts.since_ms };
+                self.newest = Some((note, facts.young_until_ms));
+                young.push(*number);
+            }
+        }
+        young
     }
 
     /// The hold for new deletions: the newest one if it is recent, or a new one.
     pub(super) fn hold_for(&mut self, pending: &Pending, now_ms: u64, wall_ms: u64) -> HoldNote {
         self.drop_decided(pending);
         // Overwrites may be slow, and one decision must cover them all.
-        let of_overwrites = self.holds.iter().rfind(|(_, held)| held.has_overwrites);
+        let of_overwrites = self.holds.iter().rfind(|(_, held)| held.kind == HoldKind::Overwrites);
         let open = self
             .newest
             .filter(|(note, until)| *until >= now_ms && self.holds.contains_key(&note.number))
             .or(of_overwrites
                 .map(|(number, it)| (HoldNote { number: *number, since_ms: it.since_ms }, 0)));
+        let note = open.map_or_else(|| self.new_hold(now_ms, wall_ms), |(note, _)| note);
+        self.newest = Some((note, now_ms + WINDOW_MS));
+        note
+    }
+
+    /// A hold without rows.
+    pub(super) fn new_hold(&mut self, now_ms: u64, wall_ms: u64) -> HoldNote {
         // The number of a decided hold is not used again, so that a late answer cannot decide about another hold.
         let last = self.holds.last_key_value().map_or(0, |(number, _)| *number).max(self.last);
-        let number = last.saturating_add(1);
-        let (note, _) = open.unwrap_or((HoldNote { number, since_ms: wall_ms }, 0));
-        self.newest = Some((note, now_ms + WINDOW_MS));
-        self.last = last.max(note.number);
-        note
+        self.last = last.saturating_add(1);
+        let facts = HoldFacts {
+            since_ms: wall_ms,
+            young_until_ms: now_ms + WINDOW_MS,
+            ..HoldFacts::default()
+        };
+        self.holds.insert(self.last, facts);
+        HoldNote { number: self.last, since_ms: wall_ms }
     }
 
     fn drop_decided(&mut self, pending: &Pending) {
         self.holds.retain(|number, _| pending.held_in(*number).next().is_some());
+    }
+}
+
+impl HoldFacts {
+    /// Whether the histories have no room for what it holds.
+    pub(super) fn lacks_room(&self) -> bool {
+        matches!(self.kind, HoldKind::Overwrites | HoldKind::LargeDeletions(_))
+    }
+
+    /// Whether it has rows in a directory.
+    pub(super) fn covers(&self, directory: LocalId) -> bool {
+        self.directories.contains(&directory)
     }
 }
 
@@ -207,36 +301,39 @@ pub(super) fn chosen(
     }
 }
 
-/// A delay before fresh deletions are held, in which files may turn up that make up for them.
-#[derive(Debug)]
-pub(in crate::engine) struct DeletionReview {
-    pub(super) since_ms: u64,
-    /// When a proposal, a transfer or git was last in progress.
-    pub(super) busy_ms: u64,
-    /// The git work trees of the deleted files.
-    pub(super) work_trees: BTreeSet<RelPath>,
-}
-
 /// The line of STATUS about a hold, with the commands that decide it. It has no file names, because more people may
 /// read STATUS than the folder.
 pub(in crate::engine) fn alarm(line: &HoldLine) -> String {
     let HoldLine { id, node, files, directories, .. } = line;
+    let exemption = "If this is routine, `pickbox held` shows the line `pickbox rule set PATTERN hold=never` that exempts these files";
+    if line.is_of_rules {
+        return format!(
+            "ignore rules are held: a {IGNORE_FILE} file on {node} would stop the replication of many files, and \
+             remove them from mirrors and copies (`pickbox held --files {id}` lists them). Run `pickbox approve {id}` \
+             to apply the rules, or `pickbox reject {id}` to restore the former ones"
+        );
+    }
     if let Some(overwrites) = &line.overwrites {
         let undo = overwrites.undo_command(node).map(|command| {
             format!(", then `{command}` for those that were replicated before the hold")
         });
         return format!(
             "overwrites are held: {files} files were overwritten or replaced on {node}, and the history \
-             has no room for their old versions. The other nodes still have them (`pickbox held` lists \
+             has no room for their old versions. The other nodes still have them (`pickbox held --files {id}` lists \
              them). Run `pickbox approve {id}` to replicate the changes, or `pickbox reject {id}` to \
-             restore the files{}",
+             restore the files{}. {exemption}",
             undo.unwrap_or_default()
         );
     }
+    let why = if line.lacks_room {
+        ", and the history has no room for them. The"
+    } else {
+        " within ten minutes, and the"
+    };
     format!(
         "deletions are held: {files} files and {directories} directories were deleted on \
-         {node} within ten minutes, and the other nodes still have them (`pickbox held` \
+         {node}{why} other nodes still have them (`pickbox held --files {id}` \
          lists them). Run `pickbox approve {id}` to delete them on all nodes, or `pickbox \
-         reject {id}` to restore them"
+         reject {id}` to restore them. {exemption}"
     )
 }

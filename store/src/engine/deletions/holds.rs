@@ -3,16 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::breaker::Verdict;
-use crate::engine::deletions::held_deletions::chosen;
+use crate::breaker::{Breaker, Verdict};
+use crate::engine::deletions::held_deletions::{HoldFacts, HoldKind, chosen};
+use crate::engine::deletions::losses::Fate;
 use crate::engine::disk::state_dir::files_called;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::wall_ms;
-use crate::engine::ports::{Answer, HoldChoice, HoldLine};
+use crate::engine::ports::{Answer, HoldChoice};
 use crate::engine::state::Engine;
 use crate::folder::{FolderError, Kind, NewFile, Properties, Stat};
 use crate::name::Name;
-use crate::node_status::HeldOverwrites;
 use crate::placed::{Hold, HoldNote, LocalId, Placed, Seen};
 use crate::record::Body;
 use crate::time::Time;
@@ -22,26 +22,58 @@ use crate::xattr::Xattrs;
 const GONE_MAX: usize = 262_144;
 /// The beginning of the file name that stores the number of the last hold.
 const NUMBER_FILE: &str = "holds.";
-/// Paths that are listed of a hold.
-const PATHS_MAX: usize = 5;
 
 impl Engine {
     /// The comparison says that a file was deleted here: adds its row to the deletions, or to the outbox.
-    pub(in crate::engine) fn vanished_for_good(&mut self, id: LocalId, row: &Placed) {
+    pub(in crate::engine) fn vanished_for_good(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+    ) -> Result<(), Fatal> {
         match row.hold {
             Some(Hold::Approved | Hold::OverwriteApproved) => self.pending.approve_deletion(id),
+            _ if self.is_never_held_row(row)? => self.pending.approve_deletion(id),
             Some(Hold::Held(note) | Hold::Overwrite(note)) => {
-                self.deletions.held.note_hold(note);
+                self.deletions.held.note_hold(note, row.parent);
                 self.pending.hold(id, note.number);
             }
-            None => {
-                let is_first = self.pending.weighing_count() == 0;
+            None | Some(Hold::Rules(..)) => {
+                let waiting = self.pending.weighing_count();
                 self.pending.check_deletion(id);
-                if is_first && self.pending.is_weighing(id) {
-                    self.deletions.held.begin_fresh(self.clock.now_ms);
+                if self.pending.weighing_count() > waiting {
+                    self.deletions.held.series.deleted(waiting, self.clock.now_ms);
                 }
             }
         }
+        Ok(())
+    }
+
+    /// Whether the rule `hold=never` covers a row: at its path in the log, if it has one.
+    pub(super) fn is_never_held_row(&self, row: &Placed) -> Result<bool, Fatal> {
+        if !self.index.rules().exempts_any() {
+            return Ok(false);
+        }
+        let (path, is_directory) = match &row.base {
+            Some(base) => (self.index.path_of(base.id)?, base.view.body == Body::Directory),
+            None => (self.path_of_row(row.parent)?.map(|it| it.join(&row.name)), false),
+        };
+        Ok(path.is_some_and(|path| self.is_never_held(&path, is_directory)))
+    }
+
+    /// Releases the held changes that a new rule `hold=never` covers.
+    pub(in crate::engine) fn release_exempt(&mut self) -> Result<(), Fatal> {
+        let held: Vec<_> = self.pending.holds().flat_map(|it| self.pending.held_in(it)).collect();
+        let mut exempt = BTreeSet::new();
+        for id in held {
+            // An ignore file is weighed again.
+            if let Some(row) = self.row(id)?
+                && (self.is_never_held_row(&row)? || matches!(row.hold, Some(Hold::Rules(..))))
+            {
+                row.base.and_then(|base| self.deletions.held.breaker.remove(base.id));
+                exempt.insert(id);
+            }
+        }
+        self.release(exempt, None)
     }
 
     /// Stores the inode of a deleted file, because it may turn up elsewhere.
@@ -84,7 +116,7 @@ impl Engine {
         Ok(())
     }
 
-    fn remember_number(&self, number: u32) -> Result<(), Fatal> {
+    pub(super) fn remember_number(&self, number: u32) -> Result<(), Fatal> {
         let root = self.disk.state.dir()?;
         let former = files_called(&root, NUMBER_FILE)?;
         let name = Name::made(format!("{NUMBER_FILE}{number}"));
@@ -99,54 +131,62 @@ impl Engine {
 
     /// The hold that takes further changes.
     pub(super) fn open_hold(&mut self) -> Result<HoldNote, Fatal> {
-        let former = self.deletions.held.last;
-        let note = self.deletions.held.hold_for(
-            &self.pending,
-            self.clock.now_ms,
-            wall_ms(&self.disk.folder),
-        );
+        let (former, wall_ms) = (self.deletions.held.last, wall_ms(&self.disk.folder));
+        let note = self.deletions.held.hold_for(&self.pending, self.clock.now_ms, wall_ms);
         if note.number > former {
             self.remember_number(note.number)?;
         }
-        self.deletions.held.note_hold(note);
         Ok(note)
     }
 
-    /// Those of these deletions that are overwrites in effect, if they are most of them.
-    fn replaced_among(&self, rows: &BTreeSet<LocalId>) -> Result<BTreeSet<LocalId>, Fatal> {
-        let mut replaced = BTreeSet::new();
-        for id in rows.iter().filter(|_| self.has_brake()) {
-            if let Some(row) = self.row(*id)?
-                && let Some(base) = &row.base
-                && self.has_made_way(base.id, &row)?
-            {
-                replaced.insert(*id);
-            }
-        }
-        Ok(if replaced.len() * 2 > rows.len() { replaced } else { BTreeSet::new() })
-    }
-
-    /// Holds deletions, and those that passed before but are not proposed yet.
-    pub(in crate::engine) fn hold(&mut self, mut rows: BTreeSet<LocalId>) -> Result<(), Fatal> {
+    /// Holds deletions, and those that passed before but are not proposed yet. The files of the rows in `overwritten`
+    /// were replaced by others. Returns the number of the hold.
+    pub(super) fn hold(
+        &mut self,
+        mut rows: Vec<LocalId>,
+        overwritten: &BTreeSet<LocalId>,
+    ) -> Result<u32, Fatal> {
+        let note = self.open_hold()?;
         // If a proposal in flight fails, its deletions are weighed again.
-        rows.extend(self.pending.recall_passed());
-        let (note, replaced) = (self.open_hold()?, self.replaced_among(&rows)?);
-        if !replaced.is_empty() {
-            self.deletions.held.note_overwrites(note);
+        let recalled = self.pending.recall_passed();
+        for recalled in self.deletions_of(recalled)? {
+            self.deletions.held.set_fate(recalled.file, Fate::Held(note.number));
+            rows.push(recalled.row);
         }
         for id in rows {
             self.pending.hold(id, note.number);
             let Some(mut row) = self.row(id)? else { continue };
-            row.hold =
-                Some(if replaced.contains(&id) { Hold::Overwrite(note) } else { Hold::Held(note) });
+            self.deletions.held.note_hold(note, row.parent);
+            row.hold = Some(Hold::Held(note));
+            if overwritten.contains(&id) {
+                self.deletions.held.note_kind(note.number, HoldKind::Overwrites);
+                row.hold = Some(Hold::Overwrite(note));
+            }
             self.set_row(id, Some(&row))?;
         }
-        if let Some(held) = self.deletions.held.holds.get_mut(&note.number) {
-            held.escaped.append(&mut self.deletions.held.escaped);
-        }
+        self.deletions.held.review_soon(self.clock.now_ms);
         let rows = self.pending.held_in(note.number).count();
         self.metrics.counters.holds += 1;
         log::error!("event=deletions_held hold={} count={rows}", self.hold_name(note.number));
+        Ok(note.number)
+    }
+
+    /// Lets held rows go on. With `approval`, nothing holds them again.
+    pub(super) fn release(
+        &mut self,
+        rows: BTreeSet<LocalId>,
+        approval: Option<fn(&Placed) -> Hold>,
+    ) -> Result<(), Fatal> {
+        for id in rows {
+            self.pending.forget_deletion(id);
+            let Some(mut row) = self.row(id)? else { continue };
+            row.hold = approval.map(|approval| approval(&row));
+            self.set_row(id, Some(&row))?;
+            if row.seen.is_none() {
+                self.pending.approve_deletion(id);
+            }
+            self.settle(id)?;
+        }
         Ok(())
     }
 
@@ -155,39 +195,8 @@ impl Engine {
         format!("{}-{number}", self.name)
     }
 
-    /// All holds, the oldest first.
-    pub(in crate::engine) fn holds(&self) -> Result<Vec<HoldLine>, Fatal> {
-        let mut lines = Vec::new();
-        for number in self.pending.holds() {
-            let Some(held) = self.deletions.held.holds.get(&number) else { continue };
-            let since_ms = held.since_ms;
-            let (mut files, mut directories, mut paths) = (0, 0, Vec::new());
-            let mut overwritten = 0;
-            for id in self.pending.held_in(number) {
-                let Some(row) = self.row(id)? else { continue };
-                overwritten += u64::from(is_overwritten(&row));
-                if row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory) {
-                    directories += 1;
-                    continue;
-                }
-                files += 1;
-                if paths.len() < PATHS_MAX {
-                    paths.extend(self.path_of_row(id)?);
-                }
-            }
-            let id = self.hold_name(number);
-            let node = self.name.clone();
-            let overwrites = (overwritten > 0).then(|| HeldOverwrites {
-                id: id.clone(),
-                files: overwritten,
-                undo_since: self.deletions.overwrites.count.brake.worst().map(|(at, _)| at.get()),
-            });
-            lines.push(HoldLine { id, node, since_ms, files, directories, paths, overwrites });
-        }
-        Ok(lines)
-    }
-
-    fn chosen_rows(&self, choice: &HoldChoice) -> Result<BTreeSet<LocalId>, String> {
+    /// The numbers of the holds that a person means.
+    pub(super) fn chosen_holds(&self, choice: &HoldChoice) -> Result<Vec<u32>, String> {
         // The holds of the former run are found again when the log has been replayed.
         if !self.is_live() {
             return Err(format!(
@@ -196,7 +205,11 @@ impl Engine {
                 self.name
             ));
         }
-        let holds = chosen(&self.pending, choice, &self.name)?;
+        chosen(&self.pending, choice, &self.name)
+    }
+
+    fn chosen_rows(&self, choice: &HoldChoice) -> Result<BTreeSet<LocalId>, String> {
+        let holds = self.chosen_holds(choice)?;
         Ok(holds.into_iter().flat_map(|number| self.pending.held_in(number)).collect())
     }
 
@@ -206,12 +219,28 @@ impl Engine {
         self.row(id).is_ok_and(|row| row.as_ref().is_some_and(is_overwritten))
     }
 
-    /// The answer to a decision about these rows.
-    fn decided_answer(&self, rows: &BTreeSet<LocalId>) -> Answer {
+    /// Whether a held row is an ignore file.
+    pub(in crate::engine) fn is_held_rules(&self, id: LocalId) -> bool {
+        self.row(id).is_ok_and(|row| matches!(row.and_then(|it| it.hold), Some(Hold::Rules(..))))
+    }
+
+    /// Notes a person's decision about these rows, which are still held, and returns the answer.
+    fn note_decision(&mut self, rows: &BTreeSet<LocalId>, verdict: Verdict) -> Answer {
         let count = rows.len();
+        let done = if verdict == Verdict::Pass { "approved" } else { "rejected" };
+        if rows.iter().all(|id| self.is_held_rules(*id)) {
+            log::warn!("event=ignore_rules_{done} count={count}");
+            return Answer::OverwritesDecided { count };
+        }
+        self.deletions.held.breaker = Breaker::default();
+        if self.deletions.held.open(&self.pending).any(HoldFacts::lacks_room) {
+            self.overwrites_decided(verdict);
+        }
         if rows.iter().any(|id| self.is_held_overwrite(*id)) {
+            log::warn!("event=overwrites_{done} count={count}");
             Answer::OverwritesDecided { count }
         } else {
+            log::warn!("event=deletions_{done} count={count}");
             Answer::Decided { count }
         }
     }
@@ -222,22 +251,12 @@ impl Engine {
             Ok(rows) => rows,
             Err(why) => return Ok(Answer::NoHold(why)),
         };
-        let (count, answer) = (rows.len(), self.decided_answer(&rows));
-        for id in rows {
-            self.pending.forget_deletion(id);
-            let Some(mut row) = self.row(id)? else { continue };
-            row.hold =
-                Some(if is_overwritten(&row) { Hold::OverwriteApproved } else { Hold::Approved });
-            self.set_row(id, Some(&row))?;
-            self.settle(id)?;
-        }
-        self.deletions.held.breaker.forget();
-        if matches!(answer, Answer::OverwritesDecided { .. }) {
-            self.overwrites_decided(Verdict::Pass);
-            log::warn!("event=overwrites_approved count={count}");
-        } else {
-            log::warn!("event=deletions_approved count={count}");
-        }
+        let answer = self.note_decision(&rows, Verdict::Pass);
+        let approval = |row: &Placed| match row.hold {
+            Some(Hold::Overwrite(_) | Hold::Rules(..)) => Hold::OverwriteApproved,
+            _ => Hold::Approved,
+        };
+        self.release(rows, Some(approval))?;
         Ok(answer)
     }
 
@@ -247,8 +266,8 @@ impl Engine {
             Ok(rows) => rows,
             Err(why) => return Ok(Answer::NoHold(why)),
         };
-        let (count, answer) = (rows.len(), self.decided_answer(&rows));
-        let mut deepest_first = Vec::with_capacity(count);
+        let answer = self.note_decision(&rows, Verdict::Hold);
+        let mut deepest_first = Vec::with_capacity(rows.len());
         for id in rows {
             self.pending.forget_deletion(id);
             match self.row(id)? {
@@ -262,18 +281,11 @@ impl Engine {
             // A file of the log without a row is placed.
             self.set_row(id, None)?;
         }
-        self.deletions.held.breaker.forget();
-        if matches!(answer, Answer::OverwritesDecided { .. }) {
-            self.overwrites_decided(Verdict::Hold);
-            log::warn!("event=overwrites_rejected count={count}");
-        } else {
-            log::warn!("event=deletions_rejected count={count}");
-        }
         Ok(answer)
     }
 }
 
-fn is_overwritten(row: &Placed) -> bool {
+pub(super) fn is_overwritten(row: &Placed) -> bool {
     matches!(row.hold, Some(Hold::Overwrite(_)))
 }
 

@@ -1,4 +1,11 @@
-mod bystander_choice;
+//! The guard against accidents. It holds the changes of this node for a person, for two reasons:
+//!
+//! - Many files go, and nothing takes their place (`weigh`, `losses`, `replacements`). To ignore many files is the same
+//!   for the cluster's tree (`rule_holds`).
+//! - Bytes would be lost that no history can keep, whether they are deleted or overwritten (`overwrites`).
+//!
+//! `bystanders` keeps unrelated deletions out of a hold. `holds` decides it, and `escaped` restores what passed before.
+
 mod bystanders;
 mod emptied;
 mod escaped;
@@ -6,33 +13,38 @@ mod git;
 mod git_paths;
 pub(super) mod held_deletions;
 mod holds;
+mod listing;
+mod losses;
 pub(super) mod overwrite_count;
 mod overwrites;
 pub(super) mod rejections;
+mod replacements;
 mod repositories;
-mod successors;
+mod rule_holds;
+mod vacancies;
 mod vanish;
 mod weigh;
 
-use self::bystander_choice::Bystanders;
 use self::held_deletions::HeldDeletions;
 use self::overwrite_count::Overwrites;
 use self::rejections::OpenRejections;
 use self::repositories::Repositories;
+use self::vacancies::Vacancies;
 use crate::brake::BrakeRule;
 use crate::breaker::HoldRule;
 
 /// A file that lost its place to another one may be found elsewhere for this time. Then it counts as deleted.
 pub(super) const MISSING_MS: u64 = 500;
 
-/// What the checks for mass deletion and mass overwriting know.
+/// What the guard knows.
 #[derive(Debug)]
 pub(super) struct Deletions {
     pub(super) held: HeldDeletions,
     pub(super) rejections: OpenRejections,
     overwrites: Overwrites,
     repositories: Repositories,
-    bystanders: Bystanders,
+    vacancies: Vacancies,
+    ignored_lately: Vec<rule_holds::IgnoredLately>,
 }
 
 impl Deletions {
@@ -42,7 +54,8 @@ impl Deletions {
             rejections: OpenRejections::default(),
             overwrites: Overwrites::by(brake),
             repositories: Repositories::default(),
-            bystanders: Bystanders::default(),
+            vacancies: Vacancies::default(),
+            ignored_lately: Vec::new(),
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::record::FileId;
 pub(in crate::engine) struct Overwrites {
     pub(super) rule: BrakeRule,
     pub(super) count: OverwriteCount,
-    /// When the other nodes were first asked for their room in this run, and when last.
+    /// When the other nodes were first asked for their room in this run or after a pause, and when last.
     pub(super) asked_ms: Option<(u64, u64)>,
     /// The bytes that this node has made snapshots pin since then.
     pub(super) pinned_bytes: u64,
@@ -28,8 +28,6 @@ pub(super) struct OverwriteCount {
     pub(super) room: HistoryRoom,
     /// The bytes that snapshots can still pin on the other nodes.
     pub(super) pinnable_bytes: u64,
-    /// The number of files that were deleted and then made again, without a long pause, and the time of the last one.
-    pub(super) recreated: (u64, u64),
 }
 
 /// The count with the overwrites of a proposal in the making.

@@ -1,7 +1,7 @@
-//! Holds mass overwriting before the last good versions would leave the histories. The rule is in [`crate::brake`].
+//! Holds changes before the last good versions would leave the histories. The rule is in [`crate::brake`].
 //!
-//! An overwrite is a new content of a file, however a program wrote it, or the deletion of a file that has a
-//! [successor](super::successors). It is weighed when it is about to be proposed, and counted when it is applied.
+//! Bytes count alike whether their file is deleted, overwritten, or replaced under any name. A change is weighed when it
+//! is about to be proposed, and counted when it is applied. A series of deletions is also weighed as a whole before that.
 //! Writes of clients, which include restores, are neither.
 //!
 //! Held overwrites share the holds of deletions. Their rows carry [`Hold::Overwrite`], which survives a restart.
@@ -12,9 +12,11 @@ use crate::agreed::Touched;
 use crate::agreed::level::Level;
 use crate::brake::{Brake, BrakeRule, DisplacedVersion, HistoryRoom};
 use crate::breaker::Verdict;
-use crate::content_id::ContentId;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::cluster::peer_requests::PeerRequest;
 use crate::engine::cluster::peer_status_cache::ANSWER_MS;
+use crate::engine::deletions::held_deletions::{HoldFacts, HoldKind};
+use crate::engine::deletions::losses::{DeletedKind, Deletion, Fate, Loss};
 use crate::engine::deletions::overwrite_count::{DraftCount, HistoryCost};
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::deleted_id;
@@ -24,6 +26,7 @@ use crate::engine::pending::reason::Blocker;
 use crate::engine::state::Engine;
 use crate::folder::Space;
 use crate::history_rows::HistoryFilter;
+use crate::ignored::is_ignore_file;
 use crate::op::{Change, Op};
 use crate::placed::{Hold, LocalId, Placed};
 use crate::reconcile::{Decision, Part};
@@ -83,40 +86,126 @@ impl Engine {
         row: &Placed,
         draft: &DraftCount,
     ) -> Result<Result<HistoryCost, Blocker>, Fatal> {
-        let is_holding = self.deletions.held.holds_overwrites(&self.pending);
-        // These files could fill the other disks, whose histories would shrink then.
-        if is_holding
-            && self.pending.is_queued(id)
-            && !is_approved(row)
-            && self.is_successor(row)?
-        {
+        let open = || self.deletions.held.open(&self.pending).filter(|it| it.lacks_room());
+        let (is_holding, is_covered) =
+            (open().next().is_some(), open().any(|it| it.covers(row.parent)));
+        if is_covered && self.takes_room(id, row)? {
             self.hold_overwrite(id, row)?;
             return Ok(Err(Blocker::HeldDeletion));
         }
         let Some((file, version, content)) = self.displaced_by_row(id, row)? else {
             return Ok(Ok(HistoryCost::Nothing));
         };
-        if draft.contents.contains(&content) {
-            return Ok(Ok(HistoryCost::Nothing));
-        }
         if !is_holding {
             self.deletions.overwrites.count.brake.expire(wall_ms(&self.disk.folder));
         }
-        if !self.knows_room(version, draft)? {
+        if !draft.contents.contains(&content) && !self.knows_room(version, draft)? {
             return Ok(Err(Blocker::OtherChange));
         }
-        if self.stays_pinned(version, draft.pinned_bytes) && !is_holding {
-            return Ok(Ok(HistoryCost::Pinned(version.bytes())));
+        let mut room = self.deletions.overwrites.count.room;
+        if is_holding && !is_covered && version.size <= INLINE_BYTES_MAX {
+            // A hold must not keep a renewed certificate back, so small files elsewhere may use some of the spare tenth.
+            room = HistoryRoom {
+                bytes: room.bytes.saturating_add(room.bytes / 20),
+                versions: room.versions.saturating_add(room.versions / 20),
+            };
+        }
+        match self.cost_of((version, content), room, draft) {
+            Some(cost) => Ok(Ok(cost)),
+            None if row.seen.is_some() && self.is_busy_file(id, file)? => {
+                Ok(Ok(HistoryCost::Version(version, content)))
+            }
+            None => self.hold_overwrite(id, row).map(|()| Err(Blocker::HeldDeletion)),
+        }
+    }
+
+    /// What displacing one more version costs; `None` if the histories have no room for it.
+    fn cost_of(
+        &self,
+        (version, content): (DisplacedVersion, ContentId),
+        room: HistoryRoom,
+        draft: &DraftCount,
+    ) -> Option<HistoryCost> {
+        if version.size == 0 || draft.contents.contains(&content) {
+            return Some(HistoryCost::Nothing);
+        }
+        if self.stays_pinned(version, draft.pinned_bytes) {
+            return Some(HistoryCost::Pinned(version.bytes()));
         }
         let state = &self.deletions.overwrites;
         let brake = draft.brake.as_ref().unwrap_or(&state.count.brake);
-        let joins = is_holding && brake.worst().is_some_and(|(since, _)| version.made <= since);
-        let verdict = brake.weigh(state.rule, state.count.room, version);
-        if verdict == Verdict::Pass && !joins || self.is_busy_file(id, file)? {
-            return Ok(Ok(HistoryCost::Version(version, content)));
+        (brake.weigh(state.rule, room, version) == Verdict::Pass)
+            .then_some(HistoryCost::Version(version, content))
+    }
+
+    /// Whether a queued row is a new large file, which the other nodes would store in the space that their histories
+    /// have borrowed.
+    fn takes_room(&self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
+        let is_large = row.seen.as_ref().is_some_and(|seen| seen.stat.size > INLINE_BYTES_MAX);
+        Ok(row.base.is_none() && is_large && row.content().is_some() && self.is_weighed(id, row)?)
+    }
+
+    fn is_weighed(&self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
+        Ok(self.has_brake()
+            && self.pending.is_queued(id)
+            && !is_approved(row)
+            && !is_ignore_file(&row.name)
+            && !self.is_never_held_row(row)?)
+    }
+
+    /// As [`Self::knows_room`], for a series of deletions.
+    pub(super) fn knows_room_for(&mut self, fresh: &[Deletion]) -> Result<bool, Fatal> {
+        let versions = fresh.iter().filter_map(|it| match it.kind {
+            DeletedKind::File(version, _) => Some(version.bytes()),
+            DeletedKind::Directory | DeletedKind::Symlink => None,
+        });
+        let is_mass = fresh.len() > 1 && versions.fold(0, u64::saturating_add) > ROOM_MIN.bytes;
+        if is_mass && self.has_brake() { self.ask_for_room(ASK_MS) } else { Ok(true) }
+    }
+
+    /// If the histories have no room for the files of the `fresh` deletions: an id above those of all files that belong
+    /// to the mass deletion. `newest` is above all ids.
+    pub(super) fn exceeding_room(
+        &mut self,
+        fresh: &[Deletion],
+        newest: FileId,
+    ) -> Result<Option<FileId>, Fatal> {
+        if !self.has_brake() {
+            return Ok(None);
         }
-        self.hold_overwrite(id, row)?;
-        Ok(Err(Blocker::HeldDeletion))
+        let open = || self.deletions.held.open(&self.pending);
+        let held_newest = open().find_map(|it| match it.kind {
+            HoldKind::LargeDeletions(newest) => Some(newest),
+            _ => None,
+        });
+        if !open().any(HoldFacts::lacks_room) {
+            self.deletions.overwrites.count.brake.expire(wall_ms(&self.disk.folder));
+        }
+        let (room, mut draft) = (self.deletions.overwrites.count.room, DraftCount::default());
+        for deletion in fresh {
+            let DeletedKind::File(version, content) = deletion.kind else { continue };
+            match self.cost_of((version, content), room, &draft) {
+                _ if self.has_other_holder(deletion.file, content)? => {}
+                Some(cost) => self.count_drafted(cost, &mut draft),
+                None => return Ok(Some(newest)),
+            }
+        }
+        // The rest of a series that is held belongs to it, although it would fit by itself.
+        let held = &self.deletions.held;
+        let goes_on = |(_, at_ms, loss): (_, u64, &Loss)| {
+            at_ms >= held.series.began_ms() && matches!(loss.fate, Fate::Held(_))
+        };
+        Ok(held_newest.filter(|_| held.breaker.losses().any(goes_on)))
+    }
+
+    /// Whether another file still has a content.
+    fn has_other_holder(&self, file: FileId, content: ContentId) -> Result<bool, Fatal> {
+        for other in self.index.holders_of_content(content, LOOKED_MAX)? {
+            if other != file && self.still_has_content(other, content)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Adds a change that a draft has taken to its count.
@@ -142,26 +231,22 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Result<Option<(FileId, DisplacedVersion, ContentId)>, Fatal> {
-        let is_weighed = self.has_brake() && self.pending.is_queued(id) && !is_approved(row);
-        let Some(base) = row.base.as_ref().filter(|_| is_weighed) else { return Ok(None) };
+        let Some(base) = &row.base else { return Ok(None) };
+        if !self.is_weighed(id, row)? {
+            return Ok(None);
+        }
         // An edit of an outdated version becomes a conflict copy.
         let record = self.index.record(base.id)?.filter(|record| record.version == base.version);
         let Some((version, content)) = record.as_ref().and_then(version_of) else {
             return Ok(None);
         };
-        let is_overwrite = match row.content() {
-            Some(new) => new != content && !self.was_version_of(new, base.id, row)?,
-            None => {
-                row.seen.is_some() || self.has_made_way(base.id, row)? || self.recreates_files()
-            }
-        };
-        if !is_overwrite {
+        if let Some(new) = row.content()
+            && (new == content || self.was_version_of(new, base.id, row)?)
+        {
             return Ok(None);
         }
-        for other in self.index.holders_of_content(content, LOOKED_MAX)? {
-            if other != base.id && self.still_has_content(other, content)? {
-                return Ok(None);
-            }
+        if self.has_other_holder(base.id, content)? {
+            return Ok(None);
         }
         Ok(Some((base.id, version, content)))
     }
@@ -212,7 +297,7 @@ impl Engine {
 
     /// Asks the other nodes for their room when it begins to matter. False while their first answers are awaited.
     fn knows_room(&mut self, version: DisplacedVersion, draft: &DraftCount) -> Result<bool, Fatal> {
-        let (state, now_ms) = (&self.deletions.overwrites, self.clock.now_ms);
+        let state = &self.deletions.overwrites;
         let brake = draft.brake.as_ref().unwrap_or(&state.count.brake);
         let pinned = state.pinned_bytes.saturating_add(draft.pinned_bytes);
         let is_mass = brake.weigh(state.rule, ROOM_MIN, version) == Verdict::Hold
@@ -221,7 +306,15 @@ impl Engine {
         if !is_mass && version.bytes() <= ROOM_MIN.bytes {
             return Ok(true);
         }
-        let (every_ms, asked_ms) = (if is_mass { ASK_MS } else { ASK_SELDOM_MS }, state.asked_ms);
+        self.ask_for_room(if is_mass { ASK_MS } else { ASK_SELDOM_MS })
+    }
+
+    /// Asks the other nodes for their room, unless they were asked within `every_ms`. False while the answers are
+    /// awaited: the first of a run, and for many files the first after a pause, in which the disks may have filled.
+    fn ask_for_room(&mut self, every_ms: u64) -> Result<bool, Fatal> {
+        let (now_ms, asked_ms) = (self.clock.now_ms, self.deletions.overwrites.asked_ms);
+        let asked_ms =
+            asked_ms.filter(|(_, last_ms)| every_ms > ASK_MS || now_ms < last_ms + ASK_SELDOM_MS);
         let first_ms = asked_ms.map_or(now_ms, |(first_ms, _)| first_ms);
         let peers = self.peers();
         if asked_ms.is_none_or(|(_, last_ms)| now_ms >= last_ms + every_ms) {
@@ -236,13 +329,15 @@ impl Engine {
                 }
             }
         }
-        let heard = self.take_room_of(&peers);
-        Ok(heard == peers.len() || now_ms >= first_ms + ANSWER_MS)
+        self.take_room_of(&peers);
+        let statuses = &self.cluster.peer_statuses;
+        let is_awaited = |peer: &NodeId| statuses.is_awaited(*peer, first_ms);
+        Ok(now_ms >= first_ms + ANSWER_MS || !peers.iter().any(is_awaited))
     }
 
-    /// Takes the room from the last reports of these nodes, and returns how many have reported. The largest one counts,
-    /// because one copy of a version is enough to bring it back.
-    fn take_room_of(&mut self, peers: &[NodeId]) -> usize {
+    /// Takes the room from the last reports of these nodes. The largest one counts, because one copy of a version is
+    /// enough to bring it back.
+    fn take_room_of(&mut self, peers: &[NodeId]) {
         let statuses = &self.cluster.peer_statuses;
         let reports = peers.iter().filter_map(|peer| {
             let status = statuses.last_heard(*peer)?;
@@ -255,12 +350,12 @@ impl Engine {
             let count = &mut self.deletions.overwrites.count;
             (count.room, count.pinnable_bytes) = (*room, *pinnable_bytes);
         }
-        reports.len()
     }
 
     fn hold_overwrite(&mut self, id: LocalId, row: &Placed) -> Result<(), Fatal> {
         let note = self.open_hold()?;
-        if self.deletions.held.note_overwrites(note) {
+        self.deletions.held.note_hold(note, row.parent);
+        if self.deletions.held.note_kind(note.number, HoldKind::Overwrites) {
             self.metrics.counters.holds += 1;
             log::error!("event=overwrites_held hold={}", self.hold_name(note.number));
         }
@@ -274,7 +369,7 @@ impl Engine {
     fn end_held_offer(&mut self, id: LocalId) {
         self.cancel_offer(id);
         self.contents.changing.forget(id);
-        self.contents.transfers.file_order.offer_over(id);
+        self.order.offer_over(id);
         self.outbound.data.remove(id);
     }
 
@@ -285,7 +380,7 @@ impl Engine {
         row: &mut Placed,
         decision: &Decision,
     ) -> Result<bool, Fatal> {
-        let (Some(hold @ (Hold::Overwrite(_) | Hold::OverwriteApproved)), true) =
+        let (Some(hold @ (Hold::Overwrite(_) | Hold::OverwriteApproved | Hold::Rules(..))), true) =
             (row.hold, self.is_live())
         else {
             return Ok(false);
@@ -300,13 +395,20 @@ impl Engine {
             _ => false,
         };
         match hold {
-            Hold::Overwrite(note) if displaces => {
-                self.deletions.held.note_overwrites(note);
+            Hold::Rules(note, content) if displaces && row.content() == Some(content) => {
+                self.deletions.held.note_hold(note, row.parent);
+                self.deletions.held.note_kind(note.number, HoldKind::Rules);
+                self.pending.hold(id, note.number);
+                return Ok(true);
+            }
+            Hold::Overwrite(note) if displaces && !self.is_never_held_row(row)? => {
+                self.deletions.held.note_hold(note, row.parent);
+                self.deletions.held.note_kind(note.number, HoldKind::Overwrites);
                 self.pending.hold(id, note.number);
                 self.end_held_offer(id);
                 return Ok(true);
             }
-            _ if displaces => {}
+            Hold::OverwriteApproved if displaces => {}
             _ => {
                 row.hold = None;
                 self.set_row(id, Some(row))?;
@@ -336,7 +438,6 @@ impl Engine {
             let op = change.ops.get(touch.op).filter(|_| origin == self.me && !is_restore);
             let displaced = match op {
                 Some(Op::Replace { .. } | Op::Delete { .. }) => self.displaced_by_entry(touch)?,
-                Some(Op::Create { .. }) => self.deleted_before(touch, change.wall_ms)?,
                 _ => None,
             };
             counted.extend(displaced);
@@ -370,7 +471,7 @@ impl Engine {
             self.checkpoint_within(STORE_MS);
             return Ok(None);
         }
-        if touch.after.is_none() && !self.was_succeeded(before)? {
+        if touch.path.as_ref().is_some_and(|path| self.is_never_held(path, false)) {
             return Ok(None);
         }
         let last = self.index.position().index.previous();
@@ -398,9 +499,7 @@ impl Engine {
     pub(super) fn overwrites_decided(&mut self, verdict: Verdict) {
         let state = &mut self.deletions.overwrites;
         match verdict {
-            Verdict::Pass => {
-                (state.count.brake, state.count.recreated) = (Brake::default(), (0, 0));
-            }
+            Verdict::Pass => state.count.brake = Brake::default(),
             Verdict::Hold => state.count.brake.renew(wall_ms(&self.disk.folder)),
         }
         state.busy.clear();
@@ -409,7 +508,7 @@ impl Engine {
 
     /// Has the cluster's version placed over a held one, which goes to the history of this node.
     pub(super) fn reject_overwrite(&mut self, id: LocalId, row: Placed) -> Result<(), Fatal> {
-        // A successor is removed like a file that the log has deleted.
+        // A new file is removed like a file that the log has deleted.
         let file = row.base.as_ref().map_or_else(|| deleted_id(id), |base| base.id);
         if let (Some(content), Some(path)) = (row.content(), self.path_of_row(id)?) {
             log::warn!("event=overwrite_rejected path=\"{path}\" content={content}");

@@ -1,13 +1,17 @@
-//! Rejections of holds that are still restoring the files that [escaped](super::escaped).
+//! The files that [escaped](super::escaped) holds, and the rejections that are restoring them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
-use crossbeam_channel::{Receiver, TryRecvError};
+use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
 use pickbox_raft::core::ids::NodeId;
+use serde::{Deserialize, Serialize};
 
 use crate::engine::ports::{Answer, Request};
 use crate::name::RelPath;
 
+/// Files in one restore. So many may have any size.
+const RESTORED_TOGETHER: usize = 32;
 /// The answer waits so long for the restores. A client or another node gives up after ten seconds.
 pub(in crate::engine) const RESTORES_AWAITED_MS: u64 = 5_000;
 
@@ -30,48 +34,125 @@ pub(in crate::engine) struct RestoreId {
     file: usize,
 }
 
+/// The number of files that a restore brought back, or why it failed.
+pub(super) type RestoreOutcome = Result<usize, String>;
+
 #[derive(Debug)]
 struct OpenRejection {
-    /// `None` once it has its answer.
-    decider: Option<Decider>,
+    /// Who waits, and the answer so far; `None` once it was given.
+    waiting: Option<(Decider, Answer)>,
     answer_ms: u64,
+    /// In order, so that a directory comes before its entries.
     escaped: Vec<RelPath>,
-    /// Files and directories that come back.
-    count: usize,
-    /// Each restore holds a sender until it ends, and sends the number of its files if it fails.
-    failures: Receiver<usize>,
+    /// So many of them are done.
+    done: usize,
+    /// Up to here they are restored one by one, because one of them made a restore of several fail.
+    singly_until: usize,
+    restored: usize,
 }
 
-/// All rejections whose restores have not ended.
+impl OpenRejection {
+    fn new(waiting: Option<(Decider, Answer)>, escaped: Vec<RelPath>, answer_ms: u64) -> Self {
+        Self { waiting, answer_ms, escaped, done: 0, singly_until: 0, restored: 0 }
+    }
+
+    /// The files of its next restore.
+    fn next(&self) -> Range<usize> {
+        let most = if self.done < self.singly_until { 1 } else { RESTORED_TOGETHER };
+        self.done..self.escaped.len().min(self.done + most)
+    }
+
+    /// Takes its answer, which counts the files that are back or on their way.
+    fn take_answer(&mut self) -> Option<(Decider, Answer)> {
+        let (decider, mut answer) = self.waiting.take()?;
+        if let Answer::Decided { count } | Answer::OverwritesDecided { count } = &mut answer {
+            *count += self.restored + self.escaped.len() - self.done;
+        }
+        Some((decider, answer))
+    }
+}
+
+/// The escaped files, as the state directory has them.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct EscapedFiles {
+    /// By the number of their hold.
+    held: BTreeMap<u32, BTreeSet<RelPath>>,
+    /// Those whose hold was rejected.
+    rejected: Vec<RelPath>,
+}
+
+/// The escaped files of the open holds, and all rejections whose restores have not ended.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct OpenRejections {
+    held: BTreeMap<u32, BTreeSet<RelPath>>,
     open: BTreeMap<u64, OpenRejection>,
     last_number: u64,
+    /// The restore under way, which is one of the first rejection.
+    restoring: Option<Receiver<RestoreOutcome>>,
 }
 
 impl OpenRejections {
-    /// The files that may be on their way back.
+    /// Goes on with what the last run stored.
+    pub(super) fn resume(&mut self, EscapedFiles { held, rejected }: EscapedFiles) {
+        self.held = held;
+        if !rejected.is_empty() {
+            self.open.insert(0, OpenRejection::new(None, rejected, 0));
+        }
+    }
+
+    pub(super) fn stored(&self) -> EscapedFiles {
+        let rejected = self.open.values().flat_map(|open| open.escaped.iter().skip(open.done));
+        EscapedFiles { held: self.held.clone(), rejected: rejected.cloned().collect() }
+    }
+
+    /// Adds paths to a hold, and returns whether any is new.
+    pub(super) fn add_escaped(&mut self, hold: u32, mut paths: BTreeSet<RelPath>) -> bool {
+        let known = self.held.entry(hold).or_default();
+        let count = known.len();
+        known.append(&mut paths);
+        known.len() > count
+    }
+
+    pub(super) fn take_escaped(&mut self, holds: &[u32]) -> BTreeSet<RelPath> {
+        holds.iter().filter_map(|hold| self.held.remove(hold)).flatten().collect()
+    }
+
+    /// Forgets the files of all other holds.
+    pub(super) fn keep_holds(&mut self, open: &BTreeSet<u32>) {
+        self.held.retain(|hold, _| open.contains(hold));
+    }
+
+    /// The files that are on their way back.
     pub(in crate::engine) fn restores(&self) -> impl Iterator<Item = RestoreId> + '_ {
         self.open.iter().flat_map(|(number, open)| {
-            (0..open.escaped.len()).map(|file| RestoreId { rejection: *number, file })
+            (open.done..open.escaped.len()).map(|file| RestoreId { rejection: *number, file })
         })
     }
 
-    /// The path of such a file; `None` once its rejection has ended.
+    /// The path of such a file; `None` once its restore has ended.
     pub(in crate::engine) fn path(&self, id: RestoreId) -> Option<&RelPath> {
-        self.open.get(&id.rejection)?.escaped.get(id.file)
+        self.open.get(&id.rejection).filter(|open| id.file >= open.done)?.escaped.get(id.file)
+    }
+
+    pub(super) fn has_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    /// Whether a restore is to be begun.
+    pub(super) fn has_to_send(&self) -> bool {
+        self.has_open() && self.restoring.is_none()
     }
 
     /// When the next answer is due at the latest.
-    pub(in crate::engine) fn deadline(&self) -> Option<u64> {
-        self.open.values().filter(|open| open.decider.is_some()).map(|open| open.answer_ms).min()
+    pub(super) fn deadline(&self) -> Option<u64> {
+        self.open.values().filter(|open| open.waiting.is_some()).map(|open| open.answer_ms).min()
     }
 
-    /// Answers the clients, because the node stops. The held deletions are rejected in any case.
+    /// Answers the clients, because the node stops. The next run restores the rest.
     pub(in crate::engine) fn give_up(&mut self) {
-        for (decider, count) in self.take_answers(u64::MAX) {
+        for (decider, answer) in self.take_answers(u64::MAX) {
             if let Decider::Client(request) = decider {
-                (request.reply)(Answer::Decided { count });
+                (request.reply)(answer);
             }
         }
     }
@@ -79,29 +160,58 @@ impl OpenRejections {
     pub(super) fn push(
         &mut self,
         decider: Decider,
+        answer: Answer,
         escaped: Vec<RelPath>,
-        count: usize,
-        failures: Receiver<usize>,
         now_ms: u64,
     ) {
-        let answer_ms = now_ms + RESTORES_AWAITED_MS;
-        let open = OpenRejection { decider: Some(decider), answer_ms, escaped, count, failures };
         self.last_number += 1;
+        let open =
+            OpenRejection::new(Some((decider, answer)), escaped, now_ms + RESTORES_AWAITED_MS);
         self.open.insert(self.last_number, open);
     }
 
-    /// Removes the rejections that have ended. Returns who is to be answered now, and with which count.
-    pub(super) fn take_answers(&mut self, now_ms: u64) -> Vec<(Decider, usize)> {
+    fn current(&mut self) -> Option<&mut OpenRejection> {
+        self.open.values_mut().find(|open| open.done < open.escaped.len())
+    }
+
+    /// The paths of the next restore, and where its outcome goes. `None` while another one is under way.
+    pub(super) fn next_restore(&mut self) -> Option<(Vec<RelPath>, Sender<RestoreOutcome>)> {
+        if self.restoring.is_some() {
+            return None;
+        }
+        let paths = self.current().and_then(|open| open.escaped.get(open.next()))?.to_vec();
+        let (sender, receiver) = bounded(1);
+        self.restoring = Some(receiver);
+        Some((paths, sender))
+    }
+
+    /// Takes the outcome of the restore under way, if it has ended.
+    pub(super) fn take_outcome(&mut self) {
+        let outcome = match self.restoring.as_ref().map(Receiver::try_recv) {
+            None | Some(Err(TryRecvError::Empty)) => return,
+            Some(outcome) => outcome.unwrap_or_else(|error| Err(error.to_string())),
+        };
+        self.restoring = None;
+        let Some(open) = self.current() else { return };
+        let files = open.next();
+        match outcome {
+            Ok(count) => (open.done, open.restored) = (files.end, open.restored + count),
+            Err(_) if open.done >= open.singly_until => open.singly_until = files.end,
+            Err(why) => {
+                let path = open.escaped.get(open.done).cloned().unwrap_or_default();
+                log::warn!("event=first_deletion_not_restored path=\"{path}\" outcome={why}");
+                open.done += 1;
+            }
+        }
+    }
+
+    /// Removes the rejections that have ended. Returns who is to be answered now, and how.
+    pub(super) fn take_answers(&mut self, now_ms: u64) -> Vec<(Decider, Answer)> {
         let mut answers = Vec::new();
         self.open.retain(|_, open| {
-            let has_ended = loop {
-                match open.failures.try_recv() {
-                    Ok(files) => open.count -= files,
-                    Err(error) => break error == TryRecvError::Disconnected,
-                }
-            };
+            let has_ended = open.done == open.escaped.len();
             if has_ended || now_ms >= open.answer_ms {
-                answers.extend(open.decider.take().map(|decider| (decider, open.count)));
+                answers.extend(open.take_answer());
             }
             !has_ended
         });

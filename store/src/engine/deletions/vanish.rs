@@ -3,6 +3,7 @@
 //! Such a file is *missing* for half a second, in which it may be found elsewhere. Then it counts as deleted, and
 //! `weigh` decides about the deletion.
 
+use crate::content_id::INLINE_BYTES_MAX;
 use crate::engine::deletions::MISSING_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
@@ -10,7 +11,7 @@ use crate::engine::sightings::GIVEN_UP_MAX;
 use crate::engine::state::Engine;
 use crate::folder::{Kind, Stat};
 use crate::name::{DEPTH_MAX, Name, RelPath};
-use crate::placed::{LocalId, Placed};
+use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::Base;
 
 /// Rows without a name that are checked after one walk; the next walk checks the rest.
@@ -44,6 +45,26 @@ impl Engine {
         self.pending.forget_deletion(id);
         self.mark_missing(id);
         Ok(())
+    }
+
+    /// Lets a symlink or a large file that was deleted alone wait for a successor, and returns whether it is one. After
+    /// `rm current; ln -s NEW current`, or `rm data; mv NEW data`, the successor may take long to arrive elsewhere, and
+    /// the name must not be missing there until then (P10).
+    pub(in crate::engine) fn awaits_successor(
+        &mut self,
+        parent: LocalId,
+        name: &Name,
+    ) -> Result<bool, Fatal> {
+        let Some((id, row)) = self.row_at(parent, name)? else { return Ok(false) };
+        let waits = row.seen.is_some_and(|Seen { stat, .. }| match stat.kind {
+            Kind::Symlink => true,
+            Kind::File => stat.size > INLINE_BYTES_MAX || self.pending.has_offers(),
+            Kind::Directory | Kind::Special => false,
+        });
+        if waits {
+            self.mark_missing(id);
+        }
+        Ok(waits)
     }
 
     /// Marks a row as missing: its file may be found elsewhere.
@@ -134,7 +155,8 @@ impl Engine {
     fn lost_from_view(&mut self, id: LocalId, mut row: Placed) -> Result<(), Fatal> {
         self.remember_gone(id, &row);
         if row.seen.take().is_some() {
-            self.note_deletion(id, &row)?;
+            self.note_rule_deletion(id, &row);
+            self.note_vacancy(&row)?;
         }
         self.set_row(id, Some(&row))?;
         self.settle(id)
@@ -161,7 +183,7 @@ impl Engine {
             }
             self.lost_from_view(child, row)?;
         }
-        self.note_deletion_around(id)
+        Ok(())
     }
 
     /// Stores the inodes of a directory and those below it before their rows are dropped. The watcher did not report

@@ -1,165 +1,222 @@
-//! Decides whether the deletions of this node are too many ([`crate::data_loss`], [`crate::breaker`]; trap T20).
+//! Decides whether the deletions of this node pass or are held (trap T20).
 //!
-//! Three kinds of deletions lose nothing and do not count:
-//!
-//! - of a file whose content another remaining file has: it was copied and removed;
-//! - of an object or a ref of git that a pack, `packed-refs` or another table has now, while those exist;
-//! - of a file of a work tree that git itself removed ([`crate::engine::deletions::git`]).
-//!
-//! The files that make up for a deletion may come after it: `rsync` deletes first, `git checkout` writes its index
-//! last. So before deletions are held, the node waits until it has been quiet for [`QUIET_MS`]. This delays nobody,
-//! because a person would have to decide about them anyway.
+//! They are weighed together when their [series](crate::series) ends. The files that make up for them may come later:
+//! `npm ci` deletes first, and `git checkout` writes its index last. So a large series waits for such work too, and a
+//! young hold ends by itself when most of its files are replaced.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use pickbox_raft::core::ids::Index as LogIndex;
-
-use crate::breaker::{FolderSize, Verdict};
-use crate::content_id::ContentId;
-use crate::data_loss::{self, DeletedFile};
-use crate::engine::deletions::held_deletions::DeletionReview;
+use crate::breaker::{FolderSize, HoldRule};
+use crate::engine::deletions::losses::{DeletedKind, Deletion, Fate, Loss};
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::state::Engine;
-use crate::placed::LocalId;
-use crate::record::{Body, FileId};
+use crate::placed::{Hold, LocalId, Placed};
+use crate::record::FileId;
+use crate::series::SeriesEnd;
 
-/// Deletions are held only after no proposal or transfer was in progress for this time.
-const QUIET_MS: u64 = 1_000;
-/// The longest time that deletions wait for proposals and transfers.
-const DOUBT_MS_MAX: u64 = 10_000;
 /// The longest time that deletions wait for git to end a command.
 const GIT_MS_MAX: u64 = 30_000;
-/// Files with one content that are checked for remaining copies; more count as deleted.
-const COPIES_MAX: usize = 1_024;
 
 impl Engine {
-    /// Passes the fresh deletions to the outbox, or holds them if they are too many.
+    /// Passes the fresh deletions to the outbox or holds them, if their series has ended.
     pub(in crate::engine) fn weigh_deletions(&mut self) -> Result<(), Fatal> {
-        if self.pending.weighing_count() == 0
-            || !self.deletions.held.is_due(self.clock.now_ms)
-            || !self.may(Activity::Weigh)
-            || self.looks_like_too_many()
-        {
+        if !self.may(Activity::Weigh) || !self.deletions.held.is_reported(self.clock.now_ms) {
             return Ok(());
         }
-        let doubt = self.deletions.held.doubt.take();
-        let is_new = doubt.is_none();
-        if let Some(doubt) = doubt {
-            self.read_indexes_again(&doubt.work_trees);
+        if self.pending.weighing_count() == 0 {
+            let (now_ms, arrived_ms) = (self.clock.now_ms, self.deletions.vacancies.arrived_ms());
+            if self.deletions.held.review_ms(arrived_ms).is_some_and(|due_ms| due_ms <= now_ms) {
+                self.review_holds()?;
+            }
+            return Ok(());
+        }
+        let Some(end) = self.series_end()? else { return Ok(()) };
+        self.recall_holds()?;
+        let fresh = self.deletions_of(self.pending.weighing().collect::<Vec<_>>())?;
+        if !self.knows_room_for(&fresh)? {
+            return Ok(());
+        }
+        let fresh = self.without_git(fresh)?;
+        self.deletions.held.decided();
+        let (size, rule) = (self.folder_size(), self.deletions.held.rule);
+        let losses = self.losses_among(&fresh)?;
+        self.deletions.held.breaker.count(size, losses);
+        let too_large = self.exceeding_room(&fresh, size.newest)?;
+        let mut replaced = Vec::new();
+        if too_large.is_some() || self.deletions.held.breaker.mass(rule).is_some() {
+            replaced = self.take_replaced(end)?;
+        }
+        let Some(newest) = too_large.max(self.deletions.held.breaker.mass(rule)) else {
+            self.note_fates(&fresh, |_| Fate::Passed);
+            self.pending.pass_deletions();
+            return Ok(());
+        };
+        // New files make up for deleted ones only while the old bytes are kept.
+        let (offset, overwritten) =
+            if too_large.is_some() { (&[][..], &replaced[..]) } else { (&replaced[..], &[][..]) };
+        let passing = self.bystanders(&fresh, offset, (newest, end))?;
+        if let Some(number) = self.hold_all_but(&fresh, passing, overwritten)? {
+            self.note_escaped(number, newest)?;
+            if too_large.is_some() {
+                self.deletions.held.note_lack_of_room(number, newest);
+            }
+        }
+        Ok(())
+    }
+
+    /// Why the fresh deletions are decided now; `None` while they wait for more.
+    fn series_end(&mut self) -> Result<Option<SeriesEnd>, Fatal> {
+        let (waiting, now_ms) = (self.pending.weighing_count(), self.clock.now_ms);
+        let held = &self.deletions.held;
+        let HoldRule::Above { files, .. } = held.rule else { return Ok(Some(SeriesEnd::Complete)) };
+        if self.folder_size().files + held.breaker.lost_count() <= files {
+            // So few files are no mass deletion, whatever follows.
+            return Ok(Some(SeriesEnd::Complete));
+        }
+        let is_large = u64::try_from(waiting).unwrap_or(u64::MAX) > files;
+        let arrived_ms = self.deletions.vacancies.arrived_ms().filter(|_| is_large);
+        let Some(end) = held.series.end(waiting, arrived_ms, now_ms) else { return Ok(None) };
+        if self.deletions.repositories.is_empty() || waiting == 1 {
+            return Ok(Some(end));
+        }
+        let work_trees = match self.deletions.held.work_trees.take() {
+            Some(known) => known,
+            None => self.work_trees_of_fresh()?,
+        };
+        let series = &self.deletions.held.series;
+        let may_wait = is_large && !series.is_flushed() && series.waited_ms(now_ms) < GIT_MS_MAX;
+        if may_wait && self.is_git_at_work(&work_trees) {
+            self.deletions.held.work_trees = Some(work_trees);
+            return Ok(None);
+        }
+        if is_large {
+            self.read_indexes_again(&work_trees);
+        }
+        Ok(Some(end))
+    }
+
+    /// Lets the deletions pass of what git still has, and returns the others.
+    fn without_git(&mut self, mut deletions: Vec<Deletion>) -> Result<Vec<Deletion>, Fatal> {
+        let kept = self.kept_by_git(&deletions.iter().map(|it| it.row).collect())?;
+        for id in &kept {
+            self.pending.approve_deletion(*id);
+            // Their bytes do not count either, also after a restart.
+            if let Some(row) = self.row(*id)?.filter(|_| self.has_brake()) {
+                self.set_row(*id, Some(&Placed { hold: Some(Hold::Approved), ..row }))?;
+            }
+        }
+        deletions.retain(|it| !kept.contains(&it.row));
+        Ok(deletions)
+    }
+
+    /// Holds the fresh deletions, except for those that pass. Returns the number of the hold, if any is left for one.
+    fn hold_all_but(
+        &mut self,
+        fresh: &[Deletion],
+        mut passing: BTreeSet<LocalId>,
+        overwritten: &[Loss],
+    ) -> Result<Option<u32>, Fatal> {
+        // A directory stays with the held files in it.
+        let mut held: Vec<_> =
+            fresh.iter().map(|it| it.row).filter(|id| !passing.contains(id)).collect();
+        let mut above: Vec<_> = self.deletions.held.directories().collect();
+        above.extend(fresh.iter().filter(|it| !passing.contains(&it.row)).map(|it| it.parent));
+        while let Some(id) = above.pop() {
+            if passing.remove(&id) {
+                held.push(id);
+                above.extend(self.row(id)?.map(|row| row.parent));
+            }
+        }
+        // Unlike a deletion that passed the breaker, such a one is not recalled by the hold.
+        for id in &passing {
+            self.pending.approve_deletion(*id);
+        }
+        let overwritten = overwritten.iter().map(|loss| loss.deletion.row).collect();
+        let number = if held.is_empty() { None } else { Some(self.hold(held, &overwritten)?) };
+        self.note_fates(fresh, |id| match number.filter(|_| !passing.contains(&id)) {
+            Some(number) => Fate::Held(number),
+            None => Fate::Beside,
+        });
+        // What the log has deleted meanwhile needs no decision.
+        self.pending.pass_deletions();
+        Ok(number)
+    }
+
+    fn note_fates(&mut self, deletions: &[Deletion], fate_of: impl Fn(LocalId) -> Fate) {
+        for deletion in deletions {
+            self.deletions.held.set_fate(deletion.file, fate_of(deletion.row));
+        }
+    }
+
+    /// The watcher has reported all that a flush waits for. Later files are another batch, and the holds are up to date.
+    pub(in crate::engine) fn guard_flushed(&mut self) -> Result<(), Fatal> {
+        self.deletions.vacancies.flushed();
+        self.review_holds()
+    }
+
+    /// Releases the young holds of deletions whose files git still has, or that new files have replaced.
+    pub(in crate::engine) fn review_holds(&mut self) -> Result<(), Fatal> {
+        let (now_ms, rule) = (self.clock.now_ms, self.deletions.held.rule);
+        if !self.may(Activity::Weigh) || !self.deletions.held.begin_review(&self.pending, now_ms) {
+            return Ok(());
         }
         self.recall_holds()?;
-        let fresh = self.pending.weighing().collect();
-        let gone = self.gone_files(&fresh)?;
-        let surviving_copies = self.surviving_copies(&gone)?;
-        let size = self.folder_size();
-        let mut breaker = self.deletions.held.breaker.clone();
-        let verdict = breaker.weigh(
-            self.deletions.held.rule,
-            size,
-            &data_loss::lost(&gone, &surviving_copies),
-        );
-        if verdict == Verdict::Hold && is_new {
-            let (now, work_trees) = (self.clock.now_ms, self.work_trees_of_fresh()?);
-            self.deletions.held.doubt =
-                Some(DeletionReview { since_ms: now, busy_ms: now, work_trees });
+        let young = self.deletions.held.releasable(now_ms);
+        if young.is_empty() {
             return Ok(());
         }
-        self.deletions.held.breaker = breaker;
-
-        self.deletions.held.gone.clear();
-        match verdict {
-            Verdict::Pass => {
-                self.pending.pass_deletions();
-                Ok(())
-            }
-            Verdict::Hold => {
-                let held = self.without_bystanders(fresh, size)?;
-                if held.is_empty() { Ok(()) } else { self.hold(held) }
+        for number in &young {
+            // They may have copies by now.
+            let held = self.deletions_of(self.pending.held_in(*number).collect::<Vec<_>>())?;
+            let kept = self.kept_by_git(&held.iter().map(|it| it.row).collect())?;
+            let lost: BTreeSet<_> = self.losses_among(&held)?.into_iter().map(|it| it.0).collect();
+            for it in held.iter().filter(|it| kept.contains(&it.row) || !lost.contains(&it.file)) {
+                if self.deletions.held.breaker.remove(it.file).is_some() {
+                    self.deletions.held.note_replaced(*number);
+                }
             }
         }
+        self.take_replaced(SeriesEnd::Complete)?;
+        if self.deletions.held.breaker.mass(rule).is_some() {
+            return Ok(());
+        }
+        for number in young {
+            if self.deletions.held.is_mostly_replaced(number) {
+                self.release(self.pending.held_in(number).collect(), None)?;
+                log::warn!("event=hold_ended hold={} why=replaced", self.hold_name(number));
+            }
+        }
+        Ok(())
     }
 
     /// Counts the undecided holds of the last run in the window of the breaker. After a restart during an accident,
     /// further deletions belong to it.
     fn recall_holds(&mut self) -> Result<(), Fatal> {
-        if self.deletions.held.has_recalled {
-            return Ok(());
+        let (now_ms, wall_ms) = (self.clock.now_ms, wall_ms(&self.disk.folder));
+        for number in self.deletions.held.recall(&self.pending, now_ms, wall_ms) {
+            let held = self.deletions_of(self.pending.held_in(number).collect::<Vec<_>>())?;
+            for it in held.iter().filter(|it| it.kind == DeletedKind::Directory) {
+                self.row(it.row)?.map_or(Ok(()), |row| self.note_vacancy(&row))?;
+            }
+            let (size, losses) = (self.folder_size(), self.losses_among(&held)?);
+            self.deletions.held.breaker.count(size, losses);
+            self.note_fates(&held, |_| Fate::Held(number));
         }
-        let held = self.deletions.held.recall(
-            &self.pending,
-            self.clock.now_ms,
-            wall_ms(&self.disk.folder),
-        );
-        let gone = self.gone_files(&held.into_iter().collect())?;
-        let ids: Vec<FileId> = gone.iter().map(|gone| gone.id).collect();
-        let size = self.folder_size();
-        // They are held already, so the verdict does not matter.
-        let _ = self.deletions.held.breaker.weigh(self.deletions.held.rule, size, &ids);
         Ok(())
     }
 
-    /// Whether deletions that look like too many have to wait, because files that make up for them may still come.
-    fn looks_like_too_many(&mut self) -> bool {
-        let Some(mut doubt) = self.deletions.held.doubt.take() else { return false };
-        let (now, waited_ms) =
-            (self.clock.now_ms, self.clock.now_ms.saturating_sub(doubt.since_ms));
-        // The outbox does not count: files may wait there because of these deletions.
-        let is_on_its_way = self.outbound.in_flight.is_some() || self.pending.has_offers();
-        let is_busy = is_on_its_way && waited_ms < DOUBT_MS_MAX
-            || waited_ms < GIT_MS_MAX && self.is_git_at_work(&doubt.work_trees);
-        if is_busy {
-            doubt.busy_ms = now;
-        }
-        let is_quiet = now.saturating_sub(doubt.busy_ms) >= QUIET_MS;
-        self.deletions.held.doubt = Some(doubt);
-        is_busy || !is_quiet
-    }
-
-    /// The files and symlinks among deleted rows, without those that git still has.
-    fn gone_files(&self, rows: &BTreeSet<LocalId>) -> Result<Vec<DeletedFile>, Fatal> {
-        let kept = self.kept_by_git(rows)?;
-        let mut gone = Vec::new();
-        for id in rows.difference(&kept) {
-            let Some(base) = self.row(*id)?.and_then(|row| row.base) else { continue };
-            let content = match base.view.body {
-                Body::Directory => continue,
-                Body::File { content, .. } => Some(content),
-                Body::Symlink { .. } => None,
-            };
-            gone.push(DeletedFile { id: base.id, content });
-        }
-        Ok(gone)
-    }
-
-    /// The number of remaining files with the contents of these, counted no further than needed.
-    fn surviving_copies(&self, gone: &[DeletedFile]) -> Result<BTreeMap<ContentId, usize>, Fatal> {
-        let mut surviving_copies = BTreeMap::new();
-        for (content, count) in data_loss::by_content(gone) {
-            let mut living = 0;
-            for id in self.index.holders_of_content(content, COPIES_MAX)? {
-                if living == count {
-                    break;
-                }
-                living += usize::from(self.still_has_content(id, content)?);
-            }
-            surviving_copies.insert(content, living);
-        }
-        Ok(surviving_copies)
-    }
-
-    /// Whether a file of the log still has its content, as far as this node knows: it is unchanged here, or not placed
-    /// yet.
-    pub(super) fn still_has_content(&self, id: FileId, content: ContentId) -> Result<bool, Fatal> {
-        let Some(local) = self.row_of(id)? else { return Ok(true) };
-        let Some(row) = self.row(local)? else { return Ok(true) };
-        Ok(row.seen.is_some() && row.content() == Some(content))
+    /// When deletions or holds have to be weighed without an event.
+    pub(in crate::engine) fn guard_deadline(&self) -> Option<u64> {
+        let review_ms = self.deletions.held.review_ms(self.deletions.vacancies.arrived_ms());
+        let restore_ms = self.next_tick(self.deletions.rejections.has_to_send());
+        [review_ms, restore_ms, self.deletions.rejections.deadline()].into_iter().flatten().min()
     }
 
     pub(super) fn folder_size(&self) -> FolderSize {
         let counts = self.index.counts();
-        let index = LogIndex::new(self.index.position().index.get().saturating_add(1));
+        let index = self.index.position().index.next();
         let epoch = u32::try_from(self.index.members().epoch.get()).unwrap_or(u32::MAX);
         let newest = FileId { epoch, index, ordinal: 0 };
         FolderSize { now_ms: self.clock.now_ms, files: counts.files + counts.symlinks, newest }

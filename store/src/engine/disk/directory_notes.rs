@@ -2,13 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::directory_time::{stands_for, unshown};
 use crate::placed::LocalId;
 use crate::time::Time;
 
 /// How long after a change a directory's time is set, or sent without another change. A burst costs one call.
 const DELAY_MS: u64 = 1_000;
 /// How much older than the clock a new time can be on a file system with coarse times.
-const COARSE_SECS: i64 = 2;
+pub(super) const COARSE_SECS: i64 = 2;
+/// The replicated times that are remembered for one directory, and the directories for which they are.
+const SHOWN_MAX: usize = 4;
+const SHOWING_MAX: usize = 16_384;
 
 /// What a user did to a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,11 +23,21 @@ pub(in crate::engine) enum Edit {
     Entries,
 }
 
+/// What the daemon does to a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Write {
+    /// It puts a new version of a file under the same name.
+    Version,
+    Names,
+}
+
 /// Why a directory may not have the time that the log has.
 #[derive(Clone, Copy, Debug, Default)]
-struct DirectoryNote {
+pub(super) struct DirectoryNote {
     /// The times that the daemon's own writes can have given it. The end is known when the turn is over.
     written: Option<(Time, Option<Time>)>,
+    /// The time that it showed before them, as long as it still has the same names.
+    unchanged: Option<Time>,
     /// The log's time before it changed.
     former: Option<Time>,
     /// Whether the origin of its time is unknown, as after a kill.
@@ -31,11 +45,18 @@ struct DirectoryNote {
 }
 
 impl DirectoryNote {
+    /// Whether a time on the disk is to be replaced by the log's. Any other newer time comes from a change that is
+    /// ignored or not reported yet. It stays, because programs such as git and Python rely on it to notice new files.
+    pub(super) fn replaces(&self, disk: Time, agreed: Time) -> bool {
+        !stands_for(disk, agreed) && (disk < agreed || self.is_doubtful || self.explains(disk))
+    }
+
     /// Whether a time on the disk is known not to come from a user.
     fn explains(&self, disk: Time) -> bool {
         let is_written =
             |(from, to): (Time, Option<Time>)| from <= disk && to.is_none_or(|to| disk <= to);
-        self.written.is_some_and(is_written) || self.former == Some(disk)
+        self.written.is_some_and(is_written)
+            || self.former.is_some_and(|former| stands_for(disk, former))
     }
 }
 
@@ -52,8 +73,10 @@ pub(in crate::engine) struct DirectoryNotes {
     send_ms: Option<u64>,
     /// Directories whose time is in the proposal in flight.
     sent: BTreeSet<LocalId>,
-    /// Whether the former run left all directories with the log's time.
-    pub(super) were_settled: bool,
+    /// The replicated times that directories have shown, each with its last step; the latest first.
+    shown: BTreeMap<LocalId, VecDeque<Time>>,
+    /// When the former run stopped, if it left all directories with the log's time.
+    pub(super) settled_at: Option<Time>,
 }
 
 impl DirectoryNotes {
@@ -64,9 +87,47 @@ impl DirectoryNotes {
         })
     }
 
-    /// The daemon is about to change the entries of a directory. `wall` gives the time of day.
-    pub(super) fn write(&mut self, id: LocalId, now_ms: u64, wall: impl FnOnce() -> Time) {
-        let written = &mut self.note(id, now_ms).written;
+    /// A directory shows a time that stands for `agreed`.
+    pub(super) fn shows(&mut self, id: LocalId, time: Time, agreed: Time) {
+        if self.shown.len() >= SHOWING_MAX && !self.shown.contains_key(&id) {
+            // The daemon looks at that directory's time before it writes to it again.
+            self.shown.pop_first();
+        }
+        let shown = self.shown.entry(id).or_default();
+        let last = shown.iter().copied().filter(|it| stands_for(*it, agreed)).fold(time, Time::max);
+        shown.retain(|it| !stands_for(*it, agreed));
+        shown.truncate(SHOWN_MAX - 1);
+        shown.push_front(last);
+    }
+
+    /// The time to give a directory for `agreed`, which counts as shown from now on.
+    pub(super) fn next_time(
+        &mut self,
+        (id, note): (LocalId, DirectoryNote),
+        agreed: Time,
+    ) -> Option<Time> {
+        let next = || unshown(agreed, self.shown.get(&id).into_iter().flatten().copied());
+        let time = note.unchanged.filter(|time| stands_for(*time, agreed)).or_else(next)?;
+        self.shows(id, time, agreed);
+        Some(time)
+    }
+
+    /// Whether the daemon has written to a directory in this turn.
+    pub(super) fn is_writing(&self, id: LocalId) -> bool {
+        self.notes.get(&id).is_some_and(|note| matches!(note.written, Some((_, None))))
+    }
+
+    /// The daemon is about to change the entries of a directory, which has `shown` a time. `wall` gives the time of day.
+    pub(super) fn write(
+        &mut self,
+        (id, write): (LocalId, Write),
+        shown: Option<Time>,
+        now_ms: u64,
+        wall: impl FnOnce() -> Time,
+    ) {
+        let DirectoryNote { written, unchanged, .. } = self.note(id, now_ms);
+        *unchanged =
+            if written.is_none() { shown } else { *unchanged }.filter(|_| write == Write::Version);
         let from = match *written {
             Some((_, None)) => return,
             Some((from, Some(_))) => from,
@@ -97,6 +158,7 @@ impl DirectoryNotes {
     }
 
     pub(super) fn edit(&mut self, id: LocalId, edit: Edit, now_ms: u64) {
+        self.notes.entry(id).and_modify(|note| note.unchanged = None);
         let known = self.edited.entry(id).or_insert(edit);
         *known = edit.max(*known);
         // A change of entries is about to be proposed, and takes the time along.
@@ -115,8 +177,9 @@ impl DirectoryNotes {
     /// Decides whether the time of an edited directory is sent.
     pub(super) fn sends(&mut self, (id, edit): (LocalId, Edit), disk: Time, agreed: Time) -> bool {
         let is_explained = self.notes.get(&id).is_some_and(|note| note.explains(disk));
-        let sends = disk != agreed && (edit == Edit::Entries || !is_explained);
+        let sends = !stands_for(disk, agreed) && (edit == Edit::Entries || !is_explained);
         if sends {
+            self.shows(id, disk, disk);
             self.sent.insert(id);
         }
         sends
@@ -161,23 +224,14 @@ impl DirectoryNotes {
         self.due.len()
     }
 
-    /// Takes the first note. Returns its directory, with a test for whether a time on the disk is to be replaced by
-    /// the log's. A directory whose own time is still to be committed goes to the end.
-    pub(super) fn take(
-        &mut self,
-        now_ms: u64,
-    ) -> Option<(LocalId, impl Fn(Time, Time) -> bool + use<>)> {
+    /// Takes the first note, with its directory. A directory whose own time is still to be committed goes to the end.
+    pub(super) fn take(&mut self, now_ms: u64) -> Option<(LocalId, DirectoryNote)> {
         let (_, id) = self.due.pop_front()?;
         if self.edited.contains_key(&id) || self.sent.contains(&id) {
             self.due.push_back((now_ms + DELAY_MS, id));
             return None;
         }
-        let note = self.notes.remove(&id)?;
-        // Any other newer time comes from a change that is ignored or not reported yet. It stays, because programs
-        // such as git and Python rely on it to notice new files.
-        Some((id, move |disk: Time, agreed: Time| {
-            disk != agreed && (disk < agreed || note.is_doubtful || note.explains(disk))
-        }))
+        self.notes.remove_entry(&id)
     }
 }
 
@@ -195,7 +249,7 @@ mod tests {
 
     fn written(from: i64, to: i64) -> DirectoryNotes {
         let mut notes = DirectoryNotes::default();
-        notes.write(ID, 0, || time(from));
+        notes.write((ID, Write::Names), None, 0, || time(from));
         notes.end_writes(|| time(to));
         notes
     }
@@ -205,14 +259,14 @@ mod tests {
         fn the_daemons_own_time_is_replaced_and_never_sent(disk in 100..=110_i64, agreed in 1..90_i64) {
             let mut notes = written(100, 110);
             prop_assert!(!notes.sends((ID, Edit::Touched), time(disk), time(agreed)));
-            let (_, replaces) = notes.take(0).unwrap();
-            prop_assert!(replaces(time(disk), time(agreed)));
+            let (_, note) = notes.take(0).unwrap();
+            prop_assert!(note.replaces(time(disk), time(agreed)));
         }
 
         #[test]
         fn a_later_time_is_never_set_back(disk in 111..200_i64, agreed in 1..=110_i64) {
-            let (_, replaces) = written(100, 110).take(0).unwrap();
-            prop_assert!(!replaces(time(disk), time(agreed)));
+            let (_, note) = written(100, 110).take(0).unwrap();
+            prop_assert!(!note.replaces(time(disk), time(agreed)));
             prop_assert!(written(100, 110).sends((ID, Edit::Touched), time(disk), time(agreed)));
         }
     }

@@ -2,10 +2,12 @@
 //!
 //! Placing a file changes the time of its directory, so that time cannot be compared like other attributes, and rows do
 //! not have it. Instead, a node sends the time of a directory after a user changed it, and sets the log's time again
-//! after its own writes. [`super::directory_notes`] tells the two apart.
+//! after its own writes. [`super::directory_notes`] tells the two apart, and [`crate::directory_time`] keeps a time from
+//! being shown twice.
 
-use super::directory_notes::Edit;
+use super::directory_notes::{COARSE_SECS, Edit, Write};
 use crate::agreed::level::Level;
+use crate::directory_time::{presumably_shown, stands_for};
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
@@ -20,7 +22,7 @@ use crate::time::Time;
 
 /// Directories whose time is set in one turn, unless a client waits.
 const SET_PER_TURN_MAX: usize = 512;
-/// The row of the index that says that the former run left all directories with the log's time.
+/// The row of the index that says when the former run left all directories with the log's time.
 const SETTLED_ROW: &str = "directory_times";
 
 impl Engine {
@@ -49,12 +51,26 @@ impl Engine {
         }
     }
 
-    /// Notes that the daemon is about to change the entries of a directory.
+    /// Notes that the daemon is about to change the names in a directory.
     pub(in crate::engine) fn directory_written(&mut self, id: LocalId) {
-        if self.has_directory_time(id) {
-            let folder = &self.disk.folder;
-            self.disk.times.write(id, self.clock.now_ms, || wall_time(folder));
+        self.note_write(id, Write::Names);
+    }
+
+    fn note_write(&mut self, id: LocalId, write: Write) {
+        if !self.has_directory_time(id) {
+            return;
         }
+        let mut shown = None;
+        if !self.disk.times.is_writing(id)
+            && let Ok(Some(record)) = self.directory_record(id)
+            && let Ok(stat) = self.dir(id).and_then(|dir| dir.stat_self())
+            && stands_for(stat.mtime, record.attributes.mtime)
+        {
+            self.disk.times.shows(id, stat.mtime, record.attributes.mtime);
+            shown = Some(stat.mtime);
+        }
+        let folder = &self.disk.folder;
+        self.disk.times.write((id, write), shown, self.clock.now_ms, || wall_time(folder));
     }
 
     /// The same for all directories that change when a row becomes `row`.
@@ -66,10 +82,20 @@ impl Engine {
         if self.index.level() < Level::RULES {
             return Ok(());
         }
-        self.directory_written(row.parent);
         let former = self.tables()?.shared(id)?;
-        if let Some(former) = &former {
-            self.directory_written(former.parent);
+        let kind = |row: &Placed| row.seen.as_ref().map(|seen| seen.stat.kind);
+        match &former {
+            Some(was)
+                if (was.parent, &was.name, kind(was)) == (row.parent, &row.name, kind(row)) =>
+            {
+                self.note_write(row.parent, Write::Version);
+            }
+            _ => {
+                self.directory_written(row.parent);
+                if let Some(was) = &former {
+                    self.directory_written(was.parent);
+                }
+            }
         }
         let stat = |row: &Placed| row.seen.as_ref().map(|seen| seen.stat);
         if let Some(new) = stat(row).filter(|stat| stat.kind == Kind::Directory)
@@ -102,8 +128,9 @@ impl Engine {
         let Some(record) = self.directory_record(id)? else { return Ok(()) };
         let (agreed, now_ms) = (record.attributes.mtime, self.clock.now_ms);
         let is_first_walk = !self.has_scanned();
+        let has_rules = !self.sightings.ignoring.is_empty();
         let times = &mut self.disk.times;
-        if stat.mtime == agreed {
+        if stands_for(stat.mtime, agreed) {
             return Ok(());
         }
         if agreed == Time::default() {
@@ -111,9 +138,18 @@ impl Engine {
             if is_event || record.author == self.me {
                 times.edit(id, Edit::Touched, now_ms);
             }
-        } else if is_event || is_first_walk && times.were_settled && stat.mtime > agreed {
+        } else if is_event {
             times.edit(id, Edit::Touched, now_ms);
+        } else if let Some(stop) = times.settled_at.filter(|_| is_first_walk && stat.mtime > agreed)
+        {
+            // A change of entries sets both times alike. The walk finds it by itself, unless they are ignored.
+            if stat.ctime >= stop && (!has_rules || stat.mtime != stat.ctime) {
+                times.edit(id, Edit::Touched, now_ms);
+            }
         } else if is_first_walk || stat.mtime < agreed {
+            if stat.mtime > agreed && self.lifecycle.adoption.is_none() {
+                times.shows(id, presumably_shown(agreed, stat.ctime), agreed);
+            }
             times.doubt(id, now_ms);
         }
         Ok(())
@@ -192,14 +228,15 @@ impl Engine {
             if !is_due || !self.may_set_directory_times() {
                 break;
             }
-            let Some((id, replaces)) = self.disk.times.take(self.clock.now_ms) else { continue };
+            let Some((id, note)) = self.disk.times.take(self.clock.now_ms) else { continue };
             let Some(record) = self.directory_record(id)? else { continue };
             let agreed = record.attributes.mtime;
             // RACE: a user's change between the two calls loses its time.
             if agreed != Time::default()
                 && let Ok(dir) = self.dir(id)
-                && dir.stat_self().is_ok_and(|stat| replaces(stat.mtime, agreed))
-                && let Err(error) = dir.set_own_mtime(agreed)
+                && dir.stat_self().is_ok_and(|stat| note.replaces(stat.mtime, agreed))
+                && let Some(time) = self.disk.times.next_time((id, note), agreed)
+                && let Err(error) = dir.set_own_mtime(time)
             {
                 // Only the owner of a directory and root may set its time.
                 log::debug!("event=time_not_set error=\"{error}\"");
@@ -219,14 +256,18 @@ impl Engine {
     pub(in crate::engine) fn settle_directory_times(&mut self) -> Result<(), Fatal> {
         self.set_directory_times(u64::MAX, usize::MAX)?;
         if self.index.level() >= Level::RULES && self.has_scanned() && self.disk.times.len() == 0 {
-            self.set_meta(SETTLED_ROW, b"settled")?;
+            let secs = wall_time(&self.disk.folder).secs.saturating_sub(COARSE_SECS);
+            self.set_meta(SETTLED_ROW, &secs.to_le_bytes())?;
         }
         Ok(())
     }
 
     /// Reads what [`Self::settle_directory_times`] stored.
     pub(in crate::engine) fn load_directory_times(&mut self) -> Result<(), Fatal> {
-        self.disk.times.were_settled = self.meta(SETTLED_ROW)?.is_some();
-        if self.disk.times.were_settled { self.drop_meta(SETTLED_ROW) } else { Ok(()) }
+        let Some(row) = self.meta(SETTLED_ROW)? else { return Ok(()) };
+        // The row of 0.3.0 has no time.
+        let secs = row.try_into().map_or(0, i64::from_le_bytes);
+        self.disk.times.settled_at = Some(Time { secs, nanos: 0 });
+        self.drop_meta(SETTLED_ROW)
     }
 }

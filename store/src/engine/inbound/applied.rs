@@ -210,6 +210,7 @@ impl Engine {
     fn touch_all(&mut self, change: &Change, touched: &[Touched]) -> Result<(), Fatal> {
         let superseded = std::mem::take(&mut self.inbound.landed);
         self.give_back_landed(superseded)?;
+        self.note_renames(touched);
         self.rules_touched(change, touched)?;
         for touch in touched {
             self.keep_unplaced(touch);

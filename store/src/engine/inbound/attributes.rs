@@ -4,7 +4,7 @@ use crate::engine::disk::long_lists::with_long_lists;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind, Stat, with_group};
+use crate::folder::{Dir, FolderError, Kind, Properties, Stat, with_group};
 use crate::name::Name;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::record::{Attributes, Record};
@@ -46,34 +46,23 @@ impl Engine {
             base.view.attributes = wanted.clone();
         }
         self.note_intent(local, &intent)?;
-        let xattrs = match change_xattrs(&dir, &row.name, &seen, &wanted.xattrs) {
-            Ok(xattrs) => xattrs,
+        let mut placed =
+            self.apply_attributes((&dir, &row.name), seen.clone(), &wanted, &properties);
+        if let Ok(first) = &placed
+            && !first.is_whole()
+        {
+            // Either the file system cannot keep something, or a user has just changed it. Only the first happens twice.
+            placed = self.apply_attributes(
+                (&dir, &row.name),
+                Seen { stat: first.stat, ..seen },
+                &wanted,
+                &properties,
+            );
+        }
+        let seen = match placed {
+            Ok(seen) => seen,
             Err(error) => return self.attributes_interrupted(local, &wanted, error),
         };
-        // RACE: a write between the look and this call loses its modification time, which would show it. Its own event
-        // makes the watcher read the content.
-        let stat = match dir.set_properties(&row.name, &seen.stat, properties) {
-            Ok(stat) => stat,
-            Err(error) => return self.attributes_interrupted(local, &wanted, error),
-        };
-        let held = self.as_held(&wanted.xattrs);
-        let xattrs = if seen.xattrs.has_long_lists() {
-            xattrs.with_lists(&seen.xattrs.lists()).0
-        } else if wanted.xattrs.has_lists() {
-            match dir.user_attributes(&row.name, &stat) {
-                Ok((mut found, _)) => {
-                    // The new mode may forbid reading the user attributes, so those from before it count.
-                    found.kept.xattrs = xattrs;
-                    held.also_in(&self.with_lists(found).kept.xattrs)
-                }
-                // The event of this change has them read again.
-                Err(_) => held.clone(),
-            }
-        } else {
-            xattrs
-        };
-        let seen = Seen { stat, owner: wanted.owner.clone(), xattrs, ..seen };
-        let seen = seen.placed_with(&wanted, &held);
         if !seen.is_whole() {
             log::debug!("event=attributes_differ name=\"{}\"", row.name);
         }
@@ -90,6 +79,38 @@ impl Engine {
             self.settle_touched(local, &row)?;
         }
         Ok(())
+    }
+
+    /// Changes a file that was `seen` so, and returns what it has then.
+    fn apply_attributes(
+        &mut self,
+        (dir, name): (&Dir, &Name),
+        seen: Seen,
+        wanted: &Attributes,
+        properties: &Properties,
+    ) -> Result<Seen, FolderError> {
+        let xattrs = change_xattrs(dir, name, &seen, &wanted.xattrs)?;
+        // RACE: a write between the look and this call loses its modification time, which would show it. Its own event
+        // makes the watcher read the content.
+        let stat = dir.set_properties(name, &seen.stat, properties.clone())?;
+        let held = self.as_held(&wanted.xattrs);
+        let xattrs = if seen.xattrs.has_long_lists() {
+            xattrs.with_lists(&seen.xattrs.lists()).0
+        } else if wanted.xattrs.has_lists() {
+            match dir.user_attributes(name, &stat) {
+                Ok((mut found, _)) => {
+                    // The new mode may forbid reading the user attributes, so those from before it count.
+                    found.kept.xattrs = xattrs;
+                    held.also_in(&self.with_lists(found).kept.xattrs)
+                }
+                // The event of this change has them read again.
+                Err(_) => held.clone(),
+            }
+        } else {
+            xattrs
+        };
+        let seen = Seen { stat, owner: wanted.owner.clone(), xattrs, ..seen };
+        Ok(seen.placed_with(wanted, &held))
     }
 
     /// Waits after an error that may have left the attributes of a file partly set.

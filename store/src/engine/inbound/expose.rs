@@ -20,6 +20,13 @@ impl Engine {
         let parent = self.directory(record.parent)?;
         self.await_swap(parent, record)?;
         let dir = self.dir_step(parent)?;
+        if self.row_at(parent, &record.name)?.is_some_and(|(_, row)| row.base.is_some())
+            && self.lacks_bytes(id)?
+        {
+            // The file that has the name keeps it until the content is here.
+            let staged = self.stage_new(id, record)?;
+            self.unstage(&staged);
+        }
         if let Some(joined) = self.free_name(parent, &record.name, Some((id, record)))? {
             return self.join_directory(joined, id, record);
         }
@@ -63,8 +70,13 @@ impl Engine {
             return Err(WaitReason::Undecided.into());
         };
         let dir = self.dir_step(parent)?;
+        if self.row_at(parent, &record.name)?.is_some_and(|(other, _)| other != local) {
+            self.free_name(parent, &record.name, None)?;
+        }
+        // If this fails, the directory stays in its hold, so that a decision about that includes it.
+        self.expose_new(local, (parent, &dir), id, &record)?;
         self.pending.forget_deletion(local);
-        self.expose_new(local, (parent, &dir), id, &record)
+        Ok(())
     }
 
     /// Writes the row of a file that was just moved into the folder, with its state on the disk.

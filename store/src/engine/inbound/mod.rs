@@ -21,10 +21,10 @@ mod expose;
 pub(super) mod home;
 mod incoming;
 mod landed_rows;
-mod links;
 mod lost_contents;
 mod open_swaps;
 mod opening;
+pub(super) mod out_of_sight;
 mod outcomes;
 mod outdated;
 mod place;
@@ -34,15 +34,12 @@ mod returning;
 mod spool;
 mod stage;
 pub(super) mod staged;
-mod strict_order;
-mod strict_queue;
 pub(super) mod stuck;
 pub(super) mod swaps;
 mod tick;
 mod unclaimed;
 pub(super) mod unplaced;
 pub(super) mod wait_reason;
-mod waiting_links;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,10 +50,8 @@ use self::incoming::Incoming;
 use self::landed_rows::LandedRows;
 use self::open_swaps::Swaps;
 use self::outdated::Outdated;
-use self::strict_queue::StrictQueue;
 use self::stuck::Stuck;
 use self::unplaced::Unplaced;
-use self::waiting_links::WaitingLinks;
 use crate::engine::outbound::in_flight::Flight;
 use crate::name::Name;
 use crate::placed::{LocalId, Seen};
@@ -85,8 +80,6 @@ pub(super) struct Inbound {
     tried_count: u64,
     /// New files that were tried since placing last checked for space.
     unchecked_files: u64,
-    links: WaitingLinks,
-    strict: StrictQueue,
     pub(super) swaps: Swaps,
     content_search: ContentSearch,
 }

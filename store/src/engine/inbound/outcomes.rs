@@ -231,7 +231,7 @@ impl Engine {
     /// Whether a file became one with another row that stands where the log has the file, while this one is elsewhere:
     /// in a directory that the log has deleted, at whose path it has another directory.
     fn is_duplicate_row(
-        &self,
+        &mut self,
         id: LocalId,
         row: &Placed,
         record: &Record,
@@ -241,7 +241,9 @@ impl Engine {
         let Some(first) = self.row(first)?.filter(|first| first.seen.is_some()) else {
             return Ok(false);
         };
-        let is_there = self.place_of(&first)? == place_in_log(record);
+        // A user may just have moved that one here, as when he keeps a conflict copy.
+        let is_there = self.place_of(&first)? == place_in_log(record)
+            && !self.is_absent(first.parent, &first.name);
         Ok(is_there
             && row.parent != LocalId::QUARANTINE
             && self.place_of(row)? != place_in_log(record))

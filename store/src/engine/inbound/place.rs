@@ -201,9 +201,6 @@ impl Engine {
         if let Some(until_ms) = self.inbound.unplaced.rests_until_ms(id, self.clock.now_ms) {
             return Ok(Some(WaitReason::Repeats { until_ms }));
         }
-        if self.waits_in_strict_order(id)? {
-            return Ok(Some(WaitReason::StrictOrder));
-        }
         if let Some(reason) = self.waits_for_content(id)? {
             return Ok(Some(reason));
         }
@@ -253,7 +250,13 @@ impl Engine {
         let Some(mut row) = self.row(local)? else { return Ok(()) };
         let is_aside =
             row.parent == LocalId::QUARANTINE && !row.is_displaced() && row.seen.is_some();
-        if is_aside || self.leaves_quarantine_unread(&row, record)? {
+        // A file that a directory replaces needs no name in the folder.
+        let seen = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
+        let is_replaced = record.body == Body::Directory
+            && row.base.as_ref().is_some_and(|base| {
+                base.view.body != Body::Directory && seen == Some(&base.view.body)
+            });
+        if (is_aside && !is_replaced) || self.leaves_quarantine_unread(&row, record)? {
             // It may have been edited. Only in the folder can its content be read and replicated.
             if self.pending.is_in_flight(local) {
                 return Err(WaitReason::Undecided.into());
@@ -265,7 +268,19 @@ impl Engine {
         }
         let actual = self.decided(local, &row)?;
         let agreed = self.agreed_of(record);
+        let is_leaf = actual.as_ref().is_some_and(|actual| actual.body != Body::Directory);
         match reconcile(Some(&agreed), row.base.as_ref(), actual.as_ref()) {
+            Decision::Place(Parts { place: Part::Change, content: Part::Change, .. })
+                if is_leaf && record.body == Body::Directory =>
+            {
+                // Moving it first could wait for ever: a deleted directory may have its new name, with entries that
+                // belong into this one. As a new directory, it takes that one over.
+                self.take_away(local)?;
+                if self.row_of(id)?.is_some() {
+                    return Err(WaitReason::Undecided.into());
+                }
+                self.place_new(id, record)
+            }
             Decision::Place(parts) if row.seen.is_some() => {
                 self.update_parts(local, id, record, parts)?;
                 Ok(self.edit_arrived(&row)?)
@@ -382,6 +397,13 @@ impl Engine {
             self.settle(local)?;
             return Ok(());
         }
+        if self.tables()?.is_nameless(local)? {
+            // Another file has its name, and must not be taken for it.
+            if !self.pending.is_missing(local) {
+                self.mark_missing(local);
+            }
+            return Err(WaitReason::Undecided.into());
+        }
         let dir = self.dir_step(row.parent)?;
         self.directory_written(row.parent);
         if actual.body == Body::Directory {
@@ -395,6 +417,9 @@ impl Engine {
                 Err(FolderError::NotEmpty(_) | FolderError::NotDirectory(_))
                     if row.parent == LocalId::QUARANTINE =>
                 {
+                    if self.is_being_emptied(local)? {
+                        return Err(WaitReason::RemovalsFirst.into());
+                    }
                     // The watcher does not list quarantine: the directory goes back into the folder, as a new one.
                     self.return_to_folder(local, row)?;
                     Ok(())

@@ -13,6 +13,7 @@ use crate::contents::UNREADABLE;
 use crate::contents::history::Stored;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
+use crate::engine::gates::Activity;
 use crate::engine::inbound::displaced::{
     Writers, Written, evicted, is_closed_with, kept_name, verifies, was_unreadable, writers,
 };
@@ -89,6 +90,10 @@ impl Engine {
     }
 
     fn is_kept(&mut self, content: ContentId, kept: &Result<Stored, FolderError>) -> bool {
+        // A version can leave the folder long after it was forgotten, for example when it is no longer ignored.
+        if self.is_live() && self.index.is_forgotten(content).unwrap_or(false) {
+            drop(self.disk.history.drop_object(content));
+        }
         if let Err(error) = kept
             && self.may_log()
         {
@@ -141,6 +146,8 @@ impl Engine {
         row: Placed,
         kept: Name,
     ) -> Result<(), Fatal> {
+        // If another row comes to stand for its file, only the sweep takes it out of quarantine again.
+        self.pending.quarantine(id);
         self.set_row(id, Some(&evicted(row, kept)))
     }
 
@@ -191,13 +198,13 @@ impl Engine {
         }
         if waits
             && let Some(base) = &row.base
-            && self.index.record(base.id)?.is_some()
+            && let Some(record) = self.index.record(base.id)?
         {
             // Its content is read after it is back in its place.
             if self.is_overdue(&row) {
                 self.inbound.unplaced.insert(base.id);
             }
-            return Ok(());
+            return self.bring_into_sight(id, base.id, record);
         }
         if stat.kind == Kind::Directory {
             if seen.body.is_none() && !row.is_displaced() {
@@ -217,8 +224,11 @@ impl Engine {
         if row.base.is_none() && !self.is_seen_known(&row)? {
             return self.return_to_folder(id, row);
         }
-        if self.is_edit(&row)? {
-            self.pending.queue(id);
+        if self.is_edit(&row)? && !self.is_left_by_cut(&row)? {
+            // After a power cut, the index knows all former versions only once it has caught up.
+            if self.lifecycle.cut.is_none() || self.is_live() {
+                self.pending.queue(id);
+            }
             return Ok(());
         }
         self.finish_displaced(id, &row)
@@ -260,7 +270,7 @@ impl Engine {
     }
 
     /// Whether a displaced file was edited: neither its base nor the log has its content.
-    pub(in crate::engine) fn is_edit(&self, row: &Placed) -> Result<bool, Fatal> {
+    fn is_edit(&self, row: &Placed) -> Result<bool, Fatal> {
         let (Some(base), Some(body)) = (&row.base, row.seen.as_ref().and_then(|s| s.body.as_ref()))
         else {
             return Ok(false);
@@ -406,11 +416,23 @@ impl Engine {
             Some(into) if into != id && self.is_directory(into)? => into,
             _ => return self.return_to_folder(id, row),
         };
+        if !self.may(Activity::Place) {
+            return self.keep(id, Quarantined::Returning(None));
+        }
         let (Ok(from), Ok(to)) = (self.disk.quarantine.open_dir(&row.name), self.dir(into)) else {
             return Ok(());
         };
-        for name in names_in(&from)? {
-            self.hand_over(id, &name, &from, (into, &to))?;
+        let Ok(names) = names_in(&from) else { return Ok(()) };
+        let mut staying = 0;
+        for name in &names {
+            if self.would_be_unignored((id, &from), name, (into, &to))? {
+                staying += 1;
+            } else {
+                self.hand_over(id, name, &from, (into, &to))?;
+            }
+        }
+        if staying > 0 && staying == names.len() {
+            return self.return_to_folder(id, row);
         }
         if self.disk.quarantine.rmdir(&row.name).is_err() {
             return Ok(());

@@ -5,7 +5,7 @@ use rustix::io::Errno;
 use crate::engine::disk::swapped::{Moved, verify_rename};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::evicted;
-use crate::engine::inbound::wait_reason::{Placing, WaitReason};
+use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::row_view::place_in_log;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Kind};
@@ -13,6 +13,9 @@ use crate::name::Name;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::{Agreed, Base};
 use crate::record::{Body, FileId, Record};
+
+/// The most rows below a deleted directory that are searched for one that moves out of it.
+const CYCLE_ROWS_MAX: usize = 65_536;
 
 impl Engine {
     /// Frees a name for a file of the log. Returns a directory that is there already, if the new directory may be the
@@ -129,6 +132,32 @@ impl Engine {
         Ok(())
     }
 
+    /// The row of a file that leaves a deleted directory for the name of another one, which still has an entry that
+    /// moves too. That entry may be waiting for the name of the first directory.
+    fn may_block_in_turn(
+        &self,
+        local: LocalId,
+        (parent, name): (LocalId, &Name),
+    ) -> Result<Option<Placed>, Fatal> {
+        let Some((row, (other, there))) = self.row(local)?.zip(self.row_at(parent, name)?) else {
+            return Ok(None);
+        };
+        let is_deleted = |row: &Placed| Ok::<_, Fatal>(row.base.is_some() && !self.is_logged(row)?);
+        if !self.row(row.parent)?.map_or(Ok(false), |above| is_deleted(&above))?
+            || !is_deleted(&there)?
+        {
+            return Ok(None);
+        }
+        for below in self.rows().below(other, CYCLE_ROWS_MAX)?.unwrap_or_default() {
+            if self.file_of(below)?.is_some_and(|file| self.inbound.stuck.get(file).is_some())
+                && self.row(below)?.map_or(Ok(false), |row| self.is_logged(&row))?
+            {
+                return Ok(Some(row));
+            }
+        }
+        Ok(None)
+    }
+
     /// Moves a file to its path in the log.
     pub(in crate::engine) fn relocate(&mut self, local: LocalId, record: &Record) -> Placing<()> {
         let Some(mut row) = self.row(local)? else { return Ok(()) };
@@ -143,7 +172,13 @@ impl Engine {
                 // The directory at the new name cannot go before this file is out of it.
                 self.evict(local, row.clone())?;
             }
-            if self.free_name(parent, &record.name, None)?.is_some() {
+            let freed = or_waits(self.free_name(parent, &record.name, None))?;
+            if freed == Err(WaitReason::Undecided)
+                && let Some(row) = self.may_block_in_turn(local, (parent, &record.name))?
+            {
+                self.evict(local, row)?;
+            }
+            if freed?.is_some() {
                 return Err(WaitReason::Undecided.into());
             }
             let Some(current) = self.row(local)? else { return Ok(()) };

@@ -186,7 +186,10 @@ impl Engine {
         made.and_then(|dir| {
             dir.set_own_user_attributes(&record.attributes.xattrs)?;
             let writable = properties.mode | OWNER_WRITES;
-            let stat = dir.set_own_properties(Properties { mode: writable, ..properties })?;
+            // It gets the log's time once it has its entries: it must not have shown that time without them.
+            let mtime = dir.stat_self()?.mtime;
+            let stat =
+                dir.set_own_properties(Properties { mode: writable, mtime, ..properties })?;
             Ok(Staged { directory: Some(dir), ..Staged::new(name, stat) })
         })
         .map_err(WaitReason::Blocked)
@@ -256,7 +259,7 @@ impl Engine {
         record: &Record,
         target: &[u8],
     ) -> Result<Staged, WaitReason> {
-        let name = staged_file_name(id, record, None);
+        let name = staged_file_name(id, record, Some(ContentId::of(target)));
         let made = match self.disk.staging.symlink(&name, target) {
             Err(FolderError::Exists(_)) => self
                 .disk

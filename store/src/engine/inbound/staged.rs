@@ -37,7 +37,7 @@ pub(in crate::engine) fn content_of_whole(name: &Name) -> Option<ContentId> {
     ContentId::parse_hex(std::str::from_utf8(name.as_bytes()).ok()?.strip_prefix("c.")?)
 }
 
-/// The name in staging of a new version: file, version, and the content that it should hold.
+/// The name in staging of a new version: file, version, and the hash of the content or link target that it should have.
 pub(in crate::engine) fn staged_file_name(
     id: FileId,
     record: &Record,

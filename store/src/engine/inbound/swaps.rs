@@ -130,8 +130,8 @@ impl Engine {
         if self.successor_of(other, &there)?.is_none()
             || self.is_logged(&there)?
             || self.is_ignored_row(other, &there)?
-            // Pinned files leave a deleted directory together with their pins, in `homecoming`.
-            || there.base.is_some() && self.sightings.ignoring.has_pins()
+            // The rule `follow` decides about the ignored files of a deleted directory, and their pins go with them.
+            || there.base.is_some() && (self.sightings.ignoring.has_pins() || self.holds_only_ignored(other, &there)?)
         {
             return Ok(None);
         }
@@ -178,7 +178,7 @@ impl Engine {
         Ok(Some(moved))
     }
 
-    fn is_logged(&self, row: &Placed) -> Result<bool, Fatal> {
+    pub(in crate::engine) fn is_logged(&self, row: &Placed) -> Result<bool, Fatal> {
         let Some(base) = &row.base else { return Ok(false) };
         Ok(self.index.record(base.id)?.is_some())
     }

@@ -24,8 +24,8 @@ impl Engine {
         // Of two snapshots at one index, the one with `--copy` counts.
         gaps.sort_by_key(|gap| (gap.index, std::cmp::Reverse(gap.uncopied)));
         Ok(HistoryStatus {
-            room_bytes: allowance.versions.bytes,
-            room_objects: allowance.versions.objects,
+            room_bytes: allowance.promised().bytes,
+            room_objects: allowance.promised().objects,
             pinned_bytes: pinned.bytes,
             pinned_objects: pinned.objects,
             packed_bytes: history.packed_bytes(),

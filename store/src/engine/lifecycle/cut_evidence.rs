@@ -49,6 +49,21 @@ impl Engine {
         Ok(self.cut_times(detected)?.is_edit(difference, changed, placement))
     }
 
+    /// Whether a displaced file is a former version whose move into the history a power cut has undone, or a file that the
+    /// cut has emptied. As an edit, it would replace the current version on all nodes.
+    pub(in crate::engine) fn is_left_by_cut(&self, row: &Placed) -> Result<bool, Fatal> {
+        let (Some(detected), Some(seen), Some(base)) =
+            (self.lifecycle.cut_time, &row.seen, &row.base)
+        else {
+            return Ok(false);
+        };
+        if seen.stat.mtime >= detected {
+            return Ok(false);
+        }
+        let versions = self.index.newest_history(&HistoryFilter::File(base.id), VERSIONS_MAX)?;
+        Ok(seen.stat.size == 0 || versions.iter().any(|it| Some(&it.body) == seen.body.as_ref()))
+    }
+
     fn difference(
         &self,
         row: &Placed,

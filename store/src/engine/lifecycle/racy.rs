@@ -4,6 +4,7 @@
 
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::engine::fatal::Fatal;
+use crate::engine::sightings::attribute_review::AttributeReview;
 use crate::engine::state::Engine;
 use crate::placed::{LocalId, Placed};
 use crate::time::Time;
@@ -26,6 +27,7 @@ impl Engine {
         let former = self.rows.former_written().map(margin);
         let open = self.meta(RACY_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
         self.lifecycle.racy.since = former.into_iter().chain(open).min();
+        self.sightings.review = AttributeReview::new(self.lifecycle.racy.since);
         let Some(since) = self.lifecycle.racy.since else { return Ok(()) };
         let bytes = postcard::to_allocvec(&since).map_err(|_| Fatal::Encode)?;
         self.set_meta(RACY_ROW, &bytes)

@@ -31,6 +31,7 @@ use crate::engine::lifecycle::lost::was_set_aside;
 use crate::engine::lifecycle::options::EngineOptions;
 use crate::engine::lifecycle::power_cut::PowerCut;
 use crate::engine::lifecycle::{Lifecycle, StartPhase, adoption};
+use crate::engine::order::Order;
 use crate::engine::outbound::{Contents, Outbound};
 use crate::engine::pending::Pending;
 use crate::engine::ports::Outgoing;
@@ -105,6 +106,7 @@ impl Engine {
             databases: Databases::default(),
             scrubs: Scrubs::default(),
             forgetting: Forgetting::default(),
+            order: Order::default(),
             metrics: Metrics::default(),
             index,
         })
@@ -145,6 +147,7 @@ impl Engine {
         self.load_filling()?;
         self.load_pause()?;
         self.load_hold_number()?;
+        self.load_escaped()?;
         self.load_overwrites()?;
         self.load_forgetting()?;
         self.load_directory_times()?;

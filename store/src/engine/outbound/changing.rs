@@ -15,6 +15,7 @@
 use std::collections::BTreeMap;
 
 use crate::contents::Reading;
+use crate::engine::outbound::budget::{Budget, Rate, cost_ms};
 use crate::folder::Stat;
 use crate::observation::Hint;
 use crate::placed::LocalId;
@@ -31,19 +32,14 @@ const FLUSH_PATIENCE_MS: u64 = 2_000;
 const QUIET_MS: u64 = 2_000;
 /// The shortest time between two snapshots of a file.
 const REST_MS_MIN: u64 = 250;
-/// Snapshots of one file copy about so many bytes a millisecond at most, unless one is overdue.
-const REST_BYTES_PER_MS: u64 = 20_000;
-/// Snapshots of one file are on their way for at most one part in so many of the time, unless one is overdue. This
-/// leaves a slow link to other files, and lets a slower node fetch a version before the next replaces it.
-const TRAVEL_PARTS: u64 = 3;
 /// Versions of a file in a row that are read in place without a rest.
 const FREE_VERSIONS: u64 = 8;
 /// Files whose recent versions are remembered.
 const BUDGETS_MAX: usize = 1_024;
 
-/// The rest that one version of a file is worth.
-fn cost_ms(size: u64) -> u64 {
-    (size / REST_BYTES_PER_MS).min(PATIENCE_MS)
+/// The rate of a file that is read in place.
+fn rate_in_place(size: u64) -> Rate {
+    Rate { burst: FREE_VERSIONS, every_ms: cost_ms(size, 0).min(PATIENCE_MS) }
 }
 
 /// Whether a client waits for the file.
@@ -64,8 +60,8 @@ pub(super) enum ReadPlan {
 #[derive(Debug, Default)]
 pub(in crate::engine) struct ChangingFiles {
     attempts: BTreeMap<LocalId, Attempts>,
-    /// When the files that were read in place lately have all their free versions again.
-    rested_ms: BTreeMap<LocalId, u64>,
+    /// The budgets of the files that were read in place lately.
+    budgets: BTreeMap<LocalId, Budget>,
 }
 
 /// The offers of one file.
@@ -121,7 +117,7 @@ impl ChangingFiles {
             return self.plan_in_place(id, stat.size, urgency, now_ms);
         };
         let (patience_ms, rest_ms) = match urgency {
-            Urgency::Normal => (PATIENCE_MS, cost_ms(stat.size).max(file.travel_ms * TRAVEL_PARTS)),
+            Urgency::Normal => (PATIENCE_MS, cost_ms(stat.size, file.travel_ms)),
             Urgency::Flush => (FLUSH_PATIENCE_MS, 0),
         };
         let due_ms = file.since_ms + patience_ms;
@@ -142,23 +138,23 @@ impl ChangingFiles {
     }
 
     fn plan_in_place(&self, id: LocalId, size: u64, urgency: Urgency, now_ms: u64) -> ReadPlan {
-        let (rested_ms, cost_ms) = (self.rested_ms.get(&id).copied().unwrap_or(0), cost_ms(size));
-        let until_ms = rested_ms.saturating_sub((FREE_VERSIONS - 1) * cost_ms);
+        let rate = rate_in_place(size);
+        let until_ms = self.budgets.get(&id).map_or(0, |budget| budget.next_ms(rate));
         // A longer rest would be owed for a larger file, which has been truncated since.
-        let rests = urgency == Urgency::Normal && now_ms < until_ms && until_ms <= now_ms + cost_ms;
+        let rests =
+            urgency == Urgency::Normal && now_ms < until_ms && until_ms <= now_ms + rate.every_ms;
         if rests { ReadPlan::Rest { until_ms } } else { ReadPlan::Read(Reading::InPlace) }
     }
 
     /// The log has a version that was read in place.
     pub(super) fn landed(&mut self, id: LocalId, now_ms: u64) {
         let Some(file) = self.attempts.remove(&id) else { return };
-        let cost_ms = cost_ms(file.newest.size);
-        if self.rested_ms.len() >= BUDGETS_MAX {
-            self.rested_ms.retain(|_, rested_ms| *rested_ms > now_ms);
+        let rate = rate_in_place(file.newest.size);
+        if self.budgets.len() >= BUDGETS_MAX {
+            self.budgets.retain(|_, budget| !budget.is_whole_at(now_ms));
         }
-        if cost_ms >= REST_MS_MIN && self.rested_ms.len() < BUDGETS_MAX {
-            let rested_ms = self.rested_ms.entry(id).or_default();
-            *rested_ms = (now_ms.max(*rested_ms) + cost_ms).min(now_ms + FREE_VERSIONS * cost_ms);
+        if rate.every_ms >= REST_MS_MIN && self.budgets.len() < BUDGETS_MAX {
+            self.budgets.entry(id).or_default().spend(rate, now_ms);
         }
     }
 

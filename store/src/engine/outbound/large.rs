@@ -263,10 +263,11 @@ impl Engine {
     pub(in crate::engine) fn forget_local(&mut self, id: LocalId) {
         self.cancel_offer(id);
         self.pending.withdraw(id);
-        self.contents.unsent.remove(id);
+        self.order.content_is_sent(id);
+        self.contents.snapshots.remove(id);
         self.contents.changing.forget(id);
         self.databases.forget(id);
-        self.contents.transfers.file_order.offer_over(id);
+        self.order.offer_over(id);
         self.forget_rules_of(id);
         self.outbound.data.remove(id);
         self.lifecycle.unsynced.remove(id);

@@ -4,15 +4,14 @@
 //! into one proposal, in an order that the log can apply (`outbox/order.rs`). Two things can delay a row:
 //!
 //! - A file over 32 KiB does not fit into the log. The other nodes copy it first (`offers.rs`), and it is proposed when
-//!   a majority holds it. Changes that were made later wait for it (`file_order.rs`). One that keeps changing is
+//!   a majority holds it. Changes that were made later wait for it ([`super::order`]). One that keeps changing is
 //!   offered from snapshots (`changing.rs`).
 //! - A file that nodes change in turn all the time has a budget (`traffic/pace.rs`).
 
 mod api_queue;
 pub(super) mod api_write;
-mod behind_large_files;
+pub(super) mod budget;
 mod changing;
-pub(super) mod file_order;
 pub(super) mod in_flight;
 mod large;
 mod offers;
@@ -23,11 +22,9 @@ pub(super) mod snapshot_offers;
 pub(super) mod snapshots;
 pub(super) mod staging_gc;
 mod staging_sweep;
-mod strict_order;
 mod tick;
 pub(super) mod traffic;
 pub(super) mod transfers;
-mod unsent_files;
 pub(super) mod wall_clock;
 mod write_set;
 
@@ -40,7 +37,6 @@ use self::snapshots::Snapshots;
 use self::staging_gc::StagingGc;
 use self::traffic::Traffic;
 use self::transfers::Transfers;
-use self::unsent_files::UnsentFiles;
 use crate::contents::Ticket;
 use crate::engine::queue::SmallData;
 use crate::placed::journal::ProposalNote;
@@ -72,7 +68,6 @@ pub(super) struct Contents {
     next_ticket: u64,
     pub(super) transfers: Transfers,
     pub(super) changing: ChangingFiles,
-    unsent: UnsentFiles,
     pub(super) snapshots: Snapshots,
 }
 

@@ -102,7 +102,7 @@ impl Engine {
     /// the worker may report nothing more, and the content would seem to be on its way for ever.
     pub(in crate::engine) fn end_idle_offer(&mut self, id: LocalId, row: &Placed, is_ahead: bool) {
         if !is_ahead || row.seen.as_ref().is_some_and(|seen| seen.stat.size <= INLINE_BYTES_MAX) {
-            self.contents.unsent.remove(id);
+            self.order.content_is_sent(id);
         }
         if !is_ahead && self.contents.snapshots.get(id).is_none() {
             self.contents.changing.forget(id);
@@ -135,6 +135,7 @@ impl Engine {
     fn take_offer(&mut self, id: LocalId) -> Option<Ticket> {
         let ticket = self.pending.end_offer(id)?;
         self.contents.transfers.offer_over(id);
+        self.order.offer_over(id);
         self.contents.snapshots.offer_over(id);
         Some(ticket)
     }

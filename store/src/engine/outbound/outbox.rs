@@ -42,7 +42,9 @@ impl Engine {
         if !self.is_live() || self.outbound.in_flight.is_some() {
             return Ok(());
         }
+        self.find_files_to_untrack()?;
         let idle = self.pending.queued_count() == 0
+            && !self.has_files_to_untrack()
             && self.outbound.api_writes.is_empty()
             && !self.has_directory_times_to_send()
             && !self.inbound.carried.has_due();
@@ -54,6 +56,10 @@ impl Engine {
         }
         let mut draft = Draft::default();
         if self.may(Activity::Propose) {
+            // They come first: a new file may need a name that one of them has.
+            for id in self.files_to_untrack(OPS_MAX / 2)? {
+                draft.push(Op::Untrack { id }, Flight::Forgotten, 0);
+            }
             self.draft_rows(&mut draft)?;
             self.draft_directory_times(&mut draft)?;
             for (op, bytes) in self.copies_of_edits()? {
@@ -86,13 +92,15 @@ impl Engine {
         draft.rules = self.rules_to_come()?;
         let mut waiting = 0;
         for id in ids.into_iter().take(OPS_MAX) {
-            let is_large = self.pending.is_offered(id);
+            // What a large file waits for must not wait for large files.
+            let is_urgent = draft.urgent.contains(&id);
+            let is_large = is_urgent || self.pending.is_offered(id);
             if !is_large && self.comes_later(id) {
                 // Such rows keep their order, and all of them are released together.
                 self.pending.note_blocker(id, Blocker::LargeFile);
                 continue;
             }
-            let drafted = if self.is_behind_strictly(id, draft)? {
+            let drafted = if !is_urgent && self.is_behind_strictly(id, draft)? {
                 Drafted::Blocked(Blocker::StrictOrder)
             } else if self.deletes_link_target(id)? {
                 Drafted::Blocked(Blocker::Link)

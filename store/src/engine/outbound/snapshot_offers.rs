@@ -139,7 +139,7 @@ impl Engine {
 
     /// A change of a row is in the log.
     pub(in crate::engine) fn large_file_landed(&mut self, id: LocalId) {
-        self.contents.unsent.remove(id);
+        self.order.content_is_sent(id);
         if self.contents.snapshots.get(id).is_some() {
             self.contents.changing.snapshot_landed(id, self.clock.now_ms);
         } else {

@@ -8,7 +8,6 @@ use pickbox_raft::core::ids::NodeId;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::message::OfferRefusal;
 use crate::contents::{AdvancingOffers, FetchFailure, Ticket, TransferProgress, TransferSubject};
-use crate::engine::outbound::file_order::FileOrder;
 use crate::placed::LocalId;
 use crate::record::{Body, Record};
 use crate::transfers::{Direction, TransferCounts};
@@ -21,7 +20,6 @@ const FLOWING_RATE_MIN: u64 = 256;
 pub(in crate::engine) struct Transfers {
     /// Contents that the worker is to fetch and has not brought yet.
     pub(in crate::engine) fetching: HashSet<ContentId>,
-    pub(in crate::engine) file_order: FileOrder,
     /// What the worker last said of the transfers.
     pub(in crate::engine) progress: Vec<TransferProgress>,
     pub(in crate::engine) counts: TransferCounts,
@@ -45,7 +43,6 @@ impl Transfers {
     /// The offer of a row is over.
     pub(in crate::engine) fn offer_over(&mut self, id: LocalId) {
         self.refused.remove(&id);
-        self.file_order.offer_over(id);
     }
 
     /// Notes why a peer cannot take the content of a row. Returns whether the reason is new.

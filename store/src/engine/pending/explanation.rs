@@ -9,7 +9,7 @@ use crate::content_id::ContentId;
 use crate::engine::clock::TICK_MS;
 use crate::engine::gates::{Activity, Gates};
 use crate::engine::inbound::wait_reason::WaitReason;
-use crate::engine::outbound::traffic::pace::Rate;
+use crate::engine::outbound::budget::Rate;
 use crate::engine::pending::reason::{Blocker, Quarantined, Wait};
 use crate::engine::sightings::left_out::LeftOut;
 use crate::folder::AccountUnknown;
@@ -101,6 +101,8 @@ pub(in crate::engine) trait Circumstances {
     fn name_of_hold(&self, number: u32) -> String;
     /// Whether a held row is an overwrite.
     fn is_overwrite(&self, id: LocalId) -> bool;
+    /// Whether a held row is an ignore file with new rules.
+    fn is_ignore_file(&self, id: LocalId) -> bool;
     fn obstacle(&self, id: LocalId) -> Option<Obstacle>;
     fn outgoing(&self, id: LocalId) -> TransferState;
     fn incoming_content(&self, content: ContentId) -> TransferState;
@@ -121,8 +123,14 @@ impl Explanation {
                 "disappeared a moment ago; it may have been moved or deleted",
             )
             .within(until_ms.saturating_sub(now_ms)),
-            Wait::Weighing => Self::new(Reason::Weighed, "deleted; awaits the mass-deletion check")
-                .needs(Activity::Weigh, gates),
+            Wait::Weighing => {
+                let why = Self::new(Reason::Weighed, "deleted; awaits the mass-deletion check");
+                // A long series of deletions waits for as long as other work may take at most.
+                Self { health: HealthRule::Patient, ..why }.needs(Activity::Weigh, gates)
+            }
+            Wait::Held(number) if facts.is_ignore_file(id) => {
+                Self::of_rules(facts.name_of_hold(number))
+            }
             Wait::Held(number) if facts.is_overwrite(id) => {
                 Self::of_overwrite(facts.name_of_hold(number))
             }
@@ -198,6 +206,27 @@ impl Explanation {
     /// Whether only a person's decision or repair ends the wait.
     pub(in crate::engine) fn awaits_decision(&self) -> bool {
         self.flush == FlushRule::Passes && matches!(self.next, NextStep::Action(_))
+    }
+
+    /// Explains the removal of ignored files from the tree.
+    pub(in crate::engine) fn of_untracking(gates: Gates) -> Self {
+        Self::new(
+            Reason::NotProposed,
+            "files that are ignored now are being removed from the cluster's tree",
+        )
+        .needs(Activity::Propose, gates)
+    }
+
+    fn of_rules(hold: String) -> Self {
+        let action = format!(
+            "run `pickbox approve {hold}` to apply them, or `pickbox reject {hold}` to restore the former rules"
+        );
+        Self::new(
+            Reason::HeldOverwrite(hold),
+            "its rules are held, because they would ignore many replicated files",
+        )
+        .action(action)
+        .reported()
     }
 
     fn of_overwrite(hold: String) -> Self {
@@ -435,6 +464,10 @@ impl Explanation {
     /// The next step belongs to an activity. If a halt stops that, the halt is the reason.
     fn needs(self, activity: Activity, gates: Gates) -> Self {
         let Err(halt) = gates.check(activity) else { return self };
+        if self.awaits_decision() {
+            // It would wait for a person without the halt too.
+            return self;
+        }
         let next =
             halt.action().map_or(NextStep::Within(TICK_MS), |it| NextStep::Action(it.into()));
         Self { text: format!("is waiting because {}", halt.cause()).into(), next, ..self }

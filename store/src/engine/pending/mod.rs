@@ -413,6 +413,14 @@ impl Pending {
         }
     }
 
+    /// The deletions that the change of a directory is known to wait for.
+    pub(super) fn awaited_deletions(&self, id: LocalId) -> &[LocalId] {
+        match self.table.get(id).and_then(|work| work.prerequisites.as_deref()) {
+            Some(Prerequisites::Search(search)) => &search.rows,
+            Some(Prerequisites::Reported) | None => &[],
+        }
+    }
+
     pub(super) fn take_prerequisites(&mut self, id: LocalId) -> Option<Prerequisites> {
         self.table.update_existing(id, |work| work.prerequisites.take())?.map(|boxed| *boxed)
     }

@@ -2,7 +2,7 @@
 
 use rustix::io::Errno;
 
-use crate::engine::outbound::traffic::pace::Rate;
+use crate::engine::outbound::budget::Rate;
 
 /// The reason why a row waits. Times are in milliseconds of this run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

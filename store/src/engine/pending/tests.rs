@@ -217,6 +217,10 @@ proptest! {
 struct Halted(&'static [Halt]);
 
 impl Circumstances for Halted {
+    fn is_ignore_file(&self, _: LocalId) -> bool {
+        false
+    }
+
     fn now_ms(&self) -> u64 {
         0
     }

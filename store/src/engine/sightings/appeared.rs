@@ -56,7 +56,10 @@ impl Engine {
         }
         let is_as_known = known.is_some_and(|known| is_unchanged(known, &found.stat));
         // Two changes within one tick of the clock have the same change time.
-        if !is_as_known || hint.has(Hint::ATTRIBUTES.with(Hint::ASKED)) {
+        if !is_as_known
+            || hint.has(Hint::ATTRIBUTES.with(Hint::ASKED))
+            || hint.has(Hint::SCANNED) && self.sightings.review.covers(&found.stat)
+        {
             let Some(read) = self.read_attributes_or_retry((parent, name), &found.stat, known)?
             else {
                 if found.stat.kind == Kind::Directory {
@@ -92,6 +95,13 @@ impl Engine {
         hint: Hint,
     ) -> Result<(), Fatal> {
         let mover = match self.mover(&found.stat, parent, name)? {
+            // The directory that it is in has left it, which is not reported yet. The rows would form a cycle.
+            Mover::Row(id, _)
+                if found.stat.kind == Kind::Directory && self.rows().is_within(parent, id)? =>
+            {
+                self.ask_watch(WatchRequest::Rescan(RelPath::root()));
+                return self.ask_examine(parent, name);
+            }
             Mover::Row(id, row) => Some((id, *row)),
             Mover::Nobody => None,
             Mover::MovedBack => return self.ask_examine(parent, name),
@@ -99,7 +109,13 @@ impl Engine {
         self.note_renamed_away((parent, name), hint)?;
         // A rename changes the ctime, so only the watcher can tell that the file was not written too.
         let is_in_doubt = mover.is_some() && found.body.is_none();
+        self.note_arrival();
+        let is_moved_directory =
+            found.stat.kind == Kind::Directory && (mover.is_some() || hint.has(Hint::MOVED_HERE));
         self.took_name((parent, name), occupant, mover, found, hint)?;
+        if is_moved_directory {
+            self.note_moved_here(parent, name)?;
+        }
         self.directory_edited(parent);
         if is_in_doubt && let Some((id, row)) = self.row_at(parent, name)? {
             self.test_kept_content((id, &row), None, Some(WriteRisk::Writer))?;
@@ -399,6 +415,7 @@ impl Engine {
         if was_directory {
             self.give_up(id)?;
             self.directory_edited(id);
+            self.note_vacancy(&row)?;
         }
         let seen = self.seen(found.stat, found.body, row.seen.as_ref());
         row.seen = Some(seen.with(found.attached));

@@ -141,6 +141,8 @@ impl Engine {
                 return self.ask_examine(parent, name).map(|()| None);
             }
             Err(AttributesUnknown::Failed(errno)) => {
+                // The retry goes by path, which an exchange of directories above gives to another file.
+                self.sightings.lookups.insert(parent, name, self.clock.now_ms);
                 return self.retry_attributes_later(parent, name, errno).map(|()| None);
             }
         };

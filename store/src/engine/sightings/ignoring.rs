@@ -1,9 +1,9 @@
 //! The rules of `.pickboxignore` on this node.
 //!
-//! The rules of the log are in force, so every node has the same ones from the same entry on. For this node an ignored
-//! file is dormant: its changes are not taken in, changes of the log are not placed, and its row stays as it was. When
-//! a rule goes, disk and log are compared like at a start after a stop. An ignored file that was never in the log has
-//! no row.
+//! The rules of the log are in force, so every node has the same ones from the same entry on. An ignored file has no
+//! record and no row. One that the log still has leaves the tree (`untracking`, `last_versions`). Until then, and before
+//! level 9 for good, it is dormant: its changes are not taken in, changes of the log are not placed, and its row stays
+//! as it was. When a rule goes, disk and log are compared like at a start after a stop.
 //!
 //! A rule matches paths. A file of this disk is judged by its path here, a file of the log by its path there. The two
 //! differ only while a rename is under way:
@@ -24,11 +24,11 @@
 //! `rule_files` reads the rules and `paths` says which one ignores a path. `ignored_rows` acts on single files, and
 //! `review` on all files below a directory whose rules changed.
 //!
-//! An ignored file stays on its host and in its place, whatever happens to the directories above it:
+//! An ignored file stays on its host, whatever happens to the directories above it:
 //!
-//! - `departures` pins the files that lose their rule by a move, `rule_deletions` those that lose it by a deletion.
+//! - `departures` pins the files that lose their rule by a move, `rule_deletions` those whose ignore file is lost.
 //!   A pin ignores one name on this host (`pins`, `pin_upkeep`).
-//! - `homecoming` moves them into the directory that replaces theirs. On the host that replaced it, they get `copies`.
+//! - `following` and `homecoming` decide what a directory gets from the one that it replaces (`copies`, `trails`).
 //! - `leftovers` removes the files that may go with their directory.
 
 mod changes;
@@ -36,9 +36,11 @@ mod copies;
 mod departed;
 mod departures;
 mod edited;
+mod following;
 mod homecoming;
 mod ignore_state;
 mod ignored_rows;
+mod last_versions;
 mod leftovers;
 mod paths;
 mod pin_upkeep;
@@ -46,13 +48,19 @@ mod pins;
 mod review;
 mod rule_deletions;
 mod rule_files;
+mod trails;
+mod untracking;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::departed::Departures;
+use self::last_versions::LastVersions;
 use self::pins::{PinnedPaths, Pins};
+use self::trails::{Arrivals, Trails};
+use self::untracking::Untracking;
 use crate::content_id::ContentId;
+use crate::engine::sightings::owed_walk::Walk;
 use crate::ignored::{Ignored, Rules};
 use crate::placed::LocalId;
 use crate::record::FileId;
@@ -65,14 +73,6 @@ struct RuleFile {
     content: ContentId,
     size: u64,
     rules: Arc<Rules>,
-}
-
-/// An ignore file that was deleted on this disk.
-#[derive(Clone, Copy, Debug)]
-struct RuleDeletion {
-    directory: LocalId,
-    /// Whether nothing else in that directory was deleted with it.
-    is_alone: bool,
 }
 
 /// The rules that this node knows.
@@ -99,25 +99,20 @@ pub(in crate::engine) struct IgnoreRules {
     /// Dormant rows whose files are gone. No walk finds them when their rule goes.
     dormant_gone: BTreeSet<LocalId>,
     /// Whether the folder has been walked since the last rules became known.
-    walk: Walk,
+    pub(in crate::engine) walk: Walk,
     pins: Pins,
     pinned: PinnedPaths,
     departures: Departures,
     /// Ignore files that were deleted here and that the log still has, by their rows.
-    deleted: BTreeMap<LocalId, RuleDeletion>,
+    deleted: BTreeSet<LocalId>,
+    untracking: Untracking,
+    last_versions: LastVersions,
+    trails: Trails,
+    arrivals: Arrivals,
     /// When the pins are checked next.
     check_ms: Option<u64>,
     /// Whether a directory may have come to a home since the homes were checked.
     has_new_directory: bool,
-}
-
-/// A walk of the whole folder.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Walk {
-    #[default]
-    Done,
-    Asked,
-    Started,
 }
 
 /// The rules before a change of them.
@@ -172,20 +167,6 @@ impl IgnoreRules {
     /// Whether the folder must still be walked, because files were passed over while rules were not known.
     pub(in crate::engine) fn is_walk_owed(&self) -> bool {
         self.walk != Walk::Done
-    }
-
-    /// Notes that a walk of the folder began.
-    pub(in crate::engine) fn walk_started(&mut self) {
-        if self.walk == Walk::Asked {
-            self.walk = Walk::Started;
-        }
-    }
-
-    /// Notes that a walk of the folder ended.
-    pub(in crate::engine) fn walk_done(&mut self) {
-        if self.walk == Walk::Started {
-            self.walk = Walk::Done;
-        }
     }
 
     /// Whether anything is to be tried again.

@@ -8,6 +8,7 @@
 //! - `lookups` asks the watcher to look again.
 
 mod appeared;
+pub(super) mod attribute_review;
 pub(super) mod attributes;
 mod closed;
 mod former_paths;
@@ -17,6 +18,7 @@ pub(super) mod left_out;
 mod lookups;
 mod observe;
 mod observed_entry;
+pub(super) mod owed_walk;
 pub(super) mod pending_lookups;
 mod renamed_away;
 mod settle;
@@ -45,6 +47,8 @@ pub(super) struct Sightings {
     /// Directories whose contents must be listed again, by inode and birth time.
     pub(super) given_up: BTreeSet<(u64, Time)>,
     pub(super) lookups: PendingLookups,
+    /// The walk that makes up for lost events.
+    pub(super) after_loss: owed_walk::Walk,
     /// Directories that stand for another directory of the log than before. Their contents are compared before anything
     /// is proposed.
     pub(super) renamed: BTreeSet<LocalId>,
@@ -53,6 +57,7 @@ pub(super) struct Sightings {
     /// With the hint of the look.
     unwritten: Option<(Stat, Hint)>,
     early_reads: attributes::EarlyReads,
+    pub(super) review: attribute_review::AttributeReview,
     renamed_away: RenamedAway,
     pub(super) left_out: AllLeftOut,
     pub(super) open_for_writing: BTreeSet<RelPath>,

@@ -62,7 +62,7 @@ impl Engine {
             observation::Seen::Gone | observation::Seen::ParentGone => return Ok(()),
             observation::Seen::Busy(_) => {
                 if let Some((id, _)) = self.row_at(parent, name)? {
-                    self.contents.transfers.file_order.offer_over(id);
+                    self.order.offer_over(id);
                 }
                 self.sightings.open_for_writing.insert(path);
                 return Ok(());
@@ -172,10 +172,7 @@ impl Engine {
                 // A list that failed before the directory was renamed may be reported after the rename.
                 self.sightings.left_out.moved(path, None);
             }
-            if hint.has(Hint::LONE)
-                && (self.awaits_next_link(parent, &name)?
-                    || self.awaits_more_deletions(parent, &name)?)
-            {
+            if hint.has(Hint::LONE) && self.awaits_successor(parent, &name)? {
                 return Ok(());
             }
             self.note_renamed_away((parent, &name), hint)?;
@@ -251,6 +248,7 @@ impl Engine {
         seen.body.is_some()
             && is_unchanged(seen, stat)
             && !self.lifecycle.racy.has(id, seen)
+            && !self.sightings.review.covers(stat)
             && self.is_settled(id)
     }
 

@@ -21,6 +21,11 @@ impl PendingLookups {
         self.0.is_empty()
     }
 
+    /// The directory of each name.
+    pub(in crate::engine) fn directories(&self) -> impl Iterator<Item = LocalId> {
+        self.0.keys().map(|(parent, _)| *parent)
+    }
+
     pub(super) fn insert(&mut self, parent: LocalId, name: &Name, now_ms: u64) {
         self.0.insert((parent, name.clone()), now_ms);
     }

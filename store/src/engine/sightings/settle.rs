@@ -55,7 +55,7 @@ impl Engine {
             other => other.known(),
         };
         if !self.pending.is_offered(id) {
-            self.contents.transfers.file_order.offer_over(id);
+            self.order.offer_over(id);
         }
         let agreed = match &row.base {
             Some(base) => self.agreed(base.id)?,
@@ -107,7 +107,7 @@ impl Engine {
                     return self.recover(id, row, file);
                 }
                 if *decision == Decision::Delete {
-                    self.vanished_for_good(id, &row);
+                    self.vanished_for_good(id, &row)?;
                 } else {
                     self.is_to_be_proposed(id, row)?;
                 }
@@ -169,6 +169,9 @@ impl Engine {
             // The sweep reads it.
             self.pending.quarantine(id);
             return Ok(());
+        }
+        if self.examine_out_of_sight(id, row)? {
+            return self.settle(id);
         }
         let is_database = self.needs_database_copy(row);
         if !is_database {

@@ -11,6 +11,7 @@ use crate::agreed::level::Level;
 use crate::engine::disk::access_list_scan::{AccessListScan, ScanReason};
 use crate::engine::lifecycle::engine_tables::set_meta_of;
 use crate::engine::ports::Answer;
+use crate::engine::sightings::attribute_review::AttributeReview;
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::folder::{Folder, ServiceHealth};
 use crate::name::Name;
@@ -447,11 +448,13 @@ fn a_long_list_from_version_0_2_0_is_found_once_after_the_upgrade() {
     row.seen.as_mut().unwrap().stat = engine.disk.folder.root().stat(&row.name).unwrap();
     engine.set_row(id, Some(&row)).unwrap();
     set_meta_of(&engine.index, "lists", &[]).unwrap();
-    fleet.converge();
+    fleet.settle();
     assert_eq!(fleet.rights(1, "d"), (vec![], 0o755));
 
     fleet.stop(0);
     fleet.start(0);
+    // As if the list were old: a walk reads recently changed attributes anyway.
+    fleet.hosts[0].engine().sightings.review = AttributeReview::default();
     fleet.settle();
     assert_eq!((fleet.rights(0, "d").0.len(), fleet.rights(1, "d")), (131, (vec![], 0o700)));
     assert!(alarms(&mut fleet, 0).starts_with("d: its ACL is too long"));

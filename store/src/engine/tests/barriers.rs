@@ -170,6 +170,26 @@ fn a_flush_names_what_it_does_not_cover() {
     assert_eq!(partial.held.count, 0);
 }
 
+#[test]
+fn a_flush_waits_for_a_file_that_becomes_readable_before_its_answer() {
+    let mut fleet = Fleet::new(1);
+    fleet.settle();
+    fleet.hosts[0].write("other", "on its way");
+    fleet.look(0);
+    fleet.hosts[0].write("closed", "saved before the flush");
+    let (place, path, hint) = (Place::Folder, rel("closed"), Hint::SCANNED);
+    let seen = Seen::Unreadable(rustix::io::Errno::ACCESS);
+    fleet.sight(0, Sighting::Saw(Observation { place, path, dir_ino: 0, seen, hint }));
+    let answers = flush(&mut fleet, 0);
+    fleet.sight(0, Sighting::Flushed(Flushed { id: 1, open_count: 0, open: Vec::new() }));
+    fleet.look(0);
+    fleet.commit(0);
+    while fleet.deliver(0) {}
+    assert!(is_waiting(&answers), "only the other file is committed");
+    fleet.settle();
+    assert!(matches!(answers.try_recv(), Ok(Answer::Flushed(_))));
+}
+
 /// Trap T28, P6: without a majority what was found cannot be committed, and after an election's time that
 /// is said; where there is nothing to commit, there is nothing to wait for.
 #[test]

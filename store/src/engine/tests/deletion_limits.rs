@@ -102,15 +102,14 @@ fn what_is_written_right_after_makes_up_for_what_went() {
     assert!(!fleet.hosts[0].path("from").exists());
 }
 
-/// Trap T20: a copy that goes on too long, or never reaches the log, does not put off the hold for
-/// ever.
+/// Trap T20: files that keep arriving elsewhere do not put off the hold for ever.
 #[test]
-fn what_waits_for_the_log_puts_a_hold_off_for_ten_seconds_at_most() {
+fn new_files_put_a_hold_off_only_within_the_bound() {
     let mut fleet = with_tree("from");
     std::fs::remove_dir_all(fleet.hosts[1].path("from")).unwrap();
     fleet.look(1);
     for number in 0..12 {
-        fleet.hosts[1].write("other", &format!("{number}"));
+        fleet.hosts[1].write(&format!("other{number}"), "new");
         fleet.look(1);
         let status = fleet.hosts[1].engine().store_status().unwrap();
         assert!(number >= 10 || status.held == 0, "{number}");

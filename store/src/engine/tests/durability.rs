@@ -909,3 +909,34 @@ fn what_a_power_cut_brings_back_stays_deleted() {
         assert_eq!(fleet.hosts[0].path("f").exists(), written);
     }
 }
+
+#[test]
+fn a_former_version_that_a_power_cut_left_in_staging_is_no_edit() {
+    let mut fleet = Fleet::new(2);
+    share(&mut fleet, 0, "f", "old");
+    share(&mut fleet, 0, "f", "new");
+    fleet.checkpoint(1);
+    let file = fleet.hosts[1].engine().index.resolve(&rel("f")).unwrap().unwrap();
+    cut_power(&mut fleet, 1);
+    let left = fleet.hosts[1].state().join(format!("staging/{file}.out.-"));
+    fs::write(&left, "old").unwrap();
+    File::open(left).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    fleet.start(1);
+    fleet.converge();
+    assert_eq!(fleet.hosts[0].tree().len(), 1);
+    assert_eq!(fleet.hosts[0].read("f"), "new");
+    fleet.assert_same();
+}
+
+#[test]
+fn a_write_through_another_hard_link_does_not_reach_the_history() {
+    let (mut fleet, old) = (Fleet::new(2), "old".repeat(20_000));
+    share(&mut fleet, 0, "f", &old);
+    let link = fleet.hosts[1].path("../link");
+    fs::hard_link(fleet.hosts[1].path("f"), &link).unwrap();
+    fleet.converge();
+    share(&mut fleet, 0, "f", "new");
+    fs::write(link, "written in place").unwrap();
+    let kept = fleet.hosts[1].engine().disk.history.open_object(ContentId::of(old.as_bytes()));
+    assert!(kept.unwrap().read_up_to(2 * old.len()).unwrap() == old.as_bytes());
+}

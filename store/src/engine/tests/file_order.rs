@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::fleet::{Fleet, rel, share};
-use crate::engine::outbound::file_order::{ORDER_MS, WAIT_MS};
+use crate::engine::order::{ORDER_MS, WAIT_MS};
 use crate::history_rows::HistoryFilter;
 
 const PACK: &str = ".git/pack";

@@ -414,10 +414,7 @@ impl Fleet {
                     self.hosts[at].proposed = Some(proposal);
                 }
                 // A watcher remembers names, not how often it was asked for them.
-                Outgoing::Watch(ask)
-                    if self.hosts[at].asks.contains(&ask)
-                        || matches!(ask, WatchRequest::AllowLoneDeletions(_)) => {}
-
+                Outgoing::Watch(ask) if self.hosts[at].asks.contains(&ask) => {}
                 Outgoing::Watch(ask) => self.hosts[at].asks.push(ask),
                 Outgoing::Content(command) => self.content(at, command),
                 Outgoing::Peer(to, bytes) => self.post(at, to, bytes),
@@ -793,9 +790,7 @@ impl Fleet {
                     self.give(at, Event::Sighting(Sighting::Flushed(flushed)));
                 }
                 WatchRequest::Ignore(ignored) => self.hosts[at].ignored = ignored,
-                WatchRequest::Rules(_)
-                | WatchRequest::ReportOpenDatabases
-                | WatchRequest::AllowLoneDeletions(_) => {}
+                WatchRequest::Rules(_) | WatchRequest::ReportOpenDatabases => {}
             }
         }
         any

@@ -8,8 +8,9 @@ use crate::breaker::HoldRule;
 use crate::engine::cluster::peer_requests::PeerResponse;
 use crate::engine::deletions::rejections::RESTORES_AWAITED_MS;
 use crate::engine::peer_message::PeerMessage;
-use crate::engine::ports::{Answer, HoldChoice, HoldLine, Query};
+use crate::engine::ports::{Answer, HeldFiles, HoldChoice, HoldLine, Query};
 use crate::observation::{Hint, Sighting};
+use crate::series::PAUSE_MS;
 
 /// Held above 4 files and a quarter.
 const RULE: HoldRule = HoldRule::Above { files: 4, percent: 25 };
@@ -323,15 +324,15 @@ fn what_goes_after_a_restart_joins_the_hold() {
     fleet.kill(1);
     fleet.start(1);
     fleet.converge();
-    std::fs::remove_file(fleet.hosts[1].path("top0")).unwrap();
+    (0..3).for_each(|n| std::fs::remove_file(fleet.hosts[1].path(&format!("top{n}"))).unwrap());
     fleet.look(1);
     fleet.settle();
     let lines = held(&mut fleet);
-    assert_eq!((lines.len(), lines[0].id.as_str(), lines[0].files), (1, "node2-1", 7));
+    assert_eq!((lines.len(), lines[0].id.as_str(), lines[0].files), (1, "node2-1", 9));
     assert_eq!(fleet.hosts[0].tree(), before);
     // Somebody has looked: the window ends.
-    assert_eq!(decide(&mut fleet, Query::Approve(HoldChoice::All)), 8);
-    std::fs::remove_file(fleet.hosts[1].path("top1")).unwrap();
+    assert_eq!(decide(&mut fleet, Query::Approve(HoldChoice::All)), 10);
+    std::fs::remove_file(fleet.hosts[1].path("top3")).unwrap();
     fleet.converge();
     assert!(held(&mut fleet).is_empty());
     fleet.assert_same();
@@ -375,13 +376,16 @@ fn what_is_made_again_is_held_no_more() {
     let mut fleet = fleet();
     remove_all(&mut fleet);
     std::fs::create_dir(fleet.hosts[1].path("d")).unwrap();
-    for n in 0..6 {
+    for n in 0..3 {
         fleet.hosts[1].write(&format!("d/{n}"), "built again");
     }
     fleet.look(1);
     fleet.settle();
-    assert_eq!(fleet.hosts[0].read("d/5"), "built again");
-    assert_eq!(held(&mut fleet)[0].files, 4);
+    assert_eq!(fleet.hosts[0].read("d/2"), "built again");
+    assert_eq!(held(&mut fleet)[0].files, 7);
+    for n in 3..6 {
+        fleet.hosts[1].write(&format!("d/{n}.new"), "under another name");
+    }
     for n in 0..4 {
         fleet.hosts[1].write(&format!("top{n}"), &format!("top {n}"));
     }
@@ -408,17 +412,18 @@ fn what_others_delete_too_is_held_no_more() {
 #[test]
 fn slow_deletions_are_held_once_they_are_too_many() {
     let mut fleet = fleet();
-    for path in ["top0", "top1", "top2", "top3", "d/0", "d/1"] {
+    for path in ["top0", "top1", "top2", "top3", "d/0", "d/1", "d/2", "d/3", "d/4"] {
         std::fs::remove_file(fleet.hosts[1].path(path)).unwrap();
         fleet.look(1);
         fleet.settle();
     }
     let lines = held(&mut fleet);
     assert_eq!((lines.len(), lines[0].files), (1, 2), "{lines:?}");
-    assert_eq!(fleet.hosts[0].tree().len(), 7);
-    assert_eq!(decide(&mut fleet, Query::Reject(HoldChoice::All)), 2);
+    assert_eq!(fleet.hosts[0].tree().len(), 4, "a few pass while `d` keeps as many");
+    assert_eq!(decide(&mut fleet, Query::Reject(HoldChoice::All)), 9);
     fleet.converge();
     fleet.assert_same();
+    assert_eq!(fleet.hosts[0].tree().len(), 11, "those that passed are back too");
 }
 
 /// Trap T20: a tree that is moved out of the folder is deleted for the others.
@@ -661,14 +666,14 @@ fn the_file_that_escaped_a_hold_comes_back_with_it() {
         fleet.sight(1, look);
     };
     remove(&mut fleet, "top0");
-    fleet.sight(1, Sighting::SeriesBeganWith(rel("top0")));
     fleet.converge();
+    fleet.pass(1, PAUSE_MS);
     let before = fleet.hosts[0].tree();
     remove(&mut fleet, "d/0");
-    fleet.converge();
+    fleet.calm(1);
+    fleet.settle();
     assert!(!fleet.hosts[0].path("d/0").exists());
     (1..6).for_each(|n| remove(&mut fleet, &format!("d/{n}")));
-    fleet.sight(1, Sighting::SeriesBeganWith(rel("d/0")));
     fleet.calm(1);
     fleet.settle();
     assert_eq!(decide(&mut fleet, Query::Reject(HoldChoice::All)), 6);
@@ -688,12 +693,10 @@ fn hold_after_many_escaped() -> (Fleet, std::collections::BTreeMap<String, Strin
     (0..40).for_each(|n| fleet.hosts[1].write(&format!("early{n}"), &n.to_string()));
     fleet.converge();
     let before = fleet.hosts[0].tree();
-    fleet.hosts[1].engine().deletions.held.rule = HoldRule::Off;
+    fleet.hosts[1].engine().deletions.held.rule = HoldRule::Above { files: 42, percent: 25 };
     (0..40).for_each(|n| remove(&mut fleet, &format!("early{n}")));
     fleet.converge();
-    fleet.hosts[1].engine().deletions.held.rule = RULE;
     (0..6).for_each(|n| remove(&mut fleet, &format!("d/{n}")));
-    (0..40).for_each(|n| fleet.sight(1, Sighting::SeriesBeganWith(rel(&format!("early{n}")))));
     fleet.calm(1);
     fleet.settle();
     (fleet, before)
@@ -723,6 +726,33 @@ fn a_flush_waits_for_a_restore_that_outlasts_the_answer_to_the_rejection() {
     fleet.converge();
     assert!(matches!(flushed.try_recv(), Ok(Answer::Flushed(_))));
     assert_eq!(fleet.hosts[0].tree(), before);
+}
+
+#[test]
+fn any_node_lists_all_files_of_a_hold() {
+    let mut fleet = fleet();
+    fleet.put(1, crate::agreed::level::NEWEST);
+    remove_all(&mut fleet);
+    for at in [0, 1] {
+        let answer = fleet.ask(at, Query::HeldFiles { hold: "node2-1".to_owned(), skip: 5 });
+        let paths = ["d/5", "top0", "top1", "top2", "top3"].map(rel).to_vec();
+        assert_eq!(answer, Answer::HeldFiles(HeldFiles { paths, more: false }));
+    }
+}
+
+#[test]
+fn a_flush_decides_a_series_at_once() {
+    let mut fleet = fleet();
+    (0..3).for_each(|n| std::fs::remove_file(fleet.hosts[1].path(&format!("d/{n}"))).unwrap());
+    fleet.look(1);
+    assert!(fleet.hosts[1].proposed.is_none(), "more may follow");
+    let flushed = fleet.ask_only(1, Query::Flush { below: rel(""), timeout_ms: 60_000 });
+    for _ in 0..4 {
+        fleet.answer_asks(1);
+        fleet.commit(1);
+        while fleet.deliver(1) {}
+    }
+    assert!(matches!(flushed.try_recv(), Ok(Answer::Flushed(_))), "no time has passed");
 }
 
 /// P10: `rm current; ln -s NEW current` must not leave other nodes without a link.

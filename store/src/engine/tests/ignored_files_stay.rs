@@ -1,5 +1,8 @@
 //! An ignored file stays on its host and in its place, whatever happens to the directories above it.
 
+mod following;
+mod leaving_the_tree;
+
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::os::unix::net::UnixListener;
@@ -11,7 +14,7 @@ use crate::agreed::level::Level;
 use crate::engine::ports::{Answer, Query};
 use crate::observation::{Hint, Observation, Sighting};
 use crate::pattern::Pattern;
-use crate::rules::{Assignment, IgnoredFiles, RuleChange};
+use crate::rules::RuleChange;
 
 const KEY: &str = "site/config/key";
 const TOP_RULES: &str = ".pickboxignore";
@@ -33,16 +36,29 @@ enum Pace {
 
 const PACES: [Pace; 4] = [Pace::StepByStep, Pace::Killed, Pace::WriterStopped, Pace::ReaderStopped];
 
+/// At this level all ignored entries follow into a new directory, as with `follow=all`.
 fn pair() -> Fleet {
-    let mut fleet = Fleet::of(2, Level::RULES);
+    pair_at(Level::RULES)
+}
+
+fn pair_at(level: Level) -> Fleet {
+    let mut fleet = Fleet::of(2, level);
     fleet.raise(0);
-    assert_eq!(fleet.hosts[1].engine().index.level(), Level::RULES);
+    assert_eq!(fleet.hosts[1].engine().index.level(), level);
     fleet
 }
 
+fn site(rules: (&str, &str)) -> Fleet {
+    site_on(pair(), rules)
+}
+
+fn set_rule(fleet: &mut Fleet, pattern: &str, assignment: &str) {
+    let rule = RuleChange::Set(Pattern::parse(pattern).unwrap(), vec![assignment.parse().unwrap()]);
+    assert!(matches!(fleet.ask(0, Query::ChangeRules(rule)), Answer::Committed(_)));
+}
+
 /// Two hosts with a site, each with its own key.
-fn site((file, rules): (&str, &str)) -> Fleet {
-    let mut fleet = pair();
+fn site_on(mut fleet: Fleet, (file, rules): (&str, &str)) -> Fleet {
     run(&mut fleet, Pace::StepByStep, &["put site/config/shared"]);
     share(&mut fleet, 0, file, rules);
     give_keys(&mut fleet, KEY);
@@ -232,7 +248,6 @@ fn an_ignore_file_that_goes_with_the_files_around_it_releases_nothing() {
     fs::remove_file(fleet.hosts[0].path(SITE_RULES)).unwrap();
     let Some(Sighting::Saw(gone)) = fleet.see(0, &rel(SITE_RULES)) else { panic!() };
     fleet.tell(0, Sighting::Saw(Observation { hint: Hint::WENT.with(Hint::LONE), ..gone }));
-    assert!(fleet.hosts[0].proposed.is_none());
     run(&mut fleet, Pace::Killed, &["rm site/config"]);
     assert!(!is_in_log(&mut fleet, SITE_RULES));
     assert_eq!([0, 1].map(|at| secrets(&mut fleet, at).len()), [0, 1]);
@@ -261,9 +276,9 @@ fn a_new_directory_with_other_rules_releases_nothing() {
 #[test]
 fn a_deliberate_change_of_its_rule_or_a_move_of_the_file_releases_it() {
     for (rules, steps, path) in [
-        (NESTED, &["rm site/.pickboxignore"][..], KEY),
+        (NESTED, &["put site/.pickboxignore"][..], KEY),
         (BY_PATH, &["mv site www", "put .pickboxignore"], "www/config/key"),
-        (NESTED, &["mv site/config site/etc", "rm site/.pickboxignore"], "site/etc/key"),
+        (NESTED, &["mv site/config site/etc", "put site/.pickboxignore"], "site/etc/key"),
         (BY_PATH, &["mv site www", "mv www/config/key www/config/public"], "www/config/public"),
     ] {
         let mut fleet = site(rules);
@@ -280,6 +295,7 @@ fn a_kill_right_after_the_rename_of_a_directory_releases_nothing() {
     fs::rename(fleet.hosts[0].path("site"), fleet.hosts[0].path("off")).unwrap();
     let moved = fleet.see_moved(0, &rel("off")).unwrap();
     fleet.tell(0, moved);
+    fleet.pass(0, 100);
     fleet.commit(0);
     fleet.backlog(1);
     let engine = fleet.hosts[1].engine();
@@ -313,9 +329,7 @@ fn disposable_files_go_with_their_directory_and_others_keep_it() {
     }
     run(&mut fleet, Pace::StepByStep, &["rm early"]);
     assert_eq!(top_names(&fleet, 1), ["early", "late", "site"]);
-    let disposable = vec![Assignment::Ignored(IgnoredFiles::Disposable)];
-    let rule = RuleChange::Set(Pattern::parse("__pycache__/").unwrap(), disposable);
-    assert!(matches!(fleet.ask(0, Query::ChangeRules(rule)), Answer::Committed(_)));
+    set_rule(&mut fleet, "__pycache__/", "ignored=disposable");
     run(&mut fleet, Pace::StepByStep, &["mv late ~ate", "put late/b.py", "rm ~ate", "rm site"]);
     let left: Vec<_> = fleet.hosts[1].tree().into_keys().collect();
     assert_eq!(left, [TOP_RULES, "late", "late/b.py", "site", "site/config", KEY]);

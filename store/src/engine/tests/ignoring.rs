@@ -386,3 +386,18 @@ fn the_watcher_is_told_of_the_rules() {
     fleet.settle();
     assert!(fleet.hosts[0].ignored.by(&rel("out"), true).is_some());
 }
+
+#[test]
+fn a_file_whose_event_overtakes_the_listing_of_its_new_directory_is_still_ignored() {
+    let mut fleet = Fleet::new(2);
+    std::fs::create_dir(fleet.hosts[0].path("site")).unwrap();
+    fleet.hosts[0].write("site/.pickboxignore", ".env\n");
+    fleet.hosts[0].write("site/.env", "secret");
+    let looks = ["site", "site/.env"].map(|path| fleet.see(0, &rel(path)).unwrap());
+    for look in looks {
+        fleet.tell(0, look);
+    }
+    fleet.converge();
+    assert_eq!(fleet.hosts[1].read("site/.pickboxignore"), ".env\n");
+    assert!(!exists(&fleet, 1, "site/.env") && !has_record(&mut fleet, "site/.env"));
+}

@@ -10,7 +10,7 @@ use crate::content_id::ContentId;
 use crate::contents::{ContentCommand, ContentEvent};
 use crate::engine::Event;
 use crate::engine::deletions::MISSING_MS;
-use crate::engine::outbound::file_order::WAIT_MS;
+use crate::engine::order::WAIT_MS;
 use crate::engine::ports::{Answer, HoldChoice, Query, WatchRequest};
 use crate::engine::sightings::LOOK_MS;
 use crate::name::{Name, RelPath};

@@ -52,7 +52,11 @@ impl Fleet {
     /// Does the work of the syncer.
     fn trim(&mut self, at: usize) {
         let engine = self.hosts[at].engine();
-        engine.disk.history.trim(&engine.index.reader()).unwrap();
+        engine
+            .disk
+            .history
+            .trim(&engine.index.reader(), Time { secs: i64::MAX, nanos: 0 })
+            .unwrap();
     }
 
     fn keeps(&mut self, at: usize, text: &str) -> bool {
@@ -186,6 +190,25 @@ fn a_sparse_version_counts_by_its_blocks() {
 }
 
 #[test]
+fn young_versions_borrow_free_space_until_they_are_old_or_the_disk_fills() {
+    let (all_young, none_young) = (Time::default(), Time { secs: i64::MAX, nanos: 0 });
+    for (young, free, kept) in
+        [(all_young, SMALL.free, 20..=20), (none_young, SMALL.free, 5..=10), (all_young, 0, 0..=0)]
+    {
+        let mut fleet = Fleet::on_small_disks(2);
+        (0..20).for_each(|number| fleet.hosts[0].write(&format!("f{number}"), &large(number)));
+        fleet.converge();
+        (0..20).for_each(|number| fleet.hosts[0].write(&format!("f{number}"), "spoilt"));
+        fleet.converge();
+        let engine = fleet.hosts[1].engine();
+        engine.disk.history.pretend(Space { free, ..SMALL });
+        engine.disk.history.trim(&engine.index.reader(), young).unwrap();
+        let count = (0..20).filter(|number| fleet.keeps(1, &large(*number))).count();
+        assert!(kept.contains(&count), "{count} with {free} bytes free");
+    }
+}
+
+#[test]
 fn pinned_contents_stay_until_their_snapshot_is_deleted() {
     let mut fleet = Fleet::on_small_disks(2);
     (0..12).for_each(|number| fleet.hosts[0].write(&format!("f{number}"), &large(number)));
@@ -211,8 +234,9 @@ fn pinned_contents_stay_until_their_snapshot_is_deleted() {
         engine.disk.history.evict_older(&engine.index.reader(), end_of_time).unwrap();
         assert!((0..12).all(|number| fleet.keeps(at, &large(number))), "host {at}");
         assert!(fleet.keeps(at, "pinned too"));
+        let share = fleet.hosts[at].engine().disk.history.allowance().versions.bytes;
         let history = fleet.history(at);
-        assert_eq!((history.gap_of(snapshot).unwrap().missing, history.room_bytes), (0, 409_600));
+        assert_eq!((history.gap_of(snapshot).unwrap().missing, share), (0, 409_600));
         assert!(history.pinned_bytes >= 12 * 40 * 1024);
     }
     fleet.delete_snapshot();

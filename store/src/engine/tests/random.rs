@@ -324,8 +324,9 @@ impl World {
                 world.end_rules();
             }
             if trouble == Trouble::Pins {
-                // A rule that comes and goes releases the files that lost theirs.
+                // A rule that comes and is edited away releases the files that lost theirs.
                 share(&mut world.fleet, 0, IGNORE_FILE, "*\n");
+                share(&mut world.fleet, 0, IGNORE_FILE, "# no rules\n");
                 world.end_rules();
             }
             world.fleet.assert_same();

@@ -14,8 +14,9 @@ use pickbox_store::rules::{Assignment, IgnoredFiles, RuleChange};
 
 use super::draws::Drawer;
 use super::{HeldLock, OpenRequest};
+use crate::folders::disk::bodies;
 use crate::folders::judge::is_within;
-use crate::folders::people::{Presence, contents, lock};
+use crate::folders::people::{Presence, lock};
 use crate::folders::replicated_log::{content_of, length_at};
 use crate::folders::world::World;
 
@@ -31,6 +32,7 @@ impl World {
                 self.hosts.iter().for_each(|host| lock(&host.between).is_paused = false);
             }
             Query::Reject(_) => {
+                self.admin.has_rejected = true;
                 self.hosts.iter().for_each(|host| lock(&host.people).lone.begin_elsewhere());
             }
             Query::ChangeRules(RuleChange::Set(_, values)) => {
@@ -317,20 +319,27 @@ impl World {
         for present in (asked..=length).map(|length| contents_at(length, "")) {
             old.retain(|content| !present.contains(content));
         }
+        if !self.conditions.is_upgraded {
+            // Before the exact past begins, only the last path of each version is known.
+            let all = (0..asked).flat_map(|length| self.log.tree(length));
+            for (_, (_, body)) in all.filter(|(path, _)| !is_within(path, top)) {
+                old.retain(|content| Some(*content) != content_of(body));
+            }
+        }
         self.admin.forgotten.extend(old.into_iter().map(|content| (content, length)));
     }
 
     /// At rest no disk has a file with a forgotten content, unless a host has sent that again.
     pub(in crate::folders) fn check_forgotten(&mut self) -> Result<(), String> {
         for host in &self.hosts {
-            let mut found = Vec::new();
-            contents(&host.fs, "", &mut found);
+            let found = [bodies(&host.fs, "folder"), bodies(&host.fs, "state")];
             for (content, length) in &self.admin.forgotten {
+                let copy =
+                    found.iter().flatten().find(|(_, body)| content_of(body) == Some(*content));
                 let is_back = self.log.bringers(*content).last().is_some_and(|last| last > length);
-                require(
-                    is_back || *content == ContentId::of(b"") || !found.contains(content),
-                    || format!("host {} has {content}, which was forgotten at {length}", host.at),
-                )?;
+                require(is_back || *content == ContentId::of(b"") || copy.is_none(), || {
+                    format!("host {} has {copy:?}, which was forgotten at {length}", host.at)
+                })?;
                 self.report.tally.note("judged: a forgotten content");
             }
         }

@@ -250,6 +250,10 @@ impl Drawer<'_> {
         known.filter(|_| self.chance(700)).map_or(HoldChoice::All, HoldChoice::One)
     }
 
+    pub(super) fn held_files(&mut self) -> Option<Query> {
+        Some(Query::HeldFiles { hold: self.one_of(self.world.admin.holds.clone())?, skip: 0 })
+    }
+
     pub(super) fn change_rules(&mut self) -> Option<Query> {
         let patterns = ["*", "/a", "b", "/private", "/srv"];
         let pattern = Pattern::parse(self.world.random.pick(&patterns)?).ok()?;
@@ -257,7 +261,8 @@ impl Drawer<'_> {
             return Some(Query::ChangeRules(RuleChange::Unset(pattern, Vec::new())));
         }
         let values = self.world.random.pick(&RuleKey::ALL)?.values();
-        let value = values[usize::from(self.chance(800))];
+        let value =
+            if self.chance(800) { self.world.random.pick(&values[1..])? } else { values[0] };
         Some(Query::ChangeRules(RuleChange::Set(pattern, vec![value])))
     }
 

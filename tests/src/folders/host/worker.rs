@@ -70,7 +70,10 @@ impl Host {
             OfferedFile::Live(path) => {
                 let (parent, name) =
                     path.split().ok_or_else(|| FolderError::Absent(path.clone()))?;
-                self.open_folder()?.dir(&parent)?.read_small(&name, offer.expect.size)
+                let dir = self.open_folder()?.dir(&parent)?;
+                // This node counts as a holder. The sync fails only if the daemon has died.
+                let _ = dir.open_read(&name)?.sync_data();
+                dir.read_small(&name, offer.expect.size)
             }
             OfferedFile::Draft(name) | OfferedFile::Staged(name) => {
                 self.fs.folder("state/staging")?.root().read_small(name, offer.expect.size)

@@ -77,6 +77,8 @@ impl People {
         if self.fs.make_dir(top).is_ok() {
             // It was made just now.
             let _ = self.fs.set_mode(top, Area::PRIVATE_MODE);
+            // No power cut may leave it with the mode in between.
+            self.fs.write_back();
         }
         self.kind(top).is_some()
     }

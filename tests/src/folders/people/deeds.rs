@@ -47,6 +47,10 @@ const DEEDS: &[(usize, Deed)] = &[
         people.rotate_names(one, two, &three).then_some("rotate three names")
     }),
     (5, |people, one, _| people.delete(one)),
+    (3, |people, _, _| {
+        let link = people.taken_by(Kind::Symlink)?;
+        people.delete(&link)
+    }),
     (14, |people, _, _| {
         let path = people.path();
         people.fs.make_dir(&path).is_ok().then_some("make a directory")

@@ -10,7 +10,7 @@ use crate::folders::features::Feature;
 /// The name that is ignored in all of [`Area::Secrets`].
 pub(in crate::folders) const SECRET: &str = ".env";
 /// Rules that match only in [`Area::Common`] if they are at the top of the folder. They name backups, rotated logs and
-/// the files of a burst, and never a directory: the log keeps ignored directories, and a move into one may never end.
+/// the files of a burst.
 const ANCHORED: [&str; 4] = ["/*~\n!/*~/\n", "/*.1\n!/*.1/\n", "/?/m*\n!/?/m*/\n", "/a\n!/a/\n"];
 const OTHERS: [&str; 3] = ["m*\n!m*/\n", "c\n!c/\n", "*~\n!*~/\n"];
 
@@ -37,6 +37,10 @@ impl People {
         lines.extend(OTHERS.iter().filter(|_| below.is_some()));
         let count = self.random.below(3);
         let rules: String = (0..count).filter_map(|_| self.random.pick(&lines)).collect();
+        // Older levels keep ignored directories in the log, and a move into one may never end.
+        let spares_directories = !self.is_upgraded || self.random.per_mille(500);
+        let is_kept = |line: &&str| spares_directories || !line.starts_with('!');
+        let rules: String = rules.split_inclusive('\n').filter(is_kept).collect();
         if rules.is_empty() {
             self.story.push(format!("  {path}"));
             return self.delete(&path).map(|_| "delete an ignore file");

@@ -259,6 +259,7 @@ fn an_ignored_database_keeps_its_log_when_its_directory_is_swapped_or_deleted() 
     }
     let cluster = Cluster::start(2);
     cluster.write(0, ".pickboxignore", "data.db\n");
+    cluster.assert_prints(0, &["rule", "set", "data.db", "follow=all"], 0, &[]);
     let deploy = |release: &str| {
         std::fs::create_dir(cluster.path(0, "new")).unwrap();
         cluster.write(0, "new/index", release);

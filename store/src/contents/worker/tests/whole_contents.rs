@@ -277,7 +277,11 @@ fn history_takes_the_inode_and_drops_the_oldest_first() {
     assert!(matches!(history.open_verified(contents[2]).unwrap(), HistoryObject::Intact(_)));
     let dir = cluster.open(1, "history").dir(&RelPath::root()).unwrap();
     assert_eq!(HistoryStore::open(dir).unwrap().held(), held(2), "counted anew at a start");
-    assert_eq!(history.trim(&index).unwrap().count, 0, "it is within its share");
+    assert_eq!(
+        history.trim(&index, crate::time::Time::default()).unwrap().count,
+        0,
+        "it is within its share"
+    );
     assert_eq!(
         history.evict(&index, HistorySize { objects: 1, ..HistorySize::ALL }).unwrap().count,
         1

@@ -27,6 +27,8 @@ pub(super) struct Draft {
     before_ring: Option<(usize, Rows)>,
     /// Ignore rules that the log does not have yet.
     pub(super) rules: Ignored,
+    /// Deletions that large files wait for, in the directories that they need.
+    pub(super) urgent: BTreeSet<LocalId>,
     /// Whether the index of its entry becomes the token of a lock.
     pub(super) gives_lock: bool,
     /// The versions that it displaces.

@@ -9,6 +9,7 @@ use super::order::{Dependency, Drafted};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::fatal::Fatal;
 use crate::engine::git::tables::TableDeletion;
+use crate::engine::inbound::out_of_sight::temporary_name;
 use crate::engine::inbound::swaps::NewDirectory;
 use crate::engine::outbound::in_flight::Flight;
 use crate::engine::pending::reason::Blocker;
@@ -70,7 +71,7 @@ impl Engine {
         draft: &mut Draft,
         step: fn(&mut Self, LocalId, &Placed, &mut Draft) -> Result<Drafted, Fatal>,
     ) -> Result<Drafted, Fatal> {
-        if row.seen.is_some() && self.pending.is_held(id) {
+        if row.seen.is_some() && (self.pending.is_held(id) || self.holds_rules(id, row)?) {
             return Ok(Drafted::Blocked(Blocker::HeldDeletion));
         }
         let cost = match self.weigh_overwrite(id, row, &draft.displaced)? {
@@ -115,7 +116,7 @@ impl Engine {
         if !draft.has_room(0) {
             return Ok(Drafted::Full);
         }
-        if let Some(op) = self.keeps_ignored(id, row)? {
+        if let Some(op) = self.keeps_ignored(id, row) {
             draft.push(op, Flight::Forgotten, 0);
         }
         let op = Op::Delete { id: base.id, base: base.version };
@@ -131,12 +132,7 @@ impl Engine {
     ) -> Result<Drafted, Fatal> {
         if !self.pending.is_queued(id) {
             // Its content is not known yet.
-            let is_large = self.pending.is_offered(id);
-            return Ok(Drafted::Blocked(if is_large {
-                Blocker::Content
-            } else {
-                Blocker::OtherChange
-            }));
+            return Ok(Drafted::Blocked(self.content_blocker(id)));
         }
         if let Some(until_ms) = self.pending.rests_until_ms(id) {
             return Ok(Drafted::Blocked(Blocker::Repeats { until_ms }));
@@ -146,7 +142,12 @@ impl Engine {
             return Ok(Drafted::Taken);
         }
         if self.waits_for_rules(id, row, &draft.rules)? {
-            return Ok(Drafted::Blocked(Blocker::Rules));
+            let is_held = self.edited_rules().into_iter().any(|id| self.pending.is_held(id));
+            return Ok(Drafted::Blocked(if is_held {
+                Blocker::HeldDeletion
+            } else {
+                Blocker::Rules
+            }));
         }
         // A directory above may have come under a rule since the row was queued.
         if self.settle_ignored(id, row)? {
@@ -209,7 +210,7 @@ impl Engine {
         };
         let at =
             |name: Name| Location { parent: Parent::Id(parent), path: directory.join(&name), name };
-        let (home, to) = (at(name), at(Name::made(format!(".pickbox-aside-{file}"))));
+        let (home, to) = (at(name), at(temporary_name(file)));
         let bytes = (home.path.as_bytes().len() + to.path.as_bytes().len()) * 2;
         if !draft.has_room(bytes) {
             return Ok(Drafted::Full);
@@ -272,6 +273,9 @@ impl Engine {
         if how == NewDirectory::Merged {
             return Ok(Drafted::Blocked(Blocker::OtherChange));
         }
+        if is_directory(row) && self.has_unreported_rules(id)? {
+            return Ok(Drafted::Blocked(Blocker::Rules));
+        }
         if !is_directory(row)
             && let Err(rate) = self.outbound.traffic.pace.check(&at.path, self.clock.now_ms)
         {
@@ -286,7 +290,7 @@ impl Engine {
             return Ok(Drafted::Full);
         }
         self.outbound.traffic.pace.went(&at.path, self.clock.now_ms);
-        draft.note(note.or_else(|| self.late_edit_note(row)));
+        draft.note(note.or_else(|| self.late_edit_note(row)).or_else(|| self.moved_in_note(id)));
         let op = if how == NewDirectory::Apart {
             Op::CreateApart { at, new }
         } else {
@@ -355,7 +359,7 @@ impl Engine {
         if is_answer {
             self.outbound.traffic.pace.went(&path, self.clock.now_ms);
         }
-        if let Some(op) = self.replaces_swept_rules(id, base.id) {
+        if let Some(op) = self.keeps_ignored(id, row) {
             draft.push(op, Flight::Forgotten, 0);
         }
         for (note, op, what) in ops {
@@ -397,7 +401,8 @@ impl Engine {
             Body::File { size, content } if *size > INLINE_BYTES_MAX => {
                 let Some(holders) = self.majority_with(id, *content) else {
                     self.offer(id, row)?;
-                    return Ok(Err(Blocker::Content));
+                    // A file cannot be offered while a directory above it is in quarantine.
+                    return Ok(Err(self.content_blocker(id)));
                 };
                 let common = draft.common_holders(holders);
                 if !self.is_majority(&common) {
@@ -418,6 +423,11 @@ impl Engine {
             Body::Symlink { .. } => None,
         };
         Ok(Ok(Incoming { body: body.clone(), attributes: seen.attributes(), inline }))
+    }
+
+    /// Why a row waits whose content is not ready.
+    fn content_blocker(&self, id: LocalId) -> Blocker {
+        if self.pending.is_offered(id) { Blocker::Content } else { Blocker::OtherChange }
     }
 
     /// The bytes of a small file, from memory or read again.

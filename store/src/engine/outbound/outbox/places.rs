@@ -144,6 +144,9 @@ impl Places for Drafting<'_> {
             (Some(folder::Kind::Directory), ..)
                 if let Some(blocker) = engine.deletions_first(id, &row)? =>
             {
+                if is_large {
+                    draft.urgent.extend(engine.pending.awaited_deletions(id));
+                }
                 Ok(PlannedChange::Waits(blocker))
             }
             (Some(now), Some(base), Some(agreed)) => {

@@ -5,25 +5,14 @@
 //! row are free. After that one version goes in each interval, the newest at that time. A node that goes on writing
 //! after its own version is not limited. The budget of an idle path recovers at the same rate, so a user who saves by
 //! hand never waits. Each node applies this limit before it proposes; it does not affect how entries are applied.
-//!
-//! The algorithm is the generic cell rate algorithm (ITU-T I.371). It needs one number for each path: the time when its
-//! budget is whole again.
 
 use foldhash::HashMap;
 
+use crate::engine::outbound::budget::{Budget, Rate};
 use crate::name::RelPath;
 
 /// Most paths with a stored budget. Those that spent least are dropped first.
 const PATHS_MAX: usize = 4_096;
-
-/// A budget.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::engine) struct Rate {
-    /// Versions in a row that are free.
-    pub(in crate::engine) burst: u64,
-    /// Milliseconds between further versions.
-    pub(in crate::engine) every_ms: u64,
-}
 
 /// The budget of files in general. Users do not save by hand that often.
 pub(in crate::engine) const FILES: Rate = Rate { burst: 32, every_ms: 1_000 };
@@ -41,36 +30,30 @@ pub(in crate::engine) fn rate_of(path: &RelPath) -> Rate {
 /// The spent budgets of all paths.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Pace {
-    /// The time when the budget of a path is whole again, in milliseconds of the engine's clock.
-    whole_ms: HashMap<RelPath, u64>,
+    budgets: HashMap<RelPath, Budget>,
 }
 
 impl Pace {
     /// Whether a version at a path may go now; if not, the budget that is used up.
     pub(in crate::engine) fn check(&self, path: &RelPath, now_ms: u64) -> Result<(), Rate> {
         let rate = rate_of(path);
-        let whole_ms = self.whole_ms.get(path).copied().unwrap_or_default();
-        if whole_ms > now_ms + (rate.burst - 1) * rate.every_ms { Err(rate) } else { Ok(()) }
+        let budget = self.budgets.get(path).copied().unwrap_or_default();
+        if budget.next_ms(rate) > now_ms { Err(rate) } else { Ok(()) }
     }
 
     /// Counts a version that went.
     pub(in crate::engine) fn went(&mut self, path: &RelPath, now_ms: u64) {
-        let every_ms = rate_of(path).every_ms;
-        if let Some(whole_ms) = self.whole_ms.get_mut(path) {
-            *whole_ms = now_ms.max(*whole_ms) + every_ms;
-            return;
-        }
-        if self.whole_ms.len() >= PATHS_MAX {
+        if self.budgets.len() >= PATHS_MAX && !self.budgets.contains_key(path) {
             self.forget(now_ms);
         }
-        self.whole_ms.insert(path.clone(), now_ms + every_ms);
+        self.budgets.entry(path.clone()).or_default().spend(rate_of(path), now_ms);
     }
 
     /// Drops the budgets of paths that spent little. If that is not enough, drops all, and they start whole.
     fn forget(&mut self, now_ms: u64) {
-        self.whole_ms.retain(|path, whole_ms| *whole_ms > now_ms + 4 * rate_of(path).every_ms);
-        if self.whole_ms.len() >= PATHS_MAX {
-            self.whole_ms.clear();
+        self.budgets.retain(|path, it| !it.is_whole_at(now_ms + 4 * rate_of(path).every_ms));
+        if self.budgets.len() >= PATHS_MAX {
+            self.budgets.clear();
         }
     }
 }
@@ -142,7 +125,7 @@ mod tests {
         count(&mut pace, "busy", 0, 10);
         for n in 0..3 * PATHS_MAX {
             pace.went(&rel(&format!("f{n}")), 10);
-            assert!(pace.whole_ms.len() <= PATHS_MAX);
+            assert!(pace.budgets.len() <= PATHS_MAX);
         }
         assert_eq!(count(&mut pace, "busy", 20, 200), 22);
     }

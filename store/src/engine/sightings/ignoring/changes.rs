@@ -1,14 +1,18 @@
 //! Updates the rules when the log changes an ignore file, or moves a directory that has one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::agreed::Touched;
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::RuleChange;
 use crate::engine::state::Engine;
 use crate::ignored::{Rules, is_ignore_file};
-use crate::op::{Change, Op};
+use crate::op::Change;
 use crate::record::{Body, FileId, Record};
+
+fn has_rules(record: &Record) -> bool {
+    is_ignore_file(&record.name) && matches!(record.body, Body::File { .. })
+}
 
 impl Engine {
     /// Puts new rules in force before anything else is done about a change of the log: if it made, edited, moved or
@@ -18,11 +22,13 @@ impl Engine {
         change: &Change,
         touched: &[Touched],
     ) -> Result<(), Fatal> {
-        let is_file = |record: &Option<Record>| {
-            record.as_ref().is_some_and(|record| {
-                is_ignore_file(&record.name) && matches!(record.body, Body::File { .. })
-            })
-        };
+        self.take_new_rules(change, touched)?;
+        self.note_moved_in(change, touched);
+        self.untracking_touched(change, touched)
+    }
+
+    fn take_new_rules(&mut self, change: &Change, touched: &[Touched]) -> Result<(), Fatal> {
+        let is_file = |record: &Option<Record>| record.as_ref().is_some_and(has_rules);
         let files = touched.iter().filter(|touch| is_file(&touch.before));
         let known = &self.sightings.ignoring.files;
         let former: BTreeMap<_, _> =
@@ -43,13 +49,14 @@ impl Engine {
         }
         let before = self.sightings.ignoring.former();
         self.refresh_rules()?;
-        let is_swept = |id| {
-            // A transaction of a client that deletes several files is not an edit of the rules either.
-            let op = touched.iter().find(|it| it.id == id && it.after.is_none()).map(|it| it.op);
-            let deleted = touched.iter().filter(|it| Some(it.op) == op && it.after.is_none());
-            deleted.count() > 1 || change.ops.contains(&Op::KeepIgnored { id })
-        };
-        self.rule_files_changed(former, &before.here, is_swept)?;
+        let mut edited = BTreeSet::new();
+        for touch in touched.iter().filter(|touch| former.contains_key(&touch.id)) {
+            edited.extend(self.is_edit_of_rules(change, touch)?.then_some(touch.id));
+        }
+        if former.values().any(|old| old.rules.text().is_none()) {
+            self.unknown_rules_end();
+        }
+        self.rule_files_changed(former, &before.here, &edited)?;
         self.check_pins_soon();
         for (dir, rule_change) in review {
             self.review(dir, rule_change, &before)?;
@@ -73,8 +80,13 @@ impl Engine {
         }
         self.sightings.ignoring.stale = true;
         self.store_rules()?;
+        let were_unknown = former.as_ref().is_some_and(|old| old.rules.text().is_none());
+
         let now = self.sightings.ignoring.files.get(&touch.id);
         Ok(match (&former, now) {
+            (Some(old), Some(new)) if were_unknown && old.dir == new.dir => {
+                vec![(new.dir, RuleChange::TakesBack)]
+            }
             (Some(old), Some(new)) if (old.dir, old.content) == (new.dir, new.content) => vec![],
             (Some(old), Some(new)) if old.dir == new.dir => {
                 vec![(new.dir, RuleChange::between(&old.rules, &new.rules))]

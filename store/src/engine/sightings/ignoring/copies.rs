@@ -7,7 +7,7 @@ use crate::xattr::Xattrs;
 
 /// The most entries and bytes of one copy. The engine does nothing else meanwhile.
 const ENTRIES_MAX: usize = 1_024;
-const BYTES_MAX: u64 = 16 << 20;
+pub(super) const BYTES_MAX: u64 = 16 << 20;
 const DEPTH_MAX: usize = 32;
 /// The names in staging. A start removes both: one as a draft, the other as an empty directory.
 const STAGED_FILE: &str = "t.draft.ignored";
@@ -44,12 +44,21 @@ impl std::fmt::Display for NotCopied {
     }
 }
 
+/// Who may read a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Readers {
+    Same,
+    /// Only its owner, because a closed directory protected the original.
+    Owner,
+}
+
 /// An entry that is to be copied, with all that is in it.
 #[derive(Debug)]
 struct Original {
     name: Name,
     stat: Stat,
     entries: Vec<Self>,
+    readers: Readers,
 }
 
 /// Copies entries of one directory to the same names in another. Nothing is overwritten, and nothing is copied unless
@@ -58,8 +67,12 @@ pub(super) fn copy(
     names: Vec<Name>,
     (from, to): (&Dir, &Dir),
     staging: &Dir,
+    readers: Readers,
 ) -> Result<(), NotCopied> {
-    let originals = survey(from, names, &mut (ENTRIES_MAX, BYTES_MAX), DEPTH_MAX)?;
+    let mut originals = survey(from, names, &mut (ENTRIES_MAX, BYTES_MAX), DEPTH_MAX)?;
+    for original in &mut originals {
+        original.readers = readers;
+    }
     originals.iter().try_for_each(|original| copy_entry(original, (from, to), staging))
 }
 
@@ -88,7 +101,7 @@ fn survey(
             }
             Kind::File | Kind::Symlink => {}
         }
-        originals.push(Original { name, stat, entries });
+        originals.push(Original { name, stat, entries, readers: Readers::Same });
     }
     Ok(originals)
 }
@@ -114,7 +127,7 @@ fn copy_entry(
 
 /// Makes the copy of one entry in staging. Returns it if it is a directory, which is still empty.
 fn stage(
-    Original { name, stat, .. }: &Original,
+    Original { name, stat, readers, .. }: &Original,
     from: &Dir,
     (staging, staged): (&Dir, &Name),
 ) -> Result<Option<Dir>, NotCopied> {
@@ -132,9 +145,22 @@ fn stage(
     staging.set_properties_ours(staged, properties.clone())?;
     staging.inherit(staged, &properties, from, name, stat, Xattrs::NONE)?;
     let rights = |stat: &Stat| (stat.ids(), stat.masked_mode());
-    if rights(&staging.stat(staged)?) == rights(stat) {
-        Ok(made)
+    if rights(&staging.stat(staged)?) != rights(stat) {
+        return Err(NotCopied::OtherOwner);
+    }
+    if *readers == Readers::Owner {
+        close(staging, staged)?;
+    }
+    Ok(made)
+}
+
+/// Takes all permissions for a file or directory from everybody but its owner.
+pub(super) fn close(dir: &Dir, name: &Name) -> Result<(), FolderError> {
+    let stat = dir.stat(name)?;
+    let closed = Properties { mode: stat.mode & 0o700, mtime: stat.mtime, ..Properties::OURS };
+    if stat.kind == Kind::Symlink {
+        Ok(())
     } else {
-        Err(NotCopied::OtherOwner)
+        dir.set_properties(name, &stat, closed).map(drop)
     }
 }

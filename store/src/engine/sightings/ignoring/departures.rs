@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::departed::{FORMER_PATHS_MAX, FormerPath};
-use crate::engine::sightings::ignoring::pins::{DirectoryKey, Home, Pin, known_rule};
+use crate::engine::sightings::ignoring::pins::{DirectoryKey, Home, Pin};
 use crate::engine::state::Engine;
 use crate::folder::{Dir, Kind};
 use crate::ignored::Ignored;
@@ -87,6 +87,7 @@ impl Engine {
         id: LocalId,
         by: MovedBy,
     ) -> Result<(), Fatal> {
+        self.inherit_pins(id)?;
         let Some(key) = self.key_of(id)? else { return Ok(()) };
         let departures = &self.sightings.ignoring.departures;
         let Some(former) = departures.left_by(key).cloned() else { return Ok(()) };
@@ -166,17 +167,23 @@ impl Engine {
             }
             let is_directory = kind == Kind::Directory;
             // A file with a row may have been created since an earlier move.
-            let has_row = row.map_or(Ok(None), |row| self.row_at(row, &name))?.is_some();
-            let mut paths = search.from.iter().take(if has_row { 1 } else { FORMER_PATHS_MAX });
+            let own_row = row.map_or(Ok(None), |row| self.row_at(row, &name))?.map(|(_, row)| row);
+            let paths = match own_row {
+                // It has not left the tree yet. With a pin it would stay there as a record that this host never changes.
+                Some(row) if self.untracks() && self.is_logged(&row)? => 0,
+                Some(_) => 1,
+                None => FORMER_PATHS_MAX,
+            };
+            let mut paths = search.from.iter().take(paths);
             let ignored = paths.find_map(|former| {
                 let origin =
                     Some(joined(&former.path, &below)).filter(|it| it.checked().is_ok())?;
-                Some((known_rule(&former.rules, &origin, is_directory)?, origin))
+                Some((former.rules.certainly_by(&origin, is_directory)?, origin))
             });
             if let Some((rule, origin)) = ignored {
                 let ignoring = &mut self.sightings.ignoring;
                 let path = search.to.as_ref().map(|to| joined(to, &below));
-                if path.is_none_or(|path| known_rule(&ignoring.here, &path, is_directory).is_none())
+                if path.is_none_or(|path| ignoring.here.certainly_by(&path, is_directory).is_none())
                 {
                     let pin = Pin::new(origin, is_directory, rule, self.index.position().index);
                     ignoring.pins.insert(key, name, pin);
@@ -195,7 +202,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Pins the files of a directory whose ignore file is gone, although nobody meant to change the `rules`.
+    /// Pins the files of a directory that has lost its `rules`.
     pub(super) fn rules_lost_in(&mut self, id: LocalId, rules: &Arc<Ignored>) -> Result<(), Fatal> {
         let (Some(key), Some(path)) = (self.key_of(id)?, self.path_of_row(id)?) else {
             return Ok(());

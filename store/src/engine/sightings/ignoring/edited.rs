@@ -6,16 +6,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::content_id::ContentId;
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::ignore_state::is_directory;
 use crate::engine::state::Engine;
-use crate::ignored::{IGNORE_BYTES_MAX, Ignored, Rules, is_ignore_file};
+use crate::folder::Kind;
+use crate::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, is_ignore_file};
+use crate::name::Name;
 use crate::placed::{LocalId, Placed};
 
 impl Engine {
     /// Notes whether a row is an ignore file with edits that the log does not have.
     pub(in crate::engine) fn rules_edited(&mut self, id: LocalId, row: &Placed, is_ahead: bool) {
         if !is_ignore_file(&row.name) {
+            // It may have been one before a rename.
+            self.sightings.ignoring.edited.remove(&id);
             return;
         }
         if row.seen.is_some() && !is_ahead && !self.pending.is_missing(id) {
@@ -23,20 +28,34 @@ impl Engine {
         }
         let is_small = row.seen.as_ref().is_some_and(|seen| seen.stat.size <= IGNORE_BYTES_MAX);
         if is_ahead && is_small {
-            let rules = row
-                .content()
-                .and_then(|content| self.outbound.data.get(id, content))
-                .map_or_else(Rules::unknown, Rules::parse);
+            let rules = row.content().and_then(|content| self.read_rules(id, row, content));
+            let rules = rules.unwrap_or_else(Rules::unknown);
             self.sightings.ignoring.edited.insert(id, Arc::new(rules));
         } else {
             self.sightings.ignoring.edited.remove(&id);
         }
     }
 
+    /// The rules in the file of a row. Its bytes are not in memory while it is held, or after a start.
+    fn read_rules(&mut self, id: LocalId, row: &Placed, content: ContentId) -> Option<Rules> {
+        if let Some(bytes) = self.outbound.data.get(id, content) {
+            return Some(Rules::parse(bytes));
+        }
+        let (_, bytes) = self.dir(row.parent).ok()?.read_small(&row.name, IGNORE_BYTES_MAX).ok()?;
+        bytes.filter(|bytes| ContentId::of(bytes) == content).map(|bytes| Rules::parse(&bytes))
+    }
+
+    /// The rules of an ignore file that the log does not have yet.
+    pub(in crate::engine) fn rules_edited_in(&self, id: LocalId) -> Option<Arc<Rules>> {
+        self.sightings.ignoring.edited.get(&id).cloned()
+    }
+
     /// The edited ignore files.
     pub(in crate::engine) fn edited_rules(&mut self) -> Vec<LocalId> {
         let (edited, pending) = (&mut self.sightings.ignoring.edited, &self.pending);
-        edited.retain(|id, _| pending.is_ahead(*id) || pending.awaits_look(*id));
+        edited.retain(|id, _| {
+            pending.is_ahead(*id) || pending.is_held(*id) || pending.awaits_look(*id)
+        });
         edited.keys().copied().collect()
     }
 
@@ -50,6 +69,24 @@ impl Engine {
             }
         }
         Ok(Ignored::new(files))
+    }
+
+    /// Whether a directory has an ignore file that the watcher has not reported yet; if so, it is asked to. Events for
+    /// single entries can overtake the listing of a new directory.
+    pub(in crate::engine) fn has_unreported_rules(&mut self, id: LocalId) -> Result<bool, Fatal> {
+        let name = Name::made(IGNORE_FILE.to_owned());
+        if self.row_at(id, &name)?.is_some() {
+            return Ok(false);
+        }
+        let stat = self.dir(id).and_then(|dir| dir.stat(&name));
+        let is_there = stat.is_ok_and(|stat| stat.kind == Kind::File);
+        let Some(path) = self.path_of_row(id)?.filter(|_| is_there) else { return Ok(false) };
+        let path = path.join(&name);
+        if path.checked().is_err() || self.ignored_here(&path, false)?.is_some() {
+            return Ok(false);
+        }
+        self.ask_while_waiting(id, &name)?;
+        Ok(true)
     }
 
     /// Whether the edited rules would ignore a row, so that it must wait for them.

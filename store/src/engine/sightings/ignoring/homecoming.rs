@@ -1,10 +1,10 @@
-//! Moves ignored files back to their paths when another node has replaced a directory above them.
+//! Finds the directories that replace others, and carries out `follow=all`. The other values are in `following`.
 //!
-//! After `mv site site.old; mv site.new site` on another host, this host's `site/.env` has moved to `site.old` with its
+//! After `mv site site.old; mv site.new site` on another host, this host's `site/cache` has moved to `site.old` with its
 //! directory. It goes back as soon as the log has another directory at `site`. No ignored file is overwritten by that.
 //!
-//! On the host that made the swap, the file is copied instead. Its user may keep `site.old` as a backup, and delete the
-//! new directory to go back to it, or run a script that copies from it.
+//! On the host that made the swap, it is copied instead. Its user may keep `site.old` as a backup, and delete the new
+//! directory to go back to it, or run a script that copies from it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,11 +13,11 @@ use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::lifecycle::adoption::deleted_id;
-use crate::engine::sightings::ignoring::copies;
+use crate::engine::sightings::ignoring::copies::{self, Readers};
 use crate::engine::sightings::ignoring::departures::joined;
-use crate::engine::sightings::ignoring::pins::{DirectoryKey, Home, Pin, known_rule};
+use crate::engine::sightings::ignoring::pins::{DirectoryKey, Home, Pin};
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind};
+use crate::folder::{Dir, FolderError, Kind};
 use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
 use crate::record::{Body, Record};
@@ -30,18 +30,18 @@ const SCRIPT_MS: u64 = 500;
 
 /// An ignored file or directory on its way back.
 #[derive(Debug)]
-struct Homecoming {
+pub(super) struct Homecoming {
     entry: RelPath,
-    name: Name,
-    from: LocalId,
-    to: LocalId,
+    pub(super) name: Name,
+    pub(super) from: LocalId,
+    pub(super) to: LocalId,
     /// Whether the file that has the name goes the opposite way, because the two directories were exchanged.
     is_exchange: bool,
 }
 
 /// What can be done about one entry of a home.
 #[derive(Debug)]
-enum Prospect {
+pub(super) enum Prospect {
     Ready(Homecoming),
     /// It is gone, or no longer ignored.
     Void,
@@ -60,8 +60,9 @@ impl Engine {
             let mut has_moved = false;
             for at in (0..self.sightings.ignoring.pins.homes().len()).rev() {
                 if let Some((source, target)) = self.replacement(at)?
-                    && let Some(home) = self.sightings.ignoring.pins.homes().get(at).cloned()
+                    && let Some(mut home) = self.sightings.ignoring.pins.homes().get(at).cloned()
                 {
+                    home.entries = self.follow_by_default(&home, (source, target))?;
                     if home.is_own {
                         self.copy_home(&home, source, target)?;
                     } else {
@@ -128,7 +129,11 @@ impl Engine {
         }
         let mut left: BTreeMap<LocalId, BTreeSet<Name>> = BTreeMap::new();
         for transfer in transfers {
-            if or_waits(self.transfer(&transfer))?.is_err() {
+            let is_exposed = self.readers_of_copy(&transfer, source)? == Readers::Owner;
+            let close = |dir: &Dir| copies::close(dir, &transfer.name);
+            if is_exposed && self.dir(transfer.from).and_then(|dir| close(&dir)).is_err()
+                || or_waits(self.transfer(&transfer))?.is_err()
+            {
                 continue;
             }
             done.insert(transfer.entry.clone());
@@ -165,7 +170,8 @@ impl Engine {
                     *check_ms = Some(check_ms.map_or(due_ms, |at_ms| at_ms.min(due_ms)));
                     continue;
                 }
-                if or_waits(self.copy_back(&transfer))?.is_err() {
+                let readers = self.readers_of_copy(&transfer, source)?;
+                if or_waits(self.copy_back(&transfer, readers))?.is_err() {
                     continue;
                 }
             }
@@ -181,23 +187,20 @@ impl Engine {
         Ok(())
     }
 
-    fn copy_back(&mut self, Homecoming { name, from, to, .. }: &Homecoming) -> Placing<()> {
+    fn copy_back(
+        &mut self,
+        Homecoming { name, from, to, .. }: &Homecoming,
+        readers: Readers,
+    ) -> Placing<()> {
         let (source, target) = (self.dir_step(*from)?, self.dir_step(*to)?);
         if target.stat(name).is_ok() || self.row_at(*to, name)?.is_some() {
             return Ok(());
         }
-        if let Some((directory, name, pin)) = self.pin_for_target(name, *from, *to)? {
-            self.sightings.ignoring.pins.insert(directory, name, pin);
-            self.sightings.ignoring.stale = true;
-            self.save_pins();
-            if self.sightings.ignoring.pins.is_unsaved() {
-                return Err(WaitReason::Undecided.into());
-            }
-        }
+        self.pin_in_target(name, *from, *to)?;
         let mut names = vec![name.clone()];
         names.extend(self.side_files_to_follow((*from, &source), name)?);
         let path = target.path().join(name);
-        match copies::copy(names, (&source, &target), &self.disk.staging) {
+        match copies::copy(names, (&source, &target), &self.disk.staging, readers) {
             Ok(()) => {
                 if self.may_log() {
                     log::info!("event=ignored_copied_back path=\"{path}\"");
@@ -229,7 +232,7 @@ impl Engine {
     }
 
     /// Finds an entry, and makes its directory in the target.
-    fn find_entry(
+    pub(super) fn find_entry(
         &mut self,
         (source, target): (LocalId, LocalId),
         entry: &RelPath,
@@ -329,6 +332,19 @@ impl Engine {
         Ok(true)
     }
 
+    /// Makes sure that a file will be ignored in its new directory, also after a power cut.
+    pub(super) fn pin_in_target(&mut self, name: &Name, from: LocalId, to: LocalId) -> Placing<()> {
+        if let Some((directory, name, pin)) = self.pin_for_target(name, from, to)? {
+            self.sightings.ignoring.pins.insert(directory, name, pin);
+            self.sightings.ignoring.stale = true;
+            self.save_pins();
+            if self.sightings.ignoring.pins.is_unsaved() {
+                return Err(WaitReason::Undecided.into());
+            }
+        }
+        Ok(())
+    }
+
     /// The pin that a file needs in its new directory, unless a rule ignores it there.
     fn pin_for_target(
         &mut self,
@@ -344,7 +360,7 @@ impl Engine {
         else {
             return Ok(None);
         };
-        if known_rule(&self.sightings.ignoring.here, &new, is_directory).is_some() {
+        if self.sightings.ignoring.here.certainly_by(&new, is_directory).is_some() {
             return Ok(None);
         }
         let pin = self
@@ -355,7 +371,7 @@ impl Engine {
         Ok(Some((key, name.clone(), pin)))
     }
 
-    fn transfer(&mut self, transfer: &Homecoming) -> Placing<()> {
+    pub(super) fn transfer(&mut self, transfer: &Homecoming) -> Placing<()> {
         let Homecoming { name, from, to, is_exchange, .. } = transfer;
         let (source, target) = (self.dir_step(*from)?, self.dir_step(*to)?);
         let going = self.side_files_to_follow((*from, &source), name)?;
@@ -393,15 +409,17 @@ impl Engine {
         // If the log had the file before a rule ignored it, that record stays in the former directory.
         for directory in [*from, *to] {
             self.lifecycle.unsynced.insert(directory);
-            let Some((top, _)) = self.row_at(directory, name)? else { continue };
-            let below = self.rows().below(top, ROWS_MAX)?.unwrap_or_default();
-            below.into_iter().rev().chain([top]).try_for_each(|id| self.set_row(id, None))?;
+            self.row_at(directory, name)?.map_or(Ok(()), |(top, _)| self.drop_rows_from(top))?;
         }
         Ok(())
     }
 
     /// Ends the pins of files that left a directory, and tries again to remove the directories that were kept for them.
-    fn ignored_left(&mut self, directory: LocalId, names: &BTreeSet<Name>) -> Result<(), Fatal> {
+    pub(super) fn ignored_left(
+        &mut self,
+        directory: LocalId,
+        names: &BTreeSet<Name>,
+    ) -> Result<(), Fatal> {
         if let Some(key) = self.key_of(directory)?
             && self.sightings.ignoring.pins.retain_in(key, |name, _| !names.contains(name))
         {
@@ -415,7 +433,7 @@ impl Engine {
         Ok(())
     }
 
-    fn is_deleted_in_log(&self, id: LocalId) -> Result<bool, Fatal> {
+    pub(super) fn is_deleted_in_log(&self, id: LocalId) -> Result<bool, Fatal> {
         let Some(file) = self.file_of(id)? else { return Ok(false) };
         Ok(self.index.record(file)?.is_none())
     }
@@ -427,7 +445,7 @@ impl Engine {
         name: &Name,
     ) -> Result<Option<(LocalId, Placed)>, Fatal> {
         let kept = &self.sightings.ignoring.kept;
-        if kept.is_empty() || !self.protects_ignored() {
+        if kept.is_empty() {
             return Ok(None);
         }
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(None) };
@@ -440,7 +458,10 @@ impl Engine {
         parent: LocalId,
         name: &Name,
     ) -> Placing<()> {
-        let Some((id, mut row)) = self.kept_at(parent, name)? else { return Ok(()) };
+        let Some((id, mut row)) = self.kept_at(parent, name)?.filter(|_| self.protects_ignored())
+        else {
+            return Ok(());
+        };
         let ending = format!(".kept-{}", id.get());
         let aside = Name::new([name.as_bytes(), ending.as_bytes()].concat());
         row.name = aside.unwrap_or_else(|_| Name::made(ending));

@@ -9,9 +9,9 @@ use crate::record::Body;
 pub(super) enum IgnoreState {
     /// It is compared and replicated.
     Replicated,
-    /// It is ignored, and the log has it or had it.
+    /// It is ignored, and the log still has it. Before level 9 also if the log had it.
     Dormant,
-    /// It is ignored, and was never in the log.
+    /// It is ignored, and not in the log.
     Untracked,
     /// A user moved it to an ignored path.
     MovedAway,

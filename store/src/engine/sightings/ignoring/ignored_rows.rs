@@ -6,7 +6,7 @@ use crate::engine::inbound::wait_reason::{Placing, or_waits};
 use crate::engine::row_view::Actual;
 use crate::engine::sightings::ignoring::ignore_state::{IgnoreState, is_directory};
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind};
+use crate::folder::{Dir, FolderError, Kind};
 use crate::name::{Name, RelPath};
 use crate::observation;
 use crate::placed::{LocalId, Placed};
@@ -20,11 +20,15 @@ impl Engine {
             return Ok(IgnoreState::Replicated);
         }
         let Some(path) = self.path_of_row(id)? else { return Ok(IgnoreState::Replicated) };
-        if self.ignored_here(&path, is_directory(row))?.is_none() {
+        let Some(rule) = self.ignored_here(&path, is_directory(row))? else {
             return Ok(IgnoreState::Replicated);
-        }
+        };
         let Some(base) = &row.base else { return Ok(IgnoreState::Untracked) };
-        let Some(record) = self.index.record(base.id)? else { return Ok(IgnoreState::Dormant) };
+        let Some(record) = self.index.record(base.id)? else {
+            // Rules that are still being fetched may turn out not to ignore it, and then the log has deleted it.
+            let has_left = self.untracks() && rule.is_known();
+            return Ok(if has_left { IgnoreState::Untracked } else { IgnoreState::Dormant });
+        };
         if self.is_hidden(base.id, &record)? {
             return Ok(IgnoreState::Dormant);
         }
@@ -69,6 +73,7 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         match self.ignore_state(id, row)? {
             IgnoreState::Replicated => return Ok(false),
+            IgnoreState::Untracked if row.base.is_some() => self.drop_rows_from(id)?,
             IgnoreState::Untracked => self.set_row(id, None)?,
             IgnoreState::MovedAway => self.vanished(id)?,
             IgnoreState::Dormant => {
@@ -119,11 +124,14 @@ impl Engine {
         if !self.is_ignored_row(id, &row)? {
             return self.vanished(id);
         }
-        if self.ignore_state(id, &row)? == IgnoreState::Replicated {
-            Ok(())
-        } else {
-            self.settle(id)
+        if self.ignore_state(id, &row)? != IgnoreState::Replicated {
+            return self.settle(id);
         }
+        // No look will tell more about it. The log has it at a path that is not ignored, where it is placed.
+        if let Some(base) = row.base.filter(|_| self.pending.end_look(id)) {
+            self.inbound.unplaced.insert(base.id);
+        }
+        Ok(())
     }
 
     /// Tries again to remove a directory that was kept for the ignored files in it.
@@ -149,7 +157,9 @@ impl Engine {
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };
         let below = self.dir(row.parent).and_then(|dir| dir.open_dir(&row.name));
         let Ok(below) = below else { return Ok(false) };
-        for name in names_in(&below)? {
+        // A user may remove it at any moment.
+        let Ok(names) = names_in(&below) else { return Ok(false) };
+        for name in names {
             let Ok(stat) = below.stat(&name) else { return Ok(false) };
             let is_dir = stat.kind == Kind::Directory;
             if self.ignored_here(&path.join(&name), is_dir)?.is_some() {
@@ -161,8 +171,17 @@ impl Engine {
             {
                 continue;
             }
-            let there = self.row_at(id, &name)?;
-            if !there.is_some_and(|(there, _)| self.sightings.ignoring.kept.contains(&there)) {
+            let Some((there, _)) = self.row_at(id, &name)? else { return Ok(false) };
+            if !self.sightings.ignoring.kept.contains(&there) {
+                // Its removal may have been passed over while another directory's rules applied to this path.
+                if let Some(file) = self.file_of(there)?
+                    && self.index.record(file)?.is_none()
+                    && self.pending.reason(there).is_none()
+                    && self.inbound.unplaced.since_of(file).is_none()
+                {
+                    self.inbound.unplaced.insert(file);
+                }
+
                 return Ok(false);
             }
         }
@@ -196,6 +215,26 @@ impl Engine {
         }
     }
 
+    /// Whether an ignored entry would be replicated after a move into another directory: no rule covers it there, or it
+    /// would need another name.
+    pub(in crate::engine) fn would_be_unignored(
+        &mut self,
+        (parent, from): (LocalId, &Dir),
+        name: &Name,
+        (into, to): (LocalId, &Dir),
+    ) -> Result<bool, Fatal> {
+        if self.sightings.ignoring.is_empty() {
+            return Ok(false);
+        }
+        let is_directory = from.stat(name).is_ok_and(|stat| stat.kind == Kind::Directory);
+        match self.path_of_row(into)? {
+            Some(path) if self.ignored_here(&path.join(name), is_directory)?.is_some() => {
+                Ok(to.stat(name).is_ok())
+            }
+            _ => self.is_pinned(parent, name),
+        }
+    }
+
     /// Notes that a directory is kept for the ignored files in it.
     pub(in crate::engine) fn keep_for_ignored(&mut self, id: LocalId) {
         self.sightings.ignoring.kept.insert(id);
@@ -206,6 +245,7 @@ impl Engine {
         self.sightings.ignoring.kept.remove(&id);
         self.sightings.ignoring.edited.remove(&id);
         self.sightings.ignoring.deleted.remove(&id);
+        self.sightings.ignoring.arrivals.forget(id);
     }
 
     /// Places a file of the log that is ignored here or there; false if it is placed like any other.
@@ -240,12 +280,16 @@ impl Engine {
                 }
                 Ok(true)
             }
-            (_, Some(_)) if is_ignored && (is_hidden || record.is_none()) => Ok(true),
+            (None, Some((local, row))) if is_ignored => Ok(self.settle_ignored(local, &row)?),
+            (Some(_), Some(_)) if is_ignored && is_hidden => Ok(true),
             (Some(record), Some((local, row))) if is_hidden => {
                 self.hide(local, row, record).map(|()| true)
             }
             (Some(_), Some((local, mut row))) if is_ignored => {
-                if matches!(self.actual(&row)?, Actual::Unread) {
+                let has_changed = row.seen.is_some()
+                    && !is_directory(&row)
+                    && !self.stands_as_seen(row.parent, &row.name)?;
+                if has_changed || matches!(self.actual(&row)?, Actual::Unread) {
                     // The watcher does not read ignored files. This one stays, and the version of the log is placed
                     // anew.
                     row.base = None;
@@ -277,9 +321,12 @@ impl Engine {
         }
         if let Some(parent) = self.row_of(record.parent)?
             && self.row(parent)?.is_some_and(|row| row.seen.is_some())
-            && or_waits(self.relocate(local, record))?.is_ok()
         {
-            return Ok(());
+            let moved = or_waits(self.relocate(local, record))?;
+            // A directory with entries cannot go to the history, so it waits for what is in its way.
+            if moved.is_ok() || actual.body == Body::Directory {
+                return Ok(moved?);
+            }
         }
         if row.base.as_ref().is_some_and(|base| base.view.body == actual.body) {
             return self.take_away(local);

@@ -1,5 +1,5 @@
-//! Removes what must not keep a deleted directory on this disk: dead sockets, and ignored files with the rule
-//! `ignored=disposable`.
+//! Removes what must not keep a deleted directory on this disk: dead sockets, ignored files with the rule
+//! `ignored=disposable`, and those that were copied into the directory's successor.
 
 use std::sync::Arc;
 
@@ -31,6 +31,11 @@ impl Engine {
                 if let Some(SocketState::Dead | SocketState::Private) = dir.socket_state(&name) {
                     drop(dir.unlink(&name));
                 }
+            } else if let Some(entry) = key.map(|key| (key, name.clone()))
+                && self.is_superseded(&entry, &stat)
+            {
+                drop(dir.unlink(&name));
+                self.sightings.ignoring.trails.remove(&entry);
             } else if self.ignored_here(&path, stat.kind == Kind::Directory)?.is_some() {
                 // Programs such as pip rename a directory before they delete it.
                 let pin = key.and_then(|key| self.sightings.ignoring.pins.get(key, &name));

@@ -139,6 +139,7 @@ impl Engine {
             }
         }
         lines.extend(self.pin_lines());
+        lines.extend(self.trail_lines()?);
         Ok(lines)
     }
 }

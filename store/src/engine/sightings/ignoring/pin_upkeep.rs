@@ -7,9 +7,7 @@ use crate::agreed::level::Level;
 use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::RuleChange;
-use crate::engine::sightings::ignoring::pins::{
-    DirectoryKey, HOME_MS, PinnedPaths, RuleEdit, known_rule,
-};
+use crate::engine::sightings::ignoring::pins::{DirectoryKey, HOME_MS, PinnedPaths, RuleEdit};
 use crate::engine::state::Engine;
 use crate::folder::FolderError;
 use crate::name::Name;
@@ -17,6 +15,9 @@ use crate::placed::LocalId;
 
 /// The file in the state directory. The index would not do: a kill loses its latest changes, but not the rows.
 const PINS_FILE: &str = "ignored";
+/// The files with the paths of their directories, and with what became of the entries of replaced directories.
+const PATHS_FILE: &str = "ignored-paths";
+const TRAILS_FILE: &str = "ignored-trails";
 /// The time between two checks, and how long a pinned name may be free: editors save by renaming the old file.
 const CHECK_MS: u64 = 2_000;
 /// Pins that `status` names.
@@ -33,8 +34,24 @@ impl Engine {
             Some(pins) => self.sightings.ignoring.pins = pins,
             None => log::error!("event=pins_damaged file={PINS_FILE}"),
         }
+        let state = self.disk.state.dir()?;
+        let ignoring = &mut self.sightings.ignoring;
+        ignoring.pins.note_paths(state_file::load(&state, PATHS_FILE)?.unwrap_or_default());
+        ignoring.pins.mark_saved();
+        ignoring.trails = state_file::load(&state, TRAILS_FILE)?.unwrap_or_default();
         self.check_pins_soon();
         Ok(())
+    }
+
+    /// Writes the trails if they changed; false if that fails.
+    pub(super) fn save_trails(&mut self) -> bool {
+        let trails = &mut self.sightings.ignoring.trails;
+        let state = self.disk.state.dir();
+        trails.save_with(|trails| {
+            state.is_ok_and(|dir| {
+                state_file::save(&dir, TRAILS_FILE, trails, Survives::PowerCut).is_ok()
+            })
+        })
     }
 
     /// Writes the pins if they changed, before the journal has the rows that rely on them. A failure is repeated by
@@ -44,7 +61,10 @@ impl Engine {
         if !pins.is_unsaved() {
             return;
         }
-        let save = |dir| state_file::save(&dir, PINS_FILE, pins, Survives::PowerCut);
+        let save = |dir| {
+            state_file::save(&dir, PATHS_FILE, pins.paths(), Survives::PowerCut)?;
+            state_file::save(&dir, PINS_FILE, pins, Survives::PowerCut)
+        };
         match self.disk.state.dir().map_err(Into::into).and_then(save) {
             Ok(()) => self.sightings.ignoring.pins.mark_saved(),
             Err(error) => {
@@ -58,12 +78,43 @@ impl Engine {
 
     /// The row of a directory that is on the disk.
     pub(super) fn row_of_directory(&self, key: DirectoryKey) -> Result<Option<LocalId>, Fatal> {
+        if key == DirectoryKey::ROOT {
+            return Ok(Some(LocalId::ROOT));
+        }
         let Some(id) = self.tables()?.of_inode(key.ino)? else { return Ok(None) };
         Ok((self.key_of(id)? == Some(key)).then_some(id))
     }
 
     pub(super) fn key_of(&self, id: LocalId) -> Result<Option<DirectoryKey>, Fatal> {
+        if id == LocalId::ROOT {
+            return Ok(Some(DirectoryKey::ROOT));
+        }
         Ok(self.seen_stat(id)?.as_ref().and_then(DirectoryKey::of))
+    }
+
+    /// Gives a directory the pins of one that had its path and is nowhere any more, as after the folder was copied to
+    /// another disk. Only names that it has, and that the log does not have, are pinned.
+    pub(super) fn inherit_pins(&mut self, id: LocalId) -> Result<(), Fatal> {
+        if !self.sightings.ignoring.pins.has_names() {
+            return Ok(());
+        }
+        let Some((key, path)) = self.key_of(id)?.zip(self.path_of_row(id)?) else { return Ok(()) };
+        let pins = &self.sightings.ignoring.pins;
+        let mut inherited = Vec::new();
+        for (former, _) in pins.paths().iter().filter(|(_, last)| **last == path) {
+            if self.row_of_directory(*former)?.is_none() {
+                inherited
+                    .extend(pins.names_in(*former).map(|(name, pin)| (name.clone(), pin.clone())));
+            }
+        }
+        for (name, pin) in inherited {
+            let is_there = self.dir(id).and_then(|dir| dir.stat(&name)).is_ok();
+            if is_there && self.index.resolve(&path.join(&name))?.is_none() {
+                self.sightings.ignoring.pins.insert(key, name, pin);
+                self.sightings.ignoring.stale = true;
+            }
+        }
+        Ok(())
     }
 
     /// Whether a name is pinned. Unlike a path, this is known while its directory is missing.
@@ -77,6 +128,7 @@ impl Engine {
     pub(super) fn refresh_pins(&mut self) -> Result<(), Fatal> {
         let ignoring = &self.sightings.ignoring;
         let (mut here, mut agreed, mut rows) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
+        let mut paths = BTreeMap::new();
         for key in ignoring.pins.directories() {
             let Some(id) = self.row_of_directory(key)? else { continue };
             let mut at = id;
@@ -86,6 +138,7 @@ impl Engine {
             }
             let on_disk = if self.is_standing(id)? { self.path_of_row(id)? } else { None };
             let in_log = self.file_of(id)?.map_or(Ok(None), |file| self.index.path_of(file))?;
+            paths.extend(on_disk.clone().map(|path| (key, path)));
             for (name, pin) in ignoring.pins.names_in(key) {
                 here.extend(on_disk.as_ref().map(|dir| (dir.join(name), pin.rule())));
                 agreed.extend(in_log.as_ref().map(|dir| (dir.join(name), pin.rule())));
@@ -95,6 +148,7 @@ impl Engine {
         let new =
             PinnedPaths { here: here.clone(), agreed: ignoring.agreed.with_pins(agreed), rows };
         let old = std::mem::replace(&mut self.sightings.ignoring.pinned, new).here;
+        self.sightings.ignoring.pins.note_paths(paths);
         if old != here {
             self.send_rules_to_watcher();
         }
@@ -179,7 +233,7 @@ impl Engine {
                 pin.absent_since_ms = None;
                 let path = path.as_ref().filter(|_| is_standing).map(|path| path.join(name));
                 return path
-                    .is_none_or(|path| known_rule(&rules, &path, pin.is_directory).is_none());
+                    .is_none_or(|path| rules.certainly_by(&path, pin.is_directory).is_none());
             }
             // A directory may be outside the folder for a while, or in a part that a walk has not reached.
             let grace_ms = if is_gone { CHECK_MS } else { HOME_MS };
@@ -209,8 +263,8 @@ impl Engine {
             .take(NAMED_MAX)
             .map(|(path, rule)| {
                 format!(
-                    "{path}: stays on this host, because {rule} ignored it before a directory above it \
-                     was moved or deleted. Add a rule for this path, or rename the file to replicate it"
+                    "{path}: stays on this host, because {rule} ignored it until that rule was lost or a directory \
+                     above it was moved. Add a rule for this path. To replicate the file, remove that line again"
                 )
             })
             .collect();

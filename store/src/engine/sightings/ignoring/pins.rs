@@ -28,6 +28,9 @@ pub(super) struct DirectoryKey {
 }
 
 impl DirectoryKey {
+    /// The top of the folder, on any disk.
+    pub(super) const ROOT: Self = Self { ino: 0, btime: Time { secs: 0, nanos: 0 } };
+
     /// `None` for anything but a directory.
     pub(super) fn of(stat: &Stat) -> Option<Self> {
         (stat.kind == Kind::Directory).then_some(Self { ino: stat.ino, btime: stat.btime })
@@ -74,15 +77,10 @@ impl RuleEdit {
     /// Whether a path was ignored by the old rules and is not by the new ones, if the file is in `directory`.
     fn takes_back(&self, directory: &RelPath, path: &RelPath, is_directory: bool) -> bool {
         path.rebased(directory, &RelPath::root()).is_some_and(|below| {
-            known_rule(&self.old, &below, is_directory).is_some()
+            self.old.certainly_by(&below, is_directory).is_some()
                 && self.new.by(&below, is_directory).is_none()
         })
     }
-}
-
-/// The rule that ignores a path, unless the rules are still being fetched.
-pub(super) fn known_rule(rules: &Ignored, path: &RelPath, is_directory: bool) -> Option<RuleRef> {
-    rules.by(path, is_directory).filter(|rule| rule.line != 0)
 }
 
 impl Pin {
@@ -141,14 +139,20 @@ pub(super) struct PinnedPaths {
 /// All pins and homes.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Pins {
-    /// The last log entry that deleted an ignore file with its directory.
+    /// The last log entry that took rules away without an edit.
     swept: LogIndex,
     names: BTreeMap<DirectoryKey, BTreeMap<Name, Pin>>,
     /// The oldest come first.
     homes: Vec<Home>,
+    /// The last path of each directory with pins. It has a file of its own, which 0.3.0 does not know.
+    #[serde(skip)]
+    paths: PinPaths,
     #[serde(skip)]
     is_unsaved: bool,
 }
+
+/// The paths of the directories that have pins.
+pub(super) type PinPaths = BTreeMap<DirectoryKey, RelPath>;
 
 impl Pins {
     pub(super) fn is_unsaved(&self) -> bool {
@@ -157,6 +161,18 @@ impl Pins {
 
     pub(super) fn mark_saved(&mut self) {
         self.is_unsaved = false;
+    }
+
+    pub(super) fn paths(&self) -> &PinPaths {
+        &self.paths
+    }
+
+    /// Takes in where directories are. Those that are not found keep their last paths.
+    pub(super) fn note_paths(&mut self, found: PinPaths) {
+        self.paths.retain(|key, _| self.names.contains_key(key));
+        for (key, path) in found {
+            self.is_unsaved |= self.paths.insert(key, path.clone()) != Some(path);
+        }
     }
 
     pub(super) fn has_names(&self) -> bool {
@@ -201,7 +217,7 @@ impl Pins {
         has_removed
     }
 
-    /// Notes that an entry deleted an ignore file with its directory; false if a former run has applied that entry.
+    /// Notes that an entry took rules away without an edit; false if a former run has applied that entry.
     pub(super) fn sweep(&mut self, at: LogIndex) -> bool {
         let is_new = at > self.swept;
         if is_new {

@@ -18,6 +18,7 @@ impl Engine {
         change: RuleChange,
         before: &FormerRules,
     ) -> Result<(), Fatal> {
+        self.search_for_ignored(dir);
         if !self.is_live() {
             return Ok(());
         }
@@ -89,7 +90,8 @@ impl Engine {
                         continue;
                     }
                     let was = before.is_none_or(|before| before.agreed.by(&at, is_dir).is_some());
-                    if was && self.row_of(id)?.is_none() {
+                    // A row of another kind, or at another path, may not have been ignored with it.
+                    if was && (before.is_some() || self.row_of(id)?.is_none()) {
                         self.inbound.unplaced.insert(id);
                     }
                     if is_dir {

@@ -1,109 +1,71 @@
-//! Tells the deliberate deletion of an ignore file from its deletion with the directory around it.
+//! Tells an edit of an ignore file from its loss.
 //!
-//! `rm -r site` may delete `site/.pickboxignore` first, and the log may get the rest much later, or never. Only the
-//! node where it happened can tell the difference, so it says so in the change ([`Op::KeepIgnored`]).
+//! Only an edit releases the files that a rule ignored. If the ignore file is deleted, or an older version comes back,
+//! each host pins them: `rsync --delete`, `rm -r` and restores do that without anybody thinking of the rules.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::agreed::Touched;
+use crate::content_id::ContentId;
 use crate::engine::fatal::Fatal;
+use crate::engine::sightings::ignoring::RuleFile;
 use crate::engine::sightings::ignoring::pins::RuleEdit;
-use crate::engine::sightings::ignoring::{RuleDeletion, RuleFile};
 use crate::engine::state::Engine;
-use crate::ignored::{Ignored, Rules, is_ignore_file};
-use crate::name::Name;
-use crate::op::Op;
+use crate::history_rows::HistoryFilter;
+use crate::ignored::{Ignored, is_ignore_file};
+use crate::op::{Change, Op};
 use crate::placed::{LocalId, Placed};
-use crate::record::FileId;
+use crate::record::{Body, FileId};
 
 impl Engine {
-    /// Lets an ignore file that was deleted alone wait for further deletions, and returns whether it is one.
-    pub(in crate::engine) fn awaits_more_deletions(
-        &mut self,
-        parent: LocalId,
-        name: &Name,
-    ) -> Result<bool, Fatal> {
-        if !is_ignore_file(name) || parent == LocalId::ROOT || !self.protects_ignored() {
-            return Ok(false);
-        }
-        let Some((id, row)) = self.row_at(parent, name)?.filter(|(_, row)| row.seen.is_some())
-        else {
-            return Ok(false);
-        };
-        self.note_deletion(id, &row)?;
-        self.mark_missing(id);
-        Ok(true)
-    }
-
     /// Notes that the file of a row was deleted on this disk.
-    pub(in crate::engine) fn note_deletion(
-        &mut self,
-        id: LocalId,
-        row: &Placed,
-    ) -> Result<(), Fatal> {
-        if is_ignore_file(&row.name) && !self.sightings.ignoring.deleted.contains_key(&id) {
-            let removals = self.removals_below(row.parent)?;
-            let is_alone = removals.is_some_and(|rows| rows.iter().all(|other| *other == id));
-            self.sightings
-                .ignoring
-                .deleted
-                .insert(id, RuleDeletion { directory: row.parent, is_alone });
+    pub(in crate::engine) fn note_rule_deletion(&mut self, id: LocalId, row: &Placed) {
+        if is_ignore_file(&row.name) {
+            self.sightings.ignoring.deleted.insert(id);
         }
-        self.note_deletion_around(id)
     }
 
-    /// Notes that a row was deleted or emptied: deleted ignore files that apply to it are not alone.
-    pub(in crate::engine) fn note_deletion_around(&mut self, id: LocalId) -> Result<(), Fatal> {
-        let rows = self.rows.reader(&self.index);
-        for (file, deletion) in &mut self.sightings.ignoring.deleted {
-            if deletion.is_alone && *file != id && rows.is_within(id, deletion.directory)? {
-                deletion.is_alone = false;
-            }
-        }
-        Ok(())
-    }
-
-    /// The operation that must accompany the deletion of a row, if it is an ignore file that went with its directory.
-    pub(in crate::engine) fn keeps_ignored(
-        &self,
-        id: LocalId,
-        row: &Placed,
-    ) -> Result<Option<Op>, Fatal> {
-        if !is_ignore_file(&row.name) || row.parent == LocalId::ROOT || !self.protects_ignored() {
-            return Ok(None);
-        }
-        let is_alone = self.sightings.ignoring.deleted.get(&id).is_some_and(|it| it.is_alone);
-        // The watcher may not have reported yet that the directory is gone.
-        let path = self.path_of_row(row.parent)?;
-        let found = path.and_then(|path| self.disk.folder.dir(&path).ok()?.stat_self().ok());
-        let both = found.zip(self.seen_stat(row.parent)?);
-        let is_deliberate = is_alone && both.is_some_and(|(found, seen)| found.same_inode(&seen));
-        Ok(row.base.as_ref().filter(|_| !is_deliberate).map(|base| Op::KeepIgnored { id: base.id }))
-    }
-
-    /// The operation that must accompany a new version of a row, if it is an ignore file that was deleted with its
-    /// directory and came back with a new one.
-    pub(in crate::engine) fn replaces_swept_rules(&self, id: LocalId, file: FileId) -> Option<Op> {
-        let deletion = self.sightings.ignoring.deleted.get(&id)?;
-        let is_swept = !deletion.is_alone && deletion.directory != LocalId::ROOT;
-        (is_swept && self.protects_ignored()).then_some(Op::KeepIgnored { id: file })
+    /// The operation that accompanies the change of a row, if it is an ignore file that was deleted here. Only this node
+    /// knows that of one that has come back since.
+    pub(in crate::engine) fn keeps_ignored(&self, id: LocalId, row: &Placed) -> Option<Op> {
+        let is_gone = row.seen.is_none() && is_ignore_file(&row.name);
+        let was_deleted = is_gone || self.sightings.ignoring.deleted.contains(&id);
+        let base = row.base.as_ref().filter(|_| was_deleted && self.protects_ignored())?;
+        Some(Op::KeepIgnored { id: base.id })
     }
 
     /// Notes that a new row stands for the file of a deleted one.
     pub(in crate::engine) fn inherit_rule_deletion(&mut self, successor: LocalId, gone: LocalId) {
         let deleted = &mut self.sightings.ignoring.deleted;
-        if let Some(deletion) = deleted.remove(&gone) {
-            deleted.insert(successor, deletion);
+        if deleted.remove(&gone) {
+            deleted.insert(successor);
         }
     }
 
+    /// Whether a change of an ignore file is an edit.
+    pub(super) fn is_edit_of_rules(&self, change: &Change, touch: &Touched) -> Result<bool, Fatal> {
+        let Some((before, after)) = touch.before.as_ref().zip(touch.after.as_ref()) else {
+            return Ok(false);
+        };
+        let Body::File { content, .. } = after.body else { return Ok(false) };
+        let is_by_client = !matches!(change.ops.get(touch.op), Some(Op::Replace { .. }));
+        let is_restored = after.attributes.mtime < before.attributes.mtime
+            || is_by_client && self.is_former_version(content)?;
+        Ok(!is_restored && !change.ops.contains(&Op::KeepIgnored { id: touch.id }))
+    }
+
+    pub(super) fn is_former_version(&self, content: ContentId) -> Result<bool, Fatal> {
+        let rows = self.index.newest_history(&HistoryFilter::Content(content), 1)?;
+        Ok(rows.iter().any(|row| row.path.split().is_some_and(|(_, name)| is_ignore_file(&name))))
+    }
+
     /// Pins or releases files after the log changed these ignore files. `before` are the former rules of this disk.
-    /// `is_swept` says whether one was deleted or replaced with its directory, although the log still has that.
     pub(super) fn rule_files_changed(
         &mut self,
         former: BTreeMap<FileId, RuleFile>,
         before: &Arc<Ignored>,
-        is_swept: impl Fn(FileId) -> bool,
+        edited: &BTreeSet<FileId>,
     ) -> Result<(), Fatal> {
         if !self.protects_ignored() {
             return Ok(());
@@ -114,18 +76,19 @@ impl Engine {
             if new.is_some_and(|new| new.content == old.content) {
                 continue;
             }
-            let new = new.map_or_else(|| Arc::new(Rules::parse(&[])), |new| new.rules.clone());
-            match self.index.path_of(old.dir)?.filter(|_| old.dir == FileId::ROOT || !is_swept(id))
-            {
-                Some(path) => self.release_pins(&RuleEdit::new(path, [old.rules, new], at))?,
+            let new = new.filter(|_| edited.contains(&id)).map(|new| new.rules.clone());
+            match self.index.path_of(old.dir)?.zip(new) {
+                Some((path, new)) => {
+                    self.release_pins(&RuleEdit::new(path, [old.rules, new], at))?;
+                }
                 None => lost.push(old.dir),
             }
         }
         if !lost.is_empty() && self.sightings.ignoring.pins.sweep(at) {
             for dir in lost {
-                if let Some(id) = self.row_of(dir)? {
-                    self.rules_lost_in(id, before)?;
-                }
+                let local =
+                    if dir == FileId::ROOT { Some(LocalId::ROOT) } else { self.row_of(dir)? };
+                local.map_or(Ok(()), |id| self.rules_lost_in(id, before))?;
             }
         }
         Ok(())

@@ -88,9 +88,12 @@ impl Engine {
             }
         }
         self.sightings.ignoring.stale = true;
-        // A state does not say why an ignore file was deleted.
-        let left: Vec<_> = self.sightings.ignoring.files.keys().copied().collect();
-        self.rule_files_changed(former, &before, |id| left.binary_search(&id).is_err())?;
+        // A state does not say how an ignore file came to be changed.
+        let mut edited = BTreeSet::new();
+        for (id, file) in &self.sightings.ignoring.files {
+            edited.extend((!self.is_former_version(file.content)?).then_some(*id));
+        }
+        self.rule_files_changed(former, &before, &edited)?;
         self.store_rules()
     }
 
@@ -217,11 +220,9 @@ impl Engine {
                 self.sightings.ignoring.stale = true;
                 self.store_rules()?;
                 self.refresh_rules()?;
-                // The files that were passed over may be as old as any.
-                self.inbound.unplaced.begin(LogIndex::ZERO);
+                self.unknown_rules_end();
                 self.review(record.parent, RuleChange::TakesBack, &before)?;
                 self.check_pins_soon();
-                self.walk_for_adoption();
             } else {
                 self.fetch(content, size, &record);
             }
@@ -229,9 +230,10 @@ impl Engine {
         Ok(())
     }
 
-    /// Has a folder that is being adopted walked again: files below unknown rules were passed over, and must be judged
-    /// like the rest.
-    fn walk_for_adoption(&mut self) {
+    /// Prepares the review of the files that were passed over below unknown rules. They may be as old as any, and in a
+    /// folder that is being adopted they must be judged like the rest.
+    pub(super) fn unknown_rules_end(&mut self) {
+        self.inbound.unplaced.begin(LogIndex::ZERO);
         if self.lifecycle.adoption.is_some() {
             self.sightings.ignoring.walk = Walk::Asked;
             self.ask_watch(WatchRequest::Rescan(RelPath::root()));

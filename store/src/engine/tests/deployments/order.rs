@@ -4,7 +4,7 @@ use std::fs;
 
 use super::super::fleet::{Fleet, share};
 use super::{mkdir, paths, set_rule};
-use crate::engine::outbound::file_order::WAIT_MS;
+use crate::engine::order::WAIT_MS;
 
 fn large(text: &str) -> String {
     format!("{text}{}", " ".repeat(40_000))

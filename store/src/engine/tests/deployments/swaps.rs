@@ -137,6 +137,7 @@ fn of_two_deployments_the_first_keeps_the_name() {
 fn the_name_stays_free_between_the_two_renames() {
     let mut fleet = two_releases();
     rename(&mut fleet, 0, "site", "old");
+    fleet.pass(0, 100);
     fleet.commit(0);
     while fleet.deliver(1) {}
     mkdir(&fleet, 1, "site/cache");
@@ -161,4 +162,30 @@ fn the_old_directory_stays_while_a_large_file_of_the_new_one_travels() {
     fleet.converge();
     fleet.assert_same();
     assert_eq!(fleet.hosts[1].read("site/index"), "new");
+}
+
+/// `mv data old; mv new data` and `rm data; mv new data`, with the new file slow on its way out or in.
+#[test]
+fn the_old_file_stays_for_as_long_as_its_large_successor_travels() {
+    for (is_slow_out, is_kept) in [(true, true), (true, false), (false, true), (false, false)] {
+        let (mut fleet, large) = (super::fleet(), "large ".repeat(10_000));
+        share(&mut fleet, 0, "data", "old");
+        (fleet.has_slow_offers, fleet.loses_contents) = (is_slow_out, !is_slow_out);
+        share(&mut fleet, 0, "new", &large);
+        let [data, old, new] = ["data", "old", "new"].map(|name| fleet.hosts[0].path(name));
+        if is_kept { std::fs::rename(&data, old) } else { std::fs::remove_file(&data) }.unwrap();
+        std::fs::rename(new, data).unwrap();
+        fleet.look(0);
+        for _ in 0..20 {
+            fleet.settle();
+            assert_eq!(fleet.hosts[1].read("data"), "old", "{is_slow_out} {is_kept}");
+        }
+        fleet.loses_contents = false;
+        fleet.finish_offers(0);
+        fleet.has_slow_offers = false;
+        fleet.settle();
+        fleet.converge();
+        fleet.assert_same();
+        assert_eq!(fleet.hosts[1].read("data"), large);
+    }
 }

@@ -28,15 +28,17 @@ fn touch(fleet: &mut Fleet, at: usize, time: SystemTime) {
     fleet.settle();
 }
 
+/// A host that placed a file within the same tick of the clock has shown that time already, and is a step ahead.
 fn assert_everywhere(fleet: &Fleet, expected: SystemTime) {
-    assert_eq!([0, 1, 2].map(|at| time(fleet, at)), [expected; 3]);
+    let step = Duration::from_micros(if expected > old(10_000) { 2 } else { 0 });
+    let times = [0, 1, 2].map(|at| time(fleet, at));
+    assert!(times.iter().all(|it| (expected..=expected + step).contains(it)), "{times:?}");
 }
 
 fn released() -> Fleet {
     let mut fleet = super::fleet();
     mkdir(&fleet, 0, RELEASE);
     fleet.hosts[0].write("releases/1/page", "one");
-    fleet.hosts[0].write("releases/1/app.js", &"large ".repeat(10_000));
     set_time(&fleet, 0, old(1_000));
     fleet.look(0);
     fleet.settle();
@@ -84,6 +86,7 @@ fn a_node_that_joins_gets_the_times() {
 #[test]
 fn the_time_of_a_write_before_a_kill_does_not_spread() {
     let mut fleet = released();
+    fleet.checkpoint(1);
     fleet.hosts[0].write("releases/1/page", "two");
     fleet.look(0);
     fleet.commit(0);
@@ -93,7 +96,44 @@ fn the_time_of_a_write_before_a_kill_does_not_spread() {
     fleet.start(1);
     fleet.settle();
     fleet.converge();
-    assert_everywhere(&fleet, old(1_000));
+    assert_eq!([0, 2].map(|at| time(&fleet, at)), [old(1_000); 2]);
+    assert_close_after(time(&fleet, 1), old(1_000));
+}
+
+fn assert_close_after(time: SystemTime, agreed: SystemTime) {
+    assert!(time > agreed && time < agreed + Duration::from_millis(1), "{time:?}");
+}
+
+/// Dovecot and Python list a directory again only if it has another time.
+#[test]
+fn each_late_file_gives_its_directory_a_time_that_it_has_not_shown() {
+    let mut fleet = released();
+    let mut shown = vec![time(&fleet, 1)];
+    for name in ["late", "later", "last"] {
+        fleet.hosts[0].write(&format!("{RELEASE}/{name}"), name);
+        set_time(&fleet, 0, old(1_000));
+        fleet.converge();
+        assert_close_after(time(&fleet, 1), old(1_000));
+        assert!(!shown.contains(&time(&fleet, 1)), "{name}");
+        shown.push(time(&fleet, 1));
+        let entries = fleet.log_len();
+        fleet.stop(1);
+        fleet.start(1);
+        fleet.converge();
+        assert_eq!(fleet.log_len(), entries + 1, "a start sends no time");
+    }
+}
+
+#[test]
+fn the_time_of_an_ignored_file_does_not_spread_after_a_restart() {
+    let mut fleet = released();
+    share(&mut fleet, 0, ".pickboxignore", "*.pid\n");
+    fleet.hosts[1].write("releases/1/worker.pid", "4711");
+    fleet.stop(1);
+    fleet.start(1);
+    fleet.converge();
+    assert_eq!([0, 2].map(|at| time(&fleet, at)), [old(1_000); 2]);
+    assert!(time(&fleet, 1) > old(2_000));
 }
 
 #[test]

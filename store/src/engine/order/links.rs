@@ -7,7 +7,7 @@
 use crate::agreed::Touched;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
-use crate::engine::outbound::file_order::target;
+use crate::engine::order::lane::target;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
 use crate::placed::LocalId;
@@ -22,17 +22,17 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let to = if waits { self.led_to_by(id)? } else { None };
         let Some(to) = to else {
-            self.inbound.links.out.remove(id);
+            self.order.going_out.link_is_done(id);
             return Ok(waits);
         };
-        self.inbound.links.out.insert(id, to, self.clock.now_ms);
-        Ok(!self.inbound.links.out.is_overdue(id, self.clock.now_ms))
+        self.order.going_out.link_waits(id, to, self.clock.now_ms);
+        Ok(!self.order.going_out.is_link_overdue(id, self.clock.now_ms))
     }
 
     /// Notes that a row was compared with the log.
     pub(in crate::engine) fn link_is_compared(&mut self, id: LocalId, is_ahead: bool) {
         if !is_ahead {
-            self.inbound.links.out.remove(id);
+            self.order.going_out.link_is_done(id);
         }
     }
 
@@ -45,15 +45,15 @@ impl Engine {
         let waits = matches!(why, Some(WaitReason::BehindLargeFile | WaitReason::Later));
         let local = if waits { self.row_of(id)? } else { None };
         match local.map_or(Ok(None), |local| self.led_to_by(local))? {
-            Some(to) => self.inbound.links.coming.insert(id, to, self.clock.now_ms),
-            None => self.inbound.links.coming.remove(id),
+            Some(to) => self.order.coming_in.link_waits(id, to, self.clock.now_ms),
+            None => self.order.coming_in.link_is_done(id),
         }
         Ok(())
     }
 
     /// Notes that a file did not wait to be placed.
     pub(in crate::engine) fn link_is_placed(&mut self, id: FileId) {
-        self.inbound.links.coming.remove(id);
+        self.order.coming_in.link_is_done(id);
     }
 
     /// Notes that the log changed a link: this disk has the old one until the link is placed.
@@ -67,26 +67,26 @@ impl Engine {
 
     /// Whether a link has waited for the longest time allowed, however often it was changed.
     pub(in crate::engine) fn is_link_overdue(&self, id: FileId) -> bool {
-        self.inbound.links.coming.is_overdue(id, self.clock.now_ms)
+        self.order.coming_in.is_link_overdue(id, self.clock.now_ms)
     }
 
     /// Whether a row in the outbox deletes what a link of the log still leads to.
     pub(in crate::engine) fn deletes_link_target(&self, id: LocalId) -> Result<bool, Fatal> {
-        if self.inbound.links.out.is_empty() || self.row(id)?.is_none_or(|row| row.seen.is_some()) {
+        if !self.order.going_out.has_links() || self.row(id)?.is_none_or(|row| row.seen.is_some()) {
             return Ok(false);
         }
         let path = self.path_of_row(id)?;
-        Ok(path.is_some_and(|path| self.inbound.links.out.lead_to(&path, self.clock.now_ms)))
+        Ok(path.is_some_and(|path| self.order.going_out.has_link_to(&path, self.clock.now_ms)))
     }
 
     /// Whether the log has deleted what a link on this disk still leads to.
     pub(in crate::engine) fn is_deleted_link_target(&self, id: FileId) -> Result<bool, Fatal> {
-        if self.inbound.links.coming.is_empty() || self.index.record(id)?.is_some() {
+        if !self.order.coming_in.has_links() || self.index.record(id)?.is_some() {
             return Ok(false);
         }
         let Some(local) = self.row_of(id)? else { return Ok(false) };
         let path = self.path_of_row(local)?;
-        Ok(path.is_some_and(|path| self.inbound.links.coming.lead_to(&path, self.clock.now_ms)))
+        Ok(path.is_some_and(|path| self.order.coming_in.has_link_to(&path, self.clock.now_ms)))
     }
 
     /// Where the link of a row led when disk and log last agreed about it.

@@ -1,4 +1,4 @@
-//! The order in which changes under `order=strict` are placed; see [`super::strict_order`].
+//! The order in which changes under `order=strict` are placed; see [`super::strict_in`].
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The large files that a change under `order=strict` waits for; see [`super::strict_order`].
+//! The large files that a change under `order=strict` waits for; see [`super::strict_out`].
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,30 +1,13 @@
-//! The order between large files on their way and the changes that were made after them.
-//!
-//! Small files reach the log within a moment. A large file first goes to a majority of nodes, and a later small one
-//! would overtake it: on the way to the log, and on the way into a disk that does not have the large content yet. So
-//! while a large file is on its way,
-//!
-//! - later changes wait for it, for [`ORDER_MS`] at most;
-//! - changes that lead to it wait longer, for [`WAIT_MS`]. These are a symbolic link to it or to a directory above it,
-//!   and a rename or a new mode of such a directory. In a git repository (trap T9) they are all other files: git writes
-//!   the object first and the ref that names it last, and they must be seen in that order.
-//!
-//! After that they overtake it, since a content that is not available must not hold back everything for ever.
+//! The large files that travel in one direction, and for how long changes have waited for them.
 
 use std::collections::BTreeMap;
 
+use super::{ORDER_MS, WAIT_MS};
 use crate::name::{Name, RelPath};
-use crate::placed::LocalId;
-use crate::record::FileId;
 
-/// How long later changes wait for a large file.
-pub(in crate::engine) const ORDER_MS: u64 = 1_000;
-/// How long changes that lead to a large file wait for it.
-pub(in crate::engine) const WAIT_MS: u64 = 30_000;
-
-/// Large files on their way, in one direction.
+/// Large files on their way, and the links that wait for them.
 #[derive(Debug)]
-pub(super) struct Moving<T> {
+pub(super) struct Lane<T> {
     /// The place of each file in the order, and the directories above it.
     above: BTreeMap<T, ((u64, u64), Vec<T>)>,
     /// The files by the time when their way began, in milliseconds, and by a counter.
@@ -33,13 +16,22 @@ pub(super) struct Moving<T> {
     below: BTreeMap<T, usize>,
     /// The files and directories that changes wait for, however often these files change.
     held_back: BTreeMap<T, HeldBack>,
+    /// The links that wait to be changed: the path to which each still leads, and since when it waits.
+    links: BTreeMap<T, (RelPath, u64)>,
     next: u64,
 }
 
-impl<T> Default for Moving<T> {
+impl<T> Default for Lane<T> {
     fn default() -> Self {
         let (above, order) = (BTreeMap::new(), BTreeMap::new());
-        Self { above, order, below: BTreeMap::new(), held_back: BTreeMap::new(), next: 0 }
+        Self {
+            above,
+            order,
+            below: BTreeMap::new(),
+            held_back: BTreeMap::new(),
+            links: BTreeMap::new(),
+            next: 0,
+        }
     }
 }
 
@@ -51,7 +43,7 @@ struct HeldBack {
     asked_ms: u64,
 }
 
-impl<T: Copy + Ord> Moving<T> {
+impl<T: Copy + Ord> Lane<T> {
     pub(super) fn insert(&mut self, id: T, above: Vec<T>, now_ms: u64) {
         if self.above.contains_key(&id) {
             return;
@@ -102,6 +94,18 @@ impl<T: Copy + Ord> Moving<T> {
         now_ms < held.since_ms.saturating_add(WAIT_MS)
     }
 
+    /// As [`Self::holds_back`], and after that for as long as one of the files that were waited for still `travels`.
+    pub(super) fn holds_name(&mut self, heir: T, now_ms: u64, travels: impl Fn(T) -> bool) -> bool {
+        if self.holds_back(heir, now_ms) {
+            return true;
+        }
+        let Some(held) = self.held_back.get(&heir) else { return false };
+        let is_below =
+            |file: &T| self.above.get(file).is_some_and(|(_, above)| above.contains(&heir));
+        let mut awaited = self.order.range(..(held.since_ms.saturating_add(WAIT_MS), 0));
+        awaited.any(|(_, file)| (*file == heir || is_below(file)) && travels(*file))
+    }
+
     pub(super) fn has_files(&self) -> bool {
         !self.above.is_empty()
     }
@@ -110,32 +114,30 @@ impl<T: Copy + Ord> Moving<T> {
     pub(super) fn is_idle(&self) -> bool {
         self.above.is_empty() && self.held_back.is_empty()
     }
-}
 
-/// Large files on their way, out to the log and into this disk.
-#[derive(Debug, Default)]
-pub(in crate::engine) struct FileOrder {
-    pub(super) going_out: Moving<LocalId>,
-    pub(super) coming_in: Moving<FileId>,
-    /// Since when files wait for earlier changes.
-    in_order: BTreeMap<FileId, u64>,
-}
-
-impl FileOrder {
-    /// The offer of a row is over.
-    pub(in crate::engine) fn offer_over(&mut self, id: LocalId) {
-        self.going_out.remove(id);
+    pub(super) fn has_links(&self) -> bool {
+        !self.links.is_empty()
     }
 
-    /// A file does not wait for earlier changes any more.
-    pub(super) fn in_order_over(&mut self, id: FileId) {
-        self.in_order.remove(&id);
+    /// Notes that a link waits. If it is changed again meanwhile, its time does not start anew.
+    pub(super) fn link_waits(&mut self, link: T, to: RelPath, now_ms: u64) {
+        self.links.entry(link).or_insert((RelPath::root(), now_ms)).0 = to;
     }
 
-    /// Whether a file may still wait for earlier changes: for [`ORDER_MS`] in all, however often it changes.
-    pub(super) fn may_wait_in_order(&mut self, id: FileId, now_ms: u64) -> bool {
-        let since_ms = *self.in_order.entry(id).or_insert(now_ms);
-        now_ms < since_ms + ORDER_MS
+    pub(super) fn link_is_done(&mut self, link: T) {
+        self.links.remove(&link);
+    }
+
+    /// Whether a link has waited for the longest time allowed.
+    pub(super) fn is_link_overdue(&self, link: T, now_ms: u64) -> bool {
+        self.links.get(&link).is_some_and(|(_, since_ms)| now_ms >= since_ms + WAIT_MS)
+    }
+
+    /// Whether a link leads to a path, below it, or to a directory above it.
+    pub(super) fn has_link_to(&self, path: &RelPath, now_ms: u64) -> bool {
+        self.links.values().any(|(to, since_ms)| {
+            now_ms < since_ms + WAIT_MS && (to.is_within(path) || path.is_within(to))
+        })
     }
 }
 
@@ -169,7 +171,7 @@ mod tests {
 
     #[test]
     fn what_comes_later_waits_for_a_second_and_what_leads_there_for_longer() {
-        let mut moving = Moving::<u32>::default();
+        let mut moving = Lane::<u32>::default();
         moving.insert(7, vec![2, 1], 100);
         moving.insert(8, vec![1], 500);
         assert_eq!(moving.first(500), Some((7, 100)));
@@ -185,5 +187,22 @@ mod tests {
         moving.remove(7);
         moving.remove(8);
         assert!(!moving.holds_back(2, 200 + WAIT_MS) && moving.below.is_empty());
+    }
+
+    #[test]
+    fn what_a_waiting_link_leads_to_stays_for_a_while() {
+        let path = |text: &str| RelPath::new(text).unwrap();
+        let mut links = Lane::<u32>::default();
+        links.link_waits(7, path("r1"), 100);
+        for led in ["r1", "r1/a/b"] {
+            assert!(links.has_link_to(&path(led), 100), "{led}");
+        }
+        assert!(!links.has_link_to(&path("r10"), 100));
+        links.link_waits(7, path("r2/current"), 5_000);
+        assert!(links.has_link_to(&path("r2"), 5_000) && !links.has_link_to(&path("r1"), 5_000));
+        assert!(!links.is_link_overdue(7, 99 + WAIT_MS) && links.is_link_overdue(7, 100 + WAIT_MS));
+        assert!(!links.has_link_to(&path("r2"), 100 + WAIT_MS), "not for ever");
+        links.link_is_done(7);
+        assert!(!links.has_link_to(&path("r2"), 5_000));
     }
 }

@@ -1,20 +1,18 @@
-//! Changes that wait for a large file, out to the log and into this disk. The rules are in [`super::file_order`].
+//! Changes that wait for a large file, out to the log and into this disk. The rules are in [`super`].
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
-use crate::agreed::level::Level;
 use crate::agreed::repository::is_repository;
-use crate::engine::deletions::MISSING_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::whole_name;
 use crate::engine::inbound::wait_reason::WaitReason;
-use crate::engine::outbound::file_order::{WAIT_MS, target};
+use crate::engine::order::WAIT_MS;
+use crate::engine::order::lane::target;
 use crate::engine::state::Engine;
 use crate::folder::Kind;
 use crate::index::IndexError;
 use crate::name::{DEPTH_MAX, Name};
 use crate::placed::LocalId;
-use crate::reconcile::Place;
 use crate::record::{Body, FileId, Record};
 
 fn is_git(name: &Name) -> bool {
@@ -28,7 +26,7 @@ impl Engine {
             return self.note_unsent(id);
         }
         let above = self.rows_above(id)?;
-        self.contents.transfers.file_order.going_out.insert(id, above, self.clock.now_ms);
+        self.order.going_out.insert(id, above, self.clock.now_ms);
         self.note_unsent(id)
     }
 
@@ -42,43 +40,25 @@ impl Engine {
         if !self.has_scanned() && self.is_young_link(id)? {
             return Ok(true);
         }
-        if self.contents.transfers.file_order.going_out.is_idle() || self.pending.is_offered(id) {
+        if self.pending.is_offered(id) {
             return Ok(false);
         }
-        if self.comes_later(id) || self.may_be_half_a_swap(id)? {
+        if self.keeps_name_out(id)? {
+            return Ok(true);
+        }
+        if self.order.going_out.is_idle() {
+            return Ok(false);
+        }
+        if self.comes_later(id) {
             return Ok(true);
         }
         let now = self.clock.now_ms;
         for here in self.leads_to(id)? {
-            if self.contents.transfers.file_order.going_out.holds_back(here, now) {
+            if self.order.going_out.holds_back(here, now) {
                 return Ok(true);
             }
         }
         Ok(false)
-    }
-
-    /// Whether a row is a directory that was just renamed, so that one with a large file may be about to take its name.
-    ///
-    /// The time counts from the rename, not from the row's entry into the outbox. Each look at the row renews that, and a
-    /// placing that waits for this rename asks for a look at every tick.
-    fn may_be_half_a_swap(&self, id: LocalId) -> Result<bool, Fatal> {
-        let Some(Place { parent: Some(parent), name }) = self.left_name(id)? else {
-            return Ok(false);
-        };
-        let vacated_ms =
-            self.row_of(parent)?.and_then(|parent| self.inbound.swaps.vacated_ms(parent, &name));
-        Ok(self.contents.transfers.file_order.going_out.has_files()
-            && vacated_ms.is_some_and(|ms| self.clock.now_ms < ms + MISSING_MS))
-    }
-
-    /// The former place of a directory that a user has renamed.
-    fn left_name(&self, id: LocalId) -> Result<Option<Place>, Fatal> {
-        let Some(row) = self.row(id)?.filter(|_| self.index.level() >= Level::RULES) else {
-            return Ok(None);
-        };
-        let now = self.place_of(&row)?;
-        let former = row.base.map(|base| base.view).filter(|view| view.body == Body::Directory);
-        Ok(former.map(|view| view.place).filter(|place| *place != now))
     }
 
     /// Whether a row is a link that was changed lately. Until the first walk is over, its target may be unknown.
@@ -90,7 +70,7 @@ impl Engine {
 
     /// Whether a row was changed after a large file that is on its way, and still has to wait for it.
     pub(in crate::engine) fn comes_later(&self, id: LocalId) -> bool {
-        let first = self.contents.transfers.file_order.going_out.first(self.clock.now_ms);
+        let first = self.order.going_out.first(self.clock.now_ms);
         first
             .zip(self.pending.queued_ms(id))
             .is_some_and(|((_, began_ms), since_ms)| began_ms <= since_ms)
@@ -100,12 +80,6 @@ impl Engine {
     fn leads_to(&self, id: LocalId) -> Result<Vec<LocalId>, Fatal> {
         let Some(row) = self.row(id)? else { return Ok(Vec::new()) };
         let mut all: Vec<_> = self.repository_of_row(id)?.into_iter().collect();
-        // A directory keeps its name until the one that replaces it is complete.
-        if let Some(Place { parent: Some(parent), name }) = self.left_name(id)?
-            && let Some(parent) = self.row_of(parent)?
-        {
-            all.extend(self.tables()?.at(parent, &name)?);
-        }
         match row.seen.as_ref().and_then(|seen| seen.body.as_ref()) {
             Some(Body::Directory) if row.base.is_some() => all.push(id),
             Some(Body::Symlink { target: to }) => {
@@ -128,13 +102,13 @@ impl Engine {
         self.link_waits_in(id, waits)?;
         self.note_strict_wait(id, waits)?;
         if waits.is_none() {
-            self.contents.transfers.file_order.in_order_over(id);
+            self.order.in_order_over(id);
         }
         if !matches!(waits, Some(WaitReason::Content(_))) {
-            self.contents.transfers.file_order.coming_in.remove(id);
-        } else if !self.contents.transfers.file_order.coming_in.contains(id) {
+            self.order.coming_in.remove(id);
+        } else if !self.order.coming_in.contains(id) {
             let above = self.files_above(id)?;
-            self.contents.transfers.file_order.coming_in.insert(id, above, self.clock.now_ms);
+            self.order.coming_in.insert(id, above, self.clock.now_ms);
         }
         Ok(())
     }
@@ -144,17 +118,17 @@ impl Engine {
         &mut self,
         id: FileId,
     ) -> Result<Option<WaitReason>, Fatal> {
-        if self.is_deleted_link_target(id)? {
+        if self.waits_in_strict_order(id)? {
+            return Ok(Some(WaitReason::StrictOrder));
+        }
+        if self.is_deleted_link_target(id)? || self.keeps_name_in(id)? {
             return Ok(Some(WaitReason::BehindLargeFile));
         }
         if self.is_link_overdue(id) {
             return Ok(None);
         }
         // A file without its content asks for it at once; only the others wait.
-        if self.contents.transfers.file_order.coming_in.is_idle()
-            || self.is_aside(id)?
-            || self.lacks_bytes(id)?
-        {
+        if self.order.coming_in.is_idle() || self.is_aside(id)? || self.lacks_bytes(id)? {
             return Ok(None);
         }
         let now = self.clock.now_ms;
@@ -162,7 +136,7 @@ impl Engine {
             return Ok(Some(WaitReason::Later));
         }
         for here in self.file_leads_to(id)? {
-            if self.contents.transfers.file_order.coming_in.holds_back(here, now) {
+            if self.order.coming_in.holds_back(here, now) {
                 return Ok(Some(WaitReason::BehindLargeFile));
             }
         }
@@ -172,13 +146,7 @@ impl Engine {
     /// Whether a file that was changed earlier still waits for its content, or for another such file.
     fn is_overtaking(&self, id: FileId) -> Result<bool, Fatal> {
         let Some(own) = self.order_of(id)? else { return Ok(false) };
-        let first = self
-            .contents
-            .transfers
-            .file_order
-            .coming_in
-            .first(self.clock.now_ms)
-            .map(|(first, _)| first);
+        let first = self.order.coming_in.first(self.clock.now_ms).map(|(first, _)| first);
         for earlier in first.into_iter().chain(self.inbound.stuck.later(1)) {
             // Within one change the order is not known.
             if earlier != id && self.order_of(earlier)?.is_some_and(|earlier| earlier <= own) {
@@ -190,7 +158,7 @@ impl Engine {
 
     /// Whether a file may still wait for earlier changes. A link always may.
     fn may_wait_in_order(&mut self, id: FileId) -> Result<bool, Fatal> {
-        if self.contents.transfers.file_order.may_wait_in_order(id, self.clock.now_ms) {
+        if self.order.may_wait_in_order(id, self.clock.now_ms) {
             return Ok(true);
         }
         let record = self.index.record(id)?;
@@ -230,10 +198,7 @@ impl Engine {
         let mut all: Vec<_> = self.repository_of_file(id)?.into_iter().collect();
         let Some(record) = self.index.record(id)? else { return Ok(all) };
         match &record.body {
-            Body::Directory if self.is_elsewhere(id, &record)? => {
-                all.push(id);
-                all.extend(self.next_at_its_name(id)?);
-            }
+            Body::Directory if self.is_elsewhere(id, &record)? => all.push(id),
             Body::Symlink { target: to } => {
                 let directory = self.index.path_of(record.parent)?;
                 if let Some(path) = directory.and_then(|directory| target(&directory, to)) {
@@ -245,16 +210,6 @@ impl Engine {
         Ok(all)
     }
 
-    /// What the log has at the name that a file has on this disk.
-    fn next_at_its_name(&self, id: FileId) -> Result<Option<FileId>, Fatal> {
-        let Some(local) = self.row_of(id)?.filter(|_| self.index.level() >= Level::RULES) else {
-            return Ok(None);
-        };
-        let Some(row) = self.row(local)? else { return Ok(None) };
-        let Some(parent) = self.file_of(row.parent)? else { return Ok(None) };
-        Ok(self.index.lookup(parent, &row.name)?)
-    }
-
     /// Whether a thing of the log stands on this disk, elsewhere or with another mode.
     fn is_elsewhere(&self, id: FileId, record: &Record) -> Result<bool, Fatal> {
         let Some(local) = self.row_of(id)? else { return Ok(false) };
@@ -263,7 +218,7 @@ impl Engine {
     }
 
     /// The directories above a row, the nearest first.
-    fn rows_above(&self, id: LocalId) -> Result<Vec<LocalId>, Fatal> {
+    pub(super) fn rows_above(&self, id: LocalId) -> Result<Vec<LocalId>, Fatal> {
         let (mut above, mut at) = (Vec::new(), id);
         while above.len() < DEPTH_MAX
             && let Some(row) = self.row(at)?
@@ -276,7 +231,7 @@ impl Engine {
     }
 
     /// The directories above a file in the log, the nearest first.
-    fn files_above(&self, id: FileId) -> Result<Vec<FileId>, Fatal> {
+    pub(super) fn files_above(&self, id: FileId) -> Result<Vec<FileId>, Fatal> {
         let (mut above, mut at) = (Vec::new(), id);
         while above.len() < DEPTH_MAX
             && at != FileId::ROOT
@@ -310,7 +265,10 @@ impl Engine {
     }
 
     /// The topmost git repository above a file in the log; on this disk, if the log has deleted the file.
-    pub(super) fn repository_of_file(&self, id: FileId) -> Result<Option<FileId>, Fatal> {
+    pub(in crate::engine) fn repository_of_file(
+        &self,
+        id: FileId,
+    ) -> Result<Option<FileId>, Fatal> {
         if self.index.record(id)?.is_none() {
             let Some(row) = self.row_of(id)? else { return Ok(None) };
             let Some(repository) = self.repository_of_row(row)? else { return Ok(None) };

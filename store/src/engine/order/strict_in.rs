@@ -20,7 +20,7 @@ impl Engine {
         why: Option<&WaitReason>,
     ) -> Result<(), Fatal> {
         if why != Some(&WaitReason::StrictOrder) {
-            self.inbound.strict.leave(id);
+            self.order.strict.leave(id);
         }
         let since = match why {
             // A new file is missing since its creation, whatever versions it had since.
@@ -28,7 +28,7 @@ impl Engine {
             Some(WaitReason::Content(_)) => self.index.record(id)?.as_ref().map(Record::made),
             _ => None,
         };
-        self.inbound.strict.set_lacking(id, since);
+        self.order.strict.set_lacking(id, since);
         Ok(())
     }
 
@@ -59,23 +59,23 @@ impl Engine {
             let since = self.inbound.unplaced.since_of(id).filter(|it| *it > LogIndex::ZERO);
             (LogIndex::MAX, since.unwrap_or(LogIndex::MAX))
         };
-        let inbound = &mut self.inbound;
+        let (inbound, strict) = (&self.inbound, &mut self.order.strict);
         // Files that were not tried yet may turn out to lack their content.
         let next = inbound.unplaced.first(1).pop().and_then(|it| inbound.unplaced.since_of(it));
-        Ok(!inbound.strict.enter(id, turn)
-            || inbound.strict.lacks_content(id, entry)
+        Ok(!strict.enter(id, turn)
+            || strict.lacks_content(id, entry)
             || next.is_some_and(|since| since <= entry))
     }
 
     /// Places strict changes whose turn has come, up to `most`.
-    pub(super) fn place_strict(&mut self, most: usize) -> Result<(), Fatal> {
+    pub(in crate::engine) fn place_strict(&mut self, most: usize) -> Result<(), Fatal> {
         for _ in 0..most {
-            let Some(id) = self.inbound.strict.first() else { break };
+            let Some(id) = self.order.strict.first() else { break };
             if self.is_short_of_space() {
                 break;
             }
             self.try_place(id)?;
-            if self.inbound.strict.first() == Some(id) {
+            if self.order.strict.first() == Some(id) {
                 break;
             }
         }

@@ -1,0 +1,139 @@
+//! Lists the holds of this node, and their files.
+
+use std::collections::BTreeMap;
+
+use crate::engine::deletions::held_deletions::HoldKind;
+use crate::engine::deletions::holds::is_overwritten;
+use crate::engine::fatal::Fatal;
+use crate::engine::ports::{Answer, HeldFiles, HoldChoice, HoldLine};
+use crate::engine::state::Engine;
+use crate::name::{Name, RelPath};
+use crate::node_status::HeldOverwrites;
+use crate::placed::LocalId;
+use crate::record::{Body, FileId};
+
+/// Paths that a status names of a hold.
+const PATHS_MAX: usize = 5;
+/// The most bytes of paths in one answer, which may have to fit into a message to another node.
+const PAGE_BYTES_MAX: usize = 32 * 1024;
+/// Holds are numbered from 1, so this stands for the list of ignored files.
+const NO_HOLD: u32 = 0;
+
+impl Engine {
+    /// All holds, the oldest first.
+    pub(in crate::engine) fn holds(&self) -> Result<Vec<HoldLine>, Fatal> {
+        let mut lines = Vec::new();
+        for number in self.pending.holds() {
+            let Some(held) = self.deletions.held.holds.get(&number) else { continue };
+            let (mut files, mut directories, mut overwritten) = (0, 0, 0);
+            let mut names = BTreeMap::<_, Vec<_>>::new();
+            for id in self.pending.held_in(number) {
+                let Some(row) = self.row(id)? else { continue };
+                overwritten += u64::from(is_overwritten(&row));
+                if row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory) {
+                    directories += 1;
+                    continue;
+                }
+                files += 1;
+                let names = names.entry(row.parent).or_default();
+                names.extend((names.len() < PATHS_MAX).then_some(row.name));
+            }
+            let id = self.hold_name(number);
+            let overwrites = (overwritten > 0).then(|| HeldOverwrites {
+                id: id.clone(),
+                files: overwritten,
+                undo_since: self.deletions.overwrites.count.brake.worst().map(|(at, _)| at.get()),
+            });
+            lines.push(HoldLine {
+                id,
+                node: self.name.clone(),
+                since_ms: held.since_ms,
+                files,
+                directories,
+                paths: self.sample_of(names)?,
+                overwrites,
+                lacks_room: held.lacks_room(),
+                is_of_rules: held.kind == HoldKind::Rules,
+            });
+        }
+        Ok(lines)
+    }
+
+    /// Some of these files, by their directories. The first and the last in the order of paths come first, so that a
+    /// client can tell which directory holds them all.
+    fn sample_of(&self, names: BTreeMap<LocalId, Vec<Name>>) -> Result<Vec<RelPath>, Fatal> {
+        let mut paths = Vec::new();
+        for (directory, names) in names {
+            if let Some(above) = self.path_of_row(directory)? {
+                paths.extend(names.iter().map(|name| above.join(name)));
+            }
+        }
+        paths.sort_unstable_by(|one, other| one.as_bytes().cmp(other.as_bytes()));
+        if let Some(last) = paths.pop() {
+            paths.insert(paths.len().min(1), last);
+        }
+        paths.truncate(PATHS_MAX);
+        Ok(paths)
+    }
+
+    /// A page of the files of one hold, without the first `skip`. The first page fixes the list.
+    pub(in crate::engine) fn held_files(&mut self, hold: &str, skip: u64) -> Result<Answer, Fatal> {
+        let number = match self.chosen_holds(&HoldChoice::One(hold.to_owned())) {
+            Ok(numbers) => numbers.first().copied().unwrap_or_default(),
+            Err(why) => return Ok(Answer::NoHold(why)),
+        };
+        self.page_of(number, skip, |engine| engine.files_of_hold(number))
+    }
+
+    /// A page of the files that the tree has although they are ignored. `finish-upgrade` shows them before they go.
+    pub(in crate::engine) fn ignored_files(&mut self, skip: u64) -> Result<Answer, Fatal> {
+        self.page_of(NO_HOLD, skip, |engine| {
+            let (rules, mut paths) = (engine.agreed_ignore_rules()?, Vec::new());
+            if !rules.is_empty() {
+                engine.each_record_below(FileId::ROOT, |path, _, record| {
+                    let is_listed =
+                        record.body != Body::Directory && rules.certainly_by(path, false).is_some();
+                    paths.extend(is_listed.then(|| path.clone()));
+                })?;
+            }
+            paths.sort_unstable();
+            Ok(paths)
+        })
+    }
+
+    fn page_of(
+        &mut self,
+        number: u32,
+        skip: u64,
+        list: impl FnOnce(&mut Self) -> Result<Vec<RelPath>, Fatal>,
+    ) -> Result<Answer, Fatal> {
+        let all = match self.deletions.held.listed.take() {
+            Some((listed, all)) if listed == number && skip > 0 => all,
+            _ => list(self)?,
+        };
+        let skip = usize::try_from(skip).unwrap_or(usize::MAX).min(all.len());
+        let mut bytes = 0;
+        let fits = |path: &&RelPath| {
+            bytes += path.as_bytes().len() + size_of::<u32>();
+            bytes <= PAGE_BYTES_MAX
+        };
+        let paths: Vec<_> = all.iter().skip(skip).take_while(fits).cloned().collect();
+        let more = skip + paths.len() < all.len();
+        self.deletions.held.listed = more.then_some((number, all));
+        Ok(Answer::HeldFiles(HeldFiles { paths, more }))
+    }
+
+    /// The paths of the files and symlinks that a hold keeps in the cluster's tree as they are.
+    fn files_of_hold(&mut self, number: u32) -> Result<Vec<RelPath>, Fatal> {
+        let mut paths = Vec::new();
+        for id in self.pending.held_in(number).collect::<Vec<_>>() {
+            if self.is_held_rules(id) {
+                paths.extend(self.ignored_by_edit(id)?);
+            } else if self.is_no_directory(id)? {
+                paths.extend(self.path_of_row(id)?);
+            }
+        }
+        paths.sort_unstable();
+        Ok(paths)
+    }
+}

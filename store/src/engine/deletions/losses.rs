@@ -1,0 +1,154 @@
+//! Finds the deletions that count as losses. These do not:
+//!
+//! - of a file whose content another remaining file has: it was copied and removed ([`crate::data_loss`]);
+//! - of what git still has ([`super::git`]);
+//! - of a path with the rule `hold=never`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::brake::DisplacedVersion;
+use crate::content_id::ContentId;
+use crate::data_loss::{self, DeletedFile};
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::name::RelPath;
+use crate::placed::LocalId;
+use crate::record::{Body, FileId, Record};
+use crate::rules::Holding;
+
+/// Files with one content that are checked for remaining copies; more count as deleted.
+const COPIES_MAX: usize = 1_024;
+
+/// A file, symlink or directory that the log has, and that was deleted on this disk.
+#[derive(Clone, Debug)]
+pub(super) struct Deletion {
+    pub(super) row: LocalId,
+    pub(super) file: FileId,
+    /// The row of its directory.
+    pub(super) parent: LocalId,
+    /// Its path in the log.
+    pub(super) path: RelPath,
+    pub(super) kind: DeletedKind,
+}
+
+/// What a deletion takes away.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DeletedKind {
+    Directory,
+    Symlink,
+    File(DisplacedVersion, ContentId),
+}
+
+impl DeletedKind {
+    fn of(record: &Record) -> Self {
+        match record.body {
+            Body::Directory => Self::Directory,
+            Body::Symlink { .. } => Self::Symlink,
+            Body::File { size, content } => {
+                Self::File(DisplacedVersion { made: record.made(), size }, content)
+            }
+        }
+    }
+}
+
+/// A deleted file or symlink that the breaker counts.
+#[derive(Clone, Debug)]
+pub(in crate::engine) struct Loss {
+    pub(super) deletion: Deletion,
+    pub(super) fate: Fate,
+}
+
+/// What became of a loss.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fate {
+    Undecided,
+    /// It passed while there was no mass deletion.
+    Passed,
+    /// It passed as no part of a mass deletion.
+    Beside,
+    /// It is in the hold with this number.
+    Held(u32),
+    /// It passed before the hold with this number began, and belongs to it.
+    Escaped(u32),
+}
+
+impl Engine {
+    /// The deletions of these rows.
+    pub(super) fn deletions_of(
+        &self,
+        rows: impl IntoIterator<Item = LocalId>,
+    ) -> Result<Vec<Deletion>, Fatal> {
+        let (mut deletions, mut directories) = (Vec::new(), BTreeMap::new());
+        for id in rows {
+            let Some(row) = self.row(id)?.filter(|row| row.seen.is_none()) else { continue };
+            let Some(file) = row.base.map(|base| base.id) else { continue };
+            let Some(record) = self.index.record(file)? else { continue };
+            let directory = match directories.remove(&record.parent) {
+                Some(known) => known,
+                None => self.index.path_of(record.parent)?.unwrap_or_default(),
+            };
+            let (path, kind) = (directory.join(&record.name), DeletedKind::of(&record));
+            directories.insert(record.parent, directory);
+            deletions.push(Deletion { row: id, file, parent: row.parent, path, kind });
+        }
+        Ok(deletions)
+    }
+
+    /// Whether the rule `hold=never` covers a path.
+    pub(super) fn is_never_held(&self, path: &RelPath, is_directory: bool) -> bool {
+        self.index.rules().policy(path.as_bytes(), is_directory).hold == Holding::Never
+    }
+
+    /// The files and symlinks among these deletions whose contents no remaining file has.
+    pub(super) fn losses_among(
+        &mut self,
+        deletions: &[Deletion],
+    ) -> Result<Vec<(FileId, Loss)>, Fatal> {
+        let gone = deletions.iter().filter_map(|it| match it.kind {
+            DeletedKind::Directory => None,
+            DeletedKind::Symlink => Some(DeletedFile { id: it.file, content: None }),
+            DeletedKind::File(_, content) => {
+                Some(DeletedFile { id: it.file, content: Some(content) })
+            }
+        });
+        let gone: Vec<_> = gone.collect();
+        let lost: BTreeSet<_> =
+            data_loss::lost(&gone, &self.surviving_copies(&gone)?).into_iter().collect();
+        let counted =
+            |it: &Deletion| (it.file, Loss { deletion: it.clone(), fate: Fate::Undecided });
+        Ok(deletions.iter().filter(|it| lost.contains(&it.file)).map(counted).collect())
+    }
+
+    /// The number of remaining files with the contents of these, counted no further than needed. They cannot take the
+    /// place of further files then.
+    fn surviving_copies(
+        &mut self,
+        gone: &[DeletedFile],
+    ) -> Result<BTreeMap<ContentId, usize>, Fatal> {
+        let mut surviving_copies = BTreeMap::new();
+        for (content, count) in data_loss::by_content(gone) {
+            let mut living = 0;
+            for id in self.index.holders_of_content(content, COPIES_MAX)? {
+                if living == count {
+                    break;
+                }
+                if self.still_has_content(id, content)? {
+                    living += 1;
+                    if let Some(row) = self.row_of(id)? {
+                        self.deletions.vacancies.spend(row, self.clock.now_ms);
+                    }
+                }
+            }
+            surviving_copies.insert(content, living);
+        }
+        Ok(surviving_copies)
+    }
+
+    /// Whether a file of the log still has its content, as far as this node knows: it is unchanged here, or not placed
+    /// yet.
+    pub(super) fn still_has_content(&self, id: FileId, content: ContentId) -> Result<bool, Fatal> {
+        let Some(local) = self.row_of(id)? else { return Ok(true) };
+        let Some(row) = self.row(local)? else { return Ok(true) };
+        Ok(row.seen.is_some() && row.content() == Some(content))
+    }
+}

@@ -1,0 +1,150 @@
+//! Counts files net: a new file in the [place](super::vacancies) of a deleted one makes up for it.
+
+use std::collections::BTreeMap;
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use crate::agreed::Touched;
+use crate::content_id::INLINE_BYTES_MAX;
+use crate::data_loss;
+use crate::engine::deletions::losses::{DeletedKind, Deletion, Fate, Loss};
+use crate::engine::deletions::vacancies::{Moment, Vacancy};
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::folder::Kind;
+use crate::name::RelPath;
+use crate::placed::{LocalId, Placed};
+use crate::record::Body;
+use crate::series::SeriesEnd;
+
+impl Engine {
+    fn moment(&self) -> Moment {
+        Moment { index: self.index.position().index.next(), at_ms: self.clock.now_ms }
+    }
+
+    /// Notes that a user gave a file or directory its name.
+    pub(in crate::engine) fn note_arrival(&mut self) {
+        let now = self.moment();
+        self.deletions.vacancies.arrived(now);
+        if self.pending.held_count() > 0 {
+            self.deletions.held.review_soon(now.at_ms);
+        }
+    }
+
+    /// Notes that the file or directory of a row has left this disk.
+    pub(in crate::engine) fn note_vacancy(&mut self, row: &Placed) -> Result<(), Fatal> {
+        if let Some(base) = row.base.as_ref().filter(|base| base.view.body == Body::Directory)
+            && let Some(path) = self.index.path_of(base.id)?
+        {
+            let now = self.moment();
+            self.deletions.vacancies.directory_deleted(path, now);
+        }
+        Ok(())
+    }
+
+    /// Notes the directories that an entry renamed.
+    pub(in crate::engine) fn note_renames(&mut self, touched: &[Touched]) {
+        let now = Moment { index: self.index.position().index, ..self.moment() };
+        for touch in touched {
+            if let (Some(from), Some(to), Some(after)) = (&touch.from, &touch.path, &touch.after)
+                && after.body == Body::Directory
+            {
+                self.deletions.vacancies.directory_renamed(from.clone(), to.clone(), now);
+            }
+        }
+    }
+
+    pub(super) fn vacancy_of(&self, deletion: &Deletion) -> Vacancy {
+        self.deletions.vacancies.of(deletion.file, &deletion.path)
+    }
+
+    /// Stops counting the losses that are back, or whose place another file has taken. Returns the latter.
+    ///
+    /// While a series goes on, the files that were there before it may be the next to go, so they replace nothing.
+    pub(super) fn take_replaced(&mut self, end: SeriesEnd) -> Result<Vec<Loss>, Fatal> {
+        let from_ms = if end == SeriesEnd::Cut { self.deletions.held.series.began_ms() } else { 0 };
+        let (mut places, mut back) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        for (file, _, Loss { deletion, .. }) in self.deletions.held.breaker.losses() {
+            if self.file_of(deletion.row)? == Some(file) && self.seen_stat(deletion.row)?.is_some()
+                || self.row_of(file)? != Some(deletion.row) && self.index.record(file)?.is_some()
+            {
+                back.push(file);
+            } else if self.stays_in_history(deletion) {
+                let vacancy = self.vacancy_of(deletion);
+                let since = self.deletions.vacancies.since(file, &vacancy, from_ms);
+                places.entry(vacancy).or_default().push((since, file));
+            }
+        }
+        let mut replaced = Vec::new();
+        for (vacancy, deleted) in places {
+            let first = deleted.iter().map(|(since, _)| *since).min().unwrap_or(LogIndex::MAX);
+            let arrived = self.arrivals_in(&vacancy, first)?;
+            for (file, row) in data_loss::replacements(deleted, arrived) {
+                self.deletions.vacancies.spend(row, self.clock.now_ms);
+                replaced.extend(self.deletions.held.breaker.remove(file));
+            }
+        }
+        let held = &mut self.deletions.held;
+        let back: Vec<_> = back.into_iter().filter_map(|file| held.breaker.remove(file)).collect();
+        for loss in back.iter().chain(&replaced) {
+            if let Fate::Held(number) | Fate::Escaped(number) = loss.fate {
+                held.note_replaced(number);
+            }
+        }
+        Ok(replaced)
+    }
+
+    /// Whether the bytes of a deleted file are kept, or else held. Small ones are in the packs of every node.
+    fn stays_in_history(&self, deletion: &Deletion) -> bool {
+        self.has_brake()
+            || !matches!(deletion.kind, DeletedKind::File(version, _) if version.size > INLINE_BYTES_MAX)
+    }
+
+    /// The files that came to a place at entry `first` or later, and have not made up for a deletion yet.
+    fn arrivals_in(
+        &self,
+        vacancy: &Vacancy,
+        first: LogIndex,
+    ) -> Result<Vec<(LogIndex, LocalId)>, Fatal> {
+        let mut top = self.standing_directory(&vacancy.directory)?;
+        if let (None, Some(former)) = (top, self.deletions.vacancies.former_path(vacancy)) {
+            top = self.standing_directory(former)?;
+        }
+        let Some(top) = top else { return Ok(Vec::new()) };
+        let came = match self.row(top)?.filter(|_| vacancy.is_whole) {
+            Some(row) => self.arrival_of(&row)?,
+            None => LogIndex::ZERO,
+        };
+        let (mut found, mut stack) = (Vec::new(), vec![(top, came)]);
+        while let Some((directory, above)) = stack.pop() {
+            let mut after = None;
+            while let Some(page) = self.next_children(directory, &mut after)? {
+                for (_, id) in page {
+                    let Some(row) = self.row(id)? else { continue };
+                    let Some(kind) = row.seen.as_ref().map(|seen| seen.stat.kind) else { continue };
+                    let came = self.arrival_of(&row)?.max(above);
+                    if kind == Kind::Directory {
+                        stack.extend(vacancy.is_whole.then_some((id, came)));
+                    } else if came >= first && !self.deletions.vacancies.is_spent(id) {
+                        found.push((came, id));
+                    }
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    pub(super) fn standing_directory(&self, path: &RelPath) -> Result<Option<LocalId>, Fatal> {
+        let Some(id) = self.resolve_local(path)? else { return Ok(None) };
+        Ok(self.is_standing(id)?.then_some(id))
+    }
+
+    /// The entry that gave a row its place; the highest one if the log does not have that yet.
+    fn arrival_of(&self, row: &Placed) -> Result<LogIndex, Fatal> {
+        let Some(base) = &row.base else { return Ok(LogIndex::MAX) };
+        if self.place_of(row)? != base.view.place {
+            return Ok(LogIndex::MAX);
+        }
+        Ok(self.index.record(base.id)?.map_or(LogIndex::ZERO, |record| record.named))
+    }
+}

@@ -1,0 +1,174 @@
+//! Where the files would be that take the place of deleted ones, and since when such a file counts as new.
+//!
+//! The place of a file is its directory. If that was deleted too, it is everything below the path of the topmost deleted
+//! directory. Installers rename the old version before they delete it, so its former path is such a place as well.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use crate::breaker::WINDOW_MS;
+use crate::name::RelPath;
+use crate::placed::LocalId;
+use crate::record::FileId;
+use crate::series::PAUSE_MS;
+
+/// The most renames that are remembered.
+const RENAMES_MAX: usize = 16_384;
+
+/// The place of deleted files.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Vacancy {
+    pub(super) directory: RelPath,
+    /// Whether that directory was deleted, so that its subdirectories belong to the place.
+    pub(super) is_whole: bool,
+}
+
+/// When something happened: the next entry of the log, and milliseconds of this run.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Moment {
+    pub(super) index: LogIndex,
+    pub(super) at_ms: u64,
+}
+
+/// What happened to the folder within the breaker's window. Paths are those of the log.
+#[derive(Debug, Default)]
+pub(super) struct Vacancies {
+    deleted: BTreeMap<RelPath, Moment>,
+    /// Renamed directories by their new paths, each with its former one.
+    renamed: BTreeMap<RelPath, (RelPath, Moment)>,
+    /// When files began to arrive after a pause or a flush. Files that arrived together do not replace each other.
+    batches: VecDeque<Moment>,
+    /// When a user last gave a file or directory its name; `None` after a flush.
+    arrived_ms: Option<u64>,
+    /// The files that have made up for a deletion, and when.
+    spent: BTreeMap<LocalId, u64>,
+    expired_ms: u64,
+}
+
+impl Vacancies {
+    /// Forgets what is older than the window, ten times in a window.
+    fn expire(&mut self, now_ms: u64) {
+        if now_ms < self.expired_ms + WINDOW_MS / 10 {
+            return;
+        }
+        let is_recent = |at_ms: u64| at_ms + WINDOW_MS >= now_ms;
+        self.deleted.retain(|_, it| is_recent(it.at_ms));
+        self.renamed.retain(|_, (_, it)| is_recent(it.at_ms));
+        self.batches.retain(|it| is_recent(it.at_ms));
+        self.spent.retain(|_, at_ms| is_recent(*at_ms));
+        self.expired_ms = now_ms;
+    }
+
+    pub(super) fn directory_deleted(&mut self, path: RelPath, now: Moment) {
+        self.expire(now.at_ms);
+        self.deleted.insert(path, now);
+    }
+
+    pub(super) fn directory_renamed(&mut self, from: RelPath, to: RelPath, now: Moment) {
+        self.expire(now.at_ms);
+        if self.renamed.len() < RENAMES_MAX {
+            self.renamed.insert(to, (from, now));
+        }
+    }
+
+    pub(super) fn arrived(&mut self, now: Moment) {
+        self.expire(now.at_ms);
+        if self.arrived_ms.replace(now.at_ms).is_none_or(|ms| now.at_ms >= ms + PAUSE_MS) {
+            self.batches.push_back(now);
+        }
+    }
+
+    pub(super) fn arrived_ms(&self) -> Option<u64> {
+        self.arrived_ms
+    }
+
+    pub(super) fn flushed(&mut self) {
+        self.arrived_ms = None;
+    }
+
+    pub(super) fn spend(&mut self, id: LocalId, now_ms: u64) {
+        self.expire(now_ms);
+        self.spent.insert(id, now_ms);
+    }
+
+    pub(super) fn is_spent(&self, id: LocalId) -> bool {
+        self.spent.contains_key(&id)
+    }
+
+    /// The place of what was deleted at a path. A directory that was deleted before the file was made does not count.
+    pub(super) fn of(&self, file: FileId, path: &RelPath) -> Vacancy {
+        let mut at = RelPath::root();
+        for name in path.names() {
+            at = at.join(&name);
+            if self.deleted.get(&at).is_some_and(|it| it.index > file.index) {
+                return Vacancy { directory: at, is_whole: true };
+            }
+        }
+        Vacancy { directory: path.split().unzip().0.unwrap_or_default(), is_whole: false }
+    }
+
+    /// The path that a deleted directory had before its last rename.
+    pub(super) fn former_path(&self, vacancy: &Vacancy) -> Option<&RelPath> {
+        self.renamed.get(&vacancy.directory).filter(|_| vacancy.is_whole).map(|(from, _)| from)
+    }
+
+    /// The first entry at which a file that arrives in this place makes up for a deleted one. Batches that began before
+    /// `from_ms` do not count.
+    pub(super) fn since(&self, file: FileId, vacancy: &Vacancy, from_ms: u64) -> LogIndex {
+        let batch = self.batches.iter().find(|it| it.index > file.index && it.at_ms >= from_ms);
+        let renamed = self.renamed.get(&vacancy.directory).map(|(_, moment)| moment);
+        let left = self.deleted.get(&vacancy.directory).into_iter().chain(renamed);
+        let moments = left.filter(|it| vacancy.is_whole && it.index > file.index).chain(batch);
+        moments.map(|it| it.index).min().unwrap_or(LogIndex::MAX)
+    }
+
+    /// The directories that were deleted since a time.
+    pub(super) fn deleted_since(&self, from_ms: u64) -> impl Iterator<Item = &RelPath> {
+        self.deleted.iter().filter(move |(_, it)| it.at_ms >= from_ms).map(|(path, _)| path)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rel(path: &str) -> RelPath {
+        RelPath::new(path).unwrap()
+    }
+
+    fn file(index: u64) -> FileId {
+        FileId { index: LogIndex::new(index), ..FileId::ROOT }
+    }
+
+    fn at(index: u64, at_ms: u64) -> Moment {
+        Moment { index: LogIndex::new(index), at_ms }
+    }
+
+    #[test]
+    fn the_place_of_a_file_is_its_directory_or_the_topmost_deleted_one() {
+        let mut all = Vacancies::default();
+        all.directory_renamed(rel("lib/django"), rel("lib/~jango"), at(8, 0));
+        all.directory_deleted(rel("lib/~jango/db"), at(9, 0));
+        all.directory_deleted(rel("lib/~jango"), at(9, 0));
+        let old = all.of(file(3), &rel("lib/~jango/db/a.py"));
+        assert_eq!(old, Vacancy { directory: rel("lib/~jango"), is_whole: true });
+        assert_eq!(all.former_path(&old), Some(&rel("lib/django")));
+        assert_eq!(all.since(file(3), &old, 0), LogIndex::new(8));
+        let later = all.of(file(12), &rel("lib/~jango/db/a.py"));
+        assert_eq!(later, Vacancy { directory: rel("lib/~jango/db"), is_whole: false });
+    }
+
+    #[test]
+    fn only_a_later_batch_replaces_a_file() {
+        let (mut all, place) =
+            (Vacancies::default(), Vacancy { directory: rel("d"), is_whole: false });
+        all.arrived(at(3, 0));
+        all.arrived(at(5, PAUSE_MS - 1));
+        assert_eq!(all.since(file(3), &place, 0), LogIndex::MAX);
+        all.flushed();
+        all.arrived(at(7, PAUSE_MS));
+        assert_eq!(all.since(file(3), &place, 0), LogIndex::new(7));
+        assert_eq!(all.since(file(3), &place, PAUSE_MS + 1), LogIndex::MAX);
+    }
+}

@@ -1,0 +1,103 @@
+//! The order between large files on their way and the changes that were made after them.
+//!
+//! Small files reach the log within a moment. A large file first goes to a majority of nodes, and a later small one
+//! would overtake it: on the way to the log, and on the way into a disk that does not have the large content yet. So in
+//! both directions a change has files that it needs, and a bound for waiting for them:
+//!
+//! | change | needs | bound | in |
+//! |---|---|---|---|
+//! | any | the large files before it | [`ORDER_MS`] | `large_files` |
+//! | a link, the rename or mode of a directory, anything in a git repository (trap T9) | the large files that it leads to | [`WAIT_MS`] | `large_files` |
+//! | a deletion | the change of a link that still leads there | [`WAIT_MS`] | `links` |
+//! | a rename or deletion | the large files that take over its name | their transfer | `vacated_names` |
+//! | any under `order=strict` | the large files before it | none | `strict_out`, `strict_in` |
+//!
+//! After its bound it overtakes them, since a content that is not available must not hold back everything for ever.
+
+mod lane;
+mod large_files;
+mod links;
+mod strict_in;
+mod strict_out;
+mod strict_queue;
+mod unsent_files;
+mod vacated_names;
+
+use std::collections::BTreeMap;
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use self::lane::Lane;
+use self::strict_queue::StrictQueue;
+use self::unsent_files::UnsentFiles;
+use crate::placed::LocalId;
+use crate::record::FileId;
+
+/// How long later changes wait for a large file.
+pub(in crate::engine) const ORDER_MS: u64 = 1_000;
+/// How long changes that lead to a large file wait for it.
+pub(in crate::engine) const WAIT_MS: u64 = 30_000;
+
+/// Large files on their way, out to the log and into this disk.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct Order {
+    going_out: Lane<LocalId>,
+    coming_in: Lane<FileId>,
+    /// For `order=strict`, a file keeps its turn when its way begins anew.
+    unsent: UnsentFiles,
+    strict: StrictQueue,
+    /// Since when files wait for earlier changes.
+    held_up: BTreeMap<FileId, u64>,
+    /// Rows that were renamed: the entry that gave each its former name, and since when that is vacant.
+    vacated: BTreeMap<LocalId, (LogIndex, u64)>,
+    /// When the outdated ones of these are dropped next.
+    sweep_ms: u64,
+    /// When the next rename has waited long enough for a second one.
+    wake_ms: u64,
+}
+
+impl Order {
+    /// The offer of a row is over.
+    pub(in crate::engine) fn offer_over(&mut self, id: LocalId) {
+        self.going_out.remove(id);
+    }
+
+    /// How long ago it was first asked for a row that has left the name which the entry `named` gave it. The time of
+    /// the row's entry into the outbox would not do: each look at the row renews that.
+    fn vacated_for_ms(&mut self, id: LocalId, named: LogIndex, now_ms: u64) -> u64 {
+        if now_ms >= self.sweep_ms {
+            self.vacated.retain(|_, (_, since_ms)| now_ms < *since_ms + 2 * WAIT_MS);
+            self.sweep_ms = now_ms + WAIT_MS;
+        }
+        let vacated = self.vacated.entry(id).or_insert((named, now_ms));
+        if vacated.0 != named {
+            *vacated = (named, now_ms);
+        }
+        now_ms.saturating_sub(vacated.1)
+    }
+
+    fn wake_at(&mut self, at_ms: u64, now_ms: u64) {
+        self.wake_ms = if self.wake_ms > now_ms { self.wake_ms.min(at_ms) } else { at_ms };
+    }
+
+    /// When a rename may be proposed that waits now.
+    pub(in crate::engine) fn wake_ms(&self, now_ms: u64) -> Option<u64> {
+        Some(self.wake_ms).filter(|at_ms| *at_ms > now_ms)
+    }
+
+    /// The log has the content of a row, or will not get it.
+    pub(in crate::engine) fn content_is_sent(&mut self, id: LocalId) {
+        self.unsent.remove(id);
+    }
+
+    /// A file does not wait for earlier changes any more.
+    fn in_order_over(&mut self, id: FileId) {
+        self.held_up.remove(&id);
+    }
+
+    /// Whether a file may still wait for earlier changes: for [`ORDER_MS`] in all, however often it changes.
+    fn may_wait_in_order(&mut self, id: FileId, now_ms: u64) -> bool {
+        let since_ms = *self.held_up.entry(id).or_insert(now_ms);
+        now_ms < since_ms + ORDER_MS
+    }
+}

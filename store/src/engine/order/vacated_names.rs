@@ -1,0 +1,172 @@
+//! Keeps a name filled while what takes it over is on its way: out to the log, and into this disk.
+//!
+//! After `mv data data.old; mv new data`, the first rename could arrive at once, and the new file only after its
+//! transfer. So the rename waits for it, and the other hosts show the old file until then, as after an overwrite. The same
+//! holds for a directory, and for the deletions in a directory that is replaced.
+
+use crate::agreed::level::Level;
+use crate::content_id::INLINE_BYTES_MAX;
+use crate::engine::deletions::MISSING_MS;
+use crate::engine::fatal::Fatal;
+use crate::engine::order::WAIT_MS;
+use crate::engine::state::Engine;
+use crate::folder::{Kind, Stat};
+use crate::name::Name;
+use crate::placed::{LocalId, Placed};
+use crate::record::FileId;
+
+/// How long the rename of a directory or a large file waits for the second rename of a swap.
+const SWAP_MS: u64 = 100;
+/// The same for a small file, whose renames are many and should be quick.
+const SMALL_SWAP_MS: u64 = 20;
+/// The most renames that are followed when each takes the name that the one before has left.
+const CHAIN_MAX: usize = 16;
+
+/// Whether the other hosts may need long to get something.
+fn is_bulky(stat: &Stat) -> bool {
+    stat.kind == Kind::Directory || stat.size > INLINE_BYTES_MAX
+}
+
+impl Engine {
+    /// Whether the change of a row waits for what has taken its name, or may be about to.
+    pub(super) fn keeps_name_out(&mut self, id: LocalId) -> Result<bool, Fatal> {
+        if self.index.level() < Level::RULES {
+            return Ok(false);
+        }
+        // If the heir was renamed too, it may be waiting for an heir of its own.
+        let mut at = id;
+        for _ in 0..CHAIN_MAX {
+            let Some(row) = self.row(at)? else { break };
+            if row.seen.is_none() {
+                return self.has_heir_on_its_way(at);
+            }
+            let Some((parent, name)) = self.vacated_name(&row)? else { break };
+            if self.may_get_heir((at, &row), (parent, &name))? {
+                return Ok(true);
+            }
+            let Some(heir) = self.tables()?.at(parent, &name)?.filter(|heir| *heir != id) else {
+                break;
+            };
+            if self.is_on_its_way_out(heir)? {
+                return Ok(true);
+            }
+            at = heir;
+        }
+        Ok(false)
+    }
+
+    /// Whether something large is on its way to the name of a deleted row, or of a deleted directory above it.
+    fn has_heir_on_its_way(&mut self, id: LocalId) -> Result<bool, Fatal> {
+        if !self.order.going_out.has_files() {
+            return Ok(false);
+        }
+        for gone in self.rows_above(id)?.into_iter().chain([id]) {
+            let Some(row) = self.row(gone)?.filter(|row| row.seen.is_none()) else { continue };
+            let heir = self.tables()?.at(row.parent, &row.name)?.filter(|heir| *heir != gone);
+            if heir.map_or(Ok(false), |heir| self.is_on_its_way_out(heir))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether an heir is a large file that is being offered, or a directory with one.
+    fn is_on_its_way_out(&mut self, heir: LocalId) -> Result<bool, Fatal> {
+        let now_ms = self.clock.now_ms;
+        if self.pending.is_offered(heir) {
+            // A database in use holds no other changes back, so it may not be listed.
+            let above = self.rows_above(heir)?;
+            self.order.going_out.insert(heir, above, now_ms);
+        }
+        let (going_out, pending) = (&mut self.order.going_out, &self.pending);
+        Ok(going_out.holds_name(heir, now_ms, |file| pending.is_offered(file)))
+    }
+
+    /// The name from which a user has renamed the file of a row.
+    fn vacated_name(&self, row: &Placed) -> Result<Option<(LocalId, Name)>, Fatal> {
+        let Some(base) = row.base.as_ref().filter(|_| row.seen.is_some()) else { return Ok(None) };
+        let former = &base.view.place;
+        let Some(parent) = former.parent else { return Ok(None) };
+        if *former == self.place_of(row)? {
+            return Ok(None);
+        }
+        Ok(self.row_of(parent)?.map(|parent| (parent, former.name.clone())))
+    }
+
+    /// Whether something bulky is, or may soon be, at a vacated name and can be neither offered nor proposed yet.
+    fn may_get_heir(
+        &mut self,
+        (id, row): (LocalId, &Placed),
+        (parent, name): (LocalId, &Name),
+    ) -> Result<bool, Fatal> {
+        let Some(record) = row.base.as_ref().map_or(Ok(None), |base| self.index.record(base.id))?
+        else {
+            return Ok(false);
+        };
+        let order = &mut self.order;
+        let waited_ms = order.vacated_for_ms(id, record.named, self.clock.now_ms);
+        let was_bulky = row.seen.as_ref().is_some_and(|seen| is_bulky(&seen.stat));
+        let swap_ms = match self.index.level() {
+            _ if self.clients.barriers.flushes.await_commit() => 0,
+            _ if was_bulky => SWAP_MS,
+            level if level >= Level::UNTRACK => SMALL_SWAP_MS,
+            _ => 0,
+        };
+        if waited_ms < swap_ms {
+            order.wake_at(self.clock.now_ms + swap_ms - waited_ms, self.clock.now_ms);
+            return Ok(true);
+        }
+        // A walk may take a moment to report the large files of a new directory.
+        if was_bulky && waited_ms < MISSING_MS && order.going_out.has_files() {
+            return Ok(true);
+        }
+        let Ok(stat) = self.dir(parent).and_then(|dir| dir.stat(name)) else { return Ok(false) };
+        let heir = self.tables()?.at(parent, name)?;
+        let is_slow = is_bulky(&stat) || heir.is_some_and(|heir| self.databases.has(heir));
+        let is_ready = heir.is_some_and(|heir| {
+            !self.pending.awaits_look(heir)
+                && !self.pending.is_in_flight(heir)
+                && !self.comes_later(heir)
+        });
+        let path = self.path_of_row(parent)?.unwrap_or_default().join(name);
+        // The watcher reports a file only once its writer has closed it.
+        let most_ms = if stat.kind == Kind::Directory { MISSING_MS } else { WAIT_MS };
+        Ok(is_slow
+            && !is_ready
+            && waited_ms < most_ms
+            && self.ignored_here(&path, stat.kind == Kind::Directory)?.is_none())
+    }
+
+    /// Whether the move or deletion of a file of the log waits for the content of what the log has at its name here.
+    pub(super) fn keeps_name_in(&mut self, id: FileId) -> Result<bool, Fatal> {
+        let Some(local) = self.row_of(id)?.filter(|_| self.index.level() >= Level::RULES) else {
+            return Ok(false);
+        };
+        let mut leaving = vec![local];
+        if self.order.coming_in.has_files() && self.index.record(id)?.is_none() {
+            leaving.extend(self.rows_above(local)?);
+        }
+        for at in leaving {
+            let Some(row @ Placed { base: Some(_), seen: Some(_), .. }) = self.row(at)? else {
+                continue;
+            };
+            let Some(parent) = self.file_of(row.parent)? else { continue };
+            let heir = self.index.lookup(parent, &row.name)?;
+            let Some(heir) =
+                heir.filter(|heir| row.base.as_ref().is_some_and(|base| base.id != *heir))
+            else {
+                continue;
+            };
+            let now_ms = self.clock.now_ms;
+            if self.inbound.unplaced.has_turn(heir) && self.lacks_bytes(heir)? {
+                // It comes later in the same change, so it has not asked for its content yet.
+                let above = self.files_above(heir)?;
+                self.order.coming_in.insert(heir, above, now_ms);
+            }
+            if self.order.coming_in.holds_name(heir, now_ms, |_| true) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,42 @@
+//! Attributes that may have changed twice within one tick of the file system's clock.
+//!
+//! The change time does not show the second change; only its event does. Events are lost when the queue overflows, in a
+//! directory without a watch, and while the daemon is down. So a walk of the whole folder reads the attributes of
+//! everything that has changed since the walk before it began.
+
+use crate::folder::Stat;
+use crate::time::Time;
+
+/// The longest tick of a file system's clock.
+const TICK_SECS: i64 = 2;
+
+/// Which attributes the current walk reads although the change time is known.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct AttributeReview {
+    /// Attributes with earlier change times were read after their tick. `None` if there are no rows from before.
+    since: Option<Time>,
+    /// When the current walk began.
+    walk_began: Option<Time>,
+}
+
+impl AttributeReview {
+    /// The first walk reviews what has changed since this time.
+    pub(in crate::engine) fn new(since: Option<Time>) -> Self {
+        Self { since, walk_began: None }
+    }
+
+    pub(in crate::engine) fn walk_started(&mut self, now: Time) {
+        self.walk_began = Some(now);
+    }
+
+    pub(in crate::engine) fn walk_done(&mut self) {
+        if let Some(began) = self.walk_began.take() {
+            self.since = Some(Time { secs: began.secs.saturating_sub(TICK_SECS), ..began });
+        }
+    }
+
+    /// Whether the attributes of a file have to be read.
+    pub(super) fn covers(&self, stat: &Stat) -> bool {
+        self.walk_began.is_some() && self.since.is_some_and(|since| stat.ctime >= since)
+    }
+}

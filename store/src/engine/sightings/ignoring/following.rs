@@ -1,0 +1,302 @@
+//! Copies ignored regular files into a directory that was renamed into the place of theirs.
+//!
+//! Everything else stays with its directory, as on any disk, unless it has the rule `follow=all` (`homecoming`). Each
+//! entry leaves a [`Trail`], which `status` shows.
+
+use std::collections::BTreeSet;
+
+use pickbox_types::sqlite::SideFile;
+
+use crate::agreed::Touched;
+use crate::content_id::ContentId;
+use crate::contents::staging::hash_file;
+use crate::engine::fatal::Fatal;
+use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
+use crate::engine::sightings::ignoring::copies::{self, BYTES_MAX, Readers};
+use crate::engine::sightings::ignoring::departures::joined;
+use crate::engine::sightings::ignoring::homecoming::{Homecoming, Prospect};
+use crate::engine::sightings::ignoring::pins::Home;
+use crate::engine::sightings::ignoring::trails::{EntryKey, Stamp, Trail};
+use crate::engine::state::Engine;
+use crate::folder::{Dir, Kind, Stat};
+use crate::name::{Name, RelPath};
+use crate::op::{Change, Note, Op};
+use crate::placed::LocalId;
+use crate::record::Body;
+use crate::rules::Following;
+
+/// Entries that `status` names, of those that were copied and of those that were left.
+const NAMED_MAX: usize = 10;
+
+/// An ignored entry of a directory that was replaced.
+#[derive(Debug)]
+struct Stray {
+    key: EntryKey,
+    directory: LocalId,
+    stat: Stat,
+    /// Its former path, which is in the new directory now.
+    path: RelPath,
+}
+
+impl Engine {
+    /// Notes that a user renamed the directory at a name into its place.
+    pub(in crate::engine) fn note_moved_here(
+        &mut self,
+        parent: LocalId,
+        name: &Name,
+    ) -> Result<(), Fatal> {
+        if let Some((id, row)) = self.row_at(parent, name)?
+            && row.base.is_none()
+            && self.untracks()
+        {
+            self.sightings.ignoring.arrivals.note_row(id);
+        }
+        Ok(())
+    }
+
+    /// The note for the creation of a row, if it is such a directory.
+    pub(in crate::engine) fn moved_in_note(&self, id: LocalId) -> Option<Note> {
+        self.sightings.ignoring.arrivals.has_row(id).then_some(Note::MovedIn)
+    }
+
+    /// Remembers the directories that a change creates with that note.
+    pub(super) fn note_moved_in(&mut self, change: &Change, touched: &[Touched]) {
+        for touch in touched {
+            let before = touch.op.checked_sub(1).and_then(|at| change.ops.get(at));
+            if before == Some(&Op::Note(Note::MovedIn))
+                && touch.after.as_ref().is_some_and(|after| after.body == Body::Directory)
+            {
+                self.sightings.ignoring.arrivals.note_file(touch.id);
+                if let Ok(Some(id)) = self.row_of(touch.id) {
+                    self.sightings.ignoring.arrivals.forget(id);
+                }
+            }
+        }
+    }
+
+    fn came_by_rename(&self, directory: LocalId) -> Result<bool, Fatal> {
+        let Some(file) = self.file_of(directory)? else { return Ok(false) };
+        let is_renamed = self.index.record(file)?.is_some_and(|record| record.named != file.index);
+        Ok(is_renamed || self.sightings.ignoring.arrivals.has_file(file))
+    }
+
+    /// Deals with the entries of a home, and returns those with `follow=all`.
+    pub(super) fn follow_by_default(
+        &mut self,
+        home: &Home,
+        (source, target): (LocalId, LocalId),
+    ) -> Result<Vec<RelPath>, Fatal> {
+        if !self.untracks() {
+            return Ok(home.entries.clone());
+        }
+        let is_renamed = self.came_by_rename(target)?;
+        let (mut all, mut done) = (Vec::new(), BTreeSet::new());
+        for entry in &home.entries {
+            let Some(stray) = self.find_stray(home, source, entry)? else {
+                done.insert(entry);
+                continue;
+            };
+            let policy = self
+                .index
+                .rules()
+                .policy(stray.path.as_bytes(), stray.stat.kind == Kind::Directory);
+            let why = match policy.follow {
+                Following::All => {
+                    self.sightings.ignoring.trails.remove(&stray.key);
+                    all.push(entry.clone());
+                    continue;
+                }
+                Following::None => "it has the rule follow=none",
+                Following::Files if stray.stat.kind != Kind::File => "it is not a regular file",
+                Following::Files if !is_renamed => "that directory was made anew",
+                Following::Files if self.belongs_to_open_database(&stray) => "SQLite is using it",
+                Following::Files => {
+                    let followed = or_waits(self.follow(&stray, (source, target), entry))?;
+                    done.extend(followed.is_ok().then_some(entry));
+                    continue;
+                }
+            };
+            self.sightings
+                .ignoring
+                .trails
+                .insert(stray.key, Trail::Left(stray.path, why.to_owned()));
+        }
+        self.save_trails();
+        self.sightings.ignoring.pins.retain_homes(|it| {
+            if (it.directory, &it.path) == (home.directory, &home.path) {
+                it.entries.retain(|entry| !done.contains(entry));
+            }
+            true
+        });
+        Ok(all)
+    }
+
+    fn find_stray(
+        &mut self,
+        home: &Home,
+        source: LocalId,
+        entry: &RelPath,
+    ) -> Result<Option<Stray>, Fatal> {
+        let Some((between, name)) = entry.split() else { return Ok(None) };
+        let mut directory = source;
+        for name in between.names() {
+            let Some((id, _)) = self.row_at(directory, &name)? else { return Ok(None) };
+            directory = id;
+        }
+        let stat = self.dir(directory).and_then(|dir| dir.stat(&name)).ok();
+        let path = joined(&home.path, entry);
+        Ok(self.key_of(directory)?.zip(stat).map(|(key, stat)| Stray {
+            key: (key, name),
+            directory,
+            stat,
+            path,
+        }))
+    }
+
+    /// Whether an entry is a side file, or a database that lacks commits without its side files. Beside another
+    /// database, a side file would corrupt that.
+    fn belongs_to_open_database(
+        &mut self,
+        Stray { key: (_, name), directory, .. }: &Stray,
+    ) -> bool {
+        SideFile::parse_name(name).is_some()
+            || self.dir(*directory).is_ok_and(|dir| {
+                let has_bytes = |side: &Name| dir.stat(side).is_ok_and(|stat| stat.size > 0);
+                self.side_files_of(&dir, name).iter().any(has_bytes)
+            })
+    }
+
+    /// Gives the new directory a regular file, unless it has that name already.
+    fn follow(
+        &mut self,
+        stray: &Stray,
+        directories: (LocalId, LocalId),
+        entry: &RelPath,
+    ) -> Placing<()> {
+        let Prospect::Ready(way) = self.find_entry(directories, entry)? else { return Ok(()) };
+        let Homecoming { name, from, to, .. } = &way;
+        let (source, target) = (self.dir_step(*from)?, self.dir_step(*to)?);
+        let copied = Trail::Copied(stray.path.clone(), Stamp::of(&stray.stat));
+        if target.stat(name).is_ok() || self.is_coming(*to, name)? {
+            // After a rollback the original is in use again, and its copy is the spare one.
+            if let Some(key) = self.key_of(*to)? {
+                self.sightings.ignoring.trails.remove(&(key, name.clone()));
+            }
+            if !self.save_trails() {
+                return Err(WaitReason::Undecided.into());
+            }
+            if hash_of(&source, name).is_some_and(|it| Some(it) == hash_of(&target, name)) {
+                self.sightings.ignoring.trails.insert(stray.key.clone(), copied);
+            }
+            return Ok(self.ignored_left(*from, &BTreeSet::new())?);
+        }
+        self.pin_in_target(name, *from, *to)?;
+        let readers = self.readers_of_copy(&way, directories.0)?;
+        if readers == Readers::Same && self.is_deleted_in_log(directories.0)? {
+            // The original would go with its directory anyway.
+            self.transfer(&way)?;
+            return Ok(self.ignored_left(*from, &[name.clone()].into())?);
+        }
+        let trail =
+            match copies::copy(vec![name.clone()], (&source, &target), &self.disk.staging, readers)
+            {
+                // The original may only go once the copy is durable.
+                Ok(())
+                    if target.open_read(name).is_ok_and(|it| it.sync_data().is_ok())
+                        && target.sync().is_ok() =>
+                {
+                    copied
+                }
+                Ok(()) => return Ok(()),
+                Err(why) => Trail::Left(stray.path.clone(), why.to_string()),
+            };
+        if matches!(trail, Trail::Copied(..)) && self.may_log() {
+            log::info!("event=ignored_copied_back path=\"{}\"", stray.path);
+        }
+        self.sightings.ignoring.trails.insert(stray.key.clone(), trail);
+        Ok(self.ignored_left(*from, &BTreeSet::new())?)
+    }
+
+    /// Whether the log has a file for this name that is not placed yet.
+    fn is_coming(&self, directory: LocalId, name: &Name) -> Result<bool, Fatal> {
+        let Some(file) = self.file_of(directory)? else { return Ok(false) };
+        Ok(self.index.lookup(file, name)?.is_some())
+    }
+
+    /// Compares the directories above an entry, up to `source`, with those above its copy.
+    pub(super) fn readers_of_copy(
+        &self,
+        way: &Homecoming,
+        source: LocalId,
+    ) -> Result<Readers, Fatal> {
+        if !self.untracks() {
+            return Ok(Readers::Same);
+        }
+        let (mut from, mut to) = (way.from, way.to);
+        while let Some((old, new)) = self.row(from)?.zip(self.row(to)?) {
+            let both = old.seen.as_ref().zip(new.seen.as_ref());
+            if !both
+                .is_some_and(|(old, new)| new.attributes().shows_no_more_than(&old.attributes()))
+            {
+                break;
+            }
+            if from == source {
+                return Ok(Readers::Same);
+            }
+            (from, to) = (old.parent, new.parent);
+        }
+        Ok(Readers::Owner)
+    }
+
+    /// Whether an ignored file of a deleted directory was copied into its successor, and has not changed since.
+    pub(super) fn is_superseded(&self, key: &EntryKey, stat: &Stat) -> bool {
+        matches!(self.sightings.ignoring.trails.get(key), Some(Trail::Copied(_, stamp)) if *stamp == Stamp::of(stat))
+    }
+
+    /// The lines of STATUS about the trails. Drops those whose entries are gone.
+    pub(super) fn trail_lines(&mut self) -> Result<Vec<String>, Fatal> {
+        let (mut copied, mut left) = (Vec::new(), Vec::new());
+        for (key, trail) in self.sightings.ignoring.trails.all() {
+            let row = self.row_of_directory(key.0)?;
+            let row = row.filter(|id| self.dir(*id).and_then(|dir| dir.stat(&key.1)).is_ok());
+            let Some(directory) = row.map_or(Ok(None), |id| self.path_of_row(id))? else {
+                if self.has_scanned() {
+                    self.sightings.ignoring.trails.remove(&key);
+                }
+                continue;
+            };
+            let path = directory.join(&key.1);
+            let exists = |path: &RelPath| {
+                path.split().is_some_and(|(above, name)| {
+                    self.disk.folder.dir(&above).and_then(|dir| dir.stat(&name)).is_ok()
+                })
+            };
+            match trail {
+                Trail::Copied(to, _) if to != path => copied.push(format!(
+                    "{to}: is this host's copy of the ignored file {path}, whose directory was replaced. The rule \
+                     follow=none turns such copies off"
+                )),
+                Trail::Left(to, why) if !exists(&to) => left.push(format!(
+                    "{path}: is ignored and was left behind when its directory was replaced, because {why}. The \
+                     rule follow=all would bring it to {to}"
+                )),
+                Trail::Copied(..) | Trail::Left(..) => {}
+            }
+        }
+        for (lines, what) in
+            [(&mut copied, "files were copied"), (&mut left, "entries were left behind")]
+        {
+            if let more @ 1.. = lines.len().saturating_sub(NAMED_MAX) {
+                lines.truncate(NAMED_MAX);
+                lines.push(format!("{more} more ignored {what} in the same way"));
+            }
+        }
+        Ok([left, copied].concat())
+    }
+}
+
+/// The hash of a regular file that is small enough to have been copied.
+fn hash_of(dir: &Dir, name: &Name) -> Option<ContentId> {
+    dir.stat(name).ok().filter(|stat| stat.kind == Kind::File && stat.size <= BYTES_MAX)?;
+    Some(hash_file(&dir.open_read(name).ok()?).ok()?.0)
+}

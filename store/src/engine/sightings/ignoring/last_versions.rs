@@ -1,0 +1,109 @@
+//! Copies the last version of a file that left the tree into the history. The file itself stays in the folder.
+//!
+//! The bytes are verified by their hash, so a log that has only grown since then still gives its version.
+
+use std::collections::VecDeque;
+
+use crate::content_id::ContentId;
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::folder::File;
+use crate::hasher::Hasher;
+use crate::name::{Name, RelPath};
+use crate::placed::Placed;
+
+/// The copy in staging. A start removes it, like any draft.
+const STAGED: &str = "t.draft.untracked";
+/// The bytes of one read, and the reads of one turn.
+const PIECE_BYTES: u64 = 1 << 20;
+const PIECES_PER_TURN: usize = 16;
+
+/// A version that is still to be copied.
+#[derive(Debug)]
+struct LastVersion {
+    path: RelPath,
+    content: ContentId,
+    size: u64,
+}
+
+/// A copy that is being made.
+#[derive(Debug)]
+struct Copying {
+    version: LastVersion,
+    from: File,
+    to: File,
+    done: u64,
+    hasher: Hasher,
+}
+
+/// The versions that are still to be copied.
+#[derive(Debug, Default)]
+pub(super) struct LastVersions {
+    waiting: VecDeque<LastVersion>,
+    copying: Option<Copying>,
+}
+
+impl Copying {
+    /// Copies the next piece.
+    fn advance(&mut self) -> std::io::Result<()> {
+        let length = (self.version.size - self.done).min(PIECE_BYTES);
+        let mut piece = vec![0; usize::try_from(length).map_err(std::io::Error::other)?];
+        self.from.read_exact_at(&mut piece, self.done)?;
+        self.to.write_all_at(&piece, self.done)?;
+        self.hasher.update(&piece);
+        self.done += length;
+        Ok(())
+    }
+}
+
+impl Engine {
+    /// Has the file of a row copied, if it turns out to have this content.
+    pub(super) fn keep_last_version(&mut self, row: &Placed, content: ContentId, size: u64) {
+        if let (Ok(Some(directory)), 1..) = (self.path_of_row(row.parent), size) {
+            let version = LastVersion { path: directory.join(&row.name), content, size };
+            self.sightings.ignoring.last_versions.waiting.push_back(version);
+        }
+    }
+
+    pub(in crate::engine) fn has_versions_to_copy(&self) -> bool {
+        let versions = &self.sightings.ignoring.last_versions;
+        versions.copying.is_some() || !versions.waiting.is_empty()
+    }
+
+    /// Copies a few pieces. A failure only costs this node's copy.
+    pub(in crate::engine) fn copy_last_versions(&mut self) -> Result<(), Fatal> {
+        for _ in 0..PIECES_PER_TURN {
+            let versions = &mut self.sightings.ignoring.last_versions;
+            let mut copying = match versions.copying.take() {
+                Some(copying) => copying,
+                None => match versions.waiting.pop_front().map(|next| self.begin_copy(next)) {
+                    Some(Some(copying)) => copying,
+                    Some(None) => continue,
+                    None => break,
+                },
+            };
+            let is_read = copying.advance().is_ok();
+            if is_read && copying.done < copying.version.size {
+                self.sightings.ignoring.last_versions.copying = Some(copying);
+                continue;
+            }
+            let (staged, content) = (Name::made(STAGED.to_owned()), copying.version.content);
+            let is_wanted =
+                copying.hasher.finish() == content && !self.index.is_forgotten(content)?;
+            if !is_wanted || !self.keep_in_history(&staged, content) {
+                drop(self.disk.staging.unlink(&staged));
+            }
+        }
+        Ok(())
+    }
+
+    fn begin_copy(&self, version: LastVersion) -> Option<Copying> {
+        let history = &self.disk.history;
+        let has_room = version.size <= history.room().bytes.min(self.free_bytes() / 2);
+        let (directory, name) =
+            version.path.split().filter(|_| has_room && !history.has(version.content))?;
+        let from = self.disk.folder.dir(&directory).ok()?.open_read(&name).ok()?;
+        let to = self.disk.staging.create_anew(&Name::made(STAGED.to_owned())).ok()?;
+        Some(Copying { version, from, to, done: 0, hasher: Hasher::default() })
+    }
+}

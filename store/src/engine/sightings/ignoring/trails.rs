@@ -1,0 +1,106 @@
+//! What became of the ignored entries of directories that were replaced.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use serde::{Deserialize, Serialize};
+
+use crate::engine::sightings::ignoring::pins::DirectoryKey;
+use crate::folder::Stat;
+use crate::name::{Name, RelPath};
+use crate::placed::LocalId;
+use crate::record::FileId;
+use crate::time::Time;
+
+/// The most entries that are remembered. Further ones are neither named nor removed.
+const TRAILS_MAX: usize = 16_384;
+/// The most directories of the log that are remembered as moved in.
+const MOVED_IN_MAX: usize = 4_096;
+
+/// An entry of a directory on this disk.
+pub(super) type EntryKey = (DirectoryKey, Name);
+
+/// One state of a file: inode, size and time of the last write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Stamp(u64, u64, Time);
+
+impl Stamp {
+    pub(super) fn of(stat: &Stat) -> Self {
+        Self(stat.ino, stat.size, stat.mtime)
+    }
+}
+
+/// What happened to an entry when another directory took the path of its own.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Trail {
+    /// This state of it was copied to the path. So it may go with its directory, unless it has changed.
+    Copied(RelPath, Stamp),
+    /// It did not follow to the path, for this reason.
+    Left(RelPath, String),
+}
+
+/// The trails of this host.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Trails {
+    entries: BTreeMap<EntryKey, Trail>,
+    #[serde(skip)]
+    is_unsaved: bool,
+}
+
+impl Trails {
+    pub(super) fn get(&self, key: &EntryKey) -> Option<&Trail> {
+        self.entries.get(key)
+    }
+
+    pub(super) fn all(&self) -> Vec<(EntryKey, Trail)> {
+        self.entries.iter().map(|(key, trail)| (key.clone(), trail.clone())).collect()
+    }
+
+    pub(super) fn insert(&mut self, key: EntryKey, trail: Trail) {
+        if self.entries.get(&key).map_or(self.entries.len() < TRAILS_MAX, |old| *old != trail) {
+            self.entries.insert(key, trail);
+            self.is_unsaved = true;
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &EntryKey) {
+        self.is_unsaved |= self.entries.remove(key).is_some();
+    }
+
+    /// Calls `save` if anything has changed, and returns whether all is saved.
+    pub(super) fn save_with(&mut self, save: impl FnOnce(&Self) -> bool) -> bool {
+        self.is_unsaved = self.is_unsaved && !save(self);
+        !self.is_unsaved
+    }
+}
+
+/// New directories that came to their places by a rename. Their records do not tell.
+#[derive(Debug, Default)]
+pub(super) struct Arrivals {
+    /// Those of this disk that the log does not have yet.
+    rows: BTreeSet<LocalId>,
+    /// The latest ones of the log.
+    files: VecDeque<FileId>,
+}
+
+impl Arrivals {
+    pub(super) fn note_row(&mut self, id: LocalId) {
+        self.rows.insert(id);
+    }
+
+    pub(super) fn has_row(&self, id: LocalId) -> bool {
+        self.rows.contains(&id)
+    }
+
+    pub(super) fn forget(&mut self, id: LocalId) {
+        self.rows.remove(&id);
+    }
+
+    pub(super) fn note_file(&mut self, id: FileId) {
+        self.files.truncate(MOVED_IN_MAX - 1);
+        self.files.push_front(id);
+    }
+
+    pub(super) fn has_file(&self, id: FileId) -> bool {
+        self.files.contains(&id)
+    }
+}

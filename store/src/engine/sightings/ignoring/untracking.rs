@@ -1,0 +1,176 @@
+//! Takes ignored paths out of the cluster's tree, from [`Level::UNTRACK`] on.
+//!
+//! Each node looks for records that the log's rules ignore, and proposes [`Op::Untrack`] for them until they are gone. So
+//! it does not matter how a record came to be ignored, or which node is down. The files stay on all disks, without rows.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::agreed::Touched;
+use crate::agreed::level::Level;
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::ignored::Ignored;
+use crate::name::RelPath;
+use crate::op::{Change, Op};
+use crate::placed::LocalId;
+use crate::record::{Body, FileId, Record};
+
+/// Entries of a directory that are read at a time.
+const PAGE_ENTRIES: usize = 1_024;
+
+/// The records that have to leave the tree.
+#[derive(Debug, Default)]
+pub(super) struct Untracking {
+    /// Directories that have not been searched since their rules changed.
+    unsearched: BTreeSet<FileId>,
+    /// By the number of names in their paths, so that a directory comes after its entries.
+    found: BTreeSet<(Reverse<usize>, FileId)>,
+}
+
+impl Engine {
+    pub(super) fn untracks(&self) -> bool {
+        self.index.level() >= Level::UNTRACK
+    }
+
+    /// The rules of the log, without the pins of this host.
+    pub(in crate::engine) fn agreed_ignore_rules(&mut self) -> Result<Arc<Ignored>, Fatal> {
+        self.refresh_rules()?;
+        Ok(self.sightings.ignoring.agreed.clone())
+    }
+
+    /// Visits all records below a directory of the log.
+    pub(in crate::engine) fn each_record_below(
+        &self,
+        top: FileId,
+        mut visit: impl FnMut(&RelPath, FileId, &Record),
+    ) -> Result<(), Fatal> {
+        let mut stack: Vec<_> =
+            self.index.path_of(top)?.map(|path| (top, path)).into_iter().collect();
+        while let Some((directory, path)) = stack.pop() {
+            let mut page = self.index.children(directory, None, PAGE_ENTRIES)?;
+            while let Some((last, _)) = page.last() {
+                for (name, id) in &page {
+                    let Some(record) = self.index.uncached_record(*id)? else { continue };
+                    let path = path.join(name);
+                    visit(&path, *id, &record);
+                    stack.extend((record.body == Body::Directory).then_some((*id, path)));
+                }
+                page = self.index.children(directory, Some(last), PAGE_ENTRIES)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Has a directory of the log searched for ignored records.
+    pub(in crate::engine) fn search_for_ignored(&mut self, directory: FileId) {
+        if self.untracks() && !self.sightings.ignoring.files.is_empty() {
+            self.sightings.ignoring.untracking.unsearched.insert(directory);
+        }
+    }
+
+    /// The place of a record in the queue, if the rules ignore it.
+    fn untracking_key(&mut self, id: FileId) -> Result<Option<(Reverse<usize>, FileId)>, Fatal> {
+        let Some(record) = self.index.record(id)? else { return Ok(None) };
+        let (rules, is_directory) = (self.agreed_ignore_rules()?, record.body == Body::Directory);
+        let path =
+            self.index.path_of(id)?.filter(|it| rules.certainly_by(it, is_directory).is_some());
+        Ok(path.map(|path| (Reverse(path.names().count()), id)))
+    }
+
+    /// Whether ignored records may be left in the tree.
+    pub(in crate::engine) fn has_files_to_untrack(&self) -> bool {
+        let Untracking { unsearched, found } = &self.sightings.ignoring.untracking;
+        !unsearched.is_empty() || !found.is_empty()
+    }
+
+    /// Searches the directories whose rules changed, and drops the records that need not go any more.
+    pub(in crate::engine) fn find_files_to_untrack(&mut self) -> Result<(), Fatal> {
+        while let Some(top) = self.sightings.ignoring.untracking.unsearched.pop_first() {
+            let (rules, mut found) = (self.agreed_ignore_rules()?, Vec::new());
+            self.each_record_below(top, |path, id, record| {
+                if rules.certainly_by(path, record.body == Body::Directory).is_some() {
+                    found.push((Reverse(path.names().count()), id));
+                }
+            })?;
+            self.sightings.ignoring.untracking.found.extend(found);
+        }
+        while let Some(first) = self.sightings.ignoring.untracking.found.first().copied()
+            && self.untracking_key(first.1)? != Some(first)
+        {
+            self.sightings.ignoring.untracking.found.remove(&first);
+        }
+        Ok(())
+    }
+
+    /// Up to `most` records to untrack, each directory after its entries. They stay queued until they are gone.
+    pub(in crate::engine) fn files_to_untrack(
+        &mut self,
+        most: usize,
+    ) -> Result<Vec<FileId>, Fatal> {
+        let first: Vec<_> =
+            self.sightings.ignoring.untracking.found.iter().take(most).copied().collect();
+        let mut files = Vec::new();
+        for key in first {
+            if self.untracking_key(key.1)? == Some(key) {
+                files.push(key.1);
+            } else {
+                self.sightings.ignoring.untracking.found.remove(&key);
+            }
+        }
+        Ok(files)
+    }
+
+    /// Lets go of the files that a change untracked, and queues the records that it brought to ignored paths.
+    pub(super) fn untracking_touched(
+        &mut self,
+        change: &Change,
+        touched: &[Touched],
+    ) -> Result<(), Fatal> {
+        if !self.untracks() {
+            return Ok(());
+        }
+        for touch in touched {
+            match (&touch.before, &touch.after) {
+                (Some(last), None)
+                    if matches!(change.ops.get(touch.op), Some(Op::Untrack { .. })) =>
+                {
+                    self.untracked(touch, last)?;
+                }
+                (_, Some(_)) if !self.sightings.ignoring.files.is_empty() => {
+                    let key = self.untracking_key(touch.id)?;
+                    self.sightings.ignoring.untracking.found.extend(key);
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn untracked(&mut self, touch: &Touched, last: &Record) -> Result<(), Fatal> {
+        let Some(id) = self.row_of(touch.id)? else { return Ok(()) };
+        let Some(row) = self.row(id)? else { return Ok(()) };
+        if let Body::File { size, content } = last.body {
+            self.keep_last_version(&row, content, size);
+        }
+        let is_in_place = self.file_of(row.parent)? == Some(last.parent) && row.name == last.name;
+        if !is_in_place && !self.is_ignored_row(id, &row)? {
+            // It never came to the ignored path on this disk, so it is deleted like any other file.
+            return Ok(());
+        }
+        self.drop_rows_from(id)?;
+        let path = touch.path.clone().unwrap_or_default();
+        if self.ignored_in_log(&path, last.body == Body::Directory)?.is_none() {
+            // The rule has gone meanwhile, so it is a new file.
+            self.ask_examine(row.parent, &row.name)?;
+        }
+        Ok(())
+    }
+
+    /// Drops a row and those below it. Their files stay. If the log has one of them elsewhere, it is placed anew.
+    pub(super) fn drop_rows_from(&mut self, top: LocalId) -> Result<(), Fatal> {
+        let below = self.rows().below(top, usize::MAX / 2)?.unwrap_or_default();
+        below.into_iter().rev().chain([top]).try_for_each(|id| self.set_row(id, None))
+    }
+}

@@ -1,0 +1,125 @@
+//! What a directory gets from the one that it replaces.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use super::{
+    BY_NAME, BY_PATH, Fleet, KEY, Level, NESTED, Pace, TOP_RULES, give_keys, pair_at, run, secrets,
+    set_rule, site_on, top_names,
+};
+
+const SWAP: [&str; 3] = ["put new/config/shared", "mv site old", "mv new site"];
+const OLD_KEY: &str = "old/config/key";
+
+fn site(rules: (&str, &str)) -> Fleet {
+    site_on(pair_at(Level::UNTRACK), rules)
+}
+
+fn says(fleet: &mut Fleet, at: usize, begin: &str) -> bool {
+    fleet.hosts[at]
+        .engine()
+        .store_status()
+        .unwrap()
+        .ignoring
+        .iter()
+        .any(|line| line.starts_with(begin))
+}
+
+#[test]
+fn a_directory_that_is_renamed_into_place_gets_copies_of_the_ignored_files() {
+    let paces = [Pace::StepByStep, Pace::Killed, Pace::ReaderStopped];
+    for (pace, rules) in paces.into_iter().zip([BY_NAME, BY_PATH, NESTED]) {
+        let mut fleet = site(rules);
+        run(&mut fleet, pace, &SWAP);
+        for at in 0..2 {
+            assert_eq!(secrets(&mut fleet, at), [OLD_KEY, KEY], "{pace:?}");
+            assert!(says(&mut fleet, at, "site/config/key: is this host's copy"), "{pace:?}");
+        }
+        run(&mut fleet, pace, &["rm old"]);
+        assert_eq!([0, 1].map(|at| secrets(&mut fleet, at)), [[KEY]; 2], "{pace:?}");
+        assert_eq!(top_names(&fleet, 1), ["site"], "{pace:?}");
+    }
+}
+
+#[test]
+fn an_original_that_is_in_use_again_or_was_edited_does_not_go_with_its_directory() {
+    let mut fleet = site(BY_NAME);
+    run(&mut fleet, Pace::StepByStep, &SWAP);
+    run(&mut fleet, Pace::StepByStep, &["rm site", "mv old site"]);
+    assert_eq!(
+        (secrets(&mut fleet, 1), top_names(&fleet, 1)),
+        (vec![KEY.to_owned()], vec!["site".to_owned()])
+    );
+    run(&mut fleet, Pace::StepByStep, &["rm site"]);
+    assert_eq!(secrets(&mut fleet, 1), [KEY]);
+
+    let mut fleet = site(BY_NAME);
+    run(&mut fleet, Pace::StepByStep, &SWAP);
+    fleet.hosts[1].write(OLD_KEY, "secret 1, edited");
+    run(&mut fleet, Pace::StepByStep, &["rm old"]);
+    assert_eq!(secrets(&mut fleet, 1), [OLD_KEY, KEY]);
+}
+
+#[test]
+fn ignored_directories_and_side_files_stay_behind_and_are_named() {
+    let mut fleet = site((TOP_RULES, "key\ncache/\n*.db*\n"));
+    for path in ["site/cache/page", "site/app.db", "site/app.db-wal"] {
+        give_keys(&mut fleet, path);
+    }
+    run(&mut fleet, Pace::StepByStep, &SWAP);
+    for at in 0..2 {
+        let left = secrets(&mut fleet, at);
+        assert!(
+            left.contains(&"old/cache/page".to_owned())
+                && !fleet.hosts[at].path("site/cache").exists()
+        );
+        assert!(!fleet.hosts[at].path("site/app.db-wal").exists());
+        assert!(says(&mut fleet, at, "old/cache: is ignored and was left behind"));
+    }
+}
+
+#[test]
+fn only_a_rule_fills_a_directory_that_is_made_anew_and_one_turns_copies_off() {
+    let anew = &["mv site old", "put site/index"][..];
+    for (rule, steps, expected) in [
+        (None, anew, OLD_KEY),
+        (Some("follow=all"), anew, KEY),
+        (Some("follow=none"), &SWAP, OLD_KEY),
+    ] {
+        let mut fleet = site(BY_NAME);
+        if let Some(rule) = rule {
+            set_rule(&mut fleet, "/site", rule);
+        }
+        run(&mut fleet, Pace::StepByStep, steps);
+        assert_eq!(secrets(&mut fleet, 1), [expected], "{rule:?}");
+    }
+}
+
+#[test]
+fn a_copy_is_closed_if_a_closed_directory_protected_the_original() {
+    for rule in ["follow=files", "follow=all"] {
+        let mut fleet = site(BY_NAME);
+        set_rule(&mut fleet, "/site", rule);
+        fs::set_permissions(fleet.hosts[0].path("site"), fs::Permissions::from_mode(0o700))
+            .unwrap();
+        fleet.converge();
+        run(&mut fleet, Pace::StepByStep, &SWAP);
+        for host in &fleet.hosts {
+            assert_eq!(
+                host.path(KEY).metadata().unwrap().permissions().mode() & 0o777,
+                0o600,
+                "{rule}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_cluster_of_the_former_level_keeps_its_behaviour_by_a_rule() {
+    let mut fleet = super::site(BY_NAME);
+    (0..2).for_each(|at| fleet.put(at, Level::UNTRACK));
+    fleet.raise(0);
+    assert_eq!(fleet.hosts[1].engine().index.level(), Level::UNTRACK);
+    run(&mut fleet, Pace::StepByStep, &["mv site old", "put site/index"]);
+    assert_eq!(secrets(&mut fleet, 1), [KEY]);
+}

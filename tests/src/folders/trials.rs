@@ -1,0 +1,182 @@
+//! Short stories whose right outcome is known at every step. They are played on the hosts of a seed once these are at
+//! rest, with the rules, pins and histories that the seed has left, and with the daemons' parts in a random order.
+
+use pickbox_store::content_id::ContentId;
+use pickbox_store::engine::ports::{HoldChoice, Query};
+use pickbox_store::pattern::Pattern;
+use pickbox_store::rules::{Assignment, RuleChange, SendOrder};
+
+use super::disk::bodies;
+use super::features::Feature;
+use super::machinery::Part;
+use super::people::lock;
+use super::world::World;
+
+/// The trials that a run counts.
+pub(super) const KINDS: &[&str] =
+    &["trial: a rejected hold", "trial: strict order", "trial: a swapped file"];
+/// The files of a site that is deleted.
+const SITE_FILES: usize = 40;
+/// Longer than the window in which deletions are counted together.
+const WINDOW_US: u64 = 700_000_000;
+/// Steps of the daemons after a change, in which a promise is watched.
+const WATCHED_STEPS: usize = 60;
+
+impl World {
+    /// Plays the trials that fit the features of this seed.
+    pub(super) fn hold_trials(&mut self) -> Result<(), String> {
+        // Without a watch, changes are found late and in no order.
+        if self.hosts.len() < 2 || !self.conditions.is_upgraded || self.conditions.lacks_watches() {
+            return Ok(());
+        }
+        let at = self.random.below(self.hosts.len());
+        if self.features.has(Feature::Rules) {
+            self.publish_in_order(at)?;
+        }
+        if self.features.has(Feature::Deployments) {
+            self.swap_file(at)?;
+        }
+        if self.features.has(Feature::Holds) {
+            self.delete_and_reject(at)?;
+        }
+        Ok(())
+    }
+
+    /// A user writes a new content, and makes the directories above it.
+    fn user_writes(&mut self, at: usize, path: &str, is_large: bool) -> Result<Vec<u8>, String> {
+        let text = lock(&self.written).unique_text(at, is_large);
+        lock(&self.written).finished.insert(ContentId::of(&text));
+        lock(&self.hosts[at].people).deeds += 1;
+        let fs = &self.hosts[at].fs;
+        // Most of them exist.
+        for (end, _) in path.match_indices('/') {
+            let _ = fs.make_dir(&path[..end]);
+        }
+        fs.write(path, &text).map_err(|errno| format!("{path}: {errno}"))?;
+        self.tell(format!("host {at} user: writes {path}"));
+        Ok(text)
+    }
+
+    /// One part of one daemon works, and up to `most_us` pass.
+    fn any_step(&mut self, most_us: u64) -> Result<(), String> {
+        let at = self.random.below(self.hosts.len());
+        let part = self.random.pick(&Part::ALL).unwrap_or(Part::Turn);
+        self.machinery(at, part)?;
+        let us = self.random.pick(&[100, 1_000, most_us / 10, most_us]).unwrap_or(0);
+        self.pass(us);
+        Ok(())
+    }
+
+    /// Under `order=strict` no host shows an index before the packages that were written before it.
+    fn publish_in_order(&mut self, at: usize) -> Result<(), String> {
+        self.tell("--- trial: strict order".to_owned());
+        let pattern = Pattern::parse("/repository").map_err(|error| error.to_string())?;
+        self.ask(
+            at,
+            Query::ChangeRules(RuleChange::Set(
+                pattern,
+                vec![Assignment::Order(SendOrder::Strict)],
+            )),
+        )?;
+        self.user_writes(at, "folder/repository/index", false)?;
+        self.settle(1)?;
+        let mut indexes = Vec::new();
+        for release in 0..3 {
+            self.user_writes(at, &format!("folder/repository/{release}.deb"), true)?;
+            indexes.push(self.user_writes(at, "folder/repository/index", false)?);
+            for _ in 0..self.random.below(2 * WATCHED_STEPS) {
+                self.any_step(4_000_000)?;
+                for host in &self.hosts {
+                    let index = host.fs.read("folder/repository/index").unwrap_or_default();
+                    let named =
+                        indexes.iter().position(|it| *it == index).map_or(0, |last| last + 1);
+                    let is_missing = |release: &usize| {
+                        host.fs.stat(&format!("folder/repository/{release}.deb")).is_err()
+                    };
+                    if let Some(release) = (0..named).find(is_missing) {
+                        return Err(format!("host {} has an index before {release}.deb", host.at));
+                    }
+                }
+            }
+        }
+        self.report.tally.note("trial: strict order");
+        self.settle(1)
+    }
+
+    /// A name that is vacated and filled again with a large file is never free on another host.
+    fn swap_file(&mut self, at: usize) -> Result<(), String> {
+        self.tell("--- trial: a swapped file".to_owned());
+        let [data, old, new] = ["data", "old", "new"].map(|name| format!("folder/swapped/{name}"));
+        let was_large = self.random.per_mille(500);
+        self.user_writes(at, &data, was_large)?;
+        self.settle(1)?;
+        self.user_writes(at, &new, true)?;
+        (0..self.random.below(WATCHED_STEPS)).try_for_each(|_| self.any_step(100_000))?;
+        let fs = &self.hosts[at].fs;
+        fs.rename(&data, &old)
+            .and_then(|()| fs.rename(&new, &data))
+            .map_err(|errno| errno.to_string())?;
+        self.tell(format!("host {at} user: swaps {data}"));
+        for _ in 0..2 * WATCHED_STEPS {
+            self.any_step(400_000)?;
+            if let Some(host) = self.hosts.iter().find(|host| host.fs.stat(&data).is_err()) {
+                return Err(format!("{data} is missing on host {}", host.at));
+            }
+        }
+        self.report.tally.note("trial: a swapped file");
+        self.settle(1)
+    }
+
+    /// While the deletion of a site is held, the other hosts lack one file at most. `reject` brings all back.
+    fn delete_and_reject(&mut self, at: usize) -> Result<(), String> {
+        self.tell("--- trial: a rejected hold".to_owned());
+        let paths: Vec<_> =
+            (0..SITE_FILES).map(|n| format!("folder/site/{}/{n}", n / 16)).collect();
+        paths.iter().try_for_each(|path| self.user_writes(at, path, false).map(drop))?;
+        self.settle(1)?;
+        self.pass(WINDOW_US);
+        self.settle(1)?;
+        let whole = bodies(&self.hosts[at].fs, "folder/site");
+        for path in &paths {
+            lock(&self.hosts[at].people).deeds += 1;
+            self.hosts[at].fs.unlink(path).map_err(|errno| format!("{path}: {errno}"))?;
+            self.tell(format!("host {at} user: deletes {path}"));
+            // The watcher keeps up, as a thread does.
+            self.round(at, None)?;
+            (0..self.random.below(4)).try_for_each(|_| self.any_step(20_000))?;
+        }
+        for _ in 0..SITE_FILES {
+            (0..self.hosts.len()).try_for_each(|at| self.round(at, None).map(drop))?;
+            self.pass(100_000);
+        }
+        if self.hosts[at].status(self.now_us)?.held == 0 {
+            // The folder is large, or a rule exempts it.
+            return self.settle(1);
+        }
+        let missing = |world: &Self, at: usize| {
+            whole.len() - bodies(&world.hosts[at].fs, "folder/site").len()
+        };
+        if let Some(other) =
+            (0..self.hosts.len()).find(|other| *other != at && missing(self, *other) > 1)
+        {
+            return Err(format!(
+                "{} files are missing on host {other} during a hold",
+                missing(self, other)
+            ));
+        }
+        if self.random.per_mille(500) {
+            self.hosts[at].kill();
+            self.start(at)?;
+            (0..SITE_FILES).try_for_each(|_| self.round(at, None).map(drop))?;
+        }
+        self.ask(at, Query::Reject(HoldChoice::All))?;
+        self.settle(1)?;
+        self.report.tally.note("trial: a rejected hold");
+        match self.hosts.iter().find(|host| bodies(&host.fs, "folder/site") != whole) {
+            Some(host) => {
+                Err(format!("the site is not whole on host {} after the rejection", host.at))
+            }
+            None => Ok(()),
+        }
+    }
+}
