@@ -10,8 +10,8 @@ mod tests {
 
     use pickbox_raft::clock;
     use pickbox_tests::folders::{
-        Failure, LocalFile, Options, Report, UserChange, act_at_each_call, kill_at_each_call,
-        kinds, run,
+        Failure, LocalFile, Options, Report, UserChange, act_at_each_call,
+        act_at_each_call_of_placing, kill_at_each_call, kinds, run,
     };
 
     /// The seeds of a short run.
@@ -108,6 +108,34 @@ mod tests {
             fs.set_attribute("folder/a", "user.name", b"changed")
         };
         assert!(act_at_each_call([prepare, first, second]).unwrap() > 4);
+    }
+
+    /// A user who sees the new group or mode, and changes it at once, has the last word.
+    #[test]
+    fn a_change_of_attributes_at_any_call_of_placing_is_sent() {
+        // The user marks `b`, so that the result shows whether he saw the new attributes.
+        let group: [UserChange; 2] = [
+            |fs| fs.set_group("folder/a", 11),
+            |fs| match fs.stat("folder/a")?.gid {
+                11 => fs.set_group("folder/a", 12).and(fs.set_mode("folder/b", 0o600)),
+                _ => Ok(()),
+            },
+        ];
+        let mode: [UserChange; 2] = [
+            |fs| fs.set_mode("folder/a", 0o640),
+            |fs| match fs.stat("folder/a")?.mode {
+                0o640 => fs.set_mode("folder/a", 0o604).and(fs.set_mode("folder/b", 0o600)),
+                _ => Ok(()),
+            },
+        ];
+        for (changes, wanted) in [(group, (12, 0o644)), (mode, (0, 0o604))] {
+            let mut ends = act_at_each_call_of_placing(changes).unwrap();
+            ends.retain(|[_, mark]| mark.mode == 0o600);
+            assert!(!ends.is_empty(), "no change came late enough");
+            for [file, _] in ends {
+                assert_eq!((file.gid, file.mode), wanted);
+            }
+        }
     }
 
     /// Promise P2: an edit wins over a deletion.

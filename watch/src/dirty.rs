@@ -56,8 +56,10 @@ pub(crate) enum NameEvent {
     /// A file was renamed to this name. Contains the hint of its former name, if that was in the
     /// folder.
     MovedHere(Option<Hint>),
-    /// The name was deleted, or renamed to another name.
+    /// The name was renamed to another name, or its directory was removed.
     Went,
+    /// The file with this name was deleted.
+    Deleted,
     /// Mode, owner, times or link count changed.
     Attributes,
     /// A walk found it or the store asked for it, with these reasons.
@@ -321,7 +323,7 @@ impl Marks {
             return self.note_new(key, what, now);
         };
         let Some(mut mark) = self.remove(id) else { return Noted::Merged };
-        if what == NameEvent::Went && mark.born {
+        if matches!(what, NameEvent::Went | NameEvent::Deleted) && mark.born {
             return Noted::Vanished;
         }
         self.merge(&mut mark, what, now);
@@ -392,10 +394,13 @@ impl Marks {
                 mark.forget_writer();
                 mark.wait = at_once;
             }
-            NameEvent::Went => {
+            NameEvent::Went | NameEvent::Deleted => {
                 self.went_count += 1;
                 // In an exchange the name is back at once.
                 mark.hint = Hint::WENT.with(mark.hint.only(Hint::ASKED.with(CHANGED)));
+                if what == NameEvent::Deleted {
+                    mark.hint = mark.hint.with(Hint::DELETED);
+                }
                 (mark.created, mark.handed) = (None, None);
                 mark.forget_writer();
                 mark.wait = Wait::Deletes(order);

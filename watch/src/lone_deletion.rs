@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use crate::dirty::DELETE_QUIET;
 use crate::tree::Key;
 
-/// The time for the deleting program's next system call. It usually shows that more files go
-/// (`rm -r`), or that the name is made again (`install`, `tar`, `git checkout`).
-pub(crate) const LONE_WAIT: Duration = Duration::from_micros(200);
+/// The time for the next system call of the deleting program, or the next command of its script. It usually shows that
+/// more files go (`rm -r`), or that the name is filled again (`rm data; mv new data`).
+const LONE_WAIT: Duration = Duration::from_millis(20);
 
 /// The last deletion.
 #[derive(Debug, Default)]

@@ -17,7 +17,6 @@ use pickbox_types::rules::RuleSet;
 
 use crate::barriers::{Asks, Barriers};
 use crate::events::Drained;
-use crate::lone_deletion::LONE_WAIT;
 use crate::watcher::{Counts, WatchError, WatchOptions, Watcher};
 
 /// Most requests for paths that wait.
@@ -198,15 +197,13 @@ impl Watch {
         let mut wait_for_store = Duration::ZERO;
         loop {
             let mut timeout = self.timeout(clock::now());
-            // The poll counts in milliseconds, so a shorter wait is a pause before it.
-            let pause = timeout.filter(|timeout| *timeout <= LONE_WAIT).unwrap_or(wait_for_store);
             let mut control = None;
-            if !pause.is_zero() {
+            if !wait_for_store.is_zero() && timeout != Some(Duration::ZERO) {
                 control = select! {
                     recv(self.controls) -> ask => ask.ok(),
                     // A wait for one channel alone would spin first.
                     recv(never::<()>()) -> _ => None,
-                    default(pause) => None,
+                    default(wait_for_store) => None,
                 };
                 timeout = Some(Duration::ZERO);
             }

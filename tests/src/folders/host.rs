@@ -63,6 +63,7 @@ pub(super) struct Host {
     /// Its number as a member, which changes when it is admitted anew.
     pub(super) id: NodeId,
     pub(super) holds: HoldRule,
+    pub(super) owners: OwnerRule,
     pub(super) existing_files: ExistingFilesPolicy,
     /// Whether neither the log nor other nodes reach it.
     pub(super) is_cut_off: bool,
@@ -110,6 +111,7 @@ impl Host {
             at,
             id: NodeId::new(u64::try_from(at).unwrap_or(0) + 1),
             holds: HoldRule::default(),
+            owners: OwnerRule::Own,
             existing_files: ExistingFilesPolicy::Merge,
             is_cut_off: false,
             past: Past::Plain,
@@ -181,7 +183,7 @@ impl Host {
             holds: self.holds,
             brake: pickbox_store::brake::BrakeRule::default(),
             existing_files: self.existing_files,
-            owners: OwnerRule::Own,
+            owners: self.owners,
             accounts: Accounts::fake(&crate::attributes::USERS),
             newest: level::NEWEST,
         };

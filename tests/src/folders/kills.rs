@@ -4,6 +4,7 @@
 
 use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::simulated::FileSystem;
+use pickbox_store::owner::OwnerRule;
 use rustix::io::Errno;
 
 use super::machinery::Part;
@@ -34,7 +35,7 @@ pub enum LocalFile {
 pub fn kill_at_each_call(change: UserChange, local: LocalFile) -> Result<Vec<String>, String> {
     let mut last_calls = Vec::new();
     for calls in 0.. {
-        let mut world = with_committed(change)?;
+        let mut world = with_committed(change, OwnerRule::Own)?;
         if local == LocalFile::Edited {
             world.hosts[1].fs.write("folder/a", UNSEEN_EDIT).map_err(|errno| errno.to_string())?;
             lock(&world.written).finished.insert(ContentId::of(UNSEEN_EDIT));
@@ -53,8 +54,11 @@ pub fn kill_at_each_call(change: UserChange, local: LocalFile) -> Result<Vec<Str
 }
 
 /// Two nodes with equal folders; then a change of the first is in the log, and the second has not got it.
-fn with_committed(change: UserChange) -> Result<World, String> {
+pub(super) fn with_committed(change: UserChange, owners: OwnerRule) -> Result<World, String> {
     let mut world = World::without_faults(2)?;
+    for host in &mut world.hosts {
+        host.owners = owners;
+    }
     act(&world, |fs| {
         fs.make_dir("folder/d")?;
         ["folder/a", "folder/b", "folder/d/c"]

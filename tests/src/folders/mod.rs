@@ -40,7 +40,7 @@ mod world;
 use std::fmt;
 
 pub use kills::{LocalFile, UserChange, kill_at_each_call};
-pub use races::act_at_each_call;
+pub use races::{act_at_each_call, act_at_each_call_of_placing};
 pub use tally::{Tally, kinds};
 
 /// What a run is told.

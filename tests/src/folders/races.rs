@@ -1,8 +1,11 @@
 //! A user's second change comes at each call that the engine makes for the first one.
 
+use pickbox_store::folder::Stat;
 use pickbox_store::op::Op;
+use pickbox_store::owner::OwnerRule;
 
 use super::UserChange;
+use super::kills::with_committed;
 use super::machinery::Part;
 use super::people::lock;
 use super::replicated_log::change_of;
@@ -36,6 +39,30 @@ pub fn act_at_each_call([prepare, first, second]: [UserChange; 3]) -> Result<u64
         check(&mut world, entries).map_err(|reason| format!("after {calls} calls: {reason}"))?;
         calls += 1;
     }
+}
+
+/// Makes `first` on one node, and `second` on the other before one call of its engine while that places the first: once
+/// for each call. Returns, for each of them, what `folder/a` and `folder/b` are on the first node at rest.
+///
+/// # Errors
+/// When the folders differ at rest.
+pub fn act_at_each_call_of_placing(
+    [first, second]: [UserChange; 2],
+) -> Result<Vec<[Stat; 2]>, String> {
+    let mut results = Vec::new();
+    for calls in 0.. {
+        let mut world = with_committed(first, OwnerRule::Keep)?;
+        lock(&world.hosts[1].between).acts_in = Some((calls, second));
+        while world.machinery(1, Part::Deliver)? {}
+        if lock(&world.hosts[1].between).acts_in.is_some() {
+            break;
+        }
+        let entries = world.log.len();
+        check(&mut world, entries).map_err(|reason| format!("after {calls} calls: {reason}"))?;
+        let stat = |path| world.hosts[0].fs.stat(path).map_err(|it| it.to_string());
+        results.push([stat("folder/a")?, stat("folder/b")?]);
+    }
+    Ok(results)
 }
 
 fn check(world: &mut World, entries: usize) -> Result<(), String> {

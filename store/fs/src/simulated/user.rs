@@ -327,6 +327,16 @@ impl FileSystem {
         volume.change_inode(id, link, |inode| inode.uid = uid)
     }
 
+    /// As lchown(2), for the group only.
+    ///
+    /// # Errors
+    /// As lchown(2).
+    pub fn set_group(&self, path: &str, gid: u32) -> Result<()> {
+        let mut volume = self.user();
+        let DirEntry { id, link } = volume.found(path)?;
+        volume.change_inode(id, link, |inode| inode.gid = gid)
+    }
+
     /// As lsetxattr(2).
     ///
     /// # Errors

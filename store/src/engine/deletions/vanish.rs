@@ -117,7 +117,10 @@ impl Engine {
 
     /// The first directory on the way up that is not at its path. A look at a name below it would examine another file
     /// that has the same path now.
-    fn lost_on_the_way(&self, directory: LocalId) -> Result<Option<LocalId>, Fatal> {
+    pub(in crate::engine) fn lost_on_the_way(
+        &self,
+        directory: LocalId,
+    ) -> Result<Option<LocalId>, Fatal> {
         let mut at = directory;
         for _ in 0..DEPTH_MAX {
             if matches!(at, LocalId::ROOT | LocalId::QUARANTINE) {

@@ -6,6 +6,7 @@ use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Kind, Properties, Stat, with_group};
 use crate::name::Name;
+use crate::owner::Ids;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::record::{Attributes, Record};
 use crate::xattr::{Xattr, Xattrs};
@@ -46,20 +47,7 @@ impl Engine {
             base.view.attributes = wanted.clone();
         }
         self.note_intent(local, &intent)?;
-        let mut placed =
-            self.apply_attributes((&dir, &row.name), seen.clone(), &wanted, &properties);
-        if let Ok(first) = &placed
-            && !first.is_whole()
-        {
-            // Either the file system cannot keep something, or a user has just changed it. Only the first happens twice.
-            placed = self.apply_attributes(
-                (&dir, &row.name),
-                Seen { stat: first.stat, ..seen },
-                &wanted,
-                &properties,
-            );
-        }
-        let seen = match placed {
+        let seen = match self.apply_and_check((&dir, &row.name), seen, &wanted, &properties) {
             Ok(seen) => seen,
             Err(error) => return self.attributes_interrupted(local, &wanted, error),
         };
@@ -81,6 +69,31 @@ impl Engine {
         Ok(())
     }
 
+    /// As [`Self::apply_attributes`], but fails if a user changes the file meanwhile: that is an edit.
+    fn apply_and_check(
+        &mut self,
+        (dir, name): (&Dir, &Name),
+        seen: Seen,
+        wanted: &Attributes,
+        properties: &Properties,
+    ) -> Result<Seen, FolderError> {
+        let first = self.apply_attributes((dir, name), seen.clone(), wanted, properties)?;
+        if first.is_whole() && properties.owner.is_none_or(|ids| ids == first.stat.ids()) {
+            return Ok(first);
+        }
+        // Either the file system cannot keep something, or a user has just changed it. Only the first happens twice.
+        let again = Seen { stat: first.stat, ..seen };
+        let second = self.apply_attributes((dir, name), again, wanted, properties)?;
+        // With an access list, the mode alone does not say what the user set.
+        if second.stat.mode == first.stat.mode || wanted.xattrs.has_lists() {
+            return Ok(second);
+        }
+        let (mode, mtime) = (first.stat.mode, second.stat.mtime);
+        let users = Properties { mode, mtime, owner: None, lists: None };
+        dir.set_properties(name, &second.stat, users)?;
+        Err(FolderError::Unstable(dir.path().join(name)))
+    }
+
     /// Changes a file that was `seen` so, and returns what it has then.
     fn apply_attributes(
         &mut self,
@@ -93,6 +106,10 @@ impl Engine {
         // RACE: a write between the look and this call loses its modification time, which would show it. Its own event
         // makes the watcher read the content.
         let stat = dir.set_properties(name, &seen.stat, properties.clone())?;
+        if has_other_owner(stat.ids(), seen.stat.ids(), properties.owner) {
+            // In the row, these numbers would stand for the log's owner, and the change would never be sent.
+            return Err(FolderError::Unstable(dir.path().join(name)));
+        }
         let held = self.as_held(&wanted.xattrs);
         let xattrs = if seen.xattrs.has_long_lists() {
             xattrs.with_lists(&seen.xattrs.lists()).0
@@ -188,6 +205,13 @@ impl Engine {
             Err(AttributesUnknown::Failed(errno)) => Err(FolderError::from_errno(path, errno)),
         }
     }
+}
+
+/// Whether a user has changed the owner of a file since the engine tried to set it: the user or the group is neither
+/// the former nor the wanted one.
+fn has_other_owner(now: Ids, before: Ids, wanted: Option<Ids>) -> bool {
+    let wanted = wanted.unwrap_or(before);
+    ![before.uid, wanted.uid].contains(&now.uid) || ![before.gid, wanted.gid].contains(&now.gid)
 }
 
 /// Sets the user attributes of a file as far as this file system keeps them, and returns those that it keeps. This

@@ -167,8 +167,10 @@ impl Engine {
         self.sightings.ignoring.departures.clear();
         for key in self.sightings.ignoring.pins.directories() {
             let row = self.row_of_directory(key)?;
-            let path = row.map_or(Ok(None), |id| self.path_of_row(id))?.unwrap_or_default();
+            let path = row.map_or(Ok(None), |id| self.path_of_row(id))?;
             let pins = &mut self.sightings.ignoring.pins;
+            // A directory that is ignored itself has no row.
+            let path = path.or_else(|| pins.paths().get(&key).cloned()).unwrap_or_default();
             if pins.retain_in(key, |name, pin| !pin.is_released_by(edit, &path.join(name))) {
                 self.unpinned_in(row)?;
             }

@@ -14,6 +14,7 @@ use crate::engine::sightings::ignoring::pins::RuleEdit;
 use crate::engine::state::Engine;
 use crate::history_rows::HistoryFilter;
 use crate::ignored::{Ignored, is_ignore_file};
+use crate::name::Name;
 use crate::op::{Change, Op};
 use crate::placed::{LocalId, Placed};
 use crate::record::{Body, FileId};
@@ -24,6 +25,22 @@ impl Engine {
         if is_ignore_file(&row.name) {
             self.sightings.ignoring.deleted.insert(id);
         }
+    }
+
+    /// Notes that a file was deleted and made again with this content before the watcher looked. If it is an ignore file
+    /// that has one of its former versions, as after `git checkout`, that is no edit either.
+    pub(in crate::engine) fn note_rules_made_again(
+        &mut self,
+        (parent, name): (LocalId, &Name),
+        content: ContentId,
+    ) -> Result<(), Fatal> {
+        if is_ignore_file(name)
+            && let Some((id, _)) = self.row_at(parent, name)?
+            && self.is_former_version(content)?
+        {
+            self.sightings.ignoring.deleted.insert(id);
+        }
+        Ok(())
     }
 
     /// The operation that accompanies the change of a row, if it is an ignore file that was deleted here. Only this node
