@@ -874,6 +874,8 @@ mod tests {
         script.note(1, "g", Went);
         script.note(2, "g", MovedHere(None));
         assert_eq!(script.take(2), [("g".into(), Hint::WENT.with(Hint::MOVED_HERE))]);
+        script.notes(3, "h", &[NameEvent::Deleted, Created, Modified, Closed]);
+        assert_eq!(script.take(3), [("h".into(), expected.with(Hint::DELETED))]);
     }
 
     /// trap T8: a file that is created and deleted between two checks is not reported...

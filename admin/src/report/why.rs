@@ -198,6 +198,9 @@ fn reason(reason: &Reason) -> String {
         Reason::Ignored { file, line, pattern } => {
             format!("It is ignored because of line {line} of {file} ({pattern}).")
         }
+        Reason::StaysIgnored => "That rule was lost, or a directory above was moved, but it stays \
+            ignored on this host. `pickbox status` says how to replicate it."
+            .to_owned(),
         Reason::Special(path) => {
             format!("{path} is a pipe, socket or device, and those are not replicated.")
         }

@@ -254,6 +254,8 @@ pub enum Reason {
     SideFile,
     /// Its overwrite is held for a person to decide; the text names the hold. Not given before level 8.
     HeldOverwrite(String),
+    /// The rule in [`Self::Ignored`] matches it no longer, but it stays ignored on this host. Not given before level 9.
+    StaysIgnored,
 }
 
 impl NodeFacts {

@@ -88,8 +88,10 @@ impl Engine {
         }))
     }
 
-    fn deleted_at(&self, path: &RelPath) -> Result<Option<Deleted>, Fatal> {
-        if self.index.resolve(path)?.is_some() {
+    fn deleted_at(&mut self, path: &RelPath) -> Result<Option<Deleted>, Fatal> {
+        // The history shows a file that left the tree as deleted, by whichever node proposed that first.
+        let is_ignored = self.stat_of(path).is_ok() && self.ignored_here(path, true)?.is_some();
+        if is_ignored || self.index.resolve(path)?.is_some() {
             return Ok(None);
         }
         let rows = self.index.newest_history(&HistoryFilter::Path(path), 1)?;
@@ -115,6 +117,7 @@ impl Engine {
         let is_directory = stat.as_ref().is_ok_and(|stat| stat.kind == folder::Kind::Directory);
         if let Some(RuleRef { file, line, pattern }) = self.ignored_here(path, is_directory)? {
             reasons.push(Reason::Ignored { file: file.to_string(), line: line.into(), pattern });
+            reasons.extend(self.is_only_pinned(path, is_directory).then_some(Reason::StaysIgnored));
         }
         let is_file = stat.as_ref().is_ok_and(|stat| stat.kind == folder::Kind::File);
         // SQLite's files do not wait for their close.

@@ -63,6 +63,8 @@ pub(crate) struct Achieved {
     pub(crate) missing: Vec<(PathChange, String)>,
     /// Whether no reachable node had some content.
     pub(crate) is_any_gone: bool,
+    /// How many of the missing paths are ignored. Another try would not restore them.
+    pub(crate) ignored: usize,
     /// The log entries that made the changes.
     pub(crate) indices: Vec<u64>,
     /// The error that kept the remaining tasks from being tried.
@@ -95,6 +97,7 @@ pub(super) fn carry_out(
                         continue;
                     }
                     achieved.is_any_gone |= code == Code::Gone;
+                    achieved.ignored += if code == Code::Ignored { first.changes.len() } else { 0 };
                     // A new release or an encrypted copy may be all that is left of such a file.
                     keeps_files |= (code == Code::Gone || code == Code::NoSpace)
                         && first.changes.iter().any(|change| change.verb == Verb::Create);

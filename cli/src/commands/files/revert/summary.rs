@@ -161,7 +161,7 @@ impl JobSummary<'_> {
 
     /// Lists what is missing on standard error, and fails if anything is.
     pub(super) fn end(self) -> Result<Exit, CliError> {
-        let Achieved { missing, stopped, is_any_gone, .. } = self.achieved;
+        let Achieved { missing, stopped, is_any_gone, ignored, .. } = self.achieved;
         for (change, why) in &missing {
             let verb = if change.verb == Verb::Remove { "remove" } else { "restore" };
             say(format_args!("pickbox: cannot {verb} {}: {why}", self.session.name(&change.path)));
@@ -172,6 +172,13 @@ impl JobSummary<'_> {
         }
         if missing.is_empty() {
             return Ok(Exit::Ok);
+        }
+        if ignored == missing.len() {
+            return Err(CliError::Cluster(format!(
+                "{} could not be restored, because each host keeps its own ignored files. `pickbox why PATH` \
+                 names the rule, and `pickbox status` lists the files that stay ignored without one",
+                counted(ignored, "path", "paths")
+            )));
         }
         let hint = if is_any_gone {
             " If a node is offline, it may have the missing contents."

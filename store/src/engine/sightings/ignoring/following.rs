@@ -3,7 +3,7 @@
 //! Everything else stays with its directory, as on any disk, unless it has the rule `follow=all` (`homecoming`). Each
 //! entry leaves a [`Trail`], which `status` shows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_types::sqlite::SideFile;
 
@@ -180,7 +180,8 @@ impl Engine {
         if target.stat(name).is_ok() || self.is_coming(*to, name)? {
             // After a rollback the original is in use again, and its copy is the spare one.
             if let Some(key) = self.key_of(*to)? {
-                self.sightings.ignoring.trails.remove(&(key, name.clone()));
+                let (original, copy) = ((key, name.clone()), stray.key.clone());
+                self.sightings.ignoring.trails.roll_back(&original, copy, stray.path.clone());
             }
             if !self.save_trails() {
                 return Err(WaitReason::Undecided.into());
@@ -255,8 +256,11 @@ impl Engine {
 
     /// The lines of STATUS about the trails. Drops those whose entries are gone.
     pub(super) fn trail_lines(&mut self) -> Result<Vec<String>, Fatal> {
-        let (mut copied, mut left) = (Vec::new(), Vec::new());
-        for (key, trail) in self.sightings.ignoring.trails.all() {
+        let (mut copied, mut left) = (BTreeMap::new(), Vec::new());
+        let mut trails = self.sightings.ignoring.trails.all();
+        // After several deployments, the copy at a path comes from the youngest directory.
+        trails.sort_by_key(|((directory, _), _)| directory.btime);
+        for (key, trail) in trails {
             let row = self.row_of_directory(key.0)?;
             let row = row.filter(|id| self.dir(*id).and_then(|dir| dir.stat(&key.1)).is_ok());
             let Some(directory) = row.map_or(Ok(None), |id| self.path_of_row(id))? else {
@@ -272,17 +276,25 @@ impl Engine {
                 })
             };
             match trail {
-                Trail::Copied(to, _) if to != path => copied.push(format!(
-                    "{to}: is this host's copy of the ignored file {path}, whose directory was replaced. The rule \
-                     follow=none turns such copies off"
+                Trail::Copied(to, _) | Trail::CopiedByRule(to) if to != path => {
+                    let line = format!(
+                        "{to}: is this host's copy of the ignored file {path}, whose directory was replaced. The rule \
+                         follow=none turns such copies off"
+                    );
+                    copied.insert(to, line);
+                }
+                Trail::RolledBack(to) if to != path => left.push(format!(
+                    "{path}: is ignored and was left behind by a rollback. {to} is the original from before the \
+                     deployment, and lacks the changes that were made to this copy"
                 )),
                 Trail::Left(to, why) if !exists(&to) => left.push(format!(
                     "{path}: is ignored and was left behind when its directory was replaced, because {why}. The \
                      rule follow=all would bring it to {to}"
                 )),
-                Trail::Copied(..) | Trail::Left(..) => {}
+                _ => {}
             }
         }
+        let mut copied: Vec<_> = copied.into_values().collect();
         for (lines, what) in
             [(&mut copied, "files were copied"), (&mut left, "entries were left behind")]
         {

@@ -16,6 +16,7 @@ use crate::engine::lifecycle::adoption::deleted_id;
 use crate::engine::sightings::ignoring::copies::{self, Readers};
 use crate::engine::sightings::ignoring::departures::joined;
 use crate::engine::sightings::ignoring::pins::{DirectoryKey, Home, Pin};
+use crate::engine::sightings::ignoring::trails::Trail;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Kind};
 use crate::name::{Name, RelPath};
@@ -193,22 +194,36 @@ impl Engine {
         readers: Readers,
     ) -> Placing<()> {
         let (source, target) = (self.dir_step(*from)?, self.dir_step(*to)?);
+        let path = self.path_of_row(*to)?.unwrap_or_default().join(name);
+        let keys = self.key_of(*from)?.zip(self.key_of(*to)?);
+        let Some((entry, there)) =
+            keys.map(|(from, to)| ((from, name.clone()), (to, name.clone())))
+        else {
+            return Err(WaitReason::Undecided.into());
+        };
         if target.stat(name).is_ok() || self.row_at(*to, name)?.is_some() {
+            self.sightings.ignoring.trails.roll_back(&there, entry, path);
+            self.save_trails();
             return Ok(());
         }
         self.pin_in_target(name, *from, *to)?;
         let mut names = vec![name.clone()];
         names.extend(self.side_files_to_follow((*from, &source), name)?);
-        let path = target.path().join(name);
-        match copies::copy(names, (&source, &target), &self.disk.staging, readers) {
+        let trail = match copies::copy(names, (&source, &target), &self.disk.staging, readers) {
             Ok(()) => {
                 if self.may_log() {
                     log::info!("event=ignored_copied_back path=\"{path}\"");
                 }
+                Trail::CopiedByRule(path)
             }
             Err(why) => {
                 log::warn!("event=ignored_not_copied_back path=\"{path}\" reason=\"{why}\"");
+                Trail::Left(path, why.to_string())
             }
+        };
+        if self.untracks() {
+            self.sightings.ignoring.trails.insert(entry, trail);
+            self.save_trails();
         }
         Ok(())
     }

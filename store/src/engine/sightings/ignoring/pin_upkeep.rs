@@ -10,7 +10,7 @@ use crate::engine::sightings::ignoring::RuleChange;
 use crate::engine::sightings::ignoring::pins::{DirectoryKey, HOME_MS, PinnedPaths, RuleEdit};
 use crate::engine::state::Engine;
 use crate::folder::FolderError;
-use crate::name::Name;
+use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
 
 /// The file in the state directory. The index would not do: a kill loses its latest changes, but not the rows.
@@ -122,6 +122,11 @@ impl Engine {
         let pins = &self.sightings.ignoring.pins;
         Ok(pins.has_names()
             && self.key_of(parent)?.is_some_and(|key| pins.get(key, name).is_some()))
+    }
+
+    /// Whether no rule matches a path that is ignored on this disk. Nodes before that level cannot be told so.
+    pub(in crate::engine) fn is_only_pinned(&self, path: &RelPath, is_directory: bool) -> bool {
+        self.untracks() && self.sightings.ignoring.here.by(path, is_directory).is_none()
     }
 
     /// Adds the pins to the rules by path, and sends both to the watcher if they changed.

@@ -36,6 +36,10 @@ pub(super) enum Trail {
     Copied(RelPath, Stamp),
     /// It did not follow to the path, for this reason.
     Left(RelPath, String),
+    /// It was copied to the path under `follow=all`. It never goes with its directory: it may have entries or side files.
+    CopiedByRule(RelPath),
+    /// It is a copy, and a rollback has brought its original back to the path.
+    RolledBack(RelPath),
 }
 
 /// The trails of this host.
@@ -59,6 +63,16 @@ impl Trails {
         if self.entries.get(&key).map_or(self.entries.len() < TRAILS_MAX, |old| *old != trail) {
             self.entries.insert(key, trail);
             self.is_unsaved = true;
+        }
+    }
+
+    /// Notes that `original` is at `path` again, where `copy` was.
+    pub(super) fn roll_back(&mut self, original: &EntryKey, copy: EntryKey, path: RelPath) {
+        let was_copied =
+            matches!(self.get(original), Some(Trail::Copied(..) | Trail::CopiedByRule(_)));
+        self.remove(original);
+        if was_copied {
+            self.insert(copy, Trail::RolledBack(path));
         }
     }
 

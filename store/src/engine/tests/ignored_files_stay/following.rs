@@ -123,3 +123,19 @@ fn a_cluster_of_the_former_level_keeps_its_behaviour_by_a_rule() {
     run(&mut fleet, Pace::StepByStep, &["mv site old", "put site/index"]);
     assert_eq!(secrets(&mut fleet, 1), [KEY]);
 }
+
+#[test]
+fn the_deploying_host_names_its_copies_and_those_that_a_rollback_leaves_behind() {
+    for rule in ["follow=files", "follow=all"] {
+        let mut fleet = site(BY_NAME);
+        set_rule(&mut fleet, "/site", rule);
+        run(&mut fleet, Pace::StepByStep, &SWAP);
+        assert!(says(&mut fleet, 0, "site/config/key: is this host's copy"), "{rule}");
+        fleet.hosts[0].write(KEY, "secret 0, edited");
+        run(&mut fleet, Pace::StepByStep, &["mv site bad", "mv old site"]);
+        assert!(
+            says(&mut fleet, 0, "bad/config/key: is ignored and was left behind by a rollback"),
+            "{rule}"
+        );
+    }
+}

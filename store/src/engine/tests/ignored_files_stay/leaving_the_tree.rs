@@ -4,12 +4,14 @@ use std::fs;
 use std::time::SystemTime;
 
 use super::{
-    BY_NAME, Fleet, KEY, Level, NESTED, Pace, TOP_RULES, is_in_log, pair, pair_at, rel, run,
-    secrets, set_rule, share, site_on,
+    BY_NAME, BY_PATH, Fleet, KEY, Level, NESTED, Pace, TOP_RULES, is_in_log, pair, pair_at, rel,
+    run, secrets, set_rule, share, site_on,
 };
 use crate::breaker::HoldRule;
 use crate::content_id::ContentId;
 use crate::engine::ports::{Answer, HeldFiles, HoldChoice, Query};
+use crate::observation::{Hint, Observation, Sighting};
+use crate::why::Reason;
 
 fn with_logs(mut fleet: Fleet, count: usize) -> Fleet {
     fs::create_dir(fleet.hosts[0].path("logs")).unwrap();
@@ -110,4 +112,36 @@ fn ignore_files_that_are_written_one_after_another_count_together() {
     share(&mut fleet, 0, TOP_RULES, "[0-2]\n");
     share(&mut fleet, 0, "logs/.pickboxignore", "[3-5]\n");
     assert_eq!(["logs/0", "logs/3"].map(|path| is_in_log(&mut fleet, path)), [false, true]);
+}
+
+#[test]
+fn a_former_ignore_file_releases_nothing_if_it_is_deleted_and_made_again() {
+    for (hint, rules, is_released) in [
+        (Hint::DELETED, "*.o\n", false),
+        (Hint::DELETED, "# never seen before\n", true),
+        (Hint::WROTE, "*.o\n", true),
+    ] {
+        let mut fleet = pair_at(Level::UNTRACK);
+        share(&mut fleet, 0, TOP_RULES, "*.o\n");
+        let mut fleet = site_on(fleet, BY_NAME);
+        fleet.hosts[0].write(TOP_RULES, rules);
+        let Some(Sighting::Saw(seen)) = fleet.see(0, &rel(TOP_RULES)) else { panic!("no file") };
+        fleet.tell(0, Sighting::Saw(Observation { hint, ..seen }));
+        fleet.converge();
+        assert_eq!(is_in_log(&mut fleet, KEY), is_released, "{hint:?} {rules:?}");
+        let reasons = fleet.hosts[1].engine().facts_of(&rel(KEY)).unwrap().reasons;
+        assert_eq!(reasons.contains(&Reason::StaysIgnored), !is_released, "{reasons:?}");
+    }
+}
+
+#[test]
+fn an_edit_releases_a_file_whose_directory_was_ignored_too() {
+    let mut fleet = site_on(pair_at(Level::UNTRACK), BY_PATH);
+    fs::remove_file(fleet.hosts[1].path(KEY)).unwrap();
+    run(&mut fleet, Pace::StepByStep, &["rm .pickboxignore"]);
+    share(&mut fleet, 0, TOP_RULES, "config/\n");
+    fleet.converge();
+    share(&mut fleet, 0, TOP_RULES, "# none\n");
+    fleet.converge();
+    assert!(is_in_log(&mut fleet, KEY));
 }
