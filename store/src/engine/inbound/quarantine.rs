@@ -501,7 +501,7 @@ impl Engine {
         self.look_again(id)
     }
 
-    pub(super) fn is_directory(&self, id: LocalId) -> Result<bool, Fatal> {
+    pub(in crate::engine) fn is_directory(&self, id: LocalId) -> Result<bool, Fatal> {
         let seen = self.row(id)?.and_then(|row| row.seen);
         Ok(id == LocalId::ROOT || seen.is_some_and(|seen| seen.stat.kind == Kind::Directory))
     }

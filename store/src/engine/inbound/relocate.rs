@@ -14,7 +14,7 @@ use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::{Agreed, Base};
 use crate::record::{Body, FileId, Record};
 
-/// The most rows below a deleted directory that are searched for one that moves out of it.
+/// The most rows below a deleted directory that are searched for those that move out of it.
 const CYCLE_ROWS_MAX: usize = 65_536;
 
 impl Engine {
@@ -70,7 +70,12 @@ impl Engine {
         if both_directories {
             return Ok(Some(other));
         }
-        self.take_away(other)?;
+        match or_waits(self.take_away(other))? {
+            Err(WaitReason::Undecided) if self.evict_waiting_entries(other)? => {
+                self.take_away(other)?;
+            }
+            taken => taken?,
+        }
         Ok(None)
     }
 
@@ -132,30 +137,30 @@ impl Engine {
         Ok(())
     }
 
-    /// The row of a file that leaves a deleted directory for the name of another one, which still has an entry that
-    /// moves too. That entry may be waiting for the name of the first directory.
-    fn may_block_in_turn(
-        &self,
-        local: LocalId,
-        (parent, name): (LocalId, &Name),
-    ) -> Result<Option<Placed>, Fatal> {
-        let Some((row, (other, there))) = self.row(local)?.zip(self.row_at(parent, name)?) else {
-            return Ok(None);
-        };
-        let is_deleted = |row: &Placed| Ok::<_, Fatal>(row.base.is_some() && !self.is_logged(row)?);
-        if !self.row(row.parent)?.map_or(Ok(false), |above| is_deleted(&above))?
-            || !is_deleted(&there)?
-        {
-            return Ok(None);
-        }
-        for below in self.rows().below(other, CYCLE_ROWS_MAX)?.unwrap_or_default() {
-            if self.file_of(below)?.is_some_and(|file| self.inbound.stuck.get(file).is_some())
-                && self.row(below)?.map_or(Ok(false), |row| self.is_logged(&row))?
+    /// Evicts the entries of a deleted directory that the log has elsewhere, and that have failed to get there. They
+    /// may be waiting, through any number of others, for the file that needs the name of this directory. Returns
+    /// whether there were any.
+    fn evict_waiting_entries(&mut self, directory: LocalId) -> Placing<bool> {
+        let mut has_evicted = false;
+        for id in self.rows().below(directory, CYCLE_ROWS_MAX)?.unwrap_or_default() {
+            let Some((file, row)) = self.file_of(id)?.zip(self.row(id)?) else { continue };
+            // An entry that waits for its turn keeps its name until then.
+            let has_failed = matches!(
+                self.inbound.stuck.get(file),
+                Some(WaitReason::Undecided | WaitReason::DirectoryFirst | WaitReason::Blocked(_))
+            );
+            if has_failed
+                && row.seen.is_some()
+                && !self.pending.is_ahead(id)
+                && self.is_logged(&row)?
+                && !self.row(row.parent)?.map_or(Ok(true), |above| self.is_logged(&above))?
+                && !self.is_ignored_row(id, &row)?
             {
-                return Ok(Some(row));
+                self.evict(id, row)?;
+                has_evicted = true;
             }
         }
-        Ok(None)
+        Ok(has_evicted)
     }
 
     /// Moves a file to its path in the log.
@@ -172,13 +177,7 @@ impl Engine {
                 // The directory at the new name cannot go before this file is out of it.
                 self.evict(local, row.clone())?;
             }
-            let freed = or_waits(self.free_name(parent, &record.name, None))?;
-            if freed == Err(WaitReason::Undecided)
-                && let Some(row) = self.may_block_in_turn(local, (parent, &record.name))?
-            {
-                self.evict(local, row)?;
-            }
-            if freed?.is_some() {
+            if self.free_name(parent, &record.name, None)?.is_some() {
                 return Err(WaitReason::Undecided.into());
             }
             let Some(current) = self.row(local)? else { return Ok(()) };

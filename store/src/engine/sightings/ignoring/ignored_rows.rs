@@ -320,7 +320,7 @@ impl Engine {
             }
         }
         if let Some(parent) = self.row_of(record.parent)?
-            && self.row(parent)?.is_some_and(|row| row.seen.is_some())
+            && self.is_directory(parent)?
         {
             let moved = or_waits(self.relocate(local, record))?;
             // A directory with entries cannot go to the history, so it waits for what is in its way.
