@@ -138,12 +138,11 @@ impl Engine {
     fn row_with_forgotten_work(&self) -> Result<Option<String>, Fatal> {
         let rows = self.tables()?.page(None, CHECKED_MAX)?;
         for (id, _) in rows.into_iter().filter(|_| self.has_scanned()) {
-            if let Some(lost) = self.forgotten_directory(id)? {
-                return Ok(Some(format!("{id:?} is on the disk, but {lost:?} is lost for good")));
+            let Some(row) = self.row(id)? else { continue };
+            if let Some(lost) = self.abandoned_by(&row)?.filter(|_| row.seen.is_some()) {
+                return Ok(Some(format!("{id:?} is on the disk, but {lost:?} above it is gone")));
             }
-            if let Some(row) = self.row(id)?
-                && let Some(decision) = self.forgotten_work(id, &row)?
-            {
+            if let Some(decision) = self.forgotten_work(id, &row)? {
                 return Ok(Some(format!(
                     "{id:?} ({}) needs {decision}, and nothing is pending",
                     self.shown_path(id)?
@@ -151,15 +150,6 @@ impl Engine {
             }
         }
         Ok(None)
-    }
-
-    /// The row itself or a directory above it, if that has left its place and nothing will decide about it.
-    fn forgotten_directory(&self, id: LocalId) -> Result<Option<LocalId>, Fatal> {
-        let Some(row) = self.row(id)?.filter(|row| row.seen.is_some() && id != LocalId::ROOT)
-        else {
-            return Ok(None);
-        };
-        Ok(self.lost_on_the_way(row.parent)?.filter(|lost| !self.pending.is_missing(*lost)))
     }
 
     /// The rows in flight are those of the proposal in flight.

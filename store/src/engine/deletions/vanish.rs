@@ -110,6 +110,24 @@ impl Engine {
         self.vanished(id)
     }
 
+    /// The directory above a row that has left its place although it is not missing, so that nothing will decide about
+    /// the rows below it.
+    pub(in crate::engine) fn abandoned_by(&self, row: &Placed) -> Result<Option<LocalId>, Fatal> {
+        Ok(self.lost_on_the_way(row.parent)?.filter(|lost| !self.pending.is_missing(*lost)))
+    }
+
+    /// A row waits for its directory. If that is gone, no event will end the wait, so the row counts as missing.
+    pub(in crate::engine) fn check_directory_of(&mut self, id: LocalId) -> Result<(), Fatal> {
+        if let Some(row) = self.row(id)?
+            && !self.pending.is_missing(id)
+            && self.abandoned_by(&row)?.is_some()
+        {
+            log::warn!("event=directory_gone name=\"{}\"", row.name);
+            self.mark_missing(id);
+        }
+        Ok(())
+    }
+
     /// Whether a directory is on the disk and its path leads to it, according to the rows.
     pub(in crate::engine) fn is_standing(&self, directory: LocalId) -> Result<bool, Fatal> {
         Ok(self.lost_on_the_way(directory)?.is_none())
@@ -117,10 +135,7 @@ impl Engine {
 
     /// The first directory on the way up that is not at its path. A look at a name below it would examine another file
     /// that has the same path now.
-    pub(in crate::engine) fn lost_on_the_way(
-        &self,
-        directory: LocalId,
-    ) -> Result<Option<LocalId>, Fatal> {
+    fn lost_on_the_way(&self, directory: LocalId) -> Result<Option<LocalId>, Fatal> {
         let mut at = directory;
         for _ in 0..DEPTH_MAX {
             if matches!(at, LocalId::ROOT | LocalId::QUARANTINE) {
@@ -142,10 +157,8 @@ impl Engine {
         if row.seen.is_some() {
             self.directory_edited(row.parent);
         }
-        let was_directory = row.seen.as_ref().is_none_or(|seen| seen.stat.kind == Kind::Directory);
-        if was_directory {
-            self.children_vanish(id)?;
-        }
+        // A file has rows below it if it has just replaced a directory.
+        self.children_vanish(id)?;
         self.pending.end_missing(id);
         self.outbound.data.remove(id);
         if row.base.is_none() && !self.pending.is_in_flight(id) {

@@ -34,9 +34,21 @@ impl Engine {
             && self.is_directory(id)?
             && self.needs_look_below(id)?
         {
+            self.notice_gone_below(id)?;
             // If this fails, the next sweep tries again.
             let _ = or_waits(self.relocate(id, &Record { name: temporary_name(file), ..record }))?;
             self.ask_rescan(id)?;
+        }
+        Ok(())
+    }
+
+    /// Takes in the entries that a user removed before their directory left the folder. The directory's own place may be
+    /// below one of them.
+    fn notice_gone_below(&mut self, directory: LocalId) -> Result<(), Fatal> {
+        for (parent, name) in self.sightings.lookups.names() {
+            if self.rows().is_within(parent, directory)? && self.is_absent(parent, &name) {
+                self.gone_at(parent, &name)?;
+            }
         }
         Ok(())
     }

@@ -111,6 +111,9 @@ impl Engine {
                 Drafted::Full => break,
                 Drafted::Blocked(blocker) => {
                     self.pending.block(id, blocker);
+                    if blocker == Blocker::Directory {
+                        self.check_directory_of(id)?;
+                    }
                     waiting += 1;
                 }
                 Drafted::Taken => draft.ring_is_closed(),

@@ -21,6 +21,10 @@ impl PendingLookups {
         self.0.is_empty()
     }
 
+    pub(in crate::engine) fn names(&self) -> Vec<(LocalId, Name)> {
+        self.0.keys().cloned().collect()
+    }
+
     /// The directory of each name.
     pub(in crate::engine) fn directories(&self) -> impl Iterator<Item = LocalId> {
         self.0.keys().map(|(parent, _)| *parent)

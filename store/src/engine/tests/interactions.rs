@@ -870,3 +870,27 @@ fn what_was_closed_to_its_daemon_is_closed_everywhere() {
     fleet.converge();
     assert_eq!(fleet.hosts[1].read("f"), "more");
 }
+
+#[test]
+fn a_new_file_does_not_wait_for_a_directory_that_is_gone() {
+    let mut fleet = Fleet::new(2);
+    std::fs::create_dir(fleet.hosts[0].path("z")).unwrap();
+    share(&mut fleet, 0, "z/f", "one");
+    let engine = fleet.hosts[0].engine();
+    let [directory, file] = ["z", "z/f"].map(|it| engine.resolve_local(&rel(it)).unwrap().unwrap());
+    let row = Placed { base: None, ..engine.row(file).unwrap().unwrap() };
+    std::fs::remove_dir_all(fleet.hosts[0].path("z")).unwrap();
+    fleet.converge();
+    // The directory is settled, and a new file in it is not.
+    let engine = fleet.hosts[0].engine();
+    let name = Name::new("z").unwrap();
+    let gone = Placed { parent: LocalId::ROOT, name, seen: None, base: None, hold: None };
+    engine.set_row(directory, Some(&gone)).unwrap();
+    engine.set_row(file, Some(&row)).unwrap();
+    engine.settle(file).unwrap();
+    for _ in 0..3 {
+        fleet.pass(0, 1_000);
+    }
+    assert_eq!(fleet.hosts[0].engine().row(file).unwrap(), None);
+    fleet.assert_same();
+}
