@@ -8,7 +8,7 @@ use pickbox_store::engine::Event;
 use pickbox_store::engine::ports::{Freshness, HoldChoice, Query, Request, Scope};
 use pickbox_store::folder::Kind;
 use pickbox_store::folder::simulated::FileSystem;
-use pickbox_store::ignored::{IGNORE_FILE, Ignored, Rules, line_for};
+use pickbox_store::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, line_for};
 use pickbox_store::name::RelPath;
 use pickbox_store::record::Body;
 use pickbox_store::scrub::ScrubKind;
@@ -168,7 +168,13 @@ impl World {
             named.extend(above.filter(|_| names_directories).chain([path]));
         }
         let lines = named.into_iter().filter_map(|path| line_for(&RelPath::new(path).ok()?));
-        lines.map(|line| line + "\n").collect()
+        // What does not fit into one ignore file is left for the next round.
+        let mut room = IGNORE_BYTES_MAX;
+        let fits = |line: &String| {
+            room = room.saturating_sub(u64::try_from(line.len()).unwrap_or(u64::MAX));
+            room > 0
+        };
+        lines.map(|line| line + "\n").take_while(fits).collect()
     }
 
     /// At rest the log's tree has no ignored path, and some host can supply each of its contents.
@@ -237,16 +243,38 @@ impl World {
             settled &= status.live && status.undecided + status.unplaced == 0;
             // What could not be read while calls were refused can be by now, and is tried again.
             settled &= status.left_out == 0;
+            if status.left_out > 0 {
+                self.remove_long_rules(at);
+            }
             settled &= host.next == self.log.len();
         }
         Ok(settled)
+    }
+
+    /// A user deletes the ignore files that the status reports as too long. A file may grow while a client renames it.
+    fn remove_long_rules(&self, at: usize) {
+        for (path, body) in bodies(&self.hosts[at].fs, "folder") {
+            if path.ends_with(IGNORE_FILE)
+                && matches!(body, Body::File { size, .. } if size > IGNORE_BYTES_MAX)
+            {
+                let mut people = lock(&self.hosts[at].people);
+                people.deeds += 1;
+                people.delete(&format!("folder/{path}"));
+            }
+        }
     }
 
     /// A user deletes what only this host has where ignore rules apply, since an ignored file may be in the way.
     fn remove_ignored_obstacles(&self, at: usize) {
         let (host, tree) = (&self.hosts[at], self.log.newest_tree());
         for (path, body) in bodies(&host.fs, "folder") {
-            let is_local = tree.get(&path).is_none_or(|(_, agreed)| *agreed != body);
+            // An ignored directory may have the name of one in the log. Once its files are gone, it is empty.
+            let lacks_all_entries = || {
+                host.fs.names(&format!("folder/{path}")).is_ok_and(|names| names.is_empty())
+                    && tree.keys().any(|it| it.starts_with(&format!("{path}/")))
+            };
+            let is_local =
+                tree.get(&path).is_none_or(|(_, agreed)| *agreed != body) || lacks_all_entries();
             if is_local && !self.is_replicated(&path, Some(&body)) {
                 let mut people = lock(&host.people);
                 people.deeds += 1;

@@ -232,11 +232,31 @@ impl Engine {
                     return Ok(Some(Answer::Ignored(rule)));
                 }
             }
-            if is_too_long(step) {
+            if self.makes_long_rules(step)? {
                 return Ok(Some(Answer::RulesTooLong));
             }
         }
         Ok(None)
+    }
+
+    /// Whether a step makes an ignore file that is too long to be applied.
+    fn makes_long_rules(&self, step: &Step<FileContent>) -> Result<bool, Fatal> {
+        if !step.target().split().is_some_and(|(_, name)| is_ignore_file(&name)) {
+            return Ok(false);
+        }
+        let size = match step {
+            Step::Put { content, .. } => content.size(),
+            Step::Rename(from, _) => {
+                let record =
+                    self.index.resolve(from)?.map_or(Ok(None), |id| self.index.record(id))?;
+                match record.map(|record| record.body) {
+                    Some(Body::File { size, .. }) => size,
+                    _ => 0,
+                }
+            }
+            _ => 0,
+        };
+        Ok(size > IGNORE_BYTES_MAX)
     }
 
     /// A file with this content, as it goes into an entry.
@@ -250,10 +270,4 @@ impl Engine {
         let mtime = wall_time(&self.disk.folder);
         Attributes { mode: FILE_MODE, mtime, ..Attributes::default() }
     }
-}
-
-/// Whether a step writes ignore rules that are too long to be applied.
-fn is_too_long(step: &Step<FileContent>) -> bool {
-    let Step::Put { path, content } = step else { return false };
-    content.size() > IGNORE_BYTES_MAX && path.split().is_some_and(|(_, name)| is_ignore_file(&name))
 }

@@ -1,9 +1,11 @@
 //! `.pickboxignore`: what is ignored is asleep, on every host, and nothing of it is lost.
 
+use super::files::transact;
 use super::fleet::{Fleet, rel, share};
 use crate::content_id::ContentId;
 use crate::engine::Event;
 use crate::engine::ports::{Answer, Query};
+use crate::files::Step;
 
 const RULES: &str = ".pickboxignore";
 
@@ -267,6 +269,9 @@ fn a_client_is_refused_by_the_line_that_ignores_its_path() {
     let Answer::Committed(_) = fleet.ask(1, put) else { panic!() };
     let put = Query::Put { path: rel(RULES), data: vec![b'x'; 40_000] };
     assert_eq!(fleet.ask(1, put), Answer::RulesTooLong);
+    share(&mut fleet, 0, "large", &"x".repeat(40_000));
+    let rename = transact(vec![Step::Rename(rel("large"), rel(RULES))]);
+    assert_eq!(fleet.ask(1, Query::File(rename)), Answer::RulesTooLong);
 }
 
 /// A file of rules that is too long stays here alone; the rules before it stay in force.
