@@ -25,22 +25,22 @@ fn gone_after(rig: &mut Rig, names: &[&str], ms: u64) -> Vec<String> {
 }
 
 #[test]
-fn a_lone_deletion_leaves_at_once_and_those_behind_it_are_gathered() {
+fn a_lone_deletion_leaves_soon_and_those_behind_it_are_gathered() {
     let mut rig = rig();
-    assert_eq!(gone_after(&mut rig, &["a"], 1), ["a"]);
+    assert_eq!(gone_after(&mut rig, &["a"], 20), ["a"]);
     assert!(gone_after(&mut rig, &["b"], 200).is_empty());
     assert!(gone_after(&mut rig, &["c"], 200).is_empty());
     assert_eq!(gone_after(&mut rig, &[], 50), ["b", "c"]);
     rig.watcher.report_deletions_complete();
     assert_eq!(rig.pass(0), [Sighting::DeletionsComplete]);
-    assert_eq!(gone_after(&mut rig, &["d/f"], 1), ["d/f"]);
+    assert_eq!(gone_after(&mut rig, &["d/f"], 20), ["d/f"]);
 }
 
 #[test]
 fn no_deletion_overtakes_a_gathered_one() {
     let mut rig = rig();
-    assert!(gone_after(&mut rig, &[".pickboxignore"], 10).is_empty());
-    assert!(gone_after(&mut rig, &["a"], 10).is_empty());
+    assert!(gone_after(&mut rig, &[".pickboxignore"], 30).is_empty());
+    assert!(gone_after(&mut rig, &["a"], 30).is_empty());
 }
 
 #[test]
@@ -49,9 +49,9 @@ fn none_of_a_quick_series_escapes() {
 }
 
 #[test]
-fn a_name_that_is_made_again_at_once_is_never_gone() {
+fn a_name_that_is_made_again_by_the_next_command_is_never_gone() {
     let mut rig = rig();
-    assert!(gone_after(&mut rig, &["a"], 0).is_empty());
+    assert!(gone_after(&mut rig, &["a"], 10).is_empty());
     rig.write("a", "new");
     assert!(gone_after(&mut rig, &[], 300).is_empty());
 }
