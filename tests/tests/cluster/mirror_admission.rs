@@ -84,7 +84,10 @@ fn a_mirror_is_served_by_any_node_and_listed_by_all_until_it_is_revoked() {
     cluster.assert_prints(1, &["mirrors", "revoke", "edge"], 0, &["Revoked"]);
     assert_eq!(stream.read(&mut [0]).unwrap(), 0, "the connection is closed");
     for node in &hello.nodes {
-        assert!(connect(&node.address, &edge, node.key, None).unwrap_err().contains("revoked"));
+        // The command returns when a majority has the change. A node lets the mirror in until it has applied it.
+        cluster.await_that("each node refuses the mirror", |_| {
+            connect(&node.address, &edge, node.key, None).is_err_and(|it| it.contains("revoked"))
+        });
     }
     assert!(enrol(&edge, &token, "edge").is_err(), "its token went with it");
     cluster.assert_prints(2, &["mirrors", "revoke", "edge"], 1, &["no mirror named edge"]);
