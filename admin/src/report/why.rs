@@ -165,6 +165,9 @@ fn held_overwrite(id: &str) -> String {
     )
 }
 
+const STAYS_IGNORED: &str = "That rule was lost, or a directory above was moved, but it stays ignored on this \
+    host. `pickbox status` says how to replicate it.";
+
 /// One sentence or two.
 fn reason(reason: &Reason) -> String {
     match reason {
@@ -198,9 +201,7 @@ fn reason(reason: &Reason) -> String {
         Reason::Ignored { file, line, pattern } => {
             format!("It is ignored because of line {line} of {file} ({pattern}).")
         }
-        Reason::StaysIgnored => "That rule was lost, or a directory above was moved, but it stays \
-            ignored on this host. `pickbox status` says how to replicate it."
-            .to_owned(),
+        Reason::StaysIgnored => STAYS_IGNORED.to_owned(),
         Reason::Special(path) => {
             format!("{path} is a pipe, socket or device, and those are not replicated.")
         }

@@ -1,6 +1,7 @@
 //! Brings mode, owner, times and extended attributes of a file to what the log says.
 
 use crate::engine::disk::long_lists::with_long_lists;
+use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::state::Engine;
@@ -51,6 +52,7 @@ impl Engine {
             Ok(seen) => seen,
             Err(error) => return self.attributes_interrupted(local, &wanted, error),
         };
+        self.inbound.half_set.remove(&local);
         if !seen.is_whole() {
             log::debug!("event=attributes_differ name=\"{}\"", row.name);
         }
@@ -141,8 +143,33 @@ impl Engine {
         if let Some(row) = self.with_attributes_set(&row, wanted) {
             self.set_row(local, Some(&row))?;
             self.settle(local)?;
+        } else if let Some(seen) = &row.seen {
+            // The file may be unreadable now, so the next look has to tell.
+            self.inbound.half_set.insert(local, (seen.stat.ctime, wanted.clone()));
         }
         self.examine_and_wait(error, row.parent, &row.name)
+    }
+
+    /// Takes into the base of a row what its file shows of the attributes that an interrupted attempt was setting.
+    pub(in crate::engine) fn adopt_half_set(
+        &mut self,
+        local: LocalId,
+        row: &mut Placed,
+    ) -> Result<(), Fatal> {
+        let (Some((ctime, wanted)), Some(seen), Some(base)) =
+            (self.inbound.half_set.get(&local), &row.seen, &mut row.base)
+        else {
+            return Ok(());
+        };
+        let common = partly_set(&base.view.attributes, wanted, &seen.attributes());
+        if seen.stat.ctime != *ctime {
+            self.inbound.half_set.remove(&local);
+        }
+        if common == base.view.attributes {
+            return Ok(());
+        }
+        base.view.attributes = common;
+        self.set_row(local, Some(row))
     }
 
     /// The row of a file after an interrupted attempt to set `wanted`: the attributes that the disk shows of them are

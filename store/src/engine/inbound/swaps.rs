@@ -130,12 +130,13 @@ impl Engine {
         if self.successor_of(other, &there)?.is_none()
             || self.is_logged(&there)?
             || self.is_ignored_row(other, &there)?
-            // The rule `follow` decides about the ignored files of a deleted directory, and their pins go with them.
-            || there.base.is_some() && (self.sightings.ignoring.has_pins() || self.holds_only_ignored(other, &there)?)
         {
             return Ok(None);
         }
-        match self.fit(other, local)? {
+        // The rule `follow` decides about the ignored files of a deleted directory, and their pins go with them.
+        let stays_apart = there.base.is_some()
+            && (self.sightings.ignoring.has_pins() || self.holds_only_ignored(other, &there)?);
+        match if stays_apart { Fit::Never } else { self.fit(other, local)? } {
             Fit::Now => {}
             Fit::Later => return Ok(None),
             Fit::Never => {
@@ -213,8 +214,13 @@ impl Engine {
                     (Ok(stat), ..) if stat.kind == Kind::Directory => {
                         // An ignored directory never gets a row.
                         let path = self.path_of_row(from)?.unwrap_or_default().join(&name);
-                        let is_ignored = self.ignored_here(&path, true)?.is_some();
-                        return Ok(if is_ignored { Fit::Never } else { Fit::Later });
+                        if self.ignored_here(&path, true)?.is_some() {
+                            return Ok(Fit::Never);
+                        }
+                        // The report may never come by itself: the watcher does not look into quarantine.
+                        self.ask_while_waiting(from, &name)?;
+                        self.ask_while_waiting(into, &name)?;
+                        return Ok(Fit::Later);
                     }
                     _ => return Ok(Fit::Never),
                 }

@@ -261,6 +261,7 @@ impl Engine {
 
     /// Ends all work for a row that neither the disk nor the log has any more.
     pub(in crate::engine) fn forget_local(&mut self, id: LocalId) {
+        self.inbound.half_set.remove(&id);
         self.cancel_offer(id);
         self.pending.withdraw(id);
         self.order.content_is_sent(id);

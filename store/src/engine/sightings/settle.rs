@@ -38,6 +38,7 @@ impl Engine {
             return Ok(());
         }
         self.note_long_lists(id, &row);
+        self.adopt_half_set(id, &mut row)?;
         if let Some(base) = self.known_before(id, &row)? {
             if base.view.body == Body::Directory {
                 self.directory_joined(id);
