@@ -89,11 +89,15 @@ impl Engine {
         self.is_kept(content, &kept)
     }
 
-    fn is_kept(&mut self, content: ContentId, kept: &Result<Stored, FolderError>) -> bool {
-        // A version can leave the folder long after it was forgotten, for example when it is no longer ignored.
+    /// A version can reach the history long after it was forgotten: it was ignored, or a program had it open.
+    fn drop_if_forgotten(&self, content: ContentId) {
         if self.is_live() && self.index.is_forgotten(content).unwrap_or(false) {
             drop(self.disk.history.drop_object(content));
         }
+    }
+
+    fn is_kept(&mut self, content: ContentId, kept: &Result<Stored, FolderError>) -> bool {
+        self.drop_if_forgotten(content);
         if let Err(error) = kept
             && self.may_log()
         {
@@ -302,7 +306,9 @@ impl Engine {
                 return self.look_again(id);
             }
             Some(Body::File { content, .. }) => {
-                self.disk.history.keep(&self.disk.quarantine, &row.name, *content).map(drop)
+                let kept = self.disk.history.keep(&self.disk.quarantine, &row.name, *content);
+                self.drop_if_forgotten(*content);
+                kept.map(drop)
             }
             _ => self.disk.quarantine.unlink(&row.name),
         };
