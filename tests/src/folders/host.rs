@@ -57,6 +57,9 @@ pub(super) struct Up {
     life: u64,
 }
 
+/// The most waiting requests that the watcher gets one by one.
+const SINGLE_ASKS_MAX: usize = 256;
+
 /// One node.
 pub(super) struct Host {
     pub(super) at: usize,
@@ -361,7 +364,9 @@ impl Host {
         let now = epoch + Duration::from_micros(now_us);
         let mut failed = None;
         self.with(now_us, |up| {
-            if let Some(ask) = up.asks.pop_front() {
+            // One at a time gives more orders. A real turn takes all, so it never falls behind repeated requests.
+            let count = if up.asks.len() > SINGLE_ASKS_MAX { up.asks.len() } else { 1 };
+            for ask in up.asks.drain(..count.min(up.asks.len())) {
                 up.watch.ask(ask, now);
             }
             up.take_sightings();
