@@ -93,7 +93,7 @@ pub(super) fn deletions(cluster: &Cluster, count: usize, floor: &Sample) -> Row 
         edit(cluster, number, None)
     });
     let median = Sample::new(deletions.collect()).percentile(50);
-    Row::times("deletion p50, paced", median, floor.percentile(50), "as an edit")
+    Row::times("deletion p50, paced", median, floor.percentile(50), "20 ms more")
 }
 
 /// From before a file is written, or deleted for `None`, until all others show that.
