@@ -56,10 +56,8 @@ pub(crate) enum NameEvent {
     /// A file was renamed to this name. Contains the hint of its former name, if that was in the
     /// folder.
     MovedHere(Option<Hint>),
-    /// The name was renamed to another name, or its directory was removed.
+    /// The name was deleted, or renamed to another name.
     Went,
-    /// The file with this name was deleted.
-    Deleted,
     /// Mode, owner, times or link count changed.
     Attributes,
     /// A walk found it or the store asked for it, with these reasons.
@@ -323,7 +321,7 @@ impl Marks {
             return self.note_new(key, what, now);
         };
         let Some(mut mark) = self.remove(id) else { return Noted::Merged };
-        if matches!(what, NameEvent::Went | NameEvent::Deleted) && mark.born {
+        if what == NameEvent::Went && mark.born {
             return Noted::Vanished;
         }
         self.merge(&mut mark, what, now);
@@ -394,13 +392,10 @@ impl Marks {
                 mark.forget_writer();
                 mark.wait = at_once;
             }
-            NameEvent::Went | NameEvent::Deleted => {
+            NameEvent::Went => {
                 self.went_count += 1;
                 // In an exchange the name is back at once.
                 mark.hint = Hint::WENT.with(mark.hint.only(Hint::ASKED.with(CHANGED)));
-                if what == NameEvent::Deleted {
-                    mark.hint = mark.hint.with(Hint::DELETED);
-                }
                 (mark.created, mark.handed) = (None, None);
                 mark.forget_writer();
                 mark.wait = Wait::Deletes(order);
@@ -874,8 +869,6 @@ mod tests {
         script.note(1, "g", Went);
         script.note(2, "g", MovedHere(None));
         assert_eq!(script.take(2), [("g".into(), Hint::WENT.with(Hint::MOVED_HERE))]);
-        script.notes(3, "h", &[NameEvent::Deleted, Created, Modified, Closed]);
-        assert_eq!(script.take(3), [("h".into(), expected.with(Hint::DELETED))]);
     }
 
     /// trap T8: a file that is created and deleted between two checks is not reported...

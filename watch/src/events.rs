@@ -302,7 +302,7 @@ fn plain(mask: EventMask) -> Option<NameEvent> {
         (EventMask::CREATE, NameEvent::Created),
         (EventMask::CLOSE_WRITE, NameEvent::Closed),
         (EventMask::MODIFY, NameEvent::Modified),
-        (EventMask::DELETE, NameEvent::Deleted),
+        (EventMask::DELETE, NameEvent::Went),
         (EventMask::ATTRIB, NameEvent::Attributes),
     ];
     meanings.into_iter().find(|(bit, _)| mask.contains(*bit)).map(|(_, what)| what)

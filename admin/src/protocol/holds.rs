@@ -94,6 +94,18 @@ impl HoldReport {
         (self.files, self.directories) == (1, 0) && self.paths.iter().any(is_rules)
     }
 
+    /// Whether it holds the rename of a directory to a path at which many of its files are ignored.
+    #[must_use]
+    pub fn is_of_rename(&self) -> bool {
+        (self.files, self.directories, self.paths.len()) == (0, 1, 1)
+    }
+
+    /// Whether it holds a change after which many files would be ignored.
+    #[must_use]
+    pub fn ignores_files(&self) -> bool {
+        self.is_of_rules() || self.is_of_rename()
+    }
+
     /// The directory that has all its files. If that is the top of the folder, the one that has most of those named.
     #[must_use]
     pub fn directory(&self) -> RelPath {

@@ -116,7 +116,7 @@ impl HoldList {
             format!(
                 "No deletions are held on {nodes}, and no overwrites. A new hold takes a few seconds to appear here.\n"
             )
-        } else if self.holds.iter().any(|hold| hold.overwritten > 0 || hold.is_of_rules()) {
+        } else if self.holds.iter().any(|hold| hold.overwritten > 0 || hold.ignores_files()) {
             let mut text = hold_table(&self.holds);
             text.extend(self.holds.iter().map(advice));
             text
@@ -127,7 +127,7 @@ impl HoldList {
                 hold_table(&self.holds)
             )
         };
-        text.extend(self.holds.iter().filter(|hold| !hold.is_of_rules()).map(exemption));
+        text.extend(self.holds.iter().filter(|hold| !hold.ignores_files()).map(exemption));
         text.extend(self.gaps.iter().flat_map(|gap| [gap, "\n"]));
         text
     }
@@ -161,6 +161,14 @@ fn advice(hold: &HoldReport) -> String {
             "\n{id}: new ignore rules on {node} would stop the replication of many files, and remove them from mirrors \
              and copies.\nTo list them:\n  pickbox held --files {id}\nTo apply the rules:\n  pickbox approve {id}\n\
              To restore the former rules:\n  pickbox reject {id}\n"
+        );
+    }
+    if hold.is_of_rename() {
+        return format!(
+            "\n{id}: a directory on {node} was renamed to {}, where many of its files are ignored. Mirrors and copies \
+             would lose them.\nTo list them:\n  pickbox held --files {id}\nTo rename it on all hosts:\n  pickbox approve \
+             {id}\nTo restore its name:\n  pickbox reject {id}\n",
+            some_paths(hold)
         );
     }
     let what = if hold.overwritten > 0 {
@@ -334,6 +342,9 @@ fn summary(hold: &HoldReport) -> String {
     let HoldReport { hold_id, node_id, files, directories, paths, .. } = hold;
     if hold.is_of_rules() {
         return format!("{hold_id}: the ignore rules in {} on {node_id}", some_paths(hold));
+    }
+    if hold.is_of_rename() {
+        return format!("{hold_id}: the rename to {} on {node_id}", some_paths(hold));
     }
     let counted =
         |count: u64, one, many| format!("{count} {}", if count == 1 { one } else { many });

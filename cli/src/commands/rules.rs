@@ -41,8 +41,9 @@ struct ListRules {}
 /// programs do not load them. ignored=disposable lets ignored files be deleted with their directory. order=strict makes
 /// a change wait for the large files that were written before it. open=skip replicates a file only after its writer has
 /// closed it. hold=never lets mass deletions and overwrites pass without approval. follow=none and follow=all say which
-/// ignored entries a directory gets from the one that it replaces. The defaults are conflicts=copy, ignored=keep,
-/// order=relaxed, open=default, hold=default and follow=files.
+/// ignored entries a directory gets from the one that it replaces. unignore=always replicates files whose line has gone
+/// from the ignore file in any way, and unignore=never keeps them on their host. The defaults are conflicts=copy,
+/// ignored=keep, order=relaxed, open=default, hold=default, follow=files and unignore=edit.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "set")]
 struct SetRule {

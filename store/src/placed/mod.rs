@@ -224,7 +224,8 @@ pub enum Hold {
     Overwrite(HoldNote),
     /// A user approved that.
     OverwriteApproved,
-    /// With this content, the ignore file would take too many files out of the tree: a user decides. From level 9 on.
+    /// With this content an ignore file, or with the path that has this hash a directory, would take too many files out
+    /// of the tree: a user decides. From level 9 on.
     Rules(HoldNote, ContentId),
 }
 

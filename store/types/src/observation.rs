@@ -58,8 +58,6 @@ impl Hint {
     pub const WHOLE_ONLY: Self = Self(1 << 12);
     /// A file with several names has changed without an event for this name.
     pub const LINKED: Self = Self(1 << 13);
-    /// With [`Self::WENT`]: the file was deleted, not renamed.
-    pub const DELETED: Self = Self(1 << 14);
 
     /// Whether any of `reasons` is set.
     #[must_use]
@@ -109,7 +107,6 @@ impl std::fmt::Debug for Hint {
             (Self::INCOMPLETE, "incomplete"),
             (Self::WHOLE_ONLY, "whole-only"),
             (Self::LINKED, "linked"),
-            (Self::DELETED, "deleted"),
         ];
         f.debug_set()
             .entries(names.iter().filter(|(hint, _)| self.has(*hint)).map(|(_, name)| *name))

@@ -78,6 +78,18 @@ pub enum Following {
     All,
 }
 
+/// The key `unignore`: when an existing file that no line ignores any more is replicated.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Unignoring {
+    /// After an edit that gave the ignore file new contents.
+    #[default]
+    Edit,
+    /// Whatever became of the ignore file.
+    Always,
+    /// After no change of an ignore file.
+    Never,
+}
+
 /// The values of all keys for one path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
@@ -93,6 +105,8 @@ pub struct Policy {
     pub hold: Holding,
     /// The key `follow`.
     pub follow: Following,
+    /// The key `unignore`.
+    pub unignore: Unignoring,
 }
 
 /// What a rule is about.
@@ -110,12 +124,14 @@ pub enum RuleKey {
     Hold,
     /// See [`Following`].
     Follow,
+    /// See [`Unignoring`].
+    Unignore,
 }
 
 impl RuleKey {
     /// All keys.
-    pub const ALL: [Self; 6] =
-        [Self::Conflicts, Self::Ignored, Self::Order, Self::Open, Self::Hold, Self::Follow];
+    pub const ALL: [Self; 7] =
+        [Self::Conflicts, Self::Ignored, Self::Order, Self::Open, Self::Hold, Self::Follow, Self::Unignore];
 
     /// The key as users write it.
     #[must_use]
@@ -127,6 +143,7 @@ impl RuleKey {
             Self::Open => "open",
             Self::Hold => "hold",
             Self::Follow => "follow",
+            Self::Unignore => "unignore",
         }
     }
 
@@ -135,7 +152,7 @@ impl RuleKey {
     pub fn level(self) -> Level {
         match self {
             Self::Conflicts | Self::Ignored | Self::Order | Self::Open => Level::RULES,
-            Self::Hold | Self::Follow => Level::UNTRACK,
+            Self::Hold | Self::Follow | Self::Unignore => Level::UNTRACK,
         }
     }
 
@@ -155,6 +172,7 @@ impl RuleKey {
             Self::Follow => {
                 [Following::Files, Following::None, Following::All].map(Assignment::Follow).into()
             }
+            Self::Unignore => [Unignoring::Edit, Unignoring::Always, Unignoring::Never].map(Assignment::Unignore).into(),
         }
     }
 }
@@ -184,6 +202,8 @@ pub enum Assignment {
     Hold(Holding),
     /// A value of `follow`.
     Follow(Following),
+    /// A value of `unignore`.
+    Unignore(Unignoring),
 }
 
 impl Assignment {
@@ -197,6 +217,7 @@ impl Assignment {
             Self::Open(_) => RuleKey::Open,
             Self::Hold(_) => RuleKey::Hold,
             Self::Follow(_) => RuleKey::Follow,
+            Self::Unignore(_) => RuleKey::Unignore,
         }
     }
 
@@ -212,10 +233,12 @@ impl Assignment {
             Self::Order(SendOrder::Strict) => "strict",
             Self::Open(OpenFiles::Default) | Self::Hold(Holding::Default) => "default",
             Self::Open(OpenFiles::Skip) => "skip",
-            Self::Hold(Holding::Never) => "never",
+            Self::Hold(Holding::Never) | Self::Unignore(Unignoring::Never) => "never",
             Self::Follow(Following::Files) => "files",
             Self::Follow(Following::None) => "none",
             Self::Follow(Following::All) => "all",
+            Self::Unignore(Unignoring::Edit) => "edit",
+            Self::Unignore(Unignoring::Always) => "always",
         }
     }
 }
@@ -300,10 +323,10 @@ impl RuleSet {
         self.0.is_empty()
     }
 
-    /// Whether any rule is `hold=never`.
+    /// Whether any rule has this value.
     #[must_use]
-    pub fn exempts_any(&self) -> bool {
-        self.0.iter().any(|rule| rule.assignment == Assignment::Hold(Holding::Never))
+    pub fn has(&self, assignment: Assignment) -> bool {
+        self.0.iter().any(|rule| rule.assignment == assignment)
     }
 
     /// The rules, the oldest first.
@@ -380,6 +403,7 @@ impl RuleSet {
                 Assignment::Open(value) => policy.open = value,
                 Assignment::Hold(value) => policy.hold = value,
                 Assignment::Follow(value) => policy.follow = value,
+                Assignment::Unignore(value) => policy.unignore = value,
             }
         }
         policy

@@ -11,6 +11,7 @@ use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, line_for};
 use pickbox_store::name::RelPath;
 use pickbox_store::record::Body;
+use pickbox_store::rules::{Assignment, Unignoring};
 use pickbox_store::scrub::ScrubKind;
 
 use super::disk::{bodies, hash, tree};
@@ -130,6 +131,9 @@ impl World {
         self.check_secrets()?;
         self.check_nothing_is_lost()?;
         self.delete_everywhere(SECRET)?;
+        if self.conditions.is_upgraded && self.features.has(Feature::Rules) {
+            self.set_rule(0, "*", Assignment::Unignore(Unignoring::Always))?;
+        }
         // A held rule may be rejected, and is written again then.
         for round in 0..2 * CLEAN_UPS_MAX {
             self.delete_everywhere(IGNORE_FILE)?;
@@ -138,7 +142,7 @@ impl World {
             if lines.is_empty() {
                 return Ok(());
             }
-            for rules in [lines.as_str(), "# no rules\n"] {
+            for rules in [&lines, &format!("# no rules in round {round}\n")] {
                 lock(&self.hosts[0].people).write_rules(&format!("folder/{IGNORE_FILE}"), rules);
                 self.come_to_rest()?;
             }
@@ -207,7 +211,7 @@ impl World {
         }
     }
 
-    fn delete_everywhere(&mut self, name: &str) -> Result<(), String> {
+    pub(super) fn delete_everywhere(&mut self, name: &str) -> Result<(), String> {
         for _ in 0..CLEAN_UPS_MAX {
             self.tell(format!("--- users delete each {name}"));
             let deleted = self.hosts.iter().map(|it| lock(&it.people).delete_named("folder", name));

@@ -3,18 +3,19 @@
 
 use pickbox_store::content_id::ContentId;
 use pickbox_store::engine::ports::{HoldChoice, Query};
+use pickbox_store::ignored::IGNORE_FILE;
 use pickbox_store::pattern::Pattern;
-use pickbox_store::rules::{Assignment, RuleChange, SendOrder};
+use pickbox_store::rules::{Assignment, RuleChange, SendOrder, Unignoring};
 
 use super::disk::bodies;
 use super::features::Feature;
 use super::machinery::Part;
-use super::people::lock;
+use super::people::{SECRET, lock};
 use super::world::World;
 
 /// The trials that a run counts.
 pub(super) const KINDS: &[&str] =
-    &["trial: a rejected hold", "trial: strict order", "trial: a swapped file"];
+    &["trial: a rejected hold", "trial: strict order", "trial: a swapped file", "trial: a restored ignore file"];
 /// The files of a site that is deleted.
 const SITE_FILES: usize = 40;
 /// Longer than the window in which deletions are counted together.
@@ -33,6 +34,9 @@ impl World {
         if self.features.has(Feature::Rules) {
             self.publish_in_order(at)?;
         }
+        if self.features.has(Feature::Secrets) {
+            self.restore_ignore_file(at)?;
+        }
         if self.features.has(Feature::Deployments) {
             self.swap_file(at)?;
         }
@@ -40,6 +44,36 @@ impl World {
             self.delete_and_reject(at)?;
         }
         Ok(())
+    }
+
+    pub(super) fn set_rule(&mut self, at: usize, pattern: &str, value: Assignment) -> Result<(), String> {
+        let pattern = Pattern::parse(pattern).map_err(|error| error.to_string())?;
+        self.ask(at, Query::ChangeRules(RuleChange::Set(pattern, vec![value])))?;
+        self.settle(1)
+    }
+
+    /// A backup that is copied over an ignore file spreads no host's own file.
+    fn restore_ignore_file(&mut self, at: usize) -> Result<(), String> {
+        self.tell("--- trial: a restored ignore file".to_owned());
+        self.set_rule(at, "/own", Assignment::Unignore(Unignoring::Edit))?;
+        self.user_writes(at, "folder/own/index", false)?;
+        let (file, backup) = (format!("folder/own/{IGNORE_FILE}"), "*.tmp\n");
+        for rules in [backup, &format!("{backup}{SECRET}\n")] {
+            lock(&self.hosts[at].people).write_rules(&file, rules);
+            self.settle(1)?;
+        }
+        for host in 0..self.hosts.len() {
+            let text = self.user_writes(host, &format!("folder/own/{SECRET}"), false)?;
+            lock(&self.written).secrets.insert(ContentId::of(&text), host);
+        }
+        let restorer = self.random.below(self.hosts.len());
+        lock(&self.hosts[restorer].people).write_rules(&file, backup);
+        (0..WATCHED_STEPS).try_for_each(|_| self.any_step(400_000))?;
+        self.settle(1)?;
+        self.check_secrets()?;
+        self.report.tally.note("trial: a restored ignore file");
+        self.delete_everywhere(SECRET)?;
+        self.delete_everywhere(IGNORE_FILE)
     }
 
     /// A user writes a new content, and makes the directories above it.
@@ -70,14 +104,7 @@ impl World {
     /// Under `order=strict` no host shows an index before the packages that were written before it.
     fn publish_in_order(&mut self, at: usize) -> Result<(), String> {
         self.tell("--- trial: strict order".to_owned());
-        let pattern = Pattern::parse("/repository").map_err(|error| error.to_string())?;
-        self.ask(
-            at,
-            Query::ChangeRules(RuleChange::Set(
-                pattern,
-                vec![Assignment::Order(SendOrder::Strict)],
-            )),
-        )?;
+        self.set_rule(at, "/repository", Assignment::Order(SendOrder::Strict))?;
         self.user_writes(at, "folder/repository/index", false)?;
         self.settle(1)?;
         let mut indexes = Vec::new();

@@ -15,7 +15,8 @@ const OPEN_MAX = 5;
 function holdCard({ node_id: host, overwrites }, hold) {
   const overwritten = overwrites?.find((it) => it.id === hold.id);
   const isOfRules = hold.files === 1 && hold.directories === 0 && hold.paths.some((path) => /(^|\/)\.pickboxignore$/.test(path));
-  const [fate, verb] = isOfRules ? ['changed', 'Apply'] : overwritten ? ['overwritten', 'Overwrite'] : ['deleted', 'Delete'];
+  const isOfRename = hold.files === 0 && hold.directories === 1 && hold.paths.length === 1;
+  const [fate, verb] = isOfRules ? ['changed', 'Apply'] : isOfRename ? ['renamed', 'Rename'] : overwritten ? ['overwritten', 'Overwrite'] : ['deleted', 'Delete'];
   const bar = titleBar(
     make('div', {}, make('h3', {}, `${isOfRules ? 'Ignore rules' : heldWords(hold)} ${fate} on ${host}`), note(`${time(hold.since_ms)} · ${hold.id}`)),
     actionButton('Reject', {
@@ -26,8 +27,8 @@ function holdCard({ node_id: host, overwrites }, hold) {
     }),
     actionButton('Approve', {
       title: `Approve the changes of ${host}`,
-      text: isOfRules
-        ? 'The new rules ignore many files. These stay on each member, but are no longer replicated, and leave mirrors and copies.'
+      text: isOfRules || isOfRename
+        ? 'Many files are ignored after this change. They stay on each member, but are no longer replicated, and leave mirrors and copies.'
         : `The files are ${fate} on all other hosts too.`,
       verb: `${verb} on all hosts`,
       fields: { action: 'approve', hold: hold.id },

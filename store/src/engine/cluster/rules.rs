@@ -33,6 +33,7 @@ impl Engine {
         log::debug!("event=rules_in_force count={}", self.index.rules().all().len());
         self.tell_watcher_rules();
         self.release_exempt()?;
+        self.release_pins_by_rule()?;
         self.try_all_kept()
     }
 }

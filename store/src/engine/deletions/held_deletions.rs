@@ -82,7 +82,7 @@ pub(super) enum HoldKind {
     LargeDeletions(FileId),
     /// The histories have no room for the old versions.
     Overwrites,
-    /// An ignore file would take too many files out of the tree.
+    /// An ignore file, or the rename of a directory, would take too many files out of the tree.
     Rules,
 }
 
@@ -306,6 +306,13 @@ pub(super) fn chosen(
 pub(in crate::engine) fn alarm(line: &HoldLine) -> String {
     let HoldLine { id, node, files, directories, .. } = line;
     let exemption = "If this is routine, `pickbox held` shows the line `pickbox rule set PATTERN hold=never` that exempts these files";
+    if line.is_of_rules && *directories > 0 {
+        return format!(
+            "a rename is held: a directory on {node} has a new path, at which many of its files are ignored. Mirrors \
+             and copies would lose them (`pickbox held --files {id}` lists them). Run `pickbox approve {id}` to \
+             rename it on all nodes, or `pickbox reject {id}` to restore its name"
+        );
+    }
     if line.is_of_rules {
         return format!(
             "ignore rules are held: a {IGNORE_FILE} file on {node} would stop the replication of many files, and \

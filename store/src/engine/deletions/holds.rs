@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use crate::breaker::{Breaker, Verdict};
 use crate::engine::deletions::held_deletions::{HoldFacts, HoldKind, chosen};
 use crate::engine::deletions::losses::Fate;
+use crate::engine::deletions::rule_holds::is_seen_directory;
 use crate::engine::disk::state_dir::files_called;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::wall_ms;
@@ -15,6 +16,7 @@ use crate::folder::{FolderError, Kind, NewFile, Properties, Stat};
 use crate::name::Name;
 use crate::placed::{Hold, HoldNote, LocalId, Placed, Seen};
 use crate::record::Body;
+use crate::rules::{Assignment, Holding};
 use crate::time::Time;
 use crate::xattr::Xattrs;
 
@@ -50,7 +52,7 @@ impl Engine {
 
     /// Whether the rule `hold=never` covers a row: at its path in the log, if it has one.
     pub(super) fn is_never_held_row(&self, row: &Placed) -> Result<bool, Fatal> {
-        if !self.index.rules().exempts_any() {
+        if !self.index.rules().has(Assignment::Hold(Holding::Never)) {
             return Ok(false);
         }
         let (path, is_directory) = match &row.base {
@@ -65,7 +67,7 @@ impl Engine {
         let held: Vec<_> = self.pending.holds().flat_map(|it| self.pending.held_in(it)).collect();
         let mut exempt = BTreeSet::new();
         for id in held {
-            // An ignore file is weighed again.
+            // What would be ignored is counted again.
             if let Some(row) = self.row(id)?
                 && (self.is_never_held_row(&row)? || matches!(row.hold, Some(Hold::Rules(..))))
             {
@@ -219,7 +221,7 @@ impl Engine {
         self.row(id).is_ok_and(|row| row.as_ref().is_some_and(is_overwritten))
     }
 
-    /// Whether a held row is an ignore file.
+    /// Whether a row is held because it would ignore many files.
     pub(in crate::engine) fn is_held_rules(&self, id: LocalId) -> bool {
         self.row(id).is_ok_and(|row| matches!(row.and_then(|it| it.hold), Some(Hold::Rules(..))))
     }
@@ -271,6 +273,7 @@ impl Engine {
         for id in rows {
             self.pending.forget_deletion(id);
             match self.row(id)? {
+                Some(row) if is_seen_directory(&row) => self.reject_rename(id, row)?,
                 Some(row) if row.seen.is_some() => self.reject_overwrite(id, row)?,
                 Some(row) => deepest_first.push((std::cmp::Reverse(self.depth(&row)?), id)),
                 None => {}

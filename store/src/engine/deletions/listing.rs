@@ -32,9 +32,13 @@ impl Engine {
                 overwritten += u64::from(is_overwritten(&row));
                 if row.base.as_ref().is_some_and(|base| base.view.body == Body::Directory) {
                     directories += 1;
-                    continue;
+                    // Only a held rename is named, which is how clients tell it from a deletion.
+                    if held.kind != HoldKind::Rules {
+                        continue;
+                    }
+                } else {
+                    files += 1;
                 }
-                files += 1;
                 let names = names.entry(row.parent).or_default();
                 names.extend((names.len() < PATHS_MAX).then_some(row.name));
             }
@@ -128,7 +132,7 @@ impl Engine {
         let mut paths = Vec::new();
         for id in self.pending.held_in(number).collect::<Vec<_>>() {
             if self.is_held_rules(id) {
-                paths.extend(self.ignored_by_edit(id)?);
+                paths.extend(self.ignored_by_change(id)?);
             } else if self.is_no_directory(id)? {
                 paths.extend(self.path_of_row(id)?);
             }

@@ -18,6 +18,7 @@ use crate::engine::cluster::peer_status_cache::ANSWER_MS;
 use crate::engine::deletions::held_deletions::{HoldFacts, HoldKind};
 use crate::engine::deletions::losses::{DeletedKind, Deletion, Fate, Loss};
 use crate::engine::deletions::overwrite_count::{DraftCount, HistoryCost};
+use crate::engine::deletions::rule_holds::is_seen_directory;
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::deleted_id;
 use crate::engine::outbound::transfers::content_of;
@@ -387,6 +388,7 @@ impl Engine {
         };
         let displaces = match (decision, &row.base) {
             (Decision::Delete, _) | (Decision::Create, None) => true,
+            (Decision::Propose(parts), _) if is_seen_directory(row) => parts.place == Part::Change,
             (Decision::Propose(parts), Some(base)) => {
                 parts.content == Part::Change
                     && !self.is_sent_from_copy(id)
@@ -395,7 +397,7 @@ impl Engine {
             _ => false,
         };
         match hold {
-            Hold::Rules(note, content) if displaces && row.content() == Some(content) => {
+            Hold::Rules(note, content) if displaces && self.held_state(id, row)? == Some(content) => {
                 self.deletions.held.note_hold(note, row.parent);
                 self.deletions.held.note_kind(note.number, HoldKind::Rules);
                 self.pending.hold(id, note.number);

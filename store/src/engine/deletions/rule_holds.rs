@@ -1,7 +1,8 @@
-//! Holds an ignore file that would take many files out of the tree: mirrors and copies would lose them.
+//! Holds a change that would take many files out of the tree, because mirrors and copies would lose them: the edit of an
+//! ignore file, or the rename of a directory to a path below which the rules ignore its files.
 //!
-//! The edit is held, and not the removals that follow from it. So the cluster never has a rule that is only half applied,
-//! and a rejection only has to bring back the former ignore file.
+//! That change is held, and not the removals that follow from it. So the cluster never has a rule that is only half
+//! applied, and a rejection only has to bring back the former ignore file or name.
 
 use crate::agreed::level::Level;
 use crate::breaker::WINDOW_MS;
@@ -10,12 +11,13 @@ use crate::engine::deletions::held_deletions::HoldKind;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::state::Engine;
-use crate::ignored::{Ignored, is_ignore_file};
+use crate::folder::Kind;
+use crate::ignored::is_ignore_file;
 use crate::name::RelPath;
 use crate::placed::{Hold, LocalId, Placed};
-use crate::record::Body;
+use crate::record::{Body, FileId};
 
-/// An edit of an ignore file that passed. Those within the breaker's window count together.
+/// Such a change that passed. Those within the breaker's window count together.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct IgnoredLately {
     row: LocalId,
@@ -26,21 +28,41 @@ pub(super) struct IgnoredLately {
     at_ms: u64,
 }
 
+pub(super) fn is_seen_directory(row: &Placed) -> bool {
+    row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Directory)
+}
+
 impl Engine {
-    /// Holds a queued row if it is such an ignore file, and returns whether it is.
+    /// What a hold of this row is about: the content of a file, or the new path of a directory.
+    pub(super) fn held_state(&self, id: LocalId, row: &Placed) -> Result<Option<ContentId>, Fatal> {
+        if !is_seen_directory(row) {
+            return Ok(row.content());
+        }
+        let Some(base) = &row.base else { return Ok(None) };
+        let is_renamed = self.place_of(row)? != base.view.place;
+        Ok(self.path_of_row(id)?.filter(|_| is_renamed).map(|path| ContentId::of(path.as_bytes())))
+    }
+
+    /// Holds a queued row if it is such a change, and returns whether it is.
     pub(in crate::engine) fn holds_rules(
         &mut self,
         id: LocalId,
         row: &Placed,
     ) -> Result<bool, Fatal> {
         let (rule, files) = (self.deletions.held.rule, self.folder_size().files);
-        let may_hold = is_ignore_file(&row.name)
+        let may_hold = (is_ignore_file(&row.name) || is_seen_directory(row) && !self.sightings.ignoring.is_empty())
             && row.hold.is_none()
             && self.pending.is_queued(id)
             && self.index.level() >= Level::UNTRACK
             && rule.is_exceeded(files, files);
-        let Some(content) = row.content().filter(|_| may_hold) else { return Ok(false) };
-        let count = u64::try_from(self.ignored_by_edit(id)?.len()).unwrap_or(u64::MAX);
+        if !may_hold {
+            return Ok(false);
+        }
+        let Some(content) = self.held_state(id, row)? else { return Ok(false) };
+        if is_seen_directory(row) && self.takes_a_place(id)? {
+            return Ok(false);
+        }
+        let count = u64::try_from(self.ignored_by_change(id)?.len()).unwrap_or(u64::MAX);
         let (now_ms, lately) = (self.clock.now_ms, &mut self.deletions.ignored_lately);
         lately.retain(|it| now_ms < it.at_ms + WINDOW_MS && (it.row, it.content) != (id, content));
         let sum = lately.iter().map(|it| it.count).fold(count, u64::saturating_add);
@@ -64,28 +86,60 @@ impl Engine {
         Ok(true)
     }
 
-    /// The files and symlinks that the edited ignore file of a row would take out of the tree, without those of
-    /// `hold=never`.
-    pub(super) fn ignored_by_edit(&mut self, id: LocalId) -> Result<Vec<RelPath>, Fatal> {
+    /// Whether a directory takes the path of another one. Holding it would leave the other hosts without either.
+    fn takes_a_place(&self, id: LocalId) -> Result<bool, Fatal> {
+        let Some(path) = self.path_of_row(id)? else { return Ok(false) };
+        Ok(self.index.resolve(&path)?.is_some() || self.deletions.vacancies.was_left(&path, self.clock.now_ms))
+    }
+
+    /// The files and symlinks that the change of a row would take out of the tree, without those of `hold=never`.
+    pub(super) fn ignored_by_change(&mut self, id: LocalId) -> Result<Vec<RelPath>, Fatal> {
         let Some(row) = self.row(id)? else { return Ok(Vec::new()) };
-        let (Some(directory), Some(rules)) = (self.file_of(row.parent)?, self.rules_edited_in(id))
-        else {
+        let is_rename = is_seen_directory(&row);
+        let Some(directory) = self.file_of(if is_rename { id } else { row.parent })? else {
             return Ok(Vec::new());
         };
         let Some(top) = self.index.path_of(directory)? else { return Ok(Vec::new()) };
-        let now = self.agreed_ignore_rules()?;
-        let then = now.with_file(top, rules);
-        let mut found = Vec::new();
+        if is_rename {
+            let Some(to) = self.path_of_row(id)? else { return Ok(Vec::new()) };
+            let then = self.ignore_rules_here()?;
+            return self.newly_ignored(directory, |path| {
+                path.rebased(&top, &to).filter(|path| then.certainly_by(path, false).is_some())
+            });
+        }
+        let Some(rules) = self.rules_edited_in(id) else { return Ok(Vec::new()) };
+        let then = self.agreed_ignore_rules()?.with_file(top, rules);
+        self.newly_ignored(directory, |path| then.certainly_by(path, false).map(|_| path.clone()))
+    }
+
+    /// The replicated files below a directory for which `ignored_as` gives the path at which they will be ignored.
+    fn newly_ignored(
+        &mut self,
+        directory: FileId,
+        ignored_as: impl Fn(&RelPath) -> Option<RelPath>,
+    ) -> Result<Vec<RelPath>, Fatal> {
+        let (now, mut found) = (self.agreed_ignore_rules()?, Vec::new());
         self.each_record_below(directory, |path, _, record| {
-            let is_ignored = |rules: &Ignored| rules.certainly_by(path, false).is_some();
             if record.body != Body::Directory
-                && is_ignored(&then)
-                && !is_ignored(&now)
+                && let Some(then) = ignored_as(path)
+                && now.certainly_by(path, false).is_none()
                 && !self.is_never_held(path, false)
+                && !self.is_never_held(&then, false)
             {
                 found.push(path.clone());
             }
         })?;
         Ok(found)
+    }
+
+    /// Gives a held directory the name again that it has in the log.
+    pub(super) fn reject_rename(&mut self, id: LocalId, mut row: Placed) -> Result<(), Fatal> {
+        let place = self.place_of(&row)?;
+        // If this is where it was agreed to be, the log has moved it.
+        if let Some(base) = &mut row.base {
+            base.view.place = place;
+        }
+        self.set_row(id, Some(&Placed { hold: None, ..row }))?;
+        self.settle(id)
     }
 }

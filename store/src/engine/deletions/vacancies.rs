@@ -113,6 +113,12 @@ impl Vacancies {
         self.renamed.get(&vacancy.directory).filter(|_| vacancy.is_whole).map(|(from, _)| from)
     }
 
+    /// Whether a directory was deleted at this path within the window, or renamed away from it.
+    pub(super) fn was_left(&self, path: &RelPath, now_ms: u64) -> bool {
+        let renamed = self.renamed.values().filter(|(from, _)| from == path).map(|(_, at)| at);
+        self.deleted.get(path).into_iter().chain(renamed).any(|it| it.at_ms + WINDOW_MS >= now_ms)
+    }
+
     /// The first entry at which a file that arrives in this place makes up for a deleted one. Batches that began before
     /// `from_ms` do not count.
     pub(super) fn since(&self, file: FileId, vacancy: &Vacancy, from_ms: u64) -> LogIndex {

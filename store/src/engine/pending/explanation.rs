@@ -101,7 +101,7 @@ pub(in crate::engine) trait Circumstances {
     fn name_of_hold(&self, number: u32) -> String;
     /// Whether a held row is an overwrite.
     fn is_overwrite(&self, id: LocalId) -> bool;
-    /// Whether a held row is an ignore file with new rules.
+    /// Whether a held row would ignore many files.
     fn is_ignore_file(&self, id: LocalId) -> bool;
     fn obstacle(&self, id: LocalId) -> Option<Obstacle>;
     fn outgoing(&self, id: LocalId) -> TransferState;
@@ -219,11 +219,11 @@ impl Explanation {
 
     fn of_rules(hold: String) -> Self {
         let action = format!(
-            "run `pickbox approve {hold}` to apply them, or `pickbox reject {hold}` to restore the former rules"
+            "run `pickbox approve {hold}` to replicate the change, or `pickbox reject {hold}` to take it back"
         );
         Self::new(
             Reason::HeldOverwrite(hold),
-            "its rules are held, because they would ignore many replicated files",
+            "its change is held, because many replicated files would be ignored",
         )
         .action(action)
         .reported()

@@ -92,9 +92,6 @@ impl Engine {
                 ObservedEntry::new(stat, Some(Body::Symlink { target }), None)
             }
             observation::Seen::Small { stat, content, data } => {
-                if hint.has(Hint::DELETED) {
-                    self.note_rules_made_again((parent, name), content)?;
-                }
                 let body = Body::File { size: stat.size, content };
                 ObservedEntry::new(stat, Some(body), Some((content, data)))
             }

@@ -183,7 +183,7 @@ impl Engine {
         draft: &mut Draft,
     ) -> Result<Option<Drafted>, Fatal> {
         let Some(base) = &row.base else { return Ok(None) };
-        if self.waits_for_rules(id, row, &draft.rules)? {
+        if self.is_held_rules(id) || self.waits_for_rules(id, row, &draft.rules)? {
             return Ok(None);
         }
         let Some(to) = self.location_of(row, draft)? else { return Ok(None) };

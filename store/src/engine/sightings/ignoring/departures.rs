@@ -13,7 +13,7 @@ use crate::folder::{Dir, Kind};
 use crate::ignored::Ignored;
 use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
-use crate::rules::IgnoredFiles;
+use crate::rules::{IgnoredFiles, Unignoring};
 use crate::time::Time;
 
 /// Who gave a directory its new path.
@@ -23,6 +23,21 @@ pub(in crate::engine) enum MovedBy {
     User,
     /// This node, following the log.
     Log,
+}
+
+/// Which of the files that lose their line stay ignored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Pinning {
+    /// All but those with `unignore=always`: nobody decided to replicate them.
+    All,
+    /// Those with `unignore=never`.
+    ByRule,
+}
+
+impl Pinning {
+    fn covers(self, unignore: Unignoring) -> bool {
+        unignore == Unignoring::Never || self == Self::All && unignore == Unignoring::Edit
+    }
 }
 
 /// A directory that is still to be searched.
@@ -41,6 +56,7 @@ struct Search {
     from: Vec<FormerPath>,
     /// `None` while the directory is in quarantine.
     to: Option<RelPath>,
+    pinning: Pinning,
     stack: Vec<Subdirectory>,
     /// The ignored entries, by their paths below the directory.
     found: Vec<(RelPath, Kind)>,
@@ -87,6 +103,10 @@ impl Engine {
         id: LocalId,
         by: MovedBy,
     ) -> Result<(), Fatal> {
+        self.pin_below(id, by, Pinning::All)
+    }
+
+    fn pin_below(&mut self, id: LocalId, by: MovedBy, pinning: Pinning) -> Result<(), Fatal> {
         self.inherit_pins(id)?;
         let Some(key) = self.key_of(id)? else { return Ok(()) };
         let departures = &self.sightings.ignoring.departures;
@@ -110,10 +130,10 @@ impl Engine {
         }
         let mut from = departures.paths_before(former.clone());
         from.retain(|former| former.rules.by(&former.path, true).is_none());
-        if let Some(to) = &to {
+        if let Some(to) = to.as_ref().filter(|_| pinning == Pinning::All) {
             departures.moved(former.clone(), to.clone(), now_ms);
         }
-        let mut search = Search { from, to, stack: Vec::new(), found: Vec::new() };
+        let mut search = Search { from, to, pinning, stack: Vec::new(), found: Vec::new() };
         self.search_directory(&mut search, (&dir, key, Some(id)), &RelPath::root())?;
         while let Some(next) = search.stack.pop() {
             self.search_subdirectory(&mut search, &next)?;
@@ -180,11 +200,17 @@ impl Engine {
                     Some(joined(&former.path, &below)).filter(|it| it.checked().is_ok())?;
                 Some((former.rules.certainly_by(&origin, is_directory)?, origin))
             });
-            if let Some((rule, origin)) = ignored {
+            let path = search.to.as_ref().map(|to| joined(to, &below));
+            let unignore = path.as_ref().map(|path| self.unignoring(path, is_directory));
+            let is_covered = search.pinning.covers(unignore.unwrap_or_default());
+            let has_line = ignored.is_some()
+                && path.is_some_and(|path| {
+                    self.sightings.ignoring.here.certainly_by(&path, is_directory).is_some()
+                });
+            // In a directory that is released, a rule may keep single entries.
+            if let Some((rule, origin)) = ignored.filter(|_| is_covered || has_line) {
                 let ignoring = &mut self.sightings.ignoring;
-                let path = search.to.as_ref().map(|to| joined(to, &below));
-                if path.is_none_or(|path| ignoring.here.certainly_by(&path, is_directory).is_none())
-                {
+                if !has_line {
                     let pin = Pin::new(origin, is_directory, rule, self.index.position().index);
                     ignoring.pins.insert(key, name, pin);
                     ignoring.stale = true;
@@ -203,12 +229,12 @@ impl Engine {
     }
 
     /// Pins the files of a directory that has lost its `rules`.
-    pub(super) fn rules_lost_in(&mut self, id: LocalId, rules: &Arc<Ignored>) -> Result<(), Fatal> {
+    pub(super) fn rules_lost_in(&mut self, id: LocalId, rules: &Arc<Ignored>, pinning: Pinning) -> Result<(), Fatal> {
         let (Some(key), Some(path)) = (self.key_of(id)?, self.path_of_row(id)?) else {
             return Ok(());
         };
         self.sightings.ignoring.departures.depart(key, FormerPath { path, rules: rules.clone() });
-        self.directory_has_path(id, MovedBy::User)
+        self.pin_below(id, MovedBy::User, pinning)
     }
 
     /// Called at a start, before the last intent of the journal replaces the row.

@@ -3,15 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use pickbox_raft::terminal::shell_word;
+
 use crate::agreed::level::Level;
 use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::RuleChange;
-use crate::engine::sightings::ignoring::pins::{DirectoryKey, HOME_MS, PinnedPaths, RuleEdit};
+use crate::engine::sightings::ignoring::pins::{DirectoryKey, HOME_MS, Pin, PinnedPaths, RuleEdit};
 use crate::engine::state::Engine;
 use crate::folder::FolderError;
+use crate::ignored::line_for;
 use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
+use crate::rules::{Assignment, Unignoring};
 
 /// The file in the state directory. The index would not do: a kill loses its latest changes, but not the rows.
 const PINS_FILE: &str = "ignored";
@@ -167,16 +171,39 @@ impl Engine {
         Ok(())
     }
 
+    /// The value of `unignore` for a path.
+    pub(super) fn unignoring(&self, path: &RelPath, is_directory: bool) -> Unignoring {
+        self.index.rules().policy(path.as_bytes(), is_directory).unignore
+    }
+
     /// Ends the pins whose rule an edit takes back.
     pub(super) fn release_pins(&mut self, edit: &RuleEdit) -> Result<(), Fatal> {
         self.sightings.ignoring.departures.clear();
+        self.unpin(|pin, path, unignore| unignore != Unignoring::Never && pin.is_released_by(edit, path))
+    }
+
+    /// Ends the pins that `unignore=always` covers.
+    pub(in crate::engine) fn release_pins_by_rule(&mut self) -> Result<(), Fatal> {
+        if !self.index.rules().has(Assignment::Unignore(Unignoring::Always)) {
+            return Ok(());
+        }
+        let at = self.index.position().index;
+        self.unpin(|pin, _, unignore| unignore == Unignoring::Always && pin.is_as_old_as(at))
+    }
+
+    fn unpin(&mut self, ends: impl Fn(&Pin, &RelPath, Unignoring) -> bool) -> Result<(), Fatal> {
         for key in self.sightings.ignoring.pins.directories() {
             let row = self.row_of_directory(key)?;
             let path = row.map_or(Ok(None), |id| self.path_of_row(id))?;
             let pins = &mut self.sightings.ignoring.pins;
             // A directory that is ignored itself has no row.
             let path = path.or_else(|| pins.paths().get(&key).cloned()).unwrap_or_default();
-            if pins.retain_in(key, |name, pin| !pin.is_released_by(edit, &path.join(name))) {
+            let rules = self.index.rules();
+            let stays = |name: &Name, pin: &mut Pin| {
+                let path = path.join(name);
+                !ends(pin, &path, rules.policy(path.as_bytes(), pin.is_directory).unignore)
+            };
+            if pins.retain_in(key, stays) {
                 self.unpinned_in(row)?;
             }
         }
@@ -211,6 +238,8 @@ impl Engine {
         }
         let mut is_undecided = !self.has_scanned();
         if self.has_scanned() {
+            // A pin may have come to such a path with its directory.
+            self.release_pins_by_rule()?;
             for key in self.sightings.ignoring.pins.directories() {
                 is_undecided |= self.check_pins_in(key)?;
             }
@@ -269,9 +298,13 @@ impl Engine {
             .clone()
             .take(NAMED_MAX)
             .map(|(path, rule)| {
+                let release = match line_for(path).filter(|_| self.untracks()) {
+                    Some(line) => format!("run `pickbox rule set {} unignore=always`", shell_word(line)),
+                    None => "turn that line into a comment afterwards".to_owned(),
+                };
                 format!(
                     "{path}: stays on this host, because {rule} ignored it until that rule was lost or a directory \
-                     above it was moved. Add a rule for this path. To replicate the file, remove that line again"
+                     above it was moved. Add a line for this path to the ignore file. To replicate it, {release}"
                 )
             })
             .collect();

@@ -97,6 +97,11 @@ impl Pin {
         RuleRef { file: self.file.clone(), line: self.line, pattern: self.pattern.clone() }
     }
 
+    /// Whether it existed when this entry was applied, so that the rules as of that entry are not outdated for it.
+    pub(super) fn is_as_old_as(&self, entry: LogIndex) -> bool {
+        self.since <= entry
+    }
+
     /// Whether an edit takes back the rule for the former path of the file, or one for its current `path`.
     pub(super) fn is_released_by(&self, edit: &RuleEdit, path: &RelPath) -> bool {
         let (former, _) = self.file.split().unzip();

@@ -1,7 +1,8 @@
 //! Tells an edit of an ignore file from its loss.
 //!
 //! Only an edit releases the files that a rule ignored. If the ignore file is deleted, or an older version comes back,
-//! each host pins them: `rsync --delete`, `rm -r` and restores do that without anybody thinking of the rules.
+//! each host pins them: `rsync --delete`, `git checkout` and restores do that without anybody thinking of the rules.
+//! The rule `unignore` decides otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,14 +11,15 @@ use crate::agreed::Touched;
 use crate::content_id::ContentId;
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::RuleFile;
+use crate::engine::sightings::ignoring::departures::Pinning;
 use crate::engine::sightings::ignoring::pins::RuleEdit;
 use crate::engine::state::Engine;
 use crate::history_rows::HistoryFilter;
 use crate::ignored::{Ignored, is_ignore_file};
-use crate::name::Name;
 use crate::op::{Change, Op};
 use crate::placed::{LocalId, Placed};
 use crate::record::{Body, FileId};
+use crate::rules::{Assignment, Unignoring};
 
 impl Engine {
     /// Notes that the file of a row was deleted on this disk.
@@ -25,22 +27,6 @@ impl Engine {
         if is_ignore_file(&row.name) {
             self.sightings.ignoring.deleted.insert(id);
         }
-    }
-
-    /// Notes that a file was deleted and made again with this content before the watcher looked. If it is an ignore file
-    /// that has one of its former versions, as after `git checkout`, that is no edit either.
-    pub(in crate::engine) fn note_rules_made_again(
-        &mut self,
-        (parent, name): (LocalId, &Name),
-        content: ContentId,
-    ) -> Result<(), Fatal> {
-        if is_ignore_file(name)
-            && let Some((id, _)) = self.row_at(parent, name)?
-            && self.is_former_version(content)?
-        {
-            self.sightings.ignoring.deleted.insert(id);
-        }
-        Ok(())
     }
 
     /// The operation that accompanies the change of a row, if it is an ignore file that was deleted here. Only this node
@@ -65,10 +51,12 @@ impl Engine {
         let Some((before, after)) = touch.before.as_ref().zip(touch.after.as_ref()) else {
             return Ok(false);
         };
-        let Body::File { content, .. } = after.body else { return Ok(false) };
+        let Body::File { content, size } = after.body else { return Ok(false) };
         let is_by_client = !matches!(change.ops.get(touch.op), Some(Op::Replace { .. }));
+        // Removing the last line is an edit, also the second time.
+        let may_be_backup = is_by_client || self.untracks() && size > 0;
         let is_restored = after.attributes.mtime < before.attributes.mtime
-            || is_by_client && self.is_former_version(content)?;
+            || may_be_backup && self.is_former_version(content)?;
         Ok(!is_restored && !change.ops.contains(&Op::KeepIgnored { id: touch.id }))
     }
 
@@ -87,7 +75,7 @@ impl Engine {
         if !self.protects_ignored() {
             return Ok(());
         }
-        let (at, mut lost) = (self.index.position().index, Vec::new());
+        let (at, mut searched) = (self.index.position().index, Vec::new());
         for (id, old) in former {
             let new = self.sightings.ignoring.files.get(&id).filter(|new| new.dir == old.dir);
             if new.is_some_and(|new| new.content == old.content) {
@@ -97,15 +85,17 @@ impl Engine {
             match self.index.path_of(old.dir)?.zip(new) {
                 Some((path, new)) => {
                     self.release_pins(&RuleEdit::new(path, [old.rules, new], at))?;
+                    let keeps_any = self.index.rules().has(Assignment::Unignore(Unignoring::Never));
+                    searched.extend(keeps_any.then_some((old.dir, Pinning::ByRule)));
                 }
-                None => lost.push(old.dir),
+                None => searched.push((old.dir, Pinning::All)),
             }
         }
-        if !lost.is_empty() && self.sightings.ignoring.pins.sweep(at) {
-            for dir in lost {
+        if !searched.is_empty() && self.sightings.ignoring.pins.sweep(at) {
+            for (dir, pinning) in searched {
                 let local =
                     if dir == FileId::ROOT { Some(LocalId::ROOT) } else { self.row_of(dir)? };
-                local.map_or(Ok(()), |id| self.rules_lost_in(id, before))?;
+                local.map_or(Ok(()), |id| self.rules_lost_in(id, before, pinning))?;
             }
         }
         Ok(())

@@ -40,6 +40,12 @@ impl Engine {
         Ok(self.sightings.ignoring.agreed.clone())
     }
 
+    /// The same rules by paths of this disk.
+    pub(in crate::engine) fn ignore_rules_here(&mut self) -> Result<Arc<Ignored>, Fatal> {
+        self.refresh_rules()?;
+        Ok(self.sightings.ignoring.here.clone())
+    }
+
     /// Visits all records below a directory of the log.
     pub(in crate::engine) fn each_record_below(
         &self,

@@ -4,13 +4,12 @@ use std::fs;
 use std::time::SystemTime;
 
 use super::{
-    BY_NAME, BY_PATH, Fleet, KEY, Level, NESTED, Pace, TOP_RULES, is_in_log, pair, pair_at, rel,
+    BY_NAME, BY_PATH, Fleet, KEY, Level, NESTED, Pace, TOP_RULES, give_keys, is_in_log, pair, pair_at, rel,
     run, secrets, set_rule, share, site_on,
 };
 use crate::breaker::HoldRule;
 use crate::content_id::ContentId;
 use crate::engine::ports::{Answer, HeldFiles, HoldChoice, Query};
-use crate::observation::{Hint, Observation, Sighting};
 use crate::why::Reason;
 
 fn with_logs(mut fleet: Fleet, count: usize) -> Fleet {
@@ -115,22 +114,76 @@ fn ignore_files_that_are_written_one_after_another_count_together() {
 }
 
 #[test]
-fn a_former_ignore_file_releases_nothing_if_it_is_deleted_and_made_again() {
-    for (hint, rules, is_released) in [
-        (Hint::DELETED, "*.o\n", false),
-        (Hint::DELETED, "# never seen before\n", true),
-        (Hint::WROTE, "*.o\n", true),
+fn the_contents_of_an_ignore_file_and_the_rule_decide_what_is_released() {
+    let (former, new) = ("*.o\n", "# never seen before\n");
+    for (rule, rules, is_released) in [
+        ("unignore=edit", former, false),
+        ("unignore=edit", new, true),
+        ("unignore=edit", "", true),
+        ("unignore=always", former, true),
+        ("unignore=never", new, false),
     ] {
-        let mut fleet = pair_at(Level::UNTRACK);
-        share(&mut fleet, 0, TOP_RULES, "*.o\n");
-        let mut fleet = site_on(fleet, BY_NAME);
-        fleet.hosts[0].write(TOP_RULES, rules);
-        let Some(Sighting::Saw(seen)) = fleet.see(0, &rel(TOP_RULES)) else { panic!("no file") };
-        fleet.tell(0, Sighting::Saw(Observation { hint, ..seen }));
+        // In the second case the rule covers only one file of an ignored directory.
+        for ignoring in [BY_NAME, (TOP_RULES, "/site/own/\nkey\n")] {
+            let mut fleet = pair_at(Level::UNTRACK);
+            ["", former].into_iter().for_each(|rules| share(&mut fleet, 0, TOP_RULES, rules));
+            let mut fleet = site_on(fleet, ignoring);
+            give_keys(&mut fleet, "site/own/key");
+            set_rule(&mut fleet, if is_released { "*" } else { "key" }, rule);
+            share(&mut fleet, 0, TOP_RULES, rules);
+            fleet.converge();
+            let logged = [KEY, "site/own/key"].map(|path| is_in_log(&mut fleet, path));
+            assert_eq!(logged, [is_released; 2], "{rule} {rules:?} {ignoring:?}");
+            let reasons = fleet.hosts[1].engine().facts_of(&rel(KEY)).unwrap().reasons;
+            assert_eq!(reasons.contains(&Reason::StaysIgnored), !is_released, "{reasons:?}");
+        }
+    }
+}
+
+#[test]
+fn the_command_that_the_status_names_replicates_a_file_that_lost_its_line() {
+    let mut fleet = site_on(pair_at(Level::UNTRACK), BY_NAME);
+    fs::remove_file(fleet.hosts[0].path(KEY)).unwrap();
+    run(&mut fleet, Pace::StepByStep, &["rm .pickboxignore"]);
+    let lines = fleet.hosts[1].engine().ignore_lines().unwrap();
+    assert!(lines[0].ends_with("`pickbox rule set /site/config/key unignore=always`"), "{lines:?}");
+    fleet.stop(1);
+    set_rule(&mut fleet, "/site/config/key", "unignore=always");
+    fleet.start(1);
+    fleet.converge();
+    assert!(fleet.hosts[0].read(KEY).starts_with("secret 1"));
+}
+
+#[test]
+fn a_rename_that_ignores_many_files_is_held_unless_it_replaces_a_directory() {
+    for way_out in ["approve", "reject", "exempt", "back", "swap"] {
+        let mut fleet = with_logs(pair_at(Level::UNTRACK), 10);
+        share(&mut fleet, 0, TOP_RULES, "/site/[0-9]\n");
+        if way_out == "swap" {
+            run(&mut fleet, Pace::StepByStep, &["put site/index", "mv site old"]);
+        }
+        fleet.hosts[0].hold_rule = HoldRule::Above { files: 4, percent: 25 };
+        fleet.hosts[0].engine().deletions.held.rule = fleet.hosts[0].hold_rule;
+        run(&mut fleet, Pace::Killed, &["mv logs site", "put other"]);
+        assert_eq!(is_in_log(&mut fleet, "logs/9"), way_out != "swap", "{way_out}");
+        assert!(is_in_log(&mut fleet, "other"));
+        match way_out {
+            "approve" => drop(fleet.ask(0, Query::Approve(HoldChoice::All))),
+            "reject" => {
+                let listed = fleet.ask(1, Query::HeldFiles { hold: "node1-1".to_owned(), skip: 0 });
+                assert!(matches!(&listed, Answer::HeldFiles(it) if it.paths.len() == 10), "{listed:?}");
+                drop(fleet.ask(0, Query::Reject(HoldChoice::All)));
+            }
+            "exempt" => set_rule(&mut fleet, "/site", "hold=never"),
+            "back" => run(&mut fleet, Pace::StepByStep, &["mv site logs"]),
+            _ => {}
+        }
         fleet.converge();
-        assert_eq!(is_in_log(&mut fleet, KEY), is_released, "{hint:?} {rules:?}");
-        let reasons = fleet.hosts[1].engine().facts_of(&rel(KEY)).unwrap().reasons;
-        assert_eq!(reasons.contains(&Reason::StaysIgnored), !is_released, "{reasons:?}");
+        let is_back = ["reject", "back"].contains(&way_out);
+        let logged = ["logs/9", "site", "site/9"].map(|path| is_in_log(&mut fleet, path));
+        assert_eq!(logged, [is_back, !is_back, false], "{way_out}");
+        assert_eq!(fleet.hosts[0].tree(), fleet.hosts[1].tree(), "{way_out}");
+        assert_eq!(fleet.hosts[0].engine().pending.held_count(), 0, "{way_out}");
     }
 }
 
