@@ -130,8 +130,15 @@ pub enum RuleKey {
 
 impl RuleKey {
     /// All keys.
-    pub const ALL: [Self; 7] =
-        [Self::Conflicts, Self::Ignored, Self::Order, Self::Open, Self::Hold, Self::Follow, Self::Unignore];
+    pub const ALL: [Self; 7] = [
+        Self::Conflicts,
+        Self::Ignored,
+        Self::Order,
+        Self::Open,
+        Self::Hold,
+        Self::Follow,
+        Self::Unignore,
+    ];
 
     /// The key as users write it.
     #[must_use]
@@ -172,7 +179,9 @@ impl RuleKey {
             Self::Follow => {
                 [Following::Files, Following::None, Following::All].map(Assignment::Follow).into()
             }
-            Self::Unignore => [Unignoring::Edit, Unignoring::Always, Unignoring::Never].map(Assignment::Unignore).into(),
+            Self::Unignore => [Unignoring::Edit, Unignoring::Always, Unignoring::Never]
+                .map(Assignment::Unignore)
+                .into(),
         }
     }
 }

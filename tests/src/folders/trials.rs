@@ -14,8 +14,12 @@ use super::people::{SECRET, lock};
 use super::world::World;
 
 /// The trials that a run counts.
-pub(super) const KINDS: &[&str] =
-    &["trial: a rejected hold", "trial: strict order", "trial: a swapped file", "trial: a restored ignore file"];
+pub(super) const KINDS: &[&str] = &[
+    "trial: a rejected hold",
+    "trial: strict order",
+    "trial: a swapped file",
+    "trial: a restored ignore file",
+];
 /// The files of a site that is deleted.
 const SITE_FILES: usize = 40;
 /// Longer than the window in which deletions are counted together.
@@ -46,7 +50,12 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn set_rule(&mut self, at: usize, pattern: &str, value: Assignment) -> Result<(), String> {
+    pub(super) fn set_rule(
+        &mut self,
+        at: usize,
+        pattern: &str,
+        value: Assignment,
+    ) -> Result<(), String> {
         let pattern = Pattern::parse(pattern).map_err(|error| error.to_string())?;
         self.ask(at, Query::ChangeRules(RuleChange::Set(pattern, vec![value])))?;
         self.settle(1)

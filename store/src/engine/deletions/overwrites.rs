@@ -397,7 +397,9 @@ impl Engine {
             _ => false,
         };
         match hold {
-            Hold::Rules(note, content) if displaces && self.held_state(id, row)? == Some(content) => {
+            Hold::Rules(note, content)
+                if displaces && self.held_state(id, row)? == Some(content) =>
+            {
                 self.deletions.held.note_hold(note, row.parent);
                 self.deletions.held.note_kind(note.number, HoldKind::Rules);
                 self.pending.hold(id, note.number);

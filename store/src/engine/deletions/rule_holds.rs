@@ -50,7 +50,8 @@ impl Engine {
         row: &Placed,
     ) -> Result<bool, Fatal> {
         let (rule, files) = (self.deletions.held.rule, self.folder_size().files);
-        let may_hold = (is_ignore_file(&row.name) || is_seen_directory(row) && !self.sightings.ignoring.is_empty())
+        let may_hold = (is_ignore_file(&row.name)
+            || is_seen_directory(row) && !self.sightings.ignoring.is_empty())
             && row.hold.is_none()
             && self.pending.is_queued(id)
             && self.index.level() >= Level::UNTRACK
@@ -89,7 +90,8 @@ impl Engine {
     /// Whether a directory takes the path of another one. Holding it would leave the other hosts without either.
     fn takes_a_place(&self, id: LocalId) -> Result<bool, Fatal> {
         let Some(path) = self.path_of_row(id)? else { return Ok(false) };
-        Ok(self.index.resolve(&path)?.is_some() || self.deletions.vacancies.was_left(&path, self.clock.now_ms))
+        Ok(self.index.resolve(&path)?.is_some()
+            || self.deletions.vacancies.was_left(&path, self.clock.now_ms))
     }
 
     /// The files and symlinks that the change of a row would take out of the tree, without those of `hold=never`.

@@ -1,16 +1,34 @@
 //! The large files that travel in one direction, and for how long changes have waited for them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ORDER_MS, WAIT_MS};
 use crate::name::{Name, RelPath};
 
+/// A large file that has not arrived, with what its direction has to know of it.
+#[derive(Debug)]
+struct LargeFile<T, Detail> {
+    /// Its place for the changes that wait without a bound. It stays when a transfer begins anew.
+    turn: u64,
+    detail: Detail,
+    transfer: Option<Transfer<T>>,
+}
+
+/// The current attempt to bring a file over. Changes with a bound wait only for this.
+#[derive(Debug)]
+struct Transfer<T> {
+    /// When it began, in milliseconds and by a counter.
+    began: (u64, u64),
+    /// The directories above the file.
+    above: Vec<T>,
+}
+
 /// Large files on their way, and the links that wait for them.
 #[derive(Debug)]
-pub(super) struct Lane<T> {
-    /// The place of each file in the order, and the directories above it.
-    above: BTreeMap<T, ((u64, u64), Vec<T>)>,
-    /// The files by the time when their way began, in milliseconds, and by a counter.
+pub(super) struct Lane<T, Detail> {
+    files: BTreeMap<T, LargeFile<T, Detail>>,
+    turns: BTreeSet<(u64, T)>,
+    /// The files by the beginning of their transfers.
     order: BTreeMap<(u64, u64), T>,
     /// The number of files below each directory.
     below: BTreeMap<T, usize>,
@@ -21,12 +39,12 @@ pub(super) struct Lane<T> {
     next: u64,
 }
 
-impl<T> Default for Lane<T> {
+impl<T, Detail> Default for Lane<T, Detail> {
     fn default() -> Self {
-        let (above, order) = (BTreeMap::new(), BTreeMap::new());
         Self {
-            above,
-            order,
+            files: BTreeMap::new(),
+            turns: BTreeSet::new(),
+            order: BTreeMap::new(),
             below: BTreeMap::new(),
             held_back: BTreeMap::new(),
             links: BTreeMap::new(),
@@ -43,27 +61,62 @@ struct HeldBack {
     asked_ms: u64,
 }
 
-impl<T: Copy + Ord> Lane<T> {
-    pub(super) fn insert(&mut self, id: T, above: Vec<T>, now_ms: u64) {
-        if self.above.contains_key(&id) {
-            return;
-        }
+impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
+    /// Adds a file, or gives it another turn.
+    pub(super) fn expect(&mut self, id: T, turn: u64, detail: Detail) {
+        let file = self.files.entry(id).or_insert(LargeFile { turn, detail, transfer: None });
+        self.turns.remove(&(file.turn, id));
+        (file.turn, file.detail) = (turn, detail);
+        self.turns.insert((turn, id));
+    }
+
+    /// The turn of a file, and its detail.
+    pub(super) fn get(&self, id: T) -> Option<(u64, Detail)> {
+        self.files.get(&id).map(|file| (file.turn, file.detail))
+    }
+
+    pub(super) fn expects_any(&self) -> bool {
+        !self.files.is_empty()
+    }
+
+    /// The files that a change with this turn waits for if it has no bound.
+    pub(super) fn up_to(&self, turn: u64) -> impl Iterator<Item = T> + '_ {
+        self.turns.iter().take_while(move |(at, _)| *at <= turn).map(|(_, id)| *id)
+    }
+
+    /// Begins the transfer of an expected file, unless it has one.
+    pub(super) fn set_off(&mut self, id: T, above: Vec<T>, now_ms: u64) {
+        let Some(file) = self.files.get_mut(&id).filter(|it| it.transfer.is_none()) else { return };
         self.next += 1;
-        let key = (now_ms, self.next);
+        let began = (now_ms, self.next);
         for directory in &above {
             *self.below.entry(*directory).or_default() += 1;
         }
-        self.order.insert(key, id);
-        self.above.insert(id, (key, above));
+        self.order.insert(began, id);
+        file.transfer = Some(Transfer { began, above });
     }
 
-    pub(super) fn contains(&self, id: T) -> bool {
-        self.above.contains_key(&id)
+    fn transfer(&self, id: T) -> Option<&Transfer<T>> {
+        self.files.get(&id)?.transfer.as_ref()
     }
 
-    pub(super) fn remove(&mut self, id: T) {
-        let Some((key, above)) = self.above.remove(&id) else { return };
-        self.order.remove(&key);
+    pub(super) fn is_under_way(&self, id: T) -> bool {
+        self.transfer(id).is_some()
+    }
+
+    /// A file has arrived, or never will.
+    pub(super) fn arrived(&mut self, id: T) {
+        self.stop(id);
+        if let Some(file) = self.files.remove(&id) {
+            self.turns.remove(&(file.turn, id));
+        }
+    }
+
+    /// Ends the transfer of a file. It keeps its turn.
+    pub(super) fn stop(&mut self, id: T) {
+        let transfer = self.files.get_mut(&id).and_then(|file| file.transfer.take());
+        let Some(Transfer { began, above }) = transfer else { return };
+        self.order.remove(&began);
         for directory in above {
             if let Some(count) = self.below.get_mut(&directory) {
                 *count -= 1;
@@ -83,7 +136,7 @@ impl<T: Copy + Ord> Lane<T> {
     /// Whether a change that leads here waits for a file that is on its way here or below. A file that changes again
     /// and again starts its way anew each time, but this does not prolong the wait.
     pub(super) fn holds_back(&mut self, here: T, now_ms: u64) -> bool {
-        if !self.above.contains_key(&here) && !self.below.contains_key(&here) {
+        if !self.is_under_way(here) && !self.below.contains_key(&here) {
             self.held_back.remove(&here);
             return false;
         }
@@ -100,19 +153,18 @@ impl<T: Copy + Ord> Lane<T> {
             return true;
         }
         let Some(held) = self.held_back.get(&heir) else { return false };
-        let is_below =
-            |file: &T| self.above.get(file).is_some_and(|(_, above)| above.contains(&heir));
+        let is_below = |file: &T| self.transfer(*file).is_some_and(|it| it.above.contains(&heir));
         let mut awaited = self.order.range(..(held.since_ms.saturating_add(WAIT_MS), 0));
         awaited.any(|(_, file)| (*file == heir || is_below(file)) && travels(*file))
     }
 
     pub(super) fn has_files(&self) -> bool {
-        !self.above.is_empty()
+        !self.order.is_empty()
     }
 
     /// Whether [`Self::holds_back`] has nothing to report and nothing to forget.
     pub(super) fn is_idle(&self) -> bool {
-        self.above.is_empty() && self.held_back.is_empty()
+        self.order.is_empty() && self.held_back.is_empty()
     }
 
     pub(super) fn has_links(&self) -> bool {
@@ -171,9 +223,11 @@ mod tests {
 
     #[test]
     fn what_comes_later_waits_for_a_second_and_what_leads_there_for_longer() {
-        let mut moving = Lane::<u32>::default();
-        moving.insert(7, vec![2, 1], 100);
-        moving.insert(8, vec![1], 500);
+        let mut moving = Lane::<u32, ()>::default();
+        moving.expect(7, 1, ());
+        moving.expect(8, 2, ());
+        moving.set_off(7, vec![2, 1], 100);
+        moving.set_off(8, vec![1], 500);
         assert_eq!(moving.first(500), Some((7, 100)));
         assert_eq!(moving.first(100 + ORDER_MS), Some((8, 500)));
         assert_eq!(moving.first(500 + ORDER_MS), None);
@@ -181,18 +235,21 @@ mod tests {
             moving.holds_back(2, 100) && moving.holds_back(7, 100) && !moving.holds_back(3, 100)
         );
         assert!(moving.holds_back(2, 99 + WAIT_MS));
-        moving.remove(7);
-        moving.insert(7, vec![2, 1], 200);
+        moving.stop(7);
+        moving.set_off(7, vec![2, 1], 200);
         assert!(!moving.holds_back(2, 100 + WAIT_MS), "not longer, because it changes again");
-        moving.remove(7);
-        moving.remove(8);
+        moving.stop(7);
+        moving.stop(8);
         assert!(!moving.holds_back(2, 200 + WAIT_MS) && moving.below.is_empty());
+        assert_eq!(moving.up_to(1).collect::<Vec<_>>(), [7], "without a bound it is still awaited");
+        moving.arrived(7);
+        assert_eq!(moving.up_to(2).collect::<Vec<_>>(), [8]);
     }
 
     #[test]
     fn what_a_waiting_link_leads_to_stays_for_a_while() {
         let path = |text: &str| RelPath::new(text).unwrap();
-        let mut links = Lane::<u32>::default();
+        let mut links = Lane::<u32, ()>::default();
         links.link_waits(7, path("r1"), 100);
         for led in ["r1", "r1/a/b"] {
             assert!(links.has_link_to(&path(led), 100), "{led}");

@@ -4,23 +4,21 @@
 //! would overtake it: on the way to the log, and on the way into a disk that does not have the large content yet. So in
 //! both directions a change has files that it needs, and a bound for waiting for them:
 //!
-//! | change | needs | bound | in |
-//! |---|---|---|---|
-//! | any | the large files before it | [`ORDER_MS`] | `large_files` |
-//! | a link, the rename or mode of a directory, anything in a git repository (trap T9) | the large files that it leads to | [`WAIT_MS`] | `large_files` |
-//! | a deletion | the change of a link that still leads there | [`WAIT_MS`] | `links` |
-//! | a rename or deletion | the large files that take over its name | their transfer | `vacated_names` |
-//! | any under `order=strict` | the large files before it | none | `strict_out`, `strict_in` |
+//! | change | needs | bound |
+//! |---|---|---|
+//! | any | the large files before it | [`ORDER_MS`]; none under `order=strict` |
+//! | a link, the rename or mode of a directory, anything in a git repository (trap T9) | the large files that it leads to | [`WAIT_MS`] |
+//! | a deletion (`links`) | the change of a link that still leads there | [`WAIT_MS`] |
+//! | a rename or deletion (`vacated_names`) | the large files that take over its name | their transfer |
 //!
-//! After its bound it overtakes them, since a content that is not available must not hold back everything for ever.
+//! After its bound it overtakes them, since a content that is not available must not hold back everything for ever. Each
+//! direction has one `lane` of large files, which `outgoing` and `incoming` ask.
 
+mod incoming;
 mod lane;
-mod large_files;
 mod links;
-mod strict_in;
-mod strict_out;
+mod outgoing;
 mod strict_queue;
-mod unsent_files;
 mod vacated_names;
 
 use std::collections::BTreeMap;
@@ -28,8 +26,9 @@ use std::collections::BTreeMap;
 use pickbox_raft::core::ids::Index as LogIndex;
 
 use self::lane::Lane;
+use self::outgoing::LastWrite;
 use self::strict_queue::StrictQueue;
-use self::unsent_files::UnsentFiles;
+use crate::name::Name;
 use crate::placed::LocalId;
 use crate::record::FileId;
 
@@ -38,13 +37,19 @@ pub(in crate::engine) const ORDER_MS: u64 = 1_000;
 /// How long changes that lead to a large file wait for it.
 pub(in crate::engine) const WAIT_MS: u64 = 30_000;
 
+fn is_git(name: &Name) -> bool {
+    name.as_bytes() == b".git"
+}
+
 /// Large files on their way, out to the log and into this disk.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Order {
-    going_out: Lane<LocalId>,
-    coming_in: Lane<FileId>,
-    /// For `order=strict`, a file keeps its turn when its way begins anew.
-    unsent: UnsentFiles,
+    /// Their turns are milliseconds of this run.
+    going_out: Lane<LocalId, LastWrite>,
+    /// Their turns are the entries since which they lack their content.
+    coming_in: Lane<FileId, ()>,
+    /// The last strict change other than a deletion that was queued behind large files, and when.
+    last_edit: Option<(LocalId, u64)>,
     strict: StrictQueue,
     /// Since when files wait for earlier changes.
     held_up: BTreeMap<FileId, u64>,
@@ -59,7 +64,7 @@ pub(in crate::engine) struct Order {
 impl Order {
     /// The offer of a row is over.
     pub(in crate::engine) fn offer_over(&mut self, id: LocalId) {
-        self.going_out.remove(id);
+        self.going_out.stop(id);
     }
 
     /// How long ago it was first asked for a row that has left the name which the entry `named` gave it. The time of
@@ -87,7 +92,7 @@ impl Order {
 
     /// The log has the content of a row, or will not get it.
     pub(in crate::engine) fn content_is_sent(&mut self, id: LocalId) {
-        self.unsent.remove(id);
+        self.going_out.arrived(id);
     }
 
     /// A file does not wait for earlier changes any more.

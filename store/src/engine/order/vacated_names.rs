@@ -75,8 +75,7 @@ impl Engine {
         let now_ms = self.clock.now_ms;
         if self.pending.is_offered(heir) {
             // A database in use holds no other changes back, so it may not be listed.
-            let above = self.rows_above(heir)?;
-            self.order.going_out.insert(heir, above, now_ms);
+            self.sets_off(heir)?;
         }
         let (going_out, pending) = (&mut self.order.going_out, &self.pending);
         Ok(going_out.holds_name(heir, now_ms, |file| pending.is_offered(file)))
@@ -160,8 +159,7 @@ impl Engine {
             let now_ms = self.clock.now_ms;
             if self.inbound.unplaced.has_turn(heir) && self.lacks_bytes(heir)? {
                 // It comes later in the same change, so it has not asked for its content yet.
-                let above = self.files_above(heir)?;
-                self.order.coming_in.insert(heir, above, now_ms);
+                self.comes_in(heir)?;
             }
             if self.order.coming_in.holds_name(heir, now_ms, |_| true) {
                 return Ok(true);

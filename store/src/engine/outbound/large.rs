@@ -268,7 +268,6 @@ impl Engine {
         self.contents.snapshots.remove(id);
         self.contents.changing.forget(id);
         self.databases.forget(id);
-        self.order.offer_over(id);
         self.forget_rules_of(id);
         self.outbound.data.remove(id);
         self.lifecycle.unsynced.remove(id);

@@ -101,7 +101,8 @@ impl Engine {
     /// Ends the offer of a row unless the row is still ahead of the log with that content. Once a majority holds it,
     /// the worker may report nothing more, and the content would seem to be on its way for ever.
     pub(in crate::engine) fn end_idle_offer(&mut self, id: LocalId, row: &Placed, is_ahead: bool) {
-        if !is_ahead || row.seen.as_ref().is_some_and(|seen| seen.stat.size <= INLINE_BYTES_MAX) {
+        let is_small = row.seen.as_ref().is_some_and(|seen| seen.stat.size <= INLINE_BYTES_MAX);
+        if !is_ahead || is_small && !self.pending.is_offered(id) {
             self.order.content_is_sent(id);
         }
         if !is_ahead && self.contents.snapshots.get(id).is_none() {

@@ -229,7 +229,12 @@ impl Engine {
     }
 
     /// Pins the files of a directory that has lost its `rules`.
-    pub(super) fn rules_lost_in(&mut self, id: LocalId, rules: &Arc<Ignored>, pinning: Pinning) -> Result<(), Fatal> {
+    pub(super) fn rules_lost_in(
+        &mut self,
+        id: LocalId,
+        rules: &Arc<Ignored>,
+        pinning: Pinning,
+    ) -> Result<(), Fatal> {
         let (Some(key), Some(path)) = (self.key_of(id)?, self.path_of_row(id)?) else {
             return Ok(());
         };

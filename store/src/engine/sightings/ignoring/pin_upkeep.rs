@@ -179,7 +179,9 @@ impl Engine {
     /// Ends the pins whose rule an edit takes back.
     pub(super) fn release_pins(&mut self, edit: &RuleEdit) -> Result<(), Fatal> {
         self.sightings.ignoring.departures.clear();
-        self.unpin(|pin, path, unignore| unignore != Unignoring::Never && pin.is_released_by(edit, path))
+        self.unpin(|pin, path, unignore| {
+            unignore != Unignoring::Never && pin.is_released_by(edit, path)
+        })
     }
 
     /// Ends the pins that `unignore=always` covers.

@@ -4,8 +4,8 @@ use std::fs;
 use std::time::SystemTime;
 
 use super::{
-    BY_NAME, BY_PATH, Fleet, KEY, Level, NESTED, Pace, TOP_RULES, give_keys, is_in_log, pair, pair_at, rel,
-    run, secrets, set_rule, share, site_on,
+    BY_NAME, BY_PATH, Fleet, KEY, Level, NESTED, Pace, TOP_RULES, give_keys, is_in_log, pair,
+    pair_at, rel, run, secrets, set_rule, share, site_on,
 };
 use crate::breaker::HoldRule;
 use crate::content_id::ContentId;
@@ -171,7 +171,10 @@ fn a_rename_that_ignores_many_files_is_held_unless_it_replaces_a_directory() {
             "approve" => drop(fleet.ask(0, Query::Approve(HoldChoice::All))),
             "reject" => {
                 let listed = fleet.ask(1, Query::HeldFiles { hold: "node1-1".to_owned(), skip: 0 });
-                assert!(matches!(&listed, Answer::HeldFiles(it) if it.paths.len() == 10), "{listed:?}");
+                assert!(
+                    matches!(&listed, Answer::HeldFiles(it) if it.paths.len() == 10),
+                    "{listed:?}"
+                );
                 drop(fleet.ask(0, Query::Reject(HoldChoice::All)));
             }
             "exempt" => set_rule(&mut fleet, "/site", "hold=never"),

@@ -1,114 +1,51 @@
-//! Changes that wait for a large file, out to the log and into this disk. The rules are in [`super`].
+//! Which changes of the log wait for large files on their way into this disk. The rules are in [`super`].
+//!
+//! Under `order=strict`, deletions come last. An index that changes again while it waits moves to the end, and until it
+//! is placed this disk has the old one, which names the deleted files.
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
-use crate::agreed::repository::is_repository;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::whole_name;
 use crate::engine::inbound::wait_reason::WaitReason;
-use crate::engine::order::WAIT_MS;
+use crate::engine::order::is_git;
 use crate::engine::order::lane::target;
 use crate::engine::state::Engine;
 use crate::folder::Kind;
-use crate::index::IndexError;
-use crate::name::{DEPTH_MAX, Name};
+use crate::name::DEPTH_MAX;
 use crate::placed::LocalId;
 use crate::record::{Body, FileId, Record};
 
-fn is_git(name: &Name) -> bool {
-    name.as_bytes() == b".git"
-}
-
 impl Engine {
-    /// A file is on offer to the other nodes.
-    pub(in crate::engine) fn goes_out(&mut self, id: LocalId) -> Result<(), Fatal> {
-        if self.databases.keeps_changing(id, self.clock.now_ms) {
-            return self.note_unsent(id);
-        }
-        let above = self.rows_above(id)?;
-        self.order.going_out.insert(id, above, self.clock.now_ms);
-        self.note_unsent(id)
-    }
-
-    /// Whether a row has to wait for a large file before it is proposed.
-    pub(in crate::engine) fn waits_for_offer(&mut self, id: LocalId) -> Result<bool, Fatal> {
-        let waits = self.is_held_back(id)?;
-        self.link_waits_out(id, waits)
-    }
-
-    fn is_held_back(&mut self, id: LocalId) -> Result<bool, Fatal> {
-        if !self.has_scanned() && self.is_young_link(id)? {
-            return Ok(true);
-        }
-        if self.pending.is_offered(id) {
-            return Ok(false);
-        }
-        if self.keeps_name_out(id)? {
-            return Ok(true);
-        }
-        if self.order.going_out.is_idle() {
-            return Ok(false);
-        }
-        if self.comes_later(id) {
-            return Ok(true);
-        }
-        let now = self.clock.now_ms;
-        for here in self.leads_to(id)? {
-            if self.order.going_out.holds_back(here, now) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    /// Whether a row is a link that was changed lately. Until the first walk is over, its target may be unknown.
-    fn is_young_link(&self, id: LocalId) -> Result<bool, Fatal> {
-        let body = self.row(id)?.and_then(|row| row.seen).and_then(|seen| seen.body);
-        let since_ms = self.pending.queued_ms(id).unwrap_or_default();
-        Ok(matches!(body, Some(Body::Symlink { .. })) && self.clock.now_ms < since_ms + WAIT_MS)
-    }
-
-    /// Whether a row was changed after a large file that is on its way, and still has to wait for it.
-    pub(in crate::engine) fn comes_later(&self, id: LocalId) -> bool {
-        let first = self.order.going_out.first(self.clock.now_ms);
-        first
-            .zip(self.pending.queued_ms(id))
-            .is_some_and(|((_, began_ms), since_ms)| began_ms <= since_ms)
-    }
-
-    /// The rows that a row leads to: the target of a link, a directory itself for the files in it, its git repository.
-    fn leads_to(&self, id: LocalId) -> Result<Vec<LocalId>, Fatal> {
-        let Some(row) = self.row(id)? else { return Ok(Vec::new()) };
-        let mut all: Vec<_> = self.repository_of_row(id)?.into_iter().collect();
-        match row.seen.as_ref().and_then(|seen| seen.body.as_ref()) {
-            Some(Body::Directory) if row.base.is_some() => all.push(id),
-            Some(Body::Symlink { target: to }) => {
-                let directory = self.path_of_row(row.parent)?;
-                if let Some(path) = directory.and_then(|directory| target(&directory, to)) {
-                    all.extend(self.resolve_local(&path)?);
-                }
-            }
-            _ => {}
-        }
-        Ok(all)
-    }
-
-    /// Notes whether a file waits for its content.
+    /// Notes the result of an attempt to place a file.
     pub(in crate::engine) fn note_content_wait(
         &mut self,
         id: FileId,
         waits: Option<&WaitReason>,
     ) -> Result<(), Fatal> {
         self.link_waits_in(id, waits)?;
-        self.note_strict_wait(id, waits)?;
+        if waits != Some(&WaitReason::StrictOrder) {
+            self.order.strict.leave(id);
+        }
         if waits.is_none() {
             self.order.in_order_over(id);
         }
-        if !matches!(waits, Some(WaitReason::Content(_))) {
-            self.order.coming_in.remove(id);
-        } else if !self.order.coming_in.contains(id) {
+        if matches!(waits, Some(WaitReason::Content(_))) {
+            return self.comes_in(id);
+        }
+        self.order.coming_in.arrived(id);
+        Ok(())
+    }
+
+    /// Notes that a file lacks its content.
+    pub(super) fn comes_in(&mut self, id: FileId) -> Result<(), Fatal> {
+        // A new file is missing since its creation, whatever versions it had since.
+        let record = self.row_of(id)?.map_or(Ok(None), |_| self.index.record(id))?;
+        let since = record.as_ref().map_or(id.index, Record::made);
+        self.order.coming_in.expect(id, since.get(), ());
+        if !self.order.coming_in.is_under_way(id) {
             let above = self.files_above(id)?;
-            self.order.coming_in.insert(id, above, self.clock.now_ms);
+            self.order.coming_in.set_off(id, above, self.clock.now_ms);
         }
         Ok(())
     }
@@ -165,6 +102,56 @@ impl Engine {
         Ok(record.is_some_and(|record| matches!(record.body, Body::Symlink { .. })))
     }
 
+    /// Whether a file has to wait because of `order=strict`.
+    fn waits_in_strict_order(&mut self, id: FileId) -> Result<bool, Fatal> {
+        if self.index.rules().is_empty() || self.is_aside(id)? {
+            return Ok(false);
+        }
+        let (turn, entry) = if let Some(record) = self.index.record(id)? {
+            let kind = if record.body == Body::Directory { Kind::Directory } else { Kind::File };
+            let local = self.row_of(id)?;
+            let is_strict = match local {
+                Some(local) => self.is_strict_row(local)?,
+                None => self.index.path_of(id)?.is_some_and(|path| self.is_strict(&path, kind)),
+            };
+            // A new directory shows nothing, and a file without its content has to request it.
+            let is_new_directory = kind == Kind::Directory && local.is_none();
+            if !is_strict || is_new_directory || self.lacks_bytes(id)? {
+                return Ok(false);
+            }
+            (record.changed, record.changed)
+        } else {
+            let Some(local) = self.row_of(id)? else { return Ok(false) };
+            if !self.is_strict_row(local)? {
+                return Ok(false);
+            }
+            // After a start, the entry of a deletion is not known.
+            let since = self.inbound.unplaced.since_of(id).filter(|it| *it > LogIndex::ZERO);
+            (LogIndex::MAX, since.unwrap_or(LogIndex::MAX))
+        };
+        let (inbound, order) = (&self.inbound, &mut self.order);
+        // Files that were not tried yet may turn out to lack their content.
+        let next = inbound.unplaced.first(1).pop().and_then(|it| inbound.unplaced.since_of(it));
+        Ok(!order.strict.enter(id, turn)
+            || order.coming_in.up_to(entry.get()).any(|other| other != id)
+            || next.is_some_and(|since| since <= entry))
+    }
+
+    /// Places strict changes whose turn has come, up to `most`.
+    pub(in crate::engine) fn place_strict(&mut self, most: usize) -> Result<(), Fatal> {
+        for _ in 0..most {
+            let Some(id) = self.order.strict.first() else { break };
+            if self.is_short_of_space() {
+                break;
+            }
+            self.try_place(id)?;
+            if self.order.strict.first() == Some(id) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Whether the bytes of a file have to come from another node.
     pub(in crate::engine) fn lacks_bytes(&self, id: FileId) -> Result<bool, Fatal> {
         let Some(record) = self.index.record(id)? else { return Ok(false) };
@@ -217,19 +204,6 @@ impl Engine {
         Ok(base.is_some_and(|base| base.view != self.agreed_of(record).view))
     }
 
-    /// The directories above a row, the nearest first.
-    pub(super) fn rows_above(&self, id: LocalId) -> Result<Vec<LocalId>, Fatal> {
-        let (mut above, mut at) = (Vec::new(), id);
-        while above.len() < DEPTH_MAX
-            && let Some(row) = self.row(at)?
-            && at != LocalId::ROOT
-        {
-            at = row.parent;
-            above.push(at);
-        }
-        Ok(above)
-    }
-
     /// The directories above a file in the log, the nearest first.
     pub(super) fn files_above(&self, id: FileId) -> Result<Vec<FileId>, Fatal> {
         let (mut above, mut at) = (Vec::new(), id);
@@ -241,27 +215,6 @@ impl Engine {
             above.push(at);
         }
         Ok(above)
-    }
-
-    /// The topmost git repository above a row.
-    fn repository_of_row(&self, id: LocalId) -> Result<Option<LocalId>, Fatal> {
-        let mut found = None;
-        for at in self.rows_above(id)? {
-            let is_named_so = self.row(at)?.is_some_and(|row| is_git(&row.name));
-            if is_named_so || self.is_repository(at)? {
-                found = Some(at);
-            }
-        }
-        Ok(found)
-    }
-
-    fn is_repository(&self, directory: LocalId) -> Result<bool, Fatal> {
-        let tables = self.tables()?;
-        Ok(is_repository(|name| -> Result<_, IndexError> {
-            let Some(id) = tables.at(directory, name)? else { return Ok(None) };
-            let seen = tables.get(id)?.and_then(|row| row.seen);
-            Ok(seen.map(|seen| seen.stat.kind == Kind::Directory))
-        })?)
     }
 
     /// The topmost git repository above a file in the log; on this disk, if the log has deleted the file.

@@ -1,0 +1,268 @@
+//! Which changes of this disk wait for large files on their way to the log. The rules are in [`super`].
+
+use crate::agreed::repository::is_repository;
+use crate::content_id::INLINE_BYTES_MAX;
+use crate::contents::OFFERS_ACTIVE_MAX;
+use crate::engine::fatal::Fatal;
+use crate::engine::order::lane::target;
+use crate::engine::order::{WAIT_MS, is_git};
+use crate::engine::pending::explanation::Circumstances;
+use crate::engine::pending::reason::{Blocker, Wait};
+use crate::engine::sightings::owed_walk::Walk;
+use crate::engine::state::Engine;
+use crate::folder::{Kind, Stat};
+use crate::index::IndexError;
+use crate::name::{DEPTH_MAX, RelPath};
+use crate::placed::LocalId;
+use crate::record::Body;
+use crate::rules::SendOrder;
+use crate::time::Time;
+
+/// The most large files that wait for earlier ones while a majority has them. Each occupies a slot for offers, which
+/// the earlier ones need. The newest wait, because an index is written last.
+const WAITING_LARGE_MAX: usize = OFFERS_ACTIVE_MAX / 2;
+
+/// The last write of a large file: when it was noticed, in milliseconds of this run, and what it left.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LastWrite {
+    at_ms: u64,
+    stat: Stat,
+}
+
+impl Engine {
+    /// Notes that the large file of a row is to be sent.
+    pub(in crate::engine) fn note_unsent(&mut self, id: LocalId) -> Result<(), Fatal> {
+        if let Some(stat) = self.seen_stat(id)?.filter(|stat| stat.size > INLINE_BYTES_MAX) {
+            self.give_turn(id, stat);
+        }
+        Ok(())
+    }
+
+    /// A file is on offer to the other nodes.
+    pub(in crate::engine) fn goes_out(&mut self, id: LocalId) -> Result<(), Fatal> {
+        if self.databases.keeps_changing(id, self.clock.now_ms) {
+            return self.note_unsent(id);
+        }
+        self.sets_off(id)
+    }
+
+    /// From now on, changes with a bound wait for the file of a row too.
+    pub(super) fn sets_off(&mut self, id: LocalId) -> Result<(), Fatal> {
+        if let Some(stat) = self.seen_stat(id)? {
+            self.give_turn(id, stat);
+            let above = self.rows_above(id)?;
+            self.order.going_out.set_off(id, above, self.clock.now_ms);
+        }
+        Ok(())
+    }
+
+    /// A file keeps its turn until the log has a content of it.
+    fn give_turn(&mut self, id: LocalId, stat: Stat) {
+        // A walk finds files in no order, so all of them count as earlier.
+        let at_ms = if self.knows_order() { self.clock.now_ms } else { 0 };
+        let new = LastWrite { at_ms, stat };
+        let (turn, write) = match self.order.going_out.get(id) {
+            Some((turn, old)) if old.stat.same_content_hint(&stat) => (turn, old),
+            Some((turn, _)) => (turn, new),
+            None => (at_ms, new),
+        };
+        self.order.going_out.expect(id, turn, write);
+    }
+
+    /// The place of a large file among the others: a total order, so that no two wait for each other.
+    fn rank(&self, id: LocalId) -> Option<(u64, Time, LocalId)> {
+        let (_, write) = self.order.going_out.get(id)?;
+        Some((write.at_ms, write.stat.ctime, id))
+    }
+
+    /// Whether a row has to wait for a large file before it is proposed.
+    pub(in crate::engine) fn waits_for_offer(&mut self, id: LocalId) -> Result<bool, Fatal> {
+        let waits = self.is_held_back(id)?;
+        self.link_waits_out(id, waits)
+    }
+
+    fn is_held_back(&mut self, id: LocalId) -> Result<bool, Fatal> {
+        if !self.has_scanned() && self.is_young_link(id)? {
+            return Ok(true);
+        }
+        if self.pending.is_offered(id) {
+            return Ok(false);
+        }
+        if self.keeps_name_out(id)? {
+            return Ok(true);
+        }
+        if self.order.going_out.is_idle() {
+            return Ok(false);
+        }
+        if self.comes_later(id) {
+            return Ok(true);
+        }
+        let now = self.clock.now_ms;
+        for here in self.leads_to(id)? {
+            if self.order.going_out.holds_back(here, now) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether a row is a link that was changed lately. Until the first walk is over, its target may be unknown.
+    fn is_young_link(&self, id: LocalId) -> Result<bool, Fatal> {
+        let body = self.row(id)?.and_then(|row| row.seen).and_then(|seen| seen.body);
+        let since_ms = self.pending.queued_ms(id).unwrap_or_default();
+        Ok(matches!(body, Some(Body::Symlink { .. })) && self.clock.now_ms < since_ms + WAIT_MS)
+    }
+
+    /// Whether a row was changed after a large file that is on its way, and still has to wait for it.
+    pub(in crate::engine) fn comes_later(&self, id: LocalId) -> bool {
+        let first = self.order.going_out.first(self.clock.now_ms);
+        first
+            .zip(self.pending.queued_ms(id))
+            .is_some_and(|((_, began_ms), since_ms)| began_ms <= since_ms)
+    }
+
+    /// The rows that a row leads to: the target of a link, a directory itself for the files in it, its git repository.
+    fn leads_to(&self, id: LocalId) -> Result<Vec<LocalId>, Fatal> {
+        let Some(row) = self.row(id)? else { return Ok(Vec::new()) };
+        let mut all: Vec<_> = self.repository_of_row(id)?.into_iter().collect();
+        match row.seen.as_ref().and_then(|seen| seen.body.as_ref()) {
+            Some(Body::Directory) if row.base.is_some() => all.push(id),
+            Some(Body::Symlink { target: to }) => {
+                let directory = self.path_of_row(row.parent)?;
+                if let Some(path) = directory.and_then(|directory| target(&directory, to)) {
+                    all.extend(self.resolve_local(&path)?);
+                }
+            }
+            _ => {}
+        }
+        Ok(all)
+    }
+
+    /// Whether changes are reported in the order in which they were made.
+    fn knows_order(&self) -> bool {
+        self.has_scanned() && self.sightings.after_loss == Walk::Done
+    }
+
+    /// Whether `order=strict` applies to a path.
+    pub(in crate::engine) fn is_strict(&self, path: &RelPath, kind: Kind) -> bool {
+        let policy = self.index.rules().policy(path.as_bytes(), kind == Kind::Directory);
+        policy.order == SendOrder::Strict
+    }
+
+    /// Whether `order=strict` applies to a row, at its path on this disk or in the log.
+    pub(in crate::engine) fn is_strict_row(&self, id: LocalId) -> Result<bool, Fatal> {
+        if self.index.rules().is_empty() {
+            return Ok(false);
+        }
+        let kind = if self.is_no_directory(id)? { Kind::File } else { Kind::Directory };
+        let logged = self.file_of(id)?.map_or(Ok(None), |file| self.index.path_of(file))?;
+        Ok(self.path_of_row(id)?.iter().chain(&logged).any(|path| self.is_strict(path, kind)))
+    }
+
+    /// Notes that an edit was queued. If it is an index that waits, the other nodes keep an older one meanwhile, and
+    /// deletions must not remove what that one names.
+    pub(in crate::engine) fn note_strict_edit(&mut self, id: LocalId) -> Result<(), Fatal> {
+        let now_ms = self.clock.now_ms;
+        let waits = self.order.going_out.expects_any() || !self.knows_order();
+        if waits && self.is_strict_row(id)? {
+            self.order.last_edit = Some((id, now_ms));
+        }
+        Ok(())
+    }
+
+    /// The strict edit that has to be proposed before the deletion of a row.
+    pub(in crate::engine) fn edit_before(&self, id: LocalId) -> Result<Option<LocalId>, Fatal> {
+        let Some((edit, _)) = self.order.last_edit else { return Ok(None) };
+        // An edit that no large file holds up may itself be waiting for this deletion, as a renamed directory does.
+        let needs_others = matches!(
+            self.pending.reason(edit),
+            Some(Wait::Queued(Some(Blocker::Deletions | Blocker::OtherChange)))
+        );
+        let waits = self.pending.is_queued(edit)
+            && !needs_others
+            && self.seen_stat(edit)?.is_some()
+            && self.seen_stat(id)?.is_none()
+            && self.is_strict_row(id)?;
+        Ok(waits.then_some(edit))
+    }
+
+    /// Whether the change of a queued row has to wait because of `order=strict`.
+    pub(in crate::engine) fn waits_strictly(&self, id: LocalId) -> Result<bool, Fatal> {
+        let lane = &self.order.going_out;
+        if self.index.rules().is_empty() || !lane.expects_any() && self.knows_order() {
+            return Ok(false);
+        }
+        let Some(queued_ms) = self.pending.queued_ms(id) else { return Ok(false) };
+        if self.file_of(id)?.is_none() && !self.is_no_directory(id)? {
+            // A new directory shows nothing.
+            return Ok(false);
+        }
+        let waits = if !self.knows_order() {
+            // A full outbox stops the walk, and so do too many offers.
+            self.takes_sightings() && self.later_offers(id) < WAITING_LARGE_MAX
+        } else if let Some(own) = self.rank(id) {
+            self.later_offers(id) < WAITING_LARGE_MAX
+                && lane
+                    .up_to(own.0)
+                    .any(|other| self.rank(other) < Some(own) && self.is_on_its_way(other))
+        } else {
+            let is_deleted = self.seen_stat(id)?.is_none();
+            let edit_ms = self.order.last_edit.filter(|_| is_deleted).map_or(0, |it| it.1);
+            lane.up_to(queued_ms.max(edit_ms)).any(|other| self.is_on_its_way(other))
+        };
+        Ok(waits && self.is_strict_row(id)?)
+    }
+
+    /// The number of large files that a majority has, and that were written after the one of this row.
+    fn later_offers(&self, id: LocalId) -> usize {
+        let Some(own) = self.rank(id) else { return 0 };
+        self.pending.queued_with_majority().filter(|other| self.rank(*other) > Some(own)).count()
+    }
+
+    /// Whether a large file is complete and can be sent. One that is open, unreadable or keeps changing may never be.
+    fn is_on_its_way(&self, id: LocalId) -> bool {
+        if self.pending.reason(id) == Some(Wait::Queued(Some(Blocker::Rules))) {
+            // It is about to be ignored, and waits for the ignore file.
+            return false;
+        }
+        let is_sent = self.pending.is_offered(id) || self.pending.is_ahead(id);
+        let is_to_be_read = || {
+            self.pending.awaits_look(id) && self.takes_sightings() && self.obstacle(id).is_none()
+        };
+        self.contents.changing.due_ms(id).is_none() && (is_sent || is_to_be_read())
+    }
+
+    /// The directories above a row, the nearest first.
+    pub(super) fn rows_above(&self, id: LocalId) -> Result<Vec<LocalId>, Fatal> {
+        let (mut above, mut at) = (Vec::new(), id);
+        while above.len() < DEPTH_MAX
+            && let Some(row) = self.row(at)?
+            && at != LocalId::ROOT
+        {
+            at = row.parent;
+            above.push(at);
+        }
+        Ok(above)
+    }
+
+    /// The topmost git repository above a row.
+    pub(super) fn repository_of_row(&self, id: LocalId) -> Result<Option<LocalId>, Fatal> {
+        let mut found = None;
+        for at in self.rows_above(id)? {
+            let is_named_so = self.row(at)?.is_some_and(|row| is_git(&row.name));
+            if is_named_so || self.is_repository(at)? {
+                found = Some(at);
+            }
+        }
+        Ok(found)
+    }
+
+    fn is_repository(&self, directory: LocalId) -> Result<bool, Fatal> {
+        let tables = self.tables()?;
+        Ok(is_repository(|name| -> Result<_, IndexError> {
+            let Some(id) = tables.at(directory, name)? else { return Ok(None) };
+            let seen = tables.get(id)?.and_then(|row| row.seen);
+            Ok(seen.map(|seen| seen.stat.kind == Kind::Directory))
+        })?)
+    }
+}
