@@ -162,7 +162,7 @@ impl World {
             if !is_adopted && !written.may_commit(content, self.now_us) {
                 return Err(format!("host {at} commits what nobody finished: {}", text()));
             }
-            self.committed.insert(content);
+            self.committed.entry(content).or_default().get_or_insert(self.log.len());
             self.held.extend(new.inline.clone().map(|bytes| (content, bytes)));
         }
         Ok(())

@@ -117,6 +117,9 @@ impl World {
         self.collect_answers()?;
         self.admin.forget_log();
         self.log.truncate(length)?;
+        for before in self.committed.values_mut() {
+            before.take_if(|before| *before >= length);
+        }
         let Members { next_id, epoch, .. } = *self.log.members();
         self.log.append(Content::Members(Members {
             members: vec![member(&self.hosts[survivor])],

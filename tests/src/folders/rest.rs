@@ -377,7 +377,7 @@ impl World {
         // No command lists a content that the log never had, so a copy in a history does not count. Only the repair
         // after a power cut (P2) and `reject` may put one there.
         let lost = written.kept.iter().find(|(content, (host, _))| {
-            let may_be_hidden = self.committed.contains(content)
+            let may_be_hidden = self.committed.contains_key(content)
                 || self.lost_power.contains(host)
                 || self.admin.has_rejected;
             let may_be_ignored =

@@ -1,7 +1,7 @@
 //! The world: the log, the nodes, and which step comes next.
 
 use std::any::Any;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
@@ -40,8 +40,9 @@ pub(super) struct World {
     pub(super) admin: Admin,
     /// The contents that a majority has: in the log, or after an offer.
     pub(super) held: HashMap<ContentId, Vec<u8>>,
-    /// All contents that the log names, or named before a recovery.
-    pub(super) committed: BTreeSet<ContentId>,
+    /// All contents that the log names, each with the length of the log before that. `None` after a recovery has
+    /// discarded its entry.
+    pub(super) committed: BTreeMap<ContentId, Option<usize>>,
     /// The hosts that had a power cut.
     pub(super) lost_power: Vec<usize>,
     pub(super) written: Shared<Written>,
@@ -116,7 +117,7 @@ impl World {
             log,
             admin: Admin::default(),
             held: HashMap::new(),
-            committed: BTreeSet::new(),
+            committed: BTreeMap::new(),
             lost_power: Vec::new(),
             written,
             epoch: pickbox_raft::clock::now(),
@@ -382,7 +383,8 @@ impl World {
         host.fs.cut_power(&mut |below| {
             u64::try_from(random.below(usize::try_from(below).unwrap_or(1))).unwrap_or(0)
         });
-        lock(&host.people).after_cut(|content| committed.contains(&content));
+        lock(&host.people)
+            .after_cut(|content| committed.get(&content).is_some_and(Option::is_some));
         let after = shown(host);
         host.damaged.extend(before.difference(&after));
         host.past = host.past.max(Past::PowerCut);
