@@ -139,8 +139,8 @@ hammer: $(BUILT) ## write on every node while daemons are killed (MINUTES=5 NODE
 	  HOSTS=$(or $(HOSTS),$(if $(filter 0,$(shell id -u)),netns)) \
 	  cargo run -q -p pickbox-tests --bin hammer
 
-bank: $(BUILT) ## transfer money in SQLite databases, with readers on the other nodes, while daemons are killed (MINUTES=10 NODES=3)
-	$(TESTED) MINUTES=$(or $(MINUTES),10) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin bank
+bank: $(BUILT) ## transfer money in SQLite databases, with readers, moves, restores and faults that a seed draws (MINUTES=30 SEED=1)
+	$(TESTED) MINUTES=$(or $(MINUTES),30) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin bank
 
 lone: $(BUILT) ## compare one writer's changes with the same changes in a plain directory (CASES=2000 SEED=1 KILLS=1 NODES=3)
 	$(TESTED) CASES=$(CASES) KILLS=$(KILLS) \

@@ -39,7 +39,7 @@ pub mod index;
 pub mod locate;
 pub mod placed;
 mod redb_file;
-mod sqlite;
+pub mod sqlite;
 pub mod syncer;
 
 pub use pickbox_fs as folder;

@@ -39,6 +39,9 @@ pub trait Catalog {
     /// Some files that hold a content.
     fn holders(&self, content: ContentId) -> Result<Vec<LocalFile>, IndexError>;
 
+    /// Whether a file of the log has a content.
+    fn is_current(&self, content: ContentId) -> Result<bool, IndexError>;
+
     /// The files among the first few of these rows. Those rows are taken off the range.
     fn next_files(&self, rows: &mut Range<u64>) -> Result<Vec<LocalFile>, IndexError>;
 
@@ -73,6 +76,10 @@ impl Catalog for Reader {
             }
         }
         Ok(found)
+    }
+
+    fn is_current(&self, content: ContentId) -> Result<bool, IndexError> {
+        Ok(!self.holders_of_content(content, 1)?.is_empty())
     }
 
     fn next_files(&self, rows: &mut Range<u64>) -> Result<Vec<LocalFile>, IndexError> {

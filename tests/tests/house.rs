@@ -281,6 +281,10 @@ mod tests {
             within: &ROOMS,
             at: &[],
             except: &[
+                (
+                    "store/src/sqlite/exclusive.rs",
+                    "waits for the readers of a database, whose locks have no events",
+                ),
                 ("raft/src/join.rs", "waits to be let in, before any thread is born"),
                 ("raft/src/guest/dial.rs", "a mirror, waiting for a name or for a crowded node"),
                 (

@@ -207,6 +207,9 @@ pub struct Pending {
     pub blocked: u64,
     /// Files that a program still has open for writing.
     pub open: u64,
+    /// SQLite databases in use that lack a committed change. The other parts count them too.
+    #[serde(default)]
+    pub stale_databases: u64,
 }
 
 impl Pending {
@@ -695,6 +698,7 @@ pub(crate) mod tests {
             unread_bytes: 1,
             dirty: 2,
             undecided: 3,
+            stale_databases: 1,
             unplaced: 4,
             held: 5,
             blocked: 6,

@@ -1,8 +1,16 @@
 //! `pickbox status`: the state of the cluster, for each node of this host.
 
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Read;
+
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::client::{Address, Target};
 use pickbox_admin::{ClusterVerdict, StatusReport};
+use pickbox_raft::terminal::shell_path;
+use pickbox_store::folder::processes::{Descriptor, describe, descriptors};
+use pickbox_store::problem_kind::ProblemKind;
+use pickbox_store::sqlite::{DatabaseHeader, HEADER_BYTES};
 
 use crate::client::ask::{ask, fetch_status, parse};
 use crate::client::{Session, SharedFlags};
@@ -10,6 +18,9 @@ use crate::commands::setup::{self, InstalledMirror, InstalledNode};
 use crate::exit::{CliError, Exit};
 use crate::text::output::show_text;
 use crate::text::time_text;
+
+/// The most processes that are named.
+const USERS_MAX: usize = 20;
 
 /// Show whether the cluster is healthy, and what to do if not. Outside any folder, it shows all folders of this
 /// host. The exit code is 0 if all is well, 1 if something needs attention, 2 if no changes can be accepted because
@@ -86,6 +97,24 @@ fn no_report(unit: &str, error: &CliError) -> String {
     }
 }
 
+/// The processes of this host that have a database in the folder open, if the node has a problem with one. The daemon
+/// is confined, and cannot see them.
+fn database_users(report: &StatusReport) -> Vec<String> {
+    let kinds = [ProblemKind::DatabaseInUse, ProblemKind::DivertedCommits];
+    let is_asked =
+        report.reasons.iter().any(|it| it.node_id == report.node_id && kinds.contains(&it.kind));
+    let Some(folder) = report.data_dir.as_ref().filter(|_| is_asked) else { return Vec::new() };
+    let line = |descriptor: Descriptor| {
+        let path = std::fs::read_link(&descriptor.link).ok()?;
+        let path = path.strip_prefix(folder).ok()?;
+        let mut start = [0; HEADER_BYTES];
+        let file = descriptor.link.is_file().then(|| File::open(&descriptor.link).ok()).flatten();
+        file?.read_exact(&mut start).ok().and(DatabaseHeader::parse(&start))?;
+        Some(format!("{} by {}", shell_path(path), describe(descriptor.process)))
+    };
+    descriptors().filter_map(line).collect::<BTreeSet<_>>().into_iter().take(USERS_MAX).collect()
+}
+
 /// A summary of the cluster, and notes about the node that was asked. `STATUS` on the admin port has more.
 fn for_people(report: &StatusReport) -> String {
     let named = |word: &'static str, lines: &[String]| -> Vec<String> {
@@ -93,6 +122,7 @@ fn for_people(report: &StatusReport) -> String {
     };
     let known = [
         named("waiting", &report.waiting),
+        named("in use", &database_users(report)),
         report.transfers.iter().map(|transfer| format!("transfer: {transfer}\n")).collect(),
         named("ignore", &report.ignoring),
         named("notice", &report.notices),

@@ -296,6 +296,7 @@ fn pending(store: &StoreStatus, watch: Option<&WatcherState>) -> Pending {
     let wide = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
     let mut parts = Pending {
         undecided: store.undecided,
+        stale_databases: store.stale_databases,
         unplaced: store.unplaced - store.blocked.min(store.unplaced),
         blocked: store.blocked,
         held: store.held,

@@ -267,8 +267,17 @@ impl FileHandle {
     }
 
     /// No simulated program takes locks.
-    pub(super) fn meets_lock(&self, request: LockRequest, bytes: std::ops::Range<u32>) -> bool {
-        matches!(self, Self::Kernel(handle) if handle.meets_lock(request, bytes))
+    pub(super) fn lock_in_the_way(
+        &self,
+        request: LockRequest,
+        bytes: std::ops::Range<u32>,
+    ) -> Option<u32> {
+        let Self::Kernel(handle) = self else { return None };
+        handle.lock_in_the_way(request, bytes)
+    }
+
+    pub(super) fn is_open_elsewhere(&self) -> bool {
+        matches!(self, Self::Kernel(handle) if handle.is_open_elsewhere())
     }
 
     pub(super) fn writers(&self) -> Option<Lease> {

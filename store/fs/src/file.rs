@@ -7,6 +7,7 @@ use rustix::io::Errno;
 use super::FileHandle;
 use crate::lease::Lease;
 use pickbox_types::stat::Stat;
+use pickbox_types::time::Time;
 
 /// An open regular file.
 #[derive(Debug)]
@@ -167,6 +168,14 @@ impl File {
     /// `NOSPC`; `OPNOTSUPP` if the file system cannot reserve space.
     pub fn reserve(&self, offset: u64, bytes: u64) -> Result<(), Errno> {
         self.handle.reserve(offset, bytes)
+    }
+
+    /// Sets its modification time.
+    ///
+    /// # Errors
+    /// Without ownership.
+    pub fn set_mtime(&self, mtime: Time) -> Result<(), Errno> {
+        self.handle.set_mtime_pinned(mtime)
     }
 
     /// Sets its size.

@@ -471,8 +471,16 @@ impl FileHandle {
         lease::hold(&self.0)
     }
 
-    pub(super) fn meets_lock(&self, request: LockRequest, bytes: std::ops::Range<u32>) -> bool {
-        lease::meets_lock(&self.0, request, bytes)
+    pub(super) fn lock_in_the_way(
+        &self,
+        request: LockRequest,
+        bytes: std::ops::Range<u32>,
+    ) -> Option<u32> {
+        lease::lock_in_the_way(&self.0, request, bytes)
+    }
+
+    pub(super) fn is_open_elsewhere(&self) -> bool {
+        lease::is_open_elsewhere(&self.0)
     }
 
     pub(super) fn writers(&self) -> Option<Lease> {

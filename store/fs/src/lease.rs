@@ -60,17 +60,24 @@ pub(crate) enum LockRequest {
     /// Take a read lock until this descriptor is closed. Unlike a classic POSIX lock, it survives
     /// the close of other descriptors of the file.
     TakeRead,
+    /// The same for a write lock. The file must be open for writing.
+    TakeWrite,
     /// Only ask whether a read lock could be taken.
     TestRead,
     /// Only ask whether a write lock could be taken.
     TestWrite,
 }
 
-/// Whether a lock of somebody else is in the way of a request. Never waits. A file system without
-/// locks has none in the way.
-pub(crate) fn meets_lock(file: impl AsFd, request: LockRequest, bytes: Range<u32>) -> bool {
+/// Whether a lock of somebody else is in the way of a request, and then the number of its process,
+/// or 0 if the kernel does not tell. Never waits. A file system without locks has none in the way.
+pub(crate) fn lock_in_the_way(
+    file: impl AsFd,
+    request: LockRequest,
+    bytes: Range<u32>,
+) -> Option<u32> {
     let (command, kind) = match request {
         LockRequest::TakeRead => (libc::F_OFD_SETLK, libc::F_RDLCK),
+        LockRequest::TakeWrite => (libc::F_OFD_SETLK, libc::F_WRLCK),
         LockRequest::TestRead => (libc::F_OFD_GETLK, libc::F_RDLCK),
         LockRequest::TestWrite => (libc::F_OFD_GETLK, libc::F_WRLCK),
     };
@@ -81,9 +88,25 @@ pub(crate) fn meets_lock(file: impl AsFd, request: LockRequest, bytes: Range<u32
     // SAFETY: the kernel reads and writes one `flock`, which outlives the call.
     if unsafe { libc::fcntl(file.as_fd().as_raw_fd(), command, &raw mut lock) } != 0 {
         let errno = std::io::Error::last_os_error().raw_os_error();
-        return matches!(errno, Some(libc::EAGAIN | libc::EACCES));
+        // Nothing may be written without the lock.
+        let is_refused = request == LockRequest::TakeWrite;
+        return (is_refused || matches!(errno, Some(libc::EAGAIN | libc::EACCES))).then_some(0);
     }
-    request != LockRequest::TakeRead && i32::from(lock.l_type) != libc::F_UNLCK
+    let is_met = command == libc::F_OFD_GETLK && i32::from(lock.l_type) != libc::F_UNLCK;
+    is_met.then(|| lock.l_pid.try_into().unwrap_or(0))
+}
+
+/// Whether any other descriptor has the file open, also just for reading. False if leases are not
+/// available. Like [`open_for_writing`], it holds a lease for a moment.
+pub(crate) fn is_open_elsewhere(file: impl AsFd) -> bool {
+    let fd = file.as_fd().as_raw_fd();
+    // SAFETY: F_SETLEASE takes an int by value and touches no memory of ours.
+    if unsafe { libc::fcntl(fd, libc::F_SETLEASE, libc::F_WRLCK) } != 0 {
+        return std::io::Error::last_os_error().raw_os_error() == Some(libc::EAGAIN);
+    }
+    // SAFETY: as above.
+    unsafe { libc::fcntl(fd, libc::F_SETLEASE, libc::F_UNLCK) };
+    false
 }
 
 /// Ignores `SIGIO`, which the kernel sends when a lease is broken and which ends a process by
@@ -149,9 +172,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("f");
         std::fs::write(&path, b"x").unwrap();
-        let meets = |request, bytes| meets_lock(File::open(&path).unwrap(), request, bytes);
+        let meets =
+            |request, bytes| lock_in_the_way(File::open(&path).unwrap(), request, bytes).is_some();
         let holder = File::open(&path).unwrap();
-        assert!(!meets_lock(&holder, LockRequest::TakeRead, 5..7));
+        assert_eq!(lock_in_the_way(&holder, LockRequest::TakeRead, 5..7), None);
         assert!(!meets(LockRequest::TestRead, 5..7) && !meets(LockRequest::TestWrite, 7..9));
         assert!(meets(LockRequest::TestWrite, 6..9));
         drop(holder);

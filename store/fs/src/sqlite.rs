@@ -18,19 +18,37 @@ impl File {
     /// Takes a read lock on these bytes until this file is closed. False if a program has a write lock there.
     #[must_use]
     pub fn try_read_lock(&self, bytes: Range<u32>) -> bool {
-        !self.handle.meets_lock(LockRequest::TakeRead, bytes)
+        self.handle.lock_in_the_way(LockRequest::TakeRead, bytes).is_none()
+    }
+
+    /// The same for a write lock. It must have been opened for writing.
+    #[must_use]
+    pub fn try_write_lock(&self, bytes: Range<u32>) -> bool {
+        self.handle.lock_in_the_way(LockRequest::TakeWrite, bytes).is_none()
     }
 
     /// Whether a program has a write lock on any of these bytes.
     #[must_use]
     pub fn is_write_locked(&self, bytes: Range<u32>) -> bool {
-        self.handle.meets_lock(LockRequest::TestRead, bytes)
+        self.handle.lock_in_the_way(LockRequest::TestRead, bytes).is_some()
     }
 
     /// Whether a program has any lock on any of these bytes.
     #[must_use]
     pub fn is_locked(&self, bytes: Range<u32>) -> bool {
-        self.handle.meets_lock(LockRequest::TestWrite, bytes)
+        self.handle.lock_in_the_way(LockRequest::TestWrite, bytes).is_some()
+    }
+
+    /// The number of a process that has a lock on any of these bytes, if the kernel tells.
+    #[must_use]
+    pub fn locked_by(&self, bytes: Range<u32>) -> Option<u32> {
+        self.handle.lock_in_the_way(LockRequest::TestWrite, bytes).filter(|process| *process != 0)
+    }
+
+    /// Whether another descriptor has it open, also just for reading. False if that cannot be told.
+    #[must_use]
+    pub fn is_open_elsewhere(&self) -> bool {
+        self.handle.is_open_elsewhere()
     }
 
     /// Makes programs that open this file for writing wait until it is closed here. False if one has it open already,

@@ -66,7 +66,7 @@ impl Dir {
         }
     }
 
-    /// Opens one of the daemon's own files for reading and writing.
+    /// Opens a file for reading and writing: one of the daemon's own, or an SQLite database.
     ///
     /// # Errors
     /// `Absent`, `Blocked`.

@@ -44,6 +44,8 @@ names! { of_row(Wait), ROWS:
     Wait::Quarantined(Quarantined::Unexamined) => "a row waits: in quarantine",
     Wait::Quarantined(Quarantined::ForName) => "a row waits: in quarantine, for its name",
     Wait::Quarantined(Quarantined::Writer) => "a row waits: in quarantine, for a writer",
+    Wait::Quarantined(Quarantined::Reader) => "a row waits: in quarantine, for a reader of a database",
+    Wait::Quarantined(Quarantined::Commits) => "a row waits: in quarantine, for a writer of a database",
     Wait::Quarantined(Quarantined::PossibleWriter { .. }) =>
         "a row waits: in quarantine, for a possible writer",
     Wait::Quarantined(Quarantined::Returning(_)) => "a row waits: in quarantine, to go back",
@@ -59,7 +61,7 @@ names! { of_file(Option<&WaitReason>), FILES:
     Some(WaitReason::DirectoryFirst) => "a file waits: for a subdirectory to move out",
     Some(WaitReason::Repeats { .. }) => "a file waits: it repeats",
     Some(WaitReason::GitLock) => "a file waits: for git",
-    Some(WaitReason::DatabaseInUse) => "a file waits: for a writer of a database",
+    Some(WaitReason::DatabaseInUse(..)) => "a file waits: for the programs of a database",
     Some(WaitReason::Later) => "a file waits: for an earlier large file",
     Some(WaitReason::BehindLargeFile) => "a file waits: for a large file that it leads to",
     Some(WaitReason::StrictOrder) => "a file waits: for order=strict",

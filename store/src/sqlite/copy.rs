@@ -199,10 +199,11 @@ impl DatabaseCopy {
 
     /// The state of the database, if a copy can begin now.
     fn look(&self) -> Result<Option<Beginning>, CopyFailure> {
-        let stat = self.database.file.stat().map_err(unreadable)?;
-        let header = self.database.file.database_header().ok_or(CHANGED)?;
         let wal = self.database.side_file(&self.dir, SideFile::Wal).map_err(unreadable)?;
         let wal_header = wal.as_ref().map(wal_header).transpose()?.flatten();
+        // After the log: the pages that a checkpoint has added from an earlier log are only in the file.
+        let stat = self.database.file.stat().map_err(unreadable)?;
+        let header = self.database.file.database_header().ok_or(CHANGED)?;
         let wal = wal.zip(wal_header.filter(|wal| wal.page_bytes == header.page_bytes));
         let is_unsure =
             header.uses_wal && self.locked_index.is_none() && may_hide_writes(&self.dir, &stat);

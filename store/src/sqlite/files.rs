@@ -1,17 +1,56 @@
 //! An open database, and what the files beside it and their locks say about its programs.
 
+use pickbox_types::sqlite::state::{DatabaseState, Programs, SideContent};
 use pickbox_types::sqlite::{
-    DatabaseHeader, MAGIC_BYTES, RESERVED_LOCK, SHARED_LOCK, SideFile, has_database_size,
+    DatabaseHeader, MAGIC_BYTES, RESERVED_LOCK, SHARED_LOCK, SideFile, WAL_USE_LOCK,
+    WAL_WRITE_LOCK, has_database_size,
 };
 
-use crate::folder::{Dir, File, Folder, FolderError, Kind, Stat};
+use crate::folder::{Dir, File, Folder, FolderError, Kind, Properties, Stat, processes};
+use crate::lease::Lease;
 use crate::name::{Name, RelPath};
 use crate::time::Time;
+use crate::xattr::Xattrs;
 
 /// Two writes within this time can have the same modification time: twice the longest tick of the kernel.
 const TICK_MS: u64 = 20;
 /// The same on file systems that keep only seconds.
 const COARSE_TICK_MS: u64 = 2_000;
+
+/// In a directory with this bit, only the owner of a file can delete it.
+const STICKY: u16 = 0o1000;
+
+/// The metadata of a database and of its write-ahead log.
+#[derive(Clone, Copy, Debug)]
+pub struct DatabaseStamp {
+    pub(crate) database: Stat,
+    pub(crate) wal: Option<Stat>,
+    /// Whether a write right after the look could have left both as they were.
+    pub(crate) is_racy: bool,
+}
+
+impl DatabaseStamp {
+    /// `None` if nothing is at that name.
+    #[must_use]
+    pub fn of(dir: &Dir, name: &Name) -> Option<Self> {
+        let (database, wal) = (dir.stat(name).ok()?, filled_wal(dir, name));
+        let is_racy = wal.iter().chain([&database]).any(|stat| may_hide_writes(dir, stat));
+        Some(Self { database, wal, is_racy })
+    }
+
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        let is_same_wal = match (&self.wal, &other.wal) {
+            (Some(own), Some(other)) => own.same_content_hint(other),
+            (own, other) => own == other,
+        };
+        is_same_wal && self.database.same_content_hint(&other.database)
+    }
+
+    /// Whether the files at a name are still like this.
+    pub(super) fn is_current(&self, dir: &Dir, name: &Name) -> bool {
+        Self::of(dir, name).is_some_and(|now| now.is_like(self))
+    }
+}
 
 /// A database that is open for reading.
 #[derive(Debug)]
@@ -38,10 +77,65 @@ impl OpenDatabase {
         }
     }
 
+    /// Its state now.
+    pub(crate) fn state(&self, dir: &Dir) -> DatabaseState {
+        let side = self.side_content(dir);
+        let is_locked = self.has_connections();
+        let index =
+            is_locked.then(|| self.side_file(dir, SideFile::SharedMemory).ok()).flatten().flatten();
+        let is_open = match self.file.lease() {
+            Lease::Unknown => is_locked,
+            known => known == Lease::Busy,
+        };
+        let programs = if self.is_being_overwritten() {
+            Programs::Overwriting
+        } else if self.file.is_write_locked(RESERVED_LOCK.start..SHARED_LOCK.end)
+            || index.as_ref().is_some_and(|index| index.is_write_locked(WAL_WRITE_LOCK))
+        {
+            Programs::InTransaction
+        } else if is_open && self.header.uses_wal && !is_locked {
+            Programs::Unstarted
+        } else if is_open {
+            Programs::Connected
+        } else if index.is_some_and(|index| index.is_locked(WAL_USE_LOCK)) {
+            Programs::ReadOnly
+        } else {
+            Programs::Absent
+        };
+        // Only its owner can give it the time of a version.
+        let user = rustix::process::geteuid();
+        let is_writable = self.file.stat().is_ok_and(|stat| {
+            stat.nlink == 1
+                && (user.is_root() || stat.uid == user.as_raw() && stat.mode & 0o200 != 0)
+        });
+        DatabaseState { side, programs, is_writable }
+    }
+
+    fn side_content(&self, dir: &Dir) -> SideContent {
+        if self.needs_rollback(dir) {
+            SideContent::HotJournal
+        } else if filled_wal(dir, &self.name).is_some() {
+            SideContent::Log
+        } else {
+            SideContent::Nothing
+        }
+    }
+
+    /// In WAL mode the exclusive lock says nothing about the file: only a checkpoint writes that.
+    fn is_being_overwritten(&self) -> bool {
+        !self.header.uses_wal && self.file.is_write_locked(SHARED_LOCK)
+    }
+
     /// Whether the file may contain a part of a transaction with a rollback journal: a program is writing it, or has
-    /// died while doing so.
+    /// died while doing so. Unlike [`Self::state`], this is quick enough to find a moment between two commits.
     pub(crate) fn is_half_written(&self, dir: &Dir) -> bool {
-        self.file.is_write_locked(SHARED_LOCK) || self.needs_rollback(dir)
+        self.is_being_overwritten() || self.needs_rollback(dir)
+    }
+
+    /// Names a process that uses it. A confined daemon can tell only those that have a lock.
+    pub(crate) fn user(&self) -> Option<String> {
+        let opener = || processes::opener_of(&self.file.stat().ok()?);
+        self.file.locked_by(SHARED_LOCK).or_else(opener).map(processes::describe)
     }
 
     /// Whether it has a journal that belongs to no running transaction.
@@ -63,8 +157,37 @@ impl OpenDatabase {
     }
 }
 
+/// Makes an empty file in staging with the owner and permissions of a database, so that each of its writers can use it
+/// as the journal. `None` if this process cannot make such a file.
+pub(super) fn create_journal(
+    staging: &Dir,
+    spare: &Name,
+    dir: &Dir,
+    database: &Name,
+) -> Option<File> {
+    let rights = |stat: &Stat| (stat.ids(), stat.masked_mode());
+    let make = || {
+        let wanted = dir.stat(database)?;
+        let properties = Properties { mode: wanted.masked_mode(), ..Properties::OURS };
+        let file = staging.create_anew(spare)?;
+        staging.set_properties_ours(spare, properties.clone())?;
+        staging.inherit(spare, &properties, dir, database, &wanted, Xattrs::NONE)?;
+        let fits = rights(&staging.stat(spare)?) == rights(&wanted)
+            && (dir.stat_self()?.mode & STICKY == 0 || wanted.mode & 0o022 == 0);
+        Ok::<_, FolderError>(fits.then_some(file))
+    };
+    make().ok()?
+}
+
+/// Whether the side files of the database at a name may add something to it.
+#[must_use]
+pub fn has_side_content(dir: &Dir, name: &Name) -> bool {
+    OpenDatabase::open(dir, name).is_some_and(|it| it.side_content(dir) != SideContent::Nothing)
+}
+
 /// Whether a file has the kind and size of a database.
-pub(crate) fn may_be_database(stat: &Stat) -> bool {
+#[must_use]
+pub fn may_be_database(stat: &Stat) -> bool {
     stat.kind == Kind::File && has_database_size(stat.size)
 }
 

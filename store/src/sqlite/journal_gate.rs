@@ -6,12 +6,9 @@
 
 use pickbox_types::sqlite::SideFile;
 
-use crate::folder::{Dir, File, FolderError, Properties, Stat};
+use super::files::create_journal;
+use crate::folder::{Dir, File, Properties};
 use crate::name::Name;
-use crate::xattr::Xattrs;
-
-/// In a directory with this bit, only the owner of a file can delete it.
-const STICKY: u16 = 0o1000;
 
 /// A gate that is open at first. It opens again when it is dropped, or when this process dies.
 #[derive(Debug)]
@@ -28,7 +25,9 @@ impl JournalGate {
     /// Prepares a gate. `spare` is a free name in staging.
     pub(super) fn new(staging: &Dir, spare: Name, dir: &Dir, database: &Name) -> Option<Self> {
         let (journal, staging) = (SideFile::Journal.name_beside(database)?, staging.reopen().ok()?);
-        let file = make_spare(&staging, &spare, dir, database);
+        // A lease needs the file closed for writing.
+        let is_made = create_journal(&staging, &spare, dir, database).is_some();
+        let file = staging.open_read(&spare).ok().filter(|file| is_made && file.hold_lease());
         if file.is_none() {
             let _ = staging.unlink(&spare);
         }
@@ -75,21 +74,4 @@ pub(crate) fn remove_unused_journal(dir: &Dir, database: &Name) {
     {
         let _ = dir.unlink(&journal);
     }
-}
-
-/// Makes an empty file with the owner and permissions of the database, so that each of its writers can use it as the
-/// journal. `None` if the daemon cannot make such a file.
-fn make_spare(staging: &Dir, spare: &Name, dir: &Dir, database: &Name) -> Option<File> {
-    let rights = |stat: &Stat| (stat.ids(), stat.masked_mode());
-    let make = || {
-        let wanted = dir.stat(database)?;
-        let properties = Properties { mode: wanted.masked_mode(), ..Properties::OURS };
-        drop(staging.create_anew(spare)?);
-        staging.set_properties_ours(spare, properties.clone())?;
-        staging.inherit(spare, &properties, dir, database, &wanted, Xattrs::NONE)?;
-        let fits = rights(&staging.stat(spare)?) == rights(&wanted)
-            && (dir.stat_self()?.mode & STICKY == 0 || wanted.mode & 0o022 == 0);
-        Ok::<_, FolderError>(Some(staging.open_read(spare)?).filter(|_| fits))
-    };
-    make().ok()?.filter(File::hold_lease)
 }

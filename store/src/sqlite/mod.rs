@@ -1,8 +1,17 @@
-//! Reads SQLite databases that programs are using, without linking SQLite and without writing to them.
+//! Takes versions of SQLite databases that programs are using, and places versions under them.
 //!
-//! [`files`] opens a database and says what its programs are doing. [`copy`] makes one file of a database and its
-//! write-ahead log. `journal_gate` holds up a writer that leaves no time for that.
+//! [`pickbox_types::sqlite::state`] says what may be done in each state, and `files` finds the state. `copy` takes a
+//! version, and `journal_gate` holds up a writer that leaves no time for that. [`placing`] is the way in for members and
+//! mirrors: it has the file `held` for a rename, or makes a `comparison` and writes the changed pages under an
+//! `exclusive` lock, with a `journal`.
 
+mod comparison;
 pub(crate) mod copy;
-pub(crate) mod files;
+mod exclusive;
+pub mod files;
+pub mod held;
+mod journal;
 pub(crate) mod journal_gate;
+pub mod placing;
+
+pub use pickbox_types::sqlite::{DatabaseHeader, HEADER_BYTES, SideFile};

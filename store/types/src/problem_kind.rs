@@ -60,6 +60,10 @@ problem_kinds! {
     Late = "late",
     /// A SQLite database cannot be copied.
     StaleDatabase = "stale-database",
+    /// A change of a SQLite database waits for a program that has it open.
+    DatabaseInUse = "database-in-use",
+    /// A program writes to a SQLite database that has lost a conflict.
+    DivertedCommits = "diverted-commits",
     /// Corrupt files could not be repaired.
     Corrupt = "corrupt",
     /// An ACL is too long to be replicated.

@@ -1,7 +1,11 @@
 //! What Pickbox has to know of SQLite's files: the header of a database, the files beside it, and the bytes that SQLite
 //! locks. The sources are <https://sqlite.org/fileformat2.html> and <https://sqlite.org/walformat.html>.
 
+pub mod journal;
+pub mod state;
+pub mod succession;
 pub mod wal;
+pub mod wal_index;
 
 use std::ops::Range;
 
@@ -19,6 +23,8 @@ const WAL_VERSION: u32 = 3_007_000;
 const PAGE_BYTES_MIN: u32 = 512;
 const PAGE_BYTES_MAX: u32 = 65_536;
 
+/// In the database: write-locked by a writer that waits for the readers to end. No new reader can begin then.
+pub const PENDING_LOCK: Range<u32> = 0x4000_0000..0x4000_0001;
 /// In the database: write-locked during a write transaction with a rollback journal.
 pub const RESERVED_LOCK: Range<u32> = 0x4000_0001..0x4000_0002;
 /// In the database: read-locked by each reader, and by each connection in WAL mode once it has read anything.
@@ -28,6 +34,12 @@ pub const SHARED_LOCK: Range<u32> = 0x4000_0002..0x4000_0200;
 pub const WAL_WRITE_LOCK: Range<u32> = 120..121;
 /// In the shared-memory file: the first two locks of readers. One holds off checkpoints, the other resets of the WAL.
 pub const WAL_READ_LOCKS: Range<u32> = 123..125;
+/// In the shared-memory file: the locks of a writer and of a checkpoint.
+pub const WAL_CHANGE_LOCKS: Range<u32> = 120..122;
+/// In the shared-memory file: the locks of all readers.
+pub const WAL_ALL_READ_LOCKS: Range<u32> = 123..128;
+/// In the shared-memory file: read-locked by each connection. One that finds it free discards the file's contents.
+pub const WAL_USE_LOCK: Range<u32> = 128..129;
 
 /// Whether a file of this size can be a database, which consists of whole pages.
 #[must_use]
@@ -42,6 +54,18 @@ fn is_page_size(bytes: u32) -> bool {
 /// The big-endian number at an offset.
 fn number_at(bytes: &[u8], offset: usize) -> Option<u32> {
     Some(u32::from_be_bytes(*bytes.get(offset..)?.first_chunk()?))
+}
+
+/// The number of the page that has the lock bytes. SQLite never uses it.
+#[must_use]
+pub fn lock_page(page_bytes: u32) -> u32 {
+    PENDING_LOCK.start / page_bytes + 1
+}
+
+/// The offset of a page in the database. The first page has the number 1.
+#[must_use]
+pub fn page_offset(number: u32, page_bytes: u32) -> u64 {
+    u64::from(number.saturating_sub(1)) * u64::from(page_bytes)
 }
 
 /// The header of a database.

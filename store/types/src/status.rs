@@ -66,6 +66,8 @@ pub struct StoreStatus {
     pub undecided: u64,
     /// Number of changes of the log that are not in this folder yet.
     pub unplaced: u64,
+    /// Number of SQLite databases in this folder that lack a change of the log.
+    pub stale_databases: u64,
     /// Number of these that cannot be placed before somebody acts.
     pub blocked: u64,
     /// Some files that wait or are left out, each with its path and reason.

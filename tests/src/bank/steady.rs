@@ -3,62 +3,21 @@
 //! The writers run on the first node, without a pause and without a busy timeout. They must get no error and lose no
 //! transfer. Each copy that a reader opens must pass `integrity_check` and have all the money.
 
-use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use pickbox_raft::clock;
 
+use super::SqliteShell;
+use super::accounts::{audit, tables, transfers};
 use crate::cluster::Cluster;
 
 const MODES: [&str; 2] = ["delete", "wal"];
-const ACCOUNTS: u64 = 1_000;
-const FIRST_BALANCE: u64 = 1_000;
 const TRANSFERS_PER_BATCH: u64 = 100;
 const BATCHES_PER_CONNECTION: u64 = 50;
 const READ_PAUSE: Duration = Duration::from_millis(100);
-const END_OF_ANSWER: &str = "end-of-answer";
-
-/// A connection of the program `sqlite3` that stays open until it is dropped.
-#[derive(Debug)]
-pub struct SqliteShell {
-    child: Child,
-    output: BufReader<ChildStdout>,
-}
-
-impl SqliteShell {
-    /// Starts the program.
-    #[must_use]
-    pub fn open(database: &Path) -> Self {
-        let mut command = Command::new("sh");
-        command.args(["-c", r#"exec sqlite3 -batch "$0" 2>&1"#]).arg(database);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("sh");
-        Self { output: BufReader::new(child.stdout.take().expect("a pipe")), child }
-    }
-
-    /// Runs statements, and returns their output and errors with a space between the lines.
-    pub fn run(&mut self, statements: &str) -> String {
-        let input = self.child.stdin.as_mut().expect("a pipe");
-        writeln!(input, "{statements}\n.print {END_OF_ANSWER}").expect("sqlite3 runs");
-        let lines = (&mut self.output).lines().map_while(Result::ok);
-        lines.take_while(|line| line != END_OF_ANSWER).collect::<Vec<_>>().join(" ")
-    }
-
-    /// Ends the program without warning.
-    pub fn kill(mut self) {
-        self.child.kill().expect("sqlite3 runs");
-    }
-}
-
-impl Drop for SqliteShell {
-    fn drop(&mut self) {
-        // This closes its input first.
-        let _ = self.child.wait();
-    }
-}
 
 /// What happened to one database.
 #[derive(Clone, Debug, Default)]
@@ -91,26 +50,11 @@ fn locked<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().expect("no thread panics with it")
 }
 
-/// The number of transfers in a database; otherwise what is wrong with it.
-fn audit(database: &Path) -> Result<u64, String> {
-    let answer = SqliteShell::open(database).run(
-        ".timeout 20000\nbegin; pragma integrity_check; select sum(balance) from accounts; \
-         select transfers from progress; commit;",
-    );
-    let transfers = answer.strip_prefix(&format!("ok {} ", ACCOUNTS * FIRST_BALANCE));
-    transfers.and_then(|it| it.parse().ok()).ok_or(format!("{}: {answer}", database.display()))
-}
-
 impl Ledger {
     fn create(cluster: &Cluster, mode: &'static str) -> Self {
         let name = format!("bank-{mode}.db");
-        let answer = SqliteShell::open(&cluster.path(0, &name)).run(&format!(
-            "pragma journal_mode={mode}; begin; create table progress as select 0 transfers; \
-             create table accounts(id integer primary key, balance, note); \
-             create index by_balance on accounts(balance); \
-             with recursive c(id) as (select 0 union all select id + 1 from c limit {ACCOUNTS}) \
-             insert into accounts select id, {FIRST_BALANCE}, randomblob(400) from c; commit;"
-        ));
+        let script = format!("pragma journal_mode={mode}; {}", tables());
+        let answer = SqliteShell::open(&cluster.path(0, &name)).run(&script);
         assert_eq!(answer, mode);
         let read = (0..cluster.count()).map(|_| AtomicU64::new(0)).collect();
         let counts = Mutex::new(BankCounts { mode, ..BankCounts::default() });
@@ -120,17 +64,7 @@ impl Ledger {
     fn write(&self, database: &Path, is_over: &AtomicBool) {
         let (mut shell, mut done) = (SqliteShell::open(database), 0);
         while !is_over.load(Ordering::Relaxed) {
-            let transfers = (done..done + TRANSFERS_PER_BATCH).map(|number| {
-                let (from, to) = (number * 7_919 % ACCOUNTS, number * 104_729 / 7 % ACCOUNTS);
-                let (amount, note) = (number % 97, 100 + number % 701);
-                format!(
-                    "begin; update accounts set balance = balance - {amount}, note = \
-                     randomblob({note}) where id = {from}; update accounts set balance = balance \
-                     + {amount} where id = {to}; update progress set transfers = transfers + 1; \
-                     commit;"
-                )
-            });
-            let batch = transfers.collect::<Vec<_>>().join("\n");
+            let batch = transfers(done..done + TRANSFERS_PER_BATCH);
             done += TRANSFERS_PER_BATCH;
             locked(&self.batches).push((done, clock::now()));
             let answer = shell.run(&format!("{batch}\nselect transfers from progress;"));

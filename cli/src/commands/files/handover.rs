@@ -1,7 +1,8 @@
 //! Hands the folder from one holder of a lock to the next: waits before the command, and flushes after it.
 //!
 //! The locked path is often only a name, so both steps cover the whole folder. Trouble at or below the path is an error.
-//! Trouble elsewhere is a warning, and is waited for only while the node makes progress.
+//! Trouble elsewhere is a warning, and is waited for only while the node makes progress. An outdated SQLite database
+//! is an error anywhere: a commit to it would be a conflict.
 
 use std::time::{Duration, Instant};
 
@@ -23,6 +24,9 @@ const STALLED: Duration = Duration::from_secs(3);
 /// How much longer than its timeout the node may take to answer.
 const ANSWER: Duration = Duration::from_secs(2);
 
+/// The trouble with files outside the locked path, if there is any.
+type Outcome = Result<Option<String>, CliError>;
+
 /// One step on one node.
 #[derive(Debug)]
 pub(super) struct Handover {
@@ -36,11 +40,11 @@ pub(super) struct Handover {
 impl Handover {
     /// Carries out the step, and returns the trouble with other files, if there is any. It returns in time even if the
     /// daemon hangs.
-    pub(super) fn run(self) -> Result<Option<String>, CliError> {
+    pub(super) fn run(self) -> Outcome {
         let (until, address) = (self.until + ANSWER, self.target.address.to_string());
         let (sender, answers) = bounded(1);
         start_without_signals("handover", move || {
-            let last = self.ask_all(&|trouble| drop(sender.send(Ok(Some(trouble.to_owned())))));
+            let last = self.ask_all(&|outcome| drop(sender.send(outcome)));
             drop(sender.send(last));
         })?;
         let source = std::io::ErrorKind::TimedOut.into();
@@ -48,8 +52,8 @@ impl Handover {
         last.unwrap_or(Err(CliError::Unreachable { address, source }))
     }
 
-    /// `so_far` gets the trouble that counts if the time ends before this returns.
-    fn ask_all(&self, so_far: &dyn Fn(&str)) -> Result<Option<String>, CliError> {
+    /// `so_far` gets the outcome that counts if the time ends before this returns.
+    fn ask_all(&self, so_far: &dyn Fn(Outcome)) -> Outcome {
         self.ask_locked()?;
         let trouble = self.ask_whole(so_far)?;
         if trouble.is_some() && self.step != Barrier::Flush {
@@ -66,8 +70,9 @@ impl Handover {
         }
     }
 
-    fn ask_whole(&self, so_far: &dyn Fn(&str)) -> Result<Option<String>, CliError> {
+    fn ask_whole(&self, so_far: &dyn Fn(Outcome)) -> Outcome {
         let (mut progress, mut timeout) = ((None, clock::now()), TIMEOUT_MIN);
+        let mut has_stale_database = false;
         loop {
             let answer = self.step.pass_within(&self.target, &RelPath::root(), self.until, timeout);
             let (code, text) = match answer {
@@ -75,24 +80,37 @@ impl Handover {
                 other => return other.map(|()| None),
             };
             // A flush names open and held files when it has sent all others. A wait ends at the first blocked file.
-            if code == Code::Partial || self.until <= clock::now() + PAUSE * 10 {
+            if code == Code::Partial {
                 return Ok(Some(text));
             }
             if code == Code::TimedOut {
                 // Each flush includes the changes since the last one, so short ones might never end.
                 timeout = timeout.saturating_mul(3);
             }
-            so_far(&text);
+            let outcome = |is_error| {
+                if is_error {
+                    Err(CliError::Refused { code, text: text.clone() })
+                } else {
+                    Ok(Some(text.clone()))
+                }
+            };
+            so_far(outcome(has_stale_database));
+            let mut is_over = self.until <= clock::now() + PAUSE * 10;
             if let Ok(report) = fetch_status(&self.target) {
+                has_stale_database =
+                    self.step != Barrier::Flush && report.pending_parts.stale_databases > 0;
                 let left = self.work_left(&report);
                 if left.is_none() || left != progress.0 || !report.transfers.is_empty() {
                     progress = (left, clock::now());
                 }
-                if code == Code::Blocked && left == Some(0) || progress.1 + STALLED <= clock::now()
-                {
-                    return Ok(Some(text));
-                }
+                let is_stalled = code == Code::Blocked && left == Some(0)
+                    || progress.1 + STALLED <= clock::now();
+                is_over |= is_stalled && !has_stale_database;
             }
+            if is_over {
+                return outcome(has_stale_database);
+            }
+            so_far(outcome(has_stale_database));
             std::thread::sleep(PAUSE);
         }
     }

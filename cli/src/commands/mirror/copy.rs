@@ -7,11 +7,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::folder::{Folder, Whereabouts};
 use pickbox_store::ignored::OWN;
+use pickbox_store::lease::ignore_sigio;
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::past::Depth;
 use pickbox_store::record::Body;
 
 use super::attributes::HostAccounts;
+use super::databases::WaitingDatabases;
 use super::failure::MirrorFailure;
 use super::fetch::Supplier;
 use super::ledger::{TreePosition, WrittenFiles};
@@ -45,6 +47,7 @@ pub(super) struct MirroredDirectory {
     suspects: Suspects,
     ready: ReadyEntries,
     accounts: HostAccounts,
+    databases: WaitingDatabases,
     aside_sizes: BTreeMap<Name, u64>,
     /// Held while entries are renamed, so that the process does not end between two trees.
     placing: Arc<Mutex<()>>,
@@ -57,6 +60,8 @@ impl MirroredDirectory {
         other_files: OtherFiles,
     ) -> Result<Self, CliError> {
         let cannot = |path| CliError::local(format!("Cannot use {}", shell_path(path)));
+        // A database is leased while it is exchanged.
+        ignore_sigio().map_err(cannot(&path))?;
         let mut suspects = Suspects::default();
         suspects.mark(RelPath::root(), Depth::All);
         Ok(Self {
@@ -71,6 +76,7 @@ impl MirroredDirectory {
             suspects,
             ready: ReadyEntries::default(),
             accounts: HostAccounts::default(),
+            databases: WaitingDatabases::new(),
             aside_sizes: BTreeMap::new(),
             placing: Arc::default(),
         })
@@ -165,6 +171,7 @@ impl MirroredDirectory {
         }
         self.ledger.save()?;
         self.suspects = Suspects::default();
+        self.databases.clear();
         Ok(std::mem::take(&mut self.arriving))
     }
 
@@ -184,7 +191,7 @@ impl MirroredDirectory {
                 shell_path(&self.path)
             ))));
         }
-        let Self { folder, wanted, ledger, ready, accounts, arriving, .. } = self;
+        let Self { folder, wanted, ledger, ready, accounts, databases, arriving, .. } = self;
         let mut area =
             WorkArea::open((folder, &self.path), (&self.state, &self.state_path), destination)?;
         let mut stager = Stager {
@@ -207,8 +214,16 @@ impl MirroredDirectory {
             Ok(stager.lacking.take())
         });
         let placing = self.placing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut placer =
-            MirrorPlacer { folder, area: &mut area, wanted, findings, ledger, ready, accounts };
+        let mut placer = MirrorPlacer {
+            folder,
+            area: &mut area,
+            wanted,
+            findings,
+            ledger,
+            ready,
+            accounts,
+            databases,
+        };
         let outcome = match prepared {
             Ok(None) => placer.carry_out(plan),
             // A site that is being taken over stays whole until its replacement is here.

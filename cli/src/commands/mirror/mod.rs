@@ -7,6 +7,7 @@
 
 mod attributes;
 mod copy;
+mod databases;
 mod failure;
 mod fetch;
 mod follow;

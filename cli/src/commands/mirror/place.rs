@@ -4,13 +4,16 @@ use pickbox_store::folder::{Dir, Folder, FolderError, Kind, Stat};
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::past::Depth;
 use pickbox_store::record::Body;
+use pickbox_store::sqlite::held::HeldDatabase;
+use pickbox_store::sqlite::placing::{Cleared, StagedVersion, WrittenDatabase};
 
 use super::attributes::HostAccounts;
+use super::databases::{WaitingDatabases, take_side_files};
 use super::failure::MirrorFailure;
 use super::ledger::WrittenFiles;
 use super::plan::{FoundEntries, FoundEntry, MirrorPlan};
 use super::stage::{ReadyEntries, ReadyEntry};
-use super::tree::{WantedTree, below};
+use super::tree::{WantedEntry, WantedTree, below};
 use super::work_area::{OWNER_WRITES, WorkArea, grant, names};
 
 type PlaceResult = Result<(), MirrorFailure>;
@@ -23,6 +26,7 @@ pub(super) struct MirrorPlacer<'a> {
     pub(super) ledger: &'a mut WrittenFiles,
     pub(super) ready: &'a mut ReadyEntries,
     pub(super) accounts: &'a mut HostAccounts,
+    pub(super) databases: &'a mut WaitingDatabases,
 }
 
 impl<'a> MirrorPlacer<'a> {
@@ -86,10 +90,34 @@ impl<'a> MirrorPlacer<'a> {
     }
 
     fn evict(&mut self, path: &RelPath) -> PlaceResult {
-        match self.parent(path).and_then(|(dir, name)| self.area.move_aside(&dir, &name, path)) {
+        self.remove(path, |placer, dir, name| placer.area.move_aside(dir, name, path))
+    }
+
+    /// Has `take` remove the entry at a path, unless it is gone.
+    fn remove(
+        &mut self,
+        path: &RelPath,
+        take: impl FnOnce(&mut Self, &Dir, &Name) -> Result<(), FolderError>,
+    ) -> PlaceResult {
+        let taken = match self.parent(path) {
+            Ok((dir, name)) => {
+                let held = self.databases.hold(&dir, &name)?;
+                self.remove_side_files(held.as_ref(), &dir).and_then(|()| take(self, &dir, &name))
+            }
+            Err(error) => Err(error),
+        };
+        match taken {
             Err(FolderError::Absent(_)) => Ok(()),
-            moved => Ok(moved?),
+            taken => Ok(taken?),
         }
+    }
+
+    fn remove_side_files(
+        &mut self,
+        held: Option<&HeldDatabase>,
+        dir: &Dir,
+    ) -> Result<(), FolderError> {
+        take_side_files(held, dir, |name| self.area.move_aside(dir, name, &dir.path().join(name)))
     }
 
     /// Takes permissions from a directory before new files arrive in it. It gains others only at the end.
@@ -113,22 +141,23 @@ impl<'a> MirrorPlacer<'a> {
         else {
             return Err(FolderError::Absent(path.clone()).into());
         };
-        let found = self.found(path).filter(|found| found.body.is_some());
-        let present = match dir.stat(&name) {
-            Err(FolderError::Absent(_)) => None,
-            present => Some(present?),
+        let version = match entry.body {
+            Body::File { content, .. } => Some(StagedVersion {
+                staging: &self.area.staging,
+                name: &staged,
+                content,
+                replaces: None,
+            }),
+            _ => None,
         };
-        match present {
-            Some(present) if found.is_some_and(|found| is_same(&found.stat, &present)) => {
-                grant(&dir, &name, present, OWNER_WRITES)?;
-                self.area.staging.exchange(&staged, &dir, &name)?;
-                self.discard(&self.area.staging.reopen()?, &staged, path)?;
+        match self.databases.prepare(&dir, &name, version)? {
+            Some(Cleared::Written(written)) => {
+                return self.written_in_place((&dir, &name), written, (&staged, &entry));
             }
-            Some(_) => {
-                self.area.move_aside(&dir, &name, path)?;
-                self.area.staging.rename_no_replace(&staged, &dir, &name)?;
+            Some(Cleared::Alone(held)) => self.exchange_database((&dir, &name), &held, &staged)?,
+            Some(Cleared::Checkpointed(_)) | None => {
+                self.rename_into_place((&dir, &name), &staged)?
             }
-            None => self.area.staging.rename_no_replace(&staged, &dir, &name)?,
         }
         let inside: Vec<RelPath> =
             below(self.ledger.entries(), path, Depth::All).cloned().collect();
@@ -145,6 +174,66 @@ impl<'a> MirrorPlacer<'a> {
         Ok(())
     }
 
+    fn rename_into_place(
+        &mut self,
+        (dir, name): (&Dir, &Name),
+        staged: &Name,
+    ) -> Result<(), FolderError> {
+        let path = &dir.path().join(name);
+        let found = self.found(path).filter(|found| found.body.is_some());
+        match dir.stat(name) {
+            Ok(present) if found.is_some_and(|found| is_same(&found.stat, &present)) => {
+                grant(dir, name, present, OWNER_WRITES)?;
+                self.area.staging.exchange(staged, dir, name)?;
+                return self.discard(&self.area.staging.reopen()?, staged, path);
+            }
+            Ok(_) => self.area.move_aside(dir, name, path)?,
+            Err(FolderError::Absent(_)) => {}
+            Err(error) => return Err(error),
+        }
+        self.area.staging.rename_no_replace(staged, dir, name)
+    }
+
+    /// The name of a database is never free, or a reader would create an empty one.
+    fn exchange_database(
+        &mut self,
+        (dir, name): (&Dir, &Name),
+        held: &HeldDatabase,
+        staged: &Name,
+    ) -> PlaceResult {
+        let path = &dir.path().join(name);
+        self.remove_side_files(Some(held), dir)?;
+        if !held.exchange(dir, (&self.area.staging, staged))? {
+            return Err(MirrorFailure::Host(format!(
+                "the SQLite database '{path}' was opened while it was being replaced"
+            )));
+        }
+        Ok(self.discard(&self.area.staging.reopen()?, staged, path)?)
+    }
+
+    /// Finishes a database that got its version in place. If it had commits of this host, its former state is moved aside.
+    fn written_in_place(
+        &mut self,
+        (dir, name): (&Dir, &Name),
+        written: WrittenDatabase,
+        (staged, entry): (&Name, &WantedEntry),
+    ) -> PlaceResult {
+        let (path, staging) = (&dir.path().join(name), self.area.staging.reopen()?);
+        let is_former =
+            |body: &Body| matches!(body, Body::File { content, .. } if *content == written.former);
+        let is_from_cluster = self.ledger.bodies(path).any(is_former);
+        self.ready.by_path.remove(path);
+        let adjusted = self.accounts.adjust((dir, name), &written.stat()?, entry);
+        if is_from_cluster {
+            staging.unlink(staged)?;
+        } else {
+            written.keep_former(&staging, staged)?;
+            self.area.move_aside(&staging, staged, path)?;
+        }
+        self.ledger.settle(path, &entry.body, adjusted?);
+        Ok(())
+    }
+
     fn adjust(&mut self, path: &RelPath) -> PlaceResult {
         let (Some(found), Some(entry), Some((parent, name))) =
             (self.found(path), self.wanted.get(path), path.split())
@@ -157,10 +246,8 @@ impl<'a> MirrorPlacer<'a> {
     }
 
     fn delete(&mut self, path: &RelPath) -> PlaceResult {
-        match self.parent(path).and_then(|(dir, name)| self.discard(&dir, &name, path)) {
-            Ok(()) | Err(FolderError::Absent(_)) => self.ledger.forget(path),
-            Err(error) => return Err(error.into()),
-        }
+        self.remove(path, |placer, dir, name| placer.discard(dir, name, path))?;
+        self.ledger.forget(path);
         Ok(())
     }
 

@@ -6,6 +6,8 @@ use pickbox_store::hasher::Hasher;
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::past::Depth;
 use pickbox_store::record::Body;
+use pickbox_store::sqlite::SideFile;
+use pickbox_store::sqlite::files::{has_side_content, may_be_database};
 
 use super::ledger::WrittenFiles;
 use super::plan::{FoundEntries, FoundEntry};
@@ -24,6 +26,10 @@ pub(super) fn survey(
 ) -> Result<FoundEntries, FolderError> {
     let mut findings = FoundEntries::new();
     let mut current = folder.root().reopen()?;
+    // A commit may have changed only the log of its database.
+    for database in suspects.paths().filter_map(database_of).collect::<Vec<_>>() {
+        suspects.mark_alone(database, Depth::Zero);
+    }
     while let Some((path, mut depth)) = suspects.pop() {
         let wanted_body = wanted.get(&path).map(|entry| &entry.body);
         if is_reserved(folder, &path, wanted_body) {
@@ -35,6 +41,9 @@ pub(super) fn survey(
                 Some(Some(FoundEntry { body: Some(Body::Directory), .. })) => {
                     if *current.path() != parent {
                         current = folder.dir(&parent)?;
+                    }
+                    if wanted_body.is_none() && is_side_file(&current, &name, ledger) {
+                        continue;
                     }
                     examine(&current, &name, wanted_body, ledger)?
                 }
@@ -68,6 +77,18 @@ pub(super) fn survey(
         findings.insert(path, found);
     }
     Ok(findings)
+}
+
+/// The path of the database whose side file could have this one.
+fn database_of(path: &RelPath) -> Option<RelPath> {
+    let (parent, name) = path.split()?;
+    Some(parent.join(&SideFile::parse_name(&name)?.1))
+}
+
+/// Whether a name is that of a side file which this host made for a database. It stays as long as that does.
+fn is_side_file(dir: &Dir, name: &Name, ledger: &WrittenFiles) -> bool {
+    dir.database_beside(name).is_some_and(|database| dir.stat(&database).is_ok())
+        && ledger.bodies(&dir.path().join(name)).next().is_none()
 }
 
 /// Whether a path belongs to the file system or to the mirror's own work. The name alone does not decide that, or any
@@ -117,6 +138,17 @@ fn examine(
     if stat.kind == Kind::Directory {
         let stat = grant(dir, name, stat, OWNER_READS)?;
         return Ok(Some(directory(&path, stat, wanted, ledger)));
+    }
+    // A cluster of an earlier release has side files too.
+    let is_from_cluster = |kind: SideFile| {
+        kind.name_beside(name)
+            .is_some_and(|side| ledger.bodies(&dir.path().join(&side)).next().is_some())
+    };
+    if may_be_database(&stat)
+        && has_side_content(dir, name)
+        && !SideFile::NAMED.into_iter().any(is_from_cluster)
+    {
+        return Ok(Some(FoundEntry { stat, body: None, is_settled: false }));
     }
     if let Some(known) = ledger.entries().get(&path).filter(|it| is_untouched(&it.stat, &stat)) {
         let (body, is_settled) = (Some(known.body.clone()), known.has_attributes);

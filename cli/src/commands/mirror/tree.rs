@@ -52,6 +52,10 @@ impl Suspects {
         self.0.pop_first()
     }
 
+    pub(super) fn paths(&self) -> impl Iterator<Item = &RelPath> {
+        self.0.keys()
+    }
+
     pub(super) fn count(&self) -> usize {
         self.0.len()
     }

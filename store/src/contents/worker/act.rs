@@ -67,9 +67,20 @@ impl ContentWorker {
             Action::Remove(content) => remove_staged(&self.parts.staging, content),
             Action::Retire(content) => self.retire(content),
             Action::Verify(content) => self.verify(content),
-            Action::Notify(event) => self.notify(event),
+            Action::Notify(event) => self.report(event),
         }
         None
+    }
+
+    fn report(&mut self, event: ContentEvent) {
+        if let ContentEvent::Held { ticket, content, holders, .. } = &event
+            && let Some(copy) =
+                self.offers.get(ticket).filter(|_| self.database_offers.contains(ticket))
+        {
+            let is_shared = holders.iter().any(|node| *node != self.parts.node);
+            self.database_is_held(copy.clone(), *content, is_shared);
+        }
+        self.notify(event);
     }
 
     fn open_offer(
@@ -109,6 +120,7 @@ impl ContentWorker {
     fn close_offer(&mut self, ticket: Ticket) {
         self.snapshots.remove(&ticket);
         self.database_copies.remove(&ticket);
+        self.database_offers.remove(&ticket);
         self.offers.remove(&ticket);
         self.end_list(self.source_of(ticket));
     }

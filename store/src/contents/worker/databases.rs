@@ -3,7 +3,7 @@
 use super::ContentWorker;
 use super::content_file::offer_over;
 use super::jobs::ReadJob;
-use crate::content_id::INLINE_BYTES_MAX;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::live_file::{LiveFile, ReadError};
 use crate::contents::machine::{Done, PullKey};
 use crate::contents::staging::Reservation;
@@ -75,10 +75,13 @@ impl ContentWorker {
         let (original, copy) = copy.into_files()?;
         let live = LiveFile::standing_for(copy, original, stat)?;
         if live.size() > INLINE_BYTES_MAX {
+            self.database_offers.insert(ticket);
             return Ok(Some(self.serve_offer(ticket, live)));
         }
         let mut bytes = vec![0; usize::try_from(live.size()).unwrap_or_default()];
         live.read(&mut bytes, 0)?;
+        // The log has it only until it is compacted.
+        self.database_is_held(live, ContentId::of(&bytes), false);
         self.notify(ContentEvent::SmallSnapshot { ticket, stat, bytes });
         Ok(None)
     }

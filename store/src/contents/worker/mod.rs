@@ -21,13 +21,14 @@ mod scrubber;
 mod search;
 mod serve;
 mod snapshots;
+mod sole_copies;
 mod space;
 mod syncs;
 #[cfg(test)]
 mod tests;
 mod upkeep;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -135,6 +136,9 @@ pub struct ContentWorker {
     /// Offers whose files are still being copied.
     snapshots: BTreeMap<Ticket, Snapshot>,
     database_copies: BTreeMap<Ticket, DatabaseCopy>,
+    /// The offers of such copies.
+    database_offers: BTreeSet<Ticket>,
+    sole_copies: sole_copies::SoleCopies,
     lists: ChunkLists,
     /// Contents that are being pulled into staging.
     assemblies: BTreeMap<PullKey, Assembly>,
@@ -204,6 +208,8 @@ impl ContentWorker {
             offers: BTreeMap::new(),
             snapshots: BTreeMap::new(),
             database_copies: BTreeMap::new(),
+            database_offers: BTreeSet::new(),
+            sole_copies: sole_copies::SoleCopies::default(),
             partials: BTreeMap::new(),
             finishing: Vec::new(),
             jobs: Vec::new(),

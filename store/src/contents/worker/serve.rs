@@ -101,6 +101,9 @@ impl ContentWorker {
         {
             return Some(ContentFile::Ours(file));
         }
+        if let Some(copy) = self.sole_copies.open(content) {
+            return Some(ContentFile::Live(copy));
+        }
         let is_sound = |file: &LocalFile| !self.damaged.has(content, &file.stat);
         let live = self.open_live(self.holders(content).into_iter().filter(is_sound));
         live.or_else(|| self.parts.history.open_packed(content).map(ContentFile::Ours))

@@ -159,7 +159,7 @@ impl Engine {
     }
 
     /// The entry since which the folder lacks the log's version of a file.
-    pub(super) fn lacks_since(&self, id: FileId) -> Option<LogIndex> {
+    pub(in crate::engine) fn lacks_since(&self, id: FileId) -> Option<LogIndex> {
         self.inbound
             .unplaced
             .since_of(id)

@@ -57,6 +57,7 @@ impl Engine {
             long_lists.iter().map(|path| format!("{path}: its ACL is too long to be replicated")),
         );
         self.report_lost_refs(&mut alarms, &mut waiting)?;
+        self.report_databases(&mut alarms, &mut waiting)?;
         // There can be many holds, and a report to another node is cut at its end.
         alarms.extend(holds.iter().map(hold_alarm));
         let (counts, history) = (self.index.counts(), self.disk.history.held());
@@ -69,13 +70,14 @@ impl Engine {
             records: counts.records(),
             conflicts: counts.conflicts,
             undecided: wide(self.undecided()),
+            stale_databases: wide(self.stale_databases()?),
             unplaced: wide(self.inbound.unplaced.all().len() + trouble),
             blocked: wide(self.inbound.stuck.blocked().len() + trouble),
             waiting,
             recovered: self.lifecycle.recovered,
             left_out: wide(self.sightings.left_out.len()),
             ignoring,
-            notices: self.appender_notices()?,
+            notices: self.appender_notices()?.into_iter().chain(self.database_notices()).collect(),
             held: wide(self.pending.held_count() + self.pending.awaiting_operator_count()),
             alarms,
             holds,
@@ -128,7 +130,6 @@ impl Engine {
         let others = [
             (ProblemKind::DigestsDiffer, self.digest_trouble()),
             (ProblemKind::Stuck, self.progress_alarm()),
-            (ProblemKind::StaleDatabase, self.database_alarm()),
             (ProblemKind::Corrupt, self.rot_alarm()),
         ];
         let others = others.into_iter().filter_map(|(kind, text)| Some(Alarm::new(kind, text?)));

@@ -1,7 +1,8 @@
-//! Saves what a connection in WAL mode writes after its database was replaced or removed.
+//! Saves what a connection in WAL mode writes after its database was replaced or removed. That takes a program which opens
+//! the file in that very moment, or an earlier version of Pickbox.
 //!
-//! Such a connection does not notice that, and goes on with the old file and the old log. Both wait in quarantine until
-//! it is closed. If the log has anything then, they return to the folder as a conflict copy.
+//! Such a connection does not notice, and goes on with the old file and the old log. Both wait in quarantine until it is
+//! closed. If the log has anything then, they return to the folder as a conflict copy.
 
 use pickbox_types::sqlite::SideFile;
 
@@ -10,6 +11,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::pending::reason::Quarantined;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, Stat};
+use crate::lease::Lease;
 use crate::name::Name;
 use crate::placed::{LocalId, Placed};
 use crate::sqlite::files::{OpenDatabase, may_be_database};
@@ -27,7 +29,7 @@ pub(in crate::engine) fn parse_kept_wal(name: &Name) -> Option<u64> {
 }
 
 impl Engine {
-    /// The step of the sweep for a displaced database that has a log. Returns false if the row is no such database.
+    /// The step of the sweep for a displaced database that is open or has a log. Returns false for any other row.
     pub(in crate::engine) fn sweep_database(
         &mut self,
         id: LocalId,
@@ -38,12 +40,21 @@ impl Engine {
             return Ok(false);
         }
         let (quarantine, kept) = (&self.disk.quarantine, kept_wal_name(stat.ino));
-        if quarantine.stat(&kept).is_err() {
-            return Ok(false);
-        }
-        if OpenDatabase::open(quarantine, &row.name).is_some_and(|it| it.has_connections()) {
-            self.pending.keep_quarantined(id, Quarantined::Writer);
+        let (database, wal) =
+            (OpenDatabase::open(quarantine, &row.name), quarantine.stat(&kept).ok());
+        if database.is_some_and(|it| {
+            it.file.lease() == Lease::Busy || wal.is_some() && it.has_connections()
+        }) {
+            let is_unchanged = wal.is_none_or(|wal| wal.size == 0)
+                && row.seen.as_ref().is_some_and(|seen| seen.stat.same_content_hint(stat));
+            self.pending.keep_quarantined(
+                id,
+                if is_unchanged { Quarantined::Reader } else { Quarantined::Commits },
+            );
             return Ok(true);
+        }
+        if wal.is_none() {
+            return Ok(false);
         }
         if quarantine.stat(&kept).is_ok_and(|wal| wal.size == 0) {
             self.remove_kept_wal(&kept);

@@ -7,25 +7,28 @@
 //! - `side_files` keeps side files out of the replicated log, and takes a write to one as a change of the database.
 //! - `reading` has a database in use copied, by way of a [snapshot](super::outbound::snapshot_offers); `pace` says when.
 //!   A database at rest is read like any other file.
-//! - `placing` keeps a database from being replaced or moved under a writer, and from meeting the side files of another
-//!   version. `late_writes` saves what a connection writes after its database was replaced.
+//! - `placing` brings changes of the log to a database, as [`crate::sqlite::placing`] allows. `alarms` reports what has to
+//!   wait. `late_writes` saves what a connection writes that got the old file in the moment of an exchange.
 //!
 //! [`Level::RULES`]: crate::agreed::level::Level::RULES
 
+mod alarms;
+mod fences;
 pub(super) mod late_writes;
 mod pace;
-mod placing;
+pub(super) mod placing;
 mod reading;
 mod side_files;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use self::fences::Fences;
 use self::pace::CopyPace;
+use self::placing::WaitingChange;
 use crate::content_id::ContentId;
-use crate::folder::{Dir, Stat};
 use crate::name::Name;
 use crate::placed::LocalId;
-use crate::sqlite::files::{filled_wal, may_hide_writes};
+use crate::sqlite::files::DatabaseStamp;
 
 /// The databases that this run has copied, or is about to.
 #[derive(Debug, Default)]
@@ -33,6 +36,11 @@ pub(super) struct Databases {
     all: BTreeMap<LocalId, DatabaseCopies>,
     /// For a database that came back from quarantine under another name: the name for which it competes.
     lost_names: BTreeMap<LocalId, Name>,
+    /// The databases that a change of the log waits for.
+    waiting: BTreeMap<LocalId, WaitingChange>,
+    /// When an attempt may next look for a moment without connections, which holds up the engine.
+    linger_ms: u64,
+    fences: Fences,
     /// Whether the watcher was asked to report databases that are open.
     pub(super) is_watcher_told: bool,
 }
@@ -47,41 +55,32 @@ struct DatabaseCopies {
     small: Option<(ContentId, Vec<u8>)>,
 }
 
-/// The metadata of a database and of its write-ahead log.
-#[derive(Clone, Copy, Debug)]
-struct DatabaseStamp {
-    database: Stat,
-    wal: Option<Stat>,
-    /// Whether a write right after the look could have left both as they were.
-    is_racy: bool,
-}
-
-impl DatabaseStamp {
-    fn of(dir: &Dir, name: &Name) -> Option<Self> {
-        let (database, wal) = (dir.stat(name).ok()?, filled_wal(dir, name));
-        let is_racy = wal.iter().chain([&database]).any(|stat| may_hide_writes(dir, stat));
-        Some(Self { database, wal, is_racy })
-    }
-
-    fn is_like(&self, other: &Self) -> bool {
-        let is_same_wal = match (&self.wal, &other.wal) {
-            (Some(own), Some(other)) => own.same_content_hint(other),
-            (own, other) => own == other,
-        };
-        is_same_wal && self.database.same_content_hint(&other.database)
-    }
-}
-
 impl Databases {
     /// The row is gone, or stands for another inode.
     pub(super) fn forget(&mut self, id: LocalId) {
         self.all.remove(&id);
         self.lost_names.remove(&id);
+        self.waiting.remove(&id);
+    }
+
+    /// Lets go of the former versions that no program reads any more.
+    pub(super) fn tick(&mut self, now_ms: u64) {
+        self.fences.check(now_ms);
+    }
+
+    /// When the next [`Self::tick`] is due.
+    pub(super) fn deadline(&self) -> Option<u64> {
+        self.fences.deadline()
     }
 
     /// Whether the row is read by copies.
     pub(super) fn has(&self, id: LocalId) -> bool {
         self.all.contains_key(&id)
+    }
+
+    /// The rows that are read by copies, or that a change waits for.
+    fn in_use(&self) -> BTreeSet<LocalId> {
+        self.all.keys().chain(self.waiting.keys()).copied().collect()
     }
 
     /// Whether the last attempts to copy it have all failed.

@@ -1,68 +1,74 @@
-//! Replaces, removes and moves databases together with their side files.
-//!
-//! SQLite finds side files by name. If they meet another version of the database, it writes their pages into that.
+//! Brings changes of the log to databases, and keeps their rows true.
 
 use std::sync::Arc;
 
-use pickbox_types::sqlite::{
-    DatabaseHeader, RESERVED_LOCK, SideFile, WAL_WRITE_LOCK, has_database_size,
-};
+use pickbox_types::sqlite::state::Hindrance;
+use pickbox_types::sqlite::{DatabaseHeader, SideFile, has_database_size};
 
 use super::late_writes::kept_wal_name;
-use crate::content_id::INLINE_BYTES_MAX;
+use crate::content_id::ContentId;
+use crate::engine::clock::TICK_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
+use crate::engine::outbound::transfers::content_of;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, File, FolderError};
+use crate::folder::{Dir, FolderError};
+use crate::history_rows::{HistoryFilter, Reason};
 use crate::lease::Lease;
 use crate::name::Name;
 use crate::observation::Hint;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::Base;
-use crate::record::{Body, FileId, Record};
-use crate::sqlite::files::{OpenDatabase, filled_wal};
+use crate::record::{Body, FileId, Record, VersionVector};
+use crate::sqlite::files::{DatabaseStamp, may_be_database};
+use crate::sqlite::held::HeldDatabase;
+use crate::sqlite::placing::{Attempt, Cleared, DatabasePlacer, DatabaseWait, StagedVersion};
 
-/// A database in which no write transaction is under way, or can begin, until this is dropped. Readers are not affected.
+/// How long a change waits for a database before that raises an alarm. After as long without an attempt, it is over.
+const ALARM_MS: u64 = 5_000;
+/// Versions with one content that are looked at.
+const VERSIONS_MAX: usize = 8;
+
+/// A change of the log that waits for a database.
 #[derive(Debug)]
-pub(in crate::engine) struct HeldDatabase {
-    dir: Arc<Dir>,
-    database: OpenDatabase,
-    _locked_index: Option<File>,
-
-    /// Whether its write-ahead log is a part of its content.
-    has_filled_wal: bool,
-    /// The name of its write-ahead log in quarantine, once it is there.
-    kept_wal: Option<Name>,
+pub(super) struct WaitingChange {
+    placer: DatabasePlacer,
+    tried_ms: u64,
+    is_hindered: bool,
+    /// The process that was found to use it, and when it is looked for next.
+    user: (Option<String>, u64),
 }
 
-/// Whether a database may be held while a program has it open.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum WhileOpen {
-    Hold,
-    Wait,
-}
-
-impl HeldDatabase {
-    fn side_name(&self, kind: SideFile) -> Option<Name> {
-        kind.name_beside(&self.database.name)
-    }
-
-    /// The database was renamed: its side files follow.
-    pub(in crate::engine) fn moved_to(self, dir: &Dir, name: &Name) {
-        for kind in SideFile::NAMED {
-            let Some((from, to)) = self.side_name(kind).zip(kind.name_beside(name)) else {
-                continue;
-            };
-            // An empty file that a reader left there has no header by which it is known as an orphan.
-            if self.dir.stat(&from).is_ok() && dir.stat(&to).is_ok_and(|stat| stat.size == 0) {
-                let _ = dir.unlink(&to);
-            }
-            match self.dir.rename_no_replace(&from, dir, &to) {
-                Ok(()) | Err(FolderError::Absent(_)) => {}
-                Err(error) => log::warn!("event=journal_not_moved error=\"{error}\""),
-            }
+impl WaitingChange {
+    fn new(now_ms: u64) -> Self {
+        Self {
+            placer: DatabasePlacer::new(now_ms),
+            tried_ms: now_ms,
+            is_hindered: false,
+            user: (None, now_ms),
         }
     }
+
+    fn is_over(&self, now_ms: u64) -> bool {
+        now_ms > self.tried_ms + ALARM_MS
+    }
+
+    pub(super) fn is_overdue(&self, now_ms: u64) -> bool {
+        self.is_hindered && self.placer.waited_ms(now_ms) >= ALARM_MS && !self.is_over(now_ms)
+    }
+
+    pub(super) fn user(&self) -> Option<&String> {
+        self.user.0.as_ref()
+    }
+}
+
+/// A held database whose side files were taken away.
+#[derive(Debug)]
+pub(in crate::engine) struct DetachedDatabase {
+    dir: Arc<Dir>,
+    pub(in crate::engine) held: HeldDatabase,
+    /// The name of its write-ahead log in quarantine, if it had one.
+    kept_wal: Option<Name>,
 }
 
 impl Engine {
@@ -82,60 +88,92 @@ impl Engine {
         }
     }
 
-    /// Holds the file of a row if it is a database. Waits if a program of this host is writing to it.
-    fn hold_database(
+    /// Prepares the file of a row, if it is a database, for the version with this name in staging, or for leaving its
+    /// name. The result is never [`Cleared::Checkpointed`].
+    fn clear_database(
         &mut self,
-        row: &Placed,
-        while_open: WhileOpen,
-    ) -> Placing<Option<HeldDatabase>> {
+        (local, row): (LocalId, &Placed),
+        staged: Option<(&Name, ContentId)>,
+    ) -> Placing<Option<Cleared>> {
         let Some((dir, database)) = self.open_database(row) else { return Ok(None) };
         self.remove_foreign_side_files(row.parent, &row.name)?;
-        // That of another user may be unreadable, and must not keep all versions out.
-        let index = database.side_file(&dir, SideFile::SharedMemory).ok().flatten();
-        // The locks would fail a writer without a busy timeout at each attempt, and for nothing.
-        let waits = while_open == WhileOpen::Wait
-            && (database.has_connections() || database.file.lease() == Lease::Busy);
-        let is_held = !waits
-            && database.file.try_read_lock(RESERVED_LOCK)
-            && index.as_ref().is_none_or(|index| index.try_read_lock(WAL_WRITE_LOCK))
-            && !database.has_journal(&dir);
-        let (seen, now) = (row.seen.as_ref(), database.file.stat().ok());
-        let read = seen.filter(|seen| seen.body.is_some());
-        if !read.zip(now).is_some_and(|(seen, now)| now.same_content_hint(&seen.stat)) {
+        let read = row.seen.as_ref().filter(|seen| seen.body.is_some());
+        let stamp = DatabaseStamp::of(&dir, &row.name).zip(read);
+        let Some((stamp, seen)) =
+            stamp.filter(|(now, seen)| now.database.same_content_hint(&seen.stat))
+        else {
             // A commit that is sent under the name of a conflict copy would end the conflict.
             self.ask_while_waiting(row.parent, &row.name)?;
             return Err(WaitReason::Undecided.into());
-        }
-        if self.check_database(row.parent, &row.name, Hint::default())? {
+        };
+        // The watcher may have yet to report a commit that left the times as they were.
+        if self.check_database(row.parent, &row.name, Hint::WROTE)? {
             return Err(WaitReason::Undecided.into());
         }
-        let (has_connections, has_filled_wal) =
-            (database.has_connections(), filled_wal(&dir, &row.name).is_some());
-        let is_open = has_connections || database.file.lease() == Lease::Busy;
-        // A connection that has not read anything yet would take the side files of the next version for its own.
-        // RACE: so would one that is opened in the next microseconds. That does harm only if it writes.
-        let is_opening = database.header.uses_wal && is_open && !has_connections;
-        if !is_held || is_opening || is_open && (has_filled_wal || while_open == WhileOpen::Wait) {
-            return Err(WaitReason::DatabaseInUse.into());
+        let (now_ms, staging) = (self.clock.now_ms, &self.disk.staging);
+        let version = staged.map(|(name, content)| StagedVersion {
+            staging,
+            name,
+            content,
+            replaces: row.content(),
+        });
+        let known = self.databases.waiting.remove(&local).filter(|it| !it.is_over(now_ms));
+        let mut change = known.unwrap_or_else(|| WaitingChange::new(now_ms));
+        let may_linger = now_ms >= self.databases.linger_ms;
+        let why = match change.placer.attempt(Attempt {
+            at: (&dir, &row.name),
+            stamp,
+            version,
+            now_ms,
+            may_linger,
+        }) {
+            Ok(Some(Cleared::Checkpointed(stat))) => {
+                self.databases.all.remove(&local);
+                self.set_row(
+                    local,
+                    Some(&Placed { seen: Some(Seen { stat, ..seen.clone() }), ..row.clone() }),
+                )?;
+                DatabaseWait::Moment
+            }
+            Ok(cleared) => return Ok(cleared),
+            Err(DatabaseWait::Edited) => {
+                self.databases.all.entry(local).or_default();
+                self.copy_database_again(local)?;
+                return Err(WaitReason::Undecided.into());
+            }
+            Err(why) => why,
+        };
+        if may_linger {
+            self.databases.linger_ms = now_ms + TICK_MS / 2;
         }
-        let kept_wal = None;
-        Ok(Some(HeldDatabase { dir, database, _locked_index: index, has_filled_wal, kept_wal }))
+        (change.tried_ms, change.is_hindered) = (now_ms, why != DatabaseWait::Moment);
+        if change.is_hindered && now_ms >= change.user.1 {
+            change.user = (database.user().or(change.user.0), now_ms + ALARM_MS / 2);
+        }
+        let reason = WaitReason::DatabaseInUse(why, change.user.0.clone());
+        self.databases.waiting.insert(local, change);
+        Err(reason.into())
     }
 
-    /// Holds a database that is about to be renamed. A program that wrote it keeps it under its name until it closes
-    /// it: it could not write any more, or its writes would end the conflict that it has lost.
-    fn hold_unless_written(&mut self, row: &Placed) -> Placing<Option<HeldDatabase>> {
-        let while_open = if self.is_based_on_own(row) { WhileOpen::Wait } else { WhileOpen::Hold };
-        self.hold_database(row, while_open)
+    /// Holds the file of a row if it is a database that is about to leave its name.
+    pub(in crate::engine) fn hold_database(
+        &mut self,
+        local: LocalId,
+        row: &Placed,
+    ) -> Placing<Option<HeldDatabase>> {
+        Ok(match self.clear_database((local, row), None)? {
+            Some(Cleared::Alone(held)) => Some(held),
+            _ => None,
+        })
     }
 
-    /// As [`Self::hold_unless_written`], and prepares the name that the log has for it in the directory `to`.
+    /// As [`Self::hold_database`], and prepares the name that the log has for it in the directory `to`.
     pub(in crate::engine) fn hold_for_move(
         &mut self,
-        row: &Placed,
+        (local, row): (LocalId, &Placed),
         (to, record): (&Dir, &Record),
     ) -> Placing<Option<HeldDatabase>> {
-        let held = self.hold_unless_written(row)?;
+        let held = self.hold_database(local, row)?;
         let may_return = row.parent == LocalId::QUARANTINE && self.knows_databases();
         if held.is_some() || may_return {
             Self::remove_orphans_of(to, &record.name);
@@ -143,86 +181,127 @@ impl Engine {
         Ok(held)
     }
 
-    /// Holds a database that is about to wait in quarantine for its name. Its write-ahead log stays behind.
+    /// Holds a database that is about to wait in quarantine for its name. Its write-ahead log would stay behind.
     pub(in crate::engine) fn hold_for_eviction(
         &mut self,
+        local: LocalId,
         row: &Placed,
     ) -> Placing<Option<HeldDatabase>> {
-        match self.hold_unless_written(row)? {
-            Some(held) if held.has_filled_wal || held.database.has_connections() => {
-                Err(WaitReason::DatabaseInUse.into())
+        match self.hold_database(local, row)? {
+            Some(held) if held.has_filled_wal => {
+                Err(WaitReason::DatabaseInUse(DatabaseWait::Hindered(Hindrance::HotJournal), None)
+                    .into())
             }
             held => Ok(held),
         }
     }
 
-    /// As [`Self::detach_database`], before a file is exchanged for the version of a record.
-    pub(in crate::engine) fn detach_for_exchange(
+    /// Prepares the file of a row, if it is a database, for the version of a record that is in staging.
+    pub(in crate::engine) fn clear_for_version(
         &mut self,
         (local, row): (LocalId, &Placed),
-        id: FileId,
-        record: &Record,
-    ) -> Placing<Option<HeldDatabase>> {
-        // A small edit of another kind of file takes no system call here.
-        let is_small = matches!(record.body, Body::File { size: ..=INLINE_BYTES_MAX, .. });
-        if is_small && !self.may_bring_database(id, record) && !self.databases.has(local) {
-            return Ok(None);
-        }
-        self.detach_database(row)
+        (id, record): (FileId, &Record),
+        staged: &Name,
+    ) -> Placing<Option<Cleared>> {
+        let content = content_of(Some(record)).filter(|_| self.may_bring_database(id, record));
+        self.clear_database((local, row), content.map(|content| (staged, content)))
     }
 
-    /// Holds a database that is about to leave the folder, and takes its side files away. Connections that stay open
+    /// Takes the side files away from a database that is about to leave the folder. Read-only connections that stay open
     /// keep them, and new ones make their own.
     pub(in crate::engine) fn detach_database(
         &mut self,
         row: &Placed,
-    ) -> Placing<Option<HeldDatabase>> {
-        let Some(mut held) = self.hold_database(row, WhileOpen::Hold)? else { return Ok(None) };
+        held: Option<HeldDatabase>,
+    ) -> Placing<Option<DetachedDatabase>> {
+        let Some(held) = held else { return Ok(None) };
+        let dir = self.dir_step(row.parent)?;
         let kept = kept_wal_name(held.database.file.stat().map_or(0, |stat| stat.ino));
-        for kind in SideFile::NAMED {
-            let name = held.side_name(kind).filter(|name| held.dir.database_beside(name).is_some());
-            let Some(name) = name else { continue };
+        let side_files: Vec<_> = held.side_files(&dir).collect();
+        let mut detached = DetachedDatabase { dir, held, kept_wal: None };
+        for (kind, name) in side_files {
             let taken = if kind == SideFile::Wal {
-                let moved = held.dir.rename_no_replace(&name, &self.disk.quarantine, &kept);
-                moved.map(|()| held.kept_wal = Some(kept.clone()))
+                let moved = detached.dir.rename_no_replace(&name, &self.disk.quarantine, &kept);
+                moved.map(|()| detached.kept_wal = Some(kept.clone()))
             } else {
-                held.dir.unlink(&name)
+                detached.dir.unlink(&name)
             };
             match taken {
                 Ok(()) | Err(FolderError::Absent(_)) => {}
                 Err(error) => {
-                    self.reattach_database(Some(held));
+                    self.reattach_database(Some(detached));
                     return Err(WaitReason::Blocked(error).into());
                 }
             }
         }
-        Ok(Some(held))
+        Ok(Some(detached))
     }
 
     /// A detached database stays in the folder after all.
-    pub(in crate::engine) fn reattach_database(&self, held: Option<HeldDatabase>) {
-        let Some(HeldDatabase { kept_wal: Some(kept), dir, database, .. }) = held else { return };
-        self.return_wal(&kept, &dir, &database.name);
+    pub(in crate::engine) fn reattach_database(&self, detached: Option<DetachedDatabase>) {
+        let Some(DetachedDatabase { kept_wal: Some(kept), dir, held }) = detached else { return };
+        self.return_wal(&kept, &dir, &held.database.name);
     }
 
     /// Deals with a detached database that came out of the folder, and is in staging under `name`. Returns false if it
     /// is to be retired like any other file.
     pub(in crate::engine) fn retire_database(
         &mut self,
-        (local, held): (LocalId, Option<HeldDatabase>),
+        (local, detached): (LocalId, Option<DetachedDatabase>),
         name: &Name,
         seen: &Seen,
         base: Option<&Base>,
     ) -> Result<bool, Fatal> {
         self.databases.forget(local);
-        let Some(held) = held else { return Ok(false) };
-        let Some(kept) = &held.kept_wal else { return Ok(false) };
-        if held.database.has_connections() || seen.body.is_none() {
+        let Some(DetachedDatabase { dir, held, kept_wal }) = detached else { return Ok(false) };
+        let (path, has_filled_wal) = (dir.path().join(&held.database.name), held.has_filled_wal);
+        let may_be_written = held.database.file.lease() == Lease::Busy || seen.body.is_none();
+        if let Some(file) = held.into_fence() {
+            self.databases.fences.insert(file, path, self.clock.now_ms);
+        }
+        let Some(kept) = &kept_wal else { return Ok(false) };
+        if may_be_written {
             self.quarantine_it(name, seen.clone(), base.cloned())?;
             return Ok(true);
         }
         self.remove_kept_wal(kept);
         // Without its log, the file is not the version under whose hash the history would keep it.
-        Ok(held.has_filled_wal && self.disk.staging.unlink(name).is_ok())
+        Ok(has_filled_wal && self.disk.staging.unlink(name).is_ok())
+    }
+
+    /// Gives a row the base that its database has in fact, if the daemon died between writing a version into it and
+    /// writing the row. As an edit, that version would be a conflict with the next one.
+    pub(in crate::engine) fn adopt_written_version(
+        &mut self,
+        id: LocalId,
+        row: &mut Placed,
+    ) -> Result<(), Fatal> {
+        let (Some(seen), Some(base)) = (&row.seen, &row.base) else { return Ok(()) };
+        let Some(body @ Body::File { content, .. }) = &seen.body else { return Ok(()) };
+        if *body == base.view.body || !may_be_database(&seen.stat) || !self.knows_databases() {
+            return Ok(());
+        }
+        let current = self
+            .index
+            .record(base.id)?
+            .filter(|it| it.body == *body)
+            .map(|it| (it.author, it.version));
+        let rows = self.index.newest_history(&HistoryFilter::Content(*content), VERSIONS_MAX)?;
+        let former = rows.into_iter().filter(|it| it.file == base.id && it.reason != Reason::Lost);
+        let is_later = |(author, version): &(_, VersionVector)| {
+            *author != self.me && version.covers(&base.version) && *version != base.version
+        };
+        let Some((_, version)) =
+            current.into_iter().chain(former.map(|it| (it.author, it.version))).find(is_later)
+        else {
+            return Ok(());
+        };
+        let mut base = Base { version, ..base.clone() };
+        (base.view.body, base.view.attributes.mtime) = (body.clone(), seen.stat.mtime);
+        if self.open_database(row).is_some() {
+            row.base = Some(base);
+            self.set_row(id, Some(row))?;
+        }
+        Ok(())
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use pickbox_raft::core::ids::NodeId;
 use pickbox_types::sqlite::DatabaseHeader;
 
-use super::DatabaseStamp;
 use super::pace::CopyPlan;
 use crate::agreed::Touched;
 use crate::agreed::level::Level;
@@ -13,6 +12,7 @@ use crate::content_id::ContentId;
 use crate::contents::{Reading, Ticket};
 use crate::engine::clients::pending_transactions::Part;
 use crate::engine::fatal::Fatal;
+use crate::engine::gates::Activity;
 use crate::engine::outbound::snapshot_offers::REPLAN_MS;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
@@ -22,8 +22,9 @@ use crate::observation::{Hint, Seen};
 use crate::placed::{LocalId, Placed};
 use crate::reconcile::Base;
 use crate::record::Body;
-use crate::sqlite::files::{OpenDatabase, age_ms, filled_wal, may_be_database};
+use crate::sqlite::files::{DatabaseStamp, OpenDatabase, age_ms, filled_wal, may_be_database};
 use crate::sqlite::journal_gate::remove_unused_journal;
+use crate::sqlite::placing::recover;
 
 /// A database that has not changed for so long can be at rest.
 const QUIET_MS: u64 = 2_000;
@@ -185,6 +186,13 @@ impl Engine {
         }
         self.cancel_offer(id);
         self.contents.changing.forget(id);
+        if self.may(Activity::Place)
+            && let Some((dir, database)) = self.open_database(row)
+            && recover(&dir, &database)
+        {
+            log::warn!("event=journal_rolled_back path=\"{}\"", dir.path().join(&row.name));
+            return Ok(false);
+        }
         let (now_ms, dir) = (self.clock.now_ms, self.dir(row.parent));
         let copies = self.databases.all.entry(id).or_default();
         if self.clients.barriers.flushes.wait_for(id) {
@@ -220,21 +228,6 @@ impl Engine {
         }
     }
 
-    /// The alarm about databases whose copies grow old. Any user of the host may read alarms, so it names no file.
-    pub(in crate::engine) fn database_alarm(&self) -> Option<String> {
-        let overdue = self.databases.overdue(self.clock.now_ms);
-        let count = overdue.filter(|id| self.pending.reason(*id).is_some()).count();
-        let databases = if count == 1 { "database" } else { "databases" };
-        (count > 0).then(|| {
-            format!(
-                "{count} SQLite {databases} on {} could not be copied for over 30 s, so other nodes \
-                 have old data; `pickbox status` there names the files. If a program commits without \
-                 a pause, switch to WAL mode with `PRAGMA journal_mode=WAL`",
-                self.name
-            )
-        })
-    }
-
     /// Removes what earlier copies left beside a database.
     fn tidy_database(&mut self, id: LocalId, row: &Placed) {
         if self.databases.all.get(&id).is_some_and(|copies| !copies.pace.is_attempting())
@@ -261,7 +254,7 @@ impl Engine {
     }
 
     /// Whether this node wrote the version on which a row is based.
-    pub(super) fn is_based_on_own(&self, row: &Placed) -> bool {
+    fn is_based_on_own(&self, row: &Placed) -> bool {
         author_of_base(row) == Some(self.me)
     }
 

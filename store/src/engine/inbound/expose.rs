@@ -1,6 +1,7 @@
 //! Moves a new version from staging into the folder: to a free name, or in exchange for the old version.
 
 use crate::contents::ContentCommand;
+use crate::engine::databases::placing::DetachedDatabase;
 use crate::engine::disk::long_lists::with_long_lists;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::Staged;
@@ -13,6 +14,11 @@ use crate::name::Name;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::{Agreed, Base, View};
 use crate::record::{FileId, Record};
+use crate::sqlite::held::HeldDatabase;
+use crate::sqlite::placing::{Cleared, DatabaseWait, WrittenDatabase};
+
+/// The name in staging of a version that is being restored for the history. A start removes it.
+const FORMER_DATABASE: &str = "t.draft.database";
 
 impl Engine {
     /// Places a file that has no row on this disk.
@@ -154,24 +160,25 @@ impl Engine {
             name: row.name.clone(),
             ..self.new_row(row.parent, id, record, &staged)
         };
-        self.note_intent(local, &new).inspect_err(|_| self.unstage(&staged))?;
         if old_seen.stat.kind == Kind::Directory {
+            self.note_intent(local, &new).inspect_err(|_| self.unstage(&staged))?;
             return self.put_for_directory(local, new, (&dir, &staged), record);
         }
+        let cleared = self.clear_for_version((local, &row), (id, record), &staged.name);
+        let held = match cleared.inspect_err(|_| self.unstage(&staged))? {
+            Some(Cleared::Written(written)) => {
+                return self.written_in_place((local, row), written, &staged, record);
+            }
+            Some(Cleared::Alone(held)) => Some(held),
+            Some(Cleared::Checkpointed(_)) | None => None,
+        };
+        self.note_intent(local, &new).inspect_err(|_| self.unstage(&staged))?;
         let written = self.was_written(local, &row, &dir);
         if let Some(reason) = self.await_git(&dir, (row.parent, &row.name), &old_seen.stat)? {
             self.unstage(&staged);
             return Err(reason.into());
         }
-        let database = self
-            .detach_for_exchange((local, &row), id, record)
-            .inspect_err(|_| self.unstage(&staged))?;
-        // RACE: a change of permissions or attributes alone, between the check above and the exchange, stays with the
-        // old version.
-        if let Err(error) = self.disk.staging.exchange(&staged.name, &dir, &row.name) {
-            self.reattach_database(database);
-            return self.not_exposed(&staged, error, row.parent, &row.name);
-        }
+        let database = self.swap(&dir, (&row, held), &staged)?;
         let out = self.disk.staging.stat(&staged.name).ok();
         let was = new.base.as_ref().map(|base| base.view.place.clone());
         let displaced = staged.name.clone();
@@ -188,6 +195,65 @@ impl Engine {
             self.retire(&displaced, &out, Some(base), written)?;
         }
         Ok(())
+    }
+
+    /// Does the exchange itself. If the file is a database, its side files leave with it.
+    fn swap(
+        &mut self,
+        dir: &Dir,
+        (row, held): (&Placed, Option<HeldDatabase>),
+        staged: &Staged,
+    ) -> Placing<Option<DetachedDatabase>> {
+        let database = self.detach_database(row, held).inspect_err(|_| self.unstage(staged))?;
+        // RACE: a change of permissions or attributes alone, between their check and the exchange, stays with the old
+        // version.
+        let swapped = match &database {
+            Some(database) => database.held.exchange(dir, (&self.disk.staging, &staged.name)),
+            None => self.disk.staging.exchange(&staged.name, dir, &row.name).map(|()| true),
+        };
+        if swapped == Ok(true) {
+            return Ok(database);
+        }
+        self.reattach_database(database);
+        match swapped {
+            Ok(_) => self.unstage(staged),
+            Err(error) => self.not_exposed(staged, error, row.parent, &row.name)?,
+        }
+        Err(WaitReason::DatabaseInUse(DatabaseWait::Moment, None).into())
+    }
+
+    /// Writes the row of a database that was given a version in place, and keeps the version that it had.
+    fn written_in_place(
+        &mut self,
+        (local, mut row): (LocalId, Placed),
+        written: WrittenDatabase,
+        staged: &Staged,
+        record: &Record,
+    ) -> Placing<()> {
+        self.databases.forget(local);
+        let (Ok(stat), Some(seen), Some(base)) = (written.stat(), &mut row.seen, &mut row.base)
+        else {
+            self.unstage(staged);
+            return Ok(self.look_again(local)?);
+        };
+        (seen.stat, seen.body) = (stat, Some(record.body.clone()));
+        (base.view.body, base.version) = (record.body.clone(), record.version.clone());
+        // The time of the write is no edit.
+        base.view.attributes.mtime = stat.mtime;
+        self.inbound.placed_count += 1;
+        self.set_row(local, Some(&row))?;
+        let placed = self.set_attributes(local, record);
+        self.flush_journal()?;
+        // Under its staged name, a start would take the half-changed file for an edit.
+        let (staging, former, content) =
+            (&self.disk.staging, Name::made(FORMER_DATABASE.to_owned()), written.former);
+        let is_ready = staging.rename_no_replace(&staged.name, staging, &former).is_ok()
+            && written.keep_former(staging, &former).is_ok();
+        if !is_ready || !self.keep_in_history(&former, content) {
+            let _ = [&former, &staged.name].map(|name| self.disk.staging.unlink(name));
+        }
+        self.exposed_now(staged, record);
+        placed
     }
 
     /// Gives a staged file the access lists of the file that it replaces, if they are too long for the log.

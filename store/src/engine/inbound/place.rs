@@ -442,7 +442,8 @@ impl Engine {
         // The name says which file it was, in case this process ends before it is put into history.
         let out = displaced_name(&row);
         let written = self.was_written(local, &row, &dir);
-        let database = self.detach_database(&row)?;
+        let database = self.hold_database(local, &row)?;
+        let database = self.detach_database(&row, database)?;
         if let Err(error) = dir.rename_no_replace(&row.name, &self.disk.staging, &out) {
             self.reattach_database(database);
             return self.examine_and_wait(error, row.parent, &row.name);

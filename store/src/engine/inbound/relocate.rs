@@ -112,7 +112,7 @@ impl Engine {
     /// Moves a file to quarantine until its own name is free. Cycles of renames are resolved this way.
     pub(in crate::engine) fn evict(&mut self, local: LocalId, row: Placed) -> Placing<()> {
         let dir = self.dir_step(row.parent)?;
-        let _database = self.hold_for_eviction(&row)?;
+        let _database = self.hold_for_eviction(local, &row)?;
         let (parent, old, before) = (row.parent, row.name.clone(), row.clone());
         let name = self.quarantine_name(local, &row);
         let row = evicted(row, name);
@@ -191,7 +191,7 @@ impl Engine {
                 return Err(WaitReason::Undecided.into());
             }
             let from = self.dir_step(row.parent)?;
-            let database = self.hold_for_move(&row, (&to, record))?;
+            let database = self.hold_for_move((local, &row), (&to, record))?;
             let mut moved = Placed { parent, name: record.name.clone(), ..row.clone() };
             moved.base = row.base.clone().map(|base| with_place(base, record));
             self.note_intent(local, &moved)?;
@@ -220,7 +220,7 @@ impl Engine {
                 return Err(WaitReason::Undecided.into());
             }
             if let Some(database) = database {
-                database.moved_to(&to, &record.name);
+                database.moved(&from, (&to, &record.name));
             }
             self.rename_followed(&row, (&to, &record.name))?;
             self.pending.release(local);

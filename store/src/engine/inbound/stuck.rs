@@ -68,7 +68,7 @@ impl Stuck {
             | WaitReason::NameVacated
             | WaitReason::GitLock
             | WaitReason::RemovalsFirst
-            | WaitReason::DatabaseInUse
+            | WaitReason::DatabaseInUse(..)
             | WaitReason::DirectoryFirst
             | WaitReason::Repeats { .. } => {
                 self.others.insert(id);

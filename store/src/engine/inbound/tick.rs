@@ -6,6 +6,7 @@ use crate::engine::state::Engine;
 impl Engine {
     /// Tries again what waits.
     pub(in crate::engine) fn inbound_tick(&mut self) -> Result<(), Fatal> {
+        self.databases.tick(self.clock.now_ms);
         self.retry_stuck()?;
         self.search_contents()?;
         self.claim_files()?;
@@ -15,7 +16,8 @@ impl Engine {
 
     /// When the next [`Self::inbound_tick`] is due, in milliseconds of this run.
     pub(in crate::engine) fn inbound_deadline(&self) -> Option<u64> {
+        let later = self.inbound.carried.check_ms().into_iter().chain(self.databases.deadline());
         self.next_tick(!self.inbound.stuck.is_empty() || self.inbound.rowless_count() > 0)
-            .or(self.inbound.carried.check_ms())
+            .or(later.min())
     }
 }

@@ -4,6 +4,7 @@ use crate::content_id::ContentId;
 use crate::engine::fatal::Fatal;
 use crate::folder::{AccountUnknown, FolderError};
 use crate::index::IndexError;
+use crate::sqlite::placing::DatabaseWait;
 
 /// What a file waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,8 +21,8 @@ pub(in crate::engine) enum WaitReason {
     Repeats { until_ms: u64 },
     /// A git command that holds the lock of the file.
     GitLock,
-    /// A program of this host, which is writing to the SQLite database that has to leave its name.
-    DatabaseInUse,
+    /// The programs of an SQLite database, one of which may be known.
+    DatabaseInUse(DatabaseWait, Option<String>),
     /// An earlier large file.
     Later,
     /// A large file that it leads to, or that belongs to the same git repository.

@@ -14,6 +14,7 @@ use crate::engine::pending::reason::{Blocker, Quarantined, Wait};
 use crate::engine::sightings::left_out::LeftOut;
 use crate::folder::AccountUnknown;
 use crate::placed::LocalId;
+use crate::sqlite::placing::DatabaseWait;
 use crate::why::{PendingWork, Reason, errno_words};
 
 type Text = Cow<'static, str>;
@@ -338,6 +339,20 @@ impl Explanation {
                  conflict copy. If it is a log, give each host its own file",
             )
             .open(),
+            Quarantined::Reader => passing(
+                Reason::FormerOpen,
+                "a connection to this SQLite database still has its previous version".into(),
+            )
+            .action("make the program close the database and open it again"),
+            Quarantined::Commits => {
+                let text = "a program commits to the previous version of this SQLite database, in STATE-DIR/quarantine, \
+                     and no other host has these rows";
+                let action = "stop the program; they then become a conflict copy, which `pickbox resolve --take theirs` keeps";
+                Self {
+                    health: HealthRule::Alarm,
+                    ..Self::new(Reason::FormerOpen, text).action(action).open()
+                }
+            }
             Quarantined::PossibleWriter { until_ms } => {
                 let text = "was replaced; the old file is watched for a while, in case another \
                      user's program still writes to it";
@@ -388,11 +403,7 @@ impl Explanation {
             Some(WaitReason::GitLock) => {
                 Self::new(Reason::EditFirst, "is waiting for a git command that is rewriting it")
             }
-            Some(WaitReason::DatabaseInUse) => Self::new(
-                Reason::EditFirst,
-                "was changed on another node, but a program here is writing to this SQLite database",
-            )
-            .action("make the program close the database, and write to it on one host only"),
+            Some(WaitReason::DatabaseInUse(why, user)) => Self::of_database(why, user.as_deref()),
             Some(WaitReason::RemovalsFirst) => Self::new(
                 Reason::Placing,
                 "is waiting until the files that were deleted from it are removed",
@@ -419,6 +430,17 @@ impl Explanation {
             }
         };
         explanation.needs(Activity::Place, facts.halts())
+    }
+
+    /// A long wait has its own alarm.
+    fn of_database(why: &DatabaseWait, user: Option<&str>) -> Self {
+        let user = user.map(|user| format!("; {user} is using it")).unwrap_or_default();
+        let text = format!("was changed on another node, but the SQLite database here {why}{user}");
+        if *why == DatabaseWait::Moment {
+            return Self::new(Reason::Placing, text);
+        }
+        Self { health: HealthRule::Patient, ..Self::new(Reason::EditFirst, text) }
+            .action(why.remedy())
     }
 
     fn of_account(unknown: &AccountUnknown) -> Self {

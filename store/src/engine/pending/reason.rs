@@ -69,6 +69,10 @@ pub(in crate::engine) enum Quarantined {
     ForName,
     /// It is a former version that a program still has open for writing.
     Writer,
+    /// It is a former version of a database, to which a connection has committed nothing.
+    Reader,
+    /// The same with commits, which reach no other host while it is open.
+    Commits,
     /// It is a former version, and the daemon may not check whether a program has it open.
     PossibleWriter { until_ms: u64 },
     /// The file system refuses to read or move it.

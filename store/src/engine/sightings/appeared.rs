@@ -336,7 +336,11 @@ impl Engine {
             return if self.pending.is_unsettled(id) { self.settle(id) } else { Ok(()) };
         }
         if unchanged && is_attached && body == old.body {
-            if !was_read && hint.has(Hint::WROTE.with(Hint::LINKED)) {
+            // Each reader closes a database like a writer. A commit shows in its times, or in its log.
+            if !was_read
+                && hint.has(Hint::WROTE.with(Hint::LINKED))
+                && !self.is_database(Some(id))?
+            {
                 let risk =
                     if hint.has(Hint::WROTE) { WriteRisk::Writer } else { WriteRisk::OtherNames };
                 self.scrubs.doubts.insert(id, &row, risk, self.clock.now_ms);

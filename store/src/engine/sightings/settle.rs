@@ -47,6 +47,7 @@ impl Engine {
             self.set_row(id, Some(&row))?;
         }
         self.hide_known_rot(id, &mut row)?;
+        self.adopt_written_version(id, &mut row)?;
         let actual = match self.actual(&row)? {
             Actual::Unread => {
                 self.pending.unqueue(id);

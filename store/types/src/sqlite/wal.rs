@@ -36,6 +36,42 @@ fn checksum(magic: u32, [mut first, mut second]: [u32; 2], bytes: &[u8]) -> [u32
     [first, second]
 }
 
+/// The checksum of the shared-memory file, which reads words in the byte order of this host.
+pub(super) fn native_checksum(bytes: &[u8]) -> [u32; 2] {
+    checksum(u32::from(cfg!(target_endian = "big")), [0, 0], bytes)
+}
+
+fn words(words: &[u32]) -> Vec<u8> {
+    words.iter().flat_map(|word| word.to_be_bytes()).collect()
+}
+
+/// Makes the bytes of a new log.
+#[derive(Debug)]
+pub struct WalWriter {
+    magic: u32,
+    salt: [u32; 2],
+    checksum: [u32; 2],
+}
+
+impl WalWriter {
+    /// Returns it with the header of the log. Frames of a former log must have another salt.
+    #[must_use]
+    pub fn new(page_bytes: u32, salt: [u32; 2]) -> (Self, Vec<u8>) {
+        // SQLite reads both byte orders.
+        let magic = MAGIC | salt[0] & 1;
+        let fields = words(&[magic, WAL_VERSION, page_bytes, 0, salt[0], salt[1]]);
+        let checksum = checksum(magic, [0, 0], &fields);
+        (Self { magic, salt, checksum }, [fields, words(&checksum)].concat())
+    }
+
+    /// The next frame. `page_count` is the new size of the database if the frame commits, else 0.
+    pub fn frame(&mut self, number: u32, page: &[u8], page_count: u32) -> Vec<u8> {
+        let start = words(&[number, page_count]);
+        self.checksum = checksum(self.magic, checksum(self.magic, self.checksum, &start), page);
+        [&start, &words(&self.salt), &words(&self.checksum), page].concat()
+    }
+}
+
 impl WalHeader {
     /// Parses the start of a log; `None` if SQLite would take the log for empty.
     #[must_use]
@@ -135,15 +171,9 @@ fn length(bytes: usize) -> u64 {
 #[cfg(any(test, feature = "testing"))]
 #[must_use]
 pub fn example_wal(salt: u32, frames: &[(u32, u8, u32)]) -> Vec<u8> {
-    let words = |words: &[u32]| words.iter().flat_map(|it| it.to_be_bytes()).collect::<Vec<_>>();
-    let magic = MAGIC | salt & 1;
-    let mut log = words(&[magic, WAL_VERSION, 512, 0, salt, 7]);
-    let mut sum = checksum(magic, [0, 0], &log);
-    log.extend(words(&sum));
+    let (mut writer, mut log) = WalWriter::new(512, [salt, 7]);
     for &(number, fill, page_count) in frames {
-        let start = words(&[number, page_count]);
-        sum = checksum(magic, checksum(magic, sum, &start), &[fill; 512]);
-        log.extend([start, words(&[salt, 7]), words(&sum), vec![fill; 512]].concat());
+        log.extend(writer.frame(number, &[fill; 512], page_count));
     }
     log
 }

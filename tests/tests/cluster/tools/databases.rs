@@ -1,9 +1,12 @@
 //! sqlite: a database that is copied cold, and one that is in use.
 
+use std::io::{BufRead, BufReader};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use pickbox_store::content_id::ContentId;
+use pickbox_store::problem_kind::ProblemKind;
 use pickbox_tests::bank::{self, SqliteShell};
 use pickbox_tests::cluster::{Cluster, tool_program};
 
@@ -77,10 +80,24 @@ fn bank_transfers_survive_readers_and_kills() {
     if !has("sqlite3") {
         return;
     }
-    let (_, all) = bank::run(&mut Cluster::start_default(), Duration::ZERO);
+    let (_, all) = bank::steady::run(&mut Cluster::start_default(), Duration::ZERO);
     for counts in all {
         assert!(counts.failures.is_empty() && counts.versions > 0, "{counts:?}");
     }
+}
+
+/// The other part of `make bank`. These seeds draw a rollback journal and WAL mode, each with a mirror.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn drawn_readers_moves_and_faults_harm_no_database() {
+    if !has("sqlite3") {
+        return;
+    }
+    let mut tally = bank::drawn::Tally::new();
+    for seed in [1, 2] {
+        bank::drawn::run(seed, 10, &mut tally);
+    }
+    assert!(tally["queries"] > 0 && tally["kept versions"] > 0, "{tally:?}");
 }
 
 /// The rows of the table `t` in a sound database.
@@ -170,12 +187,16 @@ fn half_a_transaction_is_never_sent() {
     }
     let cluster = Cluster::start(2);
     let mut writer = created(&cluster, "app", "delete");
+    let before = cluster.read(0, "app").unwrap();
     let changes = format!("update t set n = 2; {}", insert(3, 300_000));
     assert_eq!(writer.run(&format!("pragma cache_size=2; begin; {changes}")), "");
-    writer.kill();
     let flushed = cluster.ask(0, "FLUSH timeout 30").unwrap();
     assert!(flushed.starts_with("ERROR partial"), "{flushed}");
     assert_eq!(rows(&cluster, 1, "app"), "1");
+    writer.kill();
+    bring_to_all(&cluster, 0);
+    assert_eq!(read_names(&cluster, 0), ["app"], "the daemon has rolled it back");
+    assert_eq!(cluster.read(0, "app"), Some(before));
     assert_eq!(SqliteShell::open(&cluster.path(0, "app")).run(&insert(4, 0)), "");
     bring_to_all(&cluster, 0);
     assert_eq!(rows(&cluster, 1, "app"), "1,4");
@@ -199,6 +220,13 @@ fn two_writing_hosts_give_a_listed_conflict_between_sound_databases() {
         cluster.await_that("the copy is made", |cluster| {
             read_names(cluster, 0).iter().any(|name| name.starts_with(&format!("{mode}.conflict-")))
         });
+        let process = format!("process {}", loser.pid());
+        cluster.assert_prints(
+            1,
+            &["status"],
+            1,
+            &["lost a conflict", &process, &format!("pickbox resolve {mode} --take theirs")],
+        );
         assert_eq!(loser.run(&insert(4, 0)), "");
         // Its log has to move with it.
         loser.kill();
@@ -210,26 +238,151 @@ fn two_writing_hosts_give_a_listed_conflict_between_sound_databases() {
     }
 }
 
-/// The connection of a reader outlives several versions, and then writes.
+/// The connection of a reader outlives several versions, and then writes. One has not even read by then.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
-fn a_connection_to_a_replaced_database_damages_no_later_version() {
+fn an_open_connection_sees_each_version_and_can_write_to_the_last() {
     if !has("sqlite3") {
         return;
     }
     let cluster = Cluster::start(2);
-    let mut writer = created(&cluster, "app", "wal");
-    let mut reader = SqliteShell::open(&cluster.path(1, "app"));
-    assert_eq!(reader.run("select n from t;"), "1");
-    assert_eq!(writer.run(&insert(2, 50_000)), "");
-    bring_to_all(&cluster, 0);
-    assert_eq!(reader.run(&insert(3, 0)), "");
-    assert_eq!(rows(&cluster, 1, "app"), "1,2");
-    drop(reader);
-    let copy = listed_copy(&cluster, "app");
-    for node in 0..cluster.count() {
-        assert_eq!(["app", &copy].map(|name| rows(&cluster, node, name)), ["1,2", "1,3"]);
+    for (name, mode, reads) in [("a", "delete", true), ("b", "wal", true), ("c", "wal", false)] {
+        let mut writer = created(&cluster, name, mode);
+        let mut reader = SqliteShell::open_with(&cluster.path(1, name), "mode=rw");
+        for (change, expected) in [
+            (insert(2, 500_000), "1,2"),
+            ("delete from t where n = 2; vacuum;".to_owned(), "1"),
+            (format!("create index i on t(n); {}", insert(3, 50_000)), "1,3"),
+        ] {
+            let former = cluster.read(1, name).unwrap();
+            assert_eq!(writer.run(&change), "");
+            bring_to_all(&cluster, 0);
+            if reads {
+                assert_eq!(reader.run("select group_concat(n) from t;"), expected, "{name}");
+            }
+            let hash = ContentId::of(&former).to_string();
+            let kept = cluster.daemon(1).state.join("history").join(&hash[..2]).join(&hash);
+            assert!(former.len() < 50_000 || std::fs::read(kept).ok() == Some(former), "{name}");
+        }
+        assert_eq!(reader.run(&insert(4, 0)), "");
+        bring_to_all(&cluster, 1);
+        assert_eq!(
+            writer.run("pragma integrity_check; select group_concat(n) from t;"),
+            "ok 1,3,4"
+        );
     }
+    assert!(!read_names(&cluster, 0).iter().any(|name| name.contains("conflict")));
+}
+
+/// An older version has a counter that the connection may remember, and another file would get its journal.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_version_that_a_connection_would_not_notice_waits_with_an_alarm_and_stops_lock() {
+    if !has("sqlite3") {
+        return;
+    }
+    let cluster = Cluster::start(2);
+    let mut writer = created(&cluster, "app", "delete");
+    let backup = cluster.read(0, "app").unwrap();
+    assert_eq!(writer.run(&insert(2, 0)), "");
+    drop(writer);
+    bring_to_all(&cluster, 0);
+    let mut reader = SqliteShell::open_with(&cluster.path(1, "app"), "mode=rw");
+    cluster.write(0, "app", backup);
+    cluster.assert_prints(0, &["flush"], 0, &[]);
+    cluster.await_that("the alarm is raised", |cluster| {
+        cluster
+            .status(0)
+            .is_some_and(|it| it.reasons.iter().any(|it| it.kind == ProblemKind::DatabaseInUse))
+    });
+    cluster.assert_prints(1, &["status"], 1, &[&format!("process {} (sqlite3)", reader.pid())]);
+    let mark = cluster.root().join("ran");
+    let mut lock = Command::new(tool_program());
+    lock.args([
+        "lock",
+        "--addr",
+        &cluster.daemon(1).admin_address().to_string(),
+        "--ttl",
+        "6s",
+        "job",
+        "--",
+        "touch",
+    ]);
+    let output = lock.arg(&mark).output().unwrap();
+    assert_eq!((output.status.code(), mark.exists()), (Some(1), false), "{output:?}");
+    assert_eq!(reader.run("select group_concat(n) from t;"), "1,2");
+    drop(reader);
+    bring_to_all(&cluster, 0);
+    assert_eq!(rows(&cluster, 1, "app"), "1");
+}
+
+/// The daemon is killed at each of its syncs while it writes a version under a connection.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_daemon_that_dies_while_it_writes_a_version_leaves_a_whole_one() {
+    if !has("sqlite3") || !has("strace") || !rustix::process::geteuid().is_root() {
+        return;
+    }
+    let mut cluster = Cluster::start(3);
+    for mode in ["delete", "wal"] {
+        let mut writer = created(&cluster, mode, mode);
+        let mut reader = SqliteShell::open_with(&cluster.path(1, mode), "mode=rw");
+        let count = "pragma integrity_check; select count(*) from t;";
+        let calls = ["pwrite64", "ftruncate", "fdatasync"];
+        for (before, call) in (1..).step_by(2).zip(calls) {
+            assert_eq!(reader.run(count), format!("ok {before}"));
+            let mut strace = Command::new("strace");
+            strace.args([
+                "-f",
+                "-o",
+                "/dev/null",
+                "-e",
+                &format!("inject={call}:signal=KILL"),
+                "-P",
+            ]);
+            strace
+                .arg(cluster.path(1, mode))
+                .args(["-p", &cluster.daemon(1).pid().unwrap().to_string()]);
+            let mut strace = strace.stderr(Stdio::piped()).spawn().unwrap();
+            let mut attached = BufReader::new(strace.stderr.take().unwrap());
+            attached.read_line(&mut String::new()).unwrap();
+            assert_eq!(writer.run(&insert(2, 50_000)), "");
+            strace.wait().unwrap();
+            cluster.daemon_mut(1).await_exit();
+            let found = reader.run(count);
+            assert!(
+                [before, before + 1].map(|it| format!("ok {it}")).contains(&found),
+                "{mode} {call}: {found}"
+            );
+            assert_eq!(writer.run(&insert(3, 0)), "");
+            cluster.assert_prints(0, &["flush"], 0, &[]);
+            cluster.restart(1);
+            bring_to_all(&cluster, 1);
+            bring_to_all(&cluster, 0);
+        }
+        assert_eq!(reader.run(count), "ok 7");
+    }
+    assert!(!read_names(&cluster, 0).iter().any(|name| name.contains("conflict")));
+}
+
+/// SQLite opens a database for writing even to read it.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn queries_make_the_daemon_read_no_database() {
+    const BYTES: u32 = 4_000_000;
+    if !has("sqlite3") {
+        return;
+    }
+    let cluster = Cluster::start(2);
+    assert_eq!(created(&cluster, "app", "delete").run(&insert(2, BYTES)), "");
+    bring_to_all(&cluster, 0);
+    let before = cluster.daemon(1).bytes_read();
+    // A file that a writer has closed is read after a second.
+    for _ in 0..10 {
+        assert_eq!(rows(&cluster, 1, "app"), "1,2");
+        std::thread::sleep(Duration::from_millis(250));
+    }
+    assert!(cluster.daemon(1).bytes_read() - before < u64::from(BYTES));
 }
 
 /// `sqlite3` makes an empty file if the database has not arrived yet.

@@ -109,6 +109,10 @@ impl Catalog for FolderCatalog {
             .collect())
     }
 
+    fn is_current(&self, content: ContentId) -> Result<bool, IndexError> {
+        Ok(!self.holders(content)?.is_empty())
+    }
+
     fn next_files(&self, rows: &mut Range<u64>) -> Result<Vec<LocalFile>, IndexError> {
         let folder = Folder::open(&self.folder).unwrap();
         let names =

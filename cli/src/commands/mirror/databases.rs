@@ -1,0 +1,117 @@
+//! SQLite databases in the mirror's directory. They are changed by the same code as on a member, and commits of this
+//! host are moved aside.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use pickbox_raft::clock;
+use pickbox_store::folder::{Dir, FolderError};
+use pickbox_store::name::{Name, RelPath};
+use pickbox_store::sqlite::SideFile;
+use pickbox_store::sqlite::files::{DatabaseStamp, may_be_database};
+use pickbox_store::sqlite::held::HeldDatabase;
+use pickbox_store::sqlite::placing::{
+    Attempt, Cleared, DatabasePlacer, DatabaseWait, StagedVersion, user_of,
+};
+
+use super::failure::MirrorFailure;
+
+/// How long one pass waits for the programs of a database.
+const PASS_PATIENCE: Duration = Duration::from_secs(1);
+/// The most that it waits for one that is only being compared.
+const COMPARISON_PATIENCE: Duration = Duration::from_mins(1);
+const RETRY: Duration = Duration::from_millis(20);
+
+/// The databases that an earlier pass could not change.
+#[derive(Debug)]
+pub(super) struct WaitingDatabases {
+    placers: BTreeMap<RelPath, DatabasePlacer>,
+    began: Instant,
+}
+
+impl WaitingDatabases {
+    pub(super) fn new() -> Self {
+        Self { placers: BTreeMap::new(), began: clock::now() }
+    }
+
+    /// A pass has done everything.
+    pub(super) fn clear(&mut self) {
+        self.placers.clear();
+    }
+
+    fn now_ms(&self) -> u64 {
+        u64::try_from((clock::now() - self.began).as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// Prepares the file at a name, if it is a database, for a version or for leaving its name. The result is never
+    /// [`Cleared::Checkpointed`].
+    pub(super) fn prepare(
+        &mut self,
+        dir: &Dir,
+        name: &Name,
+        version: Option<StagedVersion<'_>>,
+    ) -> Result<Option<Cleared>, MirrorFailure> {
+        let (path, began) = (dir.path().join(name), clock::now());
+        let mut placer =
+            self.placers.remove(&path).unwrap_or_else(|| DatabasePlacer::new(self.now_ms()));
+        loop {
+            let stamp = dir
+                .stat(name)
+                .ok()
+                .filter(may_be_database)
+                .and_then(|_| DatabaseStamp::of(dir, name));
+            let Some(stamp) = stamp else { return Ok(None) };
+            let attempt = Attempt {
+                at: (dir, name),
+                stamp,
+                version,
+                now_ms: self.now_ms(),
+                may_linger: true,
+            };
+            let why = match placer.attempt(attempt) {
+                Ok(Some(Cleared::Checkpointed(_))) => DatabaseWait::Moment,
+                Ok(cleared) => return Ok(cleared),
+                Err(why) => why,
+            };
+            let patience =
+                if why == DatabaseWait::Moment { COMPARISON_PATIENCE } else { PASS_PATIENCE };
+            if clock::now() >= began + patience {
+                let user = user_of(dir, name)
+                    .map(|user| format!("; {user} is using it"))
+                    .unwrap_or_default();
+                let text = format!("the SQLite database '{path}' {why}{user}: {}", why.remedy());
+                self.placers.insert(path, placer);
+                return Err(MirrorFailure::Host(text));
+            }
+            std::thread::sleep(RETRY);
+        }
+    }
+
+    /// Holds the file at a name if it is a database that is about to leave it.
+    pub(super) fn hold(
+        &mut self,
+        dir: &Dir,
+        name: &Name,
+    ) -> Result<Option<HeldDatabase>, MirrorFailure> {
+        Ok(match self.prepare(dir, name, None)? {
+            Some(Cleared::Alone(held)) => Some(held),
+            _ => None,
+        })
+    }
+}
+
+/// Removes the side files of a held database. A log that could not be written into it goes to `keep`.
+pub(super) fn take_side_files(
+    held: Option<&HeldDatabase>,
+    dir: &Dir,
+    mut keep: impl FnMut(&Name) -> Result<(), FolderError>,
+) -> Result<(), FolderError> {
+    for (kind, name) in held.into_iter().flat_map(|held| held.side_files(dir)) {
+        let has_commits = kind == SideFile::Wal && dir.stat(&name).is_ok_and(|stat| stat.size > 0);
+        match if has_commits { keep(&name) } else { dir.unlink(&name) } {
+            Ok(()) | Err(FolderError::Absent(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,141 @@
+//! Reports the databases whose programs need a person's attention. Any user of the host may read alarms, so the names of
+//! files go with the waiting files.
+
+use std::collections::BTreeSet;
+
+use pickbox_raft::terminal::shell_word;
+use pickbox_types::sqlite::state::Programs;
+
+use crate::alarm::Alarm;
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::name::RelPath;
+use crate::placed::LocalId;
+use crate::problem_kind::ProblemKind;
+
+/// The most conflict copies that a report looks at.
+const CHECKED_MAX: usize = 4_096;
+const NAMED_MAX: usize = 10;
+
+fn databases(count: usize) -> String {
+    format!("{count} SQLite {}", if count == 1 { "database" } else { "databases" })
+}
+
+/// The words for the processes that are known.
+fn used_by<'a>(users: impl Iterator<Item = &'a String>) -> String {
+    let users: Vec<_> =
+        users.map(String::as_str).collect::<BTreeSet<_>>().into_iter().take(NAMED_MAX).collect();
+    if users.is_empty() { "a program".to_owned() } else { users.join(", ") }
+}
+
+impl Engine {
+    /// Adds the alarms about databases, and their lines.
+    pub(in crate::engine) fn report_databases(
+        &mut self,
+        alarms: &mut Vec<Alarm>,
+        waiting: &mut Vec<String>,
+    ) -> Result<(), Fatal> {
+        alarms.extend(self.uncopied_alarm());
+        let losers = self.losers_in_use()?;
+        if !losers.is_empty() {
+            let text = format!(
+                "{} on {} lost a conflict and {} still writes there, so new commits go to a conflict copy; \
+                 `pickbox status` there says where they are and how to keep them",
+                databases(losers.len()),
+                self.name,
+                used_by(losers.iter().filter_map(|it| it.user.as_ref()))
+            );
+            alarms.push(Alarm::new(ProblemKind::DivertedCommits, text));
+        }
+        waiting.splice(0..0, losers.iter().take(NAMED_MAX).map(Loser::line));
+        let (now_ms, is_loser) =
+            (self.clock.now_ms, |id: &LocalId| losers.iter().any(|it| it.id == *id));
+        let overdue =
+            self.databases.waiting.iter().filter(|(id, it)| it.is_overdue(now_ms) && !is_loser(id));
+        if let count @ 1.. = overdue.clone().count() {
+            let text = format!(
+                "{} on {} cannot be updated while in use by {}, so this host has old data; `pickbox status` there \
+                 names the files and the processes",
+                databases(count),
+                self.name,
+                used_by(overdue.filter_map(|(_, it)| it.user()))
+            );
+            alarms.push(Alarm::new(ProblemKind::DatabaseInUse, text));
+        }
+        Ok(())
+    }
+
+    /// The number of databases in use whose file lacks a change of the log.
+    pub(in crate::engine) fn stale_databases(&self) -> Result<usize, Fatal> {
+        let mut count = 0;
+        for id in self.databases.in_use() {
+            count +=
+                usize::from(self.file_of(id)?.is_some_and(|file| self.lacks_since(file).is_some()));
+        }
+        Ok(count)
+    }
+
+    /// A sentence for each database of which a read-only connection keeps an old version.
+    pub(in crate::engine) fn database_notices(&self) -> impl Iterator<Item = String> + '_ {
+        self.databases.fences.stale().into_iter().take(NAMED_MAX).map(|path| {
+            format!(
+                "{path}: a program has an old version of this SQLite database open for reading only, and does not \
+                 see newer commits. Make it connect again, or use `PRAGMA query_only` instead of mode=ro"
+            )
+        })
+    }
+
+    fn uncopied_alarm(&self) -> Option<Alarm> {
+        let overdue = self.databases.overdue(self.clock.now_ms);
+        let count = overdue.filter(|id| self.pending.reason(*id).is_some()).count();
+        let text = format!(
+            "{} on {} could not be copied for over 30 s, so other nodes have old data; `pickbox status` there names \
+             the files. If a program commits without a pause, switch to WAL mode with `PRAGMA journal_mode=WAL`",
+            databases(count),
+            self.name
+        );
+        (count > 0).then(|| Alarm::new(ProblemKind::StaleDatabase, text))
+    }
+
+    /// The databases that the log has made conflict copies, and that keep their names here because they are open.
+    fn losers_in_use(&mut self) -> Result<Vec<Loser>, Fatal> {
+        let in_use = self.databases.in_use();
+        let copies =
+            if in_use.is_empty() { Vec::new() } else { self.index.copies(None, CHECKED_MAX)? };
+        let mut losers = Vec::new();
+        for file in copies {
+            if let Some(id) = self.row_of(file)?.filter(|id| in_use.contains(id))
+                && let Some((path, copy)) = self.path_of_row(id)?.zip(self.index.path_of(file)?)
+                && let Some(row) = self.row(id)?.filter(|_| path != copy)
+                && let Some((dir, database)) = self.open_database(&row)
+                && !matches!(database.state(&dir).programs, Programs::Absent | Programs::ReadOnly)
+            {
+                losers.push(Loser { id, path, copy, user: database.user() });
+            }
+        }
+        Ok(losers)
+    }
+}
+
+/// A database that has lost a conflict while a program was using it.
+#[derive(Debug)]
+struct Loser {
+    id: LocalId,
+    path: RelPath,
+    /// Its path on the other hosts.
+    copy: RelPath,
+    user: Option<String>,
+}
+
+impl Loser {
+    fn line(&self) -> String {
+        let Self { path, copy, user, .. } = self;
+        format!(
+            "{path}: another host's version has won a conflict. The rows of this host, and all that {} commits \
+             from now on, are replicated as {copy}. To keep them, stop the program, run `pickbox flush` and \
+             `pickbox resolve {} --take theirs` at the top of the folder, and start it again",
+            used_by(user.iter()),
+            shell_word(path.as_bytes())
+        )
+    }
+}
