@@ -189,7 +189,7 @@ impl DatabasePlacer {
     ///
     /// # Errors
     /// Why it has to be tried again.
-    pub fn attempt(&mut self, attempt: Attempt<'_>) -> Result<Option<Cleared>, DatabaseWait> {
+    pub fn attempt(&mut self, attempt: &Attempt<'_>) -> Result<Option<Cleared>, DatabaseWait> {
         let (dir, name) = attempt.at;
         let Some(database) = OpenDatabase::open(dir, name) else { return Ok(None) };
         if attempt.may_linger {
@@ -233,10 +233,14 @@ impl DatabasePlacer {
     /// Goes on with the comparison, and returns whether the version is a successor.
     fn compare(
         &mut self,
-        Attempt { at: (dir, _), stamp, now_ms, .. }: Attempt<'_>,
+        &Attempt { at: (dir, _), stamp, now_ms, .. }: &Attempt<'_>,
         database: &OpenDatabase,
         (version, next): (StagedVersion<'_>, &File),
     ) -> Result<bool, DatabaseWait> {
+        // A journal can restore only whole pages.
+        if !stamp.database.size.is_multiple_of(database.header.page_bytes.into()) {
+            return Err(DatabaseWait::Hindered(Hindrance::Connection));
+        }
         if self.waited_ms(now_ms) < GRACE_MS || stamp.is_racy {
             return Err(DatabaseWait::Moment);
         }
@@ -255,7 +259,7 @@ impl DatabasePlacer {
     /// Takes the locks. If readers are in the way, it holds up new ones from time to time, for longer each time.
     fn lock(
         &mut self,
-        Attempt { at, stamp, now_ms, .. }: Attempt<'_>,
+        &Attempt { at, stamp, now_ms, .. }: &Attempt<'_>,
     ) -> Result<Exclusive, NotWritten> {
         let (patience_ms, from_ms) = self.patience;
         if now_ms < from_ms {
@@ -265,7 +269,7 @@ impl DatabasePlacer {
         Exclusive::acquire(at, &stamp, Duration::from_millis(patience_ms))
     }
 
-    fn checkpoint(&mut self, attempt: Attempt<'_>) -> Result<Cleared, DatabaseWait> {
+    fn checkpoint(&mut self, attempt: &Attempt<'_>) -> Result<Cleared, DatabaseWait> {
         let mut exclusive = self.lock(attempt)?;
         exclusive.checkpoint(attempt.at.0)?;
         exclusive.finish()?;
@@ -276,7 +280,7 @@ impl DatabasePlacer {
 
     fn write(
         &mut self,
-        attempt: Attempt<'_>,
+        attempt: &Attempt<'_>,
         database: &OpenDatabase,
         (version, next): (StagedVersion<'_>, &File),
     ) -> Result<WrittenDatabase, DatabaseWait> {

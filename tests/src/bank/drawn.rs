@@ -139,7 +139,10 @@ impl<'a> Bank<'a> {
         fs::create_dir(cluster.path(0, DIRECTORY)).expect("a directory");
         let layout =
             format!("pragma page_size={page_bytes}; pragma auto_vacuum={vacuum}; {}", tables());
-        assert_eq!(SqliteShell::open(&cluster.path(0, DATABASE)).run(&layout), "");
+        // Every version has the tables.
+        let new = cluster.root().join("new.db");
+        assert_eq!(SqliteShell::open(&new).run(&layout), "");
+        fs::rename(new, cluster.path(0, DATABASE)).expect("the same file system");
         let mut bank = Self {
             writer: None,
             readers: Vec::new(),
@@ -349,7 +352,8 @@ impl<'a> Bank<'a> {
         }
         let is_seen = |_: &Cluster| self.readers.iter().all(|reader| reader.is_at(self.transfers));
         self.cluster.await_that("open connections see the last transfer", is_seen);
-        if self.checked.is_none() || self.random.per_mille(400) {
+        // A node that is alone keeps no former versions.
+        if self.cluster.count() > 1 && (self.checked.is_none() || self.random.per_mille(400)) {
             self.checked = Some((index, self.transfers));
         }
     }
@@ -418,7 +422,9 @@ impl<'a> Bank<'a> {
             "{found:?}: {unsent} and {}",
             self.transfers
         );
-        copies.iter().for_each(|copy| fs::remove_file(copy).expect("a conflict copy"));
+        for copy in copies {
+            fs::remove_file(copy).expect("a conflict copy");
+        }
         (self.transfers, self.checked) = (found[0], None);
         self.check();
     }
@@ -496,7 +502,7 @@ impl<'a> Bank<'a> {
                 Ok(bytes) if bytes.starts_with(b"SQLite format 3") => {
                     let copy = self.cluster.root().join("kept.db");
                     fs::write(&copy, bytes).expect("a copy");
-                    audit(&copy).unwrap_or_else(|why| panic!("{}: {why}", path.display()));
+                    assert_eq!(audit(&copy).err(), None, "{}", path.display());
                     self.count("kept versions");
                 }
                 Ok(_) => {}

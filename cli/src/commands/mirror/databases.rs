@@ -19,7 +19,7 @@ use super::failure::MirrorFailure;
 /// How long one pass waits for the programs of a database.
 const PASS_PATIENCE: Duration = Duration::from_secs(1);
 /// The most that it waits for one that is only being compared.
-const COMPARISON_PATIENCE: Duration = Duration::from_mins(1);
+const COMPARISON_PATIENCE: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_millis(20);
 
 /// The databases that an earlier pass could not change.
@@ -68,7 +68,7 @@ impl WaitingDatabases {
                 now_ms: self.now_ms(),
                 may_linger: true,
             };
-            let why = match placer.attempt(attempt) {
+            let why = match placer.attempt(&attempt) {
                 Ok(Some(Cleared::Checkpointed(_))) => DatabaseWait::Moment,
                 Ok(cleared) => return Ok(cleared),
                 Err(why) => why,

@@ -156,7 +156,7 @@ impl<'a> MirrorPlacer<'a> {
             }
             Some(Cleared::Alone(held)) => self.exchange_database((&dir, &name), &held, &staged)?,
             Some(Cleared::Checkpointed(_)) | None => {
-                self.rename_into_place((&dir, &name), &staged)?
+                self.rename_into_place((&dir, &name), &staged)?;
             }
         }
         let inside: Vec<RelPath> =

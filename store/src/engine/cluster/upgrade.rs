@@ -54,12 +54,17 @@ impl Engine {
 
     /// Whether a new cluster of one is about to reach the newest level. Requests that depend on the level wait for that.
     pub(in crate::engine) fn is_raising_alone(&self) -> bool {
+        self.level_to_come().is_some() && (!self.is_live() || self.may(Activity::Propose))
+    }
+
+    /// The level that a new cluster of one will reach without a request.
+    pub(in crate::engine) fn level_to_come(&self) -> Option<Level> {
         let Rules { level, newest } = self.rules();
-        self.cluster.upgrade.is_founding
+        let will_rise = self.cluster.upgrade.is_founding
             && level < newest
             && self.me == Members::FOUNDER
-            && self.peers().is_empty()
-            && (!self.is_live() || self.may(Activity::Propose))
+            && self.peers().is_empty();
+        will_rise.then_some(newest)
     }
 
     /// Other rules apply from the next entry on. Requests a checkpoint, so that a former version finds a state that

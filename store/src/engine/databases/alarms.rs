@@ -69,8 +69,12 @@ impl Engine {
     pub(in crate::engine) fn stale_databases(&self) -> Result<usize, Fatal> {
         let mut count = 0;
         for id in self.databases.in_use() {
-            count +=
-                usize::from(self.file_of(id)?.is_some_and(|file| self.lacks_since(file).is_some()));
+            let is_awaited =
+                self.databases.waiting.get(&id).is_some_and(|it| !it.is_over(self.clock.now_ms));
+            count += usize::from(
+                is_awaited
+                    || self.file_of(id)?.is_some_and(|file| self.lacks_since(file).is_some()),
+            );
         }
         Ok(count)
     }

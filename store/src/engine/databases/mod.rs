@@ -41,6 +41,8 @@ pub(super) struct Databases {
     /// When an attempt may next look for a moment without connections, which holds up the engine.
     linger_ms: u64,
     fences: Fences,
+    /// Whether this run may have taken a side file for a plain one.
+    were_plain_files: bool,
     /// Whether the watcher was asked to report databases that are open.
     pub(super) is_watcher_told: bool,
 }

@@ -20,7 +20,7 @@ use crate::observation::Hint;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::Base;
 use crate::record::{Body, FileId, Record, VersionVector};
-use crate::sqlite::files::{DatabaseStamp, may_be_database};
+use crate::sqlite::files::{DatabaseStamp, OpenDatabase, may_be_database};
 use crate::sqlite::held::HeldDatabase;
 use crate::sqlite::placing::{Attempt, Cleared, DatabasePlacer, DatabaseWait, StagedVersion};
 
@@ -49,7 +49,7 @@ impl WaitingChange {
         }
     }
 
-    fn is_over(&self, now_ms: u64) -> bool {
+    pub(super) fn is_over(&self, now_ms: u64) -> bool {
         now_ms > self.tried_ms + ALARM_MS
     }
 
@@ -110,6 +110,7 @@ impl Engine {
         if self.check_database(row.parent, &row.name, Hint::WROTE)? {
             return Err(WaitReason::Undecided.into());
         }
+        let mut change = self.take_waiting(local);
         let (now_ms, staging) = (self.clock.now_ms, &self.disk.staging);
         let version = staged.map(|(name, content)| StagedVersion {
             staging,
@@ -117,10 +118,8 @@ impl Engine {
             content,
             replaces: row.content(),
         });
-        let known = self.databases.waiting.remove(&local).filter(|it| !it.is_over(now_ms));
-        let mut change = known.unwrap_or_else(|| WaitingChange::new(now_ms));
         let may_linger = now_ms >= self.databases.linger_ms;
-        let why = match change.placer.attempt(Attempt {
+        let why = match change.placer.attempt(&Attempt {
             at: (&dir, &row.name),
             stamp,
             version,
@@ -146,13 +145,68 @@ impl Engine {
         if may_linger {
             self.databases.linger_ms = now_ms + TICK_MS / 2;
         }
+        Err(self.keep_waiting((local, change), &database, why).into())
+    }
+
+    fn take_waiting(&mut self, local: LocalId) -> WaitingChange {
+        let now_ms = self.clock.now_ms;
+        let known = self.databases.waiting.remove(&local).filter(|it| !it.is_over(now_ms));
+        known.unwrap_or_else(|| WaitingChange::new(now_ms))
+    }
+
+    fn keep_waiting(
+        &mut self,
+        (local, mut change): (LocalId, WaitingChange),
+        database: &OpenDatabase,
+        why: DatabaseWait,
+    ) -> WaitReason {
+        let now_ms = self.clock.now_ms;
         (change.tried_ms, change.is_hindered) = (now_ms, why != DatabaseWait::Moment);
         if change.is_hindered && now_ms >= change.user.1 {
             change.user = (database.user().or(change.user.0), now_ms + ALARM_MS / 2);
         }
         let reason = WaitReason::DatabaseInUse(why, change.user.0.clone());
         self.databases.waiting.insert(local, change);
-        Err(reason.into())
+        reason
+    }
+
+    /// Waits if a directory is about to give its name to another one, and a database in it is open whose path the log has
+    /// given to another file.
+    pub(in crate::engine) fn await_databases_below(
+        &mut self,
+        local: LocalId,
+        row: &Placed,
+    ) -> Placing<()> {
+        if !self.knows_databases() || !self.is_directory(local)? {
+            return Ok(());
+        }
+        let heir =
+            self.file_of(row.parent)?.map_or(Ok(None), |it| self.index.lookup(it, &row.name))?;
+        if heir.is_none() || heir == self.file_of(local)? {
+            return Ok(());
+        }
+        // The one that was open at the last attempt saves the search.
+        for id in self.databases.waiting.keys().copied().collect::<Vec<_>>() {
+            if self.rows().is_within(id, local)? {
+                self.await_path_of(id)?;
+            }
+        }
+        let below = self.rows().below(local, usize::MAX / 2)?.unwrap_or_default();
+        below.into_iter().try_for_each(|id| self.await_path_of(id))
+    }
+
+    fn await_path_of(&mut self, id: LocalId) -> Placing<()> {
+        let Some((_, database)) = self.row(id)?.and_then(|row| self.open_database(&row)) else {
+            return Ok(());
+        };
+        let heir = self.path_of_row(id)?.map_or(Ok(None), |path| self.index.resolve(&path))?;
+        let change = self.take_waiting(id);
+        if heir.is_none() || heir == self.file_of(id)? || database.file.lease() != Lease::Busy {
+            return Ok(());
+        }
+        Err(self
+            .keep_waiting((id, change), &database, DatabaseWait::Hindered(Hindrance::Connection))
+            .into())
     }
 
     /// Holds the file of a row if it is a database that is about to leave its name.
@@ -256,7 +310,8 @@ impl Engine {
         let Some(DetachedDatabase { dir, held, kept_wal }) = detached else { return Ok(false) };
         let (path, has_filled_wal) = (dir.path().join(&held.database.name), held.has_filled_wal);
         let may_be_written = held.database.file.lease() == Lease::Busy || seen.body.is_none();
-        if let Some(file) = held.into_fence() {
+        // An edited file returns to the folder, where the lock would stop its writers.
+        if let Some(file) = held.into_fence().filter(|_| seen.body.is_some()) {
             self.databases.fences.insert(file, path, self.clock.now_ms);
         }
         let Some(kept) = &kept_wal else { return Ok(false) };

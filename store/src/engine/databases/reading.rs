@@ -17,7 +17,7 @@ use crate::engine::outbound::snapshot_offers::REPLAN_MS;
 use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
 use crate::folder::{Dir, Stat};
-use crate::name::Name;
+use crate::name::{Name, RelPath};
 use crate::observation::{Hint, Seen};
 use crate::placed::{LocalId, Placed};
 use crate::reconcile::Base;
@@ -43,16 +43,21 @@ pub(super) fn author_of_base(row: &Placed) -> Option<NodeId> {
 }
 
 impl Engine {
-    /// Whether databases are treated specially. Former versions replicate them as plain files.
+    /// Whether databases are treated specially. Former versions replicate them as plain files. The first scan of a
+    /// new cluster may come before the entry that raises its level.
     pub(super) fn knows_databases(&self) -> bool {
-        self.index.level() >= Level::RULES
+        self.level_to_come().unwrap_or(self.index.level()) >= Level::RULES
     }
 
-    /// Asks the watcher, once, to report databases while they are open.
+    /// Asks the watcher, once, to report databases while they are open. If a walk has taken them as plain files, another
+    /// one finds their logs.
     pub(in crate::engine) fn watch_databases(&mut self) {
         if !self.databases.is_watcher_told && self.knows_databases() {
             self.databases.is_watcher_told = true;
             self.out.push_back(Outgoing::Watch(WatchRequest::ReportOpenDatabases));
+            if std::mem::take(&mut self.databases.were_plain_files) {
+                self.ask_watch(WatchRequest::Rescan(RelPath::root()));
+            }
         }
     }
 

@@ -23,7 +23,11 @@ impl Engine {
         parent: LocalId,
         name: &Name,
     ) -> Option<Name> {
-        SideFile::parse_name(name).filter(|_| self.knows_databases())?;
+        SideFile::parse_name(name)?;
+        if !self.knows_databases() {
+            self.databases.were_plain_files = true;
+            return None;
+        }
         self.dir(parent).ok()?.database_beside(name)
     }
 

@@ -15,10 +15,7 @@ use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::{Agreed, Base, View};
 use crate::record::{FileId, Record};
 use crate::sqlite::held::HeldDatabase;
-use crate::sqlite::placing::{Cleared, DatabaseWait, WrittenDatabase};
-
-/// The name in staging of a version that is being restored for the history. A start removes it.
-const FORMER_DATABASE: &str = "t.draft.database";
+use crate::sqlite::placing::{Cleared, DatabaseWait};
 
 impl Engine {
     /// Places a file that has no row on this disk.
@@ -136,23 +133,12 @@ impl Engine {
                 self.out.push_front(Outgoing::Content(ContentCommand::Basis(basis)));
             }
         })?;
-        let (name, known) = (&staged.name, &old_seen.xattrs);
-        match self.disk.staging.inherit(name, &of, &dir, &row.name, &old_seen.stat, known) {
-            Ok(inherited) => {
-                if let Some(ids) = inherited.owner {
-                    (staged.stat.uid, staged.stat.gid) = (ids.uid, ids.gid);
-                }
-                staged.stat.mode = inherited.mode.unwrap_or(staged.stat.mode);
-                staged.has_users_attributes = inherited.has_users_attributes;
-            }
-            Err(error) => return self.not_exposed(&staged, error, row.parent, &row.name),
-        }
-        if let Err(error) =
-            self.keep_long_lists(&mut staged, (&dir, &row.name), &old_seen, record, &of)
-        {
-            return self.not_exposed(&staged, error, row.parent, &row.name);
-        }
-        if let Err(error) = self.check_before_replacing(&dir, (row.parent, &row.name), &old_seen) {
+        let at = (&*dir, &row.name);
+        let ready = self
+            .inherit_rights(&mut staged, at, &old_seen, &of)
+            .and_then(|()| self.keep_long_lists(&mut staged, at, &old_seen, record, &of))
+            .and_then(|()| self.check_before_replacing(&dir, (row.parent, &row.name), &old_seen));
+        if let Err(error) = ready {
             return self.not_exposed(&staged, error, row.parent, &row.name);
         }
         let new = Placed {
@@ -222,38 +208,22 @@ impl Engine {
         Err(WaitReason::DatabaseInUse(DatabaseWait::Moment, None).into())
     }
 
-    /// Writes the row of a database that was given a version in place, and keeps the version that it had.
-    fn written_in_place(
-        &mut self,
-        (local, mut row): (LocalId, Placed),
-        written: WrittenDatabase,
-        staged: &Staged,
-        record: &Record,
-    ) -> Placing<()> {
-        self.databases.forget(local);
-        let (Ok(stat), Some(seen), Some(base)) = (written.stat(), &mut row.seen, &mut row.base)
-        else {
-            self.unstage(staged);
-            return Ok(self.look_again(local)?);
-        };
-        (seen.stat, seen.body) = (stat, Some(record.body.clone()));
-        (base.view.body, base.version) = (record.body.clone(), record.version.clone());
-        // The time of the write is no edit.
-        base.view.attributes.mtime = stat.mtime;
-        self.inbound.placed_count += 1;
-        self.set_row(local, Some(&row))?;
-        let placed = self.set_attributes(local, record);
-        self.flush_journal()?;
-        // Under its staged name, a start would take the half-changed file for an edit.
-        let (staging, former, content) =
-            (&self.disk.staging, Name::made(FORMER_DATABASE.to_owned()), written.former);
-        let is_ready = staging.rename_no_replace(&staged.name, staging, &former).is_ok()
-            && written.keep_former(staging, &former).is_ok();
-        if !is_ready || !self.keep_in_history(&former, content) {
-            let _ = [&former, &staged.name].map(|name| self.disk.staging.unlink(name));
+    /// Gives a staged file what the log does not say of the file that it replaces.
+    fn inherit_rights(
+        &self,
+        staged: &mut Staged,
+        (dir, name): (&Dir, &Name),
+        old: &Seen,
+        wanted: &Properties,
+    ) -> Result<(), FolderError> {
+        let inherited =
+            self.disk.staging.inherit(&staged.name, wanted, dir, name, &old.stat, &old.xattrs)?;
+        if let Some(ids) = inherited.owner {
+            (staged.stat.uid, staged.stat.gid) = (ids.uid, ids.gid);
         }
-        self.exposed_now(staged, record);
-        placed
+        staged.stat.mode = inherited.mode.unwrap_or(staged.stat.mode);
+        staged.has_users_attributes = inherited.has_users_attributes;
+        Ok(())
     }
 
     /// Gives a staged file the access lists of the file that it replaces, if they are too long for the log.

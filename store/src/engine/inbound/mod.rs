@@ -19,6 +19,7 @@ pub(super) mod displaced;
 mod displaced_hashes;
 mod expose;
 pub(super) mod home;
+mod in_place;
 mod incoming;
 mod landed_rows;
 mod lost_contents;

@@ -112,6 +112,7 @@ impl Engine {
     /// Moves a file to quarantine until its own name is free. Cycles of renames are resolved this way.
     pub(in crate::engine) fn evict(&mut self, local: LocalId, row: Placed) -> Placing<()> {
         let dir = self.dir_step(row.parent)?;
+        self.await_databases_below(local, &row)?;
         let _database = self.hold_for_eviction(local, &row)?;
         let (parent, old, before) = (row.parent, row.name.clone(), row.clone());
         let name = self.quarantine_name(local, &row);
@@ -166,6 +167,7 @@ impl Engine {
     /// Moves a file to its path in the log.
     pub(in crate::engine) fn relocate(&mut self, local: LocalId, record: &Record) -> Placing<()> {
         let Some(mut row) = self.row(local)? else { return Ok(()) };
+        self.await_databases_below(local, &row)?;
         let parent = self.directory(record.parent)?;
         let to = self.dir_step(parent)?;
         row = self.swap_in(local, parent, record)?.unwrap_or(row);

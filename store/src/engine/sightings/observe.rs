@@ -13,6 +13,7 @@ use crate::observation::{self, Hint, Observation};
 use crate::placed::{LocalId, Seen, Tables};
 use crate::record::Body;
 use crate::rules::OpenFiles;
+use crate::sqlite::SideFile;
 
 impl Engine {
     /// Takes in what the watcher saw at a path.
@@ -235,7 +236,10 @@ impl Engine {
         let Some(parent) = self.directory_seen(known)? else { return self.look_above(directory) };
         let changed =
             Tables::of(&self.index)?.without_known(parent, looks, |id, seen, (name, stat)| {
-                self.stands_as_agreed(id, seen, stat) && !self.is_known_trouble(directory, name)
+                // A side file that has a row was replicated as a plain one, so its database may lack commits.
+                self.stands_as_agreed(id, seen, stat)
+                    && !self.is_known_trouble(directory, name)
+                    && SideFile::parse_name(name).is_none()
             })?;
         for (name, stat) in changed {
             self.observe(Observation::from_walk((directory, ino), &name, stat))?;

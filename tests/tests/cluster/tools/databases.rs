@@ -178,6 +178,41 @@ fn commits_arrive_from_the_log_of_an_open_database_and_its_files_stay_as_they_ar
     cluster.await_that("its side files go with it", |cluster| read_names(cluster, 0).is_empty());
 }
 
+/// Nothing but the first node has the version, whose bytes are in no file of its folder.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_host_that_joins_gets_the_commits_in_a_log_from_before_the_first_start() {
+    if !has("sqlite3") {
+        return;
+    }
+    let mut cluster = Cluster::start(0);
+    cluster.prepare_node();
+    std::fs::create_dir_all(cluster.folder(0)).unwrap();
+    for (name, bytes) in [("small", 0), ("large", 100_000)] {
+        let mut writer = SqliteShell::open(&cluster.path(0, name));
+        assert_eq!(
+            writer.run(&format!(
+                "pragma journal_mode=wal; create table t(n, pad); {}",
+                insert(1, bytes)
+            )),
+            "wal"
+        );
+        writer.kill();
+    }
+    for _ in 0..2 {
+        cluster.restart(0);
+        cluster.await_members();
+        bring_to_all(&cluster, 0);
+        cluster.kill(0);
+    }
+    cluster.restart(0);
+    cluster.add_node();
+    cluster.await_members();
+    bring_to_all(&cluster, 0);
+    assert_eq!(read_names(&cluster, 1).len(), 2);
+    assert_eq!(["small", "large"].map(|name| rows(&cluster, 1, name)), ["1", "1"]);
+}
+
 /// A program dies while a part of its transaction is in the database, and the rest in the journal.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
@@ -314,6 +349,36 @@ fn a_version_that_a_connection_would_not_notice_waits_with_an_alarm_and_stops_lo
     drop(reader);
     bring_to_all(&cluster, 0);
     assert_eq!(rows(&cluster, 1, "app"), "1");
+}
+
+/// The connection would use the journal of the database in the new directory.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_directory_with_an_open_database_is_not_swapped_for_one_with_another() {
+    if !has("sqlite3") {
+        return;
+    }
+    let cluster = Cluster::start(2);
+    for directory in ["site", "new"] {
+        std::fs::create_dir(cluster.path(0, directory)).unwrap();
+        drop(created(&cluster, &format!("{directory}/app"), "delete"));
+    }
+    let reader = SqliteShell::open_with(&cluster.path(1, "site/app"), "mode=rw");
+    // Both renames are in one change then.
+    cluster.assert_prints(0, &["pause"], 0, &[]);
+    for (from, to) in [("site", "old"), ("new", "site")] {
+        std::fs::rename(cluster.path(0, from), cluster.path(0, to)).unwrap();
+    }
+    cluster.assert_prints(0, &["resume"], 0, &[]);
+    cluster.await_that("the swap waits", |cluster| {
+        cluster
+            .status(1)
+            .is_some_and(|it| it.reasons.iter().any(|it| it.kind == ProblemKind::DatabaseInUse))
+    });
+    assert!(cluster.path(1, "site/app").exists() && !cluster.path(1, "old").exists());
+    drop(reader);
+    bring_to_all(&cluster, 0);
+    assert!(cluster.path(1, "old/app").exists() && !cluster.path(1, "new").exists());
 }
 
 /// The daemon is killed at each of its syncs while it writes a version under a connection.

@@ -126,7 +126,9 @@ fn the_contents_of_an_ignore_file_and_the_rule_decide_what_is_released() {
         // In the second case the rule covers only one file of an ignored directory.
         for ignoring in [BY_NAME, (TOP_RULES, "/site/own/\nkey\n")] {
             let mut fleet = pair_at(Level::UNTRACK);
-            ["", former].into_iter().for_each(|rules| share(&mut fleet, 0, TOP_RULES, rules));
+            for earlier in ["", former] {
+                share(&mut fleet, 0, TOP_RULES, earlier);
+            }
             let mut fleet = site_on(fleet, ignoring);
             give_keys(&mut fleet, "site/own/key");
             set_rule(&mut fleet, if is_released { "*" } else { "key" }, rule);
