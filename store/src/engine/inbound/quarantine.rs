@@ -181,7 +181,13 @@ impl Engine {
             // The scan may still find which file of the log it was.
             return Ok(());
         }
-        let (Some(seen), Ok(stat)) = (&row.seen, self.disk.quarantine.stat(&row.name)) else {
+        let now = self.disk.quarantine.stat(&row.name);
+        if row.seen.is_some() && matches!(now, Err(FolderError::Absent(_))) {
+            // A power cut has undone its move. No look can reach the rows below it, so their files are placed anew.
+            self.pending.release(id);
+            return self.drop_rows_from(id);
+        }
+        let (Some(seen), Ok(stat)) = (&row.seen, now) else {
             if !self.tables()?.children(id, None, 1)?.is_empty() {
                 // Rows below it are still to be proposed.
                 return Ok(());

@@ -422,6 +422,7 @@ fn a_daemon_that_dies_while_it_writes_a_version_leaves_a_whole_one() {
             assert_eq!(writer.run(&insert(3, 0)), "");
             cluster.assert_prints(0, &["flush"], 0, &[]);
             cluster.restart(1);
+            cluster.await_members();
             bring_to_all(&cluster, 1);
             bring_to_all(&cluster, 0);
         }

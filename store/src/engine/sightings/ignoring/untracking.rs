@@ -175,7 +175,7 @@ impl Engine {
     }
 
     /// Drops a row and those below it. Their files stay. If the log has one of them elsewhere, it is placed anew.
-    pub(super) fn drop_rows_from(&mut self, top: LocalId) -> Result<(), Fatal> {
+    pub(in crate::engine) fn drop_rows_from(&mut self, top: LocalId) -> Result<(), Fatal> {
         let below = self.rows().below(top, usize::MAX / 2)?.unwrap_or_default();
         below.into_iter().rev().chain([top]).try_for_each(|id| self.set_row(id, None))
     }
