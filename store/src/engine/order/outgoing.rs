@@ -225,6 +225,11 @@ impl Engine {
             // It is about to be ignored, and waits for the ignore file.
             return false;
         }
+        // If the index fails, the next step of the engine fails too.
+        if self.rows().is_within(id, LocalId::QUARANTINE).unwrap_or(false) {
+            // It cannot be offered before its directory has its name, which a waiting change may have to free.
+            return false;
+        }
         let is_sent = self.pending.is_offered(id) || self.pending.is_ahead(id);
         let is_to_be_read = || {
             self.pending.awaits_look(id) && self.takes_sightings() && self.obstacle(id).is_none()

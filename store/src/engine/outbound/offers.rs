@@ -101,19 +101,19 @@ impl Engine {
     /// Ends the offer of a row unless the row is still ahead of the log with that content. Once a majority holds it,
     /// the worker may report nothing more, and the content would seem to be on its way for ever.
     pub(in crate::engine) fn end_idle_offer(&mut self, id: LocalId, row: &Placed, is_ahead: bool) {
-        let is_small = row.seen.as_ref().is_some_and(|seen| seen.stat.size <= INLINE_BYTES_MAX);
-        if !is_ahead || is_small && !self.pending.is_offered(id) {
-            self.order.content_is_sent(id);
-        }
         if !is_ahead && self.contents.snapshots.get(id).is_none() {
             self.contents.changing.forget(id);
         }
-        let Some(offered) = self.pending.offer(id).map(|offer| &offer.stat) else { return };
-        let is_the_same = row.seen.as_ref().is_some_and(|seen| {
-            seen.stat.same_inode(offered) && seen.stat.same_content_hint(offered)
-        });
+        let is_the_same =
+            self.pending.offer(id).zip(row.seen.as_ref()).is_some_and(|(offer, seen)| {
+                seen.stat.same_inode(&offer.stat) && seen.stat.same_content_hint(&offer.stat)
+            });
         if !(is_ahead && (is_the_same || self.contents.snapshots.is_on_offer(id))) {
             self.cancel_offer(id);
+        }
+        let is_small = row.seen.as_ref().is_some_and(|seen| seen.stat.size <= INLINE_BYTES_MAX);
+        if !is_ahead || is_small && !self.pending.is_offered(id) {
+            self.order.content_is_sent(id);
         }
     }
 
