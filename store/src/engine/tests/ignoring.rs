@@ -342,6 +342,25 @@ fn a_move_that_meets_a_new_rule_goes_along() {
     assert_quiet(&mut fleet);
 }
 
+/// Nobody reports the deletion of an ignored directory, so a move of it would wait for ever.
+#[test]
+fn a_directory_that_the_log_moves_out_of_a_rule_is_made_anew_if_it_is_gone() {
+    let mut fleet = Fleet::new(2);
+    std::fs::create_dir(fleet.hosts[0].path("old")).unwrap();
+    share(&mut fleet, 0, "old/page", "text");
+    std::fs::rename(fleet.hosts[0].path("old"), fleet.hosts[0].path("new")).unwrap();
+    fleet.look(0);
+    fleet.commit(0);
+    fleet.hosts[1].write(RULES, "old/\n");
+    let look = fleet.see(1, &rel(RULES)).unwrap();
+    fleet.tell(1, look);
+    fleet.commit(1);
+    std::fs::remove_dir_all(fleet.hosts[1].path("old")).unwrap();
+    fleet.converge();
+    assert_eq!(fleet.hosts[1].read("new/page"), "text");
+    assert_quiet(&mut fleet);
+}
+
 /// What a rule hides is left alone also where a name is in the way.
 #[test]
 fn a_name_that_an_ignored_thing_has_blocks_and_is_named() {

@@ -2,7 +2,7 @@
 
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
-use crate::engine::inbound::wait_reason::{Placing, or_waits};
+use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::row_view::Actual;
 use crate::engine::sightings::ignoring::ignore_state::{IgnoreState, is_directory};
 use crate::engine::state::Engine;
@@ -285,6 +285,11 @@ impl Engine {
             (Some(record), Some((local, row))) if is_hidden => {
                 self.hide(local, row, record).map(|()| true)
             }
+            (Some(_), Some((local, row))) if is_ignored && self.has_lost_directory(&row) => {
+                // The watcher does not report that either. The directory of the log is made anew.
+                self.drop_rows_from(local)?;
+                Err(WaitReason::Undecided.into())
+            }
             (Some(_), Some((local, mut row))) if is_ignored => {
                 let has_changed = row.seen.is_some()
                     && !is_directory(&row)
@@ -301,6 +306,14 @@ impl Engine {
             }
             _ => Ok(false),
         }
+    }
+
+    /// Whether the directory of a row is no longer at its name.
+    fn has_lost_directory(&mut self, row: &Placed) -> bool {
+        row.seen.as_ref().filter(|_| is_directory(row)).is_some_and(|seen| {
+            let now = self.dir(row.parent).and_then(|dir| dir.stat(&row.name));
+            !now.is_ok_and(|now| now.same_inode(&seen.stat))
+        })
     }
 
     /// Follows the log, which moved a file to an ignored path: the file is moved there if possible, and put into
