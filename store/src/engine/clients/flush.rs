@@ -141,7 +141,7 @@ impl Engine {
             let elsewhere = flushed.open.len() - paths.len();
             let open = PathSample { count: flushed.open_count.saturating_sub(elsewhere), paths };
             let unreadable = self.unreadable_at(&below).cloned().collect();
-            self.hurry_deletions(&items);
+            self.hurry(&items);
             let flush = PendingFlush {
                 waiting,
                 below,
@@ -156,12 +156,14 @@ impl Engine {
         Ok(())
     }
 
-    /// Ends the series of deletions if a flush waits for one of them.
-    fn hurry_deletions(&mut self, items: &BTreeSet<PendingItem>) {
-        let waits =
-            |it: &PendingItem| matches!(it, PendingItem::Row(id) if self.pending.is_weighing(*id));
-        if items.iter().any(waits) {
-            self.deletions.held.series.flush();
+    /// A flush waits for these: a series of deletions ends, and a locked database is tried again.
+    fn hurry(&mut self, items: &BTreeSet<PendingItem>) {
+        for item in items {
+            let PendingItem::Row(id) = *item else { continue };
+            self.databases.retry(id, self.clock.now_ms);
+            if self.pending.is_weighing(id) {
+                self.deletions.held.series.flush();
+            }
         }
     }
 

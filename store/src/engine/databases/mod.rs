@@ -90,6 +90,13 @@ impl Databases {
         self.all.get(&id).is_some_and(|copies| copies.pace.is_stuck())
     }
 
+    /// A flush has begun to wait for a row.
+    pub(super) fn retry(&mut self, id: LocalId, now_ms: u64) {
+        if let Some(copies) = self.all.get_mut(&id) {
+            copies.pace.retry(now_ms);
+        }
+    }
+
     /// The databases of which no copy has succeeded for too long.
     fn overdue(&self, now_ms: u64) -> impl Iterator<Item = LocalId> + '_ {
         self.all.iter().filter(move |(_, copies)| copies.pace.is_overdue(now_ms)).map(|(id, _)| *id)

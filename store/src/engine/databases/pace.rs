@@ -34,6 +34,8 @@ pub(super) struct CopyPace {
     failures: Option<(u64, u64)>,
     /// The earliest time for the next attempt, once there was one.
     next_ms: Option<u64>,
+    /// The attempts that a flush still waits for, although the database was found to be locked.
+    owed: u8,
 }
 
 impl CopyPace {
@@ -42,6 +44,7 @@ impl CopyPace {
         if let Some(began_ms) = self.began_ms.take() {
             let (count, _) = self.failures.get_or_insert((0, began_ms));
             *count += 1;
+            self.owed = self.owed.saturating_sub(1);
             self.next_ms = Some(now_ms + (*count * RETRY_MS).min(RETRY_MS_MAX));
         }
         if let Some(until_ms) = self.next_ms.filter(|next_ms| now_ms < *next_ms) {
@@ -61,11 +64,19 @@ impl CopyPace {
         }
     }
 
+    /// A flush has begun. What has locked the database may be over, so an attempt from now on decides.
+    pub(super) fn retry(&mut self, now_ms: u64) {
+        if self.is_stuck() {
+            self.owed = 1 + u8::from(self.is_attempting());
+            self.next_ms = Some(now_ms);
+        }
+    }
+
     pub(super) fn succeeded(&mut self, size: u64, now_ms: u64) {
         let Some(began_ms) = self.began_ms.take() else { return };
         let rest_ms = cost_ms(size, now_ms - began_ms);
         self.next_ms = Some(began_ms + rest_ms.clamp(REST_MS_MIN, REST_MS_MAX));
-        self.failures = None;
+        (self.failures, self.owed) = (None, 0);
     }
 
     pub(super) fn is_attempting(&self) -> bool {
@@ -73,12 +84,13 @@ impl CopyPace {
     }
 
     pub(super) fn is_stuck(&self) -> bool {
-        self.failures.is_some_and(|(count, _)| count >= STUCK_FAILURES)
+        self.owed == 0 && self.failures.is_some_and(|(count, _)| count >= STUCK_FAILURES)
     }
 
     pub(super) fn is_overdue(&self, now_ms: u64) -> bool {
-        self.is_stuck()
-            && self.failures.is_some_and(|(_, since_ms)| now_ms >= since_ms + OVERDUE_MS)
+        self.failures.is_some_and(|(count, since_ms)| {
+            count >= STUCK_FAILURES && now_ms >= since_ms + OVERDUE_MS
+        })
     }
 
     pub(super) fn is_recent(&self, now_ms: u64) -> bool {
@@ -125,6 +137,23 @@ mod tests {
         assert!((40_000..60_000).any(|now_ms| matches!(pace.plan(now_ms), CopyPlan::Copy(_))));
         pace.succeeded(4_096, 60_000);
         assert!(!pace.is_overdue(60_000));
+    }
+
+    #[test]
+    fn a_flush_gives_up_only_after_an_attempt_that_began_later() {
+        for flush_ms in (40_000..43_000).step_by(100) {
+            let mut pace = CopyPace::default();
+            (0..flush_ms).step_by(100).for_each(|now_ms| _ = pace.plan(now_ms));
+            assert!(pace.is_stuck());
+            pace.retry(flush_ms);
+            let (mut now_ms, mut attempts) = (flush_ms, 0);
+            while !pace.is_stuck() {
+                assert!(pace.is_overdue(now_ms));
+                attempts += u32::from(matches!(pace.plan(now_ms), CopyPlan::Copy(_)));
+                now_ms += 100;
+            }
+            assert_eq!(attempts, 1);
+        }
     }
 
     #[test]
