@@ -102,6 +102,16 @@ impl Comparison {
         let old_bytes = committed.database_bytes.unwrap_or(self.stamp.database.size);
         let [old_pages, new_pages] =
             [old_bytes, next.stat()?.size].map(|it| page_count(it, page_bytes));
+        if old_pages == 0 {
+            // Any connection could have made the new version out of an empty file.
+            let changed = (1..=new_pages).filter(|it| *it != lock_page(page_bytes)).collect();
+            let former = Hasher::default().finish();
+            return Ok(Some(self.difference.insert(Difference {
+                changed,
+                former,
+                is_successor: true,
+            })));
+        }
         let last = old_pages
             .max(new_pages)
             .min(self.compared_pages.saturating_add(STEP_BYTES / page_bytes));

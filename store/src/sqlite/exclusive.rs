@@ -125,12 +125,11 @@ impl Exclusive {
     /// Takes the locks of a database that must still have this stamp. New readers are held up for at most `patience`
     /// while the present ones finish.
     pub(super) fn acquire(
-        (dir, name): (&Dir, &Name),
+        (dir, &OpenDatabase { ref name, header, .. }): (&Dir, &OpenDatabase),
         stamp: &DatabaseStamp,
         patience: Duration,
     ) -> Result<Self, NotWritten> {
         let file = open_for_writing(dir, Some(name.clone()))?.ok_or(NotWritten::Changed)?;
-        let header = file.database_header().ok_or(NotWritten::Changed)?;
         let salt = u64::try_from(dir.wall().as_nanos()).unwrap_or_default();
         let database = OpenDatabase { name: name.clone(), file, header };
         let mut exclusive = Self { shared: None, database, salt };

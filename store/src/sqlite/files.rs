@@ -67,6 +67,18 @@ impl OpenDatabase {
         Some(Self { name: name.clone(), header: file.database_header()?, file })
     }
 
+    /// Opens an empty file that is to become the database `next`. A connection makes such a file, and SQLite writes the
+    /// header only with the first commit.
+    pub(super) fn open_empty(dir: &Dir, name: &Name, next: DatabaseHeader) -> Option<Self> {
+        let file = dir.open_read(name).ok().filter(|it| it.stat().is_ok_and(|it| is_empty(&it)))?;
+        let header = DatabaseHeader::of_empty_file(next.page_bytes);
+        Some(Self { name: name.clone(), file, header })
+    }
+
+    fn is_empty(&self) -> bool {
+        self.header == DatabaseHeader::of_empty_file(self.header.page_bytes)
+    }
+
     /// Opens one of its side files, if that exists. An empty one may count as absent.
     pub(crate) fn side_file(&self, dir: &Dir, kind: SideFile) -> Result<Option<File>, FolderError> {
         let Some(name) = kind.name_beside(&self.name) else { return Ok(None) };
@@ -84,6 +96,8 @@ impl OpenDatabase {
         let index =
             is_locked.then(|| self.side_file(dir, SideFile::SharedMemory).ok()).flatten().flatten();
         let is_open = match self.file.lease() {
+            // Even a read-only connection deletes the log that it finds beside an empty file.
+            _ if self.is_empty() && self.file.is_open_elsewhere() => true,
             Lease::Unknown => is_locked,
             known => known == Lease::Busy,
         };
@@ -130,12 +144,6 @@ impl OpenDatabase {
     /// died while doing so. Unlike [`Self::state`], this is quick enough to find a moment between two commits.
     pub(crate) fn is_half_written(&self, dir: &Dir) -> bool {
         self.is_being_overwritten() || self.needs_rollback(dir)
-    }
-
-    /// Names a process that uses it. A confined daemon can tell only those that have a lock.
-    pub(crate) fn user(&self) -> Option<String> {
-        let opener = || processes::opener_of(&self.file.stat().ok()?);
-        self.file.locked_by(SHARED_LOCK).or_else(opener).map(processes::describe)
     }
 
     /// Whether it has a journal that belongs to no running transaction.
@@ -189,6 +197,20 @@ pub fn has_side_content(dir: &Dir, name: &Name) -> bool {
 #[must_use]
 pub fn may_be_database(stat: &Stat) -> bool {
     stat.kind == Kind::File && has_database_size(stat.size)
+}
+
+/// Whether a file is one that a connection makes for a new database.
+#[must_use]
+pub fn is_empty(stat: &Stat) -> bool {
+    stat.kind == Kind::File && stat.size == 0
+}
+
+/// Names a process that uses the file at a name. A confined daemon can tell only those that have a lock.
+#[must_use]
+pub fn user_of(dir: &Dir, name: &Name) -> Option<String> {
+    let file = dir.open_read(name).ok()?;
+    let opener = || processes::opener_of(&file.stat().ok()?);
+    file.locked_by(SHARED_LOCK).or_else(opener).map(processes::describe)
 }
 
 /// The write-ahead log beside a database, unless it is empty. Readers make an empty one.

@@ -5,11 +5,14 @@ use std::fmt;
 use std::io;
 use std::time::Duration;
 
-use pickbox_types::sqlite::state::{Arrival, Hindrance, PlacingStep, SideContent, TakingStep};
+use pickbox_types::sqlite::SideFile;
+use pickbox_types::sqlite::state::{
+    Arrival, DatabaseState, Hindrance, PlacingStep, Programs, SideContent, TakingStep,
+};
 
 use super::comparison::Comparison;
 use super::exclusive::{Exclusive, NotWritten, await_moment};
-use super::files::{DatabaseStamp, OpenDatabase, create_journal};
+use super::files::{DatabaseStamp, OpenDatabase, create_journal, is_empty};
 use super::held::HeldDatabase;
 use super::journal::roll_back;
 use crate::content_id::ContentId;
@@ -191,14 +194,19 @@ impl DatabasePlacer {
     /// Why it has to be tried again.
     pub fn attempt(&mut self, attempt: &Attempt<'_>) -> Result<Option<Cleared>, DatabaseWait> {
         let (dir, name) = attempt.at;
-        let Some(database) = OpenDatabase::open(dir, name) else { return Ok(None) };
+        let next = attempt.version.and_then(|it| Some((it, it.staging.open_read(it.name).ok()?)));
+        let header = next.as_ref().and_then(|(_, file)| file.database_header());
+        let next = next.filter(|_| header.is_some());
+        let empty = || OpenDatabase::open_empty(dir, name, header?);
+        let Some(database) = OpenDatabase::open(dir, name).or_else(empty) else { return Ok(None) };
         if attempt.may_linger {
             // The state says whether it came.
             let _ = await_moment(LINGER, || Ok(database.file.lease() != Lease::Busy));
         }
         let state = database.state(dir);
-        let next = attempt.version.and_then(|it| Some((it, it.staging.open_read(it.name).ok()?)));
-        let next = next.filter(|(_, file)| file.database_header().is_some());
+        if is_empty(&attempt.stamp.database) && state.side != SideContent::Nothing {
+            return Err(discard_side_files(attempt, state));
+        }
         // The best case comes first, because only a comparison tells which one it is.
         let mut step =
             state.placing(if next.is_some() { Arrival::Successor } else { Arrival::Departure });
@@ -218,10 +226,10 @@ impl DatabasePlacer {
         match step {
             PlacingStep::Wait(hindrance) => Err(DatabaseWait::Hindered(hindrance)),
             PlacingStep::Consolidate if state.side == SideContent::HotJournal => {
-                self.lock(attempt)?.roll_back(dir)?;
+                self.lock(attempt, &database)?.roll_back(dir)?;
                 Err(DatabaseWait::Edited)
             }
-            PlacingStep::Consolidate => self.checkpoint(attempt).map(Some),
+            PlacingStep::Consolidate => self.checkpoint(attempt, &database).map(Some),
             PlacingStep::Rename | PlacingStep::WriteInPlace => {
                 let held = HeldDatabase::new(dir, database)
                     .filter(|_| attempt.stamp.is_current(dir, name));
@@ -241,7 +249,7 @@ impl DatabasePlacer {
         if !stamp.database.size.is_multiple_of(database.header.page_bytes.into()) {
             return Err(DatabaseWait::Hindered(Hindrance::Connection));
         }
-        if self.waited_ms(now_ms) < GRACE_MS || stamp.is_racy {
+        if self.waited_ms(now_ms) < GRACE_MS && !is_empty(&stamp.database) || stamp.is_racy {
             return Err(DatabaseWait::Moment);
         }
         let known = self.comparison.take().filter(|it| it.is_about(&stamp, version.content));
@@ -259,8 +267,10 @@ impl DatabasePlacer {
     /// Takes the locks. If readers are in the way, it holds up new ones from time to time, for longer each time.
     fn lock(
         &mut self,
-        &Attempt { at, stamp, now_ms, .. }: &Attempt<'_>,
+        &Attempt { at: (dir, _), stamp, now_ms, .. }: &Attempt<'_>,
+        database: &OpenDatabase,
     ) -> Result<Exclusive, NotWritten> {
+        let at = (dir, database);
         let (patience_ms, from_ms) = self.patience;
         if now_ms < from_ms {
             return Exclusive::acquire(at, &stamp, Duration::ZERO);
@@ -269,8 +279,12 @@ impl DatabasePlacer {
         Exclusive::acquire(at, &stamp, Duration::from_millis(patience_ms))
     }
 
-    fn checkpoint(&mut self, attempt: &Attempt<'_>) -> Result<Cleared, DatabaseWait> {
-        let mut exclusive = self.lock(attempt)?;
+    fn checkpoint(
+        &mut self,
+        attempt: &Attempt<'_>,
+        database: &OpenDatabase,
+    ) -> Result<Cleared, DatabaseWait> {
+        let mut exclusive = self.lock(attempt, database)?;
         exclusive.checkpoint(attempt.at.0)?;
         exclusive.finish()?;
         let (file, before) = (exclusive.file(), attempt.stamp.database);
@@ -285,7 +299,7 @@ impl DatabasePlacer {
         (version, next): (StagedVersion<'_>, &File),
     ) -> Result<WrittenDatabase, DatabaseWait> {
         let ((dir, name), spare) = (attempt.at, Name::made(JOURNAL.to_owned()));
-        let mut exclusive = self.lock(attempt)?;
+        let mut exclusive = self.lock(attempt, database)?;
         let comparison = self.comparison.as_mut().ok_or(DatabaseWait::Moment)?;
         let difference = comparison.step((dir, database), next)?.ok_or(DatabaseWait::Moment)?;
         if exclusive.has_log_readers() && !difference.is_successor {
@@ -313,18 +327,28 @@ impl DatabasePlacer {
     }
 }
 
+/// Deletes the journal and the log beside an empty file, as its next connection would. The database that is to come would
+/// take them for its own. Returns why that database has to be tried again.
+fn discard_side_files(
+    &Attempt { at: (dir, name), stamp, .. }: &Attempt<'_>,
+    state: DatabaseState,
+) -> DatabaseWait {
+    if state.programs != Programs::Absent {
+        return DatabaseWait::Hindered(Hindrance::Connection);
+    }
+    let kind = if state.side == SideContent::Log { SideFile::Wal } else { SideFile::Journal };
+    match kind.name_beside(name).filter(|_| stamp.is_current(dir, name)).map(|it| dir.unlink(&it)) {
+        Some(Err(error)) => NotWritten::from(error).into(),
+        _ => DatabaseWait::Moment,
+    }
+}
+
 /// Rolls back the journal that a dead program has left, if the table allows that. Returns whether it did.
 pub(crate) fn recover(dir: &Dir, database: &OpenDatabase) -> bool {
     let stamp = DatabaseStamp::of(dir, &database.name);
     let stamp = stamp.filter(|_| database.state(dir).taking() == TakingStep::RollBack);
     stamp.is_some_and(|stamp| {
-        let exclusive = Exclusive::acquire((dir, &database.name), &stamp, Duration::ZERO);
+        let exclusive = Exclusive::acquire((dir, database), &stamp, Duration::ZERO);
         exclusive.and_then(|it| it.roll_back(dir)).is_ok()
     })
-}
-
-/// Names a process that uses the database at a name, if one can be found.
-#[must_use]
-pub fn user_of(dir: &Dir, name: &Name) -> Option<String> {
-    OpenDatabase::open(dir, name)?.user()
 }

@@ -82,6 +82,12 @@ pub struct DatabaseHeader {
 }
 
 impl DatabaseHeader {
+    /// What stands for the header of an empty file, which SQLite takes for a database without pages.
+    #[must_use]
+    pub fn of_empty_file(page_bytes: u32) -> Self {
+        Self { page_bytes, uses_wal: false, change_counter: 0, page_count: Some(0) }
+    }
+
     /// Parses the start of a file; `None` if it is no database, or an encrypted one.
     #[must_use]
     pub fn parse(start: &[u8]) -> Option<Self> {

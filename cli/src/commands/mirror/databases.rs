@@ -8,15 +8,15 @@ use pickbox_raft::clock;
 use pickbox_store::folder::{Dir, FolderError};
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::sqlite::SideFile;
-use pickbox_store::sqlite::files::{DatabaseStamp, may_be_database};
+use pickbox_store::sqlite::files::{DatabaseStamp, is_empty, may_be_database, user_of};
 use pickbox_store::sqlite::held::HeldDatabase;
 use pickbox_store::sqlite::placing::{
-    Attempt, Cleared, DatabasePlacer, DatabaseWait, StagedVersion, user_of,
+    Attempt, Cleared, DatabasePlacer, DatabaseWait, StagedVersion,
 };
 
 use super::failure::MirrorFailure;
 
-/// How long one pass waits for the programs of a database.
+/// How long the first pass waits for the programs of a database.
 const PASS_PATIENCE: Duration = Duration::from_secs(1);
 /// The most that it waits for one that is only being compared.
 const COMPARISON_PATIENCE: Duration = Duration::from_secs(10);
@@ -52,13 +52,15 @@ impl WaitingDatabases {
         version: Option<StagedVersion<'_>>,
     ) -> Result<Option<Cleared>, MirrorFailure> {
         let (path, began) = (dir.path().join(name), clock::now());
-        let mut placer =
-            self.placers.remove(&path).unwrap_or_else(|| DatabasePlacer::new(self.now_ms()));
+        let known = self.placers.remove(&path);
+        // The other changes of a pass are delayed only once.
+        let pass_patience = if known.is_some() { Duration::ZERO } else { PASS_PATIENCE };
+        let mut placer = known.unwrap_or_else(|| DatabasePlacer::new(self.now_ms()));
         loop {
             let stamp = dir
                 .stat(name)
                 .ok()
-                .filter(may_be_database)
+                .filter(|stat| may_be_database(stat) || is_empty(stat))
                 .and_then(|_| DatabaseStamp::of(dir, name));
             let Some(stamp) = stamp else { return Ok(None) };
             let attempt = Attempt {
@@ -74,7 +76,7 @@ impl WaitingDatabases {
                 Err(why) => why,
             };
             let patience =
-                if why == DatabaseWait::Moment { COMPARISON_PATIENCE } else { PASS_PATIENCE };
+                if why == DatabaseWait::Moment { COMPARISON_PATIENCE } else { pass_patience };
             if clock::now() >= began + patience {
                 let user = user_of(dir, name)
                     .map(|user| format!("; {user} is using it"))

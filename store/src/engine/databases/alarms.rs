@@ -12,6 +12,7 @@ use crate::engine::state::Engine;
 use crate::name::RelPath;
 use crate::placed::LocalId;
 use crate::problem_kind::ProblemKind;
+use crate::sqlite::files::user_of;
 
 /// The most conflict copies that a report looks at.
 const CHECKED_MAX: usize = 4_096;
@@ -114,7 +115,7 @@ impl Engine {
                 && let Some((dir, database)) = self.open_database(&row)
                 && !matches!(database.state(&dir).programs, Programs::Absent | Programs::ReadOnly)
             {
-                losers.push(Loser { id, path, copy, user: database.user() });
+                losers.push(Loser { id, path, copy, user: user_of(&dir, &database.name) });
             }
         }
         Ok(losers)

@@ -20,7 +20,7 @@ use crate::observation::Hint;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::Base;
 use crate::record::{Body, FileId, Record, VersionVector};
-use crate::sqlite::files::{DatabaseStamp, OpenDatabase, may_be_database};
+use crate::sqlite::files::{DatabaseStamp, is_empty, may_be_database, user_of};
 use crate::sqlite::held::HeldDatabase;
 use crate::sqlite::placing::{Attempt, Cleared, DatabasePlacer, DatabaseWait, StagedVersion};
 
@@ -73,7 +73,7 @@ pub(in crate::engine) struct DetachedDatabase {
 
 impl Engine {
     /// Whether the content of a record can be a database, as far as that is known without a system call.
-    fn may_bring_database(&self, id: FileId, record: &Record) -> bool {
+    pub(in crate::engine) fn may_bring_database(&self, id: FileId, record: &Record) -> bool {
         let Body::File { size, content } = record.body else { return false };
         let is_database = |bytes: &[u8]| DatabaseHeader::parse(bytes).is_some();
         has_database_size(size)
@@ -95,7 +95,12 @@ impl Engine {
         (local, row): (LocalId, &Placed),
         staged: Option<(&Name, ContentId)>,
     ) -> Placing<Option<Cleared>> {
-        let Some((dir, database)) = self.open_database(row) else { return Ok(None) };
+        let dir = match self.open_database(row) {
+            Some((dir, _)) => dir,
+            None if !self.may_become_database(row) => return Ok(None),
+            None if staged.is_some() => self.dir_step(row.parent)?,
+            None => return self.await_empty_file(local, row).map(|()| None),
+        };
         self.remove_foreign_side_files(row.parent, &row.name)?;
         let read = row.seen.as_ref().filter(|seen| seen.body.is_some());
         let stamp = DatabaseStamp::of(&dir, &row.name).zip(read);
@@ -145,7 +150,37 @@ impl Engine {
         if may_linger {
             self.databases.linger_ms = now_ms + TICK_MS / 2;
         }
-        Err(self.keep_waiting((local, change), &database, why).into())
+        Err(self.keep_waiting((local, change), (&dir, &row.name), why).into())
+    }
+
+    /// Whether a row is an empty file in the folder.
+    fn may_become_database(&self, row: &Placed) -> bool {
+        row.parent != LocalId::QUARANTINE
+            && row.seen.as_ref().is_some_and(|seen| is_empty(&seen.stat))
+            && self.knows_databases()
+    }
+
+    /// Waits if an empty file is open for writing, and the log has given its path to another file that may be a database.
+    fn await_empty_file(&mut self, local: LocalId, row: &Placed) -> Placing<()> {
+        let heir = self.path_of_row(local)?.map_or(Ok(None), |path| self.index.resolve(&path))?;
+        let own = self.file_of(local)?;
+        let Some(heir) = heir.filter(|heir| Some(*heir) != own) else { return Ok(()) };
+        let Some(record) = self.index.record(heir)? else { return Ok(()) };
+        let here = self.row_of(heir)?;
+        if !self.may_bring_database(heir, &record) || here.is_some() && !self.is_database(here)? {
+            return Ok(());
+        }
+        self.await_close(local, row)
+    }
+
+    /// Waits if a program has the file of a row open for writing.
+    fn await_close(&mut self, local: LocalId, row: &Placed) -> Placing<()> {
+        let (dir, change) = (self.dir_step(row.parent)?, self.take_waiting(local));
+        if !dir.open_read(&row.name).is_ok_and(|file| file.lease() == Lease::Busy) {
+            return Ok(());
+        }
+        let why = DatabaseWait::Hindered(Hindrance::Connection);
+        Err(self.keep_waiting((local, change), (&dir, &row.name), why).into())
     }
 
     fn take_waiting(&mut self, local: LocalId) -> WaitingChange {
@@ -157,13 +192,13 @@ impl Engine {
     fn keep_waiting(
         &mut self,
         (local, mut change): (LocalId, WaitingChange),
-        database: &OpenDatabase,
+        (dir, name): (&Dir, &Name),
         why: DatabaseWait,
     ) -> WaitReason {
         let now_ms = self.clock.now_ms;
         (change.tried_ms, change.is_hindered) = (now_ms, why != DatabaseWait::Moment);
         if change.is_hindered && now_ms >= change.user.1 {
-            change.user = (database.user().or(change.user.0), now_ms + ALARM_MS / 2);
+            change.user = (user_of(dir, name).or(change.user.0), now_ms + ALARM_MS / 2);
         }
         let reason = WaitReason::DatabaseInUse(why, change.user.0.clone());
         self.databases.waiting.insert(local, change);
@@ -196,17 +231,18 @@ impl Engine {
     }
 
     fn await_path_of(&mut self, id: LocalId) -> Placing<()> {
-        let Some((_, database)) = self.row(id)?.and_then(|row| self.open_database(&row)) else {
-            return Ok(());
-        };
-        let heir = self.path_of_row(id)?.map_or(Ok(None), |path| self.index.resolve(&path))?;
-        let change = self.take_waiting(id);
-        if heir.is_none() || heir == self.file_of(id)? || database.file.lease() != Lease::Busy {
+        let Some(row) = self.row(id)? else { return Ok(()) };
+        if self.may_become_database(&row) {
+            return self.await_empty_file(id, &row);
+        }
+        if self.open_database(&row).is_none() {
             return Ok(());
         }
-        Err(self
-            .keep_waiting((id, change), &database, DatabaseWait::Hindered(Hindrance::Connection))
-            .into())
+        let heir = self.path_of_row(id)?.map_or(Ok(None), |path| self.index.resolve(&path))?;
+        if heir.is_none() || heir == self.file_of(id)? {
+            return Ok(());
+        }
+        self.await_close(id, &row)
     }
 
     /// Holds the file of a row if it is a database that is about to leave its name.

@@ -23,6 +23,9 @@ impl Engine {
         let parent = self.directory(record.parent)?;
         self.await_swap(parent, record)?;
         let dir = self.dir_step(parent)?;
+        if self.fill_empty_file((parent, &dir), id, record)? {
+            return Ok(());
+        }
         if self.row_at(parent, &record.name)?.is_some_and(|(_, row)| row.base.is_some())
             && self.lacks_bytes(id)?
         {

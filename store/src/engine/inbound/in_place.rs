@@ -1,17 +1,77 @@
-//! Finishes a version that was written into an open SQLite database.
+//! Versions that are written into an open SQLite database.
+
+use pickbox_types::sqlite::state::Hindrance;
 
 use crate::engine::inbound::staged::Staged;
-use crate::engine::inbound::wait_reason::Placing;
+use crate::engine::inbound::wait_reason::{Placing, WaitReason};
+use crate::engine::outbound::transfers::content_of;
 use crate::engine::state::Engine;
+use crate::folder::Dir;
 use crate::name::Name;
 use crate::placed::{LocalId, Placed};
-use crate::record::Record;
-use crate::sqlite::placing::WrittenDatabase;
+use crate::record::{FileId, Record};
+use crate::sqlite::files::{DatabaseStamp, is_empty};
+use crate::sqlite::placing::{
+    Attempt, Cleared, DatabasePlacer, DatabaseWait, StagedVersion, WrittenDatabase,
+};
 
 /// The name in staging of a version that is being restored for the history. A start removes it.
 const FORMER_DATABASE: &str = "t.draft.database";
 
 impl Engine {
+    /// Writes a new database into the empty file that a connection has made at its name. That file is not in the log, because
+    /// it was never closed. Returns whether there is such a file.
+    pub(super) fn fill_empty_file(
+        &mut self,
+        (parent, dir): (LocalId, &Dir),
+        id: FileId,
+        record: &Record,
+    ) -> Placing<bool> {
+        let content = content_of(Some(record)).filter(|_| self.may_bring_database(id, record));
+        let found =
+            content.and_then(|content| Some((content, DatabaseStamp::of(dir, &record.name)?)));
+        let Some((content, stamp)) = found.filter(|(_, stamp)| is_empty(&stamp.database)) else {
+            return Ok(false);
+        };
+        if self.row_at(parent, &record.name)?.is_some() {
+            return Ok(false);
+        }
+        let (staged, now_ms) = (self.stage_any(id, record)?, self.clock.now_ms);
+        let version = StagedVersion {
+            staging: &self.disk.staging,
+            name: &staged.name,
+            content,
+            replaces: None,
+        };
+        let attempt = Attempt {
+            at: (dir, &record.name),
+            stamp,
+            version: Some(version),
+            now_ms,
+            may_linger: false,
+        };
+        // Whoever has the file open gets the content, so it must have been closed to the same users.
+        let [own, wanted] = [stamp.database, staged.stat].map(|it| (it.ids(), it.masked_mode()));
+        let cleared = (own == wanted).then(|| DatabasePlacer::new(now_ms).attempt(&attempt));
+        let Some(Ok(Some(Cleared::Written(written)))) = cleared else {
+            self.unstage(&staged);
+            return match cleared {
+                Some(Err(
+                    why @ (DatabaseWait::Moment | DatabaseWait::Hindered(Hindrance::Transaction)),
+                )) => Err(WaitReason::DatabaseInUse(why, None).into()),
+                _ => Ok(false),
+            };
+        };
+        let (mut row, seen) =
+            (self.new_row(parent, id, record, &staged), self.seen(stamp.database, None, None));
+        if let Some(base) = &mut row.base {
+            base.view.attributes = seen.attributes();
+        }
+        row.seen = Some(seen);
+        let local = self.rows.new_id();
+        self.written_in_place((local, row), written, &staged, record).map(|()| true)
+    }
+
     /// Writes the row of a database that was given a version in place, and keeps the version that it had.
     pub(super) fn written_in_place(
         &mut self,

@@ -506,3 +506,47 @@ fn an_ignored_database_keeps_its_log_when_its_directory_is_swapped_or_deleted() 
     assert!(!site.join("index").exists());
     assert_eq!(sql(&site, "select n from t;").trim(), "7");
 }
+
+/// A connection makes an empty file, and would delete the journal of another file that took its name.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_connection_to_an_empty_file_gets_the_database_that_is_created_elsewhere() {
+    if !has("sqlite3") {
+        return;
+    }
+    let mut cluster = Cluster::start(3);
+    let early = |cluster: &Cluster, name: &str| {
+        let mut shell = SqliteShell::open(&cluster.path(1, name));
+        assert_eq!(shell.run(".timeout 20000\nselect count(*) from sqlite_master;"), "0");
+        shell
+    };
+    for (name, mode) in [("a", "delete"), ("b", "wal"), ("sent-a", "delete"), ("sent-b", "wal")] {
+        if name.starts_with("sent") {
+            cluster.write(0, name, "");
+            bring_to_all(&cluster, 0);
+        }
+        let mut reader = early(&cluster, name);
+        created(&cluster, name, mode).kill();
+        assert_eq!(reader.run("pragma integrity_check; select n from t;"), "ok 1", "{name}");
+    }
+    assert_eq!(cluster.ask(0, "CONFLICTS").unwrap().matches(".conflict-").count(), 0);
+
+    cluster.kill(1);
+    let mut reader = early(&cluster, "both");
+    let mut writer = SqliteShell::open(&cluster.path(0, "both"));
+    assert_eq!(writer.run(&format!("create table t(n, pad); {}", insert(1, 0))), "");
+    writer.kill();
+    cluster.await_that("it is in the log", |cluster| cluster.path(2, "both").exists());
+    cluster.restart(1);
+    cluster.await_that("the connection is named or served", |cluster| {
+        cluster
+            .status(1)
+            .is_some_and(|it| it.reasons.iter().any(|it| it.kind == ProblemKind::DatabaseInUse))
+            || cluster.path(1, "both").metadata().is_ok_and(|it| it.len() > 0)
+    });
+    let is_placed = cluster.path(1, "both").metadata().unwrap().len() > 0;
+    assert_eq!(reader.run("select count(*) from sqlite_master;"), u8::from(is_placed).to_string());
+    reader.kill();
+    bring_to_all(&cluster, 1);
+    assert_eq!(rows(&cluster, 1, "both"), "1");
+}
