@@ -213,9 +213,11 @@ impl Engine {
                     }
                     (Ok(stat), ..) if stat.kind == Kind::Directory => {
                         // An ignored directory never gets a row.
-                        let path = self.path_of_row(from)?.unwrap_or_default().join(&name);
-                        if self.ignored_here(&path, true)?.is_some() {
-                            return Ok(Fit::Never);
+                        for parent in [from, into] {
+                            let path = self.path_of_row(parent)?.unwrap_or_default().join(&name);
+                            if self.ignored_here(&path, true)?.is_some() {
+                                return Ok(Fit::Never);
+                            }
                         }
                         // The report may never come by itself: the watcher does not look into quarantine.
                         self.ask_while_waiting(from, &name)?;

@@ -340,3 +340,25 @@ fn a_renamed_directory_and_a_new_one_with_an_edited_file_become_one() {
     assert_eq!(paths, ["archive", "archive/notes", "archive/report"]);
     assert_eq!(fleet.hosts[1].read("archive/notes"), "more");
 }
+
+/// An ignored directory gets no row, so a merge must not wait for one.
+#[test]
+fn a_renamed_directory_with_an_ignored_one_is_not_merged_with_a_new_one_that_has_that_name() {
+    let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
+    fleet.raise(0);
+    fs::create_dir(fleet.hosts[0].path("2025")).unwrap();
+    share(&mut fleet, 0, "2025/report", "report");
+    share(&mut fleet, 0, ".pickboxignore", "/2025/cache/\n");
+    fleet.ask(1, Query::SetPause(Scope::Here, Some("test".to_owned())));
+    fs::rename(fleet.hosts[0].path("2025"), fleet.hosts[0].path("archive")).unwrap();
+    share(&mut fleet, 0, "notes", "notes");
+    for path in ["2025/cache", "archive/cache"] {
+        fs::create_dir_all(fleet.hosts[1].path(path)).unwrap();
+    }
+    fleet.hosts[1].write("archive/cache/new", "new");
+    fleet.look(1);
+    fleet.ask(1, Query::SetPause(Scope::Here, None));
+    fleet.converge();
+    assert_eq!(fleet.hosts[1].read("archive/report"), "report");
+    assert!(paths(&fleet).iter().any(|path| path.ends_with("/cache/new")), "{:?}", paths(&fleet));
+}
