@@ -225,6 +225,12 @@ impl Engine {
             // It is about to be ignored, and waits for the ignore file.
             return false;
         }
+        if !self.pending.is_offered(id)
+            && self.pending.reason(id) == Some(Wait::Queued(Some(Blocker::StrictOrder)))
+        {
+            // It has no content to send, so it cannot take along the waiting change that frees its name.
+            return false;
+        }
         // If the index fails, the next step of the engine fails too.
         if self.rows().is_within(id, LocalId::QUARANTINE).unwrap_or(false) {
             // It cannot be offered before its directory has its name, which a waiting change may have to free.
