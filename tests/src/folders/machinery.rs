@@ -160,7 +160,11 @@ impl World {
                 && new.inline.is_none()
                 && written.passed.contains_key(&content);
             if !is_adopted && !written.may_commit(content, self.now_us) {
-                return Err(format!("host {at} commits what nobody finished: {}", text()));
+                let open_us = written.passed.get(&content).map(|since_us| self.now_us - since_us);
+                return Err(format!(
+                    "host {at} commits what nobody finished as {path}, open for {open_us:?} us: {}",
+                    text()
+                ));
             }
             self.committed.entry(content).or_default().get_or_insert(self.log.len());
             self.held.extend(new.inline.clone().map(|bytes| (content, bytes)));

@@ -11,10 +11,12 @@ mod saves;
 mod together;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::Kind;
+use pickbox_store::folder::Stat;
 use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::folder::simulated::user::Open;
 
@@ -146,6 +148,8 @@ pub(super) struct People {
     /// How often they moved the folder.
     pub(super) folder_moves: u64,
     holding: Vec<Holding>,
+    /// The files that were closed a moment ago, and when they were open.
+    closed: Vec<(Stat, Range<u64>)>,
     steps: VecDeque<Step>,
     /// One of them, who has a directory for himself.
     pub(super) lone: Lone,
@@ -172,6 +176,7 @@ impl People {
             saved: BTreeSet::new(),
             folder_moves: 0,
             holding: Vec::new(),
+            closed: Vec::new(),
             steps: VecDeque::new(),
             tally: Tally::default(),
             now_us: 0,

@@ -7,6 +7,9 @@ use super::{HOT_US, Holding, OPEN_MAX, People, lock};
 
 /// A file that is closed is taken at once, however long it was open.
 const LONG_US: u64 = HOT_US + 10_000_000;
+/// A file counts as open from its first writer on, if the next one comes within this time. Without events, the watcher
+/// looks for writers every 2 s.
+const GAP_US: u64 = 3_000_000;
 /// The draw for which a program appends to what it has open.
 const APPEND: usize = 5;
 
@@ -23,7 +26,15 @@ impl People {
         if let Ok(bytes) = file.read() {
             lock(&self.written).finished.insert(ContentId::of(&bytes));
         }
-        self.holding.push(Holding { file, area: self.area, since_us: self.now_us, wrote: false });
+        let now_us = self.now_us;
+        self.closed.retain(|(_, open_us)| now_us <= open_us.end + GAP_US);
+        let present =
+            self.holding.iter().filter_map(|it| Some((it.file.stat().ok()?, it.since_us)));
+        let writers =
+            present.chain(self.closed.iter().map(|(stat, open_us)| (*stat, open_us.start)));
+        let earlier = writers.filter(|(stat, _)| file.stat().is_ok_and(|it| it.same_inode(stat)));
+        let since_us = earlier.map(|(_, since_us)| since_us).min().unwrap_or(now_us);
+        self.holding.push(Holding { file, area: self.area, since_us, wrote: false });
         Some("open")
     }
 
@@ -77,6 +88,7 @@ impl People {
             return None;
         }
         let holding = self.holding.swap_remove(at);
+        self.closed.extend(holding.file.stat().map(|stat| (stat, holding.since_us..self.now_us)));
         if holding.wrote
             && let (Ok(bytes), Ok(stat)) = (holding.file.read(), holding.file.stat())
         {
