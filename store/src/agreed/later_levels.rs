@@ -139,6 +139,22 @@ fn a_directory_that_comes_back_is_as_closed_as_it_was() {
     }
 }
 
+/// The editor had moved the deleted directory further down, so the former one's parents do not match its path.
+#[test]
+fn a_directory_that_comes_back_above_a_moved_one_is_as_closed_as_it_was() {
+    let mut world = World::new();
+    world.outcome(1, Op::Raise(Level::RULES));
+    let closed = Incoming { attributes: attributes(0o700), ..directory() };
+    let top = world.done(1, create("d", closed));
+    let sub = world.done(1, Op::Create { at: at(top, "d/sub"), new: directory() });
+    for id in [sub, top] {
+        let version = world.version(id);
+        world.done(2, delete(id, &version));
+    }
+    world.done(3, Op::Create { at: at(sub, "d/below/sub/f"), new: file("one") });
+    assert_eq!(world.record(world.resolve("d")).attributes.mode, 0o700);
+}
+
 /// The same for a program that writes a file. A directory that a program asks for is new.
 #[test]
 fn a_write_by_path_makes_directories_as_they_were() {

@@ -38,7 +38,28 @@ impl Namespace<'_, '_> {
             }
             at = path.split().map(|(parent, _)| parent);
         }
+        if plan.gone.is_some() && self.context.level >= Level::RULES {
+            self.restrict_as_before(plan, &mut rights)?;
+        }
         Ok(rights)
+    }
+
+    /// The deleted directory may have been below others than those that are made for it. None of these gets more open
+    /// than the last one at its own path.
+    fn restrict_as_before(
+        &mut self,
+        plan: &ParentPlan,
+        rights: &mut [Attributes],
+    ) -> Result<(), IndexError> {
+        let mut at = Some(self.planned_path(plan)?);
+        for attributes in rights.iter_mut().rev().skip(1) {
+            at = at.and_then(|path| path.split()).map(|(parent, _)| parent);
+            let had = at.as_ref().map_or(Ok(None), |path| self.attributes_at(path))?;
+            if let Some(had) = had.filter(|had| !attributes.shows_no_more_than(had)) {
+                *attributes = had;
+            }
+        }
+        Ok(())
     }
 
     /// The last path of the deleted directory. It was elsewhere if it had been renamed.
@@ -48,6 +69,11 @@ impl Namespace<'_, '_> {
         {
             return Ok(row.path);
         }
+        self.planned_path(plan)
+    }
+
+    /// The path of the last missing directory.
+    fn planned_path(&mut self, plan: &ParentPlan) -> Result<RelPath, IndexError> {
         let mut names = plan.missing.iter();
         let first = match names.next() {
             Some(name) => self.above(plan.top)?.path_below(name),
