@@ -290,6 +290,10 @@ impl Engine {
             }
             return Ok(());
         };
+        if let Some(LeftOut::Unreadable(_)) = self.sightings.left_out.get(path) {
+            // The look at the directory itself failed, and the list says nothing about that.
+            self.look_again(parent)?;
+        }
         if !self.sightings.left_out.waits_for_attributes(path) {
             self.sightings.left_out.remove(path);
         }
