@@ -4,7 +4,7 @@ use super::files::transact;
 use super::fleet::{Fleet, rel, share};
 use crate::content_id::ContentId;
 use crate::engine::Event;
-use crate::engine::ports::{Answer, Query};
+use crate::engine::ports::{Answer, Query, Scope};
 use crate::files::Step;
 
 const RULES: &str = ".pickboxignore";
@@ -348,14 +348,13 @@ fn a_directory_that_the_log_moves_out_of_a_rule_is_made_anew_if_it_is_gone() {
     let mut fleet = Fleet::new(2);
     std::fs::create_dir(fleet.hosts[0].path("old")).unwrap();
     share(&mut fleet, 0, "old/page", "text");
+    fleet.ask(1, Query::SetPause(Scope::Here, Some("test".to_owned())));
     std::fs::rename(fleet.hosts[0].path("old"), fleet.hosts[0].path("new")).unwrap();
     fleet.look(0);
-    fleet.commit(0);
-    fleet.hosts[1].write(RULES, "old/\n");
-    let look = fleet.see(1, &rel(RULES)).unwrap();
-    fleet.tell(1, look);
-    fleet.commit(1);
+    fleet.settle();
+    share(&mut fleet, 0, RULES, "old/\n");
     std::fs::remove_dir_all(fleet.hosts[1].path("old")).unwrap();
+    fleet.ask(1, Query::SetPause(Scope::Here, None));
     fleet.converge();
     assert_eq!(fleet.hosts[1].read("new/page"), "text");
     assert_quiet(&mut fleet);
