@@ -23,6 +23,8 @@ use super::world::World;
 
 /// Rounds until all is quiet; a second of simulated time each.
 const ROUNDS_MAX: usize = 240;
+/// For so long, a file with `open=skip` counts as open if its close was not reported and no lease can tell.
+const UNCLOSED_US: u64 = 15 * 60 * 1_000_000;
 /// Rounds without anything to do that are rest.
 const QUIET_ROUNDS: usize = 8;
 /// The same where directories without a watch are listed every 30 s.
@@ -99,6 +101,9 @@ impl World {
             quiet = if any || !self.is_settled(quiet == 0)? { 0 } else { quiet + 1 };
             if quiet >= enough && !open {
                 return Ok(());
+            }
+            if quiet == ROUNDS_MAX / 2 {
+                self.pass(UNCLOSED_US);
             }
         }
         let mut reasons = Vec::new();
