@@ -369,6 +369,7 @@ impl<'a> Bank<'a> {
         self.writer = None;
         self.flush();
         self.make_home(to);
+        self.cluster.await_that("the node has started", |cluster| cluster.status(to).is_some());
         let mut lock = Command::new(tool_program());
         lock.args([
             "lock",
