@@ -80,16 +80,34 @@ impl Engine {
             return Ok(Difference::Metadata);
         }
         let mtime = seen.attributes().mtime;
-        let has_old_time = views.iter().any(|view| view.attributes.mtime == mtime) || {
-            let versions = self.index.newest_history(&HistoryFilter::File(file), VERSIONS_MAX)?;
-            versions.iter().any(|version| version.attributes.mtime == mtime)
-        };
+        let versions = self.index.newest_history(&HistoryFilter::File(file), VERSIONS_MAX)?;
+        let has_old_time = views.iter().any(|view| view.attributes.mtime == mtime)
+            || versions.iter().any(|version| version.attributes.mtime == mtime)
+            || self.is_former_occupant(seen)?;
         Ok(match (matches!(seen.body, Some(Body::File { size: 0, .. })), has_old_time) {
             (false, false) => Difference::NewContent,
             (false, true) => Difference::ContentWithOldTime,
             (true, false) => Difference::Emptied(mtime),
             (true, true) => Difference::EmptyWithOldTime,
         })
+    }
+
+    /// Whether a file has the bytes and the time of one that the log has moved, replaced or deleted since the last
+    /// checkpoint. The cut may have undone that step, and so given the name back to the file that had it before.
+    fn is_former_occupant(&self, seen: &Seen) -> Result<bool, Fatal> {
+        let Some(Body::File { content, size: 1.. }) = seen.body else { return Ok(false) };
+        let Some(since) = self.lifecycle.cut.as_ref().and_then(|cut| cut.since) else {
+            return Ok(false);
+        };
+        let mtime = seen.attributes().mtime;
+        for holder in self.index.holders_of_content(content, VERSIONS_MAX)? {
+            let record = self.index.record(holder)?;
+            if record.is_some_and(|it| it.changed > since && it.attributes.mtime == mtime) {
+                return Ok(true);
+            }
+        }
+        let versions = self.index.newest_history(&HistoryFilter::Content(content), VERSIONS_MAX)?;
+        Ok(versions.iter().any(|it| it.key.index > since && it.attributes.mtime == mtime))
     }
 
     fn placement(&self, row: &Placed, agreed: Option<&Agreed>) -> Result<Placement, Fatal> {

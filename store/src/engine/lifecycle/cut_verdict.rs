@@ -1,7 +1,7 @@
 //! Tells the damage of a power cut from what a user did before the daemon started again.
 //!
-//! A cut only loses changes. It leaves an earlier state of a file, or a file that has the time of a version and not all
-//! of its bytes. It never gives a file a new modification time, nor a change time after the cut. The time of the cut is
+//! A cut only loses changes. It leaves an earlier state of a file, the file that had the name before, or a file that has
+//! the time of a version and not all of its bytes. It never gives a file a new modification time, nor a change time after the cut. The time of the cut is
 //! unknown, but the daemon writes its journal around each change of the folder: changes after the last write are a
 //! user's, apart from the one step that was under way.
 

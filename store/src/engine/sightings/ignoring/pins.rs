@@ -10,7 +10,7 @@ use pickbox_raft::core::ids::Index as LogIndex;
 use serde::{Deserialize, Serialize};
 
 use crate::folder::{Kind, Stat};
-use crate::ignored::{Ignored, RuleRef, Rules};
+use crate::ignored::{Ignored, RuleRef, Rules, is_ignore_file};
 use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
 use crate::time::Time;
@@ -196,13 +196,17 @@ impl Pins {
         self.names.get(&directory).into_iter().flatten()
     }
 
+    /// The pin of a name. One that 0.3.0 stored for an ignore file does not count.
     pub(super) fn get(&self, directory: DirectoryKey, name: &Name) -> Option<&Pin> {
-        self.names.get(&directory)?.get(name)
+        self.names.get(&directory)?.get(name).filter(|_| !is_ignore_file(name))
     }
 
+    /// Pins a name. As with rules, an ignore file is ignored only together with its directory.
     pub(super) fn insert(&mut self, directory: DirectoryKey, name: Name, pin: Pin) {
-        self.names.entry(directory).or_default().insert(name, pin);
-        self.is_unsaved = true;
+        if !is_ignore_file(&name) {
+            self.names.entry(directory).or_default().insert(name, pin);
+            self.is_unsaved = true;
+        }
     }
 
     /// Removes the pins of a directory for which `stays` is false, and returns whether there were any.
@@ -295,6 +299,13 @@ mod tests {
             let edit = edit(directory, texts, at);
             assert_eq!(pin.is_released_by(&edit, path), releases, "{directory} {texts:?} {at}");
         }
+    }
+
+    #[test]
+    fn pins_and_rules_agree_that_an_ignore_file_is_replicated() {
+        let (mut pins, name) = (Pins::default(), Name::new(".pickboxignore").unwrap());
+        pins.insert(DirectoryKey::ROOT, name.clone(), pin("a/.pickboxignore", ".pickboxignore"));
+        assert!(pins.get(DirectoryKey::ROOT, &name).is_none() && !pins.has_names());
     }
 
     #[test]
