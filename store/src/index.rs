@@ -23,6 +23,7 @@ mod pages;
 mod past;
 mod past_paths;
 mod past_pins;
+mod past_times;
 mod past_tree;
 #[doc(hidden)]
 pub mod probe;
@@ -54,6 +55,8 @@ use crate::record::{FileId, Record};
 use crate::rules::RuleSet;
 use crate::sessions::Sessions;
 
+pub use self::past_times::OwnClock;
+pub use self::past_tree::StateAt;
 pub use apply::{Applied, EntryResult};
 pub use check::{Sums, recompute};
 pub(crate) use claims::Claims;
@@ -61,7 +64,6 @@ pub use error::IndexError;
 pub use forget_plan::FORGET_FILES_MAX;
 pub use import::{ImportError, Importer, Received};
 pub use pages::{Cursor, PAGE_BYTES_MAX, Page, Snapshot};
-pub use past_tree::StateAt;
 pub use read::Reader;
 pub(crate) use read::RecordLookup;
 pub use state::Counts;

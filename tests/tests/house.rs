@@ -17,7 +17,7 @@ mod tests {
     };
 
     /// Each crate with those of the house that it may name, from the bottom up. Arrows go down.
-    const CRATES: [(&str, &str, &[&str]); 9] = [
+    const CRATES: [(&str, &str, &[&str]); 10] = [
         ("raft/core", "pickbox-raft-core", &[]),
         ("raft", "pickbox-raft", &["pickbox-raft-core"]),
         ("store/types", "pickbox-types", &["pickbox-raft"]),
@@ -25,10 +25,11 @@ mod tests {
         ("store", "pickbox-store", &["pickbox-fs", "pickbox-raft", "pickbox-types"]),
         ("watch", "pickbox-watch", &["pickbox-fs", "pickbox-raft", "pickbox-types"]),
         ("admin", "pickbox-admin", &["pickbox-raft", "pickbox-types"]),
+        ("cli/trees", "pickbox-trees", &["pickbox-types"]),
         (
             "cli",
             "pickbox-cli",
-            &["pickbox-admin", "pickbox-raft", "pickbox-store", "pickbox-watch"],
+            &["pickbox-admin", "pickbox-raft", "pickbox-store", "pickbox-trees", "pickbox-watch"],
         ),
         (
             "tests",
@@ -39,6 +40,7 @@ mod tests {
                 "pickbox-raft",
                 "pickbox-raft-core",
                 "pickbox-store",
+                "pickbox-trees",
                 "pickbox-types",
                 "pickbox-watch",
             ],

@@ -181,7 +181,7 @@ mod tests {
             "one restore",
             &[
                 ("store/src/engine/clients/pending_restores.rs", "VERSIONS_BACK_MAX"),
-                ("store/src/engine/clients/pending_restores.rs", "VERSIONS_AHEAD_MAX"),
+                ("store/types/src/restoring.rs", "VERSIONS_AHEAD_MAX"),
                 ("admin/src/protocol/node.rs", "VERSIONS_BACK"),
             ],
         ),

@@ -12,6 +12,7 @@ import { counted, folderPath, heldWords, number, pathText } from './text.js';
  * @property {string} verb The label of the button that confirms it.
  * @property {Fields} fields
  * @property {{name: string, label: string, value: string | boolean}[]} [inputs] Further fields, which the user sets.
+ * @property {boolean} [canExclude] Whether the user can untick paths.
  */
 
 /** The words of `--dry-run` for the page. @type {Record<string, [string, string?]>} */
@@ -24,12 +25,48 @@ const PLANNED = {
   remove: ['delete', 'bad'],
 };
 
-/** @param {Shortlist<PlannedPath>} list @param {string} fate */
-function plannedPaths({ first, count }, fate) {
+/**
+ * The paths that the user has unticked.
+ * @typedef {{paths: Set<string>, onChange: () => void}} Exclusions
+ */
+
+/** A box that leaves a path out while it is not ticked. @param {string} path @param {Exclusions} exclusions */
+function tick(path, { paths, onChange }) {
+  const box = make('input', { type: 'checkbox', checked: !paths.has(path), 'aria-label': `Include ${pathText(path)}` });
+  box.addEventListener('input', () => {
+    if (box.checked) paths.delete(path);
+    else paths.add(path);
+    onChange();
+  });
+  return box;
+}
+
+/**
+ * The unticked paths, and the directories that have several of the planned ones, which one box leaves out together.
+ * @param {PlannedPath[]} planned @param {Exclusions} exclusions @returns {Child[]}
+ */
+function choices(planned, exclusions) {
+  /** @type {Map<string, number>} */
+  const counts = new Map();
+  for (const { path } of planned) {
+    for (const { index } of path.matchAll(/\//g)) counts.set(path.slice(0, index), (counts.get(path.slice(0, index)) ?? 0) + 1);
+  }
+  const directories = [...counts].filter(([, count]) => count > 1 && count < planned.length);
+  /** @param {string} path @param {string} words */
+  const line = (path, words) => make('li', {}, tick(path, exclusions), make('span', { class: 'name' }, pathText(path)), note(words));
+  const items = [
+    ...[...exclusions.paths].map((path) => line(path, 'stays as it is')),
+    ...directories.map(([path, count]) => line(path, `all ${number(count)} items in this directory`)),
+  ];
+  return items.length === 0 ? [] : [make('h3', {}, 'Untick what should stay as it is'), make('ul', { class: 'lines plan', tabindex: 0 }, ...items)];
+}
+
+/** @param {Shortlist<PlannedPath>} list @param {string} fate @param {Exclusions} [exclusions] */
+function plannedPaths({ first, count }, fate, exclusions) {
   const items = first.map(({ path, what, why, from }) => {
     const [words, tone] = why ? ['keep'] : PLANNED[what ?? 'write'];
     const name = make('span', { class: 'name' }, from && `${pathText(from)} → `, pathText(path));
-    return make('li', {}, badge(words, tone), name, why && note(why));
+    return make('li', {}, exclusions && tick(path, exclusions), badge(words, tone), name, why && note(why));
   });
   if (count > first.length) items.push(make('li', {}, note(`and ${number(count - first.length)} more`)));
   return count === 0 ? [] : [make('h3', {}, `${counted(count, 'item')} ${fate}`), make('ul', { class: 'lines plan', tabindex: 0 }, ...items)];
@@ -38,8 +75,8 @@ function plannedPaths({ first, count }, fate) {
 /** @param {Preview} preview */
 const changesNothing = ({ effect: { paths } }) => paths?.back.count === 0 && paths.removed.count === 0;
 
-/** @param {Preview} preview @returns {Child[]} */
-function previewParts(preview) {
+/** @param {Preview} preview @param {Exclusions} [exclusions] @returns {Child[]} */
+function previewParts(preview, exclusions) {
   const { paths, hold, note: warning } = preview.effect;
   const code = make('code', {}, preview.command);
   const copy = button('Copy', async () => {
@@ -47,8 +84,9 @@ function previewParts(preview) {
     fill(copy, await navigator.clipboard.writeText(preview.command).then(() => 'Copied', () => 'Selected'));
   });
   const lists = paths && [
-    plannedPaths(paths.back, 'will be restored'),
-    plannedPaths(paths.removed, 'will be deleted'),
+    plannedPaths(paths.back, 'will be restored', exclusions),
+    plannedPaths(paths.removed, 'will be deleted', exclusions),
+    exclusions ? choices([...paths.back.first, ...paths.removed.first], exclusions) : [],
     plannedPaths(paths.left, 'will be left alone'),
   ];
   return [
@@ -70,7 +108,7 @@ function inputOf({ name, label, value }, onChange) {
 }
 
 /** @param {Action} action */
-export function openAction({ title, text, verb, fields: fixed, inputs = [] }) {
+export function openAction({ title, text, verb, fields: fixed, inputs = [], canExclude }) {
   const { daemon, status } = folder();
   /** @type {Fields} */
   const fields = { ...fixed, ...Object.fromEntries(inputs.map((it) => [it.name, it.value])), daemon, cluster: status.cluster_id };
@@ -85,6 +123,9 @@ export function openAction({ title, text, verb, fields: fixed, inputs = [] }) {
   const head = make('div', {}, make('h2', { id: 'action-title' }, title), note(`${folderPath(status)} on ${status.node_id}`));
   const dialog = make('dialog', { 'aria-labelledby': 'action-title' }, head, question, body, row(close, confirm));
   let [plan, latest] = ['', 0];
+  /** @type {Exclusions | undefined} */
+  const exclusions = canExclude ? { paths: new Set(), onChange: () => showPreview() } : undefined;
+  const allFields = () => ({ ...fields, ...Object.fromEntries([...(exclusions?.paths ?? [])].map((path, at) => [`exclude${at}`, pathText(path)])) });
 
   /** @param {Child} [warning] */
   async function showPreview(warning) {
@@ -92,13 +133,13 @@ export function openAction({ title, text, verb, fields: fixed, inputs = [] }) {
     confirm.disabled = true;
     try {
       /** @type {Preview} */
-      const preview = await post('preview', fields);
+      const preview = await post('preview', allFields());
       if (turn !== latest) return;
       plan = preview.plan;
       confirm.disabled = changesNothing(preview);
-      fill(body, warning, ...previewParts(preview));
+      fill(body, warning, ...previewParts(preview, exclusions));
     } catch (error) {
-      if (turn === latest) fill(body, failure(error));
+      if (turn === latest) fill(body, failure(error), ...(exclusions ? choices([], exclusions) : []));
     }
   }
 
@@ -107,7 +148,7 @@ export function openAction({ title, text, verb, fields: fixed, inputs = [] }) {
     fill(close, 'Close');
     fill(body, note('Working… This continues if you close the page.'));
     close.focus();
-    const result = await post('act', { ...fields, plan }).catch((error) => ({ error }));
+    const result = await post('act', { ...allFields(), plan }).catch((error) => ({ error }));
     // The result must be seen, even if the dialog was closed meanwhile.
     if (!dialog.open) show();
     if (result.error?.cause === 409) {

@@ -80,6 +80,7 @@ fn past_code(why: &PastRefusal) -> Code {
     match why {
         PastRefusal::NeedsUpgrade => Code::Blocked,
         PastRefusal::TooEarly(..) => Code::Compacted,
+        PastRefusal::ClocksDiffer(..) => Code::Conflict,
         PastRefusal::TooLate(_) | PastRefusal::Snapshot(SnapshotRefusal::Unknown(_)) => {
             Code::NotFound
         }

@@ -581,6 +581,9 @@ fn send_past(answer: PastAnswer) -> Next {
         PastAnswer::Moment(moment) => send_json(&moment),
         PastAnswer::Tree(page) => send_json(&TreeReport::from(page)),
         PastAnswer::Changes(page) => send_json(&ChangesReport::from(page)),
+        PastAnswer::NotedChanges(page) => send_json(&ChangesReport::from(page)),
+        PastAnswer::IsForgotten(is_forgotten) => send_json(&is_forgotten),
+        PastAnswer::ForgottenInSnapshots(all) => send_json(&all),
         PastAnswer::Snapshots(set) => send_json(&SnapshotList::from(set)),
     }
 }

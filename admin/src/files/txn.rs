@@ -10,7 +10,7 @@
 //! `{"op":"restore","path":"a","version":7}` brings back what `a` had by entry 7, with its mode and time, from
 //! any node that has the bytes; `"from":"b"` if it was at another path then.
 //!
-//! The steps `set`, `attributes`, `expect` and `job` are for `pickbox restore` and `pickbox undo`; see
+//! The steps `set`, `attributes`, `expect`, `time` and `job` are for `pickbox restore` and `pickbox undo`; see
 //! `docs/protocol.md`.
 //!
 //! All of `if` is checked before the first step; `null` means that nothing is there. The content of a file is
@@ -24,6 +24,7 @@ use pickbox_types::files::{
 use pickbox_types::name::RelPath;
 use pickbox_types::record::Body;
 use pickbox_types::restoring::{FileData, JobMark, StateHash};
+use pickbox_types::time::Time;
 use serde::{Deserialize, Serialize};
 
 use super::past::{AttributesReport, StateReport};
@@ -111,6 +112,13 @@ enum StepFields {
     Job {
         job: JobMark,
     },
+    Time {
+        #[serde(with = "path_text::json")]
+        path: RelPath,
+        mtime: i64,
+        #[serde(default)]
+        mtime_ns: u32,
+    },
 }
 
 /// Parses a transaction.
@@ -194,6 +202,9 @@ fn step(fields: StepFields) -> Result<Step, Refusal> {
             )
         }
         StepFields::Job { job } => Step::Job(job),
+        StepFields::Time { path, mtime, mtime_ns } => {
+            Step::DirectoryTime(not_root(path)?, Time { secs: mtime, nanos: mtime_ns })
+        }
     })
 }
 
@@ -275,5 +286,8 @@ fn step_fields(step: &Step) -> Option<StepFields> {
             StepFields::Expect { path, hash: hash.map(|StateHash(hash)| format!("{hash:016x}")) }
         }
         Step::Job(job) => StepFields::Job { job },
+        Step::DirectoryTime(path, Time { secs, nanos }) => {
+            StepFields::Time { path, mtime: secs, mtime_ns: nanos }
+        }
     })
 }

@@ -68,9 +68,10 @@ LIST [path] [after NAME]  list a directory, at most 1000 entries at a time
 HISTORY [path] [before KEY]  list replaced and deleted versions at or below path, newest first; KEY as for CONFLICTS
 MOMENT [index N|time MILLISECONDS|snapshot NAME]  find the index of a moment of the exact past (default: now)
 TREE path N self|entries|all [after PATH]  list a path, its entries or everything below it, as it was at index N
-CHANGES path [node NAME] [since N] [until N] [newest-first] [after KEY]  list every change at or below path
+CHANGES path [node NAME] [since N] [until N] [newest-first] [after KEY] [notes|times|jobs]  list every change at or below path
 CONTENT sha256 size offset  answers OK n, a newline, and n raw bytes of that content
-SNAPSHOT LIST|CREATE name [copy]|DELETE name|SCHEDULE [hourly N] [daily N]  list or change the snapshots
+CONTENT sha256 forgotten  tell whether FORGET has removed that content
+SNAPSHOT LIST|FORGOTTEN|CREATE name [copy]|DELETE name|SCHEDULE [hourly N] [daily N]  list or change the snapshots
 PUT path length [if-version N|absent] [token N] [mode OCTAL]  write a whole file from the raw bytes that follow the line
 DELETE path               delete a path; DELETE, MKDIR and RENAME take if-version and token like PUT
 MKDIR path                create a directory and its parents

@@ -90,8 +90,11 @@ pub fn from_json(text: &str) -> Result<RelPath, PathTextError> {
     Ok(RelPath::new(bytes_from_json(text)?)?)
 }
 
-/// Parses other bytes in a JSON string.
-pub(crate) fn bytes_from_json(text: &str) -> Result<Vec<u8>, PathTextError> {
+/// Parses other bytes in a JSON string, such as the target of a symlink.
+///
+/// # Errors
+/// On an incomplete escape.
+pub fn bytes_from_json(text: &str) -> Result<Vec<u8>, PathTextError> {
     json_path::decode(text).ok_or(PathTextError::Escape)
 }
 

@@ -182,7 +182,9 @@ impl FakeFiles {
                 self.files.remove(&path);
                 path
             }
-            Step::Attributes(..) | Step::Expect(..) | Step::Job(_) => return,
+            Step::Attributes(..) | Step::Expect(..) | Step::Job(_) | Step::DirectoryTime(..) => {
+                return;
+            }
             Step::Rename(from, to) => {
                 let what = self.files.remove(&from).unwrap();
                 self.files.insert(to.clone(), what);

@@ -5,8 +5,10 @@
 pub(crate) mod ask;
 mod folders;
 pub(crate) mod hook_reports;
+mod links;
 pub(crate) mod moment;
 mod node_client;
+mod past_reader;
 mod path_word;
 mod reading;
 mod running;
@@ -16,6 +18,7 @@ mod status_poll;
 mod version;
 
 pub(crate) use folders::{daemon_of, folder_around, running_daemons};
+pub(crate) use links::WrittenPath;
 pub(crate) use node_client::{NodeClient, failed};
 pub(crate) use path_word::physical;
 pub(crate) use reading::Access;

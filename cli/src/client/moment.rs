@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use pickbox_admin::Code;
 use pickbox_admin::node::Freshness;
 use pickbox_store::files::Index;
 use pickbox_store::past::{At, Moment};
@@ -52,7 +53,19 @@ impl AtArgument {
         node: &mut NodeClient,
         freshness: Freshness,
     ) -> Result<Moment, CliError> {
-        node.ask(|client| client.moment(&self.0, freshness))
+        let moment = node.read(freshness, |client, how| client.moment(&self.0, how))?;
+        if matches!(self.0, At::Now | At::Time(_)) && node.is_behind()? {
+            let Moment { index, wall_ms, .. } =
+                node.ask(|client| client.moment(&At::Now, Freshness::Local))?;
+            if !matches!(self.0, At::Time(ms) if ms <= wall_ms) {
+                let text = format!(
+                    "the disk of this node is full, and it lacks the changes after index {index}: pass --local for \
+                     what it has, or ask another node with --addr"
+                );
+                return Err(CliError::Refused { code: Code::NoSpace, text });
+            }
+        }
+        Ok(moment)
     }
 }
 

@@ -2,11 +2,13 @@
 
 use pickbox_admin::Code;
 use pickbox_admin::client::Target;
-use pickbox_admin::files::client::{ChangeWalk, Client, FileError, NoPast};
+use pickbox_admin::files::client::{Client, FileError, NoPast};
 use pickbox_admin::node::Freshness;
 use pickbox_store::name::RelPath;
-use pickbox_store::past::ChangeQuery;
+use pickbox_store::past::{ChangeQuery, ChangeScope};
+use pickbox_trees::{ChangeReader, NotedChange};
 
+use crate::client::ask::fetch_status;
 use crate::client::reading::Access;
 use crate::exit::CliError;
 
@@ -14,13 +16,15 @@ use crate::exit::CliError;
 pub(crate) struct NodeClient {
     pub(crate) client: Client,
     pub(crate) target: Target,
+    /// Whether the node has answered from its own state, because its disk is full.
+    pub(crate) is_full: bool,
 }
 
 impl NodeClient {
     /// Connects. If the node is not there, the user learns it at once.
     pub(crate) fn connect(target: &Target) -> Result<Self, CliError> {
         let client = Client::new(vec![target.clone()]);
-        let mut node = Self { client, target: target.clone() };
+        let mut node = Self { client, target: target.clone(), is_full: false };
         node.ask(Client::connect)?;
         Ok(node)
     }
@@ -32,6 +36,28 @@ impl NodeClient {
         work(&mut self.client).map_err(|error| failed(&self.target, error))
     }
 
+    /// Asks about the past. A node whose disk is full cannot confirm that it is up to date, so it is asked for what it
+    /// knows.
+    pub(crate) fn read<T>(
+        &mut self,
+        freshness: Freshness,
+        mut work: impl FnMut(&mut Client, Freshness) -> Result<T, FileError>,
+    ) -> Result<T, CliError> {
+        self.ask(|client| work(client, freshness)).or_else(|error| {
+            if error.code() != Some(Code::NoSpace) {
+                return Err(error);
+            }
+            self.is_full = true;
+            self.ask(|client| work(client, Freshness::Local))
+        })
+    }
+
+    /// Whether the node has answered from its own state, and that lacks committed entries.
+    pub(crate) fn is_behind(&self) -> Result<bool, CliError> {
+        let status = self.is_full.then(|| fetch_status(&self.target)).transpose()?;
+        Ok(status.is_some_and(|status| status.applied_index < status.commit_index))
+    }
+
     /// The kind of the entry at a path, if there is one, and the index at which that is so.
     pub(crate) fn kind_at(
         &mut self,
@@ -40,10 +66,10 @@ impl NodeClient {
     ) -> Result<(u64, Option<String>), CliError> {
         if path.is_root() {
             // The folder has no entry of its own: STAT refuses it.
-            let listing = self.ask(|client| client.list(path, None, freshness))?;
+            let listing = self.read(freshness, |client, how| client.list(path, None, how))?;
             return Ok((listing.index, Some("directory".to_owned())));
         }
-        let found = self.ask(|client| client.stat(path, freshness))?;
+        let found = self.read(freshness, |client, how| client.stat(path, how))?;
         Ok((found.index, found.entry.map(|entry| entry.kind)))
     }
 
@@ -58,10 +84,10 @@ impl NodeClient {
             _ => return Ok(false),
         };
         let query = ChangeQuery { path: path.clone(), ..ChangeQuery::default() };
-        let mut walk = ChangeWalk::new(query, freshness);
-        while let Some(page) = found(self.ask(|client| walk.next_page(client)))?.flatten() {
-            let mut paths = page.changes.iter().flat_map(|it| it.from.iter().chain([&it.path]));
-            if paths.any(|it| it.is_within(path)) {
+        let (mut changes, mut past) =
+            (ChangeReader::new(query, ChangeScope::Files), self.past(freshness));
+        while let Some(NotedChange { change, .. }) = found(changes.read(&mut past))?.flatten() {
+            if change.from.iter().chain([&change.path]).any(|it| it.is_within(path)) {
                 return Ok(true);
             }
         }
@@ -74,7 +100,7 @@ impl NodeClient {
         {
             return Ok(true);
         }
-        if found(self.ask(|client| client.versions(path, freshness)))?
+        if found(self.read(freshness, |client, how| client.versions(path, how)))?
             .is_some_and(|versions| !versions.is_empty())
         {
             return Ok(true);
@@ -82,7 +108,7 @@ impl NodeClient {
         // A directory that was deleted before level 7 is known only by the files below it.
         let mut next = None::<String>;
         while let Some(page) =
-            found(self.ask(|client| client.history(path, next.as_deref(), freshness)))?
+            found(self.read(freshness, |client, how| client.history(path, next.as_deref(), how)))?
         {
             if !page.versions.is_empty() || page.next.is_none() {
                 return Ok(!page.versions.is_empty());
@@ -94,7 +120,7 @@ impl NodeClient {
 }
 
 /// `None` if the node has nothing there, or is too old to keep that kind of record.
-fn found<T>(answer: Result<T, CliError>) -> Result<Option<T>, CliError> {
+pub(super) fn found<T>(answer: Result<T, CliError>) -> Result<Option<T>, CliError> {
     match answer {
         Err(CliError::Refused { code: Code::NotFound | Code::NotADirectory, .. }) => Ok(None),
         Err(error) if NoPast::of(error.code()).is_some() => Ok(None),

@@ -62,6 +62,22 @@ impl PathWord {
         [entry, lexical(&whole), physical(&whole)]
     }
 
+    /// The path in a folder that a shell in this directory means. Only the symlinks on the way into the folder are
+    /// followed. With `..`, all of them matter, so it has no such reading.
+    pub(super) fn entering(&self, directory: &Path, folder: &Path) -> Option<RelPath> {
+        let whole = directory.join(&self.0);
+        let starts: Vec<_> = whole.ancestors().collect();
+        let inside = |start: &Path| {
+            below(
+                folder,
+                physical(start).join(whole.strip_prefix(start).ok()?).components().as_path(),
+            )
+        };
+        let has_parent = whole.components().any(|part| part == Component::ParentDir);
+        let first = starts.into_iter().rev().find(|start| physical(start).starts_with(folder));
+        first.filter(|_| !has_parent).and_then(inside)
+    }
+
     /// The rest of an absolute path behind a folder, by their text alone: the folder may be on another host.
     pub(super) fn written_below(&self, folder: &Path) -> Option<RelPath> {
         below(folder, &self.0)

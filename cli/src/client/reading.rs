@@ -15,6 +15,8 @@ pub(crate) enum Access {
     ReadChanges(Freshness),
     /// It changes something.
     Change,
+    /// It stores or follows the path as a name, such as that of a lock. It may change something.
+    Name,
     /// It takes changes of the path back.
     Revert,
     /// It moves there a file that was named from the working directory. No older script can mean that.
@@ -30,7 +32,9 @@ impl Access {
             Self::Read(freshness) | Self::ReadAt(_, freshness) | Self::ReadChanges(freshness) => {
                 freshness
             }
-            Self::Change | Self::Revert | Self::MoveFromHere | Self::Await => Freshness::Fresh,
+            Self::Change | Self::Name | Self::Revert | Self::MoveFromHere | Self::Await => {
+                Freshness::Fresh
+            }
         }
     }
 }
@@ -55,9 +59,8 @@ pub(super) enum PathChoice {
 
 pub(super) fn choose(existing: Existing, access: Access) -> PathChoice {
     match (existing.from_top, existing.from_here, access) {
-        (true, true, Access::Change | Access::Revert) | (true, _, Access::MoveFromHere) => {
-            PathChoice::Ambiguous
-        }
+        (true, true, Access::Change | Access::Name | Access::Revert)
+        | (true, _, Access::MoveFromHere) => PathChoice::Ambiguous,
         (false, true, _) | (false, _, Access::MoveFromHere) => PathChoice::FromHere,
         (true, true, _) => PathChoice::FromTopWithNote,
         (_, false, _) => PathChoice::FromTop,

@@ -13,7 +13,7 @@ use crate::client::ask::{self, ADDRESS_DEFAULT};
 use crate::client::folders::{Folders, LocalFolder};
 use crate::client::path_word::{self, PathWord, as_path, below, shown};
 use crate::client::reading::{Access, Existing, PathChoice, choose};
-use crate::client::{NodeClient, SharedFlags};
+use crate::client::{NodeClient, SharedFlags, WrittenPath};
 use crate::exit::CliError;
 use crate::text::output::{is_watched, say};
 
@@ -134,13 +134,33 @@ impl Session {
 
     /// The path in the folder that a word of the command line names.
     pub(crate) fn path(&self, text: &str, access: Access) -> Result<RelPath, CliError> {
+        Ok(self.follow(&self.written(text, access)?, access)?.path)
+    }
+
+    /// The same without following the links in the folder.
+    pub(crate) fn written(&self, text: &str, access: Access) -> Result<WrittenPath, CliError> {
+        // A variable that is not set must not mean the whole folder.
+        if text.is_empty() && matches!(access, Access::Revert | Access::ReadAt(..)) {
+            return Err(CliError::Usage(
+                "The path is empty. For the whole folder, pass a dot.".to_owned(),
+            ));
+        }
+        let has_slash = text.ends_with('/') || text.ends_with("/.");
+        Ok(WrittenPath { path: self.reading(text, access)?, has_slash })
+    }
+
+    fn reading(&self, text: &str, access: Access) -> Result<RelPath, CliError> {
         let word = PathWord::parse(text)?;
         let from_top = word.counted_from_top();
         // `/name` has always meant a name at the top, even if the folder itself is `/name`.
         let is_deep = from_top.as_ref().is_none_or(|path| path.names().nth(1).is_some());
         let from_here = match &self.standpoint {
             Some(at) if word.can_leave() || at.directory.starts_with(&at.folder) => {
-                word.places(&at.directory).iter().find_map(|place| below(&at.folder, place))
+                let entered =
+                    word.entering(&at.directory, &at.folder).filter(|_| access != Access::Name);
+                entered.or_else(|| {
+                    word.places(&at.directory).iter().find_map(|it| below(&at.folder, it))
+                })
             }
             None if word.is_absolute() && is_deep => {
                 self.status()?;
@@ -163,10 +183,11 @@ impl Session {
 
     /// The source and the destination of a move.
     pub(crate) fn move_paths(&self, from: &str, to: &str) -> Result<[RelPath; 2], CliError> {
-        let (word, source) = (PathWord::parse(from)?, self.path(from, Access::Change)?);
-        let is_from_here = !word.is_absolute() && word.counted_from_top().as_ref() != Some(&source);
+        let (word, source) = (PathWord::parse(from)?, self.written(from, Access::Change)?);
+        let is_from_here =
+            !word.is_absolute() && word.counted_from_top().as_ref() != Some(&source.path);
         let access = if is_from_here { Access::MoveFromHere } else { Access::Change };
-        Ok([source, self.path(to, access)?])
+        Ok([self.follow(&source, Access::Change)?.path, self.path(to, access)?])
     }
 
     /// Whether a word that starts with a slash leads somewhere on this host and nowhere in the folder.
@@ -208,6 +229,8 @@ impl Session {
         let mut node = self.client()?;
         // An ignored file, or one that is not replicated yet, is only on the disk.
         let mut exists = |path: &RelPath| -> Result<bool, CliError> {
+            let written = WrittenPath { path: path.clone(), has_slash: false };
+            let path = &self.follow(&written, access).map_or(written.path, |it| it.path);
             Ok(self.is_on_disk(path)
                 || node.knows(path, access.freshness())?
                 || node.knew(path, access)?)
@@ -238,6 +261,11 @@ impl Session {
         }
         let shown = self.status().ok()?.data_dir.as_ref().map(PathBuf::from);
         shown.or_else(|| Folders::of_this_host().served_at(&self.target.address))
+    }
+
+    /// The top of the folder, if the command has found it on this host.
+    pub(super) fn folder_here(&self) -> Option<&Path> {
+        self.standpoint.as_ref().map(|at| at.folder.as_path())
     }
 
     /// The folder in words for a message.

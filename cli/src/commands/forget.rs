@@ -4,10 +4,14 @@ use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::StatusReport;
+use pickbox_admin::node::Freshness;
 use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::table::bytes_words;
 use pickbox_raft::clock;
 use pickbox_store::forget::{ForgetReport, NamedFiles};
+use pickbox_store::hook_status::HookStatus;
+use pickbox_store::mirror_status::MirrorStatus;
+use pickbox_store::name::{Name, RelPath};
 use serde::Serialize;
 
 use crate::client::ask::{Output, ask_ok, fetch_status, parse, path_argument};
@@ -15,7 +19,7 @@ use crate::client::{Access, Session, SharedFlags, StatusPoll};
 use crate::commands::barriers::flush_first;
 use crate::exit::{CliError, Exit};
 use crate::text::duration::seconds;
-use crate::text::output::{show_json, show_text};
+use crate::text::output::{harmless, say, show_json, show_text};
 
 const TIMEOUT_SECONDS: u64 = 30;
 
@@ -47,6 +51,8 @@ struct ForgetResult {
     #[serde(flatten)]
     report: ForgetReport,
     nodes: Vec<NodeResult>,
+    /// Copies outside the folder, which may still have the versions.
+    left: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -74,7 +80,9 @@ impl NodeResult {
 
 pub(crate) fn forget(arguments: &ForgetArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let session = Session::open(shared, &[&arguments.path])?;
-    let path = session.path(&arguments.path, Access::Revert)?;
+    let followed =
+        session.follow(&session.written(&arguments.path, Access::Revert)?, Access::Revert)?;
+    let path = followed.path;
     // The edit that replaced the secret may be only a moment old.
     flush_first(&session, "versions that this folder has just replaced may stay")?;
     let option = if arguments.dry_run { "+dry-run " } else { "" };
@@ -88,12 +96,63 @@ pub(crate) fn forget(arguments: &ForgetArguments, shared: &SharedFlags) -> Resul
     };
     let is_done = report.blocking.count == 0 && nodes.iter().all(|node| node.done);
     let folder = session.folder().map(|path| path.display().to_string());
-    let result = ForgetResult { folder, report, nodes };
+    let result =
+        ForgetResult { folder, report, nodes, left: copies_outside(session.status()?, &path) };
+    if let Some(link) = followed.link {
+        say(format_args!(
+            "pickbox: {} is a symlink. Its former targets may have the same secret, so forget it there too: \
+             `pickbox log {}` lists its changes.",
+            session.name(&link),
+            session.word(&link)
+        ));
+    }
+    for path in swap_files(&session, &path) {
+        say(format_args!(
+            "pickbox: an editor's file may have the same secret. To forget it too: {}",
+            session.suggestion(shared, &format!("forget {}", session.word(&path)))
+        ));
+    }
     match shared.output() {
         Output::Json => show_json(&result)?,
         Output::People => show_text(&for_people(&session.name(&path), &result))?,
     }
     Ok(if is_done { Exit::Ok } else { Exit::Failed })
+}
+
+/// The hooks that keep copies of a path. No daemon knows where those are.
+fn copies_outside(status: &StatusReport, path: &RelPath) -> Vec<String> {
+    let hooks = status.nodes.iter().flat_map(|node| {
+        node.vitals.iter().flat_map(|vitals| &vitals.hooks).map(move |hook| (&node.node_id, hook))
+    });
+    let has_copies = |hook: &HookStatus| {
+        hook.active_index.is_some() && hook.path.as_ref().is_none_or(|it| it.overlaps(path))
+    };
+    let hooks = hooks.filter(|(_, hook)| has_copies(hook));
+    let hooks =
+        hooks.map(|(node, hook)| format!("the former copies of the hook {} on {node}", hook.name));
+    let has_path =
+        |mirror: &&MirrorStatus| mirror.directory.as_ref().is_none_or(|it| it.overlaps(path));
+    let mirrors = status.mirrors.iter().filter(has_path);
+    hooks
+        .chain(mirrors.map(|it| {
+            format!("the mirror {} until it is current, and the copies of its hooks", it.name)
+        }))
+        .collect()
+}
+
+/// The swap and backup files that editors keep beside a file, as far as the history has them.
+fn swap_files(session: &Session, path: &RelPath) -> Vec<RelPath> {
+    let (Some((parent, name)), Ok(mut node)) = (path.split(), session.client()) else {
+        return Vec::new();
+    };
+    let forms = [(".", ".swp"), (".", ".swo"), ("", "~"), ("#", "#"), ("", ".save")];
+    let named = |(lead, end): (&str, &str)| {
+        Name::new([lead.as_bytes(), name.as_bytes(), end.as_bytes()].concat()).ok()
+    };
+    let paths = forms.into_iter().filter_map(named).map(|name| parent.join(&name));
+    paths
+        .filter(|path| node.client.versions(path, Freshness::Local).is_ok_and(|it| !it.is_empty()))
+        .collect()
 }
 
 /// How far the nodes are with all that was forgotten so far; nothing if there never was anything.
@@ -133,7 +192,17 @@ fn list(heading: &str, NamedFiles { count, paths }: &NamedFiles) -> Vec<String> 
 }
 
 fn for_people(name: &str, result: &ForgetResult) -> String {
-    let ForgetReport { index, versions, bytes, files, present, copies, blocking } = &result.report;
+    let ForgetReport {
+        index,
+        versions,
+        bytes,
+        files,
+        present,
+        copies,
+        blocking,
+        others,
+        snapshots,
+    } = &result.report;
     let noun = if *versions == 1 { "version" } else { "versions" };
     let what = format!("{versions} old {noun} ({}) of {name}", bytes_words(*bytes));
     let mut lines = vec![match index {
@@ -141,6 +210,8 @@ fn for_people(name: &str, result: &ForgetResult) -> String {
         Some(index) => format!("Forgot {what} at index {index}. This cannot be undone."),
     }];
     lines.extend(list("They are versions of:", files));
+    lines.extend(list("Other files had the same contents, and lose those versions too:", others));
+    lines.extend(list("Snapshots that can no longer be restored completely:", snapshots));
     lines.extend(list(
         "The present version stays. To remove it, replace or delete the file and run this again:",
         present,
@@ -150,6 +221,13 @@ fn for_people(name: &str, result: &ForgetResult) -> String {
         "NOT forgotten: old versions are still in the folder under other names. Replace or delete these, and run this again:",
         blocking,
     ));
+    if !result.left.is_empty() {
+        lines.push(
+            "NOT removed: copies outside the folder. A hook's are beside its --copy-to link:"
+                .to_owned(),
+        );
+        lines.extend(result.left.iter().map(|copy| format!("  {}", harmless(copy))));
+    }
     if index.is_none() && !result.nodes.is_empty() {
         lines.push("The versions that were forgotten earlier:".to_owned());
     }

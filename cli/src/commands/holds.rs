@@ -197,7 +197,7 @@ fn exemption(hold: &HoldReport) -> String {
 }
 
 /// All pages of the answer to a request that takes the number of files to skip.
-pub(super) fn all_paths(session: &Session, request: &str) -> Result<Vec<ReportedPath>, CliError> {
+pub(crate) fn all_paths(session: &Session, request: &str) -> Result<Vec<ReportedPath>, CliError> {
     let mut paths = Vec::new();
     loop {
         let page: PathPage =

@@ -1,12 +1,12 @@
 //! `pickbox snapshot`: creates, lists, deletes and schedules snapshots.
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::files::past::SnapshotList;
+use pickbox_admin::files::client::Client;
 use pickbox_admin::node::Freshness;
 use pickbox_store::snapshots::{NamedSnapshot, Schedule, SnapshotChange, SnapshotName};
 use serde::Serialize;
 
-use crate::client::ask::Output;
+use crate::client::ask::{Output, freshness};
 use crate::client::{Session, SharedFlags};
 use crate::commands::barriers::flush_first;
 use crate::commands::snapshot_bytes::{SnapshotHolders, await_copies, check_room, status_for};
@@ -50,7 +50,11 @@ struct CreateSnapshot {
 /// of a snapshot.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "list")]
-struct ListSnapshots {}
+struct ListSnapshots {
+    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    #[argh(switch)]
+    local: bool,
+}
 
 /// Delete a snapshot. Old versions that only this snapshot kept can then be removed from the history.
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -105,7 +109,7 @@ pub(crate) fn run(arguments: &SnapshotArguments, shared: &SharedFlags) -> Result
     let session = Session::open(shared, &[])?;
     match &arguments.action {
         SnapshotAction::Create(it) => create(&session, it, shared.output()),
-        SnapshotAction::List(_) => list(&session, shared.output()),
+        SnapshotAction::List(it) => list(&session, freshness(it.local), shared.output()),
         SnapshotAction::Delete(it) => delete(&session, &it.name, shared.output()),
         SnapshotAction::Schedule(it) => schedule(&session, it, shared.output()),
     }
@@ -113,10 +117,6 @@ pub(crate) fn run(arguments: &SnapshotArguments, shared: &SharedFlags) -> Result
 
 fn change(session: &Session, change: SnapshotChange) -> Result<u64, CliError> {
     Ok(session.client()?.ask(|client| client.change_snapshots(change))?.get())
-}
-
-fn fetch(session: &Session) -> Result<SnapshotList, CliError> {
-    session.client()?.ask(|client| client.snapshots(Freshness::Fresh))
 }
 
 fn create(session: &Session, arguments: &CreateSnapshot, output: Output) -> Result<Exit, CliError> {
@@ -161,7 +161,7 @@ fn schedule(
     if hourly.or(daily).is_some() {
         change(session, SnapshotChange::Schedule { hourly, daily })?;
     }
-    let schedule = fetch(session)?.schedule;
+    let schedule = session.client()?.read(Freshness::Fresh, Client::snapshots)?.schedule;
     match output {
         Output::Json => show_json(&schedule)?,
         Output::People => {
@@ -181,11 +181,17 @@ fn schedule_words(schedule: Schedule) -> String {
     format!("the schedule keeps the last {kept} snapshots")
 }
 
-fn list(session: &Session, output: Output) -> Result<Exit, CliError> {
-    let list = fetch(session)?;
+fn list(session: &Session, freshness: Freshness, output: Output) -> Result<Exit, CliError> {
+    let mut node = session.client()?;
+    let list = node.read(freshness, Client::snapshots)?;
+    // A node of 0.3.0 cannot tell.
+    let forgotten = node.client.forgotten_in_snapshots().unwrap_or_default();
     let report = list.snapshots.last().map(|newest| status_for(session, newest)).transpose()?;
     let listed = |snapshot| {
-        Some(ListedSnapshot { snapshot, holders: SnapshotHolders::of(report.as_ref()?, snapshot) })
+        Some(ListedSnapshot {
+            snapshot,
+            holders: SnapshotHolders::of(report.as_ref()?, snapshot, &forgotten),
+        })
     };
     let snapshots = list.snapshots.iter().filter_map(listed).collect();
     let list = ListedSnapshots { snapshots, schedule: list.schedule };

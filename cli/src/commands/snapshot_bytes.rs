@@ -10,7 +10,7 @@ use pickbox_admin::{Code, StatusReport};
 use pickbox_raft::clock;
 use pickbox_store::history_status::{HistoryStatus, SnapshotGap};
 use pickbox_store::name::RelPath;
-use pickbox_store::past::{At, Depth};
+use pickbox_store::past::{At, Depth, ForgottenFiles};
 use pickbox_store::record::Body;
 use pickbox_store::snapshots::{NamedSnapshot, SnapshotName};
 use serde::Serialize;
@@ -36,10 +36,16 @@ pub(super) struct SnapshotHolders {
     nodes: usize,
     /// Contents that no node has.
     lost: u64,
+    /// Files whose contents `pickbox forget` has removed.
+    forgotten: u64,
 }
 
 impl SnapshotHolders {
-    pub(super) fn of(report: &StatusReport, snapshot: &NamedSnapshot) -> Self {
+    pub(super) fn of(
+        report: &StatusReport,
+        snapshot: &NamedSnapshot,
+        forgotten: &[ForgottenFiles],
+    ) -> Self {
         let gaps =
             report.nodes.iter().filter_map(|node| Some((node, node.gap_of(snapshot.index.get())?)));
         let whole = gaps.clone().filter(|(_, gap)| gap.missing == 0);
@@ -47,6 +53,10 @@ impl SnapshotHolders {
             whole_on: whole.map(|(node, _)| node.node_id.clone()).collect(),
             nodes: report.nodes.len(),
             lost: gaps.map(|(_, gap)| gap.lost).min().unwrap_or_default(),
+            forgotten: forgotten
+                .iter()
+                .find(|it| it.index == snapshot.index)
+                .map_or(0, |it| it.files),
         }
     }
 
@@ -57,7 +67,12 @@ impl SnapshotHolders {
             1 => "  incomplete: 1 file is on no node".to_owned(),
             lost => format!("  incomplete: {lost} files are on no node"),
         };
-        format!("{}/{}{lost}", self.whole_on.len(), self.nodes)
+        let forgotten = match self.forgotten {
+            0 => String::new(),
+            1 => "  1 file was forgotten".to_owned(),
+            count => format!("  {count} files were forgotten"),
+        };
+        format!("{}/{}{lost}{forgotten}", self.whole_on.len(), self.nodes)
     }
 }
 

@@ -154,7 +154,7 @@ fn mirror_terms(dir: &str, session: &Session) -> Result<MirrorTerms, CliError> {
         let text = "The directory after --mirror is empty. For the whole folder, pass --mirror /.";
         return Err(CliError::Usage(text.to_owned()));
     }
-    Ok(MirrorTerms { directory: session.path(dir, Access::Change)? })
+    Ok(MirrorTerms { directory: session.path(dir, Access::Name)? })
 }
 
 /// The address, if no other host can reach it.

@@ -8,6 +8,7 @@ use pickbox_admin::client::Target;
 use pickbox_admin::node::{VersionReport, VersionState};
 use pickbox_admin::path_text::last_argument;
 use pickbox_store::contents::hasher::Hasher;
+use pickbox_store::files::Index;
 use serde::Deserialize;
 
 use crate::client::ask::{Output, ask_ok, freshness, parse, read_prefix};
@@ -149,8 +150,9 @@ pub(crate) fn cat(arguments: &CatArguments, shared: &SharedFlags) -> Result<Exit
     };
     let freshness = freshness(arguments.local);
     let session = Session::open(shared, &[word])?;
-    let version =
-        last_argument(&format!("{}@{index}", session.path(word, Access::Read(freshness))?));
+    let written = session.written(word, Access::Read(freshness))?;
+    let path = session.follow(&written, Access::ReadAt(Index::new(index), freshness))?.path;
+    let version = last_argument(&format!("{path}@{index}"));
     let (target, prefix) = (session.target(), read_prefix(freshness));
     let mut offset: u64 = 0;
     let mut hasher = Hasher::default();

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::rfc2822;
+use jiff::fmt::strtime::BrokenDownTime;
 use jiff::fmt::temporal::DateTimeParser;
-use jiff::tz::TimeZone;
+use jiff::tz::{Offset, TimeZone};
 use jiff::{Timestamp, Zoned};
 
 use crate::text::duration;
@@ -49,7 +50,9 @@ pub(crate) fn parse(text: &str) -> Result<u64, String> {
 fn before(text: &str, now: &Zoned) -> Result<u64, String> {
     let time = match age(text) {
         Some(age) => now.timestamp().checked_sub(age).ok(),
-        None => as_other_programs_print(text).or_else(|| on_the_clock(text, now)),
+        None => as_other_programs_print(text)
+            .or_else(|| on_the_clock(text, now))
+            .or_else(|| on_the_clock(&as_logs_print(text, now)?, now)),
     };
     let time = time.ok_or(FORMS)?;
     if time > now.timestamp() {
@@ -71,6 +74,36 @@ fn age(text: &str) -> Option<Duration> {
         "yesterday" => Some(Duration::from_hours(24)),
         _ => duration::with_units(text.strip_suffix(" ago").unwrap_or(text)),
     }
+}
+
+/// Rewrites a time that `date`, `journalctl` or a log of nginx prints, for [`on_the_clock`]. A day without a year is the
+/// last such day.
+fn as_logs_print(text: &str, now: &Zoned) -> Option<String> {
+    const FORMATS: [&str; 10] = [
+        "%a %b %e %T %Y",
+        "%a %b %e %I:%M:%S %p %Y",
+        "%a %e %b %T %Y",
+        "%a %e %b %Y %T",
+        "%a %e %b %Y %I:%M:%S %p",
+        "%a %F %T%.f",
+        "%d/%b/%Y:%T",
+        "%Y/%m/%d %T",
+        "%b %e %T%.f",
+        "%b %e %R",
+    ];
+    let text = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    let is_zone = |word: &&str| {
+        word.starts_with(['+', '-'])
+            || word.len() > 2 && word.bytes().all(|byte| byte.is_ascii_uppercase())
+    };
+    let (zone, rest): (Vec<_>, Vec<_>) = text.split_whitespace().partition(is_zone);
+    let mut fields =
+        FORMATS.iter().find_map(|format| BrokenDownTime::parse(format, rest.join(" ")).ok())?;
+    if fields.year().is_none() {
+        let is_ahead = (fields.month()?, fields.day()?) > (now.month(), now.day());
+        fields.set_year(Some(now.year() - i16::from(is_ahead))).ok()?;
+    }
+    Some(format!("{} {}", fields.to_datetime().ok()?.strftime("%F %T%.f"), zone.join(" ")))
 }
 
 /// A time with an offset, as RFC 3339, mail headers or `git log` write it.
@@ -126,6 +159,9 @@ fn time_zone(text: &str, now: &Zoned) -> Option<TimeZone> {
         "" => Some(now.time_zone().clone()),
         "Z" | "z" | "UTC" | "GMT" => Some(TimeZone::UTC),
         name if name == now.strftime("%Z").to_string() => Some(TimeZone::fixed(now.offset())),
+        name if let Some(offset) = offset_in_other_season(name, now) => {
+            Some(TimeZone::fixed(offset))
+        }
         // `UTC+2` is a POSIX rule, which counts westwards: hardly anybody would mean that.
         name if name.starts_with(['+', '-']) || name.contains('/') => {
             DateTimeParser::new().parse_time_zone(name).ok()
@@ -134,9 +170,16 @@ fn time_zone(text: &str, now: &Zoned) -> Option<TimeZone> {
     }
 }
 
+/// The offset that had this abbreviation before the clocks of this host were last changed.
+fn offset_in_other_season(name: &str, now: &Zoned) -> Option<Offset> {
+    let mut changes = now.time_zone().preceding(now.timestamp()).take(2);
+    changes.find(|change| change.abbreviation() == name).map(|change| change.offset())
+}
+
 pub(crate) fn ends_with_seconds(text: &str) -> bool {
     let (_, time, _) = split(text);
-    time.matches(':').count() == 2 && !time.contains(['.', ','])
+    // In a log of nginx, a colon follows the year too.
+    time.matches(':').count() >= 2 && !time.contains(['.', ','])
 }
 
 #[cfg(test)]
@@ -170,6 +213,19 @@ mod tests {
             ("2026-12-20 06:00 -05:00", noon),
             ("Sun, 20 Dec 2026 11:00:00 GMT", noon + 999),
             ("Sun Dec 20 13:00:00 2026 +0200", noon + 999),
+            ("Sun Dec 20 12:00:00 CET 2026", noon + 999),
+            ("Sun Dec 20 12:00:00 PM CET 2026", noon + 999),
+            ("Sun 20 Dec 2026 11:00:00 AM UTC", noon + 999),
+            ("Sun 20 Dec 08:00:00 -03 2026", noon + 999),
+            ("Sun Dec  6 12:00:00 CET 2026", noon - 14 * 24 * hour + 999),
+            ("Sat Oct 24 13:00:00 CEST 2026", noon - 57 * 24 * hour + 999),
+            ("Dec 20 12:00:00", noon + 999),
+            ("Dec 20 12:00:00.250000", noon + 250),
+            ("Dec 21 12:00", noon - 364 * 24 * hour),
+            ("Sun 2026-12-20 12:00:00 CET", noon + 999),
+            ("[20/Dec/2026:13:00:00 +0200]", noon + 999),
+            ("20/Dec/2026:11:00:00 +0000", noon + 999),
+            ("2026/12/20 12:00:00", noon + 999),
             ("12:00", noon),
             ("9:00", noon - 3 * hour),
             ("20:00+09:00", noon),
@@ -208,6 +264,8 @@ mod tests {
             "10:00 Mars/Olympus",
             "2026-12-20[Asia/Tokyo]",
             "last week 10:00",
+            "Mon Dec 20 12:00:00 CET 2026",
+            "Sun Dec 20 12:00:00 JST 2026",
         ] {
             assert_eq!(before(text, &now()), Err(FORMS.to_owned()), "{text}");
         }

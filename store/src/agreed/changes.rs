@@ -14,9 +14,10 @@ use crate::history_rows::{HistoryKey, PRUNE_ROWS_MAX};
 use crate::index::IndexError;
 use crate::index::change_rows::{self, erase_change, write_change};
 use crate::name::RelPath;
-use crate::op::{Op, Outcome};
-use crate::past::{ChangeHead, ChangeRow, PastRefusal};
+use crate::op::{Note, Op, Outcome};
+use crate::past::{ChangeDetails, ChangeHead, ChangeNote, ChangeRow, PastRefusal};
 use crate::record::{Body, FileId, Record};
+use crate::restoring::JobMark;
 use crate::snapshots::{SnapshotChange, SnapshotTime};
 
 /// The first and the last effect of an entry on each file, in the order of the first.
@@ -37,6 +38,36 @@ fn moves_directory(touch: &Touched) -> bool {
     touch.from.is_some() && touch.before.as_ref().is_some_and(|it| it.body == Body::Directory)
 }
 
+fn job_of(op: &Op) -> Option<JobMark> {
+    if let Op::Transact(asked) = op { asked.job() } else { None }
+}
+
+/// The note that each operation gives to a file that it creates or removes.
+fn notes_of(ops: &[Op]) -> Vec<Option<ChangeNote>> {
+    let mut is_existing = false;
+    let note = |op: &Op| match op {
+        Op::Note(Note::Existing(is_on)) => {
+            is_existing = *is_on;
+            None
+        }
+        Op::Create { .. } | Op::CreateApart { .. } => is_existing.then_some(ChangeNote::Existing),
+        Op::Untrack { .. } => Some(ChangeNote::Untracked),
+        _ => None,
+    };
+    ops.iter().map(note).collect()
+}
+
+fn details(first: &Touched, last: &Touched, notes: &[Option<ChangeNote>]) -> ChangeDetails {
+    let has =
+        |touch: &Touched, note| notes.get(touch.op).copied().flatten().filter(|it| *it == note);
+    let note = match (&first.before, &last.after) {
+        (None, _) => has(first, ChangeNote::Existing),
+        (_, None) => has(last, ChangeNote::Untracked),
+        _ => None,
+    };
+    ChangeDetails { note, copy_of: first.before.as_ref().and_then(|before| before.conflict_of) }
+}
+
 impl Namespace<'_, '_> {
     /// Writes a row for each file that the entry has changed.
     pub(super) fn record_changes(&mut self, ops: &[Op]) -> Result<(), IndexError> {
@@ -49,27 +80,39 @@ impl Namespace<'_, '_> {
         let former: Option<BTreeMap<_, _>> = touched.iter().any(moves_directory).then(|| {
             net.iter().filter_map(|(first, _)| Some((first.id, first.before.as_ref()?))).collect()
         });
-        let mut ordinal = 0;
+        let (node, index, wall_ms) =
+            (self.context.origin_name.clone(), self.context.index, self.context.wall_ms);
+        let head = |path| {
+            let key = HistoryKey { index, ordinal: 0 };
+            ChangeHead { key, node: node.clone(), wall_ms, from: None, path }
+        };
+        let (has_details, notes) = (self.context.level >= Level::UNTRACK, notes_of(ops));
+        let (mut rows, mut deleted) = (Vec::with_capacity(net.len()), Vec::new());
         for (first, last) in net {
             let (old, new) = self.paths(first, last, former.as_ref())?;
             let Some(path) = new.or_else(|| old.clone()) else { continue };
-            let head = ChangeHead {
-                key: HistoryKey { index: self.context.index, ordinal },
-                node: self.context.origin_name.clone(),
-                wall_ms: self.context.wall_ms,
-                from: old.filter(|old| *old != path),
-                path,
-            };
+            if let Some(before) = first.before.as_ref().filter(|it| it.body == Body::Directory)
+                && last.after.as_ref().is_none_or(|after| after.body != Body::Directory)
+            {
+                deleted.push((first.id, before.clone(), path.clone()));
+            }
+            let head = ChangeHead { from: old.filter(|old| *old != path), ..head(path) };
             let (before, after) = (first.before.clone(), last.after.clone());
             let (before, after) = (before.map(Into::into), after.map(Into::into));
-            let job =
-                if let Some(Op::Transact(asked)) = ops.get(last.op) { asked.job() } else { None };
-            let row = ChangeRow { head, file: first.id, before, after, job };
-            write_change(self.tables, self.state, &row)?;
-            self.state.past.newest_ms = self.context.wall_ms;
-            ordinal += 1;
+            let job = ops.get(last.op).and_then(job_of);
+            let more =
+                if has_details { details(first, last, &notes) } else { ChangeDetails::default() };
+            rows.push(ChangeRow { head, file: first.id, before, after, job, more });
         }
-        self.effects.past_rows += usize::try_from(ordinal).unwrap_or_default();
+        if has_details {
+            rows.extend(self.ended_times(deleted, ops.iter().find_map(job_of), head)?);
+        }
+        self.effects.past_rows += rows.len();
+        for (ordinal, mut row) in (0..).zip(rows) {
+            row.head.key.ordinal = ordinal;
+            write_change(self.tables, self.state, &row)?;
+            self.state.past.newest_ms = wall_ms;
+        }
         self.effects.touched = touched;
         Ok(())
     }

@@ -81,7 +81,9 @@ impl Namespace<'_, '_> {
     pub(super) fn next_version(&self, base: &VersionVector) -> VersionVector {
         let mark = match self.note {
             Some(Note::GitIndex(mark) | Note::Reftable(mark)) => Some(mark),
-            Some(Note::Backup(_) | Note::CopyOf(_) | Note::MovedIn) | None => None,
+            Some(Note::Backup(_) | Note::CopyOf(_) | Note::MovedIn | Note::Existing(_)) | None => {
+                None
+            }
         };
         base.bumped(self.context.origin, self.context.index).marked(mark)
     }

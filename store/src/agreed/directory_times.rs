@@ -1,16 +1,21 @@
 //! The modification times of directories, from [`Level::RULES`] on.
 //!
 //! A directory's time is no part of its version: setting it leaves `changed` as it is and is not listed among the
-//! touched records. Zero means that the time is not known.
+//! touched records. Zero means that the time is not known. From [`Level::UNTRACK`] on, the past has a row for each time
+//! that has ended.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::content::NANOS_MAX;
 use super::level::Level;
 use super::namespace::Namespace;
 use crate::index::IndexError;
+use crate::index::change_rows::last_time_change;
+use crate::name::RelPath;
 use crate::op::{Change, Op, Outcome, Parent};
-use crate::record::{Body, FileId};
+use crate::past::{ChangeDetails, ChangeHead, ChangeNote, ChangeRow, FileState};
+use crate::record::{Attributes, Body, FileId, Record};
+use crate::restoring::JobMark;
 use crate::time::Time;
 
 impl Namespace<'_, '_> {
@@ -31,7 +36,16 @@ impl Namespace<'_, '_> {
         Ok(if is_set { Outcome::Done(id) } else { Outcome::Nothing })
     }
 
-    /// Gives the time of the change to the directories that clients changed. No folder has a time for them.
+    /// Notes the time that a transaction wants for the directory at a path.
+    pub(super) fn give_time(&mut self, path: &RelPath, mtime: Time) -> Result<(), IndexError> {
+        if let Some(found) = self.entry_at(path)?.filter(|_| self.context.level >= Level::UNTRACK) {
+            self.given_times.push((found.id, Time { nanos: mtime.nanos.min(NANOS_MAX), ..mtime }));
+        }
+        Ok(())
+    }
+
+    /// Gives the time of the change to the directories that clients changed, unless they gave one. No folder has a time
+    /// for them.
     pub(super) fn time_directories_of_clients(
         &mut self,
         change: &Change,
@@ -50,10 +64,47 @@ impl Namespace<'_, '_> {
         }
         let secs = i64::try_from(self.context.wall_ms / 1_000).unwrap_or(i64::MAX);
         let nanos = u32::try_from(self.context.wall_ms % 1_000).unwrap_or_default() * 1_000_000;
-        for id in directories {
-            self.write_time(id, Time { secs, nanos })?;
+        let mut times: BTreeMap<_, _> =
+            directories.into_iter().map(|id| (id, Time { secs, nanos })).collect();
+        times.extend(std::mem::take(&mut self.given_times));
+        for (id, mtime) in times {
+            self.write_time(id, mtime)?;
         }
         Ok(())
+    }
+
+    /// The rows for the times that this entry has ended, by a change or by deleting their directories. `head` makes the
+    /// head for a path.
+    pub(super) fn ended_times(
+        &mut self,
+        deleted: Vec<(FileId, Record, RelPath)>,
+        job: Option<JobMark>,
+        head: impl Fn(RelPath) -> ChangeHead,
+    ) -> Result<Vec<ChangeRow>, IndexError> {
+        let mut ended: BTreeMap<_, _> =
+            deleted.into_iter().map(|(id, record, path)| (id, (record, path))).collect();
+        for (id, former) in self.effects.timed.clone() {
+            if id.index < self.context.index
+                && !ended.contains_key(&id)
+                && let Some(mut record) = self.record(id)?
+            {
+                let path = self.above(record.parent)?.path_below(&record.name);
+                record.attributes.mtime = former;
+                ended.insert(id, (record, path));
+            }
+        }
+        // A directory may have got another time just before it was deleted.
+        let first_times: BTreeMap<_, _> = self.effects.timed.iter().rev().copied().collect();
+        let mut rows = Vec::new();
+        for (file, (record, path)) in ended {
+            let mtime = first_times.get(&file).copied().unwrap_or(record.attributes.mtime);
+            let changed = last_time_change(&self.tables.change_keys, file)?.unwrap_or(file.index);
+            let attributes = Attributes { mtime, ..Attributes::default() };
+            let before = Some(FileState { attributes, changed, ..record.into() });
+            let more = ChangeDetails { note: Some(ChangeNote::DirectoryTime), copy_of: None };
+            rows.push(ChangeRow { head: head(path), file, before, after: None, job, more });
+        }
+        Ok(rows)
     }
 
     /// Returns false if there is no such directory. The folder itself has no record, so its time is local.

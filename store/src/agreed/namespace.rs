@@ -20,6 +20,7 @@ use crate::name::{Name, RelPath};
 use crate::op::{Change, Note, Op, Outcome, Refusal};
 use crate::record::{Body, FileId, Record};
 use crate::rules::{RuleChange, RuleRefusal, RuleSet};
+use crate::time::Time;
 
 use pickbox_raft::core::ids::NodeId;
 use redb::ReadableTable;
@@ -49,6 +50,8 @@ pub(crate) struct Namespace<'a, 't> {
     pub(super) op: usize,
     /// The note on the current operation.
     pub(super) note: Option<Note>,
+    /// The times that transactions give to directories.
+    pub(super) given_times: Vec<(FileId, Time)>,
     minted: u32,
 }
 
@@ -61,7 +64,19 @@ impl<'a, 't> Namespace<'a, 't> {
     ) -> Self {
         let (effects, waiting) = (Effects::default(), Vec::new());
         let minted = level::edition(context.level).map_or(0, |edition| edition.ordinal);
-        Self { tables, state, directories, context, effects, waiting, op: 0, note: None, minted }
+        let (op, note, given_times) = (0, None, Vec::new());
+        Self {
+            tables,
+            state,
+            directories,
+            context,
+            effects,
+            waiting,
+            op,
+            note,
+            given_times,
+            minted,
+        }
     }
 
     /// Applies all operations in order.

@@ -13,7 +13,7 @@ use crate::index::Index;
 use crate::name::RelPath;
 use crate::op::{Op, Outcome};
 use crate::past::{
-    At, ChangeOrder, ChangeQuery, ChangeRow, Depth, FileState, PastRefusal, TreeQuery,
+    At, ChangeOrder, ChangeQuery, ChangeRow, ChangeScope, Depth, FileState, PastRefusal, TreeQuery,
 };
 use crate::record::{Body, FileId};
 use crate::snapshots::SnapshotChange;
@@ -50,7 +50,7 @@ fn tree_at(index: &Index, at: LogIndex) -> Tree {
 fn changes(index: &Index, order: ChangeOrder) -> Vec<ChangeRow> {
     let (mut query, mut rows) = (ChangeQuery { order, ..ChangeQuery::default() }, Vec::new());
     loop {
-        let next = index.search_changes(&query, |row| {
+        let next = index.search_changes((&query, ChangeScope::Files), |row| {
             rows.push(row);
             ControlFlow::Break(())
         });
@@ -60,6 +60,8 @@ fn changes(index: &Index, order: ChangeOrder) -> Vec<ChangeRow> {
         }
     }
 }
+
+const CLOCK: crate::index::OwnClock<'_> = crate::index::OwnClock { node: "", now_ms: u64::MAX };
 
 fn create_snapshot(name: &str) -> Op {
     Op::Snapshot(SnapshotChange::Create { name: name.parse().unwrap(), is_copied: false })
@@ -146,14 +148,14 @@ fn a_snapshot_keeps_only_its_own_rows_and_gives_them_up_with_its_name() {
     let mut world = raised();
     world.put(1, "f", file("one"));
     let Outcome::SnapshotsChanged(at) = world.outcome(1, create_snapshot("s")) else { panic!() };
-    let moment = world.index.moment(&At::Index(at)).unwrap().unwrap();
+    let moment = world.index.moment(&At::Index(at), CLOCK).unwrap().unwrap();
     for text in ["two", "three", "four"] {
         world.put(1, "f", file(text));
     }
     let prune = Op::PruneChanges { before_wall_ms: u64::MAX, rows_max: u64::MAX };
     assert_eq!(world.outcome(1, prune.clone()), Outcome::Pruned(3));
     assert_eq!(world.index.entry_at(&rel("f"), at).unwrap().unwrap().state.body, file("one").body);
-    assert_eq!(world.index.moment(&At::Index(at)).unwrap().unwrap().wall_ms, moment.wall_ms);
+    assert_eq!(world.index.moment(&At::Index(at), CLOCK).unwrap().unwrap().wall_ms, moment.wall_ms);
     assert!(matches!(world.index.check_exact(at.next()), Err(PastRefusal::TooEarly(..))));
     world.outcome(1, delete_snapshot("s"));
     assert_eq!(world.outcome(1, prune), Outcome::Pruned(1));
@@ -168,12 +170,31 @@ fn a_time_means_the_last_change_up_to_it() {
     world.put(1, "f", file("one"));
     world.put(1, "f", file("two"));
     let times = changes(&world.index, ChangeOrder::OldestFirst).into_iter();
-    let index_at = |ms| world.index.moment(&At::Time(ms)).unwrap().map(|moment| moment.index);
+    let index_at =
+        |ms| world.index.moment(&At::Time(ms), CLOCK).unwrap().map(|moment| moment.index);
     for (before, row) in [begin, begin.next()].into_iter().zip(times) {
         assert_eq!(index_at(row.head.wall_ms), Ok(row.head.key.index));
         assert_eq!(index_at(row.head.wall_ms - 1), Ok(before));
     }
     assert!(matches!(index_at(0), Err(PastRefusal::TooEarly(index, _)) if index == begin));
+}
+
+#[test]
+fn where_clocks_differ_the_asked_node_decides() {
+    let mut world = raised();
+    let entries = [(1, 100_000), (1, 130_000), (2, 112_000)].map(|(node, ms)| {
+        world.next_ms = Some(ms);
+        world.put(node, &format!("f{ms}"), file("text"));
+        now(&world)
+    });
+    let index_at = |node, ms| {
+        let moment = world.index.moment(&At::Time(ms), crate::index::OwnClock { node, ..CLOCK });
+        moment.unwrap().map(|moment| moment.index)
+    };
+    assert_eq!(index_at("node1", 120_000), Ok(entries[0]));
+    assert_eq!(index_at("node2", 120_000), Ok(entries[2]));
+    assert_eq!(index_at("node3", 120_000), Err(PastRefusal::ClocksDiffer(entries[0], entries[2])));
+    assert_eq!(index_at("node3", 110_000), Ok(entries[0]));
 }
 
 #[test]

@@ -17,8 +17,9 @@ use crate::restoring::{FileData, StateHash};
 impl Namespace<'_, '_> {
     pub(super) fn transact(&mut self, asked: &Transaction<Incoming>) -> Result<Outcome, Stop> {
         let (touched, displaced) = (self.effects.touched.len(), self.effects.displaced.len());
-        let done = self.apply_steps(asked);
+        let (timed, done) = (self.given_times.len(), self.apply_steps(asked));
         if let Err(Stop::Refused(_) | Stop::Not(_)) = done {
+            self.given_times.truncate(timed);
             self.undo(touched, displaced)?;
         }
         done.map(|()| Outcome::Transacted)
@@ -63,6 +64,7 @@ impl Namespace<'_, '_> {
             }
             Step::Expect(path, state) => self.expect_state(path, *state),
             Step::Job(_) => Ok(()),
+            Step::DirectoryTime(path, mtime) => Ok(self.give_time(path, *mtime)?),
         }
     }
 

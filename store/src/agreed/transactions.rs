@@ -254,7 +254,9 @@ fn plainly(mut folder: Plain, asked: &Transaction<Incoming>, at: LogIndex) -> Op
                     _ => drop(folder.insert(path.clone(), (body, at))),
                 }
             }
-            Step::Attributes(..) | Step::Expect(..) | Step::Job(_) => panic!("not generated"),
+            Step::Attributes(..) | Step::Expect(..) | Step::Job(_) | Step::DirectoryTime(..) => {
+                panic!("not generated")
+            }
             Step::MakeDirectory(path) => parents(&mut folder, path, at)?,
             Step::Remove(path) => {
                 let mut above = path.split()?.0;

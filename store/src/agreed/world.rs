@@ -18,6 +18,8 @@ pub(crate) struct World {
     pub(crate) index: Index,
     pub(crate) log: Vec<Entry>,
     pub(crate) serials: std::collections::BTreeMap<u64, u64>,
+    /// The time of the next change, if it is not 1,000 times the last index.
+    pub(crate) next_ms: Option<u64>,
 }
 
 impl World {
@@ -26,7 +28,7 @@ impl World {
     }
 
     pub(crate) fn over(index: Index) -> Self {
-        Self { index, log: Vec::new(), serials: [].into() }
+        Self { index, log: Vec::new(), serials: [].into(), next_ms: None }
     }
 
     pub(crate) fn entry(&self, content: Content) -> Entry {
@@ -59,7 +61,7 @@ impl World {
     fn next(&mut self, node: u64, ops: Vec<Op>) -> Content {
         let serial = self.serials[&node] + 1;
         self.serials.insert(node, serial);
-        let wall_ms = self.index.position().index.get() * 1000;
+        let wall_ms = self.next_ms.take().unwrap_or(self.index.position().index.get() * 1000);
         let bytes = payload::encode(&Change { wall_ms, ops }, Level::FIRST).unwrap();
         proposal(node, serial, Payload::Data(bytes))
     }

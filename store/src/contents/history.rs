@@ -29,8 +29,10 @@ use self::room::Removable;
 use super::staging::hash_file;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::folder::{Dir, File, FolderError, Kind, Properties, Space, Stat};
+use crate::index::{Claims, IndexError, Reader};
 use crate::name::Name;
 use crate::owner::Ids;
+use crate::snapshots::NamedSnapshot;
 use crate::time::Time;
 
 pub use self::pack_format::reread_pack;
@@ -74,6 +76,8 @@ struct Usage {
     /// Whether the committed index has all entries that the former run applied.
     is_caught_up: bool,
     limit: Allowance,
+    /// The snapshots that are being deleted, and pin nothing any more.
+    ending: Vec<NamedSnapshot>,
     /// The bytes that the admin allows unpinned versions.
     size: Option<u64>,
     /// The space that young versions were last found to take beside the share.
@@ -158,6 +162,7 @@ impl HistoryStore {
             spared: None,
             is_caught_up: false,
             limit: Allowance::ALL,
+            ending: Vec::new(),
             size: None,
             borrowed: HistorySize::default(),
             wanted: 0,
@@ -280,6 +285,18 @@ impl HistoryStore {
     pub(crate) fn request_recount(&self) {
         self.usage().needs_recount = true;
         self.request_trim();
+    }
+
+    /// Lets go of what only these snapshots pin, before their deletion is applied. An empty list ends that.
+    pub(crate) fn disregard(&self, ending: Vec<NamedSnapshot>) {
+        self.usage().ending = ending;
+        self.request_recount();
+    }
+
+    /// What the committed index needs of the history.
+    pub(crate) fn claims(&self, index: &Reader) -> Result<Claims, IndexError> {
+        let ending = self.usage().ending.clone();
+        Ok(index.claims()?.without(&ending))
     }
 
     /// Whether objects wait for [`Self::settle`].
@@ -409,6 +426,18 @@ impl HistoryStore {
         let HistorySize { objects, bytes } = usage.limit.versions;
         let with_it = usage.unpinned().plus(HistorySize::one(whole_blocks(size)));
         with_it.is_within(HistorySize { objects: objects / 2, bytes: bytes / 2 })
+    }
+
+    /// Whether a version of this size fits without pushing out another one.
+    pub(crate) fn has_room_for_version(&self, size: u64) -> bool {
+        let usage = self.usage();
+        usage.unpinned().plus(HistorySize::one(whole_blocks(size))).is_within(usage.limit.versions)
+    }
+
+    /// The same for a copy in the packs.
+    pub(crate) fn has_room_in_packs(&self, size: u64) -> bool {
+        let limit = self.usage().limit.packed_bytes;
+        self.packed_bytes().saturating_add(size) <= limit
     }
 
     /// Makes a test independent of how full its disk is.

@@ -38,11 +38,10 @@ impl Engine {
 
     /// Takes a message while the disk is full: requests are answered and the status and decisions of other nodes are
     /// read. Other messages are dropped, because their senders repeat them.
-    pub(in crate::engine) fn peer_question(
-        &mut self,
-        from: NodeId,
-        bytes: &[u8],
-    ) -> Result<(), Fatal> {
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub fn peer_question(&mut self, from: NodeId, bytes: &[u8]) -> Result<(), Fatal> {
         match PeerMessage::read(bytes) {
             Ok(
                 PeerMessage::Ask { .. }

@@ -133,7 +133,9 @@ impl Engine {
         &mut self,
         send: impl FnOnce(&mut Self) -> Result<(), Fatal>,
     ) -> Result<(), Fatal> {
-        if self.is_short_of_space() {
+        let is_full = self.is_short_of_space();
+        self.ending_turn()?;
+        if is_full {
             self.refuse_writes_without_space();
             self.give_up_reads(&Answer::NoSpace);
             self.give_up_flushes(&Answer::NoSpace);
@@ -460,6 +462,7 @@ impl Engine {
             self.scrubs.deadline(),
             self.forgetting_deadline(),
             self.keeping_deadline(),
+            self.ending.deadline(),
         ];
         all.into_iter().flatten().min()
     }

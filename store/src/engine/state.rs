@@ -18,6 +18,7 @@ use crate::engine::keeping::Keeping;
 use crate::engine::lifecycle::{Lifecycle, StartPhase};
 use crate::engine::order::Order;
 use crate::engine::outbound::{Contents, Outbound};
+use crate::engine::past::ending::EndingSnapshots;
 use crate::engine::pending::Pending;
 use crate::engine::ports::Outgoing;
 use crate::engine::rows::Rows;
@@ -47,6 +48,7 @@ pub struct Engine {
     pub(super) inbound: Inbound,
     pub(super) contents: Contents,
     pub(super) keeping: Keeping,
+    pub(super) ending: EndingSnapshots,
     pub(super) lifecycle: Lifecycle,
     pub(super) databases: Databases,
     pub(super) scrubs: Scrubs,

@@ -17,7 +17,7 @@ use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
 use crate::name::RelPath;
 use crate::past::PinnedContent;
 use crate::record::Body;
-use crate::snapshots::SnapshotSet;
+use crate::snapshots::{NamedSnapshot, SnapshotSet};
 
 /// Current files, pins and rows that are looked at for one content.
 const HOLDERS_MAX: usize = 256;
@@ -75,6 +75,15 @@ impl Reader {
 }
 
 impl Claims {
+    /// The same claims as if these snapshots were deleted.
+    pub(crate) fn without(mut self, ending: &[NamedSnapshot]) -> Self {
+        if let Some(tables) = self.0.as_mut().filter(|_| !ending.is_empty()) {
+            tables.snapshots = Arc::new(tables.snapshots.without(|it| ending.contains(it)));
+            tables.copied = tables.snapshots.newest_copied();
+        }
+        self
+    }
+
     /// Whether no version that knows snapshots has committed to the index yet.
     pub(crate) fn predates_snapshots(&self) -> bool {
         self.0.is_none()

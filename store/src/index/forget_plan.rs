@@ -8,15 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use redb::ReadableTable;
 
 use super::Index;
-use super::change_rows::{self, BY_PIN, directory_prefix, place_prefix, row_key};
+use super::change_rows::{
+    self, BY_PIN, directory_prefix, pin_prefix, place_prefix, row_key, winner_prefix,
+};
 use super::error::IndexError;
 use super::tables;
+use crate::agreed::level::Level;
 use crate::content_id::ContentId;
 use crate::forget::{FORGET_NAMED_MAX, ForgetReport, NamedFiles};
-use crate::history_rows::{HistoryFilter, HistoryRow};
+use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
 use crate::name::RelPath;
-use crate::past::ChangeRow;
+use crate::past::{ChangeRow, ForgottenFiles};
 use crate::record::{Body, FileId};
+use crate::snapshots::NamedSnapshot;
 
 /// Rows of one file that are read at a time.
 const PAGE_ROWS: usize = 1_024;
@@ -33,6 +37,8 @@ pub struct ForgetPlan {
     pub(super) contents: BTreeMap<ContentId, u64>,
     /// The number of files and directories that it concerns.
     pub files: usize,
+    /// Those files.
+    concerned: BTreeSet<FileId>,
     /// The description for people.
     pub report: ForgetReport,
 }
@@ -63,6 +69,11 @@ fn wide(count: usize) -> u64 {
     u64::try_from(count).unwrap_or(u64::MAX)
 }
 
+fn named(all: &BTreeSet<impl ToString>) -> NamedFiles {
+    let first = all.iter().take(FORGET_NAMED_MAX).map(ToString::to_string);
+    NamedFiles { count: wide(all.len()), paths: first.collect() }
+}
+
 impl Index {
     /// What forgetting a path does; `None` if no file was ever there, as far as the past reaches.
     ///
@@ -81,6 +92,12 @@ impl Index {
         for copy in self.copies(None, usize::MAX)? {
             let original = self.uncached_record(copy)?.and_then(|record| record.conflict_of);
             found.files.extend(original.filter(|it| found.files.contains(it)).map(|_| copy));
+        }
+        for winner in found.files.clone().into_iter().filter(|_| self.level() >= Level::UNTRACK) {
+            self.each_change(&winner_prefix(winner), |row| {
+                found.files.insert(row.file);
+                found.add_ended(&row);
+            })?;
         }
         for file in found.files.clone() {
             let mut after = None;
@@ -138,8 +155,14 @@ impl Index {
     fn find_by_former_paths(&self, path: &RelPath, found: &mut Findings) -> Result<(), IndexError> {
         let agreed = self.agreed()?;
         let ends: &[&[u8]] = if path.is_root() { &[b""] } else { &[b"\0", b"/", b".conflict-"] };
-        for end in ends {
-            let prefix = [b"p".as_slice(), path.as_bytes(), *end].concat();
+        let mut starts: Vec<_> = ends.iter().map(|end| [path.as_bytes(), *end].concat()).collect();
+        // Changes from before level 9 do not say of which file a hidden copy was.
+        if let Some((parent, name)) = path.split().filter(|_| self.level() >= Level::UNTRACK) {
+            let slash: &[u8] = if parent.is_root() { b"" } else { b"/" };
+            starts.push([parent.as_bytes(), slash, b".", name.as_bytes(), b".conflict-"].concat());
+        }
+        for start in starts {
+            let prefix = [b"p".as_slice(), &start].concat();
             for key in agreed.history_keys.range::<&[u8]>(prefix.as_slice()..)? {
                 let (key, _) = key?;
                 if !key.value().starts_with(&prefix) {
@@ -199,17 +222,68 @@ impl Index {
             }
             blocking.extend(others);
         }
-        let first = paths.iter().take(FORGET_NAMED_MAX).map(ToString::to_string);
         plan.report = ForgetReport {
             index: None,
             versions: wide(plan.contents.len()),
             bytes: plan.contents.values().copied().fold(0, u64::saturating_add),
-            files: NamedFiles { count: wide(paths.len()), paths: first.collect() },
+            files: named(&paths),
             present: self.named_files(&present)?,
             copies: self.named_files(&copies)?,
             blocking: self.named_files(&blocking)?,
+            ..ForgetReport::default()
         };
-        Ok(plan)
+        Ok(ForgetPlan { concerned: files, ..plan })
+    }
+
+    /// Completes the report of a plan with the other files and the snapshots that lose a version.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn with_side_effects(&self, plan: ForgetPlan) -> Result<ForgetReport, IndexError> {
+        let (mut others, mut snapshots) = (BTreeSet::new(), BTreeSet::new());
+        let is_other = |file: &FileId| !plan.concerned.contains(file);
+        for content in plan.contents.keys() {
+            if self.is_forgotten(*content)? {
+                continue;
+            }
+            let rows = self.newest_history(&HistoryFilter::Content(*content), PAGE_ROWS)?;
+            others.extend(rows.into_iter().filter(|row| is_other(&row.file)).map(|row| row.path));
+            self.each_change(&pin_prefix(*content), |row| {
+                let holders = self.snapshots_with(&row);
+                snapshots.extend(holders.iter().map(|snapshot| snapshot.name.clone()));
+                if !holders.is_empty() && is_other(&row.file) {
+                    others.insert(row.head.from.unwrap_or(row.head.path));
+                }
+            })?;
+        }
+        Ok(ForgetReport { others: named(&others), snapshots: named(&snapshots), ..plan.report })
+    }
+
+    /// The snapshots from which contents were forgotten.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn forgotten_in_snapshots(&self) -> Result<Vec<ForgottenFiles>, IndexError> {
+        let (mut counts, mut seen) = (BTreeMap::new(), BTreeSet::new());
+        let limit = if self.snapshots().all().is_empty() { 0 } else { SEARCHED_FILES_MAX };
+        for forgotten in self.forgotten(HistoryKey::default(), limit)? {
+            if seen.insert(forgotten.content) && self.is_forgotten(forgotten.content)? {
+                self.each_change(&pin_prefix(forgotten.content), |row| {
+                    let indices: BTreeSet<_> =
+                        self.snapshots_with(&row).iter().map(|it| it.index).collect();
+                    for index in indices {
+                        *counts.entry(index).or_default() += 1;
+                    }
+                })?;
+            }
+        }
+        Ok(counts.into_iter().map(|(index, files)| ForgottenFiles { index, files }).collect())
+    }
+
+    /// The snapshots that have the state which a row ends.
+    fn snapshots_with(&self, row: &ChangeRow) -> &[NamedSnapshot] {
+        let until = row.head.key.index;
+        self.snapshots().within(row.before.as_ref().map_or(until, |before| before.changed)..until)
     }
 
     fn named_files(&self, files: &BTreeSet<FileId>) -> Result<NamedFiles, IndexError> {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use pickbox_raft::core::ids::LogPosition;
 use redb::{ReadableTable, ReadableTableMetadata};
 
-use super::change_rows::write_change;
+use super::change_rows::{self, write_change};
 use super::error::IndexError;
 use super::forgotten::{ForgottenRow, write_forgotten};
 use super::once_keys::{taken_key, write_key};
@@ -23,7 +23,6 @@ use crate::agreed::level::Level;
 use crate::agreed::{write_history, write_row};
 use crate::history_rows::HistoryRow;
 use crate::once::TakenKey;
-use crate::past::ChangeRow;
 use crate::record::{FileId, Record};
 
 /// Why a page or a state was refused: fetch it again, perhaps from another node.
@@ -250,11 +249,14 @@ impl Importer {
                 write_key(tables, &row)?;
             }
             (Row::Change(bytes), Some(head)) => {
-                let row: ChangeRow = parse(bytes, "a change")?;
+                let row =
+                    change_rows::decode(bytes).map_err(|_| ImportError::Damaged("a change"))?;
                 validate::check_change(head, &row)?;
                 if tables.changes.get(row.head.key.to_bytes().as_slice())?.is_some() {
                     return Err(ImportError::Damaged("duplicate change"));
                 }
+                // The level decides which keys a row gets.
+                self.sum.level = head.level;
                 write_change(tables, &mut self.sum, &row)?;
             }
             _ => {

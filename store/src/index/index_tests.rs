@@ -366,10 +366,10 @@ fn the_format_of_the_rows_goes_with_the_level() {
     let mut world = World::over(Index::open(&path).unwrap());
     let before = world.put(1, "before", file("text"));
     world.index.checkpoint().unwrap();
-    let World { index, log, serials } = world;
+    let World { index, log, serials, next_ms } = world;
     drop(index);
     assert_eq!((format(), before.ordinal), (8, 0));
-    let mut world = World { index: Index::open(&path).unwrap(), log, serials };
+    let mut world = World { index: Index::open(&path).unwrap(), log, serials, next_ms };
     assert_eq!(world.outcome(1, Op::Raise(level::TEST_LEVEL)), Outcome::Raised);
     let raised = world.index.position().index;
     let after = world.put(1, "after", file("text"));

@@ -6,18 +6,19 @@ use pickbox_raft::core::ids::Index as LogIndex;
 use redb::ReadableTable;
 
 use super::Index;
-use super::change_rows::{self, BY_TIME, end_of, row_key, time_prefix};
+use super::change_rows::{self, BY_JOB, row_key};
 use super::error::IndexError;
-use super::tables;
+use super::past_times::OwnClock;
 use crate::agreed::level::Level;
 use crate::history_rows::HistoryKey;
 use crate::past::{
-    At, ChangeHead, ChangeOrder, ChangeQuery, ChangeRow, Moment, PastExtent, PastRefusal,
+    At, ChangeHead, ChangeOrder, ChangeQuery, ChangeRow, ChangeScope, Moment, PastExtent,
+    PastRefusal,
 };
 use crate::snapshots::{SnapshotRefusal, SnapshotSet};
 
 /// Most rows that one search looks at, so that it delays edits by a few milliseconds at most.
-const LOOKED_MAX: usize = 8_000;
+pub(super) const LOOKED_MAX: usize = 8_000;
 
 /// The key that sorts after all rows of an entry.
 fn end_of_entry(index: LogIndex) -> HistoryKey {
@@ -62,12 +63,16 @@ impl Index {
     ///
     /// # Errors
     /// When the database fails.
-    pub fn moment(&self, at: &At) -> Result<Result<Moment, PastRefusal>, IndexError> {
+    pub fn moment(
+        &self,
+        at: &At,
+        clock: OwnClock<'_>,
+    ) -> Result<Result<Moment, PastRefusal>, IndexError> {
         let index = match (at, self.past()) {
             (At::Now, _) => Ok(self.position().index),
             (At::Index(index), _) => self.check_exact(*index).map(|()| *index),
             (_, None) => Err(PastRefusal::NeedsUpgrade),
-            (At::Time(wall_ms), Some(past)) => self.index_at(past, *wall_ms)?,
+            (At::Time(wall_ms), Some(past)) => self.index_at(past, *wall_ms, clock)?,
             (At::Snapshot(name), Some(_)) => {
                 let unknown = || PastRefusal::Snapshot(SnapshotRefusal::Unknown(name.clone()));
                 self.snapshots().named(name).map(|snapshot| snapshot.index).ok_or_else(unknown)
@@ -81,23 +86,6 @@ impl Index {
             .past()
             .map_or((self.position().index, 0), |past| (past.exact_since(), past.exact_since_ms));
         Ok(Ok(Moment { index, wall_ms: self.time_of(index)?, exact_since, exact_since_ms }))
-    }
-
-    /// The entry with the latest time that is not after `wall_ms`. Entries from a clock that was far off sort far away,
-    /// and so do not disturb the search.
-    fn index_at(
-        &self,
-        past: &PastExtent,
-        wall_ms: u64,
-    ) -> Result<Result<LogIndex, PastRefusal>, IndexError> {
-        let end = end_of(&time_prefix(wall_ms));
-        let last = self.agreed()?.change_keys.range::<&[u8]>(BY_TIME..end.as_slice())?.next_back();
-        let last = last.map(|row| row_key(row?.0.value())).transpose()?;
-        Ok(match last.map(|key| key.index).filter(|index| *index >= past.exact_since()) {
-            Some(index) => Ok(index),
-            None if wall_ms >= past.exact_since_ms => Ok(past.exact_since()),
-            None => Err(PastRefusal::TooEarly(past.exact_since(), past.exact_since_ms)),
-        })
     }
 
     /// The time of the last change up to an index at which the tree is exact.
@@ -126,14 +114,14 @@ impl Index {
         Ok(oldest.first().map(|row| row.head.wall_ms))
     }
 
-    /// Gives the changes that a query selects to `take`, until that breaks or enough rows were looked at. Returns the
+    /// Gives the changes that a query and a scope select to `take`, until that breaks or enough rows were looked at. Returns the
     /// key after which to go on, or `None` at the end.
     ///
     /// # Errors
     /// When the database fails.
     pub fn search_changes(
         &self,
-        query: &ChangeQuery,
+        (query, scope): (&ChangeQuery, ChangeScope),
         mut take: impl FnMut(ChangeRow) -> ControlFlow<()>,
     ) -> Result<Option<HistoryKey>, IndexError> {
         let since = query.since.unwrap_or_default().max(self.state.past.exact_since());
@@ -147,21 +135,39 @@ impl Index {
         if start >= end {
             return Ok(None);
         }
-        let (start, end) = (start.to_bytes(), end.to_bytes());
+        let agreed = self.agreed()?;
+        let has_keys = scope == ChangeScope::Jobs && self.level() >= Level::UNTRACK;
+        let prefix = if has_keys { BY_JOB } else { b"" };
+        let [start, end] = [start, end].map(|key| [prefix, &key.to_bytes()].concat());
         let range = (Bound::Excluded(start.as_slice()), Bound::Excluded(end.as_slice()));
-        let mut rows = self.agreed()?.changes.range::<&[u8]>(range)?;
-        let mut last = None;
+        let mut rows: Box<dyn DoubleEndedIterator<Item = Result<_, IndexError>>> = if has_keys {
+            Box::new(agreed.change_keys.range::<&[u8]>(range)?.map(|key| {
+                let row = agreed.changes.get(row_key(key?.0.value())?.to_bytes().as_slice())?;
+                row.ok_or(IndexError::Corrupt("a key refers to a missing change"))
+            }))
+        } else {
+            Box::new(agreed.changes.range::<&[u8]>(range)?.map(|row| Ok(row?.1)))
+        };
+        let (mut last, mut last_job) = (None, None);
         for _ in 0..LOOKED_MAX {
             let row = match query.order {
                 ChangeOrder::OldestFirst => rows.next(),
                 ChangeOrder::NewestFirst => rows.next_back(),
             };
-            let Some((_, bytes)) = row.transpose()? else { return Ok(None) };
+            let Some(bytes) = row.transpose()? else { return Ok(None) };
             let head = head_of(bytes.value())?;
             last = Some(head.key);
             if head.concerns(&query.path) && query.node.as_ref().is_none_or(|it| *it == head.node) {
-                let row: ChangeRow = tables::decode(bytes.value(), "a change")?;
-                if row.is_visible() && take(row).is_break() {
+                let row = change_rows::decode(bytes.value())?;
+                let is_wanted = match scope {
+                    _ if row.is_time() => scope == ChangeScope::WithTimes,
+                    ChangeScope::Files | ChangeScope::WithTimes => row.is_visible(),
+                    ChangeScope::Jobs => {
+                        let job = Some((head.key.index, row.job));
+                        row.job.is_some() && std::mem::replace(&mut last_job, job) != job
+                    }
+                };
+                if is_wanted && take(row).is_break() {
                     break;
                 }
             }

@@ -8,14 +8,18 @@ use pickbox_raft::core::ids::Index as LogIndex;
 use redb::ReadableTable;
 
 use super::Index;
-use super::change_rows::{self, directory_prefix, end_of, place_prefix, row_key};
+use super::change_rows::{
+    self, directory_prefix, directory_time_prefix, end_of, place_prefix, row_key,
+};
 use super::error::IndexError;
 use super::tables;
+use crate::agreed::level::Level;
 use crate::agreed::tree;
 use crate::history_rows::HistoryKey;
 use crate::name::{Name, PATH_BYTES_MAX, RelPath};
-use crate::past::{Depth, FileState, TreeQuery};
+use crate::past::{ChangeRow, Depth, FileState, TreeQuery};
 use crate::record::{Body, FileId};
+use crate::time::Time;
 
 /// Most names that one page looks at. Names that a directory had only at other times count too.
 const LOOKED_MAX: usize = 4_000;
@@ -72,6 +76,32 @@ impl Index {
         Ok(found)
     }
 
+    /// The time that a directory had just after an entry; zero if the cluster does not record such times.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn directory_time_at(&self, id: FileId, index: LogIndex) -> Result<Time, IndexError> {
+        if self.level() < Level::UNTRACK {
+            return Ok(Time::default());
+        }
+        let attributes = match self.first_ended(&directory_time_prefix(id), index)? {
+            Some(row) => row.before.map(|before| before.attributes),
+            None => tables::record(&self.agreed()?.records, id)?.map(|record| record.attributes),
+        };
+        Ok(attributes.map(|it| it.mtime).unwrap_or_default())
+    }
+
+    /// The first row after an entry among those whose keys have this prefix. Their states follow one another, so only
+    /// this one can span the entry.
+    fn first_ended(&self, prefix: &[u8], index: LogIndex) -> Result<Option<ChangeRow>, IndexError> {
+        let (agreed, start) = (self.agreed()?, HistoryKey { index, ordinal: u32::MAX }.to_bytes());
+        let (start, end) = ([prefix, &start].concat(), end_of(prefix));
+        let first = agreed.change_keys.range::<&[u8]>(start.as_slice()..end.as_slice())?.next();
+        first
+            .map(|key| change_rows::referenced(&agreed.changes, row_key(key?.0.value())?))
+            .transpose()
+    }
+
     /// What a directory had under a name at an index. `present` is what it has there now.
     fn child_at(
         &self,
@@ -91,13 +121,9 @@ impl Index {
         {
             return Ok(Some(unchanged));
         }
-        // The states of a place follow one another, so only the first that ended after the index can span it.
-        let prefix = place_prefix(directory, name);
-        let start = HistoryKey { index, ordinal: u32::MAX }.to_bytes();
-        let (start, end) = ([prefix.as_slice(), &start].concat(), end_of(&prefix));
-        let first = agreed.change_keys.range::<&[u8]>(start.as_slice()..end.as_slice())?.next();
-        let Some((key, _)) = first.transpose()? else { return Ok(None) };
-        let row = change_rows::referenced(&agreed.changes, row_key(key.value())?)?;
+        let Some(row) = self.first_ended(&place_prefix(directory, name), index)? else {
+            return Ok(None);
+        };
         Ok(row.before.and_then(|before| found(row.file, before)))
     }
 

@@ -16,7 +16,7 @@ use super::tables::{self, Tables};
 use crate::agreed::level::Level;
 use crate::agreed::{LOSING_LINES_MAX, is_normalized};
 use crate::history_rows::HistoryRow;
-use crate::past::ChangeRow;
+use crate::past::{ChangeDetails, ChangeRow};
 use crate::record::{Body, FileId, Record};
 
 /// What a page adds to a row: its kind, its id and its length.
@@ -75,6 +75,8 @@ pub(super) fn check_history(head: &State, row: &HistoryRow) -> Result<(), Import
 pub(super) fn check_change(head: &State, row: &ChangeRow) -> Result<(), ImportError> {
     require(head.level >= Level::RULES, "a change at a level that records none")?;
     require(row.head.key.index <= head.position.index, "a change newer than the state")?;
+    let is_plain = row.more == ChangeDetails::default();
+    require(is_plain || head.level >= Level::UNTRACK, "a change with details of a later level")?;
     for state in row.before.iter().chain(&row.after) {
         let is_sound = is_normalized(&state.body, &state.attributes, head.level);
         require(is_sound, "a link, a mode or a time")?;

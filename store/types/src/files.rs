@@ -187,6 +187,8 @@ pub enum Step<Content = Source> {
     Expect(RelPath, Option<StateHash>),
     /// Changes nothing. As the first step, it marks the changes of the transaction in the past.
     Job(JobMark),
+    /// Gives a directory this time, after all other steps. It does nothing if no directory is there. From level 9 on.
+    DirectoryTime(RelPath, Time),
 }
 
 /// The path of a step that has none.
@@ -204,6 +206,7 @@ impl<Content> Transaction<Content> {
             Step::Attributes(path, attributes) => Step::Attributes(path, attributes),
             Step::Expect(path, state) => Step::Expect(path, state),
             Step::Job(mark) => Step::Job(mark),
+            Step::DirectoryTime(path, mtime) => Step::DirectoryTime(path, mtime),
         });
         Transaction { checks, steps: steps.collect(), tokens }
     }
@@ -217,10 +220,14 @@ impl<Content> Transaction<Content> {
     /// The lowest level that knows all its steps.
     #[must_use]
     pub fn level(&self) -> Level {
-        let is_new = |step: &Step<Content>| {
-            matches!(step, Step::Attributes(..) | Step::Expect(..) | Step::Job(_))
+        let level = |step: &Step<Content>| match step {
+            Step::DirectoryTime(..) => Level::UNTRACK,
+            Step::Attributes(..) | Step::Expect(..) | Step::Job(_) => Level::RULES,
+            Step::Put { .. } | Step::MakeDirectory(_) | Step::Remove(_) | Step::Rename(..) => {
+                Level::FIRST
+            }
         };
-        if self.steps.iter().any(is_new) { Level::RULES } else { Level::FIRST }
+        self.steps.iter().map(level).max().unwrap_or(Level::FIRST)
     }
 
     /// The contents of the files that it writes.
@@ -241,16 +248,17 @@ impl<Content> Step<Content> {
             | Self::MakeDirectory(path)
             | Self::Remove(path)
             | Self::Attributes(path, _)
+            | Self::DirectoryTime(path, _)
             | Self::Expect(path, _) => path,
             Self::Rename(_, to) => to,
             Self::Job(_) => &NO_PATH,
         }
     }
 
-    /// All paths that it changes.
+    /// All paths that it changes. The time of a directory does not count.
     pub fn paths(&self) -> impl Iterator<Item = &RelPath> {
         let from = if let Self::Rename(from, _) = self { Some(from) } else { None };
-        let changes = !matches!(self, Self::Expect(..) | Self::Job(_));
+        let changes = !matches!(self, Self::Expect(..) | Self::Job(_) | Self::DirectoryTime(..));
         from.into_iter().chain(changes.then(|| self.target()))
     }
 }

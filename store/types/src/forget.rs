@@ -40,6 +40,12 @@ pub struct ForgetReport {
     pub copies: NamedFiles,
     /// Other files whose present content is one of the old versions. Such a version is not forgotten.
     pub blocking: NamedFiles,
+    /// Other files that had one of the old contents too, and lose that version.
+    #[serde(default)]
+    pub others: NamedFiles,
+    /// The snapshots that lose a version, of any of these files.
+    #[serde(default)]
+    pub snapshots: NamedFiles,
 }
 
 /// How far a node is with removing forgotten versions from its disk.

@@ -29,7 +29,8 @@ impl Level {
     pub const LISTS: Self = Self(7);
     /// The log has rules by pattern, and conflict copies get names that do no damage.
     pub const RULES: Self = Self(8);
-    /// Ignored files leave the tree, and the rules have the keys `hold` and `follow`.
+    /// Ignored files leave the tree, the rules have the keys `hold` and `follow`, and the past has the times of
+    /// directories.
     pub const UNTRACK: Self = Self(9);
 
     /// The level after this one.

@@ -283,6 +283,9 @@ pub enum Note {
     CopyOf(FileId),
     /// The new directory came to its place by a rename: from outside the folder, or before it was proposed.
     MovedIn,
+    /// Whether the files that the rest of the change creates were in the folder before it was replicated. Unlike the
+    /// other notes, it holds until the next one of its kind.
+    Existing(bool),
 }
 
 impl Op {
@@ -292,7 +295,7 @@ impl Op {
         match self {
             Self::Raise(to) => *to,
             Self::Rule(change) => change.level(),
-            Self::Untrack { .. } | Self::Note(Note::MovedIn) => Level::UNTRACK,
+            Self::Untrack { .. } | Self::Note(Note::MovedIn | Note::Existing(_)) => Level::UNTRACK,
             Self::KeepIgnored { .. }
             | Self::Note(_)
             | Self::Snapshot(_)
@@ -304,7 +307,9 @@ impl Op {
             | Self::CreateApart { .. }
             | Self::CopyEdit { .. }
             | Self::DirectoryTime { .. } => Level::RULES,
-            Self::Transact(transaction) if transaction.level() == Level::RULES => Level::RULES,
+            Self::Transact(transaction) if transaction.level() >= Level::RULES => {
+                transaction.level()
+            }
             Self::Attributes { attributes, .. } => attributes.xattrs.level(),
             _ => {
                 let levels = self.brings().map(|(_, new)| new.attributes.xattrs.level());

@@ -106,9 +106,39 @@ pub struct ChangeRow {
     pub after: Option<FileState>,
     /// The restore or undo that made the change.
     pub job: Option<JobMark>,
+    /// What level 9 adds. It follows the other fields only if it says anything, so that former levels keep their bytes.
+    #[serde(skip)]
+    pub more: ChangeDetails,
+}
+
+/// The part of a [`ChangeRow`] that level 9 adds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeDetails {
+    /// Why this is no ordinary change.
+    pub note: Option<ChangeNote>,
+    /// The file of which the ended state was a conflict copy.
+    pub copy_of: Option<FileId>,
+}
+
+/// Why a change is no edit of a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ChangeNote {
+    /// The file was in a folder before that folder was replicated.
+    Existing,
+    /// The file has left the tree because it is ignored. It is still on the disks.
+    Untracked,
+    /// A time of a directory has ended. `before` has it, and is from the entry that set it; there is no `after`.
+    DirectoryTime,
 }
 
 impl ChangeRow {
+    /// Whether it only records the time of a directory.
+    #[must_use]
+    pub fn is_time(&self) -> bool {
+        self.more.note == Some(ChangeNote::DirectoryTime)
+    }
+
     /// Whether a snapshot has the state that this row ends.
     #[must_use]
     pub fn is_in(&self, snapshots: &SnapshotSet) -> bool {
@@ -217,7 +247,8 @@ pub struct PastEntry {
     pub parent: FileId,
     /// Its kind and content.
     pub body: Body,
-    /// Mode, time, owner, extended attributes and access lists.
+    /// Mode, time, owner, extended attributes and access lists. A directory has a time only in a [`TreePage`], and only
+    /// from level 9 on; else it is zero.
     pub attributes: Attributes,
     /// The entry since which its path had just this content. In a [`PastChange`], renames of the directories above it
     /// do not count.
@@ -333,6 +364,35 @@ pub struct ChangePage {
     pub next: Option<HistoryKey>,
 }
 
+/// Which rows a list of changes has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChangeScope {
+    /// The changes that a folder shows.
+    Files,
+    /// Those, and the times of directories.
+    WithTimes,
+    /// Only changes of restores and undos: one for each of their transactions, or more.
+    Jobs,
+}
+
+/// A page of changes with their notes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NotedPage {
+    /// The changes.
+    pub page: ChangePage,
+    /// One for each change.
+    pub notes: Vec<Option<ChangeNote>>,
+}
+
+/// What `pickbox forget` has taken from a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgottenFiles {
+    /// The index of the snapshot.
+    pub index: Index,
+    /// The number of its files whose contents are forgotten.
+    pub files: u64,
+}
+
 /// A request about the past.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PastQuery {
@@ -355,6 +415,12 @@ pub enum PastQuery {
     Snapshots,
     /// Creates, deletes or schedules snapshots.
     ChangeSnapshots(SnapshotChange),
+    /// Lists changes with their notes.
+    NotedChanges(ChangeQuery, ChangeScope),
+    /// Asks whether `pickbox forget` has removed a content.
+    IsForgotten(ContentId),
+    /// Lists the snapshots that have lost contents in that way.
+    ForgottenInSnapshots,
 }
 
 impl PastQuery {
@@ -376,6 +442,12 @@ pub enum PastAnswer {
     Changes(ChangePage),
     /// To [`PastQuery::Snapshots`].
     Snapshots(SnapshotSet),
+    /// To [`PastQuery::NotedChanges`].
+    NotedChanges(NotedPage),
+    /// To [`PastQuery::IsForgotten`].
+    IsForgotten(bool),
+    /// To [`PastQuery::ForgottenInSnapshots`].
+    ForgottenInSnapshots(Vec<ForgottenFiles>),
 }
 
 /// Why a request about the past was refused.
@@ -389,6 +461,8 @@ pub enum PastRefusal {
     TooLate(Index),
     /// The request names a snapshot that does not exist, or cannot change the snapshots.
     Snapshot(SnapshotRefusal),
+    /// By the clock of one host, the time means the first index; by that of another, the second.
+    ClocksDiffer(Index, Index),
 }
 
 impl fmt::Display for PastRefusal {
@@ -410,6 +484,11 @@ impl fmt::Display for PastRefusal {
                 write!(f, "that index does not exist yet: the newest is {newest}")
             }
             Self::Snapshot(why) => why.fmt(f),
+            Self::ClocksDiffer(earlier, later) => write!(
+                f,
+                "the clocks of the hosts differed at that time, so it can mean index {earlier} or index \
+                 {later}: see `pickbox log`, and pass @INDEX in place of the time"
+            ),
         }
     }
 }

@@ -80,6 +80,8 @@ problem_kinds! {
     SnapshotsFillDisk = "snapshots-fill-disk",
     /// No reachable node has some contents of a snapshot.
     SnapshotIncomplete = "snapshot-incomplete",
+    /// A new node is still fetching the old versions.
+    HistoryFilling = "history-filling",
     /// The hook's file cannot be read, or the runner refuses it.
     HookInvalid = "hook-invalid",
     /// The hook's runner does not report.

@@ -7,6 +7,10 @@ use crate::content_id::ContentId;
 use crate::record::{Attributes, Body, FileId};
 use crate::time::Time;
 
+/// Most files of one transaction that may be too large for the log entry. Each stays on offer until a majority holds
+/// all of them, and the number of open offers is limited: more would wait for each other forever.
+pub const VERSIONS_AHEAD_MAX: usize = 48;
+
 /// All of a file, symlink or directory but its place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileData {
@@ -17,7 +21,7 @@ pub struct FileData {
 }
 
 impl FileData {
-    /// Leaves out the time of a directory, which is no part of the past.
+    /// Leaves out the time of a directory, which is no part of its state.
     #[must_use]
     pub fn new(body: Body, mut attributes: Attributes) -> Self {
         if body == Body::Directory {

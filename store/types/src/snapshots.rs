@@ -226,6 +226,13 @@ impl SnapshotSet {
         self.snapshots.iter().find(|snapshot| snapshot.name == *name)
     }
 
+    /// The set without the snapshots that `is_left_out` selects.
+    #[must_use]
+    pub fn without(&self, is_left_out: impl Fn(&NamedSnapshot) -> bool) -> Self {
+        let snapshots = self.snapshots.iter().filter(|it| !is_left_out(it)).cloned().collect();
+        Self { snapshots, schedule: self.schedule }
+    }
+
     /// The snapshots whose index is in this range.
     #[must_use]
     pub fn within(&self, range: Range<Index>) -> &[NamedSnapshot] {

@@ -96,4 +96,10 @@ impl Stat {
     pub fn same_to_ctime(&self, other: &Self) -> bool {
         self.same_content_hint(other) && self.ctime == other.ctime
     }
+
+    /// Whether it is the file `before` with more hard links, which explains another `ctime`.
+    #[must_use]
+    pub fn is_newly_linked(&self, before: &Self) -> bool {
+        self.kind == Kind::File && self.same_content_hint(before) && self.nlink > before.nlink
+    }
 }

@@ -34,17 +34,24 @@ struct PastFigures {
     tar: Duration,
     /// Of one directory in which no file has its present content.
     old_export: Duration,
+    one_change: [CommandCost; 2],
 }
 
-/// Measures with a thousand files and with `file_count`.
+/// A command, its median time, and the peak of its memory in KiB.
+type CommandCost = (&'static str, Duration, usize);
+
+/// Measures with a thousand files, with `file_count`, and the cost of one change with a tenth of that too.
 #[must_use]
 pub fn past(directory: &Path, file_count: usize, mut say: impl FnMut(&str)) -> Vec<Row> {
     let small = measure(&start(directory, "small", 1), 1, &mut say);
     let large =
         measure(&start(directory, "large", 1), file_count.div_ceil(DIRECTORY_FILES), &mut say);
+    let tenth = start(directory, "tenth", 1);
+    fill(&tenth, file_count.div_ceil(10 * DIRECTORY_FILES), &mut say);
+    let tenth = one_change(&tenth);
     let against = |what| format!("{what}, {file_count} files against {DIRECTORY_FILES}");
     let [kib, floor_kib] = [large.export_kib, small.export_kib].map(number);
-    vec![
+    let mut rows = vec![
         Row::times(&against("snapshot create"), large.snapshot, small.snapshot, "about 1"),
         Row::times(
             &against("ls of a directory in the past"),
@@ -71,10 +78,48 @@ pub fn past(directory: &Path, file_count: usize, mut say: impl FnMut(&str)) -> V
             "<= 2",
         ),
         Row::rates(&against("peak memory of export"), kib, floor_kib, "KiB", "bounded"),
-    ]
+    ];
+    for ((name, time, kib), (_, floor, floor_kib)) in large.one_change.into_iter().zip(tenth) {
+        let what = format!("{name} of one change, {file_count} files against {}", file_count / 10);
+        rows.push(Row::times(&what, time, floor, "<= 2"));
+        rows.push(Row::rates(
+            &format!("peak memory of {what}"),
+            number(kib),
+            number(floor_kib),
+            "KiB",
+            "<= 2",
+        ));
+    }
+    rows
 }
 
-fn measure(cluster: &Cluster, directories: usize, say: &mut impl FnMut(&str)) -> PastFigures {
+/// Changes one file again and again, and compares and restores the whole folder each time.
+fn one_change(cluster: &Cluster) -> [CommandCost; 2] {
+    let addr = format!("--addr={}", cluster.daemon(0).admin_address());
+    let (mut times, mut kib) = ([Vec::new(), Vec::new()], [0; 2]);
+    for round in 0..2 * SHORT_RUNS {
+        let changed = commit(cluster, [("d0/f0".to_owned(), format!("change {round}"))]);
+        await_placed(cluster, changed);
+        let at = format!("--at=@{}", changed - 1);
+        for (which, words) in
+            [&["diff", "."][..], &["restore", ".", "--exact"]].into_iter().enumerate()
+        {
+            let mut command = Command::new(tool_program());
+            command.args(words).args([&at, &addr]);
+            // Watching the memory takes a processor, so it has its own runs.
+            if round < SHORT_RUNS {
+                times[which].push(run(&mut command).0);
+            } else {
+                kib[which] = kib[which].max(watched_kib(&mut command));
+            }
+        }
+    }
+    let [diff, restore] = times.map(|times| Sample::new(times).percentile(50));
+    [("diff", diff, kib[0]), ("restore --exact", restore, kib[1])]
+}
+
+/// Writes the files, and returns the index at which those of `d0` had their old contents.
+fn fill(cluster: &Cluster, directories: usize, say: &mut impl FnMut(&str)) -> u64 {
     // The directory that is listed is written last, so that its past is the last to be pruned.
     let mut then = 0;
     for directory in (0..directories).rev() {
@@ -87,6 +132,11 @@ fn measure(cluster: &Cluster, directories: usize, say: &mut impl FnMut(&str)) ->
         }
     }
     await_rest(cluster);
+    then
+}
+
+fn measure(cluster: &Cluster, directories: usize, say: &mut impl FnMut(&str)) -> PastFigures {
+    let then = fill(cluster, directories, say);
     let (address, at) = (cluster.daemon(0).admin_address(), format!("--at=@{then}"));
     let pickbox = |words: &[&str]| {
         let mut command = Command::new(tool_program());
@@ -115,17 +165,23 @@ fn measure(cluster: &Cluster, directories: usize, say: &mut impl FnMut(&str)) ->
         export_kib,
         tar: median(tars),
         old_export,
+        one_change: one_change(cluster),
     }
 }
 
 /// Writes all files of a directory in one transaction, and returns its index.
 fn write_directory(cluster: &Cluster, directory: usize, version: &str) -> u64 {
-    let put = |file| {
-        let path = format!("d{directory}/f{file}");
-        let content = Source::Bytes(format!("{version} {path}\n").into_bytes());
-        Step::Put { path: RelPath::new(path).expect("a path"), content }
+    let paths = (0..DIRECTORY_FILES).map(|file| format!("d{directory}/f{file}"));
+    commit(cluster, paths.map(|path| (path.clone(), format!("{version} {path}\n"))))
+}
+
+/// Writes texts to paths in one transaction, and returns its index.
+fn commit(cluster: &Cluster, files: impl IntoIterator<Item = (String, String)>) -> u64 {
+    let put = |(path, text): (String, String)| Step::Put {
+        path: RelPath::new(path).expect("a path"),
+        content: Source::Bytes(text.into_bytes()),
     };
-    let steps = (0..DIRECTORY_FILES).map(put).collect();
+    let steps = files.into_iter().map(put).collect();
     let line = pickbox_admin::files::FileCommand::Transact(Transaction {
         steps,
         ..Transaction::default()
@@ -161,6 +217,14 @@ fn run(command: &mut Command) -> (Duration, usize) {
     let ended = child.wait_with_output().expect("its end");
     assert!(ended.status.success(), "{command:?}: {}", String::from_utf8_lossy(&ended.stderr));
     (begun.elapsed(), kib)
+}
+
+/// Runs a short command, and returns the peak of its memory in KiB as it was last seen.
+fn watched_kib(command: &mut Command) -> usize {
+    let mut child = command.stdout(Stdio::null()).spawn().expect("a program");
+    let kib = std::iter::from_fn(|| peak_kib(child.id())).last();
+    assert!(child.wait().expect("its end").success(), "{command:?}");
+    kib.unwrap_or(0)
 }
 
 fn peak_kib(process: u32) -> Option<usize> {

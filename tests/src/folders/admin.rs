@@ -2,7 +2,9 @@
 
 mod answers;
 mod draws;
+mod jobs;
 mod requests;
+mod session;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,6 +15,7 @@ use pickbox_store::engine::ports::{Answer, Freshness, Query, Request};
 use pickbox_store::files::DraftId;
 use pickbox_store::name::RelPath;
 
+pub(super) use self::jobs::KINDS as JOB_KINDS;
 pub(super) use self::requests::{drawn_requests, undrawn_requests};
 use super::judge::Unflushed;
 use super::people::{Shared, lock};
@@ -43,6 +46,10 @@ pub(super) struct Admin {
     pub(super) has_disposables: bool,
     /// Whether it has rejected a hold, which moves held edits to the history.
     pub(super) has_rejected: bool,
+    /// The number of times that the log has lost entries.
+    recoveries: u64,
+    /// Whether it is waiting for a restore, an undo or an export.
+    is_in_job: bool,
     /// The contents that must leave all disks, each with the length of the log that says so.
     forgotten: BTreeSet<(ContentId, usize)>,
 }
@@ -75,13 +82,16 @@ impl Admin {
     /// Forgets all that it knew of the log, which has lost entries.
     pub(super) fn forget_log(&mut self) {
         let answers = self.answers.clone();
-        let Self { last_number, has_forgotten, has_disposables, has_rejected, .. } = *self;
+        let Self { last_number, has_forgotten, has_disposables, has_rejected, is_in_job, .. } =
+            *self;
         *self = Self {
             last_number,
             answers,
             has_forgotten,
             has_disposables,
             has_rejected,
+            is_in_job,
+            recoveries: self.recoveries + 1,
             ..Self::default()
         };
     }

@@ -49,10 +49,14 @@ pub(super) enum Feature {
     Duels,
     /// One host has no users in the shared directories, so its folder can be judged path by path.
     Reader,
+    /// Restores, undos and exports, by the library that the command line uses.
+    Jobs,
+    /// The disk of a host is full for a while.
+    FullDisk,
 }
 
 /// Each feature, and in how many of a thousand seeds it is on.
-const CHANCES: [(Feature, u64); 22] = [
+const CHANCES: [(Feature, u64); 24] = [
     (Feature::Barriers, 700),
     (Feature::Reports, 400),
     (Feature::FileApi, 300),
@@ -75,6 +79,8 @@ const CHANCES: [(Feature, u64); 22] = [
     (Feature::Contests, 500),
     (Feature::Reader, 300),
     (Feature::Duels, 200),
+    (Feature::Jobs, 250),
+    (Feature::FullDisk, 150),
 ];
 
 /// The features of one seed.

@@ -53,9 +53,15 @@ pub(super) struct Up {
     pub(super) messages: VecDeque<(NodeId, Vec<u8>)>,
     /// While it gets no entries before it has taken over a state: when the log tells it so next.
     pub(super) needs_state_us: Option<u64>,
+    /// The events that wait while the disk is full.
+    held_back: VecDeque<Event>,
     started_us: u64,
     life: u64,
 }
+
+/// The size of a disk that is not full, and what a full one has left.
+const DISK_BYTES: u64 = 1 << 40;
+const FULL_LEFT_BYTES: u64 = 12 << 20;
 
 /// The most waiting requests that the watcher gets one by one.
 const SINGLE_ASKS_MAX: usize = 256;
@@ -208,6 +214,7 @@ impl Host {
             reads: VecDeque::new(),
             messages: VecDeque::new(),
             needs_state_us: None,
+            held_back: VecDeque::new(),
             started_us: now_us,
             life,
         })
@@ -328,16 +335,33 @@ impl Host {
         Ok(true)
     }
 
-    /// Tells the engine something, and lets it do what follows.
+    /// Fills or frees the disk; whether that is a change.
+    pub(super) fn set_full(&mut self, is_full: bool) -> bool {
+        let was_full = self.fs.free_bytes() < DISK_BYTES / 2;
+        self.fs.set_capacity(DISK_BYTES);
+        if is_full {
+            self.fs.set_capacity(DISK_BYTES - self.fs.free_bytes() + FULL_LEFT_BYTES);
+        }
+        was_full != is_full
+    }
+
+    /// Tells the engine something, and lets it do what follows. On a full disk it takes only requests, like the thread.
     pub(super) fn give(&mut self, now_us: u64, event: Event) -> Result<(), String> {
         self.with(now_us, |up| {
-            up.engine.event(event)?;
-            up.engine.turn()
+            match event {
+                _ if !up.engine.waits_for_space() && up.held_back.is_empty() => {
+                    up.engine.event(event)?;
+                }
+                Event::Request(_) => up.engine.event(event)?,
+                Event::Peer(from, bytes) => up.engine.peer_question(from, &bytes)?,
+                _ => up.held_back.push_back(event),
+            }
+            up.turn()
         })
     }
 
     pub(super) fn turn(&mut self, now_us: u64) -> Result<(), String> {
-        self.with(now_us, |up| up.engine.turn())
+        self.with(now_us, Up::turn)
     }
 
     /// Gives it the next entry of the log; whether there was one.
@@ -379,7 +403,7 @@ impl Host {
 
     /// The engine takes a sighting; whether there was one that it takes.
     pub(super) fn hear(&mut self, now_us: u64) -> Result<bool, String> {
-        let Some(up) = self.up.as_mut().filter(|up| up.engine.takes_sightings()) else {
+        let Some(up) = self.up.as_mut().filter(|up| up.takes_sightings()) else {
             return Ok(false);
         };
         let Some(sighting) = up.sightings.pop_front() else { return Ok(false) };
@@ -411,7 +435,7 @@ impl Host {
     }
 
     pub(super) fn takes_sightings(&self) -> bool {
-        self.up.as_ref().is_some_and(|up| up.engine.takes_sightings())
+        self.up.as_ref().is_some_and(Up::takes_sightings)
     }
 
     /// Whether the engine knows all that the watcher has noticed. `status` counts the rest as pending.
@@ -472,6 +496,21 @@ fn in_short(sighting: &Sighting) -> String {
 }
 
 impl Up {
+    fn turn(&mut self) -> Result<(), Fatal> {
+        self.engine.turn()?;
+        while !self.engine.waits_for_space()
+            && let Some(event) = self.held_back.pop_front()
+        {
+            self.engine.event(event)?;
+            self.engine.turn()?;
+        }
+        Ok(())
+    }
+
+    fn takes_sightings(&self) -> bool {
+        self.engine.takes_sightings() && !self.engine.waits_for_space()
+    }
+
     fn take_sightings(&mut self) {
         let room = SIGHTINGS_MAX.saturating_sub(self.sightings.len());
         self.sightings.extend(std::iter::from_fn(|| self.watch.take()).take(room));

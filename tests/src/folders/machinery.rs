@@ -159,7 +159,8 @@ impl World {
             let is_adopted = self.hosts[at].past == Past::LostState
                 && new.inline.is_none()
                 && written.passed.contains_key(&content);
-            if !is_adopted && !written.may_commit(content, self.now_us) {
+            let is_restored = self.committed.contains_key(&content);
+            if !is_adopted && !is_restored && !written.may_commit(content, self.now_us) {
                 let open_us = written.passed.get(&content).map(|since_us| self.now_us - since_us);
                 return Err(format!(
                     "host {at} commits what nobody finished as {path}, open for {open_us:?} us: {}",

@@ -55,6 +55,14 @@ fn failed(error: IndexError) -> String {
 }
 
 impl ReplicatedLog {
+    /// The changes of the entries at these positions.
+    pub(super) fn changes_in(
+        &self,
+        positions: std::ops::Range<usize>,
+    ) -> impl Iterator<Item = Change> {
+        self.entries()[positions].iter().filter_map(|entry| change_of(&entry.content))
+    }
+
     pub(super) fn new() -> Result<Self, String> {
         let (applied, trees) = (Index::in_memory().map_err(failed)?, vec![Arc::default()]);
         Ok(Self { entries: Vec::new(), applied, trees, brought: BTreeMap::new() })

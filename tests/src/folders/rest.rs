@@ -69,11 +69,11 @@ impl World {
             (between.users, between.refusals, between.dies_in) = (0, 0, None);
             drop(between);
             lock(&self.hosts[at].people).close_all();
+            self.set_full(at, false)?;
             if self.hosts[at].is_down() {
                 self.start(at)?;
             }
             self.set_cut_off(at, false)?;
-
             if lock(&self.hosts[at].people).lone.needs_scan {
                 self.hosts[at].scan();
             }

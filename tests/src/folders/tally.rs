@@ -20,6 +20,7 @@ pub(super) const FAULTS: &[&str] = &[
     "a power cut",
     "a stop",
     "cut off from the log",
+    "a full disk",
     "nothing happens for seconds",
     "the kernel writes back",
 ];
@@ -33,6 +34,7 @@ pub fn kinds() -> impl Iterator<Item = &'static str> {
         &membership::KINDS,
         judge::KINDS,
         trials::KINDS,
+        super::admin::JOB_KINDS,
     ];
     lists.into_iter().flatten().copied().chain(admin::drawn_requests())
 }

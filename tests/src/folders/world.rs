@@ -169,6 +169,9 @@ impl World {
         }
         self.come_to_rest()?;
         self.check_settled_tree()?;
+        if self.features.has(Feature::Jobs) {
+            self.restore_and_undo()?;
+        }
         self.end_ignoring()?;
         self.hold_trials()?;
         self.check_rest()?;
@@ -218,7 +221,7 @@ impl World {
         }
     }
 
-    fn step(&mut self) -> Result<(), String> {
+    pub(super) fn step(&mut self) -> Result<(), String> {
         let at = self.random.below(self.hosts.len());
         let us = self.random.pick(&[100, 1_000, 20_000, 300_000]).unwrap_or(100);
         self.pass(us);
@@ -249,6 +252,11 @@ impl World {
             256..=275 => self.change_members(at)?,
             276..=300 if self.features.has(Feature::LostFolder) => self.move_folder(at),
             301..=420 => self.administer(at)?,
+            421..=440 if self.features.has(Feature::Jobs) => self.run_job(at)?,
+            441..=460 if self.features.has(Feature::FullDisk) => {
+                let is_full = self.random.per_mille(300);
+                self.set_full(at, is_full)?;
+            }
             chance if chance >= 1000 - self.conditions.rounds => self.catch_up()?,
             _ => {
                 let part = self.random.pick(&Part::ALL).unwrap_or(Part::Turn);
@@ -279,6 +287,16 @@ impl World {
         self.tell(format!("host {at}: is {}", if is_cut_off { "cut off" } else { "connected" }));
         let leader = self.leader();
         self.hosts[at].tell_leader(self.now_us, leader)
+    }
+
+    /// Fills the disk of a host so far that its daemon pauses while users can still write, or frees it.
+    pub(super) fn set_full(&mut self, at: usize, is_full: bool) -> Result<(), String> {
+        if !self.hosts[at].set_full(is_full) {
+            return Ok(());
+        }
+        self.report.tally.note_times("a full disk", is_full.into());
+        self.tell(format!("host {at}: its disk {}", if is_full { "is full" } else { "has space" }));
+        self.hosts[at].turn(self.now_us)
     }
 
     /// The folder of a host is lost, as with its mount, or comes back.

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use pickbox_tests::cluster::Cluster;
+use pickbox_tests::cluster::{Cluster, HookRunner};
 
 use crate::files::noise;
 
@@ -162,4 +162,39 @@ fn a_secret_that_is_still_in_the_folder_is_named_and_can_be_written_again() {
         &["Would forget 1 old version"],
     );
     cluster.assert_prints(0, &["cat", &format!("key@{again}")], 0, &[SECRET]);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_hidden_conflict_copy_is_forgotten_with_its_file() {
+    let cluster = Cluster::start(2);
+    cluster.assert_prints(0, &["rule", "set", "*", "conflicts=hidden"], 0, &[]);
+    save(&cluster, 0, "conf", "first");
+    cluster.make_conflicts(&["conf"], |node, path| {
+        cluster.write(node, path, format!("{SECRET} {node}"));
+    });
+    cluster.assert_prints(0, &["resolve", "conf", "--take", "node1"], 0, &[]);
+    save(&cluster, 0, "conf", "new");
+    cluster.assert_prints(0, &["forget", "conf"], 0, &[]);
+    assert_clean(&cluster, &[0, 1]);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn forget_names_the_other_files_snapshots_and_hooks_that_it_concerns() {
+    let cluster = Cluster::start(2);
+    fs::create_dir(cluster.path(0, "site")).unwrap();
+    save(&cluster, 0, "site/page", SECRET);
+    let mut runner = HookRunner::new(&cluster, 1);
+    let copy = cluster.root().join("live").display().to_string();
+    runner.start();
+    runner.add(&["publisher", "--on", "site", "--copy-to", &copy, "--", "true"]);
+    save(&cluster, 0, "site/stray", SECRET);
+    cluster.assert_prints(0, &["snapshot", "create", "release"], 0, &[]);
+    save(&cluster, 0, "site/page", "new");
+    save(&cluster, 0, "site/stray", "other");
+    cluster.assert_prints(0, &["wait", "--all", "--hooks"], 0, &[]);
+    cluster.assert_prints(0, &["forget", "site/stray", "--dry-run"], 0, &["site/page", "release"]);
+    cluster.assert_prints(0, &["forget", "site/stray"], 0, &["site/page", "publisher"]);
+    cluster.assert_prints(0, &["snapshot", "list"], 0, &["forgotten"]);
 }

@@ -2,40 +2,13 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output};
 
-use pickbox_tests::cluster::{Cluster, differences, read_tree, read_whole_tree, tool_program};
+use pickbox_tests::cluster::{Cluster, differences, read_tree, read_whole_tree};
 use pickbox_tests::lone::{Recording, record};
 use serde_json::Value;
 
 use crate::files::noise;
-
-/// Runs a script in a directory. In it, `pickbox` asks this node.
-fn script(cluster: &Cluster, node: usize, directory: &Path, text: &str) -> Output {
-    let function = r#"pickbox() { "$TOOL" "$@" --addr "$ADDRESS"; }; umask 022"#;
-    let mut bash = Command::new("bash");
-    bash.args(["-euo", "pipefail", "-c", &format!("{function}\n{text}")]).current_dir(directory);
-    bash.env("TOOL", tool_program())
-        .env("ADDRESS", cluster.daemon(node).admin_address().to_string());
-    bash.output().unwrap()
-}
-
-/// The output of a script that runs beside the folders.
-#[track_caller]
-fn run(cluster: &Cluster, node: usize, text: &str) -> String {
-    let output = script(cluster, node, cluster.root(), text);
-    assert!(output.status.success(), "{text}: {output:?}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
-/// Changes the folder of a node, and returns the moment after that as `@INDEX`.
-#[track_caller]
-fn change(cluster: &Cluster, node: usize, text: &str) -> String {
-    let output = script(cluster, node, cluster.folder(node), text);
-    assert!(output.status.success(), "{text}: {output:?}");
-    cluster.await_flushed();
-    format!("@{}", cluster.status(node).unwrap().applied_index)
-}
+use crate::scripts::{change, run, script};
 
 #[track_caller]
 fn assert_same(one: &Path, other: &Path) {
@@ -158,6 +131,23 @@ fn an_export_has_unusual_files_whole() {
     assert!(at_terminal.contains("not written to a terminal"), "{at_terminal}");
 }
 
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn holes_and_odd_names_come_out_of_an_archive_whoever_unpacks_it() {
+    let cluster = Cluster::start(1);
+    let files = r"long=$(printf 'directory/%.0s' {1..11}); mkdir -p $long; echo x >$long$'caf\xe9'
+        for name in image bär $'b\xe4r' $long/image; do echo a >$name; truncate -s 20M $name; echo z >>$name; done
+        truncate -s 20M empty";
+    change(&cluster, 0, files);
+    run(&cluster, 0, "pickbox export . >all.tar");
+    let folder = cluster.folder(0).display();
+    for tool in ["tar -xf ../all.tar", "bsdtar -xf ../all.tar"] {
+        let unpack = format!("rm -rf out; mkdir out; cd out; LC_ALL=C.UTF-8 {tool}");
+        let used = run(&cluster, 0, &format!("{unpack}; diff -r . {folder}; du -sm . | cut -f1"));
+        assert!(used.trim().parse::<u32>().unwrap() < 5, "{tool}: {used} MiB");
+    }
+}
+
 /// The only node has no copy of a large file that was overwritten in place.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
@@ -202,10 +192,7 @@ fn the_log_names_the_host_of_every_kind_of_change() {
     };
     let of_node3 = ["node3 mode moved/a", "node3 rename moved"];
     assert_eq!(log(". --node node3 --since 2h"), of_node3);
-    assert_eq!(
-        log("moved/a")[..4],
-        [of_node3[0], of_node3[1], "node2 write blog/a", "node1 write blog/a"]
-    );
+    assert_eq!(log("moved/a")[..3], [of_node3[0], "node2 write moved/a", "node1 write moved/a"]);
     assert_eq!(
         log(&format!("moved --since {begun} --until {renamed}")),
         [of_node3[1], "node2 write blog/a"]
@@ -221,7 +208,7 @@ fn the_log_names_the_host_of_every_kind_of_change() {
     cluster.assert_prints(0, &["log", "--node", "node9"], 1, &["no member is called"]);
     cluster.assert_prints(0, &["log", "moved/never"], 1, &["is not in the history"]);
     let table = run(&cluster, 0, "pickbox log moved/a");
-    assert_eq!(table.matches(" current ").count(), 2, "the file and its directory: {table}");
+    assert_eq!(table.matches(" current ").count(), 1, "{table}");
     for (node, content) in [("node1", "1\n"), ("node2", "2\n")] {
         let line = table.lines().find(|line| line.contains(node)).unwrap();
         let time = line.split_whitespace().skip(5).take(2).collect::<Vec<_>>().join(" ");

@@ -12,6 +12,7 @@ use pickbox_tests::cluster::hosts::{Network, are_wanted};
 use pickbox_tests::cluster::{
     Door, Host, Place, Tree, daemon_program, read_tree, read_whole_tree, tool_program,
 };
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 /// Each archive holds a stopped cluster of three, as a release left it: `data/nodeN` and `data/.nodeN.pickbox`.
@@ -216,6 +217,45 @@ fn what_the_second_release_stored_opens_whole() {
     sample.await_all(|number, report| report.pending == 0 && tree(&sample, number) == wanted);
     let versions = sample.ask(2, "LOG big/rewritten").unwrap();
     assert!(versions.contains(r#""index":50,"change":"write","node_id":"node3""#), "{versions}");
+    sample.end();
+    let _ = fs::remove_dir_all(&sample.root);
+}
+
+/// That release kept no second copy of small files. Configuration management overwrites one on all hosts at once.
+#[test]
+#[ignore = "make test-cluster"]
+fn a_snapshot_keeps_the_small_files_of_the_second_release() {
+    if !are_wanted() {
+        return;
+    }
+    let mut network = Network::new();
+    let mut sample = Sample::new(network.add_host(), "ab6a817.tar.xz");
+    let paths = [1, 2, 3].map(|number| sample.folder(number).join("batch/b03"));
+    let wanted = fs::read(&paths[0]).unwrap();
+    sample.start();
+    sample.await_all(|_, report| report.root_digest == SECOND_DIGEST);
+    assert!(sample.ask(3, "RESUME").unwrap().starts_with("OK"));
+    sample.await_all(|_, report| report.pending == 0);
+    sample.run("finish-upgrade", 0);
+    sample.run("snapshot create before", 0);
+    let is_kept = |line: &str| line.starts_with("before") && line.contains("3/3");
+    sample.await_all(|_, _| {
+        let listed = sample.tool("snapshot list").output().unwrap().stdout;
+        String::from_utf8_lossy(&listed).lines().any(is_kept)
+    });
+    let signal_all = |signal| {
+        for daemon in &sample.daemons {
+            kill_process(Pid::from_child(daemon), signal).unwrap();
+        }
+    };
+    signal_all(Signal::STOP);
+    for path in &paths {
+        fs::write(path, "overwritten").unwrap();
+    }
+    signal_all(Signal::CONT);
+    sample.run("flush", 0);
+    sample.run("export batch --at @before --to kept", 0);
+    assert_eq!(fs::read(sample.root.join("kept/b03")).unwrap(), wanted);
     sample.end();
     let _ = fs::remove_dir_all(&sample.root);
 }

@@ -4,7 +4,7 @@ use std::fs::{self, File, FileTimes};
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::Path;
 use std::process::Command;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use pickbox_store::content_id::ContentId;
 use pickbox_tests::cluster::{Cluster, SmallDisk, tool_program};
@@ -123,6 +123,32 @@ fn rot_spreads_through_no_rename_link_or_read() {
     await_rest(&cluster);
     assert_eq!(cluster.counter_sum("rotten"), 6);
     assert_eq!(cluster.fsck(), Vec::<String>::new());
+}
+
+/// Backup tools such as rsnapshot link all files, which changes their change times and raises no event.
+#[test]
+#[ignore = "needs built daemons and root: make test-cluster"]
+fn rot_spreads_through_no_link_from_outside() {
+    if !geteuid().is_root() {
+        return println!("skipped: mounting needs root");
+    }
+    let (mut cluster, disk) = cluster_with(&["mkfs.ext4", "-q", "-F", "-b4096"], &["photo"]);
+    // A start reads the files again that changed in the last 15 s before the stop.
+    std::thread::sleep(Duration::from_secs(17));
+    cluster.terminate(DAMAGED);
+    for (path, _) in files(&["photo"]) {
+        let file = cluster.path(DAMAGED, &path);
+        disk.rot(&file);
+        drop_from_cache(&file);
+        fs::hard_link(&file, cluster.folder(DAMAGED).with_file_name(path)).unwrap();
+    }
+    cluster.restart(DAMAGED);
+    cluster.await_members();
+    cluster.await_flushed();
+    cluster.assert_prints(DAMAGED, &["scrub"], 0, &[]);
+    for (path, bytes) in files(&["photo"]) {
+        cluster.await_content(&path, bytes);
+    }
 }
 
 #[test]

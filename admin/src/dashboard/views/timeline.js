@@ -57,6 +57,7 @@ function offerUndo({ newest, oldest, count }, path) {
     text: `This takes back what ${newest.node_id} changed ${when}. It applies to all hosts, and leaves later work alone.`,
     verb: 'Undo',
     fields: { action: 'undo', path, node: newest.node_id, since: oldest.index - 1, until: newest.index },
+    canExclude: true,
   });
 }
 

@@ -7,8 +7,8 @@ use pickbox_types::files::Index;
 use pickbox_types::hasher::Hasher;
 use pickbox_types::name::RelPath;
 use pickbox_types::past::{
-    At, CONTENT_PIECE_BYTES, ChangePage, ChangeQuery, Depth, Moment, PastEntry, PastQuery,
-    TreePage, TreeQuery,
+    At, CONTENT_PIECE_BYTES, ChangePage, ChangeQuery, ChangeScope, Depth, ForgottenFiles, Moment,
+    NotedPage, PastEntry, PastQuery, TreePage, TreeQuery,
 };
 use pickbox_types::requests::Freshness;
 use pickbox_types::snapshots::SnapshotChange;
@@ -20,6 +20,10 @@ use crate::protocol::refusal::Code;
 
 fn invalid(what: &str) -> FileError {
     FileError::Answer(format!("an invalid {what}"))
+}
+
+fn noted_page(answer: &str) -> Result<NotedPage, FileError> {
+    parse::<ChangesReport>(answer)?.page().ok_or_else(|| invalid("change"))
 }
 
 /// A listing of a tree of the past, page by page.
@@ -142,8 +146,12 @@ impl Client {
         Ok(self.tree(&query)?.entries.pop().map(|(_, entry)| entry))
     }
 
-    /// A node that has applied the index answers without asking the majority.
-    fn tree(&mut self, query: &TreeQuery) -> Result<TreePage, FileError> {
+    /// A page of a tree. [`TreeWalk`] reads all pages. A node that has applied the index answers without asking the
+    /// majority.
+    ///
+    /// # Errors
+    /// See [`TreeWalk::next_page`].
+    pub fn tree(&mut self, query: &TreeQuery) -> Result<TreePage, FileError> {
         let answer = self.ask_past(PastQuery::Tree(query.clone()), Freshness::Fresh)?;
         parse::<TreeReport>(&answer)?.page().ok_or_else(|| invalid("entry"))
     }
@@ -158,7 +166,42 @@ impl Client {
         freshness: Freshness,
     ) -> Result<ChangePage, FileError> {
         let answer = self.ask_past(PastQuery::Changes(query.clone()), freshness)?;
-        parse::<ChangesReport>(&answer)?.page().ok_or_else(|| invalid("change"))
+        Ok(noted_page(&answer)?.page)
+    }
+
+    /// A page of changes with their notes. A node of 0.3.0 has neither notes nor times, and lists all changes in place
+    /// of those of jobs.
+    ///
+    /// # Errors
+    /// See [`Client::moment`].
+    pub fn noted_changes(
+        &mut self,
+        query: &ChangeQuery,
+        scope: ChangeScope,
+        freshness: Freshness,
+    ) -> Result<NotedPage, FileError> {
+        noted_page(&match self.ask_past(PastQuery::NotedChanges(query.clone(), scope), freshness) {
+            Err(error) if error.has(Code::BadRequest) => {
+                self.ask_past(PastQuery::Changes(query.clone()), freshness)?
+            }
+            answer => answer?,
+        })
+    }
+
+    /// Whether `pickbox forget` has removed a content, as far as the node knows.
+    ///
+    /// # Errors
+    /// See [`FileError`]. The code is `bad-request` if the node is of 0.3.0.
+    pub fn is_forgotten(&mut self, content: ContentId) -> Result<bool, FileError> {
+        parse(&self.ask_past(PastQuery::IsForgotten(content), Freshness::Local)?)
+    }
+
+    /// The snapshots from which `pickbox forget` has removed contents, as far as the node knows.
+    ///
+    /// # Errors
+    /// As [`Client::is_forgotten`].
+    pub fn forgotten_in_snapshots(&mut self) -> Result<Vec<ForgottenFiles>, FileError> {
+        parse(&self.ask_past(PastQuery::ForgottenInSnapshots, Freshness::Local)?)
     }
 
     /// Writes a content to `out`, from whichever node has it, and verifies its SHA-256.

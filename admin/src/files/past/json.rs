@@ -5,7 +5,7 @@ use pickbox_types::content_id::ContentId;
 use pickbox_types::files::Index;
 use pickbox_types::name::RelPath;
 use pickbox_types::owner::{Account, Owner};
-use pickbox_types::past::{ChangePage, PastChange, PastEntry, TreePage};
+use pickbox_types::past::{ChangeNote, ChangePage, NotedPage, PastChange, PastEntry, TreePage};
 use pickbox_types::record::{Attributes, Body, FileId};
 use pickbox_types::requests::Availability;
 use pickbox_types::restoring::{FileData, JobMark};
@@ -100,8 +100,9 @@ impl AttributesReport {
 
 impl From<FileData> for StateReport {
     fn from(FileData { body, attributes }: FileData) -> Self {
+        let has_time = body != Body::Directory || attributes.mtime != Time::default();
         let AttributesReport { mode, mtime, mtime_ns, owner, xattrs } = attributes.into();
-        let (kind, has_time) = (body.kind().to_owned(), body != Body::Directory);
+        let kind = body.kind().to_owned();
         let (size, sha256, target) = match body {
             Body::File { size, content } => (Some(size), Some(content.to_string()), None),
             Body::Directory => (None, None, None),
@@ -258,7 +259,16 @@ pub(in crate::files) struct ChangesReport {
     changes: Vec<ChangeReport>,
     /// One for each change.
     states: Vec<VersionState>,
+    /// One for each change, if they were asked for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    notes: Option<Vec<Option<ChangeNote>>>,
     next: Option<String>,
+}
+
+impl From<NotedPage> for ChangesReport {
+    fn from(NotedPage { page, notes }: NotedPage) -> Self {
+        Self { notes: Some(notes), ..page.into() }
+    }
 }
 
 impl From<ChangePage> for ChangesReport {
@@ -269,14 +279,17 @@ impl From<ChangePage> for ChangesReport {
             Availability::Kept => VersionState::Kept,
             Availability::Gone => VersionState::Gone,
         });
-        Self { index, exact_since, changes, states: states.collect(), next: next.map(key_words) }
+        let (states, next) = (states.collect(), next.map(key_words));
+        Self { index, exact_since, changes, states, notes: None, next }
     }
 }
 
 impl ChangesReport {
     /// The page; `None` if a field is invalid.
-    pub(in crate::files) fn page(self) -> Option<ChangePage> {
-        let Self { index, exact_since, changes, states, next } = self;
+    pub(in crate::files) fn page(self) -> Option<NotedPage> {
+        let Self { index, exact_since, changes, states, notes, next } = self;
+        let mut notes = notes.unwrap_or_default();
+        notes.resize(changes.len(), None);
         let changes = changes.into_iter().map(ChangeReport::change).collect::<Option<_>>()?;
         let next = optional(next, |next| parse_key(&next))?;
         let states = states.into_iter().map(|state| match state {
@@ -284,7 +297,10 @@ impl ChangesReport {
             VersionState::Kept => Availability::Kept,
             VersionState::Gone => Availability::Gone,
         });
-        Some(ChangePage { index, exact_since, changes, states: states.collect(), next })
+        Some(NotedPage {
+            page: ChangePage { index, exact_since, changes, states: states.collect(), next },
+            notes,
+        })
     }
 }
 

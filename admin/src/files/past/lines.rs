@@ -3,7 +3,7 @@
 use std::fmt;
 
 use pickbox_types::content_id::ContentId;
-use pickbox_types::past::{At, ChangeOrder, ChangeQuery, Depth, PastQuery, TreeQuery};
+use pickbox_types::past::{At, ChangeOrder, ChangeQuery, ChangeScope, Depth, PastQuery, TreeQuery};
 use pickbox_types::snapshots::{SnapshotChange, SnapshotName};
 
 use crate::files::words::{self, Words};
@@ -12,6 +12,9 @@ use crate::protocol::refusal::{Refusal, bad};
 
 const DEPTHS: [(Depth, &str); 3] =
     [(Depth::Zero, "self"), (Depth::One, "entries"), (Depth::All, "all")];
+
+const SCOPES: [(ChangeScope, &str); 3] =
+    [(ChangeScope::Files, "notes"), (ChangeScope::WithTimes, "times"), (ChangeScope::Jobs, "jobs")];
 
 /// Parses the arguments of a request; `None` if `word` is not about the past.
 pub(in crate::files) fn parse(word: &[u8], rest: &[u8]) -> Option<Result<PastQuery, Refusal>> {
@@ -67,8 +70,9 @@ fn parse_tree(mut words: Words) -> Result<PastQuery, Refusal> {
 
 fn parse_changes(mut words: Words) -> Result<PastQuery, Refusal> {
     const USAGE: &str = "usage: CHANGES path [node NAME] [since INDEX] [until INDEX] [newest-first] \
-                         [after KEY]; use . for the top of the folder";
+                         [after KEY] [notes|times|jobs]; use . for the top of the folder";
     let mut query = ChangeQuery { path: words.place()?, ..ChangeQuery::default() };
+    let mut scope = None;
     while let Some(word) = words.keyword() {
         match word.as_slice() {
             b"node" => query.node = Some(text(&mut words, USAGE)?),
@@ -78,24 +82,35 @@ fn parse_changes(mut words: Words) -> Result<PastQuery, Refusal> {
             b"after" => {
                 query.after = Some(parse_key(&text(&mut words, USAGE)?).ok_or_else(|| bad(USAGE))?);
             }
-            _ => return Err(bad(USAGE)),
+            other => {
+                let named = SCOPES.into_iter().find(|(_, word)| word.as_bytes() == other);
+                scope = Some(named.ok_or_else(|| bad(USAGE))?.0);
+            }
         }
     }
-    Ok(PastQuery::Changes(query))
+    Ok(match scope {
+        Some(scope) => PastQuery::NotedChanges(query, scope),
+        None => PastQuery::Changes(query),
+    })
 }
 
 fn parse_content(mut words: Words) -> Result<PastQuery, Refusal> {
-    const USAGE: &str = "usage: CONTENT sha256 size offset";
+    const USAGE: &str = "usage: CONTENT sha256 size offset, or CONTENT sha256 forgotten";
     let content = ContentId::parse_hex(&text(&mut words, USAGE)?).ok_or_else(|| bad(USAGE))?;
-    let (size, offset) = (words.number("size")?, words.number("offset")?);
+    let size = text(&mut words, USAGE)?;
+    if size.eq_ignore_ascii_case("forgotten") {
+        return words.end(USAGE).map(|()| PastQuery::IsForgotten(content));
+    }
+    let (size, offset) = (Words::of(size.as_bytes())?.number("size")?, words.number("offset")?);
     words.end(USAGE).map(|()| PastQuery::Content { content, size, offset })
 }
 
 fn parse_snapshot(mut words: Words) -> Result<PastQuery, Refusal> {
-    const USAGE: &str = "usage: SNAPSHOT LIST, SNAPSHOT CREATE name [copy], SNAPSHOT DELETE name, or \
+    const USAGE: &str = "usage: SNAPSHOT LIST, SNAPSHOT FORGOTTEN, SNAPSHOT CREATE name [copy], SNAPSHOT DELETE name, or \
                          SNAPSHOT SCHEDULE [hourly N] [daily N]";
     let change = match words.keyword().as_deref() {
         Some(b"list") => return words.end(USAGE).map(|()| PastQuery::Snapshots),
+        Some(b"forgotten") => return words.end(USAGE).map(|()| PastQuery::ForgottenInSnapshots),
         Some(b"create") => {
             let name = snapshot_name(&mut words, USAGE)?;
             match words.keyword().as_deref() {
@@ -129,9 +144,11 @@ pub(in crate::files) fn word(query: &PastQuery) -> &'static str {
     match query {
         PastQuery::Moment(_) => "MOMENT",
         PastQuery::Tree(_) => "TREE",
-        PastQuery::Changes(_) => "CHANGES",
-        PastQuery::Content { .. } => "CONTENT",
-        PastQuery::Snapshots | PastQuery::ChangeSnapshots(_) => "SNAPSHOT",
+        PastQuery::Changes(_) | PastQuery::NotedChanges(..) => "CHANGES",
+        PastQuery::Content { .. } | PastQuery::IsForgotten(_) => "CONTENT",
+        PastQuery::Snapshots | PastQuery::ChangeSnapshots(_) | PastQuery::ForgottenInSnapshots => {
+            "SNAPSHOT"
+        }
     }
 }
 
@@ -147,15 +164,16 @@ pub(in crate::files) fn arguments(query: &PastQuery, f: &mut fmt::Formatter<'_>)
             write!(f, " {} {index} {depth}", words::word(path))?;
             option(f, "after", after.as_ref().map(words::word))
         }
-        PastQuery::Changes(ChangeQuery { path, node, since, until, order, after }) => {
-            write!(f, " {}", words::word(path))?;
-            let escaped = |node: &String| node.as_bytes().escape_ascii().to_string();
-            option(f, "node", node.as_ref().map(|node| escaped(node).replace(' ', "\\x20")))?;
-            option(f, "since", *since)?;
-            option(f, "until", *until)?;
-            f.write_str(if *order == ChangeOrder::NewestFirst { " newest-first" } else { "" })?;
-            option(f, "after", after.map(key_words))
+        PastQuery::Changes(query) => change_arguments(query, f),
+        PastQuery::NotedChanges(query, scope) => {
+            change_arguments(query, f)?;
+            SCOPES
+                .iter()
+                .filter(|(it, _)| it == scope)
+                .try_for_each(|(_, word)| write!(f, " {word}"))
         }
+        PastQuery::IsForgotten(content) => write!(f, " {content} forgotten"),
+        PastQuery::ForgottenInSnapshots => f.write_str(" FORGOTTEN"),
         PastQuery::Content { content, size, offset } => write!(f, " {content} {size} {offset}"),
         PastQuery::Snapshots => f.write_str(" LIST"),
         PastQuery::ChangeSnapshots(SnapshotChange::Create { name, is_copied }) => {
@@ -168,6 +186,17 @@ pub(in crate::files) fn arguments(query: &PastQuery, f: &mut fmt::Formatter<'_>)
             option(f, "daily", *daily)
         }
     }
+}
+
+fn change_arguments(query: &ChangeQuery, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    let ChangeQuery { path, node, since, until, order, after } = query;
+    write!(f, " {}", words::word(path))?;
+    let escaped = |node: &String| node.as_bytes().escape_ascii().to_string();
+    option(f, "node", node.as_ref().map(|node| escaped(node).replace(' ', "\\x20")))?;
+    option(f, "since", *since)?;
+    option(f, "until", *until)?;
+    f.write_str(if *order == ChangeOrder::NewestFirst { " newest-first" } else { "" })?;
+    option(f, "after", after.map(key_words))
 }
 
 fn option(f: &mut fmt::Formatter<'_>, word: &str, value: Option<impl fmt::Display>) -> fmt::Result {
@@ -197,7 +226,10 @@ mod tests {
             "TREE . 7 all",
             r"TREE a\x20b 7 entries after a\x20b/c",
             r"CHANGES a node web\x202 since 1 until 9 newest-first after 5.2",
+            "CHANGES . since 1 times",
             &content,
+            &content.replace("9 0", "forgotten"),
+            "SNAPSHOT FORGOTTEN",
             "SNAPSHOT LIST",
             "SNAPSHOT CREATE a copy",
             "SNAPSHOT DELETE a",

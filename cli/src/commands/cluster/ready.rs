@@ -6,6 +6,7 @@ use std::time::Duration;
 use pickbox_admin::status::Role;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
+use pickbox_store::problem_kind::ProblemKind;
 
 use super::layout::LocalNode;
 use super::process::{Started, last_log_lines};
@@ -35,7 +36,7 @@ pub(crate) fn await_answers(nodes: &[LocalNode], started: &mut [Started]) -> Res
     wait(&all, started, |node| ask::fetch_status(node.admin).ok().map(drop))
 }
 
-/// Waits until every node is a voter of a cluster that has a leader and all of the nodes.
+/// Waits until every node is a voter of a cluster that has a leader and all of the nodes, and has the history.
 pub(crate) fn await_members(nodes: &[LocalNode], started: &mut [Started]) -> Result<(), CliError> {
     let all: Vec<&LocalNode> = nodes.iter().collect();
     wait(&all, started, |node| {
@@ -43,7 +44,15 @@ pub(crate) fn await_members(nodes: &[LocalNode], started: &mut [Started]) -> Res
         let member = |node: &LocalNode| report.members.iter().any(|one| one.node_id == node.name);
         let complete = report.leader_id.is_some() && nodes.iter().all(member);
         (complete && report.role != Role::Learner).then_some(())
-    })
+    })?;
+    // A long history takes longer than this waits. The status then says so.
+    let _ = wait(&all, started, |node| {
+        let report = ask::fetch_status(node.admin).ok()?;
+        let vitals = report.nodes.iter().filter_map(|node| node.vitals.as_ref());
+        let mut alarms = vitals.flat_map(|vitals| &vitals.typed_alarms);
+        alarms.all(|alarm| alarm.kind != ProblemKind::HistoryFilling).then_some(())
+    });
+    Ok(())
 }
 
 /// Waits until one of these nodes leads. Returns the members by name, as the leader reports them.

@@ -125,6 +125,7 @@ fn in_words(session: &Session, step: &Step) -> String {
         Step::Remove(_) => format!("Deleted {name}"),
         Step::Rename(from, _) => format!("Renamed {} to {name}", session.name(from)),
         Step::Attributes(..) => format!("Set the attributes of {name}"),
+        Step::DirectoryTime(..) => format!("Set the time of {name}"),
         Step::Expect(..) | Step::Job(_) => format!("Checked {name}"),
     }
 }

@@ -48,7 +48,8 @@ pub(crate) fn lost_versions(
 ) -> Result<Vec<VersionReport>, CliError> {
     let (mut lines, mut next) = (Vec::new(), None::<String>);
     loop {
-        let page = node.ask(|client| client.history(path, next.as_deref(), freshness))?;
+        let page =
+            node.read(freshness, |client, how| client.history(path, next.as_deref(), how))?;
         let is_last = page.reached().is_none_or(|reached| reached <= after);
         let lost =
             page.versions.into_iter().filter(|it| it.ended == Ended::Lost && it.until > after);

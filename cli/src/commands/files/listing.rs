@@ -63,7 +63,8 @@ pub(crate) fn list(arguments: &ListArguments, shared: &SharedFlags) -> Result<Ex
         })?;
         return Ok(Exit::Ok);
     }
-    let path = session.path(&arguments.path, Access::Read(freshness(arguments.local)))?;
+    let path =
+        session.path(&format!("{}/", arguments.path), Access::Read(freshness(arguments.local)))?;
     let mut node = session.client()?;
     let (mut after, freshness) = (None, freshness(arguments.local));
     loop {

@@ -57,7 +57,7 @@ pub(crate) fn run_locked(
 ) -> Result<ExitCode, CliError> {
     let (program, words) = command.split_first().ok_or_else(|| without_command(arguments))?;
     let session = Session::open(shared, &[&arguments.path])?;
-    let path = session.path(&arguments.path, Access::Change)?;
+    let path = session.path(&arguments.path, Access::Name)?;
     if !LOCK_TTL_MS.contains(&arguments.ttl.saturating_mul(1_000)) {
         // The node would say so only when it is this client's turn.
         let text = "--ttl must be between 1s and 24h".to_owned();

@@ -131,10 +131,11 @@ pub(crate) fn put(arguments: &PutArguments, shared: &SharedFlags) -> Result<Exit
         }
     };
     let session = Session::open(shared, &[word])?;
-    let mut path = session.path(word, Access::Change)?;
-    if word.ends_with('/') || path.is_root() {
-        path = inside(&path, file)?;
+    let mut written = session.written(word, Access::Change)?;
+    if word.ends_with('/') || written.path.is_root() {
+        written.path = inside(&written.path, file)?;
     }
+    let path = session.follow(&written, Access::Change)?.path;
     let terms = terms(arguments.if_version.as_deref())?;
     let local::Input { mut content, size, mode } = local::open(file)?;
     let mut node = session.client()?;

@@ -56,7 +56,8 @@ impl Tree {
         let mut reading = Reading { current, past: Vec::new(), directories };
         let mut next = None::<String>;
         loop {
-            let mut page = node.ask(|client| client.history(top, next.as_deref(), freshness))?;
+            let mut page =
+                node.read(freshness, |client, how| client.history(top, next.as_deref(), how))?;
             let versions = std::mem::take(&mut page.versions).into_iter();
             let is_wanted =
                 |past: &PastReport| wanted == Past::OfAll || !present.contains(&past.path);
@@ -84,14 +85,16 @@ fn list_all(
 ) -> Result<Vec<(RelPath, EntryReport)>, CliError> {
     let mut all = Vec::new();
     if !top.is_root() {
-        let itself = node.ask(|client| client.stat(top, freshness))?.entry;
+        let itself = node.read(freshness, |client, how| client.stat(top, how))?.entry;
         all.extend(itself.map(|entry| (top.clone(), entry)));
     }
     let mut open = vec![top.clone()];
     while let Some(directory) = open.pop() {
         let mut after = None;
         loop {
-            let page = match node.ask(|client| client.list(&directory, after.take(), freshness)) {
+            let page = match node
+                .read(freshness, |client, how| client.list(&directory, after.clone(), how))
+            {
                 // It was deleted or replaced in the meantime.
                 Err(CliError::Refused { code: Code::NotFound | Code::NotADirectory, .. }) => {
                     break;

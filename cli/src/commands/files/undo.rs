@@ -1,7 +1,5 @@
 //! `pickbox undo`: takes back the changes of a node, a time or a restore.
 
-use std::ops::ControlFlow;
-
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::files::client::TreeWalk;
@@ -9,20 +7,19 @@ use pickbox_admin::node::Freshness;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
-use pickbox_store::past::{At, ChangeQuery, Depth, PastChange};
+use pickbox_store::past::{At, ChangeOrder, ChangeQuery, ChangeScope, Depth, PastChange};
+use pickbox_trees::put_back::PAUSE_MS;
+use pickbox_trees::undo::{Undo, Undone};
+use pickbox_trees::{ChangeReader, LeftReason, NotedChange, Plan};
 
-use super::revert::job::{JobId, JobRun, JobWords};
-use super::revert::ledger::Maker;
-use super::revert::summary::{LeftPath, counted};
-use super::revert::undone_tree::{LeftAlone, LeftReason};
-use super::revert::{planner, reading};
+use super::revert::hindrances::{Concern, Unsent};
+use super::revert::job::{JobId, JobRequest, JobRun};
+use super::revert::summary::counted;
 use crate::client::moment::AtArgument;
 use crate::client::{Access, NodeClient, Session, SharedFlags};
 use crate::exit::{CliError, Exit};
+use crate::text::output::say;
 use crate::text::time_text;
-
-/// Changes of one node with shorter pauses between them belong together.
-const PAUSE_MS: u64 = 10_000;
 
 /// Take back changes of every kind: edits, new files, deletions, renames, modes and owners. Later work of others is
 /// left alone, and listed. Without --since or --job, it changes nothing and prints the command that takes back the
@@ -50,93 +47,107 @@ pub(crate) struct UndoArguments {
     #[argh(option, arg_name = "id")]
     job: Option<JobId>,
 
+    /// leave this file or directory as it is; can be repeated
+    #[argh(option, arg_name = "path")]
+    exclude: Vec<String>,
+
     /// only list what would be changed and what would be left as it is
     #[argh(switch)]
     dry_run: bool,
-}
-
-/// Which changes are taken back.
-struct UndoSelection<'a> {
-    node: Option<&'a str>,
-    job: Option<JobId>,
-    /// The hash of this command's arguments.
-    command: u32,
-    /// Each has the changes after its first index, up to the second.
-    ranges: Vec<(Index, Index)>,
-}
-
-impl UndoSelection<'_> {
-    fn maker(&self, change: &PastChange) -> Maker {
-        // Otherwise a second run of `--since 5m` would take back the first one.
-        if change.job.is_some_and(|mark| mark.command == self.command) {
-            return Maker::ThisCommand;
-        }
-        let index = change.key.index;
-        let is_selected = self.ranges.iter().any(|(after, upto)| *after < index && index <= *upto)
-            && self.node.is_none_or(|node| node == change.node)
-            && self.job.is_none_or(|job| change.job.map(JobId::from) == Some(job));
-        if is_selected {
-            Maker::Selected
-        } else {
-            Maker::Other { node: change.node.clone(), wall_ms: change.wall_ms }
-        }
-    }
 }
 
 pub(crate) fn undo(arguments: &UndoArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let (since, until) = moments(arguments)?;
     let session = Session::open(shared, arguments.path.as_deref().as_slice())?;
     let top = arguments.path.as_deref().map(|word| session.path(word, Access::Revert));
-    let top = top.transpose()?.unwrap_or_default();
-    let mut node = session.client()?;
+    let (top, mut node) = (top.transpose()?.unwrap_or_default(), session.client()?);
+    let excluded = arguments.exclude.iter().map(|word| known_path(&session, &mut node, word));
+    let excluded = excluded.collect::<Result<Vec<_>, _>>()?;
     let (path, id) = (top.to_string(), arguments.job.map(|job| job.to_string()));
     let flags = [&arguments.node, &arguments.since, &arguments.until, &id];
     let [name, from, to, id] = flags.map(|flag| flag.as_deref().unwrap_or_default());
     let mut job =
-        JobRun::begin((&session, shared), &mut node, &["undo", &path, name, from, to, id])?;
+        JobRun::begin((&session, shared), &mut node, &top, &["undo", &path, name, from, to, id])?;
+    job.no_past.take().map_or(Ok(()), Err)?;
     let mut words = vec!["undo".to_owned()];
     words.extend((!top.is_root()).then(|| session.word(&top)));
+    words.extend(excluded.iter().map(|path| format!("--exclude {}", session.word(path))));
     let Some(since) = since else {
-        let query =
-            ChangeQuery { path: top, node: arguments.node.clone(), ..reading::newest_first() };
-        let command =
-            |flags: &str| session.suggestion(shared, &format!("{} {flags}", words.join(" ")));
+        let (node_name, order) = (arguments.node.clone(), ChangeOrder::NewestFirst);
+        let query = ChangeQuery { path: top, node: node_name, order, ..ChangeQuery::default() };
+        let command = |flags: &str| job.suggestion(&format!("{} {flags}", words.join(" ")));
         return Err(CliError::Usage(advice(&mut node, query, command)?));
     };
     let ranges =
         ranges(&mut node, &mut job, (&since, if from.is_empty() { id } else { from }), &until)?;
-    let (after, upto) = (job.mark.after, job.mark.upto);
-    let (name, command) = (arguments.node.as_deref(), job.mark.command);
-    let selection = UndoSelection { node: name, job: arguments.job, command, ranges };
-    let mut has_any = false;
-    let tree = reading::undone(&mut node, &top, (after, job.now), |change| {
-        let maker = selection.maker(change);
-        has_any |= maker == Maker::Selected;
-        maker
-    })?;
+    let (name, of_job) =
+        (arguments.node.as_deref(), arguments.job.map(|id| (id.began, id.command)));
+    let undo =
+        Undo { top: &top, excluded: &excluded, node: name, job: of_job, ranges, mark: job.mark };
+    let Undone { plan, has_any, existing } = undo.plan(&mut node.watched_past(), job.now)?;
     if !has_any {
         check_names(&session, arguments)?;
     }
-    let tasks = planner::plan(tree.present, &tree.wanted);
-    if tasks.is_empty()
-        && !node.knows(&top, Freshness::Fresh)?
-        && !node.knew(&top, Access::Revert)?
-    {
-        return Err(not_found(format!(
-            "{} does not exist, and is not in the history",
-            session.name(&top)
-        )));
+    if plan.tasks.is_empty() {
+        check_known(&session, &mut node, &top)?;
     }
+    if existing > 0 {
+        let paths = counted(existing, "path was", "paths were");
+        say(format_args!(
+            "pickbox: {paths} there before the folder was replicated. An undo removes no such path."
+        ));
+    }
+    session.mention_link(&top, Access::Revert);
     words.extend(name.map(|name| format!("--node {}", shell_word(name))));
     words.push(match arguments.job {
         Some(id) => format!("--job {id}"),
-        None => format!("--since @{after} --until @{upto}"),
+        None => format!("--since @{} --until @{}", job.mark.after, job.mark.upto),
     });
     let why = if has_any { "no selected change is left to take back" } else { "no change matches" };
-    let nothing = format!("Nothing to undo in {}: {why}.", session.name(&top));
-    let left = tree.left.into_iter().map(left_path).collect();
-    let words = JobWords { left, nothing, command: words.join(" ") };
-    if arguments.dry_run { job.preview(tasks, words) } else { job.run(&mut node, &tasks, words) }
+    let has_end = arguments.job.is_some() || arguments.until.is_some();
+    let request = JobRequest {
+        concern: Concern {
+            top: &top,
+            node: name,
+            unsent: if has_end { Unsent::None } else { Unsent::All },
+        },
+        nothing: format!("Nothing to undo in {}: {why}.", session.name(&top)),
+        command: words.join(" "),
+        shortfalls: repository_offers(&session, &job, &plan),
+        is_dry_run: arguments.dry_run,
+    };
+    job.finish(&mut node, plan, request)
+}
+
+/// The path of `--exclude`. One that is mistyped would exclude nothing.
+fn known_path(session: &Session, node: &mut NodeClient, word: &str) -> Result<RelPath, CliError> {
+    let path = session.path(word, Access::Revert)?;
+    check_known(session, node, &path).map(|()| path)
+}
+
+fn check_known(session: &Session, node: &mut NodeClient, path: &RelPath) -> Result<(), CliError> {
+    if node.knows(path, Freshness::Fresh)? || node.knew(path, Access::Revert)? {
+        return Ok(());
+    }
+    Err(not_found(format!("{} does not exist, and is not in the history", session.name(path))))
+}
+
+/// A sentence for each git repository that the plan leaves out.
+fn repository_offers(session: &Session, job: &JobRun<'_>, plan: &Plan) -> Vec<String> {
+    let repositories = plan.left.iter().filter(|left| left.reason == LeftReason::Repository);
+    let offer = |path: &RelPath| {
+        format!(
+            "the git repository {} is left out, because taking back only a part of its changes would corrupt it. This \
+             takes back all of them, those of other hosts too: {}",
+            session.name(path),
+            job.suggestion(&format!(
+                "restore {} --at @{} --exact",
+                session.word(path),
+                job.mark.after
+            ))
+        )
+    };
+    repositories.map(|left| offer(&left.path)).collect()
 }
 
 /// The start of the range, if there is one, and its end.
@@ -217,14 +228,14 @@ fn advice(
     command: impl Fn(&str) -> String,
 ) -> Result<String, CliError> {
     let (mut group, mut count) = (None::<(Index, PastChange)>, 0);
-    reading::changes(node, query, |change| {
-        if group.as_ref().is_some_and(|(_, later)| !belong_together(&change, later)) {
-            return ControlFlow::Break(());
-        }
+    let (mut changes, mut past) =
+        (ChangeReader::new(query, ChangeScope::Files), node.watched_past());
+    while let Some(NotedChange { change, .. }) = changes.read(&mut past)?
+        && group.as_ref().is_none_or(|(_, later)| belong_together(&change, later))
+    {
         let newest = group.as_ref().map_or(change.key.index, |(newest, _)| *newest);
         (group, count) = (Some((newest, change)), count + 1);
-        ControlFlow::Continue(())
-    })?;
+    }
     let general = "Nothing was changed. Pass --since with the start of the changes to take back, such as \
                    --since 10m or --since 14:00.";
     let Some((newest, first)) = group else { return Ok(general.to_owned()) };
@@ -250,26 +261,5 @@ fn belong_together(earlier: &PastChange, later: &PastChange) -> bool {
             earlier.node == later.node && later.wall_ms.saturating_sub(earlier.wall_ms) <= PAUSE_MS
         }
         [one, other] => one == other,
-    }
-}
-
-fn left_path(LeftAlone { path, reason, maker }: LeftAlone) -> LeftPath {
-    let why = match reason {
-        LeftReason::Changed => "changed later",
-        LeftReason::Deleted => "deleted later",
-        LeftReason::InDirectory => "added or changed later, so its directory stays",
-        LeftReason::NameTaken => "its former place is taken",
-    };
-    let explanation = match maker {
-        Some(Maker::Other { node, wall_ms }) => {
-            format!("{why}: {node}, {}", time_text::local(wall_ms))
-        }
-        _ => why.to_owned(),
-    };
-    LeftPath {
-        path,
-        why,
-        explanation: Some(explanation),
-        is_refused: reason == LeftReason::NameTaken,
     }
 }

@@ -29,7 +29,7 @@ pub(crate) struct WatchArguments {
 pub(crate) fn watch(arguments: &WatchArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let session = Session::open(shared, &[&arguments.path])?;
     let path = session.path(&arguments.path, Access::Read(Freshness::Local))?;
-    let NodeClient { client, target } = session.client()?;
+    let NodeClient { client, target, .. } = session.client()?;
     let mut watch = client.watch(path, arguments.from.map(Index::new));
     // New changes happen now. For earlier ones only the modification time is known.
     let wall_ms = |change: &WatchedChange| match arguments.from {

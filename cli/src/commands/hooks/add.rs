@@ -53,7 +53,7 @@ pub(super) fn add(
         ));
     }
     if let Some(word) = &arguments.on {
-        let path = session.path(word, Access::Change)?;
+        let path = session.path(word, Access::Name)?;
         if session.client()?.kind_at(&path, Freshness::Local)?.1.is_none() {
             say(format_args!("pickbox: warning: {} does not exist yet", session.name(&path)));
         }

@@ -10,7 +10,7 @@ use pickbox_store::record::{Attributes, Body};
 use super::failure::MirrorFailure;
 use super::tree::WantedEntry;
 use super::work_area::OWNER_READS;
-use crate::commands::past::safe_mode;
+use pickbox_trees::rights::safe_mode;
 
 /// Translates users and groups to the numbers of this host.
 #[derive(Debug, Default)]

@@ -84,7 +84,7 @@ pub(crate) fn list_at(
     mut show: impl FnMut(&PastListing) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
     let mut node = session.client()?;
-    let view = PastView::of_word(session, &mut node, word, at, freshness)?;
+    let view = PastView::of_word(session, &mut node, &format!("{word}/"), at, freshness)?;
     if !view.is_there() {
         return Err(view.not_found(session));
     }
@@ -119,7 +119,7 @@ pub(crate) fn stat_at(
     at: &AtArgument,
     freshness: Freshness,
 ) -> Result<StatAt, CliError> {
-    let PastView { path, moment, entry } =
+    let PastView { path, moment, entry, .. } =
         PastView::of_word(session, &mut session.client()?, word, at, freshness)?;
     if path.is_root() {
         let text = "The top of the folder has no entry of its own. `pickbox ls --at` lists it.";

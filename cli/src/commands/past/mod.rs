@@ -12,5 +12,4 @@ pub(crate) use self::log::{LogArguments, log};
 pub(crate) use diff::{DiffArguments, diff, hunks};
 pub(crate) use export::{ExportArguments, export, write_tree};
 pub(crate) use look::{PastFile, list_at, stat_at};
-pub(crate) use rights::safe_mode;
 pub(crate) use view::PastView;

@@ -1,19 +1,21 @@
-//! A path at a moment, and the entries below it.
+//! A path at a moment.
 
 use pickbox_admin::Code;
-use pickbox_admin::files::client::TreeWalk;
 use pickbox_admin::node::Freshness;
 use pickbox_store::name::RelPath;
-use pickbox_store::past::{Depth, Moment, PastEntry};
+use pickbox_store::past::{Moment, PastEntry};
 use pickbox_store::record::Body;
 
 use crate::client::moment::AtArgument;
-use crate::client::{Access, NodeClient, Session};
+use crate::client::{Access, NodeClient, Session, WrittenPath};
 use crate::exit::CliError;
 
 /// What a path of the command line named at a moment.
 #[derive(Debug)]
 pub(crate) struct PastView {
+    /// The path with the links on its way.
+    pub(super) written: RelPath,
+    /// Where they led.
     pub(super) path: RelPath,
     pub(super) moment: Moment,
     /// `None` if nothing was there, and for the folder itself.
@@ -30,8 +32,26 @@ impl PastView {
         freshness: Freshness,
     ) -> Result<Self, CliError> {
         let moment = at.resolve(node, freshness)?;
-        let path = session.path(word, Access::ReadAt(moment.index, freshness))?;
-        Self::of_path(node, path, moment)
+        let written = session.written(word, Access::ReadAt(moment.index, freshness))?;
+        Self::of_written(session, node, &written, moment)
+    }
+
+    /// Looks up a path at a moment, through the links of that moment.
+    pub(super) fn of_written(
+        session: &Session,
+        node: &mut NodeClient,
+        written: &WrittenPath,
+        moment: Moment,
+    ) -> Result<Self, CliError> {
+        let path = session.follow(written, Access::ReadAt(moment.index, Freshness::Local))?.path;
+        Ok(Self { written: written.path.clone(), ..Self::of_path(node, path, moment)? })
+    }
+
+    /// Says so if the path is a link, whose target a command leaves out.
+    pub(super) fn mention_link(&self, session: &Session) {
+        if let Some(Body::Symlink { .. }) = self.body() {
+            session.mention_link(&self.path, Access::ReadAt(self.moment.index, Freshness::Local));
+        }
     }
 
     /// Looks up a path at a moment.
@@ -41,7 +61,7 @@ impl PastView {
         moment: Moment,
     ) -> Result<Self, CliError> {
         let entry = node.ask(|client| client.entry_at(&path, moment.index))?;
-        Ok(Self { path, moment, entry })
+        Ok(Self { written: path.clone(), path, moment, entry })
     }
 
     /// The kind and content of the entry, if there is one.
@@ -63,35 +83,5 @@ impl PastView {
     /// Whether the path is a directory or the folder itself.
     pub(super) fn is_directory(&self) -> bool {
         self.entry.as_ref().map_or(self.path.is_root(), |entry| entry.body == Body::Directory)
-    }
-
-    /// The entry at the path and all below it.
-    pub(super) fn walk(&self) -> PastWalk {
-        PastWalk {
-            top: self.entry.clone().map(|entry| (self.path.clone(), entry)),
-            below: self
-                .is_directory()
-                .then(|| TreeWalk::new(&self.path, self.moment.index, Depth::All)),
-        }
-    }
-}
-
-/// A walk that begins with its top.
-pub(super) struct PastWalk {
-    top: Option<(RelPath, PastEntry)>,
-    below: Option<TreeWalk>,
-}
-
-impl PastWalk {
-    /// The next entries, which may be none; `None` at the end.
-    pub(super) fn next_page(
-        &mut self,
-        node: &mut NodeClient,
-    ) -> Result<Option<Vec<(RelPath, PastEntry)>>, CliError> {
-        match (self.top.take(), &mut self.below) {
-            (Some(top), _) => Ok(Some(vec![top])),
-            (None, Some(walk)) => node.ask(|client| walk.next_page(client)),
-            (None, None) => Ok(None),
-        }
     }
 }

@@ -35,6 +35,8 @@ pub(super) struct ToolLine {
     /// The command and its flags.
     pub(super) words: Vec<String>,
     pub(super) path: Option<RelPath>,
+    /// The paths of `--exclude`.
+    pub(super) excluded: Vec<RelPath>,
     /// An operand that is no path.
     pub(super) operand: Option<String>,
 }
@@ -59,6 +61,9 @@ impl ActionOrder {
                 line.copy_option(query, "node")?;
                 line.words.extend(["--since".to_owned(), moment("since")?]);
                 line.words.extend(["--until".to_owned(), moment("until")?]);
+                let names = (0..).map(|number| format!("exclude{number}"));
+                let given = names.take_while(|name| query.0.parameter(name).is_some());
+                line.excluded = given.map(|name| query.path(&name)).collect::<Result<_, _>>()?;
                 PreviewSource::DryRun
             }
             "resolve" => {
@@ -109,6 +114,9 @@ impl ToolLine {
     pub(super) fn arguments(&self, flags: &[&str], top: &str) -> Vec<String> {
         let mut all = self.words.clone();
         all.extend(flags.iter().map(ToString::to_string));
+        for path in &self.excluded {
+            all.extend(["--exclude".to_owned(), format!("{top}/{path}")]);
+        }
         if let Some(path) = &self.path {
             let text = if path.is_root() { top.to_owned() } else { format!("{top}/{path}") };
             // An @ could be taken for the start of an index.
@@ -144,6 +152,10 @@ mod tests {
             ("restore&index=7&path=--exact@1", Some("restore --at @7 ./--exact\\x401")),
             ("pause&all=true&why=--addr=x", Some("pause --all -- --addr=x")),
             ("undo&since=1&until=2&node=--addr=x", None),
+            (
+                "undo&since=1&until=2&exclude0=-a&exclude1=b/c",
+                Some("undo --since @1 --until @2 --exclude ./-a --exclude ./b/c"),
+            ),
             ("member", None),
         ] {
             let get = Get { query: format!("cluster=c&action={query}"), ..Get::default() };

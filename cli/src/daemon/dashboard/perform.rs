@@ -63,8 +63,13 @@ fn preview(
     match source {
         PreviewSource::Arguments => Ok(("0".to_owned(), json!({}))),
         PreviewSource::DryRun => {
+            let is_restore = tool.line.words.first().is_some_and(|word| word == "restore");
+            let flags: Vec<_> = ["--dry-run", "--json"]
+                .into_iter()
+                .chain(is_restore.then_some("--brief"))
+                .collect();
             let (paths, note): (PlannedPaths, _) =
-                tool.run(&["--dry-run", "--json"], serde_json::from_reader)?.parsed()?;
+                tool.run(&flags, serde_json::from_reader)?.parsed()?;
             let plan = format!("{:x}-{:x}", paths.back.fingerprint(), paths.removed.fingerprint());
             Ok((plan, json!({ "paths": paths, "note": note })))
         }
@@ -84,7 +89,11 @@ pub(super) fn compare(
     path: &RelPath,
     range: [u64; 2],
 ) -> Result<Value, CliError> {
-    let line = ToolLine { words: vec!["diff".to_owned()], path: Some(path.clone()), operand: None };
+    let line = ToolLine {
+        words: vec!["diff".to_owned()],
+        path: Some(path.clone()),
+        ..ToolLine::default()
+    };
     let [since, until] = range.map(|index| format!("@{index}"));
     let flags = ["--json", "--at", &since, "--to-at", &until];
     let read = |output| -> serde_json::Result<Shortlist> {

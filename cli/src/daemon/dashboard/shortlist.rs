@@ -9,8 +9,6 @@ use serde_json::Value;
 
 /// How many items are kept.
 const KEPT_MAX: usize = 500;
-/// The reason with which a restore lists each file that needs nothing. Those would bury the others.
-const UNCHANGED: &str = "is as it was";
 
 /// The first items of a list, with the number and a hash of all.
 #[derive(Debug, Default, Serialize)]
@@ -31,8 +29,7 @@ impl Shortlist {
 impl FromIterator<Value> for Shortlist {
     fn from_iter<I: IntoIterator<Item = Value>>(items: I) -> Self {
         let mut list = Self::default();
-        for item in items.into_iter().filter(|it| it.get("why").is_none_or(|why| why != UNCHANGED))
-        {
+        for item in items {
             item.hash(&mut list.hasher);
             list.count += 1;
             if list.first.len() < KEPT_MAX {

@@ -56,7 +56,7 @@ impl HistoryStore {
         if self.packs().is_within(limit, PACKS_MAX) {
             return Ok(());
         }
-        let (claims, numbers) = (index.claims()?, self.packs().numbers());
+        let (claims, numbers) = (self.claims(index)?, self.packs().numbers());
         let mut wasteful = Vec::new();
         for &number in &numbers {
             let Some(pack) = self.packs().get(number).cloned() else { continue };
@@ -84,7 +84,7 @@ impl HistoryStore {
     /// # Errors
     /// When the disk or the index fails.
     pub fn expire_packs(&self, index: &Reader) -> Result<(), TrimError> {
-        let (claims, numbers) = (index.claims()?, self.packs().numbers());
+        let (claims, numbers) = (self.claims(index)?, self.packs().numbers());
         for number in numbers {
             let slots = self.packs().get(number).map(|pack| pack.slots.clone());
             for prefix in slots.into_iter().flatten().map(Slot::prefix) {
@@ -102,7 +102,7 @@ impl HistoryStore {
             return Ok(());
         }
         let Some(pack) = self.packs().get(number).cloned() else { return Ok(()) };
-        let (claims, dir) = (index.claims()?, packs::directory(&self.dir)?);
+        let (claims, dir) = (self.claims(index)?, packs::directory(&self.dir)?);
         let bytes = match packs::read_whole(&dir, &packs::pack_name(number)) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
             read => read.map_err(|error| self.failure(&error))?,
@@ -141,7 +141,7 @@ impl HistoryStore {
             self.request_recount();
         }
         let _moves = lock(&self.moves);
-        let claims = index.claims()?;
+        let claims = self.claims(index)?;
         for content in dropped {
             if claims.is_pinned(content)? {
                 // A snapshot came meanwhile. The next round keeps the content.

@@ -145,7 +145,7 @@ impl HistoryStore {
             usage.spared = Some(usage.recent.keys().copied().collect());
             (usage.recent.clone(), usage.changes, usage.pinned)
         };
-        let claims = index.claims()?;
+        let claims = self.claims(index)?;
         let (mut held, mut pinned) = (HistorySize::default(), HistorySize::default());
         self.each_object(|object| {
             let size = HistorySize::one(object.bytes);
@@ -180,7 +180,7 @@ impl HistoryStore {
             let _open = self.open_object(content);
             let _moves = lock(&self.moves);
             let is_spared = self.usage().spares(content);
-            if !is_spared && !index.claims()?.is_pinned(content)? {
+            if !is_spared && !self.claims(index)?.is_pinned(content)? {
                 evicted += self.unlink_object(content)?;
             }
         }

@@ -211,7 +211,9 @@ impl ContentWorker {
         // Writes through a mapping change no time until they are written back.
         let is_untouched = |file: &LocalFile| {
             handle.lease() != Lease::Busy
-                && handle.stat().is_ok_and(|stat| stat.same_to_ctime(&file.stat))
+                && handle
+                    .stat()
+                    .is_ok_and(|it| it.same_to_ctime(&file.stat) || it.is_newly_linked(&file.stat))
         };
         match subject {
             _ if found == expected => {

@@ -39,6 +39,11 @@ impl Engine {
                 let range = ContentRange { content, size, offset };
                 match self.piece(range)? {
                     Some(data) => range.answer(data),
+                    None if self.waits_for_space() => Answer::Unavailable(
+                        "this node lacks the content, and cannot fetch it because its disk is full: ask another \
+                         node with --addr"
+                            .to_owned(),
+                    ),
                     None if self.clients.content_reads.is_full() => Answer::Busy,
                     None => {
                         self.clients.content_reads.wait(range, request);

@@ -105,6 +105,10 @@ impl ContentReads {
         self.open.retain(|open| open.content != content);
     }
 
+    pub(in crate::engine) fn close_all(&mut self) {
+        self.open.clear();
+    }
+
     /// Closes the files that were not used for a while.
     pub(super) fn close_unused(&mut self, now_ms: u64) {
         self.open.retain(|open| now_ms.saturating_sub(open.used_ms) < OPEN_MS);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use pickbox_raft::core::ids::Index as LogIndex;
 
 use crate::content_id::ContentId;
+use crate::contents::staging::LEFT_BYTES;
 use crate::engine::clients::draft_files::{DraftContent, DraftFill, length_of};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::whole_name;
@@ -86,6 +87,7 @@ impl Engine {
             return Err(Answer::File(FileAnswer::Not(FileRefusal::TooMuch)));
         }
         if !self.has_room_for(size) {
+            self.disk.history.make_room(size.saturating_add(LEFT_BYTES));
             return Err(Answer::NoSpace);
         }
         let id = self.clients.drafts.next_id();

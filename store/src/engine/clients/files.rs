@@ -23,7 +23,9 @@ use crate::ignored::{IGNORE_BYTES_MAX, is_ignore_file};
 use crate::locks::LockOp;
 use crate::name::{Name, RelPath};
 use crate::op::{CHANGE_BYTES_MAX, Incoming, Op, PUT_BYTES_MAX, Refusal};
+use crate::past::PastQuery;
 use crate::record::{Attributes, Body, Record};
+use crate::snapshots::SnapshotChange;
 
 /// Mode of a new file.
 const FILE_MODE: u16 = 0o644;
@@ -39,6 +41,11 @@ impl Engine {
         query: FileQuery,
     ) -> Result<(), Fatal> {
         match query {
+            FileQuery::Past(PastQuery::ChangeSnapshots(SnapshotChange::Delete(name)))
+                if self.is_short_of_space() =>
+            {
+                self.delete_without_space(request, &name)
+            }
             FileQuery::Stat(_)
             | FileQuery::List { .. }
             | FileQuery::Draft { .. }
@@ -225,7 +232,11 @@ impl Engine {
                 Step::Rename(from, _) | Step::Attributes(from, _) => {
                     self.index.find(from)?.is_some_and(|found| found.is_directory())
                 }
-                Step::Put { .. } | Step::Remove(_) | Step::Expect(..) | Step::Job(_) => false,
+                Step::Put { .. }
+                | Step::Remove(_)
+                | Step::Expect(..)
+                | Step::Job(_)
+                | Step::DirectoryTime(..) => false,
             };
             for path in step.paths() {
                 if let Some(rule) = self.ignored_in_log(path, is_directory)? {

@@ -62,7 +62,7 @@ use crate::engine::ports::Request;
 pub(super) struct Clients {
     pub(super) reads: ReadQueue,
     pub(super) barriers: Barriers,
-    pub(super) content_reads: ContentReads,
+    pub(in crate::engine) content_reads: ContentReads,
     pub(super) drafts: Drafts,
     pub(super) changes: RecentChanges,
     hooks: HookBoard,

@@ -12,12 +12,10 @@ use crate::engine::ports::{Answer, Request};
 use crate::files::Transaction;
 use crate::name::RelPath;
 use crate::op::Incoming;
+pub use crate::restoring::VERSIONS_AHEAD_MAX;
 
 /// Versions that one transaction may restore.
 pub const VERSIONS_BACK_MAX: usize = 2_000;
-/// Versions among them that may be too large for the entry. Each stays on offer until a majority holds all of
-/// them, and the number of open offers is limited: more versions would wait for each other forever.
-pub const VERSIONS_AHEAD_MAX: usize = 48;
 const _: () = assert!(VERSIONS_AHEAD_MAX < OFFERS_ACTIVE_MAX);
 /// Drafts that one transaction fills at a time.
 pub(super) const FILLING_MAX: usize = 64;

@@ -88,7 +88,7 @@ impl Engine {
     fn restore_refusal(&self, asked: &Transaction) -> Option<Answer> {
         let is_new = asked.level() >= Level::RULES
             || asked.contents().any(|source| matches!(source, Source::Past(_)));
-        if is_new && self.index.level() < Level::RULES {
+        if is_new && self.index.level() < asked.level().max(Level::RULES) {
             let why =
                 "this transaction needs the upgrade to be finished: run `pickbox finish-upgrade`";
             return Some(Answer::Blocked(why.to_owned()));

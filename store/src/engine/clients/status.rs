@@ -41,7 +41,7 @@ impl Engine {
         let holds = self.holds()?;
         let mut alarms = self.alarms();
         let history_status = self.history_status()?;
-        alarms.extend(self.snapshot_alarms(&history_status));
+        alarms.extend(self.history_alarms(&history_status));
         // Any user of the host may read alarms, so the names go with the waiting files.
         let long_lists = self.long_list_paths()?;
         if !long_lists.is_empty() {

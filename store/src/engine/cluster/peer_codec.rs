@@ -90,7 +90,10 @@ pub fn examples() -> Vec<Vec<u8>> {
         PeerResponse::NoHold { why: "node2 has no hold node2-1".to_owned() },
         PeerResponse::HeldFiles(HeldFiles { paths: vec![RelPath::root()], more: true }),
     ];
-    let asks = asks.map(|question| PeerMessage::Ask { version, number, question });
+    let ends = "old".parse().map(|name| PeerRequest::SnapshotEnds { name, before: index });
+    let asks = asks.into_iter().chain(ends);
+    let asks: Vec<_> =
+        asks.map(|question| PeerMessage::Ask { version, number, question }).collect();
     let tells = tells.map(|told| PeerMessage::Tell { version, number, told });
     asks.iter().chain(&tells).filter_map(|message| postcard::to_allocvec(message).ok()).collect()
 }

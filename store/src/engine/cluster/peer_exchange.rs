@@ -72,6 +72,10 @@ impl Engine {
                 Answer::HeldFiles(page) => PeerResponse::HeldFiles(page),
                 refusal => return self.answer_decider(decider(hold), refusal),
             },
+            PeerRequest::SnapshotEnds { name, before } => {
+                self.snapshot_ends(name, *before);
+                return Ok(());
+            }
             PeerRequest::NodeStatus => {
                 self.looked_at();
                 let store = Box::new(self.store_status()?);

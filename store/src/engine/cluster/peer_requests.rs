@@ -2,7 +2,7 @@
 //!
 //! They share the connection with the pages of a state ([`crate::engine::ENGINE_TAG`]): each node receives them in
 //! order, and a broken connection loses them, so senders repeat them. A request changes nothing on the node that
-//! answers it, except for a person's order to all nodes or decision about held deletions. The longest message of the
+//! answers it, except for a person's order to all nodes, or decision about a hold or a snapshot. The longest message of the
 //! connection bounds a request, and [`crate::why`] bounds the texts of a response.
 
 use pickbox_raft::core::ids::Index as LogIndex;
@@ -13,6 +13,7 @@ use crate::engine::cluster::pause_order::Order;
 use crate::engine::ports::HeldFiles;
 use crate::name::RelPath;
 use crate::node_status::NodeStatus;
+use crate::snapshots::SnapshotName;
 use crate::why::{NodeFacts, cut};
 
 /// The version of requests and responses. A request of another version is answered with
@@ -61,6 +62,13 @@ pub enum PeerRequest {
         hold: String,
         /// The number of files on earlier pages.
         skip: u64,
+    },
+    /// A person deletes a snapshot. It has no response, and is sent only from level 9 on.
+    SnapshotEnds {
+        /// Its name.
+        name: SnapshotName,
+        /// A snapshot from this entry on is another one of that name.
+        before: LogIndex,
     },
 }
 

@@ -24,6 +24,8 @@ use crate::record::FileId;
 
 /// The founder of a cluster tries to raise the level for so long after its start.
 const FOUNDING_MS: u64 = 60_000;
+/// It sends no files for so long while other members have not answered.
+const FIRST_LEVEL_MS: u64 = 5_000;
 /// Interval between two tries.
 const TRY_MS: u64 = 1_000;
 
@@ -55,6 +57,13 @@ impl Engine {
     /// Whether a new cluster of one is about to reach the newest level. Requests that depend on the level wait for that.
     pub(in crate::engine) fn is_raising_alone(&self) -> bool {
         self.level_to_come().is_some() && (!self.is_live() || self.may(Activity::Propose))
+    }
+
+    /// Whether the founder holds back its files, so that the exact past begins with an empty folder.
+    pub(in crate::engine) fn awaits_first_level(&self) -> bool {
+        let Rules { level, newest } = self.rules();
+        self.cluster.upgrade.is_founding && level < newest && self.clock.now_ms < FIRST_LEVEL_MS
+            || self.level_to_come().is_some()
     }
 
     /// The level that a new cluster of one will reach without a request.

@@ -56,7 +56,8 @@ impl Engine {
     }
 
     /// Whether the engine pauses for want of space, as of the last check.
-    pub(in crate::engine) fn waits_for_space(&self) -> bool {
+    #[must_use]
+    pub fn waits_for_space(&self) -> bool {
         self.disk.space.is_short()
     }
 

@@ -35,17 +35,17 @@ impl Engine {
             )));
             return Ok(());
         }
+        let report = self.index.with_side_effects(plan)?;
         if mode == ForgetMode::DryRun {
-            (request.reply)(Answer::Forgotten(Box::new(plan.report)));
+            (request.reply)(Answer::Forgotten(Box::new(report)));
             return Ok(());
         }
         let client = request.reply;
         let reply = Box::new(move |answer| {
             client(match answer {
-                Answer::Committed(index) => Answer::Forgotten(Box::new(ForgetReport {
-                    index: Some(index.get()),
-                    ..plan.report
-                })),
+                Answer::Committed(index) => {
+                    Answer::Forgotten(Box::new(ForgetReport { index: Some(index.get()), ..report }))
+                }
                 other => other,
             });
         });

@@ -58,15 +58,7 @@ impl Engine {
                 change,
                 effects: Effects { outcomes, touched, timed, pruned, .. },
             } => {
-                if outcomes.contains(&Outcome::Rules(Ok(()))) {
-                    self.rules_changed()?;
-                }
-                if outcomes.iter().any(|outcome| matches!(outcome, Outcome::SnapshotsChanged(_))) {
-                    self.snapshots_changed();
-                }
-                if outcomes.contains(&Outcome::Mirrors(Ok(()))) {
-                    self.mirrors_changed();
-                }
+                self.follow_settings(&outcomes)?;
                 if origin == self.me {
                     self.claim_large(&change, &outcomes);
                 }
@@ -86,6 +78,9 @@ impl Engine {
                     self.metrics.counters.change(&change, &outcomes);
                     self.count_appends(origin, &change, &outcomes)?;
                 }
+                if origin == self.me && self.is_live() {
+                    self.announce_deletions(&change, &outcomes)?;
+                }
                 self.keep_applied((&change, &outcomes), &touched, &pruned)?;
                 self.touch_all(&change, &touched)?;
                 if mine {
@@ -101,6 +96,20 @@ impl Engine {
                 self.drop_ineffective_proposal(origin, serial)?;
             }
             _ => {}
+        }
+        Ok(())
+    }
+
+    /// Takes up the rules, snapshots and mirrors that a change has set.
+    fn follow_settings(&mut self, outcomes: &[Outcome]) -> Result<(), Fatal> {
+        if outcomes.contains(&Outcome::Rules(Ok(()))) {
+            self.rules_changed()?;
+        }
+        if outcomes.iter().any(|outcome| matches!(outcome, Outcome::SnapshotsChanged(_))) {
+            self.snapshots_changed();
+        }
+        if outcomes.contains(&Outcome::Mirrors(Ok(()))) {
+            self.mirrors_changed();
         }
         Ok(())
     }

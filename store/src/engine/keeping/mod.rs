@@ -1,10 +1,12 @@
 //! Sees to it that this node keeps the bytes of the past, and says what it lacks.
 //!
 //! [`crate::contents::history`] stores them. The engine tells it which entries were applied (`applied.rs`), gets the
-//! contents that snapshots pin and this disk lacks (`pinned.rs`), finds out how far back the bytes are complete
+//! contents that snapshots pin and this disk lacks (`pinned.rs`) and those from before the node was there
+//! (`backfill.rs`), finds out how far back the bytes are complete
 //! (`completeness.rs`), and reports both (`report.rs`).
 
 mod applied;
+pub(super) mod backfill;
 mod completeness;
 mod pinned;
 mod report;
@@ -12,6 +14,7 @@ mod wanted;
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
+use self::backfill::Backfill;
 use self::wanted::WantedContents;
 use crate::history_rows::HistoryKey;
 use crate::history_status::Horizon;
@@ -26,6 +29,7 @@ pub(super) struct Keeping {
     /// Whether the snapshots have changed since the index was committed.
     has_new_pins: bool,
     completeness: Completeness,
+    backfill: Backfill,
 }
 
 impl Keeping {

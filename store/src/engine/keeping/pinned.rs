@@ -32,6 +32,7 @@ impl Engine {
             return Ok(());
         }
         self.search_gap()?;
+        self.backfill_tick()?;
         if self.index.snapshots().all().is_empty() && self.keeping.wanted.due_ms().is_none() {
             (self.keeping.audit.next, self.keeping.audit.done) = (None, Some(LogIndex::ZERO));
             return self.disk.history.settle(|_| Ok(false));
@@ -41,7 +42,7 @@ impl Engine {
         {
             return self.disk.history.settle(|_| Ok(false));
         }
-        let claims = self.index.reader().claims()?;
+        let claims = self.disk.history.claims(&self.index.reader())?;
         self.disk.history.settle(|content| claims.is_pinned(content))?;
         if !self.has_scanned() {
             return Ok(());
@@ -62,7 +63,9 @@ impl Engine {
 
     /// When the next tick is needed.
     pub(in crate::engine) fn keeping_deadline(&self) -> Option<u64> {
-        let waits = self.disk.history.has_recent() || self.keeping.completeness.search.is_some();
+        let waits = self.disk.history.has_recent()
+            || self.keeping.completeness.search.is_some()
+            || !self.keeping.backfill.is_done();
         let pins = self.pins_due_ms().map(|due_ms| due_ms.max(self.clock.now_ms + TICK_MS));
         self.next_tick(waits).into_iter().chain(pins).min().filter(|_| self.is_live())
     }
@@ -176,7 +179,22 @@ impl Engine {
         }
     }
 
-    /// A content has arrived in staging. It moves to the history, unless a file of the folder needs it first.
+    /// Moves a content from staging to the history, unless a file of the folder needs it first. Returns whether the
+    /// history has it.
+    pub(super) fn keep_fetched(&mut self, content: ContentId) -> Result<bool, Fatal> {
+        if self.unplaced_size(content)?.is_none() && !self.scrubs.wants(content) {
+            self.retire_staged(content, self.me);
+        }
+        let is_kept = self.disk.history.has(content);
+        if is_kept {
+            // No log entry has these bytes, so the next checkpoint syncs them.
+            self.lifecycle.unsynced.insert_all();
+            self.lifecycle.bytes_since_checkpoint += 1;
+        }
+        Ok(is_kept)
+    }
+
+    /// A content has arrived in staging.
     pub(in crate::engine) fn pinned_content_came(
         &mut self,
         content: ContentId,
@@ -184,14 +202,8 @@ impl Engine {
         if !self.keeping.wanted.end_fetch(content) {
             return Ok(());
         }
-        if self.unplaced_size(content)?.is_none() && !self.scrubs.wants(content) {
-            self.retire_staged(content, self.me);
-        }
-        if self.disk.history.has(content) {
+        if self.keep_fetched(content)? {
             self.keeping.wanted.remove(content);
-            // No log entry has these bytes, so the next checkpoint syncs them.
-            self.lifecycle.unsynced.insert_all();
-            self.lifecycle.bytes_since_checkpoint += 1;
         } else {
             self.keeping.wanted.rest(content, None, self.clock.now_ms);
         }
@@ -199,6 +211,6 @@ impl Engine {
         if self.lifecycle.index_changed {
             return Ok(());
         }
-        self.fetch_pinned(&self.index.reader().claims()?)
+        self.fetch_pinned(&self.disk.history.claims(&self.index.reader())?)
     }
 }

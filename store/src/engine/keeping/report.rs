@@ -47,7 +47,7 @@ impl Engine {
     /// The last entry at which a snapshot would be known to be whole, or not.
     fn checked_index(&self) -> u64 {
         let Some(done) = self.keeping.audit.done else { return 0 };
-        if !self.keeping.wanted.unchecked.is_empty() {
+        if !self.keeping.wanted.unchecked.is_empty() || !self.keeping.backfill.has_packed() {
             return 0;
         }
         let uncopied =
@@ -55,11 +55,11 @@ impl Engine {
         uncopied.map(|it| it.index.get() - 1).fold(self.placed_index().get(), u64::min)
     }
 
-    /// The alarms about snapshots. Any user of the host may read alarms, so they name none.
-    pub(in crate::engine) fn snapshot_alarms(&self, history: &HistoryStatus) -> Vec<Alarm> {
+    /// The alarms about the history. Any user of the host may read alarms, so they name no snapshot.
+    pub(in crate::engine) fn history_alarms(&self, history: &HistoryStatus) -> Vec<Alarm> {
         let count =
             |of: fn(&SnapshotGap) -> u64| history.gaps.iter().filter(|gap| of(gap) > 0).count();
-        let mut alarms = Vec::new();
+        let mut alarms = Vec::from_iter(self.backfill_alarm());
         if count(|gap| gap.refused) > 0 || self.disk().is_some_and(|disk| fills(history, disk)) {
             let text = format!(
                 "snapshots are filling the disk of {}: they keep {} MiB there, and are never removed \

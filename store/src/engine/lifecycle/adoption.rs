@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
+use crate::engine::lifecycle::first_files;
 use crate::folder::Stat;
 use crate::index::Index;
 use crate::placed::{LocalId, Seen};
@@ -60,6 +61,9 @@ pub(in crate::engine) fn note(
     rule: ExistingFilesPolicy,
     since: Time,
 ) -> Result<(), Fatal> {
+    if claim == Claim::ExistingFiles {
+        first_files::note(index, since)?;
+    }
     write_note(index, AdoptionNote { claim, since, rule })
 }
 
@@ -107,9 +111,14 @@ impl Adoption {
 
     /// Whether a file was there before the adoption, which may have set its mode and time since.
     pub(super) fn was_there(&self, stat: &Stat) -> bool {
-        let born = if stat.btime == Time::default() { stat.ctime } else { stat.btime };
-        born < self.note.since
+        was_there(stat, self.note.since)
     }
+}
+
+/// Whether a file was made before a time.
+pub(super) fn was_there(stat: &Stat, since: Time) -> bool {
+    let born = if stat.btime == Time::default() { stat.ctime } else { stat.btime };
+    born < since
 }
 
 /// The id of a file that the log deleted under an unknown id. The log never assigns it, because the epoch counts forced

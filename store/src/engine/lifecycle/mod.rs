@@ -19,6 +19,7 @@ pub(super) mod engine_tables;
 mod existing_files;
 mod file_recovery;
 mod filling;
+mod first_files;
 pub(super) mod lost;
 pub(super) mod open_index;
 pub(super) mod options;
@@ -75,6 +76,8 @@ pub(super) struct Lifecycle {
     /// The adoption of existing files, while it is in progress.
     pub(super) adoption: Option<Adoption>,
     filling: Filling,
+    /// See `first_files`.
+    first_files_before: Option<Time>,
     /// Offers to no other node: their files are only read.
     reading: HashSet<Ticket>,
 

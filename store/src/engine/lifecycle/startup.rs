@@ -24,7 +24,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::forgetting::Forgetting;
 use crate::engine::git::LostLists;
 use crate::engine::inbound::Inbound;
-use crate::engine::keeping::Keeping;
+use crate::engine::keeping::{Keeping, backfill};
 use crate::engine::lifecycle::adoption::ExistingFilesPolicy;
 use crate::engine::lifecycle::filling;
 use crate::engine::lifecycle::lost::was_set_aside;
@@ -33,6 +33,7 @@ use crate::engine::lifecycle::power_cut::PowerCut;
 use crate::engine::lifecycle::{Lifecycle, StartPhase, adoption};
 use crate::engine::order::Order;
 use crate::engine::outbound::{Contents, Outbound};
+use crate::engine::past::ending::EndingSnapshots;
 use crate::engine::pending::Pending;
 use crate::engine::ports::Outgoing;
 use crate::engine::rows::Rows;
@@ -59,6 +60,7 @@ impl Engine {
         let (standing, mark) = folder_identity::check(&index, &options.folder, owner, rules)?;
         if matches!(standing, Standing::First | Standing::Anew) {
             filling::note(&index)?;
+            backfill::note(&index)?;
         }
         let (journal, former) = JournalFile::open(&state.dir()?)?;
         // The former journals describe the former folder.
@@ -102,6 +104,7 @@ impl Engine {
             inbound: Inbound::default(),
             contents: Contents::default(),
             keeping: Keeping::default(),
+            ending: EndingSnapshots::default(),
             lifecycle: Lifecycle::new(adoption::under_way(&index)?),
             databases: Databases::default(),
             scrubs: Scrubs::default(),
@@ -145,6 +148,8 @@ impl Engine {
         self.rows.resume(&self.index)?;
         self.load_folder_mode()?;
         self.load_filling()?;
+        self.load_backfill()?;
+        self.load_first_files()?;
         self.load_pause()?;
         self.load_hold_number()?;
         self.load_escaped()?;

@@ -52,6 +52,7 @@ impl Engine {
                 self.repair_with(content)?;
                 self.content_came(content)?;
                 self.pinned_content_came(content)?;
+                self.old_version_came(content)?;
             }
             ContentEvent::Bytes(content, bytes) => {
                 self.contents.transfers.fetching.remove(&content);

@@ -42,6 +42,7 @@ impl Engine {
         if !self.is_live() || self.outbound.in_flight.is_some() {
             return Ok(());
         }
+        self.end_first_files()?;
         self.find_files_to_untrack()?;
         let idle = self.pending.queued_count() == 0
             && !self.has_files_to_untrack()
@@ -55,7 +56,7 @@ impl Engine {
             return Ok(());
         }
         let mut draft = Draft::default();
-        if self.may(Activity::Propose) {
+        if self.may(Activity::Propose) && !self.awaits_first_level() {
             // They come first: a new file may need a name that one of them has.
             for id in self.files_to_untrack(OPS_MAX / 2)? {
                 draft.push(Op::Untrack { id }, Flight::Forgotten, 0);

@@ -2,6 +2,7 @@
 //!
 //! The rows are agreed state (`agreed/changes.rs`), and `index/past*.rs` reads them.
 
+pub(super) mod ending;
 mod reading;
 mod snapshots;
 mod upkeep;

@@ -8,12 +8,12 @@ use crate::engine::fatal::Fatal;
 use crate::engine::ports::{Answer, Availability, Request};
 use crate::engine::state::Engine;
 use crate::files::{FileAnswer, FileRefusal, LISTING_MAX};
-use crate::index::StateAt;
+use crate::index::{OwnClock, StateAt};
 use crate::name::RelPath;
 use crate::op::Refusal;
 use crate::past::{
-    ChangeHead, ChangePage, ChangeQuery, ChangeRow, Depth, FileState, PastAnswer, PastChange,
-    PastEntry, PastQuery, PastRefusal, TreePage, TreeQuery,
+    ChangeHead, ChangePage, ChangeQuery, ChangeRow, ChangeScope, Depth, FileState, NotedPage,
+    PastAnswer, PastChange, PastEntry, PastQuery, PastRefusal, TreePage, TreeQuery,
 };
 use crate::record::{Body, FileId};
 
@@ -61,10 +61,22 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let answer = match query {
             PastQuery::Moment(at) => {
-                self.index.moment(&at)?.map(PastAnswer::Moment).map_err(FileRefusal::Past)
+                let clock = OwnClock { node: &self.name, now_ms: self.wall_now_ms() };
+                self.index.moment(&at, clock)?.map(PastAnswer::Moment).map_err(FileRefusal::Past)
             }
             PastQuery::Tree(query) => self.tree_page(&query)?.map(PastAnswer::Tree),
-            PastQuery::Changes(query) => self.change_page(&query)?.map(PastAnswer::Changes),
+            PastQuery::Changes(query) => self
+                .change_page(&query, ChangeScope::Files)?
+                .map(|noted| PastAnswer::Changes(noted.page)),
+            PastQuery::NotedChanges(query, scope) => {
+                self.change_page(&query, scope)?.map(PastAnswer::NotedChanges)
+            }
+            PastQuery::IsForgotten(content) => {
+                Ok(PastAnswer::IsForgotten(self.index.is_forgotten(content)?))
+            }
+            PastQuery::ForgottenInSnapshots => {
+                Ok(PastAnswer::ForgottenInSnapshots(self.index.forgotten_in_snapshots()?))
+            }
             PastQuery::Content { content, size, offset } => {
                 return self.cat(as_bytes(request), Some(Body::File { size, content }), offset);
             }
@@ -86,7 +98,9 @@ impl Engine {
         let top = self.index.entry_at(&query.path, query.index)?;
         if query.depth == Depth::Zero {
             let entries = top.map(|top| (query.path.clone(), entry(top))).into_iter().collect();
-            return Ok(Ok(TreePage { entries, next: None }));
+            return self
+                .with_directory_times(TreePage { entries, next: None }, query.index)
+                .map(Ok);
         }
         if top.is_none() && !query.path.is_root() {
             return Ok(Err(FileRefusal::NotFound(query.path.clone())));
@@ -101,30 +115,43 @@ impl Engine {
             entries.push((path, entry(found)));
             room.end_item()
         })?;
-        Ok(Ok(TreePage { entries, next }))
+        self.with_directory_times(TreePage { entries, next }, query.index).map(Ok)
     }
 
-    fn change_page(&self, query: &ChangeQuery) -> Result<Result<ChangePage, FileRefusal>, Fatal> {
+    /// Gives the directories of a page their times.
+    fn with_directory_times(&self, mut page: TreePage, index: LogIndex) -> Result<TreePage, Fatal> {
+        for (_, entry) in page.entries.iter_mut().filter(|(_, it)| it.body == Body::Directory) {
+            entry.attributes.mtime = self.index.directory_time_at(entry.id, index)?;
+        }
+        Ok(page)
+    }
+
+    fn change_page(
+        &self,
+        query: &ChangeQuery,
+        scope: ChangeScope,
+    ) -> Result<Result<NotedPage, FileRefusal>, Fatal> {
         let Some(past) = self.index.past() else {
             return Ok(Err(FileRefusal::Past(PastRefusal::NeedsUpgrade)));
         };
-        let (mut changes, mut room) = (Vec::new(), PageRoom::default());
-        let next =
-            self.index.search_changes(query, |ChangeRow { head, file, before, after, job }| {
-                let ChangeHead { key, node, wall_ms, path, from } = head;
-                from.iter().chain([&path]).for_each(|path| room.count_path(path));
-                let mut entry = |state: FileState| {
-                    room.count_state(&state);
-                    self.past_entry(file, state.made.max(state.named), state)
-                };
-                let (before, after) = (before.map(&mut entry), after.map(&mut entry));
-                changes.push(PastChange { key, node, wall_ms, path, from, before, after, job });
-                room.end_item()
-            })?;
+        let (mut changes, mut notes, mut room) = (Vec::new(), Vec::new(), PageRoom::default());
+        let next = self.index.search_changes((query, scope), |row| {
+            let ChangeRow { head, file, before, after, job, more } = row;
+            notes.push(more.note);
+            let ChangeHead { key, node, wall_ms, path, from } = head;
+            from.iter().chain([&path]).for_each(|path| room.count_path(path));
+            let mut entry = |state: FileState| {
+                room.count_state(&state);
+                self.past_entry(file, state.made.max(state.named), state)
+            };
+            let (before, after) = (before.map(&mut entry), after.map(&mut entry));
+            changes.push(PastChange { key, node, wall_ms, path, from, before, after, job });
+            room.end_item()
+        })?;
         let (index, exact_since) = (self.index.position().index, past.exact_since());
         let states = changes.iter().map(|change| self.state_of(change.after.as_ref()));
         let states = states.collect::<Result<_, _>>()?;
-        Ok(Ok(ChangePage { index, exact_since, changes, states, next }))
+        Ok(Ok(NotedPage { page: ChangePage { index, exact_since, changes, states, next }, notes }))
     }
 
     /// Whether the result of a change is the present state of its file, and else whether its bytes are here.

@@ -223,9 +223,9 @@ impl Engine {
         if risk == Some(WriteRisk::Writer) || file.lease() == Lease::Busy {
             return Ok(RotVerdict::Edit);
         }
-        // `ln a b; rm a` changes the file without an event for `b`.
-        let has_lost_name = risk.is_none() && now.nlink < known.nlink;
-        if !(now.same_to_ctime(&known) || has_lost_name && now.same_content_hint(&known)) {
+        // `ln a b; rm a` changes the file without an event for `b`, and so does `ln b c`.
+        let has_other_names = risk.is_none() && now.nlink != known.nlink;
+        if !(now.same_to_ctime(&known) || has_other_names && now.same_content_hint(&known)) {
             return Ok(RotVerdict::Later);
         }
         let is_known = self.scrubs.known.sound_content(&now, suspect.found).is_some();

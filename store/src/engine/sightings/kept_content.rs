@@ -55,6 +55,9 @@ impl Engine {
         if let Some(content) = self.content_while_gone(now, hint)? {
             return Ok(Some(KeptContent { content, risk: None, found: None }));
         }
+        if let Some(content) = self.content_of_newly_linked(now, occupant, hint)? {
+            return Ok(Some(KeptContent { content, risk: None, found: None }));
+        }
         if now.kind != Kind::File || !excludes_writes(hint) || !self.has_scanned() {
             return Ok(None);
         }
@@ -79,6 +82,37 @@ impl Engine {
         let risk = remaining_risk(&before, now, hint).max(doubt);
         let is_kept = is_known || is_explained(&before, now, hint);
         Ok(is_kept.then_some(KeptContent { content, risk, found: None }))
+    }
+
+    /// The content of a file that has only got a new name, as by `cp -al`. That raises no event at its old one.
+    fn content_of_newly_linked(
+        &mut self,
+        now: &Stat,
+        occupant: Option<&(LocalId, Placed)>,
+        hint: Hint,
+    ) -> Result<Option<ContentId>, Fatal> {
+        let Some((id, row)) = occupant else { return Ok(None) };
+        let Some((before, content)) = self.certain_content(*id, row) else { return Ok(None) };
+        let events = Hint::WROTE.with(Hint::HOT).with(Hint::CREATED).with(Hint::MOVED_HERE);
+        if !now.is_newly_linked(&before)
+            || hint.has(events)
+            || self.scrubs.doubts.risk(*id).is_some()
+            || self.databases.has(*id)
+            || self.lifecycle.cut.is_some()
+        {
+            return Ok(None);
+        }
+        // A new name in the folder has its own event, and what was found there holds for this name too.
+        if let Some((other, row)) = self.other_row_with(now, Some(*id))?
+            && (row.base.is_none()
+                || row.content() != Some(content)
+                || self.scrubs.doubts.risk(other).is_some())
+        {
+            return Ok(None);
+        }
+        // The link explains the new change time, however late that is.
+        self.lifecycle.racy.was_read(*id);
+        Ok(Some(content))
     }
 
     /// The content of a file that counted as deleted and has not changed: a directory above it was renamed unwatched.

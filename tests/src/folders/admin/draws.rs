@@ -8,7 +8,7 @@ use pickbox_store::forget::ForgetMode;
 use pickbox_store::name::RelPath;
 use pickbox_store::once::{KeyClaim, KeyHash};
 use pickbox_store::op::Take;
-use pickbox_store::past::{At, ChangeQuery, Depth, PastQuery, TreeQuery};
+use pickbox_store::past::{At, ChangeQuery, ChangeScope, Depth, PastQuery, TreeQuery};
 use pickbox_store::pattern::Pattern;
 use pickbox_store::record::Body;
 use pickbox_store::rules::{RuleChange, RuleKey};
@@ -32,7 +32,7 @@ pub(super) fn rel(path: &str) -> RelPath {
     RelPath::new(path.as_bytes()).unwrap_or_default()
 }
 
-fn is_common(path: &str) -> bool {
+pub(super) fn is_common(path: &str) -> bool {
     Area::of(&format!("folder/{path}")) == Some(Area::Common)
 }
 
@@ -72,7 +72,7 @@ impl Drawer<'_> {
     }
 
     /// A path for a write. Writes stay in the common area, like its users.
-    fn common_path(&mut self) -> RelPath {
+    pub(super) fn common_path(&mut self) -> RelPath {
         let known = self.entry(self.world.log.len(), |path, _| is_common(path));
         known.map(|(path, _)| path).filter(|_| self.chance(600)).unwrap_or_else(|| {
             let depth = 1 + self.world.random.below(2);
@@ -311,6 +311,16 @@ impl Drawer<'_> {
 
     pub(super) fn past_changes(&mut self) -> Query {
         Self::past(PastQuery::Changes(ChangeQuery { path: self.below(), ..ChangeQuery::default() }))
+    }
+
+    pub(super) fn noted_changes(&mut self) -> Query {
+        let scope = if self.chance(500) { ChangeScope::WithTimes } else { ChangeScope::Jobs };
+        Self::past(PastQuery::NotedChanges(ChangeQuery::default(), scope))
+    }
+
+    pub(super) fn is_forgotten(&mut self) -> Option<Query> {
+        let length = self.length();
+        Some(Self::past(PastQuery::IsForgotten(self.file(length)?.1)))
     }
 
     pub(super) fn past_content(&mut self) -> Option<Query> {

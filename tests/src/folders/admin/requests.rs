@@ -92,6 +92,12 @@ requests! {
         Drawn(Snapshots, 1, |it| Some(it.past_changes()));
     Query::File(FileQuery::Past(PastQuery::Content { .. })), "past content" =>
         Drawn(Snapshots, 2, |it| it.past_content());
+    Query::File(FileQuery::Past(PastQuery::NotedChanges(..))), "noted changes" =>
+        Drawn(Snapshots, 1, |it| Some(it.noted_changes()));
+    Query::File(FileQuery::Past(PastQuery::IsForgotten(_))), "is forgotten" =>
+        Drawn(Forget, 1, |it| it.is_forgotten());
+    Query::File(FileQuery::Past(PastQuery::ForgottenInSnapshots)), "forgotten in snapshots" =>
+        Drawn(Forget, 1, |_| Some(Drawer::past(PastQuery::ForgottenInSnapshots)));
     Query::SetHook(_), "set hook" =>
         NotDrawn("it only stores the report of a hook runner, and no runner is simulated");
     Query::ClearHook(_), "clear hook" => NotDrawn("it only removes such a report");

@@ -74,6 +74,39 @@ fn the_page_takes_snapshots_restores_and_undoes() {
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
+fn unticked_paths_are_left_out_of_an_undo() {
+    let (cluster, port) = cluster(HOLD);
+    fs::create_dir(cluster.path(0, "uploads")).unwrap();
+    cluster.write(0, "page", "good");
+    cluster.await_converged();
+    for path in ["page", ODD, "uploads/1", "uploads/2"] {
+        cluster.write(1, path, "later");
+    }
+    cluster.await_converged();
+    let browser = Browser::start(&[]);
+    browser.open(&format!("http://localhost:{port}/"));
+    press(&browser, "Timeline");
+    press(&browser, "Undo");
+    let untick = |path: &str| {
+        let label = serde_json::json!(format!("Include {path}"));
+        let boxes = "[...document.querySelectorAll('input')]";
+        let _ = browser.run(&format!("{boxes}.find((it) => it.ariaLabel === {label}).click()"));
+    };
+    browser.await_text("3 items will be deleted");
+    untick("uploads");
+    browser.await_text("1 item will be deleted");
+    untick(ODD);
+    browser.await_that("!document.body.textContent.includes('will be deleted')");
+    confirm(&browser, "Undo");
+    cluster.await_content("page", "good");
+    for path in [ODD, "uploads/1", "uploads/2"] {
+        cluster.await_content(path, "later");
+    }
+    assert_unharmed(&browser);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
 fn the_page_pauses_resolves_rejects_and_approves() {
     let (cluster, port) = cluster(HOLD);
     fs::create_dir(cluster.path(0, "many")).unwrap();

@@ -1,4 +1,4 @@
-//! Decides which versions `pickbox restore` brings back, from what the log says about the paths.
+//! Decides which versions `pickbox restore` brings back from the list of displaced versions.
 //!
 //! A [`VersionReport`] is a line of `pickbox log`: an entry made a version, or deleted the file. So the content
 //! of a path at some moment is its newest line up to then. Entries are ordered, clocks are not: times are only
@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_admin::node::{VersionReport, VersionState};
 use pickbox_store::name::RelPath;
+use pickbox_trees::LeftReason;
+use pickbox_trees::put_back::PAUSE_MS;
 
-/// Deletions by one node with shorter pauses between them belong together: `rm -r` takes its time.
-const PAUSE_MS: u64 = 10_000;
 /// How many versions an error names.
 const NAMED_MAX: usize = 8;
 
@@ -34,47 +34,12 @@ pub(super) enum FoundVersion<'a> {
     Nothing,
 }
 
-/// Why a path is left alone.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum SkipReason {
-    /// It has not changed.
-    Same,
-    /// There was nothing at that moment.
-    Newer,
-    /// A directory has its name now.
-    IsDirectory,
-    /// A file has its name now, or that of a directory above it.
-    FileInTheWay,
-}
-
-impl SkipReason {
-    /// The reason for people.
-    pub(super) fn explanation(self) -> &'static str {
-        match self {
-            Self::Same => "unchanged since then",
-            Self::Newer => "added later",
-            Self::IsDirectory => "a directory has this name now",
-            Self::FileInTheWay => "a file has this name now, or that of a parent directory",
-        }
-    }
-
-    /// The value of `why` in JSON.
-    pub(super) fn words(self) -> &'static str {
-        match self {
-            Self::Same => "is as it was",
-            Self::Newer => "was not there then",
-            Self::IsDirectory => "is a directory now",
-            Self::FileInTheWay => "a file is in its way now",
-        }
-    }
-}
-
 /// What to restore.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Plan {
+pub(super) struct Selection {
     /// The version for each path.
     pub(super) back: BTreeMap<RelPath, VersionReport>,
-    pub(super) left: BTreeMap<RelPath, SkipReason>,
+    pub(super) left: BTreeMap<RelPath, LeftReason>,
 }
 
 /// Whether a version was ever current. One that lost a conflict below `.git` was not.
@@ -178,29 +143,29 @@ pub(super) fn tree_at(
     lines: &[VersionReport],
     directories: &BTreeSet<RelPath>,
     moment: Moment,
-) -> Plan {
-    let (times, files, mut plan) = (Times::of(lines), files_now(lines), Plan::default());
+) -> Selection {
+    let (times, files, mut plan) = (Times::of(lines), files_now(lines), Selection::default());
     for (path, lines) in by_path(lines) {
         let now = lines.first().filter(|line| line.state == VersionState::Current);
         let left = match at_moment(lines.iter().copied(), moment, &times) {
             FoundVersion::Former(line) if directories.contains(path) && !is_directory(line) => {
-                SkipReason::IsDirectory
+                LeftReason::IsDirectory
             }
             _ if directories.contains(path) => continue,
             FoundVersion::Former(line)
                 if is_directory(line) && now.is_some() || is_below(path, &files) =>
             {
-                SkipReason::FileInTheWay
+                LeftReason::FileInTheWay
             }
             FoundVersion::Former(line) if now.is_some_and(|now| is_same(now, line)) => {
-                SkipReason::Same
+                LeftReason::Same
             }
             FoundVersion::Former(line) => {
                 plan.back.insert(path.clone(), line.clone());
                 continue;
             }
-            FoundVersion::Current => SkipReason::Same,
-            FoundVersion::Nothing if now.is_some() => SkipReason::Newer,
+            FoundVersion::Current => LeftReason::Same,
+            FoundVersion::Nothing if now.is_some() => LeftReason::Newer,
             FoundVersion::Nothing => continue,
         };
         plan.left.insert(path.clone(), left);
@@ -209,9 +174,9 @@ pub(super) fn tree_at(
 }
 
 /// The plan for what was deleted last in a directory, or with it, and is still missing.
-pub(super) fn deleted_last(lines: &[VersionReport], directories: &BTreeSet<RelPath>) -> Plan {
+pub(super) fn deleted_last(lines: &[VersionReport], directories: &BTreeSet<RelPath>) -> Selection {
     let paths = by_path(lines);
-    let mut plan = Plan::default();
+    let mut plan = Selection::default();
     for deletion in last_deletion(lines, directories).0 {
         let lines = paths.get(&deletion.path).into_iter().flatten().copied();
         if let Some(version) = former(lines) {
@@ -317,7 +282,7 @@ mod tests {
         assert_eq!((plan(15).as_str(), plan(25).as_str()), ("a Same", "a@20"));
     }
 
-    fn shown(plan: &Plan) -> String {
+    fn shown(plan: &Selection) -> String {
         let back = plan.back.iter().map(|(path, line)| format!("{path}@{}", line.index));
         let left = plan.left.iter().map(|(path, why)| format!("{path} {why:?}"));
         back.chain(left).collect::<Vec<_>>().join(", ")

@@ -5,47 +5,44 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::ops::ControlFlow;
 use std::str::FromStr;
 use std::time::Duration;
 
 use pickbox_admin::Code;
-use pickbox_admin::node::{Freshness, Scope};
+use pickbox_admin::files::client::NoPast;
+use pickbox_admin::node::Freshness;
 use pickbox_raft::clock;
 use pickbox_store::content_id::ContentId;
-use pickbox_store::files::{Index, Step, Transaction};
+use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
-use pickbox_store::past::At;
+use pickbox_store::past::{At, ChangeOrder, ChangeQuery, ChangeScope};
 use pickbox_store::restoring::JobMark;
-use pickbox_store::snapshots::SnapshotChange;
+use pickbox_trees::batches::Achieved;
+use pickbox_trees::{ChangeReader, LeftPath, NotedChange, Plan};
 
-use super::batches::{Achieved, LARGE_BYTES_MAX, carry_out};
-use super::planner::Task;
-use super::reading;
-use super::summary::{JobSummary, LeftPath};
+use super::hindrances::{self, BARRIER, Concern};
+use super::sending::send_all;
+use super::space::SpaceCheck;
+use super::summary::JobSummary;
+use crate::client::ask::fetch_status;
+use crate::client::moment::AtArgument;
 use crate::client::{NodeClient, Session, SharedFlags};
-use crate::commands::barriers::{flush_with_progress, wait_with_progress};
-use crate::commands::files::tokens;
-use crate::commands::transfers::with_progress;
+use crate::commands::barriers::flush_with_progress;
 use crate::exit::{CliError, Exit};
-use crate::text::output::{Progress, say};
+use crate::text::output::say;
 use crate::text::time_text;
 
-/// An unfinished job is known for so long after its last change, and while no more changes have followed.
+/// An unfinished job is known for so long after its last change, and while no more changes of jobs have followed.
 const REMEMBERED: Duration = Duration::from_hours(12);
 const FOLLOWING_MAX: usize = 50_000;
 /// For so long, the same age in the same command means the moment of the unfinished job.
 const SAME_MEANING: Duration = Duration::from_mins(15);
-/// The space that a file takes in the history is a multiple of this.
-const BLOCK_BYTES: u64 = 4096;
-/// How long to wait for this host's edits before a job, and for its folder afterwards.
-const BARRIER: Duration = Duration::from_secs(10);
 
 /// The name of a job on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JobId {
     pub(crate) began: Index,
-    command: u32,
+    pub(crate) command: u32,
 }
 
 impl From<JobMark> for JobId {
@@ -72,53 +69,60 @@ impl FromStr for JobId {
     }
 }
 
-/// The words with which a run reports.
-pub(crate) struct JobWords {
-    /// The paths that it leaves as they are.
-    pub(crate) left: Vec<LeftPath>,
+/// What a run is about, besides its plan.
+pub(crate) struct JobRequest<'a> {
+    /// The changes that it takes back.
+    pub(crate) concern: Concern<'a>,
     /// The sentence for a run that has nothing to do.
     pub(crate) nothing: String,
     /// The command without its program, with indices in place of times.
     pub(crate) command: String,
+    /// Why the folder will not be as asked, as far as the command knows; a sentence each.
+    pub(crate) shortfalls: Vec<String>,
+    pub(crate) is_dry_run: bool,
 }
 
 /// One run of a job.
 pub(crate) struct JobRun<'a> {
-    session: &'a Session,
-    shared: &'a SharedFlags,
+    pub(super) session: &'a Session,
+    pub(super) shared: &'a SharedFlags,
     /// The newest index when this run began.
     pub(crate) now: Index,
     pub(crate) mark: JobMark,
+    /// Why the cluster has no exact past, if it has none. Its transactions cannot have a mark then.
+    pub(crate) no_past: Option<CliError>,
+    /// Why some of this host's edits are not committed.
+    pub(super) unflushed: Option<CliError>,
     /// Whether this run continues an earlier one. The mark is then that of the earlier run.
-    pub(crate) is_continued: bool,
+    is_continued: bool,
     /// The latest job with the same arguments, if it did not reach its end, and the time of its last change.
     unfinished: Option<(JobMark, Duration)>,
 }
 
 impl<'a> JobRun<'a> {
-    /// Begins a run of the command with these arguments. This host's edits are committed
-    /// first, so that they can be taken back, and are in the history if they are replaced.
-    ///
-    /// # Errors
-    /// Among others, if there is no exact past.
+    /// Begins a run of the command with these arguments. This host's edits at and below `top` are committed first, so
+    /// that they can be taken back, and are in the history if they are replaced.
     pub(crate) fn begin(
         (session, shared): (&'a Session, &'a SharedFlags),
         node: &mut NodeClient,
+        top: &RelPath,
         arguments: &[&str],
     ) -> Result<Self, CliError> {
-        let flushed = flush_with_progress(session.target(), &RelPath::root(), BARRIER);
-        let now = node.ask(|client| client.moment(&At::Now, Freshness::Fresh))?.index;
-        node.ask(|client| client.moment(&At::Index(now), Freshness::Fresh))?;
-        if let Err(error) = flushed {
-            say(format_args!(
-                "pickbox: some edits on the node are not committed, and stay as they are: {error}"
-            ));
-        }
+        let unflushed = flush_with_progress(session.target(), top, BARRIER).err();
         let ContentId(hash) = ContentId::of(arguments.join("\0").as_bytes());
         let command = u32::from_be_bytes(hash.first_chunk().copied().unwrap_or_default());
+        let past = AtArgument::NOW.resolve(node, Freshness::Fresh).and_then(|now| {
+            node.ask(|client| client.moment(&At::Index(now.index), Freshness::Local))?;
+            Ok((now.index, unfinished(node, command)?))
+        });
+        let ((now, unfinished), no_past) = match past {
+            Err(error) if NoPast::of(error.code()) == Some(NoPast::NotRecorded) => {
+                ((Index::ZERO, None), Some(error))
+            }
+            past => (past?, None),
+        };
         let mark = JobMark { command, began: now, after: now, upto: now, is_last: false };
-        let unfinished = unfinished(node, command)?;
-        Ok(Self { session, shared, now, mark, is_continued: false, unfinished })
+        Ok(Self { session, shared, now, mark, no_past, unflushed, is_continued: false, unfinished })
     }
 
     /// Sets the moment after which changes are taken back, or continues the unfinished job with its own. `moment` is
@@ -148,113 +152,68 @@ impl<'a> JobRun<'a> {
         Ok(())
     }
 
-    /// Whether the history of no node has room for all that the tasks replace or remove.
-    fn overflows_history(&self, tasks: &[Task]) -> Result<bool, CliError> {
-        let sizes = tasks.iter().flat_map(|task| &task.displaced);
-        let (count, blocks) = sizes.fold((0_u64, 0_u64), |(count, blocks), size| {
-            (count + 1, blocks.saturating_add(size.div_ceil(BLOCK_BYTES)))
-        });
-        let nodes = self.session.status()?.nodes.iter().filter_map(|node| node.vitals.as_ref());
-        let mut rooms = nodes.filter_map(|vitals| vitals.history.as_ref()).peekable();
-        Ok(rooms.peek().is_some()
-            && rooms
-                .all(|room| count > room.room_objects || blocks > room.room_bytes / BLOCK_BYTES))
+    /// A command line for the same folder.
+    pub(crate) fn suggestion(&self, words: &str) -> String {
+        self.session.suggestion(self.shared, words)
     }
 
-    /// Takes a snapshot if the job could not be taken back without one.
-    fn keep_displaced(&self, node: &mut NodeClient, tasks: &[Task]) -> Result<(), CliError> {
-        if !self.overflows_history(tasks)? {
-            return Ok(());
-        }
-        let text = format!("before-restore-{}", self.mark.began);
-        let name = text.parse().map_err(|why: &str| CliError::Answer(why.to_owned()))?;
-        let create = SnapshotChange::Create { name, is_copied: false };
-        // If the name is taken, an earlier run took the snapshot.
-        if let Err(error) = node.ask(|client| client.change_snapshots(create))
-            && !matches!(&error, CliError::Refused { code: Code::Taken, .. })
-        {
+    /// Carries a plan out, or only shows it, and reports.
+    pub(crate) fn finish(
+        mut self,
+        node: &mut NodeClient,
+        Plan { tasks, left }: Plan,
+        request: JobRequest<'_>,
+    ) -> Result<Exit, CliError> {
+        let JobRequest { concern, nothing, command, mut shortfalls, is_dry_run } = request;
+        let is_full = |error: &mut CliError| error.code() == Some(Code::NoSpace);
+        if let Some(error) = self.unflushed.take_if(is_full).filter(|_| !is_dry_run) {
             return Err(error);
         }
-        say(format_args!(
-            "pickbox: the history has no room for all that this replaces, so the snapshot {text} keeps it. \
-             If the result is right, free that space: {}",
-            self.session.suggestion(self.shared, &format!("snapshot delete {text}"))
-        ));
-        Ok(())
-    }
-
-    /// The command that takes back all runs of this job.
-    pub(crate) fn undo_command(&self) -> String {
-        self.session.suggestion(self.shared, &format!("undo --job {}", JobId::from(self.mark)))
-    }
-
-    /// Reports what the tasks would do.
-    pub(crate) fn preview(&self, tasks: Vec<Task>, words: JobWords) -> Result<Exit, CliError> {
-        if self.overflows_history(&tasks)? {
-            say(
-                "pickbox: the history has no room for all that this replaces, so a snapshot would be taken first.",
-            );
-        }
-        let done = tasks.into_iter().flat_map(|task| task.changes).collect();
-        let summary =
-            self.summary(Achieved { done, ..Achieved::default() }, words.left, &words.command);
-        if self.shared.json { summary.show_json() } else { summary.show_plan() }?;
-        Ok(Exit::Ok)
-    }
-
-    /// Carries the tasks out, and reports.
-    pub(crate) fn run(
-        &self,
-        node: &mut NodeClient,
-        tasks: &[Task],
-        words: JobWords,
-    ) -> Result<Exit, CliError> {
-        self.keep_displaced(node, tasks)?;
-        let mut meter = JobMeter::new(tasks.len());
-        let achieved = carry_out(tasks, |batch| {
-            if batch.before > 0 || !batch.is_last {
-                meter.tell(batch.before);
+        let status = fetch_status(self.session.target())?;
+        let space = SpaceCheck::of(&self, node, &status, &tasks)?;
+        shortfalls.extend(hindrances::before(&self, node, &status, &concern)?);
+        hindrances::mention_top(&self, concern.top, &tasks);
+        if is_dry_run {
+            for sentence in space.forecast().into_iter().chain(shortfalls) {
+                say(format_args!("pickbox: {sentence}"));
             }
-            let mark = JobMark { is_last: batch.is_last, ..self.mark };
-            let transaction = transaction(Some(mark), batch.steps);
-            let send = || node.ask(|client| client.transact(transaction)).map(Index::get);
-            let is_long = batch.large_bytes > LARGE_BYTES_MAX;
-            if is_long { with_progress(self.session.target(), send) } else { send() }
-        });
-        drop(meter);
-        if achieved.stopped.is_none() {
-            await_folder(self.session, self.shared, &achieved.indices);
+            let done = tasks.into_iter().flat_map(|task| task.changes).collect();
+            let summary = self.summary(Achieved { done, ..Achieved::default() }, left, &command);
+            if self.shared.json { summary.show_json() } else { summary.show_plan() }?;
+            return Ok(Exit::Ok);
         }
-        let has_changed = self.is_continued || !achieved.indices.is_empty();
-        let mut summary = self.summary(achieved, words.left, &words.command);
-        summary.undo = has_changed.then(|| self.undo_command());
-        if self.shared.json { summary.show_json() } else { summary.show_result(&words.nothing) }?;
-        summary.end()
+        shortfalls.extend(space.prepare(&self, node)?);
+        let mark = self.no_past.is_none().then_some(self.mark);
+        let achieved = send_all(node, &tasks, mark, space.batch_bytes());
+        if achieved.stopped.is_none() {
+            shortfalls.extend(hindrances::await_folder(&self, &achieved));
+        }
+        let has_changed = self.is_continued || !achieved.done.is_empty();
+        let mut summary = self.summary(achieved, left, &command);
+        summary.undo = mark
+            .filter(|_| has_changed)
+            .map(|it| self.suggestion(&format!("undo --job {}", JobId::from(it))));
+        if self.shared.json {
+            summary.show_json()
+        } else {
+            summary.show_result(&nothing, &shortfalls)
+        }?;
+        summary.end(&shortfalls)
     }
 
-    fn summary(&self, achieved: Achieved, left: Vec<LeftPath>, command: &str) -> JobSummary<'a> {
-        let retry = self.session.suggestion(self.shared, command);
-        JobSummary { session: self.session, achieved, left, undo: None, retry }
-    }
-}
-
-/// A transaction with the locks of the environment, as a part of a job if there is one.
-pub(crate) fn transaction(mark: Option<JobMark>, steps: Vec<Step>) -> Transaction {
-    let steps = mark.map(Step::Job).into_iter().chain(steps).collect();
-    Transaction { steps, tokens: tokens(), ..Transaction::default() }
-}
-
-/// Waits until the node's folder has the changes. The cluster has them in any case, so a delay is no failure.
-pub(crate) fn await_folder(session: &Session, shared: &SharedFlags, indices: &[u64]) {
-    let Some(last) = indices.last() else { return };
-    if wait_with_progress(session.target(), Some(*last), Scope::Here, &RelPath::root(), BARRIER)
-        .is_err()
-    {
-        say(format_args!(
-            "pickbox: the changes are committed, but not yet in {}. To wait for them: {}",
-            session.folder_name(),
-            session.suggestion(shared, &format!("wait {last}"))
-        ));
+    fn summary(
+        &self,
+        achieved: Achieved<CliError>,
+        left: Vec<LeftPath>,
+        command: &str,
+    ) -> JobSummary<'a> {
+        JobSummary {
+            session: self.session,
+            achieved,
+            left,
+            undo: None,
+            retry: self.suggestion(command),
+        }
     }
 }
 
@@ -289,42 +248,23 @@ fn unfinished(
     command: u32,
 ) -> Result<Option<(JobMark, Duration)>, CliError> {
     let oldest = clock::wall().saturating_sub(REMEMBERED);
-    let (mut found, mut finished, mut following) = (None, BTreeSet::new(), 0);
-    reading::changes(node, reading::newest_first(), |change| {
-        following += 1;
+    let query = ChangeQuery { order: ChangeOrder::NewestFirst, ..ChangeQuery::default() };
+    let (mut changes, mut past) =
+        (ChangeReader::new(query, ChangeScope::Jobs), node.past(Freshness::Fresh));
+    let mut finished = BTreeSet::new();
+    for _ in 0..FOLLOWING_MAX {
+        let Some(NotedChange { change, .. }) = changes.read(&mut past)? else { break };
         let at = Duration::from_millis(change.wall_ms);
-        if following > FOLLOWING_MAX || at < oldest {
-            return ControlFlow::Break(());
+        if at < oldest {
+            break;
         }
         finished.extend(change.job.filter(|mark| mark.is_last).map(|mark| mark.after));
-        found = change.job.filter(|mark| mark.command == command).map(|mark| (mark, at));
-        if found.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })?;
-    // A later command with the index in place of the time has finished the job too.
-    Ok(found.filter(|(mark, _)| !finished.contains(&mark.after)))
-}
-
-/// Shows how far a job is: in one line on a terminal, and else with a line for each tenth.
-pub(crate) struct JobMeter {
-    progress: Progress,
-    all: usize,
-    tenth: Option<usize>,
-}
-
-impl JobMeter {
-    pub(crate) fn new(all: usize) -> Self {
-        Self { progress: Progress::new("restoring".to_owned()), all, tenth: None }
-    }
-
-    pub(crate) fn tell(&mut self, done: usize) {
-        let percent = done * 100 / self.all.max(1);
-        let text = format!("{done} of {} changes, {percent} %", self.all);
-        if self.progress.is_seen() {
-            self.progress.tell_text(&text);
-        } else if self.tenth.replace(percent / 10) != Some(percent / 10) {
-            say(format_args!("pickbox: restoring: {text}"));
+        if let Some(mark) = change.job.filter(|mark| mark.command == command) {
+            // A later command with the index in place of the time has finished the job too.
+            return Ok((!finished.contains(&mark.after)).then_some((mark, at)));
         }
     }
+    Ok(None)
 }
 
 #[cfg(test)]

@@ -1,20 +1,10 @@
-//! Takes changes back with the exact past: the common part of `pickbox restore --at` and `pickbox undo`.
+//! Carries out the plans of [`pickbox_trees`] for `pickbox restore` and `pickbox undo`, and reports on them.
 //!
-//! Each command reads what it needs (`reading`) and computes the tree that it wants (`former_tree`; `ledger` and
-//! `undone_tree`). The `planner` orders the steps from the present tree to that one, and `batches` sends them. These
-//! decisions are pure functions. A later run compares the trees anew, so it does only what is left; `job` makes it
-//! aim at the same moment.
+//! `job` makes a later run aim at the moment of an interrupted one. `space` checks the disks first, `sending` commits
+//! the transactions, `hindrances` finds what keeps a folder from being as asked, and `summary` prints the result.
 
-mod batches;
-pub(super) mod former_tree;
+pub(super) mod hindrances;
 pub(super) mod job;
-pub(super) mod ledger;
-#[cfg(test)]
-mod model;
-pub(super) mod picture;
-pub(super) mod planner;
-pub(super) mod reading;
+mod sending;
+mod space;
 pub(super) mod summary;
-#[cfg(test)]
-mod tests;
-pub(super) mod undone_tree;

@@ -1,14 +1,14 @@
-//! The output of `pickbox restore --at` and `pickbox undo`.
+//! The output of `pickbox restore` and `pickbox undo`.
 
 use std::collections::BTreeSet;
 
 use pickbox_admin::holds::ReportedPath;
 use pickbox_store::name::RelPath;
 use pickbox_store::record::Body;
+use pickbox_trees::batches::{Achieved, TaskRefusal};
+use pickbox_trees::{LeftPath, LeftReason, PathChange, Verb};
 use serde::Serialize;
 
-use super::batches::Achieved;
-use super::planner::{PathChange, Verb, size};
 use crate::client::Session;
 use crate::exit::{CliError, Exit};
 use crate::text::output::{say, show_json, show_text, table};
@@ -17,23 +17,11 @@ use crate::text::time_text;
 /// How many changed paths the output names.
 const NAMED_MAX: usize = 50;
 
-/// A path that is left as it is.
-#[derive(Debug)]
-pub(crate) struct LeftPath {
-    pub(crate) path: RelPath,
-    /// The value of `why` in JSON.
-    pub(crate) why: &'static str,
-    /// The reason for people; `None` if the path is not worth a line.
-    pub(crate) explanation: Option<String>,
-    /// Whether it is a selected file that does not come back, rather than later work.
-    pub(crate) is_refused: bool,
-}
-
 /// What to report.
 pub(super) struct JobSummary<'a> {
     pub(super) session: &'a Session,
     /// With `--dry-run`, all changes count as done.
-    pub(super) achieved: Achieved,
+    pub(super) achieved: Achieved<CliError>,
     pub(super) left: Vec<LeftPath>,
     /// The command that takes the job back.
     pub(super) undo: Option<String>,
@@ -48,8 +36,8 @@ struct JobOutput<'a> {
     folder: Option<String>,
     back: Vec<ChangedOutput>,
     removed: Vec<ChangedOutput>,
-    left: Vec<ReasonOutput<'a>>,
-    missing: Vec<ReasonOutput<'a>>,
+    left: Vec<ReasonOutput>,
+    missing: Vec<ReasonOutput>,
     undo: Option<&'a str>,
 }
 
@@ -66,9 +54,9 @@ struct ChangedOutput {
 }
 
 #[derive(Serialize)]
-struct ReasonOutput<'a> {
+struct ReasonOutput {
     path: ReportedPath,
-    why: &'a str,
+    why: String,
 }
 
 impl JobSummary<'_> {
@@ -83,7 +71,7 @@ impl JobSummary<'_> {
             path: ReportedPath(change.path.clone()),
             version: change.version,
             kind: change.data.body.kind(),
-            size: size(&change.data),
+            size: change.size(),
             replaces: vacated.contains(&change.path)
                 || change.verb != Verb::Create && change.from.is_none(),
             what: what(change),
@@ -95,8 +83,12 @@ impl JobSummary<'_> {
             folder: self.session.folder().map(|folder| folder.display().to_string()),
             back: done.iter().filter(|it| it.verb != Verb::Remove).map(changed).collect(),
             removed: done.iter().filter(|it| it.verb == Verb::Remove).map(changed).collect(),
-            left: self.left.iter().map(|left| reason(&left.path, left.why)).collect(),
-            missing: missing.iter().map(|(it, why)| reason(&it.path, why.as_str())).collect(),
+            left: self
+                .left
+                .iter()
+                .map(|left| reason(&left.path, why(&left.reason).to_owned()))
+                .collect(),
+            missing: missing.iter().map(|(it, why)| reason(&it.path, why.to_string())).collect(),
             undo: self.undo.as_deref(),
         })
     }
@@ -113,28 +105,34 @@ impl JobSummary<'_> {
             let secs =
                 u64::try_from(change.data.attributes.mtime.secs).ok().filter(|_| !is_directory);
             let mtime = secs.map(|secs| time_text::local(secs.saturating_mul(1000)));
-            let [size, mtime] = [size(&change.data).map(|size| size.to_string()), mtime]
+            let [size, mtime] = [change.size().map(|size| size.to_string()), mtime]
                 .map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
             rows.push(vec![what(change).to_owned(), path, change.version.to_string(), size, mtime]);
         }
         for (LeftPath { path, .. }, why) in self.explained() {
             rows.push(vec!["leave".to_owned(), format!("{path} ({why})")]);
         }
-        let (amounts, folder, left) =
-            (self.amounts("remove"), self.session.folder_name(), self.left.len());
-        let table = table(&rows);
+        let (amounts, folder, table) =
+            (self.amounts("remove"), self.session.folder_name(), table(&rows));
         show_text(&format!(
-            "{table}Would restore {amounts} in {folder}, and leave {left} unchanged.\n"
+            "{table}Would restore {amounts} in {folder}, and leave the rest unchanged.\n"
         ))
     }
 
-    /// `nothing` is the sentence for a job that had nothing to do.
-    pub(super) fn show_result(&self, nothing: &str) -> Result<(), CliError> {
+    /// `nothing` is the sentence for a job that had nothing to do, and has no `shortfalls`.
+    pub(super) fn show_result(&self, nothing: &str, shortfalls: &[String]) -> Result<(), CliError> {
         let Achieved { done, missing, indices, stopped, .. } = &self.achieved;
         let restored =
             format!("Restored {} in {}", self.amounts("removed"), self.session.folder_name());
         let mut lines = match indices.as_slice() {
-            [] if missing.is_empty() && stopped.is_none() => vec![nothing.to_owned()],
+            _ if done.is_empty()
+                && missing.is_empty()
+                && stopped.is_none()
+                && shortfalls.is_empty() =>
+            {
+                vec![nothing.to_owned()]
+            }
+            _ if done.is_empty() => Vec::new(),
             [] => Vec::new(),
             [index] => vec![format!("{restored} at index {index}:")],
             [first, .., last] => vec![format!("{restored} at the indices {first} to {last}:")],
@@ -146,7 +144,7 @@ impl JobSummary<'_> {
             [(false, "Later work that stays:"), (true, "Not brought back:")]
         {
             let left: Vec<_> =
-                self.explained().filter(|(it, _)| it.is_refused == is_refused).collect();
+                self.explained().filter(|(it, _)| is_loss(&it.reason) == is_refused).collect();
             lines.extend((!left.is_empty()).then(|| heading.to_owned()));
             let named = left.iter().take(NAMED_MAX);
             lines.extend(
@@ -155,23 +153,34 @@ impl JobSummary<'_> {
             let more = left.len().saturating_sub(NAMED_MAX);
             lines.extend((more > 0).then(|| format!("  and {more} more (--dry-run lists all)")));
         }
-        lines.extend(self.undo.as_deref().map(undo_line));
+        lines.extend(self.undo.as_ref().map(|command| format!("To take this back: {command}")));
         lines.iter().try_for_each(|line| show_text(&format!("{line}\n")))
     }
 
     /// Lists what is missing on standard error, and fails if anything is.
-    pub(super) fn end(self) -> Result<Exit, CliError> {
-        let Achieved { missing, stopped, is_any_gone, ignored, .. } = self.achieved;
+    pub(super) fn end(self, shortfalls: &[String]) -> Result<Exit, CliError> {
+        let Achieved { missing, stopped, .. } = self.achieved;
         for (change, why) in &missing {
             let verb = if change.verb == Verb::Remove { "remove" } else { "restore" };
             say(format_args!("pickbox: cannot {verb} {}: {why}", self.session.name(&change.path)));
+        }
+        for sentence in shortfalls {
+            say(format_args!("pickbox: {sentence}"));
         }
         if let Some(error) = stopped {
             say(format_args!("pickbox: stopped before the end. To continue: {}", self.retry));
             return Err(error);
         }
         if missing.is_empty() {
-            return Ok(Exit::Ok);
+            return Ok(if shortfalls.is_empty() { Exit::Ok } else { Exit::Failed });
+        }
+        let count = |wanted| missing.iter().filter(|(_, why)| *why == wanted).count();
+        let ignored = count(TaskRefusal::Ignored);
+        if count(TaskRefusal::Forgotten) == missing.len() {
+            let paths = counted(missing.len(), "path", "paths");
+            return Err(CliError::Cluster(format!(
+                "{paths} cannot be restored any more. The rest is done."
+            )));
         }
         if ignored == missing.len() {
             return Err(CliError::Cluster(format!(
@@ -180,7 +189,7 @@ impl JobSummary<'_> {
                 counted(ignored, "path", "paths")
             )));
         }
-        let hint = if is_any_gone {
+        let hint = if count(TaskRefusal::Gone) > 0 {
             " If a node is offline, it may have the missing contents."
         } else {
             ""
@@ -192,8 +201,8 @@ impl JobSummary<'_> {
         )))
     }
 
-    fn explained(&self) -> impl Iterator<Item = (&LeftPath, &String)> {
-        self.left.iter().filter_map(|left| Some((left, left.explanation.as_ref()?)))
+    fn explained(&self) -> impl Iterator<Item = (&LeftPath, String)> {
+        self.left.iter().filter_map(|left| Some((left, explanation(left)?)))
     }
 
     fn line(&self, change: &PathChange) -> String {
@@ -223,13 +232,46 @@ impl JobSummary<'_> {
     }
 }
 
-/// The line that names the command which takes a job back.
-pub(crate) fn undo_line(command: &str) -> String {
-    format!("To take this back: {command}")
+/// The value of `why` in JSON.
+fn why(reason: &LeftReason) -> &'static str {
+    match reason {
+        LeftReason::Same => "is as it was",
+        LeftReason::Newer | LeftReason::MovedAside(_) => "was not there then",
+        LeftReason::IsDirectory => "is a directory now",
+        LeftReason::FileInTheWay => "a file is in its way now",
+        LeftReason::Changed => "changed later",
+        LeftReason::Deleted => "deleted later",
+        LeftReason::InDirectory => "added or changed later, so its directory stays",
+        LeftReason::NameTaken => "its former place is taken",
+        LeftReason::Repository => "a git repository that would be taken back only in part",
+    }
+}
+
+/// The reason for people; `None` if the path is not worth a line.
+fn explanation(LeftPath { reason, by, .. }: &LeftPath) -> Option<String> {
+    Some(match (reason, by) {
+        (LeftReason::Same, _) => return None,
+        (LeftReason::Newer, _) => "added later".to_owned(),
+        (LeftReason::MovedAside(from), _) => format!("added later, and moved aside from {from}"),
+        (LeftReason::IsDirectory, _) => "a directory has this name now".to_owned(),
+        (LeftReason::FileInTheWay, _) => {
+            "a file has this name now, or that of a parent directory".to_owned()
+        }
+        (_, Some((node, wall_ms))) => {
+            format!("{}: {node}, {}", why(reason), time_text::local(*wall_ms))
+        }
+        (_, None) => why(reason).to_owned(),
+    })
+}
+
+/// Whether something that was asked for does not come back, rather than later work stays.
+fn is_loss(reason: &LeftReason) -> bool {
+    use LeftReason::{FileInTheWay, IsDirectory, NameTaken, Repository};
+    matches!(reason, IsDirectory | FileInTheWay | NameTaken | Repository)
 }
 
 /// Numbers of files and directories in words.
-pub(crate) fn amount((files, directories): (usize, usize)) -> String {
+fn amount((files, directories): (usize, usize)) -> String {
     let words = (counted(files, "file", "files"), counted(directories, "directory", "directories"));
     match (files, directories) {
         (_, 0) => words.0,

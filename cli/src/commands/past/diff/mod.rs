@@ -12,6 +12,7 @@ use pickbox_admin::node::Freshness;
 use pickbox_raft::terminal::escaped;
 use pickbox_store::past::PastEntry;
 use pickbox_store::record::Body;
+use pickbox_trees::part::Part;
 use serde::Serialize;
 
 use self::changes::{PathEntry, TreeChange, by_identity, by_path};
@@ -20,8 +21,9 @@ use self::patch::{PatchSection, sections};
 use super::difference::{EntryAt, in_words};
 use super::look::FullReport;
 use super::view::PastView;
+use crate::client::ask::freshness;
 use crate::client::moment::AtArgument;
-use crate::client::{NodeClient, Session, SharedFlags, failed};
+use crate::client::{Access, NodeClient, Session, SharedFlags, failed};
 use crate::exit::{CliError, Exit};
 use crate::text::output::{
     OutputReader, Palette, Progress, harmless, is_terminal, offer, say, show_json,
@@ -46,27 +48,40 @@ pub(crate) struct DiffArguments {
     /// the moment to compare to (default: now)
     #[argh(option, arg_name = "moment", default = "AtArgument::NOW")]
     to_at: AtArgument,
+
+    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    #[argh(switch)]
+    local: bool,
 }
 
 pub(crate) fn diff(arguments: &DiffArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let word = arguments.path.as_deref();
     let session = Session::open(shared, word.as_slice())?;
     let mut node = session.client()?;
-    let old = if let Some(word) = word {
-        PastView::of_word(&session, &mut node, word, &arguments.at, Freshness::Fresh)?
-    } else {
-        let moment = arguments.at.resolve(&mut node, Freshness::Fresh)?;
-        PastView::of_path(&mut node, session.here(), moment)?
-    };
-    let moment = arguments.to_at.resolve(&mut node, Freshness::Fresh)?;
-    let new = PastView::of_path(&mut node, old.path.clone(), moment)?;
+    let freshness = freshness(arguments.local);
+    let then = arguments.at.resolve(&mut node, freshness)?;
+    let moment = arguments.to_at.resolve(&mut node, freshness)?;
+    let written = word
+        .map(|word| session.written(word, Access::ReadAt(then.index, freshness)))
+        .transpose()?;
+    let [old, new] = [then, moment].map(|moment| match &written {
+        Some(written) => PastView::of_written(&session, &mut node, written, moment),
+        None => PastView::of_path(&mut node, session.here(), moment),
+    });
+    let (old, new) = (old?, new?);
     if !old.is_there() && !new.is_there() {
         let (name, from) = (session.name(&old.path), old.moment.index);
         let text = format!("{name} exists neither at index {from} nor at index {}", moment.index);
         return Err(CliError::Refused { code: Code::NotFound, text });
     }
+    new.mention_link(&session);
+    // If a link on the way was switched, two directories are compared, under the name that they had in turn.
+    let is_switched = old.path != new.path;
+    let part = (!is_switched)
+        .then(|| Part::changed(&mut node.past(freshness), &old.path, [then.index, moment.index]));
+    let part = part.transpose()?;
     let (mut progress, mut count) = (Progress::new("comparing".to_owned()), 0_u64);
-    let mut old_entries = entries(&old, session.client()?);
+    let mut old_entries = entries(&old, part.as_ref(), session.client()?);
     let counted = move || {
         count += 1;
         if count % 1000 == 0 {
@@ -74,7 +89,7 @@ pub(crate) fn diff(arguments: &DiffArguments, shared: &SharedFlags) -> Result<Ex
         }
         old_entries()
     };
-    let paths = by_path(counted, entries(&new, session.client()?))?;
+    let paths = by_path(counted, entries(&new, part.as_ref(), session.client()?))?;
     for change in by_identity(&paths) {
         if shared.json {
             show_json(&DiffLine::of(change))?;
@@ -85,19 +100,24 @@ pub(crate) fn diff(arguments: &DiffArguments, shared: &SharedFlags) -> Result<Ex
     if shared.json { Ok(Exit::Ok) } else { show_patch(&mut node, &sections(&paths)) }
 }
 
-/// The entries of a tree, one for each call.
+/// The entries of a part of a tree, one for each call. Without a part, all of them under the written path.
 fn entries(
     view: &PastView,
+    part: Option<&Part>,
     mut node: NodeClient,
 ) -> impl FnMut() -> Result<Option<PathEntry>, CliError> + use<> {
-    let (mut walk, mut page) = (view.walk(), Vec::new().into_iter());
+    let mut walk = part.unwrap_or(&Part::whole(&view.path)).walk(view.moment.index);
+    let (renamed, mut page) =
+        (part.is_none().then(|| (view.path.clone(), view.written.clone())), Vec::new().into_iter());
     move || {
         while page.len() == 0
-            && let Some(next) = walk.next_page(&mut node)?
+            && let Some(next) = walk.next_page(&mut node.past(Freshness::Local))?
         {
             page = next.into_iter();
         }
-        Ok(page.next())
+        Ok(page.next().map(|(path, entry): PathEntry| {
+            (renamed.as_ref().and_then(|(from, to)| path.rebased(from, to)).unwrap_or(path), entry)
+        }))
     }
 }
 

@@ -9,12 +9,15 @@ use std::path::Path;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use pickbox_admin::Code;
 use pickbox_admin::files::client::FileError;
+use pickbox_admin::node::Freshness;
 use pickbox_admin::table::bytes_words;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::PastEntry;
 use pickbox_store::record::Body;
 use pickbox_store::time::Time;
+use pickbox_trees::holes::{DataParts, HoleFinder};
+use pickbox_trees::part::Part;
 use serde::Serialize;
 
 use super::local_copy::{LocalCopies, PIECE_BYTES, VerifiedFile};
@@ -29,7 +32,7 @@ const BATCHES_AHEAD: usize = 2;
 /// A batch ends when its files have this size.
 const BATCH_BYTES: u64 = 1 << 20;
 
-/// 2000-01-01. The past has no times of directories, and equal trees must give equal archives, as after a restore.
+/// 2000-01-01, for the directories whose time is not known.
 const DIRECTORY_TIME: Time = Time { secs: 946_684_800, nanos: 0 };
 
 /// A tree at a moment, and its place in a copy.
@@ -65,11 +68,16 @@ enum Supply {
 }
 
 type ListedPage = Result<Vec<(RelPath, PastEntry)>, CliError>;
-type SuppliedBatch = Result<Vec<(RelPath, PastEntry, Supply)>, CliError>;
+type SuppliedBatch = Result<Vec<(RelPath, SuppliedEntry, Supply)>, CliError>;
+
+/// An entry, and the parts with data if it is a file with holes.
+struct SuppliedEntry {
+    entry: PastEntry,
+    parts: Option<DataParts>,
+}
 
 impl TreeCopy {
     /// Copies the tree. `missing` gets the path of each file whose content is gone; the copy goes on without it.
-    /// Directories get [`DIRECTORY_TIME`].
     pub(crate) fn run(
         &self,
         session: &Session,
@@ -78,13 +86,15 @@ impl TreeCopy {
     ) -> Result<CopyTally, CliError> {
         let (lister, reader, node) = (session.client()?, session.client()?, session.client()?);
         let folder = session.folder().filter(|_| session.is_local());
-        let progress = Progress::new("exporting".to_owned());
+        let (progress, needs_holes) = (Progress::new("exporting".to_owned()), sink.needs_holes());
         let mut output = CopyOutput { sink, tally: CopyTally::default(), progress };
         std::thread::scope(|scope| {
             let ((page_out, pages), (batch_out, batches)) =
                 (bounded(BATCHES_AHEAD), bounded(BATCHES_AHEAD));
             scope.spawn(move || self.list(lister, &page_out));
-            scope.spawn(move || supply(reader, folder.as_deref(), &pages, &batch_out));
+            scope.spawn(move || {
+                supply(reader, (folder.as_deref(), needs_holes), &pages, &batch_out);
+            });
             self.write(node, &batches, &mut output, missing)
         })?;
         // A thread that panicked has ended the scope before this, so the tree is complete.
@@ -93,8 +103,8 @@ impl TreeCopy {
     }
 
     fn list(&self, mut node: NodeClient, pages: &Sender<ListedPage>) {
-        let mut walk = self.top.walk();
-        while let Some(page) = walk.next_page(&mut node).transpose() {
+        let mut walk = Part::whole(&self.top.path).walk(self.top.moment.index);
+        while let Some(page) = walk.next_page(&mut node.past(Freshness::Local)).transpose() {
             let is_last = page.is_err();
             if pages.send(page).is_err() || is_last {
                 return;
@@ -115,10 +125,7 @@ impl TreeCopy {
                 Err(RecvTimeoutError::Timeout) => Vec::new(),
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             };
-            for (path, mut entry, supply) in batch {
-                if entry.body == Body::Directory {
-                    entry.attributes.mtime = DIRECTORY_TIME;
-                }
+            for (path, entry, supply) in batch {
                 let moved = Some(&path).filter(|_| self.top.path != self.to);
                 let moved = moved.and_then(|path| path.rebased(&self.top.path, &self.to));
                 if !output.add(&mut node, moved.as_ref().unwrap_or(&path), &entry, supply)? {
@@ -136,7 +143,7 @@ impl TreeCopy {
 /// Finds the bytes for each entry, until the pages end or nobody takes the batches.
 fn supply(
     mut node: NodeClient,
-    folder: Option<&Path>,
+    (folder, needs_holes): (Option<&Path>, bool),
     pages: &Receiver<ListedPage>,
     batches: &Sender<SuppliedBatch>,
 ) {
@@ -145,15 +152,32 @@ fn supply(
         for page in pages {
             let (mut batch, mut bytes) = (Vec::new(), 0_u64);
             let mut entries = page?.into_iter().peekable();
-            while let Some((path, entry)) = entries.next() {
-                let supply = match entry.body {
+            while let Some((path, mut entry)) = entries.next() {
+                let (supply, holes) = match entry.body {
                     Body::File { size: size @ 1.., content } => {
                         bytes = bytes.saturating_add(size);
-                        find(&mut node, copies.as_mut(), &path, size, content)?
+                        let mut holes =
+                            (needs_holes && HoleFinder::is_needed(size)).then(HoleFinder::default);
+                        (
+                            find(
+                                &mut node,
+                                copies.as_mut(),
+                                (&path, size, content),
+                                holes.as_mut(),
+                            )?,
+                            holes,
+                        )
                     }
-                    _ => Supply::Ready(Vec::new()),
+                    _ => (Supply::Ready(Vec::new()), None),
                 };
-                batch.push((path, entry, supply));
+                if entry.body == Body::Directory && entry.attributes.mtime == Time::default() {
+                    entry.attributes.mtime = DIRECTORY_TIME;
+                }
+                batch.push((
+                    path,
+                    SuppliedEntry { entry, parts: holes.and_then(HoleFinder::finish) },
+                    supply,
+                ));
                 if bytes >= BATCH_BYTES || entries.peek().is_none() {
                     if batches.send(Ok(std::mem::take(&mut batch))).is_err() {
                         return Ok(());
@@ -170,25 +194,35 @@ fn supply(
     }
 }
 
+/// Finds a content, and gives all its bytes to `holes`. A large one from the daemon must be read twice for that.
 fn find(
     node: &mut NodeClient,
     copies: Option<&mut LocalCopies>,
-    path: &RelPath,
-    size: u64,
-    content: ContentId,
+    (path, size, content): (&RelPath, u64, ContentId),
+    mut holes: Option<&mut HoleFinder>,
 ) -> Result<Supply, CliError> {
-    if size > PIECE_BYTES {
-        let local = copies.and_then(|copies| copies.verify(path, size, content));
-        return Ok(local.map_or(Supply::Daemon, Supply::Local));
-    }
-    if let Some(bytes) = copies.and_then(|copies| copies.read(path, size, content)) {
-        return Ok(Supply::Ready(bytes));
-    }
-    let mut bytes = Vec::new();
-    match node.client.content(size, content, &mut bytes) {
-        Ok(()) => Ok(Supply::Ready(bytes)),
+    let fetched = if size > PIECE_BYTES {
+        if let Some(file) =
+            copies.and_then(|copies| copies.verify(path, size, content, holes.as_deref_mut()))
+        {
+            return Ok(Supply::Local(file));
+        }
+        let Some(holes) = holes else { return Ok(Supply::Daemon) };
+        *holes = HoleFinder::default();
+        node.client.content(size, content, holes).map(|()| Supply::Daemon)
+    } else {
+        let mut bytes =
+            copies.and_then(|copies| copies.read(path, size, content)).unwrap_or_default();
+        let read =
+            if bytes.is_empty() { node.client.content(size, content, &mut bytes) } else { Ok(()) };
+        if let Some(holes) = holes {
+            holes.update(&bytes);
+        }
+        read.map(|()| Supply::Ready(bytes))
+    };
+    match fetched {
         Err(error) if error.has(Code::Gone) => Ok(Supply::Gone),
-        Err(error) => Err(failed(&node.target, error)),
+        fetched => fetched.map_err(|error| failed(&node.target, error)),
     }
 }
 
@@ -205,14 +239,14 @@ impl CopyOutput<'_> {
         &mut self,
         node: &mut NodeClient,
         path: &RelPath,
-        entry: &PastEntry,
+        entry: &SuppliedEntry,
         supply: Supply,
     ) -> Result<bool, CliError> {
         let mut done = 0;
         match supply {
             Supply::Gone => return Ok(false),
             Supply::Ready(bytes) => {
-                self.sink.begin(path, &entry.body, &entry.attributes)?;
+                self.begin(path, entry)?;
                 self.sink.write(&bytes)?;
                 done = wide(bytes.len());
                 self.tally.bytes += done;
@@ -220,7 +254,7 @@ impl CopyOutput<'_> {
             Supply::Local(file) => file.copy(|piece| self.piece(path, entry, &mut done, piece))?,
             Supply::Daemon => {}
         }
-        if let Body::File { size, content } = entry.body
+        if let Body::File { size, content } = entry.entry.body
             && done < size
         {
             let mut rest = Remainder { output: self, path, entry, done, skip: done, error: None };
@@ -236,7 +270,7 @@ impl CopyOutput<'_> {
             }
         }
         self.sink.end()?;
-        *match entry.body {
+        *match entry.entry.body {
             Body::File { .. } => &mut self.tally.files,
             Body::Directory => &mut self.tally.directories,
             Body::Symlink { .. } => &mut self.tally.symlinks,
@@ -244,17 +278,25 @@ impl CopyOutput<'_> {
         Ok(true)
     }
 
+    fn begin(
+        &mut self,
+        path: &RelPath,
+        SuppliedEntry { entry, parts }: &SuppliedEntry,
+    ) -> Result<(), CliError> {
+        self.sink.begin(path, &entry.body, &entry.attributes, parts.as_ref())
+    }
+
     /// Writes a piece of a large file after `done` bytes. The file begins only with its first piece, so one whose
     /// content is gone leaves no trace.
     fn piece(
         &mut self,
         path: &RelPath,
-        entry: &PastEntry,
+        entry: &SuppliedEntry,
         done: &mut u64,
         piece: &[u8],
     ) -> Result<(), CliError> {
         if *done == 0 {
-            self.sink.begin(path, &entry.body, &entry.attributes)?;
+            self.begin(path, entry)?;
         }
         self.sink.write(piece)?;
         *done += wide(piece.len());
@@ -275,7 +317,7 @@ impl CopyOutput<'_> {
 struct Remainder<'a, 'b> {
     output: &'a mut CopyOutput<'b>,
     path: &'a RelPath,
-    entry: &'a PastEntry,
+    entry: &'a SuppliedEntry,
     done: u64,
     skip: u64,
     /// The error of the sink.

@@ -14,9 +14,10 @@ use pickbox_store::folder::{Accounts, Dir, File, Folder, FolderError, Properties
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::owner::{AccountKind, Ids};
 use pickbox_store::record::{Attributes, Body};
+use pickbox_trees::holes::DataParts;
+use pickbox_trees::rights::safe_mode;
 
 use super::sink::TreeSink;
-use crate::commands::past::rights::safe_mode;
 use crate::exit::CliError;
 
 /// The mode of a directory until all its entries are written.
@@ -216,6 +217,7 @@ impl TreeSink for DirectoryWriter {
         path: &RelPath,
         body: &Body,
         attributes: &Attributes,
+        _: Option<&DataParts>,
     ) -> Result<(), CliError> {
         let Some((parent, name)) = path.split() else {
             self.former_mode = None;
@@ -308,7 +310,7 @@ mod tests {
         mode: u16,
     ) -> Result<(), CliError> {
         let attributes = Attributes { mode, ..Attributes::default() };
-        writer.begin(&RelPath::new(path).unwrap(), body, &attributes)
+        writer.begin(&RelPath::new(path).unwrap(), body, &attributes, None)
     }
 
     fn file(bytes: &[u8]) -> Body {

@@ -9,6 +9,7 @@ use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::{Dir, File, Folder};
 use pickbox_store::hasher::Hasher;
 use pickbox_store::name::RelPath;
+use pickbox_trees::holes::HoleFinder;
 use twox_hash::XxHash3_64;
 
 /// A file up to this size is held in memory. A larger one is read in pieces of this size.
@@ -50,12 +51,13 @@ impl LocalCopies {
         (ContentId::of(&bytes) == content).then_some(bytes)
     }
 
-    /// The file at this path, if it begins with this large content.
+    /// The file at this path, if it begins with this large content. `holes` gets its bytes.
     pub(super) fn verify(
         &mut self,
         path: &RelPath,
         size: u64,
         content: ContentId,
+        mut holes: Option<&mut HoleFinder>,
     ) -> Option<VerifiedFile> {
         let file = self.file(path).filter(|file| file.stat().is_ok_and(|it| it.size >= size))?;
         let seed = RandomState::new().hash_one(size);
@@ -65,6 +67,9 @@ impl LocalCopies {
             let checksum = verified.read_piece(offset, &mut piece)?;
             verified.checksums.push(checksum);
             hasher.update(&piece);
+            if let Some(holes) = &mut holes {
+                holes.update(&piece);
+            }
             offset += PIECE_BYTES;
         }
         (hasher.finish() == content).then_some(verified)
@@ -120,8 +125,8 @@ mod tests {
         let [path, link] = ["f", "link"].map(|path| RelPath::new(path).unwrap());
         assert_eq!(copies.read(&path, 2, ContentId::of(&[7, 7])), Some(vec![7, 7]));
         assert_eq!(copies.read(&path, 2, ContentId::of(&[7, 8])), None);
-        assert!(copies.verify(&link, size, content).is_none());
-        let verified = copies.verify(&path, size, content).unwrap();
+        assert!(copies.verify(&link, size, content, None).is_none());
+        let verified = copies.verify(&path, size, content, None).unwrap();
         let copy_again = || {
             let mut out = Vec::new();
             verified.copy(|piece| out.write_all(piece)).unwrap();
@@ -131,6 +136,6 @@ mod tests {
         *bytes.last_mut().unwrap() = 8;
         fs::write(top.path().join("f"), &bytes).unwrap();
         assert_eq!(copy_again(), bytes[..bytes.len() - 5]);
-        assert!(copies.verify(&path, size, content).is_none());
+        assert!(copies.verify(&path, size, content, None).is_none());
     }
 }

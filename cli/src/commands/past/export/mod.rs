@@ -2,7 +2,6 @@
 //!
 //! [`TreeCopy`] reads a tree, and gives it to an [`Archive`] or a [`DirectoryWriter`].
 
-mod archive;
 mod copier;
 mod directory;
 mod local_copy;
@@ -13,17 +12,17 @@ use std::path::{Path, PathBuf};
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
-use pickbox_admin::node::Freshness;
 use pickbox_admin::table::bytes_words;
 use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
+use pickbox_trees::archive::Archive;
 use serde::Serialize;
 
-use self::archive::Archive;
 use self::copier::{CopyTally, TreeCopy};
 use self::directory::{DirectoryWriter, Shortfalls};
 use super::view::PastView;
+use crate::client::ask::freshness;
 use crate::client::moment::AtArgument;
 use crate::client::{Session, SharedFlags};
 use crate::exit::{CliError, Exit};
@@ -48,6 +47,10 @@ pub(crate) struct ExportArguments {
     /// write the contents of the directory into this new or empty directory, instead of an archive
     #[argh(option, arg_name = "dir")]
     to: Option<PathBuf>,
+
+    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    #[argh(switch)]
+    local: bool,
 }
 
 /// The output of `--json`.
@@ -59,16 +62,17 @@ struct ExportOutput<'a> {
 }
 
 pub(crate) fn export(arguments: &ExportArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let ExportArguments { path: word, at, to } = arguments;
+    let ExportArguments { path: word, at, to, local } = arguments;
     if shared.json && to.is_none() {
         let text = "--json needs --to DIR, since the archive would go to standard output too.";
         return Err(CliError::Usage(text.to_owned()));
     }
     let session = Session::open(shared, &[word])?;
-    let top = PastView::of_word(&session, &mut session.client()?, word, at, Freshness::Fresh)?;
+    let top = PastView::of_word(&session, &mut session.client()?, word, at, freshness(*local))?;
     if !top.is_there() {
         return Err(top.not_found(&session));
     }
+    top.mention_link(&session);
     let (index, name) = (top.moment.index, session.name(&top.path));
     let copy = if to.is_some() { into_directory(top) } else { with_own_name(top) };
     let mut missing = |path: &RelPath| say(format_args!("pickbox: content is gone: {path}"));
@@ -126,9 +130,10 @@ pub(crate) fn write_tree(
     Err(CliError::Refused { code: Code::Gone, text })
 }
 
-/// A copy whose top keeps its last name.
+/// A copy whose top keeps its last name, as it was written.
 fn with_own_name(top: PastView) -> TreeCopy {
-    let to = top.path.split().map_or_else(RelPath::root, |(_, name)| RelPath::root().join(&name));
+    let to =
+        top.written.split().map_or_else(RelPath::root, |(_, name)| RelPath::root().join(&name));
     TreeCopy { top, to }
 }
 

@@ -3,7 +3,8 @@
 use pickbox_admin::files::EntryReport;
 use pickbox_admin::holds::ReportedPath;
 use pickbox_admin::node::{VersionReport, VersionState};
-use pickbox_store::past::{PastChange, PastEntry};
+use pickbox_store::name::RelPath;
+use pickbox_store::past::{ChangeNote, PastChange, PastEntry};
 use serde::Serialize;
 
 use crate::commands::past::difference::{in_words, is_renamed};
@@ -31,10 +32,20 @@ impl LogLine {
         Self { version, changes: Vec::new(), from: None, detail: String::new(), time }
     }
 
+    /// The same line under the present path of its file. With that path, `restore` and `cat` find this version.
+    pub(super) fn named(mut self, path: &RelPath) -> Self {
+        if self.version.path != *path {
+            let former = std::mem::replace(&mut self.version.path, path.clone());
+            let semicolon = if self.detail.is_empty() { "" } else { "; " };
+            self.detail = format!("as {former}{semicolon}{}", self.detail);
+        }
+        self
+    }
+
     /// A line of the exact past.
     pub(super) fn of_change(
         change: &PastChange,
-        state: VersionState,
+        (state, note): (VersionState, Option<ChangeNote>),
         time: String,
     ) -> Option<Self> {
         let EntryReport { kind, size, sha256, mtime, .. } =
@@ -52,6 +63,9 @@ impl LogLine {
             (None, _) => vec!["create"],
             (_, None) => vec!["delete"],
         };
+        if note == Some(ChangeNote::Untracked) {
+            details.push("ignored from now on, and kept on the hosts".to_owned());
+        }
         let exists = change.after.is_some();
         let version = VersionReport {
             path: change.path.clone(),

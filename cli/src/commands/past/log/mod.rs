@@ -16,10 +16,12 @@ use pickbox_admin::node::{Freshness, VersionReport, VersionState};
 use pickbox_raft::terminal::escaped;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
-use pickbox_store::past::{At, PastChange};
+use pickbox_store::past::{At, PastChange, PastEntry};
+use pickbox_store::record::{Body, FileId};
 use pickbox_store::requests::Availability;
+use pickbox_trees::NotedChange;
 
-use self::exact::{ChangeSearch, FoundChanges};
+use self::exact::ChangeSearch;
 use self::line::LogLine;
 use crate::client::ask::freshness;
 use crate::client::moment::AtArgument;
@@ -75,7 +77,11 @@ impl PeriodEnd {
             (Err(error), At::Index(index)) if NoPast::of(error.code()).is_some() => {
                 Ok(Self::Entry(*index))
             }
-            (Err(error), At::Time(wall_ms)) if NoPast::of(error.code()).is_some() => {
+            // Where no index fits, each line is judged by its own time.
+            (Err(error), At::Time(wall_ms))
+                if NoPast::of(error.code()).is_some()
+                    || matches!(error.code(), Some(Code::Conflict | Code::NoSpace)) =>
+            {
                 Ok(Self::Time(*wall_ms))
             }
             (moment, _) => moment.map(|moment| Self::Entry(moment.index)),
@@ -129,6 +135,15 @@ pub(crate) fn log(arguments: &LogArguments, shared: &SharedFlags) -> Result<Exit
         .map(|at| at.as_ref().map(|at| PeriodEnd::of(&mut node, at, freshness)).transpose());
     let filter = LogFilter { node: arguments.node.as_deref(), since: since?, until: until? };
     let lines = read(&mut node, &path, &filter, freshness)?;
+    if node.is_behind()? {
+        say("pickbox: the disk of this node is full, so the list lacks the newest changes.");
+    }
+    if lines
+        .first()
+        .is_some_and(|newest| newest.version.path == path && newest.version.kind == "symlink")
+    {
+        session.mention_link(&path, Access::Read(freshness));
+    }
     if lines.is_empty() {
         check_names(&session, &mut node, &path, &filter, freshness)?;
     }
@@ -176,16 +191,9 @@ fn read(
     filter: &LogFilter<'_>,
     freshness: Freshness,
 ) -> Result<Vec<LogLine>, CliError> {
-    let search = ChangeSearch {
-        since: filter.since_index(),
-        node_name: filter.node,
-        is_wanted: &|it: &PastChange| filter.takes(&it.node, it.key.index.get(), it.wall_ms),
-        count_max: filter.lines_max().saturating_add(1),
-        freshness,
-    };
-    let (mut lines, exact_since) = match search.run(node, path) {
+    let (mut lines, exact_since) = match exact_lines(node, path, filter, freshness) {
         Err(error) if NoPast::of(error.code()).is_some() => (Vec::new(), u64::MAX),
-        found => (exact_lines(found?), AtArgument::NOW.resolve(node, freshness)?.exact_since.get()),
+        found => found?,
     };
     // The list begins after this entry, if it does not reach back before the exact past.
     let after = match lines.last() {
@@ -213,6 +221,16 @@ fn read(
     add_versions(&mut lines, versions, filter);
     // If an entry deleted one thing and made another, the deletion came first.
     lines.sort_by_key(|line| (Reverse(line.version.index), line.version.change == "delete"));
+    // After a swap, the present version can be older than the one that it replaced. Scripts expect it first.
+    let is_present =
+        |it: &LogLine| it.version.state == VersionState::Current && it.version.path == *path;
+    if let Some(at) = lines.iter().position(|it| is_present(it) && it.version.kind != "directory") {
+        let skipped =
+            lines.iter().take(at).take_while(|it| it.version.change == "conflict").count();
+        if skipped < at {
+            lines.get_mut(..=at).unwrap_or_default().rotate_right(1);
+        }
+    }
     let has_older = lines.len() > filter.lines_max() || lines.iter().any(|it| it.version.has_older);
     lines.truncate(filter.lines_max());
     if let Some(oldest) = lines.last_mut() {
@@ -221,22 +239,59 @@ fn read(
     Ok(lines)
 }
 
-/// The lines of these changes, the newest first. Their times have milliseconds: a whole second could mean a later
-/// change, also one that is not listed.
-fn exact_lines(found: FoundChanges) -> Vec<LogLine> {
+/// The lines of the exact past, the newest first, and the index at which that begins.
+fn exact_lines(
+    node: &mut NodeClient,
+    path: &RelPath,
+    filter: &LogFilter<'_>,
+    freshness: Freshness,
+) -> Result<(Vec<LogLine>, u64), CliError> {
+    let now = node.read(freshness, |client, how| client.moment(&At::Now, how))?;
+    let present = node.ask(|client| client.entry_at(path, now.index))?;
+    let file = present.filter(|entry| entry.body != Body::Directory).map(|entry| entry.id);
+    let search = ChangeSearch {
+        since: filter.since_index(),
+        node_name: filter.node,
+        is_wanted: &|it: &PastChange| filter.takes(&it.node, it.key.index.get(), it.wall_ms),
+        count_max: filter.lines_max().saturating_add(1),
+        is_file: file.is_some(),
+    };
+    let mut found = search.run(&mut node.past(freshness), path)?;
+    // A deleted file has no lines for the directories above it either, unless one of them is why it is gone.
+    let is_directory =
+        |it: &NotedChange| sides(&it.change).any(|entry| entry.body == Body::Directory);
+    if found
+        .first()
+        .is_some_and(|it| !is_directory(it) && it.change.after.is_none() && it.change.path == *path)
+    {
+        found.retain(|it| !is_directory(it) || it.change.path.is_within(path));
+    }
+    Ok((lines_of(found, path, file), now.exact_since.get()))
+}
+
+fn sides(change: &PastChange) -> impl Iterator<Item = &PastEntry> {
+    change.before.iter().chain(&change.after)
+}
+
+/// The lines of these changes. Their times have milliseconds: a whole second could mean a later change, also one that is
+/// not listed. `file` is the one that is at `path` now.
+fn lines_of(found: Vec<NotedChange>, path: &RelPath, file: Option<FileId>) -> Vec<LogLine> {
     let mut current = HashSet::new();
-    let line = |(change, state): (PastChange, Availability)| {
+    let line = |NotedChange { change, state, note }| {
+        let id = change.after.as_ref().map(|it| it.id);
         let state = match state {
             // A file may have looked the same before, as after a change of mode and back.
-            Availability::Current if current.insert(change.after.as_ref().map(|it| it.id)) => {
+            Availability::Current if (file.is_none() || file == id) && current.insert(id) => {
                 VersionState::Current
             }
             Availability::Current | Availability::Kept => VersionState::Kept,
             Availability::Gone => VersionState::Gone,
         };
-        LogLine::of_change(&change, state, time_text::local_exact(change.wall_ms))
+        let line =
+            LogLine::of_change(&change, (state, note), time_text::local_exact(change.wall_ms))?;
+        Some(if file.is_some() && file == id { line.named(path) } else { line })
     };
-    found.into_values().rev().filter_map(line).collect()
+    found.into_iter().filter_map(line).collect()
 }
 
 /// The displaced and present versions that the exact past lacks: the older ones, and those that lost a conflict.
@@ -258,7 +313,7 @@ fn displaced(
     let mut own = match if path.is_root() {
         Ok(Vec::new())
     } else {
-        node.ask(|client| client.versions(path, freshness))
+        node.read(freshness, |client, how| client.versions(path, how))
     } {
         Err(CliError::Refused { code: Code::NotFound, .. }) => Vec::new(),
         other => other?,
@@ -297,7 +352,11 @@ fn log_table(lines: &[LogLine], filter: &LogFilter<'_>) -> String {
     let has_details = filter.is_set() || is_terminal();
     let head = VERSION_HEAD.into_iter().chain(has_details.then_some("DETAIL")).map(str::to_owned);
     let row = |line: &LogLine| {
-        let detail = if line.changes == ["create"] { "created" } else { &line.detail };
+        let detail = if line.changes == ["create"] && line.detail.is_empty() {
+            "created"
+        } else {
+            &line.detail
+        };
         let mut row = version_row(&line.version, line.time.clone());
         row.extend(has_details.then(|| escaped(detail).into_owned()));
         row

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use pickbox_admin::mirror::{CHANGED_PATHS_MAX, Changed, Depth, ListedEntry};
 use pickbox_raft::core::ids::Index;
-use pickbox_store::name::{NAME_BYTES_MAX, PATH_BYTES_MAX, RelPath};
-use pickbox_store::past::{PastChange, PastEntry};
+use pickbox_store::name::{PATH_BYTES_MAX, RelPath};
+use pickbox_store::past::PastEntry;
 use pickbox_store::record::Body;
+use pickbox_store::restoring::FileData;
 
 /// What a mirror may read.
 #[derive(Clone, Copy, Debug)]
@@ -26,24 +27,9 @@ pub(super) fn in_folder(directory: &RelPath, path: &RelPath) -> Option<RelPath> 
 pub(super) fn shown(directory: &RelPath, path: &RelPath, entry: &PastEntry) -> Option<ListedEntry> {
     let path = path.rebased(directory, &RelPath::root())?;
     let is_inside = !path.is_root() || entry.body == Body::Directory;
-    is_inside.then(|| ListedEntry {
-        path,
-        body: entry.body.clone(),
-        attributes: entry.attributes.clone(),
-    })
-}
-
-/// The places of the folder that a change may have altered. A move has two, and nothing connects them.
-pub(super) fn places(change: PastChange) -> impl Iterator<Item = (RelPath, Depth)> {
-    let is_directory =
-        |entry: &Option<PastEntry>| entry.iter().any(|it| it.body == Body::Directory);
-    let (was, is) = (is_directory(&change.before), is_directory(&change.after));
-    let depth = if was != is || is && change.from.is_some() { Depth::All } else { Depth::Zero };
-    change.from.into_iter().chain([change.path]).map(move |path| {
-        // The past keeps only the lower part of a path that is too long. That part may look like a path inside.
-        let may_be_cut = path.as_bytes().len() + NAME_BYTES_MAX >= PATH_BYTES_MAX;
-        if may_be_cut { (RelPath::root(), Depth::All) } else { (path, depth) }
-    })
+    // A mirror does not learn when the time of a directory changes.
+    let FileData { body, attributes } = FileData::new(entry.body.clone(), entry.attributes.clone());
+    is_inside.then_some(ListedEntry { path, body, attributes })
 }
 
 /// A place of the folder as a mirror sees it, if a change there concerns the mirror.

@@ -158,7 +158,9 @@ impl JournalState {
             }
             for change in page.changes {
                 let index = change.key.index;
-                found.extend(border::places(change).map(|(path, depth)| (index, path, depth)));
+                found.extend(
+                    pickbox_trees::part::places(change).map(|(path, depth)| (index, path, depth)),
+                );
             }
             let until = *query.until.get_or_insert(page.index);
             query.after = page.next;

@@ -131,6 +131,7 @@ impl Engine {
         self.find_rules()?;
         self.rules_changed()?;
         self.keeping.start_over();
+        self.begin_backfill()?;
         self.snapshots_changed();
         self.mirrors_changed();
         let (at, members) = (self.index.position(), self.index.members().clone());

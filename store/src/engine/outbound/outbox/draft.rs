@@ -45,6 +45,8 @@ struct Rows {
     /// Rows that gave up their names and do not have their own yet, with their former places.
     aside: HashMap<LocalId, Location>,
     bytes: usize,
+    /// What the last [`Note::Existing`] says.
+    are_existing: bool,
     /// The nodes that hold all large contents of the draft.
     holders: Option<BTreeSet<NodeId>>,
 }
@@ -73,6 +75,13 @@ impl Draft {
             self.ops.push(Op::Note(note));
             self.flights.push(Flight::Forgotten);
             self.rows.bytes += NOTE_BYTES;
+        }
+    }
+
+    /// Says whether the file that is created next was there before the folder was replicated.
+    pub(super) fn note_existing(&mut self, is_existing: bool) {
+        if std::mem::replace(&mut self.rows.are_existing, is_existing) != is_existing {
+            self.note(Some(Note::Existing(is_existing)));
         }
     }
 

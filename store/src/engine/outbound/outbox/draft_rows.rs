@@ -290,6 +290,7 @@ impl Engine {
             return Ok(Drafted::Full);
         }
         self.outbound.traffic.pace.went(&at.path, self.clock.now_ms);
+        draft.note_existing(self.is_first_file(row));
         draft.note(note.or_else(|| self.late_edit_note(row)).or_else(|| self.moved_in_note(id)));
         let op = if how == NewDirectory::Apart {
             Op::CreateApart { at, new }

@@ -74,7 +74,10 @@ impl Engine {
         match self.ignore_state(id, row)? {
             IgnoreState::Replicated => return Ok(false),
             IgnoreState::Untracked if row.base.is_some() => self.drop_rows_from(id)?,
-            IgnoreState::Untracked => self.set_row(id, None)?,
+            IgnoreState::Untracked => {
+                self.children_vanish(id)?;
+                self.set_row(id, None)?;
+            }
             IgnoreState::MovedAway => self.vanished(id)?,
             IgnoreState::Dormant => {
                 self.pending.withdraw(id);

@@ -6,47 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_store::files::{Source, Step};
-use pickbox_store::name::RelPath;
-use pickbox_store::record::Body;
-use pickbox_store::restoring::{FileData, StateHash};
+use pickbox_types::files::{Source, Step};
+use pickbox_types::name::RelPath;
+use pickbox_types::restoring::StateHash;
 
-use super::picture::{Item, ItemKey, Picture, parking_name};
-
-/// What happens to a path.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verb {
-    /// Nothing was there.
-    Create,
-    /// It gets other bytes, or another target.
-    Replace,
-    /// It only gets another mode, owner, time or extended attributes.
-    Adjust,
-    /// It only gets this name.
-    Rename,
-    Remove,
-}
-
-/// One line of the report.
-#[derive(Clone, Debug)]
-pub(crate) struct PathChange {
-    pub(crate) verb: Verb,
-    /// The path afterwards, or that of a removed item before the restore.
-    pub(crate) path: RelPath,
-    /// The path before the restore, if the item is renamed.
-    pub(crate) from: Option<RelPath>,
-    pub(crate) data: FileData,
-    pub(crate) version: u64,
-}
-
-/// Steps that take effect together or not at all.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Task {
-    pub(crate) steps: Vec<Step>,
-    pub(crate) changes: Vec<PathChange>,
-    /// The sizes of the files whose bytes it replaces or removes.
-    pub(crate) displaced: Vec<u64>,
-}
+use crate::picture::{Item, ItemKey, Picture, parking_name};
+use crate::plan::{PathChange, Task, Verb, size};
 
 /// The tasks that turn `present` into `wanted`, in order. An item with the same key in both is renamed and changed
 /// in place.
@@ -88,11 +53,6 @@ pub(crate) fn plan(present: Picture, wanted: &Picture) -> Vec<Task> {
 fn opens(now: &Item, wanted: &Item) -> bool {
     let (old, new) = (&now.data.attributes, &wanted.data.attributes);
     now.is_directory() && old.shows_no_more_than(new) && !new.shows_no_more_than(old)
-}
-
-/// The size of a regular file.
-pub(super) fn size(data: &FileData) -> Option<u64> {
-    if let Body::File { size, .. } = data.body { Some(size) } else { None }
 }
 
 struct TaskPlanner<'a> {
@@ -158,7 +118,9 @@ impl TaskPlanner<'_> {
             return;
         };
         let verb = if now.data.body == item.data.body { Verb::Adjust } else { Verb::Replace };
-        self.task.displaced.extend(size(&now.data).filter(|_| verb == Verb::Replace));
+        self.task
+            .displaced
+            .extend(size(&now.data).filter(|_| verb == Verb::Replace).zip(Some(now.version)));
         let path = self.expect(key);
         if verb == Verb::Adjust {
             self.task.steps.push(Step::Attributes(path, item.data.attributes.clone()));
@@ -186,7 +148,7 @@ impl TaskPlanner<'_> {
     fn remove(&mut self, key: ItemKey) {
         let path = self.expect(key);
         let Some(Item { data, version, .. }) = self.now.remove(key) else { return };
-        self.task.displaced.extend(size(&data));
+        self.task.displaced.extend(size(&data).zip(Some(version)));
         self.task.steps.push(Step::Remove(path.clone()));
         let path = self.origins.remove(&key).unwrap_or(path);
         self.task.changes.push(PathChange { verb: Verb::Remove, path, from: None, data, version });

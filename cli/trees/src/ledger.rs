@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::record::{Attributes, FileId};
-use pickbox_store::restoring::FileData;
+use pickbox_types::name::{Name, RelPath};
+use pickbox_types::record::{Attributes, FileId};
+use pickbox_types::restoring::FileData;
 
-use super::picture::{Item, ItemKey, Picture, is_parking_name, path_by};
+use crate::picture::{Item, ItemKey, Picture, is_parking_name, path_by};
 
 /// Who made a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,12 +37,15 @@ pub(crate) struct Posting {
 
 /// What is known about an item.
 #[derive(Clone, Debug)]
-pub(super) struct Known {
+pub(crate) struct Known {
     /// Its present state, or its last one.
-    pub(super) last: Item,
-    pub(super) exists: bool,
+    pub(crate) last: Item,
+    pub(crate) exists: bool,
     /// The last change that is not selected.
-    pub(super) other: Option<Maker>,
+    pub(crate) other: Option<Maker>,
+    /// The numbers of its first selected change, and of the last change of other work.
+    pub(crate) first_selected: Option<usize>,
+    pub(crate) last_other: Option<usize>,
     is_within: bool,
 }
 
@@ -61,16 +64,16 @@ struct Balance {
 
 /// The state that an item should get, whatever other items want.
 #[derive(Clone, Debug)]
-pub(super) struct Wish {
-    pub(super) item: Option<Item>,
-    pub(super) is_overlaid: bool,
-    pub(super) order: usize,
+pub(crate) struct Wish {
+    pub(crate) item: Option<Item>,
+    pub(crate) is_overlaid: bool,
+    pub(crate) order: usize,
 }
 
 /// The items that changed, and the directories above them.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
-    pub(super) known: BTreeMap<ItemKey, Known>,
+    pub(crate) known: BTreeMap<ItemKey, Known>,
     balances: BTreeMap<ItemKey, Balance>,
     /// The last item that other work deleted in each place.
     deleted: BTreeMap<(ItemKey, Name), ItemKey>,
@@ -80,6 +83,8 @@ pub(crate) struct Ledger {
     newest_keys: BTreeMap<ItemKey, ItemKey>,
     /// The directories that the changes so far name as parents. Their keys must not change any more.
     parents: BTreeSet<ItemKey>,
+    /// The number of changes so far.
+    count: usize,
 }
 
 impl Ledger {
@@ -113,6 +118,11 @@ impl Ledger {
         }
         let earlier = self.known.remove(&key);
         let is_within = is_within || earlier.as_ref().is_some_and(|known| known.is_within);
+        self.count += 1;
+        let (first_selected, last_other) =
+            earlier.as_ref().map_or((None, None), |it| (it.first_selected, it.last_other));
+        let first_selected = first_selected.or((maker == Maker::Selected).then_some(self.count));
+        let last_other = matches!(maker, Maker::Other { .. }).then_some(self.count).or(last_other);
         let (exists, mut other) = (after.is_some(), earlier.and_then(|known| known.other));
         if maker == Maker::Selected {
             let order = self.balances.len();
@@ -124,7 +134,8 @@ impl Ledger {
         } else {
             other = Some(maker);
         }
-        self.known.insert(key, Known { last, exists, other, is_within });
+        self.known
+            .insert(key, Known { last, exists, other, first_selected, last_other, is_within });
     }
 
     fn first_key(&self, key: ItemKey) -> ItemKey {
@@ -153,7 +164,7 @@ impl Ledger {
     }
 
     /// A picture with the keys by which the log knows its items.
-    pub(super) fn with_newest_keys(&self, picture: Picture) -> Picture {
+    pub(crate) fn with_newest_keys(&self, picture: Picture) -> Picture {
         if self.newest_keys.is_empty() {
             return picture;
         }
@@ -172,6 +183,8 @@ impl Ledger {
             last,
             exists: true,
             other: None,
+            first_selected: None,
+            last_other: None,
             is_within: false,
         });
     }
@@ -186,7 +199,7 @@ impl Ledger {
     }
 
     /// The state in which a directory is kept, or made again, for an item that needs it.
-    pub(super) fn needed(&self, directory: ItemKey) -> Option<Item> {
+    pub(crate) fn needed(&self, directory: ItemKey) -> Option<Item> {
         let known = self.known.get(&directory)?;
         let last = known.last.clone();
         // An earlier run merged it into the directory that has its former name, and that is where the item goes.
@@ -207,8 +220,34 @@ impl Ledger {
         present
     }
 
+    /// The items with selected changes that are at or below one of these paths, or would get there.
+    pub(crate) fn selected_within(&self, paths: &[RelPath]) -> BTreeSet<ItemKey> {
+        if paths.is_empty() {
+            return BTreeSet::new();
+        }
+        let (wishes, paths) = (self.wishes(&RelPath::root()), BTreeSet::from_iter(paths));
+        let afterwards = |key| {
+            let wish = wishes.get(&key).and_then(|wish| wish.item.as_ref());
+            wish.or_else(|| self.known.get(&key).map(|known| &known.last))
+        };
+        let is_listed = |path: RelPath| {
+            let above = |path: &RelPath| path.split().map(|(parent, _)| parent);
+            std::iter::successors(Some(path), above).any(|path| paths.contains(&path))
+        };
+        wishes
+            .keys()
+            .copied()
+            .filter(|key| is_listed(self.path(*key)) || is_listed(path_by(*key, afterwards)))
+            .collect()
+    }
+
+    /// Leaves these items as they are.
+    pub(crate) fn deselect(&mut self, keys: &BTreeSet<ItemKey>) {
+        self.balances.retain(|key, _| !keys.contains(key));
+    }
+
     /// What the items with selected changes should become, of those that are or were within a path.
-    pub(super) fn wishes(&self, top: &RelPath) -> BTreeMap<ItemKey, Wish> {
+    pub(crate) fn wishes(&self, top: &RelPath) -> BTreeMap<ItemKey, Wish> {
         let is_within = |key: ItemKey| {
             let above = |known: &&Known| self.known.get(&known.last.parent);
             top.is_root()

@@ -6,37 +6,18 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use pickbox_store::name::RelPath;
+use pickbox_types::name::RelPath;
 
-use super::ledger::{Ledger, Maker, Wish};
-use super::picture::{Item, ItemKey, Picture};
-
-/// Why a selected change is not taken back.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum LeftReason {
-    Changed,
-    Deleted,
-    /// The item is other work, in a directory that would be removed.
-    InDirectory,
-    /// Another item has its former name, or that of its former directory.
-    NameTaken,
-}
-
-/// An item that is left alone.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LeftAlone {
-    pub(crate) path: RelPath,
-    pub(crate) reason: LeftReason,
-    /// The change in the way, if it is known.
-    pub(crate) maker: Option<Maker>,
-}
+use crate::ledger::{Ledger, Maker, Wish};
+use crate::picture::{Item, ItemKey, Picture};
+use crate::plan::{LeftPath, LeftReason};
 
 /// The result of an undo.
 #[derive(Debug)]
 pub(crate) struct UndoneTree {
     pub(crate) present: Picture,
     pub(crate) wanted: Picture,
-    pub(crate) left: Vec<LeftAlone>,
+    pub(crate) left: Vec<LeftPath>,
     /// The existing directories that are merged. The result is right only if the ledger knows all their entries.
     pub(crate) merged: BTreeSet<ItemKey>,
 }
@@ -227,7 +208,7 @@ impl Seating<'_> {
     }
 
     /// The other work that is left alone, by path.
-    fn left(&self) -> Vec<LeftAlone> {
+    fn left(&self) -> Vec<LeftPath> {
         let maker = |key: ItemKey| self.ledger.known.get(&key)?.other.clone();
         let mut left = BTreeMap::new();
         for (key, item) in self.present.iter() {
@@ -249,9 +230,15 @@ impl Seating<'_> {
         for (key, winner) in &self.refused {
             left.insert(*key, (LeftReason::NameTaken, winner.and_then(maker)));
         }
-        let line =
-            |(key, (reason, maker))| LeftAlone { path: self.ledger.path(key), reason, maker };
-        let mut left: Vec<LeftAlone> = left.into_iter().map(line).collect();
+        let line = |(key, (reason, maker))| {
+            let by = if let Some(Maker::Other { node, wall_ms }) = maker {
+                Some((node, wall_ms))
+            } else {
+                None
+            };
+            LeftPath { path: self.ledger.path(key), reason, by }
+        };
+        let mut left: Vec<LeftPath> = left.into_iter().map(line).collect();
         left.sort_by(|one, other| one.path.cmp(&other.path));
         left
     }

@@ -2,17 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_store::name::{Name, RelPath};
+use pickbox_types::name::{Name, RelPath};
 
-use super::picture::{Item, ItemKey, Picture};
+use crate::picture::{Item, ItemKey, Picture};
 
 /// Bytes of its name that an item keeps when it is moved aside.
 const STEM_BYTES_MAX: usize = 200;
 
 /// What happens to the items that came later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LaterItems {
+pub enum LaterItems {
+    /// They stay.
     Keep,
+    /// They are removed.
     Remove,
 }
 
@@ -26,8 +28,8 @@ pub(crate) struct FormerTree {
     pub(crate) aside: BTreeSet<ItemKey>,
 }
 
-/// Matches the items of `then` with those of `present`. Both have `top` with everything above and below it. `now`
-/// is the present index.
+/// Matches the items of `then` with those of `present`. Both have the items above `top`, and at least those at
+/// and below it that differ. `now` is the present index.
 pub(crate) fn former_tree(
     (then, present): (&Picture, &Picture),
     top: &RelPath,

@@ -1,18 +1,17 @@
 //! Restores and undos against a model of the folder.
 
-use pickbox_admin::Code;
-use pickbox_store::files::{Source, Step};
-use pickbox_store::name::RelPath;
-use pickbox_store::record::{Attributes, Body, FileId};
+use pickbox_types::files::{Source, Step};
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Attributes, Body, FileId};
 use proptest::prelude::*;
 
-use super::batches::{Achieved, carry_out};
-use super::former_tree::{LaterItems, former_tree};
-use super::ledger::Maker;
-use super::model::{Files, FolderModel, directory, file, picture, put, rel, visible};
-use super::picture::{Picture, parking_path};
-use super::planner::{Task, plan};
-use crate::exit::CliError;
+use crate::batches::{Achieved, LARGE_BYTES_MAX, NotSent, TaskRefusal, carry_out};
+use crate::former_tree::{LaterItems, former_tree};
+use crate::ledger::Maker;
+use crate::model::{Files, FolderModel, directory, file, picture, put, rel, visible};
+use crate::picture::{Picture, parking_path};
+use crate::plan::Task;
+use crate::planner::plan;
 
 const TOP: RelPath = RelPath::root();
 
@@ -75,7 +74,9 @@ fn restore_tasks(
     };
     let mut present = picture(&folder.files, top);
     if let Some(parked) = parking_path(top) {
-        present.extend(picture(&folder.files, &parked));
+        for (key, item) in picture(&folder.files, &parked).iter() {
+            present.insert(key, item.clone());
+        }
     }
     let tree = former_tree((&former, &present), top, later, 9);
     plan(present, &tree.wanted)
@@ -193,17 +194,17 @@ fn an_undo_knows_the_files_that_a_restore_made_again() {
 }
 
 /// Sends tasks to a folder in which no node has the content `gone`. Also returns the number of requests.
-fn send_all(folder: &mut FolderModel, tasks: &[Task]) -> (Achieved, u64) {
+fn send_all(folder: &mut FolderModel, tasks: &[Task]) -> (Achieved<()>, u64) {
     let mut requests = 0;
     let is_gone = |step: &Step| matches!(step, Step::Put { content: Source::Past(data), .. } if data.body == file("gone").body);
-    let achieved = carry_out(tasks, |batch| {
+    let achieved = carry_out(tasks, LARGE_BYTES_MAX, |batch| {
         requests += 1;
-        let code = match batch.steps.iter().any(is_gone) {
-            false if folder.commit(&batch.steps, &Maker::ThisCommand) => return Ok(requests),
-            false => Code::Conflict,
-            true => Code::Gone,
-        };
-        Err(CliError::Refused { code, text: String::new() })
+        let steps: Vec<_> = batch.steps().collect();
+        Err(NotSent::Refused(match steps.iter().any(is_gone) {
+            false if folder.commit(&steps, &Maker::ThisCommand) => return Ok(requests),
+            false => TaskRefusal::Changed,
+            true => TaskRefusal::Gone,
+        }))
     });
     (achieved, requests)
 }

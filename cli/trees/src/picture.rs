@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::name::{Name, RelPath};
-use pickbox_store::record::{Body, FileId};
-use pickbox_store::restoring::FileData;
+use pickbox_types::content_id::ContentId;
+use pickbox_types::name::{DEPTH_MAX, Name, RelPath};
+use pickbox_types::past::PastEntry;
+use pickbox_types::record::{Body, FileId};
+use pickbox_types::restoring::FileData;
 
 /// The start of the names of parked items.
 const PARKED: &str = "pickbox-moving-";
@@ -63,6 +64,13 @@ pub(crate) struct Item {
 }
 
 impl Item {
+    /// The item of an entry, with its id; `None` for the top of the folder.
+    pub(crate) fn of(path: &RelPath, entry: PastEntry) -> Option<(FileId, Self)> {
+        let (parent, name) = (ItemKey::Directory(entry.parent), path.names().next_back()?);
+        let data = FileData::new(entry.body, entry.attributes);
+        Some((entry.id, Self { parent, name, data, version: entry.version.get() }))
+    }
+
     pub(crate) fn is_directory(&self) -> bool {
         self.data.body == Body::Directory
     }
@@ -125,10 +133,10 @@ impl Picture {
         self.items.insert(key, item);
     }
 
-    /// Adds the items of another part of the same tree.
-    pub(crate) fn extend(&mut self, other: Self) {
-        for (key, item) in other.items {
-            self.insert(key, item);
+    /// Adds an entry of the same tree.
+    pub(crate) fn add(&mut self, path: &RelPath, entry: PastEntry) {
+        if let Some((id, item)) = Item::of(path, entry) {
+            self.insert(ItemKey::of(id, &item), item);
         }
     }
 
@@ -154,8 +162,9 @@ impl Picture {
     }
 }
 
-/// The path of an item, given a way to look up items.
-pub(super) fn path_by<'a>(key: ItemKey, get: impl Fn(ItemKey) -> Option<&'a Item>) -> RelPath {
-    let above: Vec<&Item> = std::iter::successors(get(key), |item| get(item.parent)).collect();
+/// The path of an item, given a way to look up items. It ends even if they form a cycle.
+pub(crate) fn path_by<'a>(key: ItemKey, get: impl Fn(ItemKey) -> Option<&'a Item>) -> RelPath {
+    let above: Vec<&Item> =
+        std::iter::successors(get(key), |item| get(item.parent)).take(DEPTH_MAX).collect();
     above.iter().rev().fold(RelPath::root(), |path, item| path.join(&item.name))
 }

@@ -2,38 +2,38 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pickbox_store::content_id::ContentId;
-use pickbox_store::files::{Index, Source, Step};
-use pickbox_store::name::RelPath;
-use pickbox_store::record::{Attributes, Body, FileId};
-use pickbox_store::restoring::{FileData, StateHash};
+use pickbox_types::content_id::ContentId;
+use pickbox_types::files::{Index, Source, Step};
+use pickbox_types::name::RelPath;
+use pickbox_types::record::{Attributes, Body, FileId};
+use pickbox_types::restoring::{FileData, StateHash};
 
-use super::ledger::{Ledger, Maker, Posting};
-use super::picture::{Item, ItemKey, Picture};
-use super::undone_tree::{UndoneTree, undone_tree};
+use crate::ledger::{Ledger, Maker, Posting};
+use crate::picture::{Item, ItemKey, Picture};
+use crate::undone_tree::{UndoneTree, undone_tree};
 
-pub(super) type Files = BTreeMap<RelPath, (FileId, FileData)>;
+pub(crate) type Files = BTreeMap<RelPath, (FileId, FileData)>;
 
-pub(super) fn rel(path: &str) -> RelPath {
+pub(crate) fn rel(path: &str) -> RelPath {
     RelPath::new(path).unwrap()
 }
 
-pub(super) fn file(text: &str) -> FileData {
+pub(crate) fn file(text: &str) -> FileData {
     let (size, content) = (text.len().try_into().unwrap(), ContentId::of(text.as_bytes()));
     FileData::new(Body::File { size, content }, Attributes { mode: 0o644, ..Attributes::default() })
 }
 
-pub(super) fn directory() -> FileData {
+pub(crate) fn directory() -> FileData {
     FileData::new(Body::Directory, Attributes { mode: 0o755, ..Attributes::default() })
 }
 
-pub(super) fn put(path: RelPath, data: FileData) -> Step {
+pub(crate) fn put(path: RelPath, data: FileData) -> Step {
     Step::Put { path, content: Source::Past(Box::new(data)) }
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct FolderModel {
-    pub(super) files: Files,
+pub(crate) struct FolderModel {
+    pub(crate) files: Files,
     /// The changes since [`FolderModel::begin`], each with its paths.
     past: Vec<(Posting, Vec<RelPath>)>,
     minted: u64,
@@ -41,13 +41,13 @@ pub(super) struct FolderModel {
 
 impl FolderModel {
     /// Starts the range of an undo, and returns the files at that moment.
-    pub(super) fn begin(&mut self) -> Files {
+    pub(crate) fn begin(&mut self) -> Files {
         self.past.clear();
         self.files.clone()
     }
 
     /// Applies all steps, or none.
-    pub(super) fn commit(&mut self, steps: &[Step], maker: &Maker) -> bool {
+    pub(crate) fn commit(&mut self, steps: &[Step], maker: &Maker) -> bool {
         let before = self.files.clone();
         if steps.iter().try_for_each(|step| self.step(step)).is_none() {
             self.files = before;
@@ -110,7 +110,7 @@ impl FolderModel {
     }
 
     /// The result of an undo that reads no more of the present tree than the command does.
-    pub(super) fn undone(&self, top: &RelPath) -> UndoneTree {
+    pub(crate) fn undone(&self, top: &RelPath) -> UndoneTree {
         let (mut ledger, now) = (Ledger::default(), items(&self.files));
         let mut parents = Vec::new();
         for (posting, paths) in &self.past {
@@ -150,7 +150,7 @@ fn items(files: &Files) -> BTreeMap<FileId, (RelPath, Item)> {
 }
 
 /// A path with everything above and below it.
-pub(super) fn picture(files: &Files, top: &RelPath) -> Picture {
+pub(crate) fn picture(files: &Files, top: &RelPath) -> Picture {
     let mut picture = Picture::default();
     for (id, (path, item)) in items(files) {
         if path.is_within(top) || top.is_within(&path) {
@@ -161,7 +161,7 @@ pub(super) fn picture(files: &Files, top: &RelPath) -> Picture {
 }
 
 /// What a user sees at and below a path.
-pub(super) fn visible(files: &Files, top: &RelPath) -> BTreeMap<RelPath, FileData> {
+pub(crate) fn visible(files: &Files, top: &RelPath) -> BTreeMap<RelPath, FileData> {
     let within = files.iter().filter(|(path, _)| path.is_within(top));
     within.map(|(path, (_, data))| (path.clone(), data.clone())).collect()
 }

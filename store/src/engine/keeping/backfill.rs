@@ -1,0 +1,223 @@
+//! Gives a node the bytes of the past that it did not see come.
+//!
+//! A node keeps the versions that it displaces, and the small contents that come through the log. So a new node lacks
+//! all older versions, and they would be lost when the last old host is replaced. It fetches them, the newest first, as
+//! far as its history has room. And a small file that came with a state, or before there were packs, has no second copy,
+//! which a snapshot needs if the file is overwritten on all hosts. It is packed from the folder.
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use super::wanted::{Lack, WantedContent, WantedContents};
+use crate::alarm::Alarm;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::contents::FetchFailure;
+use crate::engine::fatal::Fatal;
+use crate::engine::lifecycle::engine_tables::set_meta_of;
+use crate::engine::ports::FolderCondition;
+use crate::engine::state::Engine;
+use crate::history_rows::HistoryKey;
+use crate::index::Index;
+use crate::problem_kind::ProblemKind;
+use crate::record::{Body, FileId};
+
+/// The row of the engine's table that exists until the old versions are fetched.
+const VERSIONS_ROW: &str = "lacks_versions";
+/// The row that exists once the small files are packed.
+const PACKED_ROW: &str = "packed";
+/// Rows or files in one tick, some 20 us each.
+const PER_TICK: usize = 512;
+/// The search for versions waits while so many are queued.
+const QUEUED_MAX: usize = 4_096;
+
+/// How far a pass over a table is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Pass<Key> {
+    /// It goes on after this key.
+    After(Option<Key>),
+    /// It has seen all rows.
+    Through,
+    /// Its work is done, and the engine's table says so.
+    #[default]
+    Done,
+}
+
+/// What is left to do.
+#[derive(Debug, Default)]
+pub(super) struct Backfill {
+    versions: Pass<HistoryKey>,
+    wanted: WantedContents,
+    small_files: Pass<FileId>,
+    /// The folder must show this entry before its files are read.
+    from: LogIndex,
+}
+
+impl Backfill {
+    pub(super) fn has_packed(&self) -> bool {
+        self.small_files == Pass::Done
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.versions == Pass::Done && self.has_packed()
+    }
+}
+
+/// Stores that this node has not seen the past of its cluster; durable with the next checkpoint.
+pub(in crate::engine) fn note(index: &Index) -> Result<(), Fatal> {
+    set_meta_of(index, VERSIONS_ROW, &[])
+}
+
+impl Engine {
+    pub(in crate::engine) fn load_backfill(&mut self) -> Result<(), Fatal> {
+        let versions =
+            if self.meta(VERSIONS_ROW)?.is_some() { Pass::After(None) } else { Pass::Done };
+        let small_files =
+            if self.meta(PACKED_ROW)?.is_none() { Pass::After(None) } else { Pass::Done };
+        let from = self.index.position().index;
+        self.keeping.backfill = Backfill { versions, small_files, from, ..Backfill::default() };
+        Ok(())
+    }
+
+    /// This node has taken over the state of another one.
+    pub(in crate::engine) fn begin_backfill(&mut self) -> Result<(), Fatal> {
+        note(&self.index)?;
+        self.drop_meta(PACKED_ROW)?;
+        self.load_backfill()
+    }
+
+    pub(super) fn backfill_tick(&mut self) -> Result<(), Fatal> {
+        if self.keeping.backfill.is_done() {
+            return Ok(());
+        }
+        self.find_lacking_versions()?;
+        // The files of the folder come first.
+        if self.has_scanned()
+            && self.folder_condition() == FolderCondition::Filled
+            && self.placed_index() >= self.keeping.backfill.from
+        {
+            self.fetch_versions()?;
+            self.pack_small_files()?;
+        }
+        Ok(())
+    }
+
+    fn find_lacking_versions(&mut self) -> Result<(), Fatal> {
+        let Backfill { versions: Pass::After(before), wanted, .. } = &self.keeping.backfill else {
+            return Ok(());
+        };
+        if wanted.queued() >= QUEUED_MAX {
+            return Ok(());
+        }
+        let rows = self.index.history_before(*before, PER_TICK)?;
+        self.keeping.backfill.versions =
+            rows.get(PER_TICK - 1).map_or(Pass::Through, |last| Pass::After(Some(last.key)));
+        for row in rows {
+            if let Body::File { content, size: size @ 1.. } = row.body
+                && self.lacks_old(content, size)?
+            {
+                let wanted =
+                    WantedContent { size, lack: Lack::Missing, spans: Vec::new(), failed: None };
+                self.keeping.backfill.wanted.note(content, wanted);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether an old content is worth fetching.
+    fn lacks_old(&self, content: ContentId, size: u64) -> Result<bool, Fatal> {
+        let history = &self.disk.history;
+        Ok(!self.peers().is_empty()
+            && history.has_room_for_version(size)
+            && !history.has_version(content)
+            && self.index.holders_of_content(content, 1)?.is_empty()
+            && !self.index.is_forgotten(content)?)
+    }
+
+    fn fetch_versions(&mut self) -> Result<(), Fatal> {
+        let now_ms = self.clock.now_ms;
+        for content in self.keeping.backfill.wanted.fetching() {
+            let failure = self.contents.transfers.failure_of(content);
+            if failure.is_some() || !self.contents.transfers.fetching.contains(&content) {
+                let wanted = &mut self.keeping.backfill.wanted;
+                wanted.end_fetch(content);
+                match failure {
+                    None | Some(FetchFailure::NobodyReachable | FetchFailure::Busy) => {
+                        wanted.rest(content, failure, now_ms);
+                    }
+                    Some(_) => wanted.remove(content),
+                }
+                self.release_unwanted(Some(content));
+            }
+        }
+        self.keeping.backfill.wanted.wake(now_ms);
+        self.begin_version_fetches()?;
+        let backfill = &mut self.keeping.backfill;
+        if backfill.versions == Pass::Through && backfill.wanted.due_ms().is_none() {
+            backfill.versions = Pass::Done;
+            self.keeping.completeness = super::Completeness::default();
+            self.drop_meta(VERSIONS_ROW)?;
+        }
+        Ok(())
+    }
+
+    fn begin_version_fetches(&mut self) -> Result<(), Fatal> {
+        while let Some((content, size)) = self.keeping.backfill.wanted.next() {
+            if self.lacks_old(content, size)? {
+                self.keeping.backfill.wanted.begin_fetch(content, size);
+                self.fetch_from(content, size, Vec::new());
+            } else {
+                self.keeping.backfill.wanted.remove(content);
+            }
+        }
+        Ok(())
+    }
+
+    /// A content has arrived in staging.
+    pub(in crate::engine) fn old_version_came(&mut self, content: ContentId) -> Result<(), Fatal> {
+        if !self.keeping.backfill.wanted.end_fetch(content) {
+            return Ok(());
+        }
+        self.keeping.backfill.wanted.remove(content);
+        if self.index.is_forgotten(content)? {
+            self.release_fetched(content);
+        } else {
+            self.keep_fetched(content)?;
+        }
+        self.begin_version_fetches()
+    }
+
+    fn pack_small_files(&mut self) -> Result<(), Fatal> {
+        let Pass::After(after) = self.keeping.backfill.small_files else { return Ok(()) };
+        let records = self.index.records(after, PER_TICK)?;
+        for (_, record) in &records {
+            if let Body::File { content, size: size @ 1..=INLINE_BYTES_MAX } = record.body
+                && self.disk.history.has_room_in_packs(size)
+                && !self.disk.history.has_version(content)
+                && let Some(data) = self.whole_piece(content, size)?
+            {
+                self.disk.history.pack(content, &data);
+                self.lifecycle.bytes_since_checkpoint += size;
+            }
+        }
+        if let Some((last, _)) = records.get(PER_TICK - 1) {
+            self.keeping.backfill.small_files = Pass::After(Some(*last));
+            return Ok(());
+        }
+        self.disk.history.sync_packs();
+        self.keeping.backfill.small_files = Pass::Done;
+        self.set_meta(PACKED_ROW, &[])
+    }
+
+    /// Until this is gone, the next host must not be replaced.
+    pub(super) fn backfill_alarm(&self) -> Option<Alarm> {
+        let Backfill { versions, wanted, .. } = &self.keeping.backfill;
+        let is_at_work = matches!(versions, Pass::After(Some(_))) || wanted.due_ms().is_some();
+        is_at_work.then(|| {
+            let text = format!(
+                "{} is fetching the old versions of files from the other nodes: wait for that before you \
+                 replace or remove another host",
+                self.name
+            );
+            Alarm::new(ProblemKind::HistoryFilling, text)
+        })
+    }
+}

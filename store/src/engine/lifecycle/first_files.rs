@@ -1,0 +1,49 @@
+//! Tells the log which files were in the folder before it was replicated, so that no undo takes them for new ones.
+
+use crate::agreed::level::Level;
+use crate::engine::fatal::Fatal;
+use crate::engine::lifecycle::adoption::was_there;
+use crate::engine::lifecycle::engine_tables::set_meta_of;
+use crate::engine::state::Engine;
+use crate::index::Index;
+use crate::placed::Placed;
+use crate::time::Time;
+
+/// The row of the engine's table with the time at which the folder was adopted. It exists until those files are sent,
+/// which may be long after the adoption has ended.
+const FIRST_FILES_ROW: &str = "first_files";
+
+/// Stores that the files from before this time are first files; durable with the next checkpoint.
+pub(super) fn note(index: &Index, since: Time) -> Result<(), Fatal> {
+    set_meta_of(index, FIRST_FILES_ROW, &postcard::to_allocvec(&since).map_err(|_| Fatal::Encode)?)
+}
+
+impl Engine {
+    pub(super) fn load_first_files(&mut self) -> Result<(), Fatal> {
+        let bytes = self.meta(FIRST_FILES_ROW)?;
+        self.lifecycle.first_files_before = bytes.and_then(|it| postcard::from_bytes(&it).ok());
+        Ok(())
+    }
+
+    /// Whether the creation of a row gets the note.
+    pub(in crate::engine) fn is_first_file(&self, row: &Placed) -> bool {
+        let known = self.lifecycle.first_files_before.zip(row.seen.as_ref());
+        self.index.level() >= Level::UNTRACK
+            && row.base.is_none()
+            && known.is_some_and(|(since, seen)| was_there(&seen.stat, since))
+    }
+
+    /// Ends the notes when all first files are in the log. An old file that turns up later was moved in by a user.
+    pub(in crate::engine) fn end_first_files(&mut self) -> Result<(), Fatal> {
+        if self.lifecycle.first_files_before.is_some()
+            && self.pending.queued_count() == 0
+            && !self.pending.has_offers()
+            && self.has_adopted()
+            && !self.awaits_adoption_decision()
+        {
+            self.lifecycle.first_files_before = None;
+            self.drop_meta(FIRST_FILES_ROW)?;
+        }
+        Ok(())
+    }
+}
