@@ -4,7 +4,7 @@
 SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim sim-hour model fuzz crash hammer bank \
-  linearize lone recorder planted bench bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-upgrade test-hosts \
+  linearize lone recorder planted bench bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-releases test-upgrade test-hosts \
   test-manual test-names test-snapshot test-nginx test-package-managers bench-hooks bench-mirrors test-package test-containers pictures image dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
@@ -131,6 +131,10 @@ test-nginx: $(BUILT) ## change the configuration of nginx on three hosts under r
 	$(TESTED) CHANGES=$(CHANGES) SEED=$(or $(SEED),1) \
 	  cargo test -p pickbox-tests --test cluster -- --ignored --nocapture recipes::nginx_run
 
+test-releases: $(BUILT) ## deploy releases to a mirror while nginx serves it (RELEASES=100)
+	$(TESTED) RELEASES=$(or $(RELEASES),100) \
+	  cargo test -p pickbox-tests --test cluster -- --ignored --test-threads=$(JOBS) no_request_fails
+
 test-package-managers: $(BUILT) ## upgrade packages with pip, npm and Composer in a replicated folder, and undo each upgrade
 	scripts/test-package-managers $(or $(PROGRAMS),$(BIN))
 hammer: $(BUILT) ## write on every node while daemons are killed (MINUTES=5 NODES=3 SEED=1); as root also network faults, and small disks with TIGHT=1
@@ -205,7 +209,8 @@ bench-past: build ## measure snapshots, listing the past and export with many fi
 bench-hooks: build ## measure how soon a hook starts on the other nodes after a change (OPS=60)
 	$(BENCH) hooks
 
-bench-mirrors: build ## measure a release and edits with many mirrors (MIRRORS=100 FILES=500 OPS=30); needs 1 GB
+bench-mirrors: build ## measure a release and edits with many mirrors, and one beside lsyncd (MIRRORS=100 FILES=500 OPS=30); needs 1 GB
+	scripts/setup rsync lsyncd=lsyncd
 	$(BENCH) mirrors
 
 bench-nodes: build ## measure an edit in a cluster of many nodes (NODES=20)

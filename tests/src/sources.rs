@@ -9,8 +9,18 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 /// The crates that a daemon is made of.
-pub const ROOMS: [&str; 9] =
-    ["raft/core", "raft", "store/types", "store/fs", "store", "watch", "admin", "cli/trees", "cli"];
+pub const ROOMS: [&str; 10] = [
+    "raft/core",
+    "raft",
+    "store/types",
+    "store/fs",
+    "store",
+    "watch",
+    "admin",
+    "cli/trees",
+    "cli/copies",
+    "cli",
+];
 
 /// The root of the workspace.
 #[must_use]

@@ -17,7 +17,7 @@ mod tests {
     };
 
     /// Each crate with those of the house that it may name, from the bottom up. Arrows go down.
-    const CRATES: [(&str, &str, &[&str]); 10] = [
+    const CRATES: [(&str, &str, &[&str]); 11] = [
         ("raft/core", "pickbox-raft-core", &[]),
         ("raft", "pickbox-raft", &["pickbox-raft-core"]),
         ("store/types", "pickbox-types", &["pickbox-raft"]),
@@ -26,10 +26,18 @@ mod tests {
         ("watch", "pickbox-watch", &["pickbox-fs", "pickbox-raft", "pickbox-types"]),
         ("admin", "pickbox-admin", &["pickbox-raft", "pickbox-types"]),
         ("cli/trees", "pickbox-trees", &["pickbox-types"]),
+        ("cli/copies", "pickbox-copies", &["pickbox-admin", "pickbox-raft", "pickbox-store"]),
         (
             "cli",
             "pickbox-cli",
-            &["pickbox-admin", "pickbox-raft", "pickbox-store", "pickbox-trees", "pickbox-watch"],
+            &[
+                "pickbox-admin",
+                "pickbox-copies",
+                "pickbox-raft",
+                "pickbox-store",
+                "pickbox-trees",
+                "pickbox-watch",
+            ],
         ),
         (
             "tests",
@@ -37,6 +45,7 @@ mod tests {
             &[
                 "pickbox-admin",
                 "pickbox-cli",
+                "pickbox-copies",
                 "pickbox-raft",
                 "pickbox-raft-core",
                 "pickbox-store",
@@ -91,9 +100,10 @@ mod tests {
     }
 
     /// The code of clients. The doors are the daemon's, which runs for long, in a sandbox and in simulations.
-    const CLIENTS: [&str; 5] = [
+    const CLIENTS: [&str; 6] = [
         "admin/src/client/",
         "admin/src/files/client/",
+        "cli/copies/",
         "cli/src/client/",
         "cli/src/commands/",
         "cli/src/supervision/",

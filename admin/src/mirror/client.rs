@@ -11,8 +11,9 @@ use pickbox_types::past::Depth;
 use super::frame::{self, REQUEST_BYTES_MAX};
 use super::message::{
     Chunk, FeedRefusal, FeedRequest, FilePart, Hello, ListQuery, ListedEntry, PAGE_CHUNKS_MAX,
-    Page, READ_BYTES_MAX, READ_PARTS_MAX, Response, Step,
+    Page, READ_BYTES_MAX, READ_PARTS_MAX, Response, Step, TopState,
 };
+use super::order::{OrderPage, OrderQuery};
 
 /// The encoded size of a part without its path, rounded up. The rest of a request is no larger.
 const PART_BYTES: usize = 20;
@@ -66,6 +67,49 @@ impl<S: Read + Write> Client<S> {
             return Err(Error::Unexpected);
         };
         Ok(hello)
+    }
+
+    /// Names this run of the mirror, and returns whether the node maps owners by number. A node of 0.3.0 refuses this as
+    /// invalid, and closes the connection.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn introduce(&mut self, run: u64) -> Result<bool, Error> {
+        match self.ask(&FeedRequest::Introduce { run })? {
+            Response::Introduction { owners_by_number } => Ok(owners_by_number),
+            _ => Err(Error::Unexpected),
+        }
+    }
+
+    /// One page of the changes between two trees.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn changes(&mut self, query: OrderQuery) -> Result<OrderPage, Error> {
+        match self.ask(&FeedRequest::Changes(query))? {
+            Response::Changes(page) if page.next.is_none() || page.next > query.after => Ok(page),
+            _ => Err(Error::Unexpected),
+        }
+    }
+
+    /// What is at the path of the mirror's directory in a tree.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn top(&mut self, index: Index) -> Result<TopState, Error> {
+        let Response::Top(state) = self.ask(&FeedRequest::Top(index))? else {
+            return Err(Error::Unexpected);
+        };
+        Ok(state)
+    }
+
+    /// Succeeds if the node's next tree has all that was committed before this call.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn confirm(&mut self) -> Result<(), Error> {
+        let response = self.ask(&FeedRequest::Confirm)?;
+        (response == Response::Confirmed).then_some(()).ok_or(Error::Unexpected)
     }
 
     /// Reports the state of the mirror and waits a while for a newer tree. Without `have`, it does not wait.

@@ -10,6 +10,8 @@ use pickbox_types::past::Depth;
 use pickbox_types::record::{Attributes, Body};
 use serde::{Deserialize, Serialize};
 
+use super::order::{OrderPage, OrderQuery};
+
 /// The longest time for which a node keeps back its answer to [`FeedRequest::Next`].
 pub const NEXT_WAIT: Duration = Duration::from_secs(1);
 /// Most paths in [`Changed::Paths`].
@@ -51,6 +53,17 @@ pub enum FeedRequest {
         /// At most [`READ_PARTS_MAX`], with at most [`READ_BYTES_MAX`] together.
         parts: Vec<FilePart>,
     },
+    /// Says that the mirror knows this request and the following ones, which a node of 0.3.0 refuses as invalid.
+    Introduce {
+        /// A random number of this process. It tells two hosts with one key apart.
+        run: u64,
+    },
+    /// Asks for one page of the changes between two trees, in their order.
+    Changes(OrderQuery),
+    /// Asks what has become of the mirror's directory in a tree.
+    Top(Index),
+    /// Has a majority confirm that the node has every committed change.
+    Confirm,
 }
 
 /// What a node answers.
@@ -70,6 +83,32 @@ pub enum Response {
     Working,
     /// The request has no answer.
     Refused(FeedRefusal),
+    /// To [`FeedRequest::Introduce`].
+    Introduction {
+        /// Whether the node maps owners by their numbers.
+        owners_by_number: bool,
+    },
+    /// To [`FeedRequest::Changes`].
+    Changes(OrderPage),
+    /// To [`FeedRequest::Top`].
+    Top(TopState),
+    /// To [`FeedRequest::Confirm`].
+    Confirmed,
+}
+
+/// What is at the path of a mirror's directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TopState {
+    /// A directory.
+    Here,
+    /// Nothing, since the directory was deleted.
+    Deleted,
+    /// Nothing, since the directory or one above it was renamed.
+    Renamed,
+    /// A symlink or a file has its place, or that of a directory above it.
+    Replaced,
+    /// Nothing, for as long as the past that the mirror may read.
+    Missing,
 }
 
 /// The mirror and its cluster.
@@ -144,7 +183,8 @@ pub struct ListedEntry {
     pub path: RelPath,
     /// Its kind, with the size and SHA-256 of a file or the target of a symlink.
     pub body: Body,
-    /// Its mode, time, owner and extended attributes. The time of a directory is zero.
+    /// Its mode, time, owner and extended attributes. The time of a directory is zero before
+    /// [`FeedRequest::Introduce`], and if it is not known.
     pub attributes: Attributes,
 }
 
@@ -208,7 +248,13 @@ impl FeedRequest {
                 parts.len() <= READ_PARTS_MAX && bytes <= u64::from(READ_BYTES_MAX)
             }
             Self::List(query) => query.after.iter().all(|after| after.is_within(&query.path)),
-            Self::Hello | Self::Next { .. } | Self::Chunks { .. } => true,
+            Self::Changes(query) => query.since <= query.until,
+            Self::Hello
+            | Self::Next { .. }
+            | Self::Chunks { .. }
+            | Self::Introduce { .. }
+            | Self::Top(_)
+            | Self::Confirm => true,
         }
     }
 }

@@ -7,11 +7,13 @@
 mod client;
 pub mod frame;
 mod message;
+mod order;
 
 pub use client::{Client, Error};
 pub use message::{
     CHANGED_PATHS_MAX, Changed, Chunk, FeedRefusal, FeedRequest, FilePart, Hello, ListQuery,
     ListedEntry, NEXT_WAIT, NodeAddress, PAGE_CHUNKS_MAX, Page, READ_BYTES_MAX, READ_PARTS_MAX,
-    Response, Step,
+    Response, Step, TopState,
 };
+pub use order::{OrderPage, OrderQuery, OrderedChange};
 pub use pickbox_types::past::Depth;

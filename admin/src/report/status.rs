@@ -5,6 +5,7 @@ use std::fmt::{self, Write};
 
 use pickbox_types::mirror_status::MirrorStatus;
 use pickbox_types::name::RelPath;
+use pickbox_types::owner::AccountMapping;
 use pickbox_types::scrub::ScrubReport;
 use pickbox_types::terminal::{escaped, shell_word};
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,7 @@ const BEHIND_MAX: u64 = 1024;
 
 /// One node's view at one moment. The fields have the same names in JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a field of the JSON")]
 pub struct StatusReport {
     /// Whether the whole cluster is well, see [`StatusReport::judged`].
     pub verdict: ClusterVerdict,
@@ -111,6 +113,12 @@ pub struct StatusReport {
     /// All mirrors, by name, whichever node serves them.
     #[serde(default)]
     pub mirrors: Vec<MirrorStatus>,
+    /// The number of forced recoveries of the cluster. After one, indices are used again.
+    #[serde(default)]
+    pub recoveries: u64,
+    /// Whether this node maps owners and access lists by their numbers. Copies of its files do the same.
+    #[serde(default)]
+    pub owners_by_number: bool,
 }
 
 /// A histogram of durations.
@@ -273,6 +281,12 @@ impl fmt::Display for MemberRole {
 }
 
 impl StatusReport {
+    /// How copies of this node's files find the accounts that the log means.
+    #[must_use]
+    pub fn account_mapping(&self) -> AccountMapping {
+        AccountMapping::of(self.owners_by_number)
+    }
+
     /// Whether all is well, as far as this node knows.
     #[must_use]
     pub fn verdict(&self) -> ClusterVerdict {
@@ -514,6 +528,7 @@ pub(crate) mod tests {
     use crate::report::node_report::Reached;
 
     /// A healthy three-node cluster, seen by its leader.
+    #[expect(clippy::too_many_lines, reason = "a line for each field")]
     pub(crate) fn healthy() -> StatusReport {
         let member = |number: u16| MemberReport {
             node_id: format!("node{number}"),
@@ -582,6 +597,8 @@ pub(crate) mod tests {
             state_dir: None,
             transfers: Vec::new(),
             scrub: None,
+            recoveries: 0,
+            owners_by_number: false,
             history: HistoryExtent::default(),
             mirrors: Vec::new(),
         }

@@ -155,6 +155,8 @@ pub(crate) fn report() -> StatusReport {
         scrub: None,
         history: pickbox_admin::history::HistoryExtent::default(),
         mirrors: Vec::new(),
+        recoveries: 0,
+        owners_by_number: false,
         state_dir: None,
         counters: std::collections::BTreeMap::new(),
         histograms: std::collections::BTreeMap::new(),

@@ -9,6 +9,7 @@ mod checked_node;
 mod daemon;
 mod disk;
 mod host;
+mod mirror;
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -19,6 +20,7 @@ use pickbox_raft::terminal::{escaped, shell_path, shell_word};
 use serde::Serialize;
 
 use self::checked_node::CheckedNode;
+use self::mirror::CheckedMirror;
 use crate::client::ask;
 use crate::client::ask::is_on_this_host;
 use crate::commands::{rules, setup};
@@ -31,7 +33,7 @@ use crate::text::output::{Palette, say, show, show_json};
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "doctor")]
 pub(crate) struct DoctorArguments {
-    /// the installed folder to check: its name or its path (default: the folder that contains the working
+    /// the installed folder or the mirror to check: its name or its path (default: the folder that contains the working
     /// directory, otherwise the first one of this host)
     #[argh(option, arg_name = "name")]
     folder: Option<String>,
@@ -98,6 +100,16 @@ impl Check {
 }
 
 pub(crate) fn run(arguments: &DoctorArguments) -> Result<Exit, CliError> {
+    if let Some(mirror) = CheckedMirror::find(arguments) {
+        if !arguments.json {
+            say(format_args!(
+                "Checking the mirror {} and its state directory {}.",
+                mirror.folder.display(),
+                mirror.state.display()
+            ));
+        }
+        return conclude(&mirror.checks(), arguments.json);
+    }
     let mut node = CheckedNode::find(arguments)?;
     let target = ask::target(&node.addr, None)?;
     let is_here = is_on_this_host(&target);
@@ -129,10 +141,15 @@ pub(crate) fn run(arguments: &DoctorArguments) -> Result<Exit, CliError> {
     checks.extend(addresses::checks(&node, report.as_ref().ok()));
     checks.extend(node.rights.iter().map(|sentence| Check::ok("rights", sentence)));
     checks.extend(conflict_copies(&node, &target, report.is_ok()));
-    if arguments.json {
+    checks.extend(report.iter().flat_map(mirror::of_cluster));
+    conclude(&checks, arguments.json)
+}
+
+fn conclude(checks: &[Check], is_json: bool) -> Result<Exit, CliError> {
+    if is_json {
         show_json(&checks)?;
     } else {
-        show(text(&checks, Palette::of_output()).as_bytes())?;
+        show(text(checks, Palette::of_output()).as_bytes())?;
     }
     let is_well = checks.iter().all(|check| check.verdict != CheckResult::Finding);
     Ok(if is_well { Exit::Ok } else { Exit::Failed })

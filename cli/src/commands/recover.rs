@@ -314,7 +314,9 @@ fn found_anew(survivor: Survivor<RealDisk>) -> Result<Recreated, CliError> {
             "The recovery did not finish: {error}. Run this command again before you start {name}."
         ))
     })?;
-    let done = format!("{name} is now the only member of the cluster (epoch {epoch}).");
+    let done = format!(
+        "{name} is now the only member of the cluster (epoch {epoch}). Mirrors keep the files that only they have in `recovered` of their state directories."
+    );
     Ok(Recreated { done, address })
 }
 

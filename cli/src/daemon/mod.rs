@@ -43,6 +43,7 @@ use pickbox_raft::disk::RealDisk;
 use pickbox_raft::trace::{self, Tracer};
 use pickbox_store::engine::open_index;
 use pickbox_store::folder::Folder;
+use pickbox_store::owner::AccountMapping;
 use pickbox_watch::Watch;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -257,9 +258,8 @@ fn start(
     let store = Store::open(options, folder, state, index, &parts, accounts)?;
     used.store(&state_loss.disk)?;
     let (sightings, seen) = bounded(SIGHTINGS_MAX);
-    let beside = Folder::open(&quarantine)?;
-    let (watch, watch_handle) =
-        Watch::new(watched, vec![beside], options.watch.clone(), sightings)?;
+    let beside = vec![Folder::open(&quarantine)?];
+    let (watch, watch_handle) = Watch::new(watched, beside, options.watch.clone(), sightings)?;
     let own = KeyAdmin { log: parts.handle.clone(), keys, disk: state_loss.disk.clone() };
     let daemon = DaemonParts {
         parts,
@@ -271,6 +271,7 @@ fn start(
         state_loss,
         own,
         places: [options.data_dir.clone(), options.state_dir.clone()],
+        owners_by_number: options.account_mapping == AccountMapping::ByNumber,
         mirror_timeout: options.mirror_timeout,
     };
     spawn(threads, daemon)

@@ -1,8 +1,5 @@
 //! The node as the admin protocol sees it: requests go to the engine, the log and the watcher.
 
-use std::path::PathBuf;
-use std::time::Duration;
-
 use crossbeam_channel::Sender;
 use pickbox_admin::engine_request::{self, EngineRequest};
 use pickbox_admin::limits::PIECE_BYTES_MAX;
@@ -26,10 +23,7 @@ pub(crate) struct DaemonNode {
     pub(crate) name: String,
     /// When the daemon was started, in seconds since 1970.
     pub(crate) started: u64,
-    /// The folder and the state directory.
-    pub(crate) places: [PathBuf; 2],
-    /// How long a mirror may be offline before that is a problem.
-    pub(crate) mirror_timeout: Option<Duration>,
+    pub(crate) facts: status_report::FixedFacts,
 }
 
 impl Node for DaemonNode {
@@ -93,15 +87,14 @@ impl DaemonNode {
 
     fn status(&self, query: Query, ticket: Ticket) {
         let (log, watch) = (self.log.clone(), self.watch.clone());
-        let (own, mirror_timeout) = ((self.name.clone(), self.started), self.mirror_timeout);
-        let places = self.places.clone().map(|path| path.into_os_string().into_string().ok());
+        let (own, facts) = ((self.name.clone(), self.started), self.facts.clone());
         self.ask(query, Freshness::default(), ticket, move |answer| {
             let (store, others) = match answer {
                 Answer::Status(store) => (store, None),
                 Answer::Cluster(store, others) => (store, Some(others)),
                 other => return Err(engine_request::refusal(other)),
             };
-            status_report::of(own, places, mirror_timeout, &store, others, (&log, &watch))
+            status_report::of(own, facts, &store, others, (&log, &watch))
         });
     }
 }

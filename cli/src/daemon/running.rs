@@ -26,6 +26,7 @@ use crate::daemon::mirrors::service::MirrorService;
 use crate::daemon::node::DaemonNode;
 use crate::daemon::startup_admin::StartupAdmin;
 use crate::daemon::status_report;
+use crate::daemon::status_report::FixedFacts;
 use crate::daemon::threads::{Ended, ThreadGroup};
 use crate::daemon::token_admin::KeyAdmin;
 use crate::exit::AnyError;
@@ -87,6 +88,8 @@ pub(super) struct DaemonParts {
     pub(super) places: [PathBuf; 2],
     /// How long a mirror may be offline before that is a problem.
     pub(super) mirror_timeout: Option<Duration>,
+    /// Whether the node maps owners by their numbers.
+    pub(super) owners_by_number: bool,
 }
 
 pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Running, AnyError> {
@@ -101,7 +104,10 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
         own,
         places,
         mirror_timeout,
+        owners_by_number,
     } = daemon;
+    let facts =
+        FixedFacts { places, mirror_timeout, recoveries: parts.me.epoch.get(), owners_by_number };
     let (requests, asked) = bounded(REQUESTS_MAX);
     let (engine_stop, engine_stops) = bounded(1);
     let running = Running {
@@ -119,7 +125,7 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
         store,
         StoreChannels { seen, asked, stop: engine_stops, watch: watch_handle.clone() },
     )?;
-    let mirrors = spawn_mirrors(threads, &parts, &requests)?;
+    let mirrors = spawn_mirrors(threads, &parts, &requests, owners_by_number)?;
     let Parts { consensus, log_writer, gate, bulk, .. } = parts;
     let again = Arc::clone(&state_loss.lost);
     threads.start("consensus", move || match consensus.run() {
@@ -154,8 +160,7 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
         watch: watch_handle,
         name: node_name,
         started: clock::wall().as_secs(),
-        places,
-        mirror_timeout,
+        facts,
     });
     Ok(running)
 }
@@ -239,10 +244,15 @@ fn spawn_mirrors(
     threads: &mut ThreadGroup,
     parts: &Parts<RealDisk>,
     engine: &Sender<Request>,
+    owners_by_number: bool,
 ) -> io::Result<MirrorList> {
     let list = MirrorList(engine.clone());
-    let service =
-        MirrorService::new(parts.gate.guests(), list.clone(), parts.handle.clone(), parts.me.epoch);
+    let service = MirrorService::new(
+        parts.gate.guests(),
+        list.clone(),
+        parts.handle.clone(),
+        (parts.me.epoch, owners_by_number),
+    );
     threads.start("mirrors", move || {
         service.run();
         None

@@ -1,6 +1,7 @@
 //! Builds the report for `STATUS` from the state of the engine, the log and the watcher.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crossbeam_channel::{Sender, bounded};
@@ -16,7 +17,7 @@ use pickbox_store::agreed::level::VERSION;
 use pickbox_store::alarm::{self, Alarm};
 use pickbox_store::engine::ports::{FolderCondition, PeerReport, StoreStatus};
 use pickbox_store::ignored::line_for;
-use pickbox_store::mirror_contact::MirrorContact;
+use pickbox_store::mirror_contact::{self, MirrorContact};
 use pickbox_store::mirror_status::{self, MirrorStatus};
 use pickbox_store::name::RelPath;
 use pickbox_store::node_status::{NodeStatus, Watcher};
@@ -35,11 +36,21 @@ struct WatcherState {
     untaken: usize,
 }
 
-/// The report, with all members if `others` are known: name and start of this node, its folder and state directory.
+/// What a report says of a daemon for as long as that runs.
+#[derive(Clone, Debug)]
+pub(crate) struct FixedFacts {
+    /// The folder and the state directory.
+    pub(crate) places: [PathBuf; 2],
+    /// How long a mirror may be offline before that is a problem.
+    pub(crate) mirror_timeout: Option<Duration>,
+    pub(crate) recoveries: u64,
+    pub(crate) owners_by_number: bool,
+}
+
+/// The report, with all members if `others` are known. `own` has the name and the start of this node.
 pub(crate) fn of(
     own: (String, u64),
-    places: [Option<String>; 2],
-    mirror_timeout: Option<Duration>,
+    FixedFacts { places, mirror_timeout, recoveries, owners_by_number }: FixedFacts,
     store: &StoreStatus,
     others: Option<Vec<PeerReport>>,
     (log, watch): (&pickbox_raft::Handle, &pickbox_watch::Handle),
@@ -52,13 +63,25 @@ pub(crate) fn of(
     let report = report(own, store, &log, watch.as_ref());
     let vitals = || own_node_status(store, Some(&log), watch.as_ref());
     let mut nodes = others.map(|others| nodes(&report, &log, vitals(), others)).unwrap_or_default();
-    let mirrors =
+    let mut mirrors =
         mirror_status::merged(store.mirrors.clone(), take_mirrors(&mut nodes), log.commit);
-    let of_mirrors = problems::of_mirrors(&mirrors, &take_contacts(&mut nodes), mirror_timeout);
+    let contacts = take_contacts(&mut nodes);
+    mirror_contact::mark_shared_keys(&mut mirrors, &contacts);
+    let of_mirrors = problems::of_mirrors(&mirrors, &contacts, mirror_timeout);
     let members = with_what_they_say(report.members, &nodes);
-    let [data_dir, state_dir] = places;
+    let [data_dir, state_dir] = places.map(|path| path.into_os_string().into_string().ok());
     let history = HistoryExtent::of(&nodes);
-    let report = StatusReport { nodes, members, data_dir, state_dir, history, mirrors, ..report };
+    let report = StatusReport {
+        nodes,
+        members,
+        data_dir,
+        state_dir,
+        history,
+        mirrors,
+        recoveries,
+        owners_by_number,
+        ..report
+    };
     Ok(Reply::Status(Box::new(report.judged_with(of_mirrors))))
 }
 
@@ -145,6 +168,8 @@ fn report(
         state_dir: None,
         transfers: store.transfers.iter().map(Into::into).collect(),
         scrub: store.scrub.clone(),
+        recoveries: 0,
+        owners_by_number: false,
         history: HistoryExtent::default(),
         mirrors: Vec::new(),
     }
@@ -253,7 +278,7 @@ fn take_contacts(nodes: &mut [NodeReport]) -> Vec<MirrorContact> {
     for NodeReport { vitals, heard_ms_ago, .. } in nodes {
         for mut contact in vitals.iter_mut().flat_map(|it| std::mem::take(&mut it.mirror_contacts))
         {
-            contact.ms_ago = contact.ms_ago.saturating_add(heard_ms_ago.unwrap_or_default());
+            contact.age_by(heard_ms_ago.unwrap_or_default());
             all.push(contact);
         }
     }

@@ -14,7 +14,7 @@ use pickbox_types::xattr::XATTR_PREFIX;
 use tar::{EntryType, Header};
 
 use crate::holes::DataParts;
-use crate::rights::{list_text, safe_mode};
+use crate::rights::list_text;
 
 /// Headers and contents fill whole blocks.
 const BLOCK_BYTES: usize = 512;
@@ -204,7 +204,10 @@ impl PaxRecords {
     fn attributes(&mut self, attributes: &Attributes) {
         let lists = attributes.xattrs.lists();
         if let Some(list) = &lists.access {
-            self.add(b"SCHILY.acl.access", list_text(safe_mode(attributes), list).as_bytes());
+            self.add(
+                b"SCHILY.acl.access",
+                list_text(attributes.xattrs.safe_mode(attributes.mode), list).as_bytes(),
+            );
         }
         if let Some(list) = &lists.default {
             self.add(b"SCHILY.acl.default", list_text(0, list).as_bytes());
@@ -257,7 +260,11 @@ fn describe(
     records.path((b"linkpath", EntryType::GNULongLink), &mut header.as_old_mut().linkname, target);
     // With an access list, the group bits are not its mask but the rights of the owning group. So the group
     // gains nothing if the list is not extracted.
-    header.set_mode(if kind == EntryType::Symlink { 0o777 } else { safe_mode(attributes).into() });
+    header.set_mode(if kind == EntryType::Symlink {
+        0o777
+    } else {
+        attributes.xattrs.safe_mode(attributes.mode).into()
+    });
     header.set_size(size);
     records.number(b"size", size, LONG_FIELD_MAX);
     let secs = u64::try_from(attributes.mtime.secs).ok().filter(|secs| *secs <= LONG_FIELD_MAX);

@@ -1,9 +1,8 @@
-//! Access rights as copies and archives get them.
+//! Access lists as text.
 
 use std::fmt::Write;
 
 use pickbox_types::access_list::{AccessList, Principal, RIGHTS};
-use pickbox_types::record::Attributes;
 
 /// An access list in the text form of acl(5). `mode` is that of the file, or zero for a default list.
 #[must_use]
@@ -45,13 +44,6 @@ fn qualifier(who: &Principal) -> String {
         }
     }
     text
-}
-
-/// The mode of a copy. It is private if the access lists were too long to be replicated, since they may have
-/// denied access.
-#[must_use]
-pub fn safe_mode(attributes: &Attributes) -> u16 {
-    if attributes.xattrs.has_long_lists() { attributes.mode & !0o077 } else { attributes.mode }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_types::files::Index;
-use pickbox_types::name::RelPath;
+use pickbox_types::name::{Name, RelPath};
 use pickbox_types::past::{ChangeNote, ChangeQuery, ChangeScope, PastChange};
 use pickbox_types::record::FileId;
 use pickbox_types::restoring::JobMark;
@@ -79,7 +79,8 @@ impl Undo<'_> {
         let directories = present.iter().filter(|(_, item)| item.is_directory());
         let places: BTreeMap<_, _> = directories.map(|(key, _)| (key, present.path(key))).collect();
         let mut tasks = plan(present, &wanted);
-        if !tasks.is_empty() {
+        // A restore may have changed nothing but times.
+        if !tasks.is_empty() || self.job.is_some() {
             let is_covered = |path: &RelPath| {
                 path.is_within(self.top)
                     && !self.excluded.iter().chain(&repositories).any(|it| path.is_within(it))
@@ -89,6 +90,10 @@ impl Undo<'_> {
                 let path = wanted.path(key);
                 let time = match (times.get(&key.id()), places.get(&key)) {
                     _ if !is_covered(&path) => None,
+                    (Some(time), Some(place)) if !touched.contains(&path) => {
+                        let present = node.entry_at(place, now)?.map(|it| it.attributes.mtime);
+                        time.filter(|time| Some(*time) != present)
+                    }
                     (Some(time), _) => *time,
                     // A job has changed its entries and kept its time.
                     (None, Some(place)) if touched.contains(&path) => {
@@ -132,7 +137,12 @@ impl Undo<'_> {
             }
             for NotedChange { change, note, .. } in changes.rest_of_page() {
                 match (self.maker(&change), note) {
-                    (maker, Some(ChangeNote::DirectoryTime)) => found.add_time(&change, &maker),
+                    (maker, Some(ChangeNote::DirectoryTime)) => {
+                        found.add_time(&change, &maker);
+                        if maker == Maker::Selected && self.job.is_some() {
+                            found.add_timed_directory(change);
+                        }
+                    }
                     (Maker::Selected, Some(ChangeNote::Existing)) => {
                         found.existing += usize::from(change.path.is_within(self.top));
                         found.add(other(&change), change, self.top);
@@ -173,6 +183,15 @@ impl Findings {
                 is_within,
                 is_of_job: job.is_some(),
             });
+        }
+    }
+
+    /// Makes a directory known although nothing in it may have changed.
+    fn add_timed_directory(&mut self, PastChange { key, path, before, .. }: PastChange) {
+        if let Some(directory) = before {
+            self.has_any = true;
+            let inside = path.join(&Name::made("any".to_owned()));
+            self.leads.entry(ItemKey::Directory(directory.id)).or_insert((inside, key.index));
         }
     }
 

@@ -8,6 +8,7 @@
 
 #[cfg(any(test, feature = "simulated"))]
 pub(crate) mod fake;
+mod rights;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -83,14 +84,19 @@ pub struct Accounts {
     next_sweep_ms: u64,
 }
 
-impl Default for Accounts {
-    /// The system's accounts. A look-up blocks the caller.
-    fn default() -> Self {
-        Self::with_service(Box::<BlockingNameService>::default())
-    }
-}
-
 impl Accounts {
+    /// The system's accounts. A look-up blocks the caller.
+    #[must_use]
+    pub fn of_host(mapping: AccountMapping) -> Self {
+        Self::new(Box::<BlockingNameService>::default(), mapping)
+    }
+
+    /// How it finds the accounts that the log means.
+    #[must_use]
+    pub fn mapping(&self) -> AccountMapping {
+        self.mapping
+    }
+
     /// Accounts from this name service.
     #[must_use]
     pub fn with_service(service: Box<dyn NameService>) -> Self {
@@ -390,7 +396,7 @@ mod tests {
     /// The system's own tables: the name of number 0 leads back to number 0.
     #[test]
     fn the_accounts_of_the_system_are_found() {
-        let mut here = Accounts::default();
+        let mut here = Accounts::of_host(AccountMapping::ByName);
         let root = here.describe(ids(0)).unwrap().unwrap();
         assert_eq!((root.user.name(), root.user.id()), ("root", 0));
         assert_eq!(here.resolve(&owner("root", 12345)).unwrap().uid, 0);

@@ -140,6 +140,14 @@ impl FileHandle {
         }
     }
 
+    pub(super) fn link_at(&self, from: &[u8], dir: &Self, to: &[u8]) -> Result<()> {
+        match (self, dir) {
+            (Self::Kernel(handle), Self::Kernel(dir)) => handle.link_at(from, dir, to),
+            (Self::Simulated(handle), Self::Simulated(dir)) => handle.link_at(from, dir, to),
+            _ => Err(Errno::XDEV),
+        }
+    }
+
     pub(super) fn unlink_at(&self, name: &[u8]) -> Result<()> {
         either!(self, handle => handle.unlink_at(name))
     }

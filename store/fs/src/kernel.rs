@@ -313,6 +313,10 @@ impl FileHandle {
         }
     }
 
+    pub(super) fn link_at(&self, from: &[u8], dir: &Self, to: &[u8]) -> Result<()> {
+        rustix::fs::linkat(&self.0, from, &dir.0, to, AtFlags::empty())
+    }
+
     pub(super) fn unlink_at(&self, name: &[u8]) -> Result<()> {
         rustix::fs::unlinkat(&self.0, name, AtFlags::empty())
     }

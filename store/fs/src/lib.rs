@@ -194,6 +194,14 @@ impl Folder {
         Ok(Self { root: self.root.reopen()?, stat, is_labelled, at: self.at.clone() })
     }
 
+    /// The folder whose root has taken the place of this one's.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn successor(&self, root: Dir) -> Result<Self> {
+        Ok(Self { at: self.at.clone(), ..Self::over(root.handle)? })
+    }
+
     /// The root itself.
     #[must_use]
     pub fn root(&self) -> &Dir {

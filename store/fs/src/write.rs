@@ -135,6 +135,15 @@ impl Dir {
         Ok(dir)
     }
 
+    /// Gives a file a further name. A symlink is not followed.
+    ///
+    /// # Errors
+    /// `Exists`, `Absent`, `NoSpace`, `Blocked` (also without hard links).
+    pub fn link(&self, from: &Name, to_dir: &Self, to: &Name) -> Result<()> {
+        let linked = self.handle.link_at(self.entry(from)?, &to_dir.handle, to_dir.entry(to)?);
+        linked.map_err(|errno| self.error(from, errno))
+    }
+
     /// Creates a symlink with this target, taken as it is.
     ///
     /// # Errors

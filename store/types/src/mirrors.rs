@@ -130,8 +130,8 @@ pub enum MirrorQuery {
     Follow(Arc<MirrorSet>),
     /// Change the list.
     Change(MirrorChange),
-    /// Keep the report of the mirror with this key; `None`: its connection has ended.
-    Report(Fingerprint, Option<Box<MirrorReport>>),
+    /// Keep the report of the mirror with this key; `None`: its connection has ended. The number is that of its run.
+    Report(Fingerprint, Option<Box<MirrorReport>>, Option<u64>),
 }
 
 /// Why the mirrors were not changed.

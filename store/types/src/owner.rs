@@ -154,6 +154,14 @@ pub enum AccountMapping {
     ByNumber,
 }
 
+impl AccountMapping {
+    /// The mapping of a node that says whether it goes by number.
+    #[must_use]
+    pub fn of(is_by_number: bool) -> Self {
+        if is_by_number { Self::ByNumber } else { Self::ByName }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

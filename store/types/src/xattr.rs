@@ -161,6 +161,13 @@ impl Xattrs {
         Lists { access: list(ACCESS), default: list(DEFAULT) }
     }
 
+    /// The mode for a copy. It is private if the access lists were too long to be replicated, since they may have denied
+    /// access.
+    #[must_use]
+    pub fn safe_mode(&self, mode: u16) -> u16 {
+        if self.has_long_lists() { mode & !0o077 } else { mode }
+    }
+
     /// Whether they have a placeholder for access lists that are too long for the log.
     #[must_use]
     pub fn has_long_lists(&self) -> bool {

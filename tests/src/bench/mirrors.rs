@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use pickbox_raft::clock;
 
+use super::beside_lsyncd::beside_lsyncd;
 use super::figures::{Row, Sample, number};
 use super::floor::EDIT_BYTES;
 use super::work::{PACE, await_soon, cpu_us, edit, file_content, memory, write_burst};
@@ -19,6 +20,8 @@ const SITE: &str = "site";
 const FILE_BYTES: usize = 4096;
 /// The size of its one large file.
 const LARGE_BYTES: usize = 2 << 20;
+/// The files of the tree in which single changes are measured.
+const LARGE_TREE_FILES: usize = 20_000;
 const IDLE: Duration = Duration::from_secs(5);
 
 /// A process `pickbox mirror`.
@@ -97,6 +100,8 @@ pub fn mirrors(directory: &Path, count: usize, file_count: usize, edit_count: us
             rows.push(Row::times(&what, sample.percentile(percent), floor, "-"));
         }
     }
+    drop((mirrors, cluster));
+    rows.extend(beside_lsyncd(directory, LARGE_TREE_FILES));
     rows
 }
 

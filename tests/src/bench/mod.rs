@@ -19,6 +19,7 @@
 //! After each the folders are compared byte for byte, outside the timing.
 
 mod against;
+mod beside_lsyncd;
 mod catch_up;
 mod copies;
 mod costly;

@@ -84,6 +84,12 @@ impl MirrorProcess {
         child.wait().ok()?.code()
     }
 
+    /// The id of its process, if it runs.
+    #[must_use]
+    pub fn pid(&self) -> Option<u32> {
+        self.child.as_ref().map(Child::id)
+    }
+
     /// All that it has printed since its start.
     #[must_use]
     pub fn log_text(&self) -> String {

@@ -2,6 +2,7 @@
 
 mod answers;
 mod draws;
+mod followers;
 mod jobs;
 mod requests;
 mod session;
@@ -15,6 +16,7 @@ use pickbox_store::engine::ports::{Answer, Freshness, Query, Request};
 use pickbox_store::files::DraftId;
 use pickbox_store::name::RelPath;
 
+pub(super) use self::followers::KINDS as MIRROR_KINDS;
 pub(super) use self::jobs::KINDS as JOB_KINDS;
 pub(super) use self::requests::{drawn_requests, undrawn_requests};
 use super::judge::Unflushed;
@@ -50,6 +52,8 @@ pub(super) struct Admin {
     recoveries: u64,
     /// Whether it is waiting for a restore, an undo or an export.
     is_in_job: bool,
+    /// The mirror, once it has run.
+    mirror: Option<followers::MirrorHost>,
     /// The contents that must leave all disks, each with the length of the log that says so.
     forgotten: BTreeSet<(ContentId, usize)>,
 }

@@ -49,7 +49,7 @@ pub(super) enum Feature {
     Duels,
     /// One host has no users in the shared directories, so its folder can be judged path by path.
     Reader,
-    /// Restores, undos and exports, by the library that the command line uses.
+    /// Restores, undos, exports and a mirror, by the libraries that the command line uses.
     Jobs,
     /// The disk of a host is full for a while.
     FullDisk,

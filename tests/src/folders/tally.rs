@@ -35,6 +35,7 @@ pub fn kinds() -> impl Iterator<Item = &'static str> {
         judge::KINDS,
         trials::KINDS,
         super::admin::JOB_KINDS,
+        super::admin::MIRROR_KINDS,
     ];
     lists.into_iter().flatten().copied().chain(admin::drawn_requests())
 }

@@ -176,6 +176,9 @@ impl World {
         self.hold_trials()?;
         self.check_rest()?;
         self.check_with_fsck()?;
+        if self.features.has(Feature::Jobs) {
+            self.compare_mirror()?;
+        }
         self.note();
         for host in &self.hosts {
             let between = lock(&host.between);
@@ -253,6 +256,7 @@ impl World {
             276..=300 if self.features.has(Feature::LostFolder) => self.move_folder(at),
             301..=420 => self.administer(at)?,
             421..=440 if self.features.has(Feature::Jobs) => self.run_job(at)?,
+            461..=490 if self.features.has(Feature::Jobs) => self.run_mirror(at)?,
             441..=460 if self.features.has(Feature::FullDisk) => {
                 let is_full = self.random.per_mille(300);
                 self.set_full(at, is_full)?;

@@ -4,7 +4,8 @@
 
 use pickbox_admin::mirror::{
     Changed, Chunk, Depth, FeedRefusal, FeedRequest, FilePart, Hello, ListQuery, ListedEntry,
-    NodeAddress, Page, READ_BYTES_MAX, READ_PARTS_MAX, Response, Step, frame,
+    NodeAddress, OrderPage, OrderQuery, OrderedChange, Page, READ_BYTES_MAX, READ_PARTS_MAX,
+    Response, Step, TopState, frame,
 };
 use pickbox_raft::core::ids::{ClusterId, Fingerprint, Index};
 use pickbox_store::content_id::ContentId;
@@ -38,7 +39,11 @@ fn check_request(request: FeedRequest) {
     frame::write_request(&mut again, &request).expect("it is no longer than it was");
     assert_eq!(frame::read_request(&mut again.as_slice()).ok().as_ref(), Some(&request));
     match request {
-        FeedRequest::Hello => {}
+        FeedRequest::Hello
+        | FeedRequest::Introduce { .. }
+        | FeedRequest::Top(_)
+        | FeedRequest::Confirm => {}
+        FeedRequest::Changes(query) => assert!(query.since <= query.until),
         FeedRequest::Next { report, .. } => {
             let kept = postcard::to_allocvec(&report.bounded()).expect("a report");
             assert!(kept.len() <= frame::REQUEST_BYTES_MAX / 2, "a node keeps little of a report");
@@ -67,6 +72,16 @@ fn check_response(response: &Response) {
         Response::Page(page) => {
             page.entries.iter().map(|entry| &entry.path).chain(&page.next).for_each(check_path);
         }
+        Response::Changes(page) => {
+            for change in &page.changes {
+                match change {
+                    OrderedChange::Edit(path) => check_path(path),
+                    OrderedChange::Move { from, to, .. } => {
+                        from.iter().chain(to).for_each(check_path);
+                    }
+                }
+            }
+        }
         _ => {}
     }
 }
@@ -80,6 +95,10 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
     let after = Some(path.clone());
     let requests = [
         FeedRequest::Hello,
+        FeedRequest::Introduce { run: 7 },
+        FeedRequest::Changes(OrderQuery { since: index, until: index, after: None }),
+        FeedRequest::Top(index),
+        FeedRequest::Confirm,
         FeedRequest::Next { have: Some(index), report },
         FeedRequest::List(ListQuery { path: RelPath::root(), index, depth: Depth::All, after }),
         FeedRequest::Chunks { path: path.clone(), index, from: 2 },
@@ -93,7 +112,15 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         .map(|body| ListedEntry { path: path.clone(), body, attributes: Attributes::default() });
     let nodes = vec![NodeAddress { address: "node1:8001".into(), key: Fingerprint([7; 32]) }];
     let (cluster, directory) = (ClusterId([1; 16]), path.clone());
+    let changes = vec![
+        OrderedChange::Edit(path.clone()),
+        OrderedChange::Move { index, from: None, to: Some(path.clone()) },
+    ];
     let responses = [
+        Response::Introduction { owners_by_number: true },
+        Response::Changes(OrderPage { changes, next: None }),
+        Response::Top(TopState::Renamed),
+        Response::Confirmed,
         Response::Hello(Hello { cluster, epoch: 1, name: "edge".into(), directory, nodes }),
         Response::Step(Step { index, changed: Changed::Paths(vec![(path.clone(), Depth::Zero)]) }),
         Response::Page(Page { entries: entries.into(), next: Some(path) }),

@@ -94,7 +94,7 @@ mod tests {
     }
 
     fn contact(has_reported: bool, ms_ago: u64) -> MirrorContact {
-        MirrorContact { name: "edge".to_owned(), has_reported, ms_ago, failing_hooks: Vec::new() }
+        MirrorContact { name: "edge".to_owned(), has_reported, ms_ago, ..MirrorContact::default() }
     }
 
     fn ids(mirror: MirrorStatus, contacts: &[MirrorContact]) -> Vec<String> {

@@ -54,7 +54,11 @@ pub(super) fn add(
     }
     if let Some(word) = &arguments.on {
         let path = session.path(word, Access::Name)?;
-        if session.client()?.kind_at(&path, Freshness::Local)?.1.is_none() {
+        // With a slash at its end, the path means what its links lead to.
+        let target = session
+            .path(&format!("{word}/"), Access::Read(Freshness::Local))
+            .unwrap_or_else(|_| path.clone());
+        if session.client()?.kind_at(&target, Freshness::Local)?.1.is_none() {
             say(format_args!("pickbox: warning: {} does not exist yet", session.name(&path)));
         }
         job.path = Some(path);

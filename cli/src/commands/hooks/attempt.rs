@@ -7,14 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use pickbox_admin::Code;
-use pickbox_admin::files::client::NoPast;
-use pickbox_admin::node::{Freshness, Scope};
+use pickbox_admin::node::Scope;
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
 use pickbox_store::hook_status::{HookState, HookStep};
 use pickbox_store::name::RelPath;
-use pickbox_store::past::At;
-use pickbox_store::record::Body;
 
 use super::backlog::HookBatch;
 use super::journal::{HookJournal, RunRecord, StepFailure};
@@ -22,10 +19,9 @@ use super::launcher::{CommandEnd, FinishedCommand, HookLauncher};
 use super::link_health::{may_have_files, served_tree};
 use super::live_link::{LiveLink, TreeName};
 use super::settled::earlier_trees;
+use super::tree_copy::{MadeCopy, make_copy};
 use super::turn::{HookTurn, TurnAnswer};
-use crate::client::Session;
 use crate::client::ask::with_client;
-use crate::commands::past::{PastView, write_tree};
 use crate::exit::CliError;
 use crate::text::output::say;
 
@@ -108,7 +104,7 @@ impl HookAttempt<'_, '_> {
         result
     }
 
-    /// Removes all copies but the active one, the last good one and this one.
+    /// Keeps the active copy, the last good one and this one as they are, and one more for the next run.
     fn prune(&self, live: &LiveLink, kept: Option<&TreeName>) {
         let good = self.journal.memory().good_tree.clone().map(TreeName);
         if let Err(error) = live.prune(&good.iter().chain(kept).collect::<Vec<_>>()) {
@@ -123,7 +119,9 @@ impl HookAttempt<'_, '_> {
     /// Succeeds only if the node says that the folder shows all changes of the batch.
     fn ask_folder(&self) -> Result<(), CliError> {
         let (target, index) = (&self.launcher.hook.target, Some(Index::new(self.batch.upto.index)));
-        with_client(target, |client| client.wait(index, Scope::Here, self.below, WAIT)).map(drop)
+        self.batch.route.places().try_for_each(|path| {
+            with_client(target, |client| client.wait(index, Scope::Here, path, WAIT)).map(drop)
+        })
     }
 
     fn await_folder(&self) -> Result<(), Setback> {
@@ -193,12 +191,17 @@ impl HookAttempt<'_, '_> {
         last_change: u64,
     ) -> Result<StagedTree, Setback> {
         self.prune(live, None);
-        let (name, file) = self.copy(live, index).map_err(|error| {
-            // A file that was overwritten again may have no old version.
-            let has_news =
-                self.launcher.inbox.with_backlog(|it| it.supersedes(self.batch, clock::now()));
-            if has_news { Setback::Postponed } else { Setback::of(HookStep::Copy)(error) }
-        })?;
+        let MadeCopy { name, file, gaps } =
+            make_copy(self.launcher.hook, live, index).map_err(|error| {
+                // A file that was overwritten again may have no old version.
+                let has_news =
+                    self.launcher.inbox.with_backlog(|it| it.supersedes(self.batch, clock::now()));
+                if has_news { Setback::Postponed } else { Setback::of(HookStep::Copy)(error) }
+            })?;
+        if let Some(gaps) = gaps {
+            say(format_args!("hook {}: warning: {gaps}", self.launcher.hook.name));
+            self.record.print(&format!("Warning: {gaps}."));
+        }
         let mut path = live.path_of(&name);
         path.extend(&file);
         self.check(&path, index)?;
@@ -214,7 +217,7 @@ impl HookAttempt<'_, '_> {
             (self.launcher.hook, live.active().filter(|_| !self.journal.shows_broken_link()));
         let since = active.as_ref().and_then(TreeName::index).unwrap_or(0);
         let range = (since.min(self.batch.upto.index), self.batch.upto.index);
-        let found = earlier_trees(hook, self.below, range);
+        let found = earlier_trees(hook, &self.batch.route, range);
         let indices = found.map_err(Setback::of(HookStep::Copy))?;
         self.rejected.retain(|index| indices.contains(index));
         for index in indices {
@@ -237,44 +240,6 @@ impl HookAttempt<'_, '_> {
             file: live.active_file(),
             last_change: since,
         }))
-    }
-
-    fn copy(&self, live: &LiveLink, index: u64) -> Result<(TreeName, Option<OsString>), CliError> {
-        let hook = self.launcher.hook;
-        let session = Session::at(hook.target.clone());
-        let mut node = session.client()?;
-        let moment = node.ask(|client| {
-            match client.moment(&At::Index(Index::new(index)), Freshness::Local) {
-                // Until its upgrade is finished, a cluster knows only the present.
-                Err(error) if NoPast::of(error.code()) == Some(NoPast::NotRecorded) => {
-                    client.moment(&At::Now, Freshness::Local)
-                }
-                other => other,
-            }
-        })?;
-        let top = PastView::of_path(&mut node, self.below.clone(), moment)?;
-        let file = match (top.body(), self.below.split()) {
-            (Some(Body::Directory), _) | (_, None) => None,
-            (Some(Body::File { .. }), Some((_, name))) => {
-                Some(OsStr::from_bytes(name.as_bytes()).to_owned())
-            }
-            (Some(Body::Symlink { .. }), _) => {
-                return Err(CliError::Cluster(format!(
-                    "{} is a symlink, which cannot be copied alone. Follow a directory that contains its target too",
-                    self.below
-                )));
-            }
-            (None, _) => {
-                let text = format!(
-                    "{} does not exist in the folder, so the link was not changed",
-                    self.below
-                );
-                return Err(CliError::Cluster(text));
-            }
-        };
-        let model = hook.folder.as_deref().filter(|_| self.below.is_root());
-        let name = live.create(moment.index.get(), model, |to| write_tree(&session, top, to))?;
-        Ok((name, file))
     }
 
     fn check(&mut self, tree: &Path, index: u64) -> Result<(), Setback> {

@@ -6,10 +6,14 @@ use pickbox_store::name::RelPath;
 
 use super::changed_paths::ChangedPaths;
 use super::hook::{HookJob, backoff};
+use super::route::Route;
 
-/// After so many runs in a row that each changed the hook's own path, the hook is taken to trigger itself.
-const ECHOES_MAX: u64 = 5;
-/// The longest pause between the runs of such a hook. Other changes wait that long too.
+/// After so many runs in a row during which this host changed the hook's path, the hook pauses before each run. Another
+/// program goes on writing meanwhile, and so ends the pause. The command cannot.
+const ECHOES_BEFORE_PAUSE: u64 = 3;
+/// After so many, the changes have stopped in two pauses and come back with the next runs: the hook triggers itself.
+const ECHOES_MAX: u64 = ECHOES_BEFORE_PAUSE + 2;
+/// The longest pause between the short runs of such a hook. Other changes wait that long too.
 const ECHO_PAUSE_MAX: Duration = Duration::from_mins(1);
 /// The changes that a command made have arrived this long after its end.
 const ECHO_TIME: Duration = Duration::from_secs(2);
@@ -17,15 +21,25 @@ const ECHO_TIME: Duration = Duration::from_secs(2);
 /// A place in the replicated log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct LogPlace {
-    /// Indices of different clusters cannot be compared.
     pub(super) cluster_id: String,
+    /// The forced recoveries of that cluster, after which indices are used again.
+    pub(super) recoveries: u64,
     pub(super) index: u64,
+}
+
+impl LogPlace {
+    /// Whether both indices are of the same log.
+    pub(super) fn is_comparable(&self, other: &Self) -> bool {
+        (&self.cluster_id, self.recoveries) == (&other.cluster_id, other.recoveries)
+    }
 }
 
 /// The work of one run.
 #[derive(Debug)]
 pub(super) struct HookBatch {
     pub(super) paths: ChangedPaths,
+    /// Where the hook's path led when the run began.
+    pub(super) route: Route,
     /// It has all changes up to here.
     pub(super) upto: LogPlace,
     /// The index of the last of them.
@@ -51,6 +65,8 @@ struct Echo {
     /// The changes of this host up to this index were made before the command ended.
     upto: u64,
     ended: Instant,
+    /// Twice the time from one run to the next. A program that wrote during each run writes within it.
+    pause_min: Duration,
 }
 
 /// The pending work of one hook.
@@ -59,6 +75,7 @@ pub(super) struct Backlog {
     quiet_time: Duration,
     max_delay: Duration,
     paths: ChangedPaths,
+    route: Route,
     upto: LogPlace,
     last_change: u64,
     own_change: Option<u64>,
@@ -69,6 +86,8 @@ pub(super) struct Backlog {
     request: Option<u64>,
     echo: Option<Echo>,
     echoes: u64,
+    /// When the latest run began.
+    run_began: Option<Instant>,
 }
 
 impl Backlog {
@@ -78,6 +97,7 @@ impl Backlog {
             quiet_time: job.quiet_time(),
             max_delay: job.max_delay(),
             paths: ChangedPaths::new(job.path.clone().unwrap_or_default()),
+            route: Route::direct(&job.path.clone().unwrap_or_default()),
             last_change: 0,
             upto: LogPlace::default(),
             own_change: None,
@@ -87,6 +107,7 @@ impl Backlog {
             request: None,
             echo: None,
             echoes: 0,
+            run_began: None,
         }
     }
 
@@ -100,6 +121,15 @@ impl Backlog {
         &self.upto
     }
 
+    pub(super) fn route(&self) -> &Route {
+        &self.route
+    }
+
+    /// Returns whether the route is another one than before.
+    pub(super) fn set_route(&mut self, route: Route) -> bool {
+        std::mem::replace(&mut self.route, route) != self.route
+    }
+
     pub(super) fn advance(&mut self, index: u64) {
         self.upto.index = self.upto.index.max(index);
     }
@@ -107,7 +137,7 @@ impl Backlog {
     /// Adds a change of another host, or one whose origin does not matter.
     pub(super) fn add(&mut self, path: &RelPath, index: u64, now: Instant) {
         self.paths.add(path);
-        self.last_change = index;
+        self.last_change = self.last_change.max(index);
         self.extend_burst(now);
     }
 
@@ -178,10 +208,13 @@ impl Backlog {
             Some(Burst { first, last }) => (last + self.quiet_time).min(first + self.max_delay),
             None => self.retry_at?,
         };
+        let is_suspect =
+            self.echoes + 1 >= ECHOES_BEFORE_PAUSE && self.is_echo() && self.request.is_none();
+        let pause =
+            backoff((self.echoes + 1).saturating_sub(ECHOES_BEFORE_PAUSE)).min(ECHO_PAUSE_MAX);
         let slowed =
-            self.echo.filter(|_| self.is_looping() && self.is_echo() && self.request.is_none());
-        let pause = backoff((self.echoes + 1).saturating_sub(ECHOES_MAX)).min(ECHO_PAUSE_MAX);
-        self.is_following.then(|| slowed.map_or(due, |echo| due.max(echo.ended + pause)))
+            self.echo.filter(|_| is_suspect).map(|echo| echo.ended + pause.max(echo.pause_min));
+        self.is_following.then(|| due.max(slowed.unwrap_or(due)))
     }
 
     /// Takes the work for a run, if one is due.
@@ -191,9 +224,10 @@ impl Backlog {
         }
         self.due().filter(|due| *due <= now)?;
         self.echoes = if self.is_echo() { self.echoes + 1 } else { 0 };
-        (self.retry_at, self.echo) = (None, None);
+        (self.retry_at, self.echo, self.run_began) = (None, None, Some(now));
         Some(HookBatch {
             paths: self.paths.take(),
+            route: self.route.clone(),
             upto: self.upto.clone(),
             last_change: self.last_change,
             request: self.request.take(),
@@ -223,7 +257,8 @@ impl Backlog {
 
     /// The command has just ended, and what this host changed until then is committed up to this index.
     pub(super) fn expect_echo(&mut self, upto: u64, now: Instant) {
-        self.echo = Some(Echo { upto, ended: now });
+        let took = now.saturating_duration_since(self.run_began.unwrap_or(now));
+        self.echo = Some(Echo { upto, ended: now, pause_min: (took + self.quiet_time) * 2 });
     }
 
     /// Whether this host has changed the path, and only while the command ran.
@@ -331,6 +366,29 @@ mod tests {
             assert_eq!(timeline.runs(10, |_| ()), 1);
             timeline.backlog.expect_echo(timeline.index, timeline.now);
             assert!(!timeline.backlog.is_looping());
+        }
+    }
+
+    #[test]
+    fn a_program_that_writes_during_every_run_is_no_loop_and_gets_its_runs() {
+        for period in [11, 15, 19, 28] {
+            let (mut timeline, mut ends, mut runs) = (Timeline::new(), None, 0);
+            for step in 0..3_000 {
+                if step % period == 0 {
+                    timeline.change_here();
+                }
+                if ends == Some(step) {
+                    timeline.backlog.expect_echo(timeline.index, timeline.now);
+                    ends = None;
+                }
+                if ends.is_some() {
+                    timeline.now += Duration::from_millis(100);
+                } else if timeline.step().is_some() {
+                    (ends, runs) = (Some(step + 20), runs + 1);
+                }
+                assert!(!timeline.backlog.is_looping(), "every {period} steps");
+            }
+            assert!(runs > 60, "{runs} runs with a write every {period} steps");
         }
     }
 

@@ -106,7 +106,7 @@ impl HookDefinition {
             path,
             command: self.command.iter().map(Into::into).collect(),
             check: self.check.clone(),
-            copy_to: self.copy_to.clone(),
+            copy_to: self.copy_to.as_ref().map(|link| link.components().collect()),
             is_one_at_a_time: self.one_at_a_time,
             is_null_separated: self.null,
             quiet_time: duration("quiet-time", &self.quiet_time)?,
@@ -124,7 +124,13 @@ impl HookDefinition {
             let within = path
                 .strip_prefix(&self.folder)
                 .or_else(|_| path.strip_prefix(physical(&self.folder)));
-            path = within.map_err(|_| format!("{text} is not in the folder"))?;
+            // As on the command line, a slash may stand for the top of the folder.
+            let from_top = path.strip_prefix("/").unwrap_or(path);
+            let is_from_top = from_top.iter().nth(1).is_none()
+                || from_top.iter().take(1).all(|top| self.folder.join(top).is_dir());
+            path = within
+                .or_else(|error| is_from_top.then_some(from_top).ok_or(error))
+                .map_err(|_| format!("{text} is not in the folder"))?;
         }
         let plain: PathBuf = path.components().filter(|part| *part != Component::CurDir).collect();
         path_text::from_line(plain.as_os_str().as_bytes()).map_err(|error| error.to_string())
@@ -191,7 +197,7 @@ mod tests {
             let text = SMALLEST.replace("site/", on) + "timeout = 60\nquiet-time = 0.5";
             HookDefinition::parse(&text)?.job()
         };
-        for on in ["./site", "/srv/www/site/", "site/."] {
+        for on in ["./site", "/site", "/srv/www/site/", "site/."] {
             assert_eq!(read(on), Ok(wanted.clone()), "{on}");
         }
         for on in ["/srv/www2/site", "/srv/www/../site", "../site"] {

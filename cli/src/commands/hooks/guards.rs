@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use pickbox_raft::credentials::{Uid, is_self_or_root};
 use pickbox_raft::terminal::shell_path;
 
-use crate::client::physical;
+use crate::client::{folder_around, physical};
 use crate::commands::setup::{InstalledNode, installed_mirrors};
 use crate::exit::CliError;
 
@@ -24,6 +24,7 @@ pub(super) fn replicated_folders(own: Option<&Path>, installed: &[InstalledNode]
 pub(super) fn check_link(folders: &[PathBuf], link: &Path) -> Result<(), CliError> {
     let why = "The link of --copy-to and its copies belong to this host alone, so choose a path outside of the folder";
     refuse_within(folders, link, why)?;
+    refuse_within(folder_around(link).as_slice(), link, why)?;
     if folders.iter().any(|folder| folder.starts_with(link)) {
         return Err(CliError::Usage(format!(
             "{} leads to a replicated folder. {why}.",

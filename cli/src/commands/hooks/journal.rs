@@ -12,6 +12,7 @@ use super::backlog::LogPlace;
 use super::hook::{Hook, HookHost, backoff};
 use super::reporter::HookReporter;
 use super::state_directory::{HookMemory, HookStateDirectory, LoggedRun};
+use crate::client::ask::fetch_status;
 use crate::client::hook_reports;
 use crate::exit::CliError;
 use crate::text::output::say;
@@ -71,6 +72,10 @@ impl<'a> HookJournal<'a> {
         if memory.fingerprint != fingerprint {
             (memory.fingerprint, memory.done_index, memory.failure) = (fingerprint, 0, None);
         }
+        // The daemon must not be told an index from before a recovery.
+        if fetch_status(&hook.target).is_ok_and(|status| status.recoveries != memory.recoveries) {
+            (memory.done_index, memory.failure) = (0, None);
+        }
         let status = first_status(hook);
         let reporter = HookReporter::start(hook.target.clone(), with_memory(&status, &memory))
             .map_err(CliError::local("Cannot start a thread"))?;
@@ -124,7 +129,8 @@ impl<'a> HookJournal<'a> {
 
     /// Records a run that succeeded after all changes up to this place.
     pub(super) fn succeed(&mut self, record: RunRecord, place: LogPlace) {
-        (self.memory.cluster_id, self.memory.done_index) = (place.cluster_id, place.index);
+        (self.memory.cluster_id, self.memory.recoveries) = (place.cluster_id, place.recoveries);
+        self.memory.done_index = place.index;
         self.memory.runs += 1;
         let had_failed = self.memory.failure.take().is_some();
         if had_failed || self.hook.host == HookHost::Service {

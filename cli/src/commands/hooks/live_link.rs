@@ -2,6 +2,9 @@
 //!
 //! The copies for `DIR/live` are `DIR/.live.trees/INDEX`. A copy is complete and on disk before one `rename` makes the
 //! link point to it, so a service finds a whole tree at any moment and after any crash.
+//!
+//! A copy that is needed no more becomes the spare one, which the next run brings up to date. No two copies share a file.
+//! `state/NAME` says what was written into each.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirBuilder, File, Permissions};
@@ -10,7 +13,10 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
+use pickbox_copies::HostUser;
 use pickbox_raft::terminal::shell_path;
+use pickbox_store::folder::{Folder, FolderError};
+use pickbox_store::name::Name;
 use rustix::fs::{Mode, OFlags};
 use rustix::process::geteuid;
 
@@ -19,6 +25,10 @@ use crate::exit::CliError;
 
 /// The name of the next link, among the copies.
 const NEXT_LINK: &str = "next";
+/// The name of the spare copy.
+const SPARE: &str = "spare";
+/// The private directory with the state of each copy.
+const STATE: &str = "state";
 
 /// One copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,30 +108,66 @@ impl LiveLink {
         held(&self.trees).join(&tree.0).exists()
     }
 
-    /// Makes a new copy. `write` fills an empty directory. That has the owner and the mode of `model`, if there is one.
-    pub(super) fn create(
-        &self,
-        index: u64,
-        model: Option<&Path>,
-        write: impl FnOnce(&Path) -> Result<(), CliError>,
-    ) -> Result<TreeName, CliError> {
+    pub(super) fn has_spare(&self) -> bool {
+        held(&self.trees).join(SPARE).exists()
+    }
+
+    /// Opens the spare copy and its state directory, each with its path. Both are created if they are missing.
+    pub(super) fn open_spare(&self) -> Result<[(Folder, PathBuf); 2], CliError> {
+        let open = |inner: PathBuf| -> io::Result<_> {
+            let path = held(&self.trees).join(&inner);
+            DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
+            let folder = Folder::open(&path).map_err(|error| error.errno())?;
+            Ok((folder, trees_of(&self.link).join(inner)))
+        };
+        let both = || Ok([open(SPARE.into())?, open(Path::new(STATE).join(SPARE))?]);
+        both().map_err(self.cannot("create a copy for"))
+    }
+
+    /// Gives the top of the spare copy to a user and a group, if this is root.
+    pub(super) fn give_spare_to(&self, uid: u32, gid: u32) -> Result<(), CliError> {
+        let given =
+            geteuid().is_root().then(|| chown(held(&self.trees).join(SPARE), Some(uid), Some(gid)));
+        given.unwrap_or(Ok(())).map_err(self.cannot("create a copy for"))
+    }
+
+    pub(super) fn drop_spare(&self) -> Result<(), CliError> {
+        self.remove(SPARE).map_err(self.cannot("remove old copies of"))
+    }
+
+    /// Makes the spare copy the one of an index.
+    pub(super) fn take_spare(&self, index: u64) -> Result<TreeName, CliError> {
         let numbered = (1..=u16::MAX).map(|number| format!("{index}.{number}"));
         let mut names = std::iter::once(index.to_string()).chain(numbered).map(TreeName);
         let tree =
             names.find(|tree| !self.has(tree)).unwrap_or_else(|| TreeName(index.to_string()));
-        let directory = held(&self.trees).join(&tree.0);
-        let prepare = || -> io::Result<()> {
-            DirBuilder::new().mode(0o700).create(&directory)?;
-            let model = model.map(fs::metadata).transpose()?;
-            if let Some(model) = model.as_ref().filter(|_| geteuid().is_root()) {
-                chown(&directory, Some(model.uid()), Some(model.gid()))?;
-            }
-            let mode = model.map_or(0o755, |model| model.mode() & 0o3777);
-            fs::set_permissions(&directory, Permissions::from_mode(mode))
-        };
-        prepare().map_err(self.cannot("create a copy for"))?;
-        write(&directory).map_err(|error| self.with_real_path(error))?;
+        self.rename(SPARE, &tree.0).map_err(self.cannot("create a copy for"))?;
         Ok(tree)
+    }
+
+    /// Renames a copy with its state. A copy without a state, or with that of another one, is only compared anew.
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        let (top, states) = (held(&self.trees), held(&self.trees).join(STATE));
+        self.remove(to)?;
+        fs::rename(top.join(from), top.join(to))?;
+        match fs::rename(states.join(from), states.join(to)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            renamed => renamed,
+        }
+    }
+
+    /// Removes a copy with its state.
+    fn remove(&self, tree: &str) -> io::Result<()> {
+        let name = Name::new(tree.as_bytes()).map_err(|_| ErrorKind::InvalidInput)?;
+        for above in [held(&self.trees).join(STATE), held(&self.trees)] {
+            match Folder::open(&above)
+                .and_then(|it| HostUser::of_process().remove_tree(it.root(), &name))
+            {
+                Err(FolderError::Absent(_)) => {}
+                removed => removed.map_err(|error| error.errno())?,
+            }
+        }
+        Ok(())
     }
 
     /// The path of a copy, or of the single file in it.
@@ -152,18 +198,21 @@ impl LiveLink {
         Some(fs::read_link(self.held_link()).ok()?.iter().nth(2)?.to_owned())
     }
 
-    /// Removes all copies but the active one and these.
+    /// Removes all copies but the active one, these, and one that becomes the spare copy.
     pub(super) fn prune(&self, kept: &[&TreeName]) -> Result<(), CliError> {
         let active = self.active();
         let prune = || -> io::Result<()> {
-            for entry in fs::read_dir(held(&self.trees))? {
-                let entry = entry?;
+            for entry in fs::read_dir(held(&self.trees))?.collect::<io::Result<Vec<_>>>()? {
                 let tree = TreeName(entry.file_name().to_string_lossy().into_owned());
                 if tree.index().is_some()
                     && Some(&tree) != active.as_ref()
                     && !kept.contains(&&tree)
                 {
-                    remove_tree(&entry.path())?;
+                    if self.has_spare() {
+                        self.remove(&tree.0)?;
+                    } else {
+                        self.rename(&tree.0, SPARE)?;
+                    }
                 }
             }
             Ok(())
@@ -178,30 +227,6 @@ impl LiveLink {
     fn cannot(&self, action: &str) -> impl FnOnce(io::Error) -> CliError + use<> {
         CliError::local(format!("Cannot {action} {}", shell_path(&self.link)))
     }
-
-    fn with_real_path(&self, error: CliError) -> CliError {
-        let CliError::Local { doing, source } = error else { return error };
-        let [held, real] =
-            [held(&self.trees), trees_of(&self.link)].map(|it| it.display().to_string());
-        CliError::Local { doing: doing.replacen(&held, &real, 1), source }
-    }
-}
-
-/// Removes a copy. Other users than root must first make its read-only directories writable.
-fn remove_tree(top: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(top) {
-        Err(error) if error.kind() == ErrorKind::PermissionDenied && !geteuid().is_root() => {}
-        other => return other,
-    }
-    let mut directories = vec![top.to_owned()];
-    while let Some(directory) = directories.pop() {
-        fs::set_permissions(&directory, Permissions::from_mode(0o700))?;
-        for entry in fs::read_dir(directory)? {
-            let entry = entry?;
-            directories.extend(entry.file_type()?.is_dir().then(|| entry.path()));
-        }
-    }
-    fs::remove_dir_all(top)
 }
 
 /// The copy that a link with this target names.
@@ -227,8 +252,9 @@ mod tests {
     use super::*;
 
     fn create(link: &LiveLink, index: u64, text: &str) -> TreeName {
-        let write = |to: &Path| fs::write(to.join("f"), text).map_err(CliError::local("write"));
-        link.create(index, None, write).unwrap()
+        let [(_, spare), _] = link.open_spare().unwrap();
+        fs::write(spare.join("f"), text).unwrap();
+        link.take_spare(index).unwrap()
     }
 
     #[test]
@@ -244,6 +270,7 @@ mod tests {
         assert_eq!(fs::read(path.join("f")).unwrap(), b"first");
         link.prune(&[&third]).unwrap();
         assert_eq!([&first, &second, &third].map(|tree| link.has(tree)), [true, false, true]);
+        assert_eq!(fs::read(trees_of(&path).join("spare/f")).unwrap(), b"second");
         link.activate(&third, Some(OsStr::new("f"))).unwrap();
         assert_eq!((fs::read(&path).unwrap(), third.index()), (b"third".to_vec(), Some(7)));
         assert_eq!((link.active(), link.active_file()), (Some(third), Some("f".into())));

@@ -31,9 +31,11 @@ mod notifier;
 mod recipients;
 mod registry;
 mod reporter;
+mod route;
 mod serve;
 mod settled;
 mod state_directory;
+mod tree_copy;
 mod turn;
 mod worker;
 

@@ -9,10 +9,10 @@ use std::time::Duration;
 use pickbox_admin::files::client::{ChangeWalk, NoPast};
 use pickbox_admin::node::Freshness;
 use pickbox_store::files::Index;
-use pickbox_store::name::RelPath;
 use pickbox_store::past::{ChangeOrder, ChangeQuery};
 
 use super::hook::Hook;
+use super::route::Route;
 use crate::client::Session;
 use crate::exit::CliError;
 
@@ -25,16 +25,16 @@ const PAGES_MAX: usize = 200;
 /// the cluster has no exact past.
 pub(super) fn earlier_trees(
     hook: &Hook,
-    path: &RelPath,
+    route: &Route,
     (since, until): (u64, u64),
 ) -> Result<Vec<u64>, CliError> {
     let session = Session::at(hook.target.clone());
     let hooks =
         session.status()?.nodes.iter().flat_map(|node| &node.vitals).flat_map(|it| &it.hooks);
-    let twins = hooks.filter(|other| other.name == hook.name && other.path.as_ref() == Some(path));
+    let twins = hooks.filter(|other| other.name == hook.name && other.path == hook.job.path);
     let served: Vec<u64> = twins.filter_map(|other| other.active_index).collect();
     let query = ChangeQuery {
-        path: path.clone(),
+        path: route.scope(),
         since: Some(Index::new(since)),
         until: Some(Index::new(until)),
         order: ChangeOrder::NewestFirst,
@@ -48,7 +48,14 @@ pub(super) fn earlier_trees(
             Err(error) if NoPast::of(error.code()).is_none() => return Err(error),
             _ => break,
         };
-        changes.extend(page.changes.iter().map(|change| (change.key.index.get(), change.wall_ms)));
+        let concerning = page.changes.iter().filter(|change| {
+            change
+                .from
+                .iter()
+                .chain([&change.path])
+                .any(|path| route.as_written(path, false).is_some())
+        });
+        changes.extend(concerning.map(|change| (change.key.index.get(), change.wall_ms)));
         changes.dedup_by_key(|(index, _)| *index);
         found = candidates(&changes, hook.job.quiet_time(), &served);
         if found.len() >= STATES_MAX {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use pickbox_store::hook_status::{HookFailure, HookStep};
 use serde::{Deserialize, Serialize};
 
+use super::backlog::LogPlace;
 use super::notices::StatusSummary;
 
 const MEMORY: &str = "state.json";
@@ -26,6 +27,7 @@ pub(super) struct HookMemory {
     /// The admin address that it last ran with, for the time when its definition cannot be read.
     pub(super) daemon: Option<String>,
     pub(super) cluster_id: String,
+    pub(super) recoveries: u64,
     /// The command has succeeded after all changes up to this index of that cluster.
     pub(super) done_index: u64,
     pub(super) runs: u64,
@@ -38,10 +40,23 @@ pub(super) struct HookMemory {
     pub(super) good_tree: Option<String>,
     /// Whether that copy had a file when the command ended.
     pub(super) good_tree_has_files: bool,
+    /// Whether the copies have all ACL entries. Those of 0.3.0 may lack some.
+    pub(super) has_exact_copies: bool,
     /// The token of the lock for `--one-at-a-time`, while this host has it.
     pub(super) turn: Option<u64>,
     /// The state of the cluster that the command was last told.
     pub(super) notified: StatusSummary,
+}
+
+impl HookMemory {
+    /// The place up to which the command has succeeded.
+    pub(super) fn done(&self) -> LogPlace {
+        LogPlace {
+            cluster_id: self.cluster_id.clone(),
+            recoveries: self.recoveries,
+            index: self.done_index,
+        }
+    }
 }
 
 /// One run, as `pickbox hook log` shows it.

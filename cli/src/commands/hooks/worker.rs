@@ -10,7 +10,7 @@ use pickbox_store::hook_status::{BROKEN_LINK, HookState, HookStep};
 use pickbox_store::name::RelPath;
 
 use super::attempt::{HookAttempt, Setback};
-use super::backlog::{HookBatch, LogPlace};
+use super::backlog::HookBatch;
 use super::follower::PathFollower;
 use super::hook::Hook;
 use super::inbox::HookInbox;
@@ -81,14 +81,13 @@ pub(super) fn work(
 fn resume(hook: &Hook, journal: &mut HookJournal<'_>, inbox: &HookInbox) {
     if let Some(link) = &hook.job.copy_to {
         let active = LiveLink::open(link).ok().and_then(|live| resume_link(&live, journal));
-        if active.is_none() {
-            journal.remember(|memory| memory.done_index = 0);
+        if active.is_none() || !journal.memory().has_exact_copies {
+            journal.remember(|memory| (memory.done_index, memory.has_exact_copies) = (0, true));
         }
     }
     let memory = journal.memory();
-    let done = LogPlace { cluster_id: memory.cluster_id.clone(), index: memory.done_index };
     inbox.with_backlog(|backlog| {
-        backlog.resume(done);
+        backlog.resume(memory.done());
         if memory.failure.is_some() || memory.turn.is_some() {
             backlog.retry_at(clock::now());
         }
@@ -181,8 +180,9 @@ impl PathWorker<'_, '_> {
                 )
             });
         self.journal.remember(|memory| {
-            // The cluster was created anew, or restored from a backup.
-            if upto.cluster_id != memory.cluster_id || upto.index < memory.done_index {
+            // The cluster was created anew, recovered, or restored from a backup.
+            if !upto.is_comparable(&memory.done()) || upto.index < memory.done_index {
+                memory.recoveries = upto.recoveries;
                 memory.cluster_id.clone_from(&upto.cluster_id);
                 (memory.done_index, memory.failure) = (0, None);
             }
@@ -239,9 +239,9 @@ impl PathWorker<'_, '_> {
     /// Finds out which changes of this host were made until the end of the command. A hook that triggers itself always
     /// has such changes in its batch, so other runs are spared the question.
     fn look_for_echo(&self, batch: &HookBatch) {
-        if batch.own_change.is_some()
+        if let Some(target) = batch.route.target().filter(|_| batch.own_change.is_some())
             && let Ok(upto) = with_client(&self.launcher.hook.target, |client| {
-                client.flush(self.below, Duration::from_secs(ECHO_SECONDS)).map(Index::get)
+                client.flush(target, Duration::from_secs(ECHO_SECONDS)).map(Index::get)
             })
         {
             self.launcher.inbox.with_backlog(|backlog| backlog.expect_echo(upto, clock::now()));

@@ -1,44 +1,39 @@
-//! Why a mirror cannot go on, by what it does about it.
+//! Why a mirror cannot go on.
 
 use std::io;
 
-use pickbox_admin::mirror::FeedRefusal;
-use pickbox_store::folder::FolderError;
-use pickbox_store::name::RelPath;
+use pickbox_copies::CopyFailure;
 
 use crate::exit::CliError;
 
 #[derive(Debug)]
 pub(super) enum MirrorFailure {
-    /// No node is connected, or the node did not serve a request. Another node may.
-    Node(String),
-    /// The node refused one request. Another node may serve it, and this one still serves others.
-    Refused(FeedRefusal),
-    /// No node has the wanted version of this file.
-    Lacks(RelPath),
-    /// Something on this host failed. It is tried again after a pause.
-    Host(String),
-    /// The mirror ends.
+    /// It tries again.
+    Passing(CopyFailure),
+    /// It ends.
     Final(CliError),
 }
 
-impl From<FolderError> for MirrorFailure {
-    fn from(error: FolderError) -> Self {
-        Self::Host(error.to_string())
+impl MirrorFailure {
+    pub(super) fn of_node(text: impl Into<String>) -> Self {
+        Self::Passing(CopyFailure::Node(text.into()))
+    }
+}
+
+impl From<CopyFailure> for MirrorFailure {
+    fn from(failure: CopyFailure) -> Self {
+        Self::Passing(failure)
     }
 }
 
 impl From<io::Error> for MirrorFailure {
     fn from(error: io::Error) -> Self {
-        Self::Host(format!("cannot write to the disk: {error}"))
+        Self::Passing(error.into())
     }
 }
 
 impl From<pickbox_admin::mirror::Error> for MirrorFailure {
     fn from(error: pickbox_admin::mirror::Error) -> Self {
-        match error {
-            pickbox_admin::mirror::Error::Refused(why) => Self::Refused(why),
-            error => Self::Node(error.to_string()),
-        }
+        Self::Passing(error.into())
     }
 }

@@ -4,15 +4,22 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError};
+use pickbox_admin::mirror::{FeedRefusal, OrderedChange};
+use pickbox_copies::{CopyFailure, ListedPart, TreePosition, WantedTree};
 use pickbox_raft::clock;
+use pickbox_raft::terminal::shell_path;
 use pickbox_store::files::Index;
+use pickbox_store::folder::Stat;
 use pickbox_store::mirrors::MirrorReport;
 use pickbox_store::name::RelPath;
+use pickbox_store::owner::AccountMapping;
+use pickbox_store::past::Depth;
+use pickbox_store::record::Body;
 
-use super::copy::MirroredDirectory;
 use super::failure::MirrorFailure;
-use super::ledger::TreePosition;
+use super::patience::{Absence, SuccessorWait};
 use super::shared::MirrorBoard;
+use super::site::MirrorSite;
 use super::uplink::Uplink;
 use super::watching::LocalMarks;
 use crate::daemon::notify::Notifier;
@@ -29,6 +36,8 @@ const REST_FACTOR: u32 = 4;
 const REST_MAX: Duration = Duration::from_secs(10);
 /// With `--once`, the failures in a row after which the mirror ends, for each node.
 const ONCE_FAILURES_MAX: usize = 5;
+/// With `--once`, the failures for each node after which it takes a tree that no majority confirms.
+const UNCONFIRMED_AFTER: usize = 2;
 /// Most problems that are remembered as logged.
 const LOGGED_MAX: usize = 256;
 
@@ -41,12 +50,22 @@ pub(super) enum Lifetime {
 
 #[derive(Debug)]
 pub(super) struct MirrorLoop {
-    directory: MirroredDirectory,
+    site: MirrorSite,
     uplink: Uplink,
     board: MirrorBoard,
     notifier: Notifier,
     lifetime: Lifetime,
-    marks: LocalMarks,
+    /// The local changes, and the directory in which they are looked for.
+    marks: (LocalMarks, Stat),
+    /// The newest tree that a node has told of.
+    seen: Option<TreePosition>,
+    /// While the cluster has no directory for this mirror.
+    absence: Option<Absence>,
+    successors: SuccessorWait,
+    /// The failures in a row.
+    failures: usize,
+    /// With `--once`: whether no majority has confirmed the tree.
+    is_unconfirmed: bool,
     /// The tree that the directory wants. `None` until a node has listed one.
     wanted: Option<TreePosition>,
     /// The last tree that was completely in place.
@@ -60,14 +79,19 @@ pub(super) struct MirrorLoop {
 
 impl MirrorLoop {
     pub(super) fn new(
-        directory: MirroredDirectory,
+        site: MirrorSite,
         uplink: Uplink,
         board: MirrorBoard,
         lifetime: Lifetime,
     ) -> Self {
         Self {
-            marks: marks(&directory, lifetime),
-            directory,
+            marks: marks(&site, lifetime),
+            site,
+            seen: None,
+            absence: None,
+            successors: SuccessorWait::default(),
+            failures: 0,
+            is_unconfirmed: false,
             uplink,
             board,
             notifier: Notifier::from_environment(),
@@ -83,69 +107,86 @@ impl MirrorLoop {
     /// Runs until the mirror is refused, its one tree is in place, or `running` is closed.
     pub(super) fn run(mut self, running: &Receiver<()>) -> Result<Exit, CliError> {
         self.show();
-        if self.uplink.hello().is_some() && self.directory.is_taken_over() {
+        if self.uplink.hello().is_some() && self.site.directory.is_taken_over() {
             // Services that wait for this one can use the files, even if no node answers.
             self.notifier.ready("has the files of its last run");
         }
-        let (mut failures, mut pause) = (0_usize, Duration::ZERO);
-        let mut lacked = None;
+        let (mut pause, mut lacked) = (Duration::ZERO, None);
         while running.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+            pause = Duration::ZERO;
             let (text, exit) = match self.turn() {
-                Ok(()) if self.lifetime == Lifetime::OneTree && self.placed.is_some() => {
-                    self.problem = None;
-                    self.uplink.report(&self.report());
-                    return Ok(Exit::Ok);
-                }
-                Ok(()) => {
-                    if self.rests_until.is_none() {
-                        failures = 0;
-                        self.set_problem(None);
-                    }
-                    pause = Duration::ZERO;
-                    continue;
-                }
+                Ok(()) => match self.after_success() {
+                    Some(exit) => return Ok(exit),
+                    None => continue,
+                },
                 Err(MirrorFailure::Final(error)) => return Err(error),
-                Err(MirrorFailure::Node(text)) => {
-                    self.uplink.disconnect();
-                    (text, Exit::Unreachable)
-                }
-                Err(MirrorFailure::Refused(why)) => {
-                    self.uplink.disconnect();
-                    (why.to_string(), Exit::Unreachable)
-                }
-                Err(MirrorFailure::Lacks(path)) => {
+                Err(MirrorFailure::Passing(CopyFailure::Lacks(path))) => {
                     let text = format!(
                         "waits for '{path}': no reachable node has that version. Start the node that wrote it, or \
                          stop the program that keeps changing it"
                     );
                     // A busy file is likeliest to be there just after its next change, which this node will announce.
                     let version =
-                        self.directory.wanted().get(&path).map(|entry| entry.body.clone());
+                        self.site.directory.wanted().get(&path).map(|entry| entry.body.clone());
                     let is_new = version != lacked;
                     lacked = version;
                     if is_new && self.lifetime == Lifetime::UntilStopped {
                         self.set_problem(Some(text));
-                        pause = Duration::ZERO;
                         continue;
                     }
-                    self.uplink.disconnect();
                     (text, Exit::Unreachable)
                 }
-                Err(MirrorFailure::Host(text)) => (text, Exit::Failed),
+                Err(MirrorFailure::Passing(
+                    failure @ (CopyFailure::Node(_) | CopyFailure::Refused(_)),
+                )) => (failure.to_string(), Exit::Unreachable),
+                Err(MirrorFailure::Passing(failure)) => (failure.to_string(), Exit::Failed),
             };
-            failures += 1;
+            if exit == Exit::Unreachable {
+                self.uplink.disconnect();
+            }
+            self.failures += 1;
             if self.lifetime == Lifetime::OneTree
-                && failures >= ONCE_FAILURES_MAX * self.uplink.node_count()
+                && self.failures >= ONCE_FAILURES_MAX * self.uplink.node_count()
             {
                 say(format_args!("pickbox: The directory is not up to date: {text}."));
                 return Ok(exit);
             }
             self.set_problem(Some(text));
             pause = PAUSE_STEP
-                .saturating_mul(u32::try_from(failures).unwrap_or(u32::MAX))
+                .saturating_mul(u32::try_from(self.failures).unwrap_or(u32::MAX))
                 .min(PAUSE_MAX);
         }
         Ok(Exit::Ok)
+    }
+
+    /// Says how the mirror is after a turn without a failure. Returns the exit code if it ends.
+    fn after_success(&mut self) -> Option<Exit> {
+        let directory = self.uplink.hello().map(|hello| &hello.directory);
+        let problem =
+            self.absence.zip(directory).and_then(|(it, path)| it.problem(path, clock::now()));
+        if self.rests_until.is_none() {
+            self.set_problem(problem.clone());
+        }
+        if self.lifetime == Lifetime::UntilStopped {
+            self.failures = if self.rests_until.is_none() { 0 } else { self.failures };
+            return None;
+        }
+        let exit = match problem {
+            Some(text) => {
+                say(format_args!("pickbox: The mirror {text}."));
+                Exit::Failed
+            }
+            None if self.placed.is_none() => return None,
+            None if self.is_unconfirmed => {
+                say(
+                    "pickbox: The directory may not be up to date: it has the tree of a node that reaches no majority.",
+                );
+                Exit::Unreachable
+            }
+            None => Exit::Ok,
+        };
+        self.uplink.report(&self.report());
+        Some(exit)
     }
 
     fn turn(&mut self) -> Result<(), MirrorFailure> {
@@ -154,7 +195,7 @@ impl MirrorLoop {
             received => received,
         };
         // A node that is cut off cannot say what is new, but it has the contents for repairs.
-        if !matches!(received, Ok(()) | Err(MirrorFailure::Refused(_))) {
+        if !matches!(received, Ok(()) | Err(MirrorFailure::Passing(CopyFailure::Refused(_)))) {
             self.uplink.disconnect();
         }
         // Some local changes can be undone without a node.
@@ -164,37 +205,111 @@ impl MirrorLoop {
         }
     }
 
+    /// Has a majority confirm the node's tree. If no node can, it goes on without.
+    fn confirm(&mut self) -> Result<(), MirrorFailure> {
+        let confirmed = self.uplink.confirm();
+        self.is_unconfirmed = confirmed.is_err();
+        match confirmed {
+            Err(MirrorFailure::Passing(CopyFailure::Refused(FeedRefusal::Behind)))
+                if self.failures >= UNCONFIRMED_AFTER * self.uplink.node_count() =>
+            {
+                Ok(())
+            }
+            other => other,
+        }
+    }
+
     fn receive(&mut self) -> Result<(), MirrorFailure> {
-        let floor = self.wanted.or(self.directory.position());
-        let (position, parts) = self.uplink.next((self.wanted, floor), &self.report())?;
-        self.directory.want(position, parts);
-        self.wanted = Some(position);
+        if self.lifetime == Lifetime::OneTree && self.wanted.is_none() {
+            self.confirm()?;
+        }
+        let floor = self.seen.or(self.site.directory.position());
+        let (position, mut parts) = self.uplink.next((self.seen, floor), &self.report())?;
+        self.site.set_mapping(self.uplink.mapping());
+        let (root, now) = (RelPath::root(), clock::now());
+        let has_top = self.uplink.hello().is_some_and(|hello| !hello.directory.is_root());
+        if let Some(part) = parts.iter().find(|part| has_top && part.path == root) {
+            let since = self.absence.map_or(now, |absence| absence.since);
+            let state =
+                (!part.entries.contains_key(&root)).then(|| self.uplink.absent_top(position.index));
+            self.absence = state.transpose()?.map(|state| Absence { state, since });
+        }
+        let has_files = self.site.directory.has_entries();
+        if self.absence.take_if(|absence| absence.is_final(has_files, now)).is_some() {
+            parts = vec![ListedPart { path: root, depth: Depth::All, entries: WantedTree::new() }];
+        }
+        if self.absence.is_none() {
+            let changes = self.changes(position, &parts)?;
+            self.site.directory.want(position, parts, &changes);
+            self.wanted = Some(position);
+        }
+        self.seen = Some(position);
         self.show();
         Ok(())
     }
 
+    /// The changes that lead to a tree. The node is not asked if their order cannot matter.
+    fn changes(
+        &mut self,
+        to: TreePosition,
+        parts: &[ListedPart],
+    ) -> Result<Vec<OrderedChange>, MirrorFailure> {
+        let is_file =
+            |part: &&ListedPart| part.entries.values().all(|it| it.body != Body::Directory);
+        if parts.iter().all(|part| part.depth == Depth::Zero)
+            && parts.iter().filter(is_file).count() <= 1
+        {
+            return Ok(parts
+                .iter()
+                .filter(is_file)
+                .map(|part| OrderedChange::Edit(part.path.clone()))
+                .collect());
+        }
+        let from = self
+            .wanted
+            .or(self.site.directory.position())
+            .filter(|_| self.site.directory.is_taken_over());
+        match from.filter(|from| from.epoch == to.epoch && from.is_before(to)) {
+            Some(from) => self.uplink.changes(from.index, to.index),
+            None => Ok(Vec::new()),
+        }
+    }
+
     fn place(&mut self) -> Result<(), MirrorFailure> {
         let began = clock::now();
-        let Some(position) =
-            self.wanted.filter(|_| self.rests_until.is_none_or(|until| began >= until))
-        else {
-            return Ok(());
-        };
-        if self.directory.reopen_if_replaced()? {
-            self.marks = marks(&self.directory, self.lifetime);
+        let waits = self.successors.lasts(self.site.directory.gaps(), began)
+            && self.lifetime == Lifetime::UntilStopped;
+        let rests = self.rests_until.is_some_and(|until| began < until);
+        let Some(position) = self.wanted.filter(|_| !waits && !rests) else { return Ok(()) };
+        self.site.prepare()?;
+        if !self.marks.1.same_inode(self.site.directory.folder().identity()) {
+            self.marks = marks(&self.site, self.lifetime);
         }
-        self.directory.suspect(self.marks.take());
-        let passed = self.directory.pass(&mut self.uplink.supplier(position.index));
+        self.site.directory.suspect(self.marks.0.take());
+        let passed = self.site.directory.pass(&mut self.uplink.supplier(position.index));
         let now = clock::now();
         let rest = ((now - began) * REST_FACTOR).min(REST_MAX);
-        self.rests_until = matches!(passed, Err(MirrorFailure::Host(_) | MirrorFailure::Lacks(_)))
-            .then(|| now + rest);
-        passed.map(|changed| self.publish(position, changed))
+        let may_last = matches!(
+            passed,
+            Err(CopyFailure::Host(_) | CopyFailure::Full(_) | CopyFailure::Lacks(_))
+        );
+        self.rests_until = may_last.then(|| now + rest);
+        if let Err(CopyFailure::Occupied(first)) = &passed {
+            return Err(MirrorFailure::Final(CliError::Usage(format!(
+                "{} contains files that differ from the cluster's, such as '{first}', so nothing was changed. \
+                 Choose an empty directory, or pass --discard-local to move such files aside.",
+                shell_path(&self.site.path)
+            ))));
+        }
+        let published = passed.map(|changed| self.publish(position, changed));
+        self.site.directory.replaced().clear();
+        self.show();
+        Ok(published?)
     }
 
     /// Tells hooks, `wait` and the service manager that a tree is in place.
     fn publish(&mut self, position: TreePosition, paths: BTreeSet<RelPath>) {
-        let (tree, index) = (self.directory.wanted(), position.index);
+        let (tree, index) = (self.site.directory.wanted(), position.index);
         if self.placed.is_none() || !paths.is_empty() {
             log::info!("event=tree_written index={index} paths={}", paths.len());
         }
@@ -213,7 +328,7 @@ impl MirrorLoop {
             let entries = tree
                 .iter()
                 .map(|(path, it)| (path.clone(), it.body.clone(), it.attributes.clone()));
-            self.board.publish_tree(index, entries);
+            self.board.publish_tree(position, entries);
             self.notifier.ready(FOLLOWING);
         }
         self.placed = Some(position);
@@ -253,6 +368,8 @@ impl MirrorLoop {
             }
             facts.source = self.uplink.address().map(str::to_owned);
             facts.problem.clone_from(&self.problem);
+            facts.gaps = self.site.directory.rights().gaps();
+            facts.owners_by_number = self.uplink.mapping() == AccountMapping::ByNumber;
         });
     }
 }
@@ -260,9 +377,11 @@ impl MirrorLoop {
 /// What the service manager shows when all is well. `pickbox setup` waits for it.
 pub(crate) const FOLLOWING: &str = "follows the cluster";
 
-fn marks(directory: &MirroredDirectory, lifetime: Lifetime) -> LocalMarks {
-    match lifetime {
+fn marks(site: &MirrorSite, lifetime: Lifetime) -> (LocalMarks, Stat) {
+    let folder = site.directory.folder();
+    let marks = match lifetime {
         Lifetime::OneTree => LocalMarks::unwatched(),
-        Lifetime::UntilStopped => LocalMarks::watch(directory.folder()),
-    }
+        Lifetime::UntilStopped => LocalMarks::watch(folder),
+    };
+    (marks, *folder.identity())
 }

@@ -1,56 +1,44 @@
 //! `pickbox mirror`: keeps a directory equal to a directory of a cluster.
 //!
-//! The wanted [`tree`] is in memory. A step of the cluster ([`uplink`]) and a local event ([`watching`]) only mark paths
-//! as suspect. One pass ([`copy`]) examines those ([`survey`]), decides ([`plan`]), prepares all new entries
-//! ([`stage`]) and then renames them into place ([`place`]). At the start every path is suspect, which also repairs a
-//! crash.
+//! [`uplink`] brings the steps of the cluster, and [`watching`] the local events. [`follow`] hands both to the pass of
+//! [`pickbox_copies`], and [`local`] tells hooks what is in place.
 
-mod attributes;
-mod copy;
-mod databases;
 mod failure;
-mod fetch;
 mod follow;
 mod hook_list;
-mod ledger;
 mod local;
-mod place;
-mod plan;
+mod paths;
+mod patience;
 mod shared;
-mod similar;
-mod stage;
+mod site;
 mod state;
-mod survey;
-#[cfg(test)]
-mod tests;
-mod tree;
 mod uplink;
 mod watching;
-mod work_area;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::PoisonError;
 
 use argh::{ArgsInfo, FromArgs};
 use crossbeam_channel::{bounded, select};
 use log::LevelFilter;
-use pickbox_raft::terminal::shell_path;
+use pickbox_copies::OtherFiles;
 use pickbox_raft::token::TokenKind;
+use pickbox_store::owner::AccountMapping;
 
-use self::copy::{MirroredDirectory, OtherFiles};
 use self::follow::{Lifetime, MirrorLoop};
 use self::local::MirrorSocket;
 use self::shared::MirrorBoard;
+use self::site::MirrorSite;
 use self::state::MirrorStateDirectory;
 use self::uplink::Uplink;
-use crate::client::folder_around;
 use crate::commands::hooks::stop_signals;
 use crate::daemon::logging;
 use crate::daemon::threads::start_detached;
 use crate::exit::{CliError, Exit};
-use crate::settings::options::{default_state_dir, parse_node_id};
+use crate::settings::options::parse_node_id;
 
 pub(crate) use self::follow::FOLLOWING;
+pub(crate) use self::state::is_of_mirror;
 
 /// Keep a directory on this host equal to a directory of a cluster. A mirror only receives: local changes are moved
 /// aside and undone. It runs in the foreground; `pickbox setup` makes it a service.
@@ -82,7 +70,7 @@ pub(crate) struct MirrorArguments {
     #[argh(switch)]
     discard_local: bool,
 
-    /// bring the directory up to date once, and exit
+    /// bring the directory up to date once, and exit; the exit code is 0 only if a majority has confirmed the tree
     #[argh(switch)]
     once: bool,
 
@@ -97,8 +85,8 @@ pub(crate) fn run(arguments: &MirrorArguments) -> Result<Exit, CliError> {
                     root, or leave the flag out: the files then belong to the mirror's user.";
         return Err(CliError::Usage(text.to_owned()));
     }
-    let (path, state_path) = paths(arguments)?;
-    let known = state::load(&state_path)?;
+    let (path, state_path) = paths::find(&arguments.dir, arguments.state_dir.as_deref())?;
+    let mut known = state::load(&state_path)?;
     let token =
         arguments.token_file.as_deref().map_or(Ok(None), |file| state::token(file, &known))?;
     if token.as_ref().map_or(known.hello.is_none(), |token| token.kind() != TokenKind::Mirror) {
@@ -113,8 +101,8 @@ pub(crate) fn run(arguments: &MirrorArguments) -> Result<Exit, CliError> {
         )));
     }
     if known.hello.is_none() {
-        check_outside(&path)?;
-        check_outside(&state_path)?;
+        paths::check_outside(&path)?;
+        paths::check_outside(&state_path)?;
     }
     let name = match (&arguments.node_id, &known.hello) {
         (None, Some(hello)) => hello.name.clone(),
@@ -122,14 +110,24 @@ pub(crate) fn run(arguments: &MirrorArguments) -> Result<Exit, CliError> {
     };
     logging::start(arguments.log_level);
     let stop = stop_signals()?;
-    let uplink = Uplink::new(MirrorStateDirectory::lock(&state_path)?, known, token, name)?;
+    let state = MirrorStateDirectory::lock(&state_path)?;
     let other_files =
         if arguments.discard_local { OtherFiles::MoveAside } else { OtherFiles::Refuse };
-    let directory = MirroredDirectory::open(path.clone(), state_path.clone(), other_files)?;
-    let (board, placing) = (MirrorBoard::open(&state_path), directory.placing());
+    let mapping = AccountMapping::of(known.owners_by_number);
+    let open = || MirrorSite::open((path.clone(), state_path.clone()), mapping, other_files);
+    paths::check_links(&arguments.dir, &path, &known, || {
+        path.exists() && open().is_ok_and(|site| site.directory.is_taken_over())
+    })?;
+    let place = Some(path.to_string_lossy().into_owned());
+    if std::mem::replace(&mut known.place, place) != known.place && known.hello.is_some() {
+        state.store(&known).map_err(CliError::local("Cannot write to the state directory"))?;
+    }
+    let (uplink, site) = (Uplink::new(state, known, token, name)?, open()?);
+    let (board, placing) =
+        (MirrorBoard::open(&state_path, site.directory.replaced()), site.directory.placing());
     let _socket = MirrorSocket::open(&board, &path, &state_path)?;
     let lifetime = if arguments.once { Lifetime::OneTree } else { Lifetime::UntilStopped };
-    let mirror = MirrorLoop::new(directory, uplink, board, lifetime);
+    let mirror = MirrorLoop::new(site, uplink, board, lifetime);
     let ((_alive, running), (end, ended)) = (bounded(0), bounded(1));
     start_detached("mirror", move || drop(end.send(mirror.run(&running))))
         .map_err(CliError::local("Cannot start a thread"))?;
@@ -142,36 +140,4 @@ pub(crate) fn run(arguments: &MirrorArguments) -> Result<Exit, CliError> {
             Ok(if arguments.once { Exit::Failed } else { Exit::Ok })
         }
     }
-}
-
-/// The mirror's directory and its state directory.
-fn paths(arguments: &MirrorArguments) -> Result<(PathBuf, PathBuf), CliError> {
-    let resolved = |path: &Path| {
-        state::resolved(path).map_err(CliError::local(format!("Cannot use {}", shell_path(path))))
-    };
-    let path = resolved(&arguments.dir)?;
-    let state_path = match &arguments.state_dir {
-        Some(given) => resolved(given)?,
-        None if path.parent().is_none() => path.clone(),
-        None => resolved(&default_state_dir(&path)?)?,
-    };
-    if path.starts_with(&state_path) || state_path.starts_with(&path) {
-        return Err(CliError::Usage(format!(
-            "The directory {} and the state directory {} must not be inside each other. Choose another directory, \
-             or pass --state-dir.",
-            shell_path(&path),
-            shell_path(&state_path)
-        )));
-    }
-    Ok((path, state_path))
-}
-
-/// A member would send the mirror's files and key to its cluster, and another mirror would move them aside.
-fn check_outside(path: &Path) -> Result<(), CliError> {
-    let Some(folder) = folder_around(path) else { return Ok(()) };
-    Err(CliError::Usage(format!(
-        "{} is inside {}, which Pickbox already replicates. Choose a directory outside it.",
-        shell_path(path),
-        shell_path(&folder)
-    )))
 }

@@ -5,7 +5,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use pickbox_admin::Ticket;
+use pickbox_admin::{Code, Refusal, Ticket};
+use pickbox_copies::{ReplacedFiles, TreePosition};
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
 use pickbox_store::hook_status::HookStatus;
@@ -28,6 +29,12 @@ pub(crate) struct MirrorFacts {
     pub(crate) source: Option<String>,
     /// Why it does not follow the cluster, as a sentence without its end.
     pub(crate) problem: Option<String>,
+    /// The accounts that its files need and this host lacks, likewise.
+    pub(crate) gaps: Option<String>,
+    /// Whether it maps owners by number.
+    pub(crate) owners_by_number: bool,
+    /// The forced recoveries of the cluster before the tree that is in place.
+    pub(crate) recoveries: u64,
 }
 
 #[derive(Debug, Default)]
@@ -38,11 +45,15 @@ pub(super) struct BoardState {
     /// The requests that wait for the next tree.
     pub(super) parked: VecDeque<(ParkedRequest, Ticket)>,
     pub(super) hooks: HookList,
+    pub(super) replaced: ReplacedFiles,
 }
 
 impl BoardState {
     /// Answers the parked requests that need not wait any longer.
     pub(super) fn answer_parked(&mut self, now: Instant) {
+        if let Some(tree) = &mut self.tree {
+            tree.pins.expire(now);
+        }
         for (request, ticket) in std::mem::take(&mut self.parked) {
             match request.answer(self.tree.as_ref(), now) {
                 Some(answer) => ticket.answer(answer),
@@ -58,9 +69,13 @@ pub(crate) struct MirrorBoard(Arc<Mutex<BoardState>>);
 
 impl MirrorBoard {
     /// The board at the start of a run, with the hooks that the former run knew.
-    pub(super) fn open(state_dir: &Path) -> Self {
+    pub(super) fn open(state_dir: &Path, replaced: &ReplacedFiles) -> Self {
         let hooks = HookList::open(state_dir, clock::now());
-        Self(Arc::new(Mutex::new(BoardState { hooks, ..BoardState::default() })))
+        Self(Arc::new(Mutex::new(BoardState {
+            hooks,
+            replaced: replaced.clone(),
+            ..BoardState::default()
+        })))
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, BoardState> {
@@ -72,16 +87,22 @@ impl MirrorBoard {
         change(&mut self.state().facts);
     }
 
-    /// Says that the tree of `index` is in place, and has exactly these entries.
+    /// Says that the first tree of this run is in place, or the first of another cluster or epoch. The indices before it
+    /// mean nothing, so all who wait for one must begin again.
     pub(crate) fn publish_tree(
         &self,
-        index: Index,
+        position: TreePosition,
         entries: impl IntoIterator<Item = (RelPath, Body, Attributes)>,
     ) {
         let mut state = self.state();
-        match &mut state.tree {
-            Some(tree) => tree.replace(index, entries),
-            none => *none = Some(PlacedTree::new(index, entries)),
+        state.facts.recoveries = position.epoch.into();
+        if state.tree.replace(PlacedTree::new(position.index, entries)).is_some() {
+            for (_, ticket) in std::mem::take(&mut state.parked) {
+                ticket.answer(Err(Refusal::new(
+                    Code::Busy,
+                    "the cluster of this mirror was re-created: try again",
+                )));
+            }
         }
         state.answer_parked(clock::now());
     }
@@ -94,8 +115,8 @@ impl MirrorBoard {
         changes: impl IntoIterator<Item = (RelPath, Option<(Body, Attributes)>)>,
     ) {
         let mut state = self.state();
-        if let Some(tree) = &mut state.tree {
-            tree.step(index, changes);
+        if let BoardState { tree: Some(tree), replaced, .. } = &mut *state {
+            tree.step(index, changes, replaced);
         }
         state.answer_parked(clock::now());
     }

@@ -34,6 +34,12 @@ pub(super) struct KnownCluster {
     /// The public key of the last token that the mirror had while it was enrolled. That token never enrols it again, so
     /// a revocation holds even if the token has uses left.
     pub(super) spent_token: Option<[u8; 32]>,
+    /// Whether the latest node that said so maps owners by number.
+    #[serde(default)]
+    pub(super) owners_by_number: bool,
+    /// The path of the mirror's directory without symlinks, at its latest start.
+    #[serde(default)]
+    pub(super) place: Option<String>,
 }
 
 /// The state directory, locked until this is dropped.
@@ -78,7 +84,7 @@ impl MirrorStateDirectory {
     }
 
     pub(super) fn store(&self, known: &KnownCluster) -> io::Result<()> {
-        replace_file(&self.path.join(CLUSTER), &serde_json::to_vec(known)?).map(drop)
+        replace_file(&self.path.join(CLUSTER), &serde_json::to_vec(known)?)
     }
 }
 
@@ -97,6 +103,11 @@ pub(super) fn load(state: &Path) -> Result<KnownCluster, CliError> {
     }
 }
 
+/// Whether a mirror has enrolled with this state directory.
+pub(crate) fn is_of_mirror(state: &Path) -> bool {
+    state.join(CLUSTER).exists()
+}
+
 /// Reads the stored reports of hooks. A damaged file must not keep the mirror from starting.
 pub(super) fn load_hooks(state: &Path) -> Vec<HookStatus> {
     let read = fs::read(state.join(HOOKS)).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
@@ -109,7 +120,7 @@ pub(super) fn load_hooks(state: &Path) -> Vec<HookStatus> {
 }
 
 pub(super) fn store_hooks(state: &Path, hooks: &[&HookStatus]) -> io::Result<()> {
-    replace_file(&state.join(HOOKS), &serde_json::to_vec(hooks)?).map(drop)
+    replace_file(&state.join(HOOKS), &serde_json::to_vec(hooks)?)
 }
 
 /// Whether a directory is at this path, and no symlink to one.
@@ -173,8 +184,8 @@ fn create_public(path: &Path) -> io::Result<()> {
     })
 }
 
-/// Replaces a private file durably, and returns it open at its end.
-pub(super) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<File> {
+/// Replaces a private file durably.
+fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut unfinished = path.as_os_str().to_owned();
     unfinished.push(".tmp");
     let mut file =
@@ -182,6 +193,5 @@ pub(super) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<File> {
     file.write_all(bytes)?;
     file.sync_all()?;
     fs::rename(unfinished, path)?;
-    path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())?;
-    Ok(file)
+    path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }

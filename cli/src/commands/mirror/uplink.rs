@@ -1,22 +1,26 @@
 //! The mirror's connection to one node at a time: enrolment, the choice of a node, and the requests.
 
+use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
-use pickbox_admin::mirror::{Changed, Chunk, Client, FilePart, Hello, ListedEntry, NodeAddress};
+use pickbox_admin::mirror::{
+    Changed, Chunk, Client, Error, FeedRefusal, FilePart, Hello, ListedEntry, NodeAddress,
+    OrderQuery, OrderedChange, TopState,
+};
+use pickbox_copies::{CopyFailure, Feed, ListedPart, Supplier, TreePosition, WantedEntry};
+use pickbox_raft::core::ids::Fingerprint;
 use pickbox_raft::guest::{DialError, GuestKey, GuestStream, dial};
 use pickbox_raft::token::Token;
 use pickbox_raft::{clock, names};
 use pickbox_store::files::Index;
 use pickbox_store::mirrors::MirrorReport;
 use pickbox_store::name::RelPath;
+use pickbox_store::owner::AccountMapping;
 use pickbox_store::past::Depth;
 use pickbox_store::record::Body;
 
 use super::failure::MirrorFailure;
-use super::fetch::Supplier;
-use super::ledger::TreePosition;
 use super::state::{KnownCluster, MirrorStateDirectory};
-use super::tree::{ListedPart, WantedEntry};
 use crate::exit::CliError;
 
 /// How long a node may be silent during a transfer.
@@ -25,12 +29,18 @@ const TRANSFER_PATIENCE: Duration = Duration::from_secs(30);
 const NEXT_PATIENCE: Duration = Duration::from_secs(10);
 /// How often the list of nodes is read again.
 const HELLO_EVERY: Duration = Duration::from_secs(10);
+/// Of more changes in one step, the order is not asked for.
+const ORDERED_MAX: usize = 1_000_000;
 
 #[derive(Debug)]
 struct NodeConnection {
     client: Client<GuestStream>,
     address: String,
+    /// The keys that the node at that address may have.
+    keys: Vec<Fingerprint>,
     greeted: Instant,
+    /// Whether the node knows the requests that came after 0.3.0.
+    is_introduced: bool,
 }
 
 #[derive(Debug)]
@@ -45,6 +55,8 @@ pub(super) struct Uplink {
     last_address: String,
     /// Counts the attempts, and so chooses the next node.
     turn: usize,
+    /// Tells this process from one on another host that has the same key.
+    run: u64,
 }
 
 impl Uplink {
@@ -66,11 +78,17 @@ impl Uplink {
             connection: None,
             last_address: String::new(),
             turn,
+            run: RandomState::new().hash_one(clock::wall()),
         })
     }
 
     pub(super) fn hello(&self) -> Option<&Hello> {
         self.known.hello.as_ref()
+    }
+
+    /// How the latest node that said so maps accounts.
+    pub(super) fn mapping(&self) -> AccountMapping {
+        AccountMapping::of(self.known.owners_by_number)
     }
 
     /// The address of the node that is connected.
@@ -92,13 +110,11 @@ impl Uplink {
         (have, floor): (Option<TreePosition>, Option<TreePosition>),
         report: &MirrorReport,
     ) -> Result<(TreePosition, Vec<ListedPart>), MirrorFailure> {
-        if self.connection.as_ref().is_none_or(|it| clock::now() >= it.greeted + HELLO_EVERY) {
-            self.greet()?;
-        }
+        self.greet_if_due()?;
         let (Some(hello), Some(NodeConnection { client, .. })) =
             (&self.known.hello, &mut self.connection)
         else {
-            return Err(offline());
+            return Err(offline().into());
         };
         let at = |index| TreePosition { cluster: hello.cluster, epoch: hello.epoch, index };
         let have = have.filter(|have| *have == at(have.index)).map(|have| have.index);
@@ -107,7 +123,7 @@ impl Uplink {
         client.stream().set_timeout(TRANSFER_PATIENCE)?;
         let position = at(step.index);
         if floor.is_some_and(|floor| position.is_before(floor)) {
-            return Err(MirrorFailure::Node("the node is behind this mirror".to_owned()));
+            return Err(MirrorFailure::of_node("the node is behind this mirror"));
         }
         let paths = match step.changed {
             Changed::Paths(paths) if have.is_some() => paths,
@@ -124,6 +140,56 @@ impl Uplink {
             parts.push(ListedPart { path, depth, entries: entries.collect() });
         }
         Ok((position, parts))
+    }
+
+    fn greet_if_due(&mut self) -> Result<(), MirrorFailure> {
+        let is_due =
+            self.connection.as_ref().is_none_or(|it| clock::now() >= it.greeted + HELLO_EVERY);
+        if is_due { self.greet() } else { Ok(()) }
+    }
+
+    /// The client, unless its node runs 0.3.0.
+    fn introduced(&mut self) -> Option<&mut Client<GuestStream>> {
+        self.connection.as_mut().filter(|it| it.is_introduced).map(|it| &mut it.client)
+    }
+
+    /// Succeeds if the next tree has all that is committed now.
+    pub(super) fn confirm(&mut self) -> Result<(), MirrorFailure> {
+        self.greet_if_due()?;
+        let Some(client) = self.introduced() else {
+            log::warn!(
+                "event=not_confirmed why=\"the node runs an earlier version, which cannot say whether its tree is the newest\""
+            );
+            return Ok(());
+        };
+        client.stream().set_timeout(TRANSFER_PATIENCE)?;
+        Ok(client.confirm()?)
+    }
+
+    /// Why the cluster has no directory for this mirror in a tree.
+    pub(super) fn absent_top(&mut self, index: Index) -> Result<TopState, MirrorFailure> {
+        Ok(self.introduced().map_or(Ok(TopState::Deleted), |client| client.top(index))?)
+    }
+
+    /// The changes between two trees, in their order. There are none if the node does not know them.
+    pub(super) fn changes(
+        &mut self,
+        since: Index,
+        until: Index,
+    ) -> Result<Vec<OrderedChange>, MirrorFailure> {
+        let (mut all, mut query) = (Vec::new(), OrderQuery { since, until, after: None });
+        while let Some(client) = self.introduced().filter(|_| all.len() < ORDERED_MAX) {
+            let page = match client.changes(query) {
+                Err(Error::Refused(FeedRefusal::TooEarly)) => break,
+                page => page?,
+            };
+            all.extend(page.changes);
+            query.after = page.next;
+            if query.after.is_none() {
+                return Ok(all);
+            }
+        }
+        Ok(Vec::new())
     }
 
     /// Sends a last report. It is only for `status`, so a failure does not matter.
@@ -149,9 +215,7 @@ impl Uplink {
         let mut hello = connection.client.hello()?;
         let former = self.hello().filter(|former| former.cluster == hello.cluster);
         if former.is_some_and(|former| hello.epoch < former.epoch) {
-            return Err(MirrorFailure::Node(
-                "the node has missed a recovery of the cluster".to_owned(),
-            ));
+            return Err(MirrorFailure::of_node("the node has missed a recovery of the cluster"));
         }
         if let Some(former) = former.filter(|_| hello.nodes.is_empty()) {
             hello.nodes.clone_from(&former.nodes);
@@ -171,13 +235,38 @@ impl Uplink {
             );
         }
         let spent_token = self.token.as_ref().map(Token::public_key).or(self.known.spent_token);
-        let known = KnownCluster { hello: Some(hello), spent_token };
+        let owners_by_number = if is_new { self.introduce(&mut connection)? } else { None };
+        let owners_by_number = owners_by_number.unwrap_or(self.known.owners_by_number);
+        let known = KnownCluster {
+            hello: Some(hello),
+            spent_token,
+            owners_by_number,
+            ..self.known.clone()
+        };
         if known != self.known {
             self.state.store(&known)?;
             self.known = known;
         }
         self.connection = Some(NodeConnection { greeted: clock::now(), ..connection });
         Ok(())
+    }
+
+    /// Returns whether the node maps owners by number. A node of 0.3.0 does not say, and ends the connection.
+    fn introduce(&self, connection: &mut NodeConnection) -> Result<Option<bool>, MirrorFailure> {
+        match connection.client.introduce(self.run) {
+            Err(Error::Refused(FeedRefusal::Invalid)) => {
+                let NodeConnection { address, keys, .. } = &*connection;
+                let failed =
+                    |error| MirrorFailure::of_node(format!("cannot connect to {address}: {error}"));
+                connection.client =
+                    Client::new(dial(address, &self.key, keys, None).map_err(failed)?);
+                Ok(None)
+            }
+            answer => {
+                connection.is_introduced = true;
+                Ok(Some(answer?))
+            }
+        }
     }
 
     /// The token, unless the mirror has had it before.
@@ -198,7 +287,9 @@ impl Uplink {
         nodes.extend(of_token.filter(|node| !nodes.contains(node)));
         self.turn = self.turn.wrapping_add(1);
         let chosen = self.turn.checked_rem(nodes.len()).unwrap_or(0);
-        let Some(NodeAddress { address, key }) = nodes.get(chosen) else { return Err(offline()) };
+        let Some(NodeAddress { address, key }) = nodes.get(chosen) else {
+            return Err(offline().into());
+        };
         // Nodes may have swapped their addresses.
         let others =
             nodes.iter().take(listed_count).map(|node| node.key).filter(|other| other != key);
@@ -215,7 +306,9 @@ impl Uplink {
                 Ok(NodeConnection {
                     client: Client::new(stream),
                     address: address.clone(),
+                    keys,
                     greeted: clock::now(),
+                    is_introduced: false,
                 })
             }
             Err(DialError::Refused(_)) if is_listed && new_token.is_some() => {
@@ -231,13 +324,15 @@ impl Uplink {
                     reason.trim_end_matches('.')
                 ))))
             }
-            Err(error) => Err(MirrorFailure::Node(format!("cannot connect to {address}: {error}"))),
+            Err(error) => {
+                Err(MirrorFailure::of_node(format!("cannot connect to {address}: {error}")))
+            }
         }
     }
 }
 
-fn offline() -> MirrorFailure {
-    MirrorFailure::Node("no node is connected".to_owned())
+fn offline() -> CopyFailure {
+    CopyFailure::Node("no node is connected".to_owned())
 }
 
 struct NodeSupplier<'a> {
@@ -245,12 +340,12 @@ struct NodeSupplier<'a> {
     index: Index,
 }
 
-impl Supplier for NodeSupplier<'_> {
-    fn chunks(&mut self, path: &RelPath) -> Result<Vec<Chunk>, MirrorFailure> {
+impl Feed for NodeSupplier<'_> {
+    fn chunks(&mut self, path: &RelPath) -> Result<Vec<Chunk>, CopyFailure> {
         Ok(self.client.as_mut().ok_or_else(offline)?.chunks(path, self.index)?)
     }
 
-    fn read(&mut self, parts: &[FilePart]) -> Result<Vec<Vec<u8>>, MirrorFailure> {
+    fn read(&mut self, parts: &[FilePart]) -> Result<Vec<Vec<u8>>, CopyFailure> {
         let bytes: u64 = parts.iter().map(|part| u64::from(part.len)).sum();
         let read = self.client.as_mut().ok_or_else(offline)?.read(self.index, parts)?;
         log::debug!("event=fetched parts={} bytes={bytes}", parts.len());

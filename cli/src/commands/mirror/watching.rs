@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::bounded;
+use pickbox_copies::Suspects;
 use pickbox_raft::clock;
 use pickbox_store::folder::Folder;
 use pickbox_store::name::RelPath;
@@ -11,7 +12,6 @@ use pickbox_store::observation::Sighting;
 use pickbox_store::past::Depth;
 use pickbox_watch::{Ask, Handle, Watch, WatchOptions};
 
-use super::tree::Suspects;
 use crate::daemon::threads::ThreadGroup;
 use crate::exit::AnyError;
 

@@ -10,6 +10,5 @@ mod view;
 
 pub(crate) use self::log::{LogArguments, log};
 pub(crate) use diff::{DiffArguments, diff, hunks};
-pub(crate) use export::{ExportArguments, export, write_tree};
+pub(crate) use export::{ExportArguments, LocalCopies, export};
 pub(crate) use look::{PastFile, list_at, stat_at};
-pub(crate) use view::PastView;

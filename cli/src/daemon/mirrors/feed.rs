@@ -24,7 +24,7 @@ pub(crate) use self::border::Guest;
 use self::journal::Journal;
 use self::reading::FeedReader;
 use self::session::FeedSession;
-use self::source::{FeedSource, Pulse};
+use self::source::{FeedSource, Pulse, Question, ask};
 
 /// What the connections of all mirrors share.
 #[derive(Debug)]
@@ -32,19 +32,26 @@ pub(crate) struct Feed {
     source: Box<dyn FeedSource>,
     journal: Journal,
     caches: reading::Caches,
+    owners_by_number: bool,
 }
 
 impl Feed {
     /// A feed from this engine. It asks nothing until a mirror does.
-    pub(crate) fn new(engine: Sender<ports::Request>) -> Self {
-        Self::from_source(Box::new(engine))
+    pub(crate) fn new(engine: Sender<ports::Request>, owners_by_number: bool) -> Self {
+        Self { owners_by_number, ..Self::from_source(Box::new(engine)) }
     }
 
     fn from_source(source: Box<dyn FeedSource>) -> Self {
-        Self { source, journal: Journal::default(), caches: reading::Caches::default() }
+        Self {
+            source,
+            journal: Journal::default(),
+            caches: reading::Caches::default(),
+            owners_by_number: false,
+        }
     }
 
-    /// Answers the requests of an admitted mirror until it closes the connection.
+    /// Answers the requests of an admitted mirror until it closes the connection. `on_report` also gets the number of
+    /// its run.
     ///
     /// # Errors
     /// When the connection fails, or the mirror sends anything but a request.
@@ -53,7 +60,7 @@ impl Feed {
         stream: &mut (impl Read + Write),
         guest: Guest<'_>,
         mut hello: impl FnMut() -> Option<Hello>,
-        mut on_report: impl FnMut(MirrorReport),
+        mut on_report: impl FnMut((MirrorReport, Option<u64>)),
     ) -> io::Result<()> {
         let mut session = FeedSession::new(guest, FeedReader::new(&*self.source, &self.caches));
         loop {
@@ -70,7 +77,7 @@ impl Feed {
             let response = match request {
                 FeedRequest::Hello => hello().map(Response::Hello).ok_or(FeedRefusal::Busy),
                 FeedRequest::Next { have, report } => {
-                    on_report(report.bounded());
+                    on_report((report.bounded(), session.run()));
                     self.caches.expire();
                     session.next(&self.journal, &*self.source, have).map(Response::Step)
                 }
@@ -80,6 +87,19 @@ impl Feed {
                 }
                 FeedRequest::Read { index, parts } => {
                     session.read(index, &parts, pulse).map(Response::Bytes)
+                }
+                FeedRequest::Introduce { run } => {
+                    session.introduce(run);
+                    Ok(Response::Introduction { owners_by_number: self.owners_by_number })
+                }
+                FeedRequest::Changes(query) => session.changes(query, pulse).map(Response::Changes),
+                FeedRequest::Top(index) => session.top(index, pulse).map(Response::Top),
+                FeedRequest::Confirm => {
+                    let answer =
+                        ask(&*self.source, Question::Newest(ports::Freshness::Fresh), || {
+                            pulse.beat()
+                        });
+                    answer.map(|_| Response::Confirmed).map_err(|_| FeedRefusal::Behind)
                 }
             };
             frame::write_response(stream, &response.unwrap_or_else(Response::Refused))?;

@@ -43,9 +43,10 @@ impl MirrorService {
         door: GuestDoor,
         list: MirrorList,
         log: pickbox_raft::Handle,
-        epoch: Epoch,
+        (epoch, owners_by_number): (Epoch, bool),
     ) -> Arc<Self> {
-        let (register, feed) = (Arc::new(Register::new(door.clone())), Feed::new(list.0.clone()));
+        let (register, feed) =
+            (Arc::new(Register::new(door.clone())), Feed::new(list.0.clone(), owners_by_number));
         Arc::new(Self { door, register, list, log, epoch, feed })
     }
 
@@ -148,7 +149,7 @@ impl MirrorService {
         log::debug!("event=mirror_connected name={} peer={peer}", mirror.name);
         let ended = self.serve(guest, &mirror);
         if seat.is_current() {
-            self.report(&mirror, None);
+            self.report(&mirror, None, None);
         }
         log::debug!("event=mirror_left name={} result=\"{ended:?}\"", mirror.name);
     }
@@ -160,12 +161,12 @@ impl MirrorService {
             &mut stream,
             feed::Guest { directory: &mirror.directory, enrolled: mirror.enrolled },
             || self.hello(mirror),
-            |report| self.report(mirror, Some(report)),
+            |(report, run)| self.report(mirror, Some(report), run),
         )
     }
 
-    fn report(&self, mirror: &Mirror, report: Option<MirrorReport>) {
-        let query = MirrorQuery::Report(mirror.key, report.map(Box::new));
+    fn report(&self, mirror: &Mirror, report: Option<MirrorReport>, run: Option<u64>) {
+        let query = MirrorQuery::Report(mirror.key, report.map(Box::new), run);
         self.list.send(query, Freshness::Local, drop);
     }
 

@@ -253,6 +253,12 @@ impl SimulatedHandle {
         volume.rename(self.name(from), dir.name(to), how)
     }
 
+    pub(crate) fn link_at(&self, from: &[u8], dir: &Self, to: &[u8]) -> Result<()> {
+        let mut volume = dir.call("linkat", to)?;
+        let id = volume.entry(self.at.id, from)?.id;
+        volume.link(id, dir.name(to))
+    }
+
     pub(crate) fn unlink_at(&self, name: &[u8]) -> Result<()> {
         self.call("unlinkat", name)?.unlink(self.name(name))
     }

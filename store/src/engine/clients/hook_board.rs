@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
+use crate::engine::clients::mirror_board::advanced;
 use crate::engine::clients::recent_changes::RecentChanges;
 use crate::hook_status::{
     FAILURE_BYTES_MAX, HOOKS_MAX, HookState, HookStatus, REPORT_EVERY_MS, SILENT_MS,
 };
+use crate::name::RelPath;
 use crate::why::cut_to;
 
 #[derive(Debug)]
@@ -121,18 +123,31 @@ impl HookBoard {
         expects_reports.then_some(self.now_ms + REPORT_EVERY_MS)
     }
 
-    /// The hooks as clients and other nodes see them.
-    pub(super) fn statuses(&self, changes: &RecentChanges, applied: LogIndex) -> Vec<HookStatus> {
+    /// The hooks as clients and other nodes see them. Any change may concern a path that `has_link` on its way.
+    pub(super) fn statuses(
+        &self,
+        changes: &RecentChanges,
+        applied: LogIndex,
+        has_link: impl Fn(&RelPath) -> bool,
+    ) -> Vec<HookStatus> {
         let shown = |hook: &KnownHook| {
+            let is_indirect = hook.status.path.as_ref().is_some_and(&has_link);
+            let advance = |index| {
+                if is_indirect {
+                    advanced(&RelPath::root(), index, changes, applied)
+                } else {
+                    hook.advanced(index, changes, applied)
+                }
+            };
             let mut status = hook.status.clone();
             if hook.until_ms.is_none() {
                 status.state = HookState::Stopped;
             }
             if status.done_index > 0 {
-                status.done_index = hook.advanced(status.done_index, changes, applied);
+                status.done_index = advance(status.done_index);
             }
             if let Some(failure) = &mut status.failure {
-                failure.index = hook.advanced(failure.index, changes, applied);
+                failure.index = advance(failure.index);
             }
             status
         };
@@ -172,7 +187,7 @@ mod tests {
 
     fn states(board: &mut HookBoard, now_ms: u64) -> Vec<HookState> {
         board.pass_time(now_ms);
-        let statuses = board.statuses(&RecentChanges::default(), LogIndex::ZERO);
+        let statuses = board.statuses(&RecentChanges::default(), LogIndex::ZERO, |_| false);
         statuses.iter().map(|status| status.state).collect()
     }
 
@@ -248,7 +263,7 @@ mod tests {
                 Some(_) if done < floor => done,
                 Some(next) => next - 1,
             };
-            let shown = board.statuses(&changes, LogIndex::new(applied));
+            let shown = board.statuses(&changes, LogIndex::new(applied), |_| false);
             let failure = shown[0].failure.as_ref().unwrap();
             prop_assert_eq!((shown[0].done_index, failure.index, shown[1].done_index), (wanted, wanted, 0));
         }

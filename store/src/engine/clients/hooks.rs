@@ -6,6 +6,8 @@ use crate::engine::fatal::Fatal;
 use crate::engine::ports::Answer;
 use crate::engine::state::Engine;
 use crate::hook_status::HookStatus;
+use crate::name::RelPath;
+use crate::record::{Body, FileId};
 
 /// The file of the state directory with the hooks that are not transient.
 const HOOKS_FILE: &str = "hook-reports";
@@ -36,7 +38,20 @@ impl Engine {
 
     pub(super) fn hook_statuses(&mut self) -> Vec<HookStatus> {
         self.clients.hooks.pass_time(self.clock.now_ms);
-        self.clients.hooks.statuses(&self.clients.changes, self.index.position().index)
+        let has_link = |path: &RelPath| self.has_link_on_way(path).unwrap_or(true);
+        self.clients.hooks.statuses(&self.clients.changes, self.index.position().index, has_link)
+    }
+
+    fn has_link_on_way(&self, path: &RelPath) -> Result<bool, Fatal> {
+        let mut at = FileId::ROOT;
+        for name in path.names() {
+            let Some(id) = self.index.lookup(at, &name)? else { break };
+            if self.index.record(id)?.is_some_and(|it| matches!(it.body, Body::Symlink { .. })) {
+                return Ok(true);
+            }
+            at = id;
+        }
+        Ok(false)
     }
 
     /// Writes the hooks if that is needed. After a failure, the next report tries again.

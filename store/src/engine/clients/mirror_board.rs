@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::engine::clients::recent_changes::RecentChanges;
 use crate::hook_status::HookStatus;
-use crate::mirror_contact::{self, MirrorContact};
+use crate::mirror_contact::{self, MirrorContact, MirrorRun, RUNS_MAX};
 use crate::mirror_status::{self, MirrorHooks, MirrorStatus};
 use crate::mirrors::{Mirror, MirrorReport, MirrorSet};
 use crate::name::RelPath;
@@ -30,8 +30,20 @@ struct Heard {
     is_connected: bool,
 }
 
+/// When one process of a mirror has reported.
+#[derive(Clone, Copy, Debug)]
+struct KnownRun {
+    id: u64,
+    first_ms: u64,
+    /// The report before the latest. That one may have waited in a socket while this node stood still.
+    certain_ms: u64,
+    latest_ms: u64,
+}
+
 #[derive(Debug, Default)]
 struct KnownMirror {
+    /// Its latest runs, the one that has reported last at the end.
+    runs: Vec<KnownRun>,
     /// Its latest report in this run.
     heard: Option<Heard>,
     /// Whether it has reported in any run.
@@ -74,7 +86,12 @@ fn id_of(mirror: &Mirror) -> MirrorId {
 
 /// The last entry at which a directory is still as it was at `index`. A mirror hears of other entries only now and
 /// then.
-fn advanced(path: &RelPath, index: u64, changes: &RecentChanges, applied: LogIndex) -> u64 {
+pub(super) fn advanced(
+    path: &RelPath,
+    index: u64,
+    changes: &RecentChanges,
+    applied: LogIndex,
+) -> u64 {
     if index == 0 || index < changes.floor.get() {
         return index;
     }
@@ -110,10 +127,21 @@ impl MirrorBoard {
                 failing_hooks: hooks.into_iter().filter(HookStatus::is_failing).collect(),
                 is_connected: true,
             });
-            *known = KnownMirror { heard, has_reported: true, at_ms: now_ms, earlier_ms: 0 };
+            let runs = std::mem::take(&mut known.runs);
+            *known = KnownMirror { runs, heard, has_reported: true, at_ms: now_ms, earlier_ms: 0 };
         } else if let Some(heard) = &mut known.heard {
             heard.is_connected = false;
         }
+    }
+
+    /// Notes that this process of a mirror has reported.
+    pub(super) fn note_run(&mut self, mirror: &Mirror, id: u64, now_ms: u64) {
+        let runs = &mut self.known.entry(id_of(mirror)).or_default().runs;
+        let known = runs.iter().position(|run| run.id == id).map(|at| runs.remove(at));
+        let (first_ms, certain_ms) =
+            known.map_or((now_ms, now_ms), |run| (run.first_ms, run.latest_ms));
+        runs.push(KnownRun { id, first_ms, certain_ms, latest_ms: now_ms });
+        runs.drain(..runs.len().saturating_sub(RUNS_MAX));
     }
 
     /// Follows the list as of the entry `applied`. A former run may have known mirrors of later entries.
@@ -148,8 +176,14 @@ impl MirrorBoard {
 
     /// The latest contact with each mirror.
     pub(super) fn contacts(&self, now_ms: u64) -> Vec<MirrorContact> {
+        let run = |run: &KnownRun| MirrorRun {
+            id: run.id,
+            first_ms_ago: now_ms.saturating_sub(run.first_ms),
+            last_ms_ago: now_ms.saturating_sub(run.certain_ms),
+        };
         let contact = |((_, name), known): (&MirrorId, &KnownMirror)| MirrorContact {
             name: name.clone(),
+            runs: known.runs.iter().map(run).collect(),
             has_reported: known.has_reported,
             ms_ago: known.ms_ago(now_ms),
             failing_hooks: known.heard.iter().flat_map(|it| it.failing_hooks.clone()).collect(),

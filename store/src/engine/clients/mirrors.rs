@@ -52,9 +52,12 @@ impl Engine {
                 self.clients.mirror_follower = Some(request);
             }
             MirrorQuery::Follow(_) => (request.reply)(self.mirror_list()),
-            MirrorQuery::Report(key, report) => {
+            MirrorQuery::Report(key, report, run) => {
                 if let Some(mirror) = self.index.mirrors().with_key(key) {
                     let report = report.map(|report| report.bounded());
+                    if let Some(run) = run {
+                        self.clients.mirrors.note_run(mirror, run, self.clock.now_ms);
+                    }
                     self.clients.mirrors.note(mirror, report, self.clock.now_ms);
                 }
                 (request.reply)(self.mirror_list());

@@ -5,13 +5,12 @@
 //! upgrade from 0.2.0, to find the lists that are too long for the log, and once at [`Level::RULES`]: since then the log
 //! also has the rights of the owning group that the mask hides, and lists that have a mask but name nobody.
 
-use crate::access_list::{AccessList, Lists, Principal, RIGHTS};
+use crate::access_list::{AccessList, Lists, Principal};
 use crate::agreed::level::Level;
 use crate::engine::disk::access_list_scan::{AccessListScan, ScanReason};
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::folder::{AccountUnknown, ReplicatedAttributes, UserAttributes};
-use crate::owner::AccountKind;
 use crate::placed::{LocalId, Seen};
 use crate::xattr::Xattrs;
 
@@ -77,18 +76,6 @@ impl Engine {
         })
     }
 
-    /// Succeeds if [`Self::in_words`] needs no placeholder.
-    pub(super) fn require_names(&mut self, lists: &Lists<u32>) -> Result<(), AccountUnknown> {
-        let accounts = &mut self.disk.owners.accounts;
-        translated(lists, |kind, id| accounts.principal(kind, *id).map(Some)).map(drop)
-    }
-
-    /// Lists with the numbers of this host, without accounts that it does not have.
-    pub(super) fn in_numbers(&mut self, xattrs: &Xattrs) -> Result<Lists<u32>, AccountUnknown> {
-        let accounts = &mut self.disk.owners.accounts;
-        translated(&xattrs.lists(), |kind, who| accounts.id_of(kind, who))
-    }
-
     /// The lists to set on this disk; `None` if its lists are to stay.
     pub(super) fn lists_here(
         &mut self,
@@ -99,24 +86,10 @@ impl Engine {
         if !self.has_lists() || is_unread && !wanted.has_lists() {
             return Ok(None);
         }
-        let lists = self.in_numbers(wanted)?;
+        let lists = self.disk.owners.accounts.lists(wanted)?;
         // They are read back once they are set.
-        self.require_names(&lists)?;
+        self.disk.owners.accounts.require_names(&lists)?;
         Ok(Some(lists))
-    }
-
-    /// The mode without the rights that others would gain here because this host does not know a group that a list
-    /// restricts, or the list itself.
-    pub(super) fn mode_here(&mut self, mode: u16, wanted: &Xattrs) -> u16 {
-        if wanted.has_long_lists() {
-            return mode & !0o077;
-        }
-        let Some(list) = wanted.lists().access else { return mode };
-        let accounts = &mut self.disk.owners.accounts;
-        let is_unknown = |kind, who: &Principal| {
-            kind == AccountKind::Group && !matches!(accounts.id_of(kind, who), Ok(Some(_)))
-        };
-        mode & !RIGHTS | list.bounds(mode & RIGHTS, is_unknown)
     }
 
     /// The attributes as they are read back from this disk once they are set.
@@ -189,19 +162,4 @@ fn fitted(
     let (xattrs, left_out) = attached.xattrs.with_lists(lists);
     let group = if xattrs.has_long_lists() { Some(0) } else { attached.group };
     (ReplicatedAttributes { xattrs, group }, left_out)
-}
-
-/// Translates lists. It goes on after a look-up without an answer, so that the others run meanwhile.
-fn translated<P: Ord, Q: Ord>(
-    lists: &Lists<P>,
-    mut translate: impl FnMut(AccountKind, &P) -> Result<Option<Q>, AccountUnknown>,
-) -> Result<Lists<Q>, AccountUnknown> {
-    let mut first_unknown = None;
-    let lists = lists.called(|kind, who| {
-        translate(kind, who).unwrap_or_else(|unknown| {
-            first_unknown.get_or_insert(unknown);
-            None
-        })
-    });
-    first_unknown.map_or(Ok(lists), Err)
 }

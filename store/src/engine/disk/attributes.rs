@@ -25,7 +25,8 @@ impl Engine {
     ) -> Result<Properties, AccountUnknown> {
         let Attributes { mode, mtime, owner, xattrs } = attributes;
         let lists = self.lists_here(xattrs)?;
-        let mode = if lists.is_some() { self.mode_here(*mode, xattrs) } else { *mode };
+        let mode =
+            if lists.is_some() { self.disk.owners.accounts.mode(*mode, xattrs) } else { *mode };
         let (mode, owner) = match owner {
             Some(owner) if self.disk.owners.rule == OwnerRule::Own => {
                 (self.mode_without_owner(mode, owner)?, None)

@@ -53,8 +53,8 @@ impl Engine {
         else {
             return Ok(named);
         };
-        self.require_names(&found.lists)?;
-        self.in_numbers(&seen.attributes().xattrs)?;
+        self.disk.owners.accounts.require_names(&found.lists)?;
+        self.disk.owners.accounts.lists(&seen.attributes().xattrs)?;
         let read = self.read_attributes(at, &seen.stat, Some(seen));
         Ok(named.with(read.ok().map(|read| read.attached)))
     }

@@ -310,7 +310,7 @@ impl Fleet {
             brake: crate::brake::BrakeRule::default(),
             existing_files: host.existing_files,
             owners: host.owner_rule,
-            accounts: Accounts::default(),
+            accounts: Accounts::of_host(crate::owner::AccountMapping::ByName),
             newest: host.newest,
         };
         let mut engine = Engine::open(options, index)?;

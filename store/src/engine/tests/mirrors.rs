@@ -79,7 +79,7 @@ fn only_changes_of_its_directory_put_a_mirror_behind() {
     enrol(&mut fleet);
     let placed_index = fleet.hosts[0].engine().index.position().index;
     let report = Box::new(MirrorReport { placed_index, ..MirrorReport::default() });
-    fleet.ask(0, Query::Mirrors(MirrorQuery::Report(KEY, Some(report))));
+    fleet.ask(0, Query::Mirrors(MirrorQuery::Report(KEY, Some(report), None)));
     let is_current = |fleet: &mut Fleet| {
         let status = fleet.hosts[0].engine().store_status().unwrap();
         status.mirrors[0].placed_index == status.applied.get()
@@ -92,7 +92,7 @@ fn only_changes_of_its_directory_put_a_mirror_behind() {
 
 fn report(fleet: &mut Fleet, problem: Option<&str>) {
     let report = MirrorReport { problem: problem.map(str::to_owned), ..MirrorReport::default() };
-    fleet.ask(0, Query::Mirrors(MirrorQuery::Report(KEY, Some(Box::new(report)))));
+    fleet.ask(0, Query::Mirrors(MirrorQuery::Report(KEY, Some(Box::new(report)), None)));
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_restart_neither_hides_the_absence_of_a_mirror_nor_invents_one() {
         fleet.hosts[0].engine().clock.ahead = -2 * HOUR_MS.cast_signed();
         report(&mut fleet, None);
         if has_left {
-            fleet.ask(0, Query::Mirrors(MirrorQuery::Report(KEY, None)));
+            fleet.ask(0, Query::Mirrors(MirrorQuery::Report(KEY, None, None)));
         }
         fleet.pass(0, 2_000);
         fleet.kill(0);

@@ -86,7 +86,7 @@ impl World {
         self.come_to_rest()
     }
 
-    fn in_session(
+    pub(super) fn in_session(
         &mut self,
         at: usize,
         is_disturbed: bool,
@@ -182,7 +182,7 @@ impl Session<'_> {
         Ok(bytes)
     }
 
-    fn content(&mut self, content: ContentId, size: u64) -> Result<Vec<u8>, Ended> {
+    pub(super) fn content(&mut self, content: ContentId, size: u64) -> Result<Vec<u8>, Ended> {
         let mut data = Vec::new();
         while let Some(offset) = u64::try_from(data.len()).ok().filter(|offset| *offset < size) {
             match self.call(FileQuery::Past(PastQuery::Content { content, size, offset }))? {

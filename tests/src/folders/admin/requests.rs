@@ -102,7 +102,7 @@ requests! {
         NotDrawn("it only stores the report of a hook runner, and no runner is simulated");
     Query::ClearHook(_), "clear hook" => NotDrawn("it only removes such a report");
     Query::Mirrors(_), "mirrors" =>
-        NotDrawn("it changes a list and no folder, and no mirror is simulated");
+        NotDrawn("it changes a list and no folder");
 }
 
 /// The names of the requests that are drawn.

@@ -5,6 +5,7 @@
 
 mod node;
 mod parked;
+mod pins;
 mod status;
 mod tree;
 

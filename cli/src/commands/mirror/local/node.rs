@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use pickbox_admin::node::Scope;
 use pickbox_admin::{Code, Node, Refusal, Reply, Request, Ticket};
+use pickbox_copies::ReplacedFiles;
 use pickbox_raft::clock;
 use pickbox_store::files::{FileAnswer, FileQuery, FileRefusal, Index};
 use pickbox_store::name::RelPath;
-use pickbox_store::past::{At, Depth, Moment, PastAnswer, PastQuery, TreeQuery};
+use pickbox_store::past::{At, CONTENT_PIECE_BYTES, Depth, Moment, PastAnswer, PastQuery};
 use pickbox_store::record::Body;
 
 use super::parked::{Awaited, ParkedRequest};
@@ -70,7 +71,8 @@ impl MirrorNode {
             }
             Request::File(query, _) => {
                 let starting = || Refusal::new(Code::Starting, "the mirror has no whole tree yet");
-                read(state.tree.as_ref().ok_or_else(starting)?, query).map(Reply::File)
+                read((state.tree.as_mut().ok_or_else(starting)?, &state.replaced), query, now)
+                    .map(Reply::File)
             }
             Request::Wait { .. } => Err(Refusal::new(
                 Code::Unsupported,
@@ -92,7 +94,11 @@ fn moved_on() -> Refusal {
     Refusal::new(Code::Busy, "the files of the mirror have changed meanwhile: try again")
 }
 
-fn read(tree: &PlacedTree, query: FileQuery) -> Result<FileAnswer, Refusal> {
+fn read(
+    (tree, replaced): (&mut PlacedTree, &ReplacedFiles),
+    query: FileQuery,
+    now: Instant,
+) -> Result<FileAnswer, Refusal> {
     let at = tree.index();
     let moment = |index| Moment { index, wall_ms: 0, exact_since: index, exact_since_ms: 0 };
     Ok(match query {
@@ -113,14 +119,18 @@ fn read(tree: &PlacedTree, query: FileQuery) -> Result<FileAnswer, Refusal> {
         FileQuery::Past(PastQuery::Moment(At::Index(index))) if index <= at => {
             FileAnswer::Past(PastAnswer::Moment(moment(index)))
         }
-        FileQuery::Past(PastQuery::Tree(TreeQuery { path, index, depth, after })) => {
-            if !tree.is_as_at(&path, index) {
-                return Err(moved_on());
-            }
-            FileAnswer::Past(PastAnswer::Tree(tree.page(&path, depth, after.as_ref())))
+        FileQuery::Past(PastQuery::Tree(query)) => {
+            FileAnswer::Past(PastAnswer::Tree(tree.page_at(&query, now).ok_or_else(moved_on)?))
         }
         // Clients ask only for what they did not find in the directory.
-        FileQuery::Past(PastQuery::Content { .. }) => return Err(moved_on()),
+        FileQuery::Past(PastQuery::Content { content, size, offset }) => {
+            let file =
+                tree.pins.file(content).or_else(|| replaced.get(content)).ok_or_else(moved_on)?;
+            let rest = usize::try_from(size.saturating_sub(offset)).unwrap_or(usize::MAX);
+            let mut bytes = vec![0; rest.min(CONTENT_PIECE_BYTES)];
+            file.read_exact_at(&mut bytes, offset).map_err(|_| moved_on())?;
+            FileAnswer::Bytes(bytes)
+        }
         _ => return Err(only_members()),
     })
 }

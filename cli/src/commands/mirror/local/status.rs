@@ -51,7 +51,7 @@ pub(super) fn report(
         ignoring: Vec::new(),
         busiest: Vec::new(),
         alarms: Vec::new(),
-        notices: origin(facts).into_iter().collect(),
+        notices: origin(facts).into_iter().chain(facts.gaps.clone()).collect(),
         upgrade: None,
         conflicts: 0,
         root_digest: String::new(),
@@ -66,6 +66,8 @@ pub(super) fn report(
         state_dir: state_dir.to_str().map(str::to_owned),
         transfers: Vec::new(),
         scrub: None,
+        recoveries: facts.recoveries,
+        owners_by_number: facts.owners_by_number,
         history: HistoryExtent::default(),
         mirrors: Vec::new(),
     }

@@ -2,11 +2,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
+use std::time::Instant;
 
+use pickbox_copies::ReplacedFiles;
 use pickbox_store::files::{Entry, FileChange, Index, LISTING_MAX};
 use pickbox_store::name::RelPath;
-use pickbox_store::past::{Depth, PastEntry, TreePage};
+use pickbox_store::past::{Depth, PastEntry, TreePage, TreeQuery};
 use pickbox_store::record::{Attributes, Body, FileId};
+
+use super::pins::{Formers, Pins};
 
 /// So many changes are remembered. A hook that is further behind runs for all files.
 const RECENT_MAX: usize = 20_000;
@@ -17,14 +21,14 @@ const AUTHOR: &str = "-";
 
 /// A path with zero bytes for its slashes. In this order a directory is directly followed by all that is below it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct WalkKey(Vec<u8>);
+pub(super) struct WalkKey(Vec<u8>);
 
 impl WalkKey {
     fn of(path: &RelPath) -> Self {
         Self(path.as_bytes().iter().map(|&byte| if byte == b'/' { 0 } else { byte }).collect())
     }
 
-    fn path(&self) -> RelPath {
+    pub(super) fn path(&self) -> RelPath {
         let bytes: Vec<u8> =
             self.0.iter().map(|&byte| if byte == 0 { b'/' } else { byte }).collect();
         // The key was made from a valid path.
@@ -33,8 +37,8 @@ impl WalkKey {
 }
 
 #[derive(Clone, Debug)]
-struct PlacedEntry {
-    body: Body,
+pub(super) struct PlacedEntry {
+    pub(super) body: Body,
     attributes: Attributes,
     /// The index of the step that brought it.
     version: Index,
@@ -48,6 +52,7 @@ pub(crate) struct PlacedTree {
     /// All changes after `floor`, the oldest first.
     recent: VecDeque<(Index, RelPath)>,
     floor: Index,
+    pub(crate) pins: Pins,
 }
 
 impl PlacedTree {
@@ -59,24 +64,11 @@ impl PlacedTree {
             (WalkKey::of(&path), PlacedEntry { body, attributes, version: index })
         };
         let entries = entries.into_iter().map(placed).collect();
-        Self { index, entries, recent: VecDeque::new(), floor: index }
+        Self { index, entries, recent: VecDeque::new(), floor: index, pins: Pins::default() }
     }
 
     pub(crate) fn index(&self) -> Index {
         self.index
-    }
-
-    /// Goes to a tree that is given whole.
-    pub(crate) fn replace(
-        &mut self,
-        index: Index,
-        entries: impl IntoIterator<Item = (RelPath, Body, Attributes)>,
-    ) {
-        let new = Self::new(index, entries).entries;
-        let gone = self.entries.keys().filter(|key| !new.contains_key(key));
-        let gone: Vec<_> = gone.map(|key| (key.path(), None)).collect();
-        let present = new.into_iter().map(|(key, it)| (key.path(), Some((it.body, it.attributes))));
-        self.step(index, gone.into_iter().chain(present));
     }
 
     /// Goes to the next tree. `None` removes a path with everything below it.
@@ -84,57 +76,48 @@ impl PlacedTree {
         &mut self,
         index: Index,
         changes: impl IntoIterator<Item = (RelPath, Option<(Body, Attributes)>)>,
+        replaced: &ReplacedFiles,
     ) {
-        let is_later = index > self.index;
-        let mut has_changed = false;
         for (path, state) in changes {
-            if self.set(&path, state, index) {
-                has_changed = true;
+            if self.set(&path, state, index, replaced) {
                 self.recent.push_back((index, path));
             }
             if self.recent.len() > RECENT_MAX {
                 self.floor = self.recent.pop_front().map_or(index, |(dropped, _)| dropped);
             }
         }
-        // After `pickbox recover`, an index can stand for another tree than before.
-        if !is_later && (has_changed || index < self.index) {
-            (self.floor, self.recent) = (index, VecDeque::new());
-        }
         self.index = index;
     }
 
-    /// Returns whether that changed anything.
-    fn set(&mut self, path: &RelPath, state: Option<(Body, Attributes)>, version: Index) -> bool {
+    /// Returns whether that changed anything but the time of a directory.
+    fn set(
+        &mut self,
+        path: &RelPath,
+        state: Option<(Body, Attributes)>,
+        version: Index,
+        replaced: &ReplacedFiles,
+    ) -> bool {
         let mut has_changed = false;
         if !matches!(state, Some((Body::Directory, _))) {
-            let below: Vec<_> = self.below(path, None).map(|(key, _)| key.clone()).collect();
+            let below: Vec<_> =
+                below(&self.entries, path, None).map(|(key, _)| key.clone()).collect();
             for key in below {
-                has_changed |= self.entries.remove(&key).is_some();
+                self.pins.note(&key, self.entries.remove(&key).as_ref(), replaced);
+                has_changed = true;
             }
         }
         let key = WalkKey::of(path);
-        let Some((body, attributes)) = state else {
-            return self.entries.remove(&key).is_some() || has_changed;
-        };
-        let former = self.entries.get(&key);
-        if former.is_some_and(|it| it.body == body && it.attributes == attributes) {
-            return has_changed;
-        }
+        let former = self.entries.remove(&key);
+        self.pins.note(&key, former.as_ref(), replaced);
+        let Some((body, attributes)) = state else { return former.is_some() || has_changed };
+        let same = former.filter(|it| {
+            let mtime =
+                if body == Body::Directory { attributes.mtime } else { it.attributes.mtime };
+            it.body == body && attributes == Attributes { mtime, ..it.attributes.clone() }
+        });
+        let version = same.as_ref().map_or(version, |it| it.version);
         self.entries.insert(key, PlacedEntry { body, attributes, version });
-        true
-    }
-
-    /// What is below a path, in the order of a walk, from behind `after` on.
-    fn below(
-        &self,
-        path: &RelPath,
-        after: Option<&RelPath>,
-    ) -> impl Iterator<Item = (&WalkKey, &PlacedEntry)> {
-        let mut prefix = WalkKey::of(path);
-        let start = after.map(WalkKey::of).filter(|it| *it > prefix).unwrap_or(prefix.clone());
-        prefix.0.extend((!path.is_root()).then_some(0));
-        let rest = self.entries.range((Bound::Excluded(start), Bound::Unbounded));
-        rest.take_while(move |(key, _)| key.0.starts_with(&prefix.0))
+        has_changed || same.is_none()
     }
 
     pub(crate) fn entry(&self, path: &RelPath) -> Option<Entry> {
@@ -147,36 +130,27 @@ impl PlacedTree {
         })
     }
 
-    /// A page of the entries at or below a path.
+    /// A page of the entries at or below a path, as they are now.
     pub(crate) fn page(&self, path: &RelPath, depth: Depth, after: Option<&RelPath>) -> TreePage {
-        let past = |it: &PlacedEntry| PastEntry {
-            id: FileId::ROOT,
-            parent: FileId::ROOT,
-            body: it.body.clone(),
-            attributes: it.attributes.clone(),
-            version: it.version,
-            author: AUTHOR.to_owned(),
+        page((&self.entries, &Formers::new()), path, depth, after)
+    }
+
+    /// A page of an earlier tree, which stays readable for a while. `None` if it is not known any more.
+    pub(crate) fn page_at(&mut self, query: &TreeQuery, now: Instant) -> Option<TreePage> {
+        let TreeQuery { path, index, depth, after } = query;
+        let is_plain = |entry: &PlacedEntry| {
+            entry.version <= *index && !matches!(entry.body, Body::File { .. })
         };
-        let mut page = TreePage::default();
-        if depth == Depth::Zero {
-            let own = self.entries.get(&WalkKey::of(path)).filter(|_| !path.is_root());
-            page.entries.extend(own.map(|it| (path.clone(), past(it))));
-            return page;
+        // A directory on the way to a tree may have other entries that change.
+        if *depth == Depth::Zero
+            && *index <= self.index
+            && self.entries.get(&WalkKey::of(path)).is_some_and(is_plain)
+        {
+            return Some(self.page(path, *depth, None));
         }
-        let (level, mut bytes) = (path.names().count() + 1, 0);
-        for (key, entry) in self.below(path, after) {
-            let path = key.path();
-            if depth == Depth::One && path.names().count() != level {
-                continue;
-            }
-            if page.entries.len() == LISTING_MAX || bytes >= PAGE_BYTES {
-                page.next = page.entries.last().map(|(last, _)| last.clone());
-                break;
-            }
-            bytes += key.0.len() + entry.attributes.bytes();
-            page.entries.push((path, past(entry)));
-        }
-        page
+        let is_present = self.is_as_at(path, *index);
+        let formers = self.pins.formers((path, *index), is_present, now)?;
+        Some(page((&self.entries, formers), path, *depth, after.as_ref()))
     }
 
     /// The changes after an index that concern a path; `None` if they are not all known.
@@ -209,6 +183,63 @@ impl PlacedTree {
     pub(crate) fn is_as_at(&self, path: &RelPath, index: Index) -> bool {
         self.changed(path, index).is_some_and(|mut changes| changes.next().is_none())
     }
+}
+
+/// What is below a path, in the order of a walk, from behind `after` on.
+fn below<'a, T>(
+    entries: &'a BTreeMap<WalkKey, T>,
+    path: &RelPath,
+    after: Option<&RelPath>,
+) -> impl Iterator<Item = (&'a WalkKey, &'a T)> + use<'a, T> {
+    let mut prefix = WalkKey::of(path);
+    let start = after.map(WalkKey::of).filter(|it| *it > prefix).unwrap_or(prefix.clone());
+    prefix.0.extend((!path.is_root()).then_some(0));
+    let rest = entries.range((Bound::Excluded(start), Bound::Unbounded));
+    rest.take_while(move |(key, _)| key.0.starts_with(&prefix.0))
+}
+
+/// A page of the tree that has `formers` in place of those entries.
+fn page(
+    (entries, formers): (&BTreeMap<WalkKey, PlacedEntry>, &Formers),
+    path: &RelPath,
+    depth: Depth,
+    after: Option<&RelPath>,
+) -> TreePage {
+    let past = |it: &PlacedEntry| PastEntry {
+        id: FileId::ROOT,
+        parent: FileId::ROOT,
+        body: it.body.clone(),
+        attributes: it.attributes.clone(),
+        version: it.version,
+        author: AUTHOR.to_owned(),
+    };
+    let mut page = TreePage::default();
+    if depth == Depth::Zero {
+        let key = WalkKey::of(path);
+        let own = formers.get(&key).map_or(entries.get(&key), Option::as_ref);
+        page.entries.extend(own.filter(|_| !path.is_root()).map(|it| (path.clone(), past(it))));
+        return page;
+    }
+    let mut same =
+        below(entries, path, after).filter(|(key, _)| !formers.contains_key(key)).peekable();
+    let mut changed =
+        below(formers, path, after).filter_map(|(key, it)| Some((key, it.as_ref()?))).peekable();
+    let (level, mut bytes) = (path.names().count() + 1, 0);
+    while let Some((key, entry)) =
+        changed.next_if(|(key, _)| same.peek().is_none_or(|it| *key < it.0)).or_else(|| same.next())
+    {
+        let path = key.path();
+        if depth == Depth::One && path.names().count() != level {
+            continue;
+        }
+        if page.entries.len() == LISTING_MAX || bytes >= PAGE_BYTES {
+            page.next = page.entries.last().map(|(last, _)| last.clone());
+            break;
+        }
+        bytes += key.0.len() + entry.attributes.bytes();
+        page.entries.push((path, past(entry)));
+    }
+    page
 }
 
 #[cfg(test)]
@@ -249,27 +280,30 @@ mod tests {
     }
 
     #[test]
-    fn changes_are_unknown_before_the_first_tree_and_after_the_index_went_back() {
+    fn changes_are_unknown_before_the_first_tree() {
         let (root, at) = (RelPath::root(), Index::new);
         let mut tree = PlacedTree::new(at(5), [directory("a", 0), directory("a/b", 0)]);
         assert_eq!(tree.changes(&root, at(4)), None);
-        tree.step(at(7), [(path("a"), None)]);
+        tree.step(at(7), [(path("a"), None)], &ReplacedFiles::default());
         assert_eq!(tree.changes(&path("a/b"), at(5)).map(|it| it.len()), Some(1));
         assert_eq!(listed(&tree, &root, Depth::All), [""; 0]);
-        tree.replace(at(6), [directory("c", 0)]);
-        assert_eq!([5, 7].map(|index| tree.changes(&root, at(index))), [None, None]);
     }
 
     proptest! {
         #[test]
-        fn a_new_tree_reports_exactly_the_paths_that_differ(
+        fn a_step_reports_the_paths_that_differ_and_a_reader_keeps_its_tree(
             [old, new] in [(); 2].map(|()| prop::collection::btree_map("[a-e]", 0..2_u16, 0..5)),
         ) {
             let entries = |modes: &BTreeMap<String, u16>| -> Vec<_> {
                 modes.iter().map(|(name, mode)| directory(name, *mode)).collect()
             };
             let mut tree = PlacedTree::new(Index::new(1), entries(&old));
-            tree.replace(Index::new(2), entries(&new));
+            let query = TreeQuery { path: RelPath::root(), index: Index::new(1), depth: Depth::All, after: None };
+            let before = tree.page_at(&query, pickbox_raft::clock::now()).unwrap();
+            let state = |name: &str| new.get(name).map(|mode| directory(name, *mode)).map(|it| (it.1, it.2));
+            let changes = ["a", "b", "c", "d", "e"].map(|name| (path(name), state(name)));
+            tree.step(Index::new(2), changes, &ReplacedFiles::default());
+            prop_assert_eq!(tree.page_at(&query, pickbox_raft::clock::now()), Some(before));
             for name in ["a", "b", "c", "d", "e"] {
                 let is_same = old.get(name) == new.get(name);
                 prop_assert_eq!(tree.is_as_at(&path(name), Index::new(1)), is_same);

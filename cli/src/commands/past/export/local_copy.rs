@@ -16,7 +16,7 @@ use twox_hash::XxHash3_64;
 pub(super) const PIECE_BYTES: u64 = 256 * 1024;
 
 /// The folder of a node on this host.
-pub(super) struct LocalCopies {
+pub(crate) struct LocalCopies {
     folder: Folder,
     /// The directory of the latest file, if it could be opened.
     latest: (RelPath, Option<Dir>),
@@ -24,13 +24,14 @@ pub(super) struct LocalCopies {
 
 impl LocalCopies {
     /// `None` if this user cannot read the folder.
-    pub(super) fn open(path: &Path) -> Option<Self> {
+    pub(crate) fn open(path: &Path) -> Option<Self> {
         let folder = Folder::open(path).ok()?;
         let latest = (RelPath::root(), folder.root().reopen().ok());
         Some(Self { folder, latest })
     }
 
-    fn file(&mut self, path: &RelPath) -> Option<File> {
+    /// The file at this path, whatever it has.
+    pub(crate) fn file(&mut self, path: &RelPath) -> Option<File> {
         let (parent, name) = path.split()?;
         if self.latest.0 != parent {
             let dir = self.folder.dir(&parent).ok();
@@ -40,7 +41,7 @@ impl LocalCopies {
     }
 
     /// A small content, if the file at this path begins with it.
-    pub(super) fn read(
+    pub(crate) fn read(
         &mut self,
         path: &RelPath,
         size: u64,

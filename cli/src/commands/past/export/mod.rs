@@ -1,6 +1,6 @@
 //! `pickbox export`: the tree of a moment as a tar archive, or in a directory.
 //!
-//! [`TreeCopy`] reads a tree, and gives it to an [`Archive`] or a [`DirectoryWriter`].
+//! [`TreeCopy`] reads a tree, and gives it to an [`Archive`] or an [`ExportDirectory`].
 
 mod copier;
 mod directory;
@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::table::bytes_words;
+use pickbox_copies::Shortfalls;
 use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
@@ -20,7 +21,8 @@ use pickbox_trees::archive::Archive;
 use serde::Serialize;
 
 use self::copier::{CopyTally, TreeCopy};
-use self::directory::{DirectoryWriter, Shortfalls};
+use self::directory::ExportDirectory;
+pub(crate) use self::local_copy::LocalCopies;
 use super::view::PastView;
 use crate::client::ask::freshness;
 use crate::client::moment::AtArgument;
@@ -89,7 +91,8 @@ pub(crate) fn export(arguments: &ExportArguments, shared: &SharedFlags) -> Resul
             (copy.run(&session, &mut archive, &mut missing)?, Exit::Ok)
         }
         Some(directory) => {
-            let mut writer = DirectoryWriter::create(directory)?;
+            let mut writer =
+                ExportDirectory::create(directory, session.status()?.account_mapping())?;
             let tally = copy.run(&session, &mut writer, &mut missing)?;
             (tally, report_shortfalls(directory, writer.shortfalls()))
         }
@@ -108,26 +111,6 @@ pub(crate) fn export(arguments: &ExportArguments, shared: &SharedFlags) -> Resul
         return Err(CliError::Refused { code: Code::Gone, text });
     }
     Ok(exit)
-}
-
-/// Writes a tree into an empty directory, as `export --to` does. It fails unless every file has its content.
-pub(crate) fn write_tree(
-    session: &Session,
-    top: PastView,
-    directory: &Path,
-) -> Result<(), CliError> {
-    let (mut writer, mut gone) = (DirectoryWriter::create(directory)?, None);
-    let mut missing = |path: &RelPath| gone = gone.take().or_else(|| Some(path.clone()));
-    into_directory(top).run(session, &mut writer, &mut missing)?;
-    if let Some(path) = &writer.shortfalls().first {
-        say(format_args!(
-            "pickbox: warning: the copy of {path} lacks its owner, ACL or extended attributes: this host lacks the \
-             account, or the file system cannot store them"
-        ));
-    }
-    let Some(path) = gone else { return Ok(()) };
-    let text = format!("no node that is online has the content of {path}");
-    Err(CliError::Refused { code: Code::Gone, text })
 }
 
 /// A copy whose top keeps its last name, as it was written.

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_admin::mirror::{CHANGED_PATHS_MAX, Changed, Depth, ListedEntry};
+use pickbox_admin::mirror::{CHANGED_PATHS_MAX, Changed, Depth, ListedEntry, TopState};
 use pickbox_raft::core::ids::Index;
 use pickbox_store::name::{PATH_BYTES_MAX, RelPath};
-use pickbox_store::past::PastEntry;
+use pickbox_store::past::{PastChange, PastEntry};
 use pickbox_store::record::Body;
-use pickbox_store::restoring::FileData;
 
 /// What a mirror may read.
 #[derive(Clone, Copy, Debug)]
@@ -27,8 +26,7 @@ pub(super) fn in_folder(directory: &RelPath, path: &RelPath) -> Option<RelPath> 
 pub(super) fn shown(directory: &RelPath, path: &RelPath, entry: &PastEntry) -> Option<ListedEntry> {
     let path = path.rebased(directory, &RelPath::root())?;
     let is_inside = !path.is_root() || entry.body == Body::Directory;
-    // A mirror does not learn when the time of a directory changes.
-    let FileData { body, attributes } = FileData::new(entry.body.clone(), entry.attributes.clone());
+    let (body, attributes) = (entry.body.clone(), entry.attributes.clone());
     is_inside.then_some(ListedEntry { path, body, attributes })
 }
 
@@ -38,6 +36,17 @@ pub(super) fn seen(directory: &RelPath, path: &RelPath, depth: Depth) -> Option<
         return Some((RelPath::root(), Depth::All));
     }
     path.rebased(directory, &RelPath::root()).map(|path| (path, depth))
+}
+
+/// What a change has made of a mirror's directory, if it took that away. It does not say where it went.
+pub(super) fn fate(directory: &RelPath, change: &PastChange) -> Option<TopState> {
+    let was_directory = change.before.as_ref().is_some_and(|it| it.body == Body::Directory);
+    let is_directory = change.after.as_ref().is_some_and(|it| it.body == Body::Directory);
+    match &change.from {
+        Some(from) => (is_directory && directory.is_within(from)).then_some(TopState::Renamed),
+        None => (was_directory && !is_directory && change.path == *directory)
+            .then_some(TopState::Deleted),
+    }
 }
 
 /// At most [`CHANGED_PATHS_MAX`] places that cover these. None lies within another of [`Depth::All`].

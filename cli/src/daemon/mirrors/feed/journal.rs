@@ -14,10 +14,10 @@ use pickbox_raft::core::ids::Index;
 use pickbox_store::engine::ports::{Answer, Freshness};
 use pickbox_store::files::FileAnswer;
 use pickbox_store::name::RelPath;
-use pickbox_store::past::{ChangeQuery, PastAnswer};
+use pickbox_store::past::{ChangeQuery, ChangeScope};
 
 use super::border;
-use super::source::{FeedSource, Question, ask};
+use super::source::{FeedSource, Question, ask, changes};
 
 /// Memory for places. A mirror that is further behind compares its whole tree.
 const KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -149,10 +149,7 @@ impl JournalState {
         let mut query = ChangeQuery { since: Some(self.newest), ..ChangeQuery::default() };
         let mut found = Vec::new();
         for _ in 0..PAGES_MAX {
-            let answer = ask(source, Question::Changes(query.clone()), || Ok(()))?;
-            let FileAnswer::Past(PastAnswer::Changes(page)) = answer else {
-                return Err(FeedRefusal::Busy);
-            };
+            let page = changes(source, (&query, ChangeScope::WithTimes), || Ok(()))?;
             if page.exact_since > self.newest {
                 break;
             }

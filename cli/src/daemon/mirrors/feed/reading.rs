@@ -8,21 +8,25 @@ use std::io::{self, Cursor, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pickbox_admin::mirror::{Chunk, Depth, FeedRefusal};
+use pickbox_admin::mirror::{Chunk, Depth, FeedRefusal, OrderPage, OrderQuery, OrderedChange};
 use pickbox_raft::core::ids::Index;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::contents::list_chunks;
 use pickbox_store::files::FileAnswer;
 use pickbox_store::hasher::Hasher;
 use pickbox_store::name::RelPath;
-use pickbox_store::past::{CONTENT_PIECE_BYTES, PastAnswer, PastEntry, TreePage, TreeQuery};
+use pickbox_store::past::{
+    CONTENT_PIECE_BYTES, ChangePage, ChangeQuery, ChangeScope, PastAnswer, PastEntry, TreePage,
+    TreeQuery,
+};
 use pickbox_store::record::Body;
 
 use super::cache::Cache;
-use super::source::{FeedSource, Pulse, Question, ask};
+use super::source::{FeedSource, Pulse, Question, ask, changes};
 
 /// Memory for each of the caches.
 const TREES_BYTES_MAX: usize = 16 * 1024 * 1024;
+const ORDERS_BYTES_MAX: usize = 4 * 1024 * 1024;
 const OUTLINES_BYTES_MAX: usize = 16 * 1024 * 1024;
 const PIECES_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// How long trees and pieces are kept. This also limits how long a version is served after `pickbox forget`.
@@ -49,6 +53,7 @@ pub(super) struct Outline {
 #[derive(Debug)]
 pub(super) struct Caches {
     trees: Cache<(Index, RelPath, Depth, Option<RelPath>), TreePage>,
+    orders: Cache<(RelPath, OrderQuery), OrderPage>,
     outlines: Cache<Content, Outline>,
     /// By their own hash.
     pieces: Cache<ContentId, Vec<u8>>,
@@ -58,6 +63,7 @@ impl Default for Caches {
     fn default() -> Self {
         Self {
             trees: Cache::new(TREES_BYTES_MAX, KEPT),
+            orders: Cache::new(ORDERS_BYTES_MAX, KEPT),
             outlines: Cache::new(OUTLINES_BYTES_MAX, OUTLINES_KEPT),
             pieces: Cache::new(PIECES_BYTES_MAX, KEPT),
         }
@@ -68,6 +74,7 @@ impl Caches {
     /// Frees what is too old.
     pub(super) fn expire(&self) {
         self.trees.expire();
+        self.orders.expire();
         self.outlines.expire();
         self.pieces.expire();
     }
@@ -102,6 +109,44 @@ impl<'a> FeedReader<'a> {
             };
             let bytes = 2 * key_bytes + page.entries.iter().map(entry_bytes).sum::<usize>();
             Ok((page, bytes))
+        })
+    }
+
+    /// One page of the changes of the whole folder.
+    pub(super) fn changes(
+        &self,
+        query: &ChangeQuery,
+        pulse: &mut Pulse<'_>,
+    ) -> Result<ChangePage, FeedRefusal> {
+        changes(self.source, (query, ChangeScope::Files), || pulse.beat())
+    }
+
+    /// One page of the changes of a directory, as they are seen from within.
+    pub(super) fn order(
+        &self,
+        directory: &RelPath,
+        asked: OrderQuery,
+        pulse: &mut Pulse<'_>,
+    ) -> Result<Arc<OrderPage>, FeedRefusal> {
+        self.caches.orders.get(&(directory.clone(), asked), pulse, |pulse| {
+            let OrderQuery { since, until, after } = asked;
+            let query = ChangeQuery {
+                path: directory.clone(),
+                since: Some(since),
+                until: Some(until),
+                after,
+                ..ChangeQuery::default()
+            };
+            let page = self.changes(&query, pulse)?;
+            if since < page.exact_since {
+                return Err(FeedRefusal::TooEarly);
+            }
+            let changes: Vec<_> =
+                page.changes.iter().flat_map(|it| OrderedChange::within(directory, it)).collect();
+            let paths = page.changes.iter().flat_map(|it| it.from.iter().chain([&it.path]));
+            let bytes = size_of_val(changes.as_slice())
+                + paths.chain([directory]).map(|it| it.as_bytes().len()).sum::<usize>();
+            Ok((OrderPage { changes, next: page.next }, bytes))
         })
     }
 

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use pickbox_admin::mirror::{
-    Changed, Chunk, Depth, FeedRefusal, FilePart, ListQuery, ListedEntry, NEXT_WAIT,
-    PAGE_CHUNKS_MAX, Page, Step,
+    Changed, Chunk, Depth, FeedRefusal, FilePart, ListQuery, ListedEntry, NEXT_WAIT, OrderPage,
+    OrderQuery, PAGE_CHUNKS_MAX, Page, Step, TopState,
 };
 use pickbox_raft::clock;
 use pickbox_raft::core::ids::Index;
 use pickbox_store::name::RelPath;
-use pickbox_store::past::TreeQuery;
+use pickbox_store::past::{ChangeOrder, ChangeQuery, PastEntry, TreeQuery};
 use pickbox_store::record::Body;
+use pickbox_store::time::Time;
 
 use super::border::{self, Guest};
 use super::journal::Journal;
@@ -28,11 +29,82 @@ pub(super) struct FeedSession<'a> {
     reader: FeedReader<'a>,
     /// The newest entry that this connection knows the journal to have.
     known: Option<Index>,
+    /// The number of the mirror's run, once it has introduced itself.
+    run: Option<u64>,
 }
 
 impl<'a> FeedSession<'a> {
     pub(super) fn new(guest: Guest<'a>, reader: FeedReader<'a>) -> Self {
-        Self { guest, reader, known: None }
+        Self { guest, reader, known: None, run: None }
+    }
+
+    pub(super) fn introduce(&mut self, run: u64) {
+        self.run = Some(run);
+    }
+
+    pub(super) fn run(&self) -> Option<u64> {
+        self.run
+    }
+
+    /// One page of the changes between two trees.
+    pub(super) fn changes(
+        &self,
+        query: OrderQuery,
+        pulse: &mut Pulse<'_>,
+    ) -> Result<OrderPage, FeedRefusal> {
+        if query.since < self.guest.enrolled {
+            return Err(FeedRefusal::TooEarly);
+        }
+        // A node that lacks the later tree refuses this.
+        self.entry(&RelPath::root(), query.until, pulse)?;
+        self.reader.order(self.guest.directory, query, pulse).map(|page| OrderPage::clone(&page))
+    }
+
+    /// What is at the path of the mirror's directory.
+    pub(super) fn top(&self, index: Index, pulse: &mut Pulse<'_>) -> Result<TopState, FeedRefusal> {
+        let Guest { directory, enrolled } = self.guest;
+        if self.entry(&RelPath::root(), index, pulse)?.is_some() || directory.is_root() {
+            return Ok(TopState::Here);
+        }
+        let mut path = RelPath::root();
+        for name in directory.names() {
+            path = path.join(&name);
+            let query = TreeQuery { path: path.clone(), index, depth: Depth::Zero, after: None };
+            if self
+                .reader
+                .tree(query, pulse)?
+                .entries
+                .iter()
+                .any(|(_, it)| it.body != Body::Directory)
+            {
+                return Ok(TopState::Replaced);
+            }
+        }
+        let order = ChangeOrder::NewestFirst;
+        let mut query = ChangeQuery {
+            path,
+            since: Some(enrolled),
+            until: Some(index),
+            order,
+            ..ChangeQuery::default()
+        };
+        loop {
+            let page = self.reader.changes(&query, pulse)?;
+            match (page.changes.iter().find_map(|it| border::fate(directory, it)), page.next) {
+                (Some(state), _) => return Ok(state),
+                (None, None) => return Ok(TopState::Missing),
+                (None, next) => query.after = next,
+            }
+        }
+    }
+
+    /// An entry as this mirror gets it. One of 0.3.0 would tell its hooks of each new time of a directory.
+    fn shown(&self, path: &RelPath, entry: &PastEntry) -> Option<ListedEntry> {
+        let mut shown = border::shown(self.guest.directory, path, entry)?;
+        if shown.body == Body::Directory && self.run.is_none() {
+            shown.attributes.mtime = Time::default();
+        }
+        Some(shown)
     }
 
     /// The step from the tree that the mirror has to the newest one.
@@ -89,8 +161,7 @@ impl<'a> FeedSession<'a> {
         loop {
             let query = TreeQuery { path: path.clone(), index, depth, after: after.take() };
             let page = self.reader.tree(query, pulse)?;
-            let shown =
-                page.entries.iter().filter_map(|(path, it)| border::shown(directory, path, it));
+            let shown = page.entries.iter().filter_map(|(path, it)| self.shown(path, it));
             entries.extend(shown);
             // The engine's cursor may be a name that a directory had while it was outside. So the mirror's cursor is
             // the last entry, and a page without one is skipped.
@@ -156,6 +227,6 @@ impl<'a> FeedSession<'a> {
         let Some(path) = border::in_folder(directory, path) else { return Ok(None) };
         let query = TreeQuery { path, index, depth: Depth::Zero, after: None };
         let page = self.reader.tree(query, pulse)?;
-        Ok(page.entries.first().and_then(|(path, entry)| border::shown(directory, path, entry)))
+        Ok(page.entries.first().and_then(|(path, entry)| self.shown(path, entry)))
     }
 }

@@ -12,7 +12,9 @@ use pickbox_store::content_id::ContentId;
 use pickbox_store::engine::ports::{Answer, Freshness, Query, Request};
 use pickbox_store::files::{FileAnswer, FileQuery, FileRefusal};
 use pickbox_store::name::RelPath;
-use pickbox_store::past::{ChangeQuery, PastQuery, PastRefusal, TreeQuery};
+use pickbox_store::past::{
+    ChangePage, ChangeQuery, ChangeScope, PastAnswer, PastQuery, PastRefusal, TreeQuery,
+};
 
 /// A mirror that waits for an answer hears this often that the node is alive.
 pub(super) const PULSE_EVERY: Duration = Duration::from_secs(1);
@@ -28,7 +30,7 @@ pub(super) enum Question {
     Newest(Freshness),
     /// Answered when a file has changed after this entry, or after some seconds.
     Watch(Index),
-    Changes(ChangeQuery),
+    Changes(ChangeQuery, ChangeScope),
     Tree(TreeQuery),
     Piece {
         content: ContentId,
@@ -49,7 +51,9 @@ impl FeedSource for Sender<Request> {
         let query = Query::File(match question {
             Question::Newest(_) => FileQuery::Changes { below: RelPath::root(), after: None },
             Question::Watch(at) => FileQuery::Changes { below: RelPath::root(), after: Some(at) },
-            Question::Changes(query) => FileQuery::Past(PastQuery::Changes(query)),
+            Question::Changes(query, scope) => {
+                FileQuery::Past(PastQuery::NotedChanges(query, scope))
+            }
             Question::Tree(query) => FileQuery::Past(PastQuery::Tree(query)),
             Question::Piece { content, size, offset } => {
                 FileQuery::Past(PastQuery::Content { content, size, offset })
@@ -79,6 +83,18 @@ pub(super) fn ask(
             Err(RecvTimeoutError::Timeout) if clock::now() < until => {}
             Err(_) => return Err(FeedRefusal::Busy),
         }
+    }
+}
+
+/// Asks for one page of changes.
+pub(super) fn changes(
+    source: &dyn FeedSource,
+    (query, scope): (&ChangeQuery, ChangeScope),
+    beat: impl FnMut() -> Result<(), FeedRefusal>,
+) -> Result<ChangePage, FeedRefusal> {
+    match ask(source, Question::Changes(query.clone(), scope), beat)? {
+        FileAnswer::Past(PastAnswer::NotedChanges(noted)) => Ok(noted.page),
+        _ => Err(FeedRefusal::Busy),
     }
 }
 

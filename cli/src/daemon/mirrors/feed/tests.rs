@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 use pickbox_admin::mirror::{
-    CHANGED_PATHS_MAX, Changed, Client, Depth, Error, FeedRefusal, FilePart, ListQuery, Response,
-    frame,
+    CHANGED_PATHS_MAX, Changed, Client, Depth, Error, FeedRefusal, FilePart, ListQuery, OrderQuery,
+    OrderedChange, Response, TopState, frame,
 };
 use pickbox_raft::core::ids::Index;
 use pickbox_store::content_id::ContentId;
@@ -19,7 +19,8 @@ use pickbox_store::history_rows::HistoryKey;
 use pickbox_store::mirrors::MirrorReport;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{
-    ChangePage, PastAnswer, PastChange, PastEntry, PastRefusal, TreePage, TreeQuery,
+    ChangeOrder, ChangePage, NotedPage, PastAnswer, PastChange, PastEntry, PastRefusal, TreePage,
+    TreeQuery,
 };
 use pickbox_store::record::{Attributes, Body, FileId};
 use proptest::prelude::*;
@@ -96,14 +97,16 @@ impl FeedSource for Fake {
             Question::Newest(_) | Question::Watch(_) => {
                 FileAnswer::Changes { upto: index, changes: Vec::new() }
             }
-            Question::Changes(query) => {
-                let changes = past.changes.iter().filter(|it| Some(it.key.index) > query.since);
-                let changes = changes.cloned().collect();
-                FileAnswer::Past(PastAnswer::Changes(ChangePage {
-                    index,
-                    changes,
-                    ..ChangePage::default()
-                }))
+            Question::Changes(query, _) => {
+                let is_meant = |it: &&PastChange| {
+                    Some(it.key.index) > query.since && it.key.index <= query.until.unwrap_or(index)
+                };
+                let mut changes: Vec<_> = past.changes.iter().filter(is_meant).cloned().collect();
+                if query.order == ChangeOrder::NewestFirst {
+                    changes.reverse();
+                }
+                let page = ChangePage { index, changes, ..ChangePage::default() };
+                FileAnswer::Past(PastAnswer::NotedChanges(NotedPage { page, notes: Vec::new() }))
             }
             Question::Tree(query) => past.tree(&query),
             Question::Piece { content, offset, .. } => {
@@ -179,6 +182,33 @@ fn part(file: &str, offset: u64, len: u32) -> FilePart {
 
 fn noise(len: usize) -> Vec<u8> {
     (0..len / 32).flat_map(|at| ContentId::of(&at.to_le_bytes()).0).collect()
+}
+
+#[test]
+fn moves_and_the_fate_of_the_directory_are_told_without_a_name_from_outside() {
+    let (fake, feed) = Fake::with_feed();
+    let (mut client, directory) = (connect(&feed), &Body::Directory);
+    fake.commit(None, "SECRET", directory);
+    let arrived = fake.commit(Some("SECRET"), "sites/shop/a", directory);
+    fake.put("sites/other", b"SECRET");
+    fake.put("sites/shop/a/f", b"text");
+    let left = fake.commit(Some("sites"), "SECRET", directory);
+    let query = OrderQuery { since: ENROLLED, until: left, after: None };
+    assert_eq!(
+        client.changes(query).unwrap().changes,
+        [
+            OrderedChange::Move { index: arrived, from: None, to: Some(path("a")) },
+            OrderedChange::Edit(path("a/f")),
+            OrderedChange::Move { index: left, from: Some(RelPath::root()), to: None },
+        ]
+    );
+    assert_eq!(
+        refusal(client.changes(OrderQuery { since: Index::new(1), ..query })),
+        FeedRefusal::TooEarly
+    );
+    let linked = fake.commit(None, "sites", &Body::Symlink { target: b"SECRET".to_vec() });
+    let states = [arrived, left, linked].map(|index| client.top(index).unwrap());
+    assert_eq!(states, [TopState::Here, TopState::Renamed, TopState::Replaced]);
 }
 
 #[test]

@@ -7,46 +7,45 @@ use pickbox_store::folder::{Kind, Stat};
 use pickbox_store::name::RelPath;
 use pickbox_store::record::Body;
 
-use super::tree::WantedTree;
+use crate::tree::{WantedTree, upwards};
 
 /// The set-user-ID, set-group-ID and sticky bits.
 const SPECIAL_BITS: u16 = 0o7000;
 
 /// What is at a path on the disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct FoundEntry {
-    pub(super) stat: Stat,
+pub(crate) struct FoundEntry {
+    pub(crate) stat: Stat,
     /// Its content if that came from the cluster. `None` is a local change, which is never just deleted.
-    pub(super) body: Option<Body>,
+    pub(crate) body: Option<Body>,
     /// Whether it got the wanted attributes and was not touched since.
-    pub(super) is_settled: bool,
+    pub(crate) is_settled: bool,
 }
 
 /// The paths that were examined, with all their parents. `None`: nothing is there.
-pub(super) type FoundEntries = BTreeMap<RelPath, Option<FoundEntry>>;
+pub(crate) type FoundEntries = BTreeMap<RelPath, Option<FoundEntry>>;
 
-/// The work of one pass, in the order of the fields.
+/// The work of one pass, path by path. [`crate::sequence`] orders the files and links.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct MirrorPlan {
+pub(crate) struct PassPlan {
     /// Local additions, to be moved aside.
-    pub(super) strangers: Vec<RelPath>,
+    pub(crate) strangers: Vec<RelPath>,
     /// Directories to create, parents first.
-    pub(super) directories: Vec<RelPath>,
-    pub(super) files: Vec<RelPath>,
+    pub(crate) directories: Vec<RelPath>,
+    pub(crate) files: Vec<RelPath>,
     /// Files and links that have the right content and may have wrong attributes.
-    pub(super) adjusted: Vec<RelPath>,
-    /// After the files, so that a link never leads to an incomplete release. A release has links too, so new
-    /// links come before replaced ones, and deep ones first.
-    pub(super) links: Vec<RelPath>,
+    pub(crate) adjusted: Vec<RelPath>,
+    /// A release has links too, so new links come before replaced ones, and deep ones first.
+    pub(crate) links: Vec<RelPath>,
     /// Entries that the cluster has deleted, parents last.
-    pub(super) deleted: Vec<RelPath>,
+    pub(crate) deleted: Vec<RelPath>,
     /// Directories that get their attributes, parents last.
-    pub(super) finished: Vec<RelPath>,
+    pub(crate) finished: Vec<RelPath>,
 }
 
-impl MirrorPlan {
-    /// Plans for a mirror that runs as `user`.
-    pub(super) fn of(wanted: &WantedTree, findings: &FoundEntries, user: u32) -> Self {
+impl PassPlan {
+    /// Plans for a process that runs as `user`.
+    pub(crate) fn of(wanted: &WantedTree, findings: &FoundEntries, user: u32) -> Self {
         let (mut plan, mut finished) = (Self::default(), BTreeSet::new());
         // Directories that give way to a file or a link. Their entries leave with them.
         let mut replaced = BTreeSet::new();
@@ -104,22 +103,20 @@ impl MirrorPlan {
     }
 
     /// The paths that get a new entry.
-    pub(super) fn created(&self) -> impl Iterator<Item = &RelPath> {
+    pub(crate) fn created(&self) -> impl Iterator<Item = &RelPath> {
         self.directories.iter().chain(&self.files).chain(&self.links)
     }
 
     /// The new entries that only undo local changes, with their directories, in order. The cluster has changed the
     /// paths in `arriving`.
-    pub(super) fn repairs(&self, arriving: &BTreeSet<RelPath>) -> Vec<RelPath> {
-        let parent = |path: &RelPath| path.split().map(|(parent, _)| parent);
+    pub(crate) fn repairs(&self, arriving: &BTreeSet<RelPath>) -> Vec<RelPath> {
         let unchanged = self.created().filter(|path| !arriving.contains(*path));
-        let needed: BTreeSet<RelPath> =
-            unchanged.flat_map(|path| std::iter::successors(Some(path.clone()), parent)).collect();
+        let needed: BTreeSet<RelPath> = unchanged.flat_map(upwards).collect();
         self.created().filter(|path| needed.contains(*path)).cloned().collect()
     }
 
     /// The local additions and changes that the plan moves aside.
-    pub(super) fn local_changes<'a>(
+    pub(crate) fn local_changes<'a>(
         &'a self,
         findings: &'a FoundEntries,
     ) -> impl Iterator<Item = &'a RelPath> {

@@ -8,29 +8,34 @@ use pickbox_store::record::{Attributes, Body};
 
 /// One entry of the cluster's tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct WantedEntry {
-    pub(super) body: Body,
-    pub(super) attributes: Attributes,
+pub struct WantedEntry {
+    /// Its kind and content.
+    pub body: Body,
+    /// Its mode, time, owner and extended attributes. The time of a directory is zero if it is not known.
+    pub attributes: Attributes,
 }
 
 /// All entries by their paths. A directory comes before everything in it.
-pub(super) type WantedTree = BTreeMap<RelPath, WantedEntry>;
+pub type WantedTree = BTreeMap<RelPath, WantedEntry>;
 
 /// What the cluster has at a path and down to some depth. It replaces what was known about that part.
 #[derive(Debug)]
-pub(super) struct ListedPart {
-    pub(super) path: RelPath,
-    pub(super) depth: Depth,
-    pub(super) entries: WantedTree,
+pub struct ListedPart {
+    /// The top of the part.
+    pub path: RelPath,
+    /// How far it reaches below that.
+    pub depth: Depth,
+    /// All its entries.
+    pub entries: WantedTree,
 }
 
 /// Paths to compare, each with how far below it the comparison goes.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Suspects(BTreeMap<RelPath, Depth>);
+pub struct Suspects(BTreeMap<RelPath, Depth>);
 
 impl Suspects {
     /// Marks a path, and the directories on the way to it.
-    pub(super) fn mark(&mut self, path: RelPath, depth: Depth) {
+    pub fn mark(&mut self, path: RelPath, depth: Depth) {
         let mut above = path.split();
         while let Some((parent, _)) = above.filter(|(parent, _)| !self.0.contains_key(parent)) {
             above = parent.split();
@@ -40,7 +45,7 @@ impl Suspects {
     }
 
     /// Marks a path whose directories are compared anyway.
-    pub(super) fn mark_alone(&mut self, path: RelPath, depth: Depth) {
+    pub(crate) fn mark_alone(&mut self, path: RelPath, depth: Depth) {
         let marked = self.0.entry(path).or_insert(depth);
         if *marked == Depth::Zero || depth == Depth::All {
             *marked = depth;
@@ -48,21 +53,23 @@ impl Suspects {
     }
 
     /// Takes the first path. Parents come first.
-    pub(super) fn pop(&mut self) -> Option<(RelPath, Depth)> {
+    pub(crate) fn pop(&mut self) -> Option<(RelPath, Depth)> {
         self.0.pop_first()
     }
 
-    pub(super) fn paths(&self) -> impl Iterator<Item = &RelPath> {
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &RelPath> {
         self.0.keys()
     }
 
-    pub(super) fn count(&self) -> usize {
+    /// The number of marked paths.
+    #[must_use]
+    pub fn count(&self) -> usize {
         self.0.len()
     }
 }
 
 /// The paths of a map that lie below `top`, down to `depth`.
-pub(super) fn below<'a, T>(
+pub(crate) fn below<'a, T>(
     map: &'a BTreeMap<RelPath, T>,
     top: &RelPath,
     depth: Depth,
@@ -79,8 +86,32 @@ pub(super) fn below<'a, T>(
         })
 }
 
+/// A path, and the directories above it up to the top.
+pub(crate) fn upwards(path: &RelPath) -> impl Iterator<Item = RelPath> + use<> {
+    std::iter::successors(Some(path.clone()), |path| path.split().map(|(parent, _)| parent))
+}
+
+/// The entries of a map at and below `top`.
+pub(crate) fn within<'a, T>(
+    map: &'a BTreeMap<RelPath, T>,
+    top: &RelPath,
+) -> impl Iterator<Item = (&'a RelPath, &'a T)> + use<'a, T> {
+    let inside = below(map, top, Depth::All).filter_map(|path| map.get_key_value(path));
+    map.get_key_value(top).into_iter().chain(inside)
+}
+
+/// Takes the entries at and below `from` out of a map, with the paths that they have at `to`.
+pub(crate) fn take_moved<T>(
+    map: &mut BTreeMap<RelPath, T>,
+    from: &RelPath,
+    to: &RelPath,
+) -> Vec<(RelPath, T)> {
+    let paths: Vec<RelPath> = within(map, from).map(|(path, _)| path.clone()).collect();
+    paths.iter().filter_map(|path| path.rebased(from, to).zip(map.remove(path))).collect()
+}
+
 /// Puts new listings into the tree. Returns the paths whose entries have changed.
-pub(super) fn merge(tree: &mut WantedTree, parts: Vec<ListedPart>) -> Vec<RelPath> {
+pub(crate) fn merge(tree: &mut WantedTree, parts: Vec<ListedPart>) -> Vec<RelPath> {
     let mut changed = Vec::new();
     for ListedPart { path, depth, entries } in parts {
         let covered = below(tree, &path, depth).chain([&path]);

@@ -1,57 +1,134 @@
-//! Carries out a plan whose new entries are staged. Only this file changes the mirror's directory.
+//! Carries out a plan whose new entries are staged. Only this module changes the kept directory.
+
+mod whole;
 
 use pickbox_store::folder::{Dir, Folder, FolderError, Kind, Stat};
 use pickbox_store::name::{Name, RelPath};
-use pickbox_store::past::Depth;
 use pickbox_store::record::Body;
 use pickbox_store::sqlite::held::HeldDatabase;
 use pickbox_store::sqlite::placing::{Cleared, StagedVersion, WrittenDatabase};
+use pickbox_store::time::Time;
 
-use super::attributes::HostAccounts;
-use super::databases::{WaitingDatabases, take_side_files};
-use super::failure::MirrorFailure;
-use super::ledger::WrittenFiles;
-use super::plan::{FoundEntries, FoundEntry, MirrorPlan};
-use super::stage::{ReadyEntries, ReadyEntry};
-use super::tree::{WantedEntry, WantedTree, below};
-use super::work_area::{OWNER_WRITES, WorkArea, grant, names};
+pub(crate) use self::whole::{Wholes, forget_staged_trees};
+use crate::attributes::HostRights;
+use crate::databases::{WaitingDatabases, take_side_files};
+use crate::failure::CopyFailure;
+use crate::ledger::WrittenFiles;
+use crate::plan::{FoundEntries, FoundEntry, PassPlan};
+use crate::relocate::Relocations;
+use crate::replaced::ReplacedFiles;
+use crate::room::bytes_of;
+use crate::sequence::Arriving;
+use crate::stage::{ReadyEntries, ReadyEntry};
+use crate::tree::{WantedEntry, WantedTree};
+use crate::work_area::{OWNER_WRITES, WorkArea, names};
 
-type PlaceResult = Result<(), MirrorFailure>;
+/// Room is made by removing this part of the old versions at a time.
+const ROOM_ROUNDS: u64 = 16;
 
-pub(super) struct MirrorPlacer<'a> {
-    pub(super) folder: &'a Folder,
-    pub(super) area: &'a mut WorkArea,
-    pub(super) wanted: &'a WantedTree,
-    pub(super) findings: &'a FoundEntries,
-    pub(super) ledger: &'a mut WrittenFiles,
-    pub(super) ready: &'a mut ReadyEntries,
-    pub(super) accounts: &'a mut HostAccounts,
-    pub(super) databases: &'a mut WaitingDatabases,
+type PlaceResult = Result<(), CopyFailure>;
+
+pub(crate) struct Placer<'a> {
+    pub(crate) folder: &'a Folder,
+    pub(crate) area: &'a mut WorkArea,
+    pub(crate) wanted: &'a WantedTree,
+    pub(crate) findings: &'a FoundEntries,
+    pub(crate) ledger: &'a mut WrittenFiles,
+    pub(crate) ready: &'a mut ReadyEntries,
+    pub(crate) rights: &'a mut HostRights,
+    pub(crate) databases: &'a mut WaitingDatabases,
+    pub(crate) replaced: &'a ReplacedFiles,
+    pub(crate) wholes: Wholes<'a>,
+    /// The new entries that had a second name when they were placed.
+    pub(crate) linked: Vec<(RelPath, Stat)>,
 }
 
-impl<'a> MirrorPlacer<'a> {
-    /// Does all of the plan. If an entry cannot be written, later links and deletions wait for it.
-    pub(super) fn carry_out(&mut self, plan: &MirrorPlan) -> PlaceResult {
+impl<'a> Placer<'a> {
+    /// Does all of the plan. If an entry cannot be written, later links, whole directories and deletions wait for it.
+    pub(crate) fn carry_out(
+        &mut self,
+        plan: &PassPlan,
+        sequence: &[(Arriving, &RelPath)],
+        relocations: &Relocations,
+    ) -> PlaceResult {
+        relocations.built().try_for_each(|path| self.put_together(path))?;
         let evicted = self.each(&plan.strangers, Self::evict);
         let placed = self.each(&plan.finished, Self::restrict).and_then(|()| {
-            let directories = self.each(&plan.directories, Self::put);
-            let files = self.each(&plan.files, Self::put);
-            directories.and(files).and(self.each(&plan.adjusted, Self::adjust))
+            let mut outcome = self.each(&plan.directories, Self::put);
+            outcome = outcome.and(self.each(&plan.adjusted, Self::adjust));
+            for (kind, path) in sequence {
+                outcome = match kind {
+                    Arriving::File => outcome.and(self.put(path)),
+                    Arriving::Link => outcome.and_then(|()| self.put(path)),
+                    Arriving::Whole => outcome.and_then(|()| self.relocate(path, relocations)),
+                };
+            }
+            outcome
         });
         let completed = placed
-            .and_then(|()| plan.links.iter().try_for_each(|path| self.put(path)))
+            .and_then(|()| self.discard_displaced())
             .and_then(|()| self.each(&plan.deleted, Self::delete))
             .and_then(|()| self.each(&plan.finished, Self::finish));
+        self.settle_linked();
         evicted.and(completed)
     }
 
+    /// Frees space for the rest of a plan: it places what is staged and deletes what goes, or else removes some of the files
+    /// that are to be replaced. Returns false if there was nothing to do.
+    pub(crate) fn make_room(
+        &mut self,
+        plan: &PassPlan,
+        sequence: &[(Arriving, &RelPath)],
+    ) -> Result<bool, CopyFailure> {
+        self.each(&plan.strangers, Self::evict)?;
+        self.each(&plan.finished, Self::restrict)?;
+        self.put_staged(plan.directories.clone())?;
+        let files = sequence.iter().filter(|(kind, _)| *kind == Arriving::File);
+        let (staged, lacking): (Vec<_>, Vec<_>) = files
+            .map(|(_, path)| (*path).clone())
+            .partition(|path| self.ready.by_path.contains_key(path));
+        let mut leaving = plan.deleted.clone();
+        if staged.is_empty() && leaving.is_empty() {
+            let former = |path: &RelPath| self.found(path).and_then(|found| found.body.as_ref());
+            let mut due_bytes = bytes_of(lacking.iter().filter_map(former)) / ROOM_ROUNDS + 1;
+            for (path, body) in lacking.iter().filter_map(|path| Some((path, former(path)?))) {
+                leaving.extend((due_bytes > 0).then(|| path.clone()));
+                due_bytes = due_bytes.saturating_sub(bytes_of([body].into_iter()));
+            }
+        }
+        self.each(&leaving, Self::delete)?;
+        self.each(&staged, Self::put)?;
+        self.settle_linked();
+        self.replaced.clear();
+        Ok(!staged.is_empty() || !leaving.is_empty())
+    }
+
+    /// Records the files whose former names are gone, which has changed their metadata.
+    fn settle_linked(&mut self) {
+        let successor = self
+            .wholes
+            .new_top
+            .as_ref()
+            .and_then(|top| self.folder.successor(top.reopen().ok()?).ok());
+        let folder = successor.as_ref().unwrap_or(self.folder);
+        for (path, linked) in std::mem::take(&mut self.linked) {
+            let stat =
+                path.split().and_then(|(parent, name)| folder.dir(&parent).ok()?.stat(&name).ok());
+            if let Some((now, entry)) =
+                stat.filter(|now| has_stayed(&linked, now)).zip(self.wanted.get(&path))
+            {
+                self.ledger.settle(&path, entry, now, self.rights);
+            }
+        }
+    }
+
     /// Only moves local additions aside, which needs no node.
-    pub(super) fn evict_strangers(&mut self, plan: &MirrorPlan) -> PlaceResult {
+    pub(crate) fn evict_strangers(&mut self, plan: &PassPlan) -> PlaceResult {
         self.each(&plan.strangers, Self::evict)
     }
 
     /// Writes those of these entries that are staged.
-    pub(super) fn put_staged(&mut self, mut paths: Vec<RelPath>) -> PlaceResult {
+    pub(crate) fn put_staged(&mut self, mut paths: Vec<RelPath>) -> PlaceResult {
         paths.retain(|path| self.ready.by_path.contains_key(path));
         self.each(&paths, Self::put)
     }
@@ -76,11 +153,7 @@ impl<'a> MirrorPlacer<'a> {
     /// Opens a directory to change it. [`Self::finish`] takes back the permissions that this adds.
     fn writable(&self, path: &RelPath) -> Result<Dir, FolderError> {
         let dir = self.folder.dir(path)?;
-        let (user, stat) = (rustix::process::geteuid(), dir.stat_self()?);
-        if !user.is_root() && stat.uid == user.as_raw() && stat.mode & OWNER_WRITES != OWNER_WRITES
-        {
-            dir.set_own_mode(stat.mode | OWNER_WRITES)?;
-        }
+        self.rights.user().grant_own(&dir, OWNER_WRITES)?;
         Ok(dir)
     }
 
@@ -128,7 +201,7 @@ impl<'a> MirrorPlacer<'a> {
         let Some((found, entry)) = found.zip(self.wanted.get(path)) else { return Ok(()) };
         // With an ACL the group's bits are its mask, which only `finish` can judge.
         let mask = if entry.attributes.xattrs.lists().access.is_some() { 0o070 } else { 0 };
-        let mode = found.stat.mode & (self.accounts.properties(entry)?.mode | mask | !0o077);
+        let mode = found.stat.mode & (self.rights.properties(entry)?.mode | mask | !0o077);
         if mode == found.stat.mode {
             return Ok(());
         }
@@ -137,7 +210,8 @@ impl<'a> MirrorPlacer<'a> {
 
     fn put(&mut self, path: &RelPath) -> PlaceResult {
         let (dir, name) = self.parent(path)?;
-        let Some(ReadyEntry { name: staged, stat, entry }) = self.ready.by_path.get(path).cloned()
+        let Some(ReadyEntry { name: staged, stat, entry, is_linked }) =
+            self.ready.by_path.get(path).cloned()
         else {
             return Err(FolderError::Absent(path.clone()).into());
         };
@@ -159,19 +233,25 @@ impl<'a> MirrorPlacer<'a> {
                 self.rename_into_place((&dir, &name), &staged)?;
             }
         }
-        let inside: Vec<RelPath> =
-            below(self.ledger.entries(), path, Depth::All).cloned().collect();
-        for path in &inside {
-            self.ledger.forget(path);
-        }
-        let now = dir.stat(&name)?;
-        if entry.body == Body::Directory {
-            self.ledger.note(path, &entry.body, now);
-        } else if is_same(&stat, &now) && (stat.mode, stat.ids()) == (now.mode, now.ids()) {
-            self.ledger.settle(path, &entry.body, now);
-        }
+        self.ledger.forget_below(path);
+        self.record((path, path), (&entry, is_linked), [stat, dir.stat(&name)?]);
         self.ready.by_path.remove(path);
         Ok(())
+    }
+
+    /// Records under `key` the new entry of a path, given its metadata in staging and now.
+    fn record(
+        &mut self,
+        (key, path): (&RelPath, &RelPath),
+        (entry, is_linked): (&WantedEntry, bool),
+        [staged, now]: [Stat; 2],
+    ) {
+        if entry.body == Body::Directory {
+            self.ledger.note(key, &entry.body, now);
+        } else if has_stayed(&staged, &now) {
+            self.ledger.settle(key, entry, now, self.rights);
+            self.linked.extend(is_linked.then(|| (path.clone(), now)));
+        }
     }
 
     fn rename_into_place(
@@ -183,9 +263,9 @@ impl<'a> MirrorPlacer<'a> {
         let found = self.found(path).filter(|found| found.body.is_some());
         match dir.stat(name) {
             Ok(present) if found.is_some_and(|found| is_same(&found.stat, &present)) => {
-                grant(dir, name, present, OWNER_WRITES)?;
+                self.rights.user().grant(dir, name, present, OWNER_WRITES)?;
                 self.area.staging.exchange(staged, dir, name)?;
-                return self.discard(&self.area.staging.reopen()?, staged, path);
+                return self.discard(&self.area.staging.reopen()?, staged, (path, path));
             }
             Ok(_) => self.area.move_aside(dir, name, path)?,
             Err(FolderError::Absent(_)) => {}
@@ -204,11 +284,11 @@ impl<'a> MirrorPlacer<'a> {
         let path = &dir.path().join(name);
         self.remove_side_files(Some(held), dir)?;
         if !held.exchange(dir, (&self.area.staging, staged))? {
-            return Err(MirrorFailure::Host(format!(
+            return Err(CopyFailure::Host(format!(
                 "the SQLite database '{path}' was opened while it was being replaced"
             )));
         }
-        Ok(self.discard(&self.area.staging.reopen()?, staged, path)?)
+        Ok(self.discard(&self.area.staging.reopen()?, staged, (path, path))?)
     }
 
     /// Finishes a database that got its version in place. If it had commits of this host, its former state is moved aside.
@@ -223,14 +303,14 @@ impl<'a> MirrorPlacer<'a> {
             |body: &Body| matches!(body, Body::File { content, .. } if *content == written.former);
         let is_from_cluster = self.ledger.bodies(path).any(is_former);
         self.ready.by_path.remove(path);
-        let adjusted = self.accounts.adjust((dir, name), &written.stat()?, entry);
+        let adjusted = self.rights.adjust((dir, name), &written.stat()?, entry);
         if is_from_cluster {
             staging.unlink(staged)?;
         } else {
             written.keep_former(&staging, staged)?;
             self.area.move_aside(&staging, staged, path)?;
         }
-        self.ledger.settle(path, &entry.body, adjusted?);
+        self.ledger.settle(path, entry, adjusted?, self.rights);
         Ok(())
     }
 
@@ -240,39 +320,52 @@ impl<'a> MirrorPlacer<'a> {
         else {
             return Ok(());
         };
-        let stat = self.accounts.adjust((&self.folder.dir(&parent)?, &name), &found.stat, entry)?;
-        self.ledger.settle(path, &entry.body, stat);
+        let stat = self.rights.adjust((&self.folder.dir(&parent)?, &name), &found.stat, entry)?;
+        self.ledger.settle(path, entry, stat, self.rights);
         Ok(())
     }
 
     fn delete(&mut self, path: &RelPath) -> PlaceResult {
-        self.remove(path, |placer, dir, name| placer.discard(dir, name, path))?;
+        self.remove(path, |placer, dir, name| placer.discard(dir, name, (path, path)))?;
+        self.ledger.forget_below(path);
         self.ledger.forget(path);
         Ok(())
     }
 
-    /// Deletes the entry that is or was at `path`. Whatever has changed since the survey is moved aside instead.
-    fn discard(&mut self, dir: &Dir, name: &Name, path: &RelPath) -> Result<(), FolderError> {
+    /// Deletes the entry that the ledger has under `key`, and that is or was at `path`. Whatever has changed since is moved
+    /// aside instead.
+    fn discard(
+        &mut self,
+        dir: &Dir,
+        name: &Name,
+        (key, path): (&RelPath, &RelPath),
+    ) -> Result<(), FolderError> {
         let present = dir.stat(name)?;
-        if !self
-            .found(path)
-            .is_some_and(|found| found.body.is_some() && is_same(&found.stat, &present))
-        {
+        let Some(known) =
+            self.ledger.entries().get(key).filter(|known| is_same(&known.stat, &present))
+        else {
             return self.area.move_aside(dir, name, path);
-        }
+        };
         if present.kind != Kind::Directory {
+            if let Body::File { content, .. } = known.body
+                && present.nlink == 1
+            {
+                self.replaced.keep(content, dir, name);
+            }
             // RACE: a local write after the last look is lost instead of moved aside.
             return dir.unlink(name);
         }
-        grant(dir, name, present, OWNER_WRITES)?;
+        self.rights.user().grant(dir, name, present, OWNER_WRITES)?;
         let inner = dir.open_dir(name)?;
-        names(&inner)?.iter().try_for_each(|name| self.discard(&inner, name, &path.join(name)))?;
+        names(&inner)?
+            .iter()
+            .try_for_each(|name| self.discard(&inner, name, (&key.join(name), &path.join(name))))?;
         dir.rmdir(name)
     }
 
     fn finish(&mut self, path: &RelPath) -> PlaceResult {
         let Some(entry) = self.wanted.get(path) else { return Ok(()) };
-        let (properties, wanted) = (self.accounts.properties(entry)?, &entry.attributes.xattrs);
+        let (properties, wanted) = (self.rights.properties(entry)?, &entry.attributes.xattrs);
         let dir = self.folder.dir(path)?;
         let finished = dir.own_user_attributes().and_then(|present| {
             let present = present.kept.xattrs;
@@ -287,10 +380,14 @@ impl<'a> MirrorPlacer<'a> {
                     None => dir.set_own_user_attributes(wanted)?,
                 }
             }
-            dir.set_own_properties(properties).map(drop)
+            let mtime = properties.mtime;
+            if dir.set_own_properties(properties)?.mtime == mtime || mtime == Time::default() {
+                return Ok(());
+            }
+            dir.set_own_mtime(mtime)
         });
         unless_foreign_top(finished)?;
-        self.ledger.settle(path, &entry.body, dir.stat_self()?);
+        self.ledger.settle(path, entry, dir.stat_self()?, self.rights);
         Ok(())
     }
 }
@@ -304,7 +401,12 @@ fn is_same(examined: &Stat, now: &Stat) -> bool {
     }
 }
 
-/// The top may belong to another user, who only lets the mirror write in it.
+/// Whether a file has kept its content and its rights.
+fn has_stayed(before: &Stat, now: &Stat) -> bool {
+    is_same(before, now) && (before.mode, before.ids()) == (now.mode, now.ids())
+}
+
+/// The top may belong to another user, who only lets this one write in it.
 fn unless_foreign_top(changed: Result<(), FolderError>) -> PlaceResult {
     match changed {
         Err(FolderError::Blocked { path, .. }) if path.is_root() => Ok(()),

@@ -1,4 +1,4 @@
-//! SQLite databases in the mirror's directory. They are changed by the same code as on a member, and commits of this
+//! SQLite databases in a kept directory. They are changed by the same code as on a member, and commits of this
 //! host are moved aside.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use pickbox_store::sqlite::placing::{
     Attempt, Cleared, DatabasePlacer, DatabaseWait, StagedVersion,
 };
 
-use super::failure::MirrorFailure;
+use crate::failure::CopyFailure;
 
 /// How long the first pass waits for the programs of a database.
 const PASS_PATIENCE: Duration = Duration::from_secs(1);
@@ -24,18 +24,18 @@ const RETRY: Duration = Duration::from_millis(20);
 
 /// The databases that an earlier pass could not change.
 #[derive(Debug)]
-pub(super) struct WaitingDatabases {
+pub(crate) struct WaitingDatabases {
     placers: BTreeMap<RelPath, DatabasePlacer>,
     began: Instant,
 }
 
 impl WaitingDatabases {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { placers: BTreeMap::new(), began: clock::now() }
     }
 
     /// A pass has done everything.
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.placers.clear();
     }
 
@@ -45,12 +45,12 @@ impl WaitingDatabases {
 
     /// Prepares the file at a name, if it is a database, for a version or for leaving its name. The result is never
     /// [`Cleared::Checkpointed`].
-    pub(super) fn prepare(
+    pub(crate) fn prepare(
         &mut self,
         dir: &Dir,
         name: &Name,
         version: Option<StagedVersion<'_>>,
-    ) -> Result<Option<Cleared>, MirrorFailure> {
+    ) -> Result<Option<Cleared>, CopyFailure> {
         let (path, began) = (dir.path().join(name), clock::now());
         let known = self.placers.remove(&path);
         // The other changes of a pass are delayed only once.
@@ -83,18 +83,18 @@ impl WaitingDatabases {
                     .unwrap_or_default();
                 let text = format!("the SQLite database '{path}' {why}{user}: {}", why.remedy());
                 self.placers.insert(path, placer);
-                return Err(MirrorFailure::Host(text));
+                return Err(CopyFailure::Host(text));
             }
             std::thread::sleep(RETRY);
         }
     }
 
     /// Holds the file at a name if it is a database that is about to leave it.
-    pub(super) fn hold(
+    pub(crate) fn hold(
         &mut self,
         dir: &Dir,
         name: &Name,
-    ) -> Result<Option<HeldDatabase>, MirrorFailure> {
+    ) -> Result<Option<HeldDatabase>, CopyFailure> {
         Ok(match self.prepare(dir, name, None)? {
             Some(Cleared::Alone(held)) => Some(held),
             _ => None,
@@ -103,7 +103,7 @@ impl WaitingDatabases {
 }
 
 /// Removes the side files of a held database. A log that could not be written into it goes to `keep`.
-pub(super) fn take_side_files(
+pub(crate) fn take_side_files(
     held: Option<&HeldDatabase>,
     dir: &Dir,
     mut keep: impl FnMut(&Name) -> Result<(), FolderError>,

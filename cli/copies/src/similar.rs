@@ -9,11 +9,11 @@ use pickbox_store::name::RelPath;
 
 /// The large files of the directory, by their names without version numbers, and by their sizes.
 #[derive(Debug, Default)]
-pub(super) struct SimilarFiles<'a>(BTreeMap<Vec<u8>, BTreeMap<u64, &'a RelPath>>);
+pub(crate) struct SimilarFiles<'a>(BTreeMap<Vec<u8>, BTreeMap<u64, &'a RelPath>>);
 
 impl<'a> SimilarFiles<'a> {
     /// Takes paths with their sizes. Of equals the last counts, which is usually the newest release.
-    pub(super) fn among(files: impl Iterator<Item = (&'a RelPath, u64)>) -> Self {
+    pub(crate) fn among(files: impl Iterator<Item = (&'a RelPath, u64)>) -> Self {
         let mut similar = Self::default();
         for (path, size) in files.filter(|(_, size)| is_large(*size)) {
             similar.0.entry(name_without_digits(path)).or_default().insert(size, path);
@@ -22,7 +22,7 @@ impl<'a> SimilarFiles<'a> {
     }
 
     /// The file of such a name that is nearest in size.
-    pub(super) fn nearest(&self, path: &RelPath, size: u64) -> Option<&'a RelPath> {
+    pub(crate) fn nearest(&self, path: &RelPath, size: u64) -> Option<&'a RelPath> {
         let sizes = self.0.get(&name_without_digits(path)).filter(|_| is_large(size))?;
         let smaller = sizes.range(..size).next_back();
         let larger = sizes.range(size..=size.saturating_mul(2)).next();
@@ -32,7 +32,7 @@ impl<'a> SimilarFiles<'a> {
 }
 
 /// Whether a file takes several requests. Smaller ones arrive sooner in a batch than by their chunks.
-pub(super) fn is_large(size: u64) -> bool {
+pub(crate) fn is_large(size: u64) -> bool {
     size > u64::from(READ_BYTES_MAX)
 }
 

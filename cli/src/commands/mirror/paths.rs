@@ -1,0 +1,77 @@
+//! Finds the mirror's directory and its state directory from the command line.
+
+use std::path::{Path, PathBuf};
+
+use pickbox_raft::terminal::shell_path;
+
+use super::state::{self, KnownCluster};
+use crate::client::folder_around;
+use crate::exit::CliError;
+use crate::settings::options::default_state_dir;
+
+/// Both paths without symlinks.
+pub(super) fn find(dir: &Path, state_dir: Option<&Path>) -> Result<(PathBuf, PathBuf), CliError> {
+    let resolved = |path: &Path| state::resolved(path).map_err(cannot_use(path));
+    let (path, written) = (resolved(dir)?, absolute(dir)?);
+    let beside_link = default_state_dir(&written)
+        .ok()
+        .filter(|it| written.is_symlink() && state::is_of_mirror(it));
+    let state_path = match state_dir.or(beside_link.as_deref()) {
+        Some(given) => resolved(given)?,
+        None if path.parent().is_none() => path.clone(),
+        None => resolved(&default_state_dir(&path)?)?,
+    };
+    if path.starts_with(&state_path) || state_path.starts_with(&path) {
+        return Err(CliError::Usage(format!(
+            "The directory {} and the state directory {} must not be inside each other. Choose another directory, \
+             or pass --state-dir.",
+            shell_path(&path),
+            shell_path(&state_path)
+        )));
+    }
+    Ok((path, state_path))
+}
+
+fn absolute(path: &Path) -> Result<PathBuf, CliError> {
+    Ok(std::path::absolute(path).map_err(cannot_use(path))?.components().collect())
+}
+
+fn cannot_use(path: &Path) -> impl FnOnce(std::io::Error) -> CliError + use<> {
+    CliError::local(format!("Cannot use {}", shell_path(path)))
+}
+
+/// Refuses a symlink that leads to another directory than at the former start. Whoever may write beside the mirror could
+/// otherwise have it empty any directory. `is_ours` tells whether the mirror has written to the one at `path`.
+pub(super) fn check_links(
+    dir: &Path,
+    path: &Path,
+    known: &KnownCluster,
+    is_ours: impl FnOnce() -> bool,
+) -> Result<(), CliError> {
+    let written = absolute(dir)?;
+    let Some(link) = written.ancestors().find(|it| it.is_symlink()) else { return Ok(()) };
+    let is_known = match &known.place {
+        Some(place) => *place == path.to_string_lossy(),
+        // A mirror of 0.3.0 has not stored its place.
+        None => known.hello.is_none() || link != written && !path.exists(),
+    };
+    if is_known || is_ours() {
+        return Ok(());
+    }
+    Err(CliError::Usage(format!(
+        "{} is a symlink, and leads away from the directory of this mirror, so nothing was changed. Remove the link. If \
+         the mirror has moved, start it with its real path, {}.",
+        shell_path(link),
+        shell_path(path)
+    )))
+}
+
+/// A member would send the mirror's files and key to its cluster, and another mirror would move them aside.
+pub(super) fn check_outside(path: &Path) -> Result<(), CliError> {
+    let Some(folder) = folder_around(path) else { return Ok(()) };
+    Err(CliError::Usage(format!(
+        "{} is inside {}, which Pickbox already replicates. Choose a directory outside it.",
+        shell_path(path),
+        shell_path(&folder)
+    )))
+}
