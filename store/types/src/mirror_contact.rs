@@ -1,4 +1,4 @@
-//! What a node knows of a mirror in addition to its [`MirrorStatus`](crate::mirror_status::MirrorStatus), whose
+//! What a node knows of a mirror in addition to its [`MirrorStatus`], whose
 //! encoding between nodes cannot grow.
 
 use std::collections::BTreeMap;

@@ -93,3 +93,35 @@ fn a_mirror_shows_its_files_and_refuses_changes() {
     assert_eq!(code, Some(0), "{said}");
     assert_eq!(fs::read_to_string(export.join("app/conf")).unwrap(), "next");
 }
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_copy_on_a_mirror_is_made_beside_a_file_that_never_rests() {
+    let (cluster, _mirror, mut runner) = started();
+    for number in 0..3_000 {
+        cluster.write(0, &format!("site/app/{number}"), number.to_string());
+    }
+    let link = cluster.root().join("live");
+    let delays = ["--quiet-time=200ms", "--max-delay=200ms"];
+    runner.add(
+        &[
+            &["app", "--on", "app", "--copy-to", link.to_str().unwrap()],
+            &delays[..],
+            &["--", "true"],
+        ]
+        .concat(),
+    );
+    cluster.write(0, "site/app/conf", "good 1");
+    cluster.assert_prints(0, &["flush"], 0, &[]);
+    runner.start();
+    let mut visits = 0;
+    cluster.await_that("the edit is live", |cluster| {
+        visits += 1;
+        assert!(
+            cluster
+                .forward_write(0, "site/app/visits", visits.to_string().as_bytes())
+                .starts_with("OK")
+        );
+        fs::read(link.join("conf")).is_ok_and(|text| text == b"good 1")
+    });
+}

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use pickbox_admin::status::MemberRole;
-use pickbox_tests::cluster::{Cluster, tool_program};
+use pickbox_tests::cluster::{Cluster, HookRunner, tool_program};
 
 fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
@@ -216,4 +216,36 @@ fn a_lost_majority_is_recovered() {
     cluster.await_content("c", "alone");
     let tree = cluster.await_converged();
     assert_eq!(tree.len(), 3, "{:?}", tree.keys());
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_hook_trusts_no_index_from_before_a_recovery() {
+    let mut cluster = Cluster::start(2);
+    let (mut runner, record) = (HookRunner::new(&cluster, 0), cluster.root().join("record"));
+    cluster.write(0, "conf", "1");
+    cluster.await_flushed();
+    runner.add(&[
+        "app",
+        "--on",
+        "conf",
+        "--quiet-time=50ms",
+        "--",
+        "sh",
+        "-c",
+        r#"cat >>"$0""#,
+        record.to_str().unwrap(),
+    ]);
+    runner.start();
+    cluster.assert_prints(0, &["wait", "--hooks"], 0, &[]);
+    runner.stop();
+    cluster.kill(1);
+    cluster.terminate(0);
+    assert!(recover(&cluster, 0, &["--force-new-cluster"]).status.success());
+    cluster.restart(0);
+    cluster.await_that("it leads", |it| {
+        it.status(0).is_some_and(|it| it.recoveries == 1 && it.is_live)
+    });
+    runner.start();
+    cluster.await_that("the hook runs again", |_| fs::read(&record).unwrap() == b"conf\nconf\n");
 }
