@@ -1,8 +1,10 @@
 //! `pickbox wait --hooks`: waits until the hooks have run for the changes up to an index.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use pickbox_admin::client::Target;
+use pickbox_admin::files::client::Client;
 use pickbox_admin::hooks::{failure_words, state_word};
 use pickbox_admin::node::Scope;
 use pickbox_admin::node_report::{NodeReport, Reached};
@@ -14,6 +16,7 @@ use pickbox_store::hook_status::{HookState, HookStatus, HookStep, HookTrigger};
 use pickbox_store::name::RelPath;
 
 use crate::client::StatusPoll;
+use crate::commands::hooks::Route;
 use crate::exit::CliError;
 use crate::text::output::say;
 
@@ -24,7 +27,7 @@ const SHORTEST: Duration = Duration::from_millis(400);
 #[derive(Debug)]
 pub(super) struct HookGoal {
     pub(super) index: u64,
-    /// Only hooks whose path overlaps this one count.
+    /// Only hooks whose path overlaps this one, or leads there through a symlink, count.
     pub(super) below: RelPath,
     pub(super) scope: Scope,
 }
@@ -45,7 +48,7 @@ pub(super) fn wait(target: &Target, goal: &HookGoal, until: Instant) -> Result<(
         let report = poll.next_report()?;
         let age = clock::now().saturating_duration_since(started);
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-        match progress(&report.nodes, &report.node_id, goal, age_ms) {
+        match progress(&through_links(target, &report, goal), &report.node_id, goal, age_ms) {
             HookProgress::Done => return check_versions(&report, goal.scope),
             HookProgress::Failed(lines) => {
                 return Err(listed(
@@ -61,6 +64,21 @@ pub(super) fn wait(target: &Target, goal: &HookGoal, until: Instant) -> Result<(
             HookProgress::Behind(_) => {}
         }
     }
+}
+
+/// The nodes of a report. A hook that is behind has the goal's path there if a symlink leads it to that path, or if that
+/// cannot be looked up.
+fn through_links(target: &Target, report: &StatusReport, goal: &HookGoal) -> Vec<NodeReport> {
+    let (mut nodes, mut client) = (report.nodes.clone(), Client::new(vec![target.clone()]));
+    let hooks = nodes.iter_mut().flat_map(|node| &mut node.vitals).flat_map(|it| &mut it.hooks);
+    let behind = hooks.filter(|hook| hook.done_index < goal.index).flat_map(|hook| &mut hook.path);
+    for path in behind.filter(|path| !path.overlaps(&goal.below)) {
+        let route = Route::present(&mut client, path, report.data_dir.as_deref().map(Path::new));
+        if route.ok().is_none_or(|route| route.places().any(|it| it.overlaps(&goal.below))) {
+            path.clone_from(&goal.below);
+        }
+    }
+    nodes
 }
 
 fn listed(text: &str, lines: &[String]) -> CliError {

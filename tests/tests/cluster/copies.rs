@@ -122,7 +122,7 @@ fn a_hook_follows_its_path_through_a_link() {
         0,
         "mkdir -p app r/1 r/2; echo 1 >r/1/conf; echo 2 >r/2/conf; ln -s ../r/1 app/current",
     );
-    let _runner = start_copying(&cluster, "app/current/conf", "true");
+    let _runner = start_copying(&cluster, "app/current/conf", "sleep 0.5");
     for (script, text) in [
         ("true", "1\n"),
         ("ln -s ../r/2 app/next; mv -T app/next app/current", "2\n"),
@@ -131,6 +131,11 @@ fn a_hook_follows_its_path_through_a_link() {
     ] {
         deploy(&cluster, script);
         assert_eq!(run(&cluster, 0, "cat live"), text, "{script}");
+    }
+    for path in ["r/2", "app/current/conf"] {
+        change(&cluster, 0, &format!("echo {path} >r/2/conf"));
+        let script = format!("pickbox wait --all --hooks {path}; cat live");
+        assert_eq!(run(&cluster, 0, &script).lines().last(), Some(path));
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use pickbox_admin::Code;
 use pickbox_admin::files::client::{ChangeWalk, Client, FileError, NoPast};
 use pickbox_admin::node::Freshness;
-use pickbox_admin::{Code, path_text};
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
@@ -104,14 +104,7 @@ impl PathFollower<'_> {
     /// That way may be later than the changes that are read. But the first place at which two ways part is on both, so the
     /// change that made the difference is seen.
     fn find_route(&self) -> Result<bool, FileError> {
-        let mut client = self.client();
-        let route = Route::of((self.below, self.hook.folder.as_deref()), |path| {
-            let entry = match client.stat(path, Freshness::Local) {
-                Err(error) if error.has(Code::NotFound) || error.has(Code::NotADirectory) => None,
-                found => found?.entry,
-            };
-            Ok::<_, FileError>(entry.and_then(|it| path_text::bytes_from_json(&it.target?).ok()))
-        })?;
+        let route = Route::present(&mut self.client(), self.below, self.hook.folder.as_deref())?;
         Ok(self.inbox.with_backlog(|backlog| backlog.set_route(route)))
     }
 

@@ -145,7 +145,7 @@ impl LiveLink {
         Ok(tree)
     }
 
-    /// Renames a copy with its state. A copy without a state, or with that of another one, is only compared anew.
+    /// Renames a copy with its state. If a crash separates them, the next run compares the whole copy again.
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let (top, states) = (held(&self.trees), held(&self.trees).join(STATE));
         self.remove(to)?;

@@ -44,6 +44,7 @@ use std::ffi::OsString;
 use self::arguments::HookAction;
 pub(crate) use self::arguments::{HookArguments, RunArguments};
 pub(crate) use self::foreground::run;
+pub(crate) use self::route::Route;
 pub(crate) use self::serve::stop_signals;
 use crate::client::SharedFlags;
 use crate::exit::{CliError, Exit};

@@ -3,13 +3,16 @@
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use pickbox_admin::files::client::{Client, FileError};
+use pickbox_admin::node::Freshness;
+use pickbox_admin::{Code, path_text};
 use pickbox_store::name::RelPath;
 use pickbox_trees::Obstacle;
 use pickbox_trees::links::follow;
 
 /// One way. It holds until something at one of its [`Self::places`] or above them changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Route {
+pub(crate) struct Route {
     written: RelPath,
     links: Vec<RelPath>,
     /// `None` if a link leads out of the folder, or in a circle.
@@ -54,12 +57,27 @@ impl Route {
         Ok(Self { written: written.clone(), links, target })
     }
 
+    /// Follows a path in the tree that a node has now.
+    pub(crate) fn present(
+        client: &mut Client,
+        written: &RelPath,
+        folder: Option<&Path>,
+    ) -> Result<Self, FileError> {
+        Self::of((written, folder), |path| {
+            let entry = match client.stat(path, Freshness::Local) {
+                Err(error) if error.has(Code::NotFound) || error.has(Code::NotADirectory) => None,
+                found => found?.entry,
+            };
+            Ok(entry.and_then(|it| path_text::bytes_from_json(&it.target?).ok()))
+        })
+    }
+
     pub(super) fn target(&self) -> Option<&RelPath> {
         self.target.as_ref()
     }
 
     /// The links, and the path that they lead to.
-    pub(super) fn places(&self) -> impl Iterator<Item = &RelPath> {
+    pub(crate) fn places(&self) -> impl Iterator<Item = &RelPath> {
         self.links.iter().chain(&self.target)
     }
 

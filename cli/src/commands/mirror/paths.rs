@@ -40,8 +40,8 @@ fn cannot_use(path: &Path) -> impl FnOnce(std::io::Error) -> CliError + use<> {
     CliError::local(format!("Cannot use {}", shell_path(path)))
 }
 
-/// Refuses a symlink that leads to another directory than at the former start. Whoever may write beside the mirror could
-/// otherwise have it empty any directory. `is_ours` tells whether the mirror has written to the one at `path`.
+/// Refuses a symlink whose target has changed since the last start. Otherwise anyone who can write beside the mirror could
+/// make it empty any directory. `is_ours` tells whether the mirror has written to the one at `path`.
 pub(super) fn check_links(
     dir: &Path,
     path: &Path,

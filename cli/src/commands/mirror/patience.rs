@@ -65,7 +65,7 @@ impl Absence {
         let (what, advice) = match self.state {
             _ if now < self.since + AWAY_MAX => return None,
             TopState::Here | TopState::Deleted => return None,
-            TopState::Renamed => ("was renamed", "Rename it back, or create it anew"),
+            TopState::Renamed => ("was renamed", "Rename it back, or create it again"),
             TopState::Missing => ("does not exist", "Create it"),
             TopState::Replaced => (
                 "is a symlink or a file now, or is behind one",
