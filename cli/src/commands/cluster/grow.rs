@@ -171,5 +171,7 @@ fn enter(layout: &mut Layout, node: Option<LocalNode>, member: SocketAddr) -> Re
     let [node] = &nodes;
     let mut started = [start_node(node, LaunchMode::Join(member))?];
     ready::await_answers(&nodes, &mut started)?;
-    member::await_settled(&node.admin.into(), &node.name).map(drop)
+    member::await_settled(&node.admin.into(), &node.name)?;
+    ready::await_history(&layout.existing(), &mut started);
+    Ok(())
 }

@@ -45,14 +45,19 @@ pub(crate) fn await_members(nodes: &[LocalNode], started: &mut [Started]) -> Res
         let complete = report.leader_id.is_some() && nodes.iter().all(member);
         (complete && report.role != Role::Learner).then_some(())
     })?;
-    // A long history takes longer than this waits. The status then says so.
-    let _ = wait(&all, started, |node| {
-        let report = ask::fetch_status(node.admin).ok()?;
-        let vitals = report.nodes.iter().filter_map(|node| node.vitals.as_ref());
-        let mut alarms = vitals.flat_map(|vitals| &vitals.typed_alarms);
-        alarms.all(|alarm| alarm.kind != ProblemKind::HistoryFilling).then_some(())
-    });
+    await_history(nodes, started);
     Ok(())
+}
+
+/// Waits until no running node knows of a member that is fetching the history. A long history takes longer than this
+/// waits, and the status then says so.
+pub(crate) fn await_history(nodes: &[LocalNode], started: &mut [Started]) {
+    let all: Vec<&LocalNode> = nodes.iter().collect();
+    let _ = wait(&all, started, |node| {
+        let reasons = ask::fetch_status(node.admin).map(|report| report.reasons);
+        let is_filling = reasons.iter().flatten().any(|it| it.kind == ProblemKind::HistoryFilling);
+        (!is_filling).then_some(())
+    });
 }
 
 /// Waits until one of these nodes leads. Returns the members by name, as the leader reports them.

@@ -74,7 +74,8 @@ impl Engine {
             if self.meta(PACKED_ROW)?.is_none() { Pass::After(None) } else { Pass::Done };
         let from = self.index.position().index;
         self.keeping.backfill = Backfill { versions, small_files, from, ..Backfill::default() };
-        Ok(())
+        // From now on the status tells whether versions are missing. Else it could be OK for a tick before it does.
+        self.find_lacking_versions()
     }
 
     /// This node has taken over the state of another one.
