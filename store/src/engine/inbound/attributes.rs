@@ -86,12 +86,17 @@ impl Engine {
         // Either the file system cannot keep something, or a user has just changed it. Only the first happens twice.
         let again = Seen { stat: first.stat, ..seen };
         let second = self.apply_attributes((dir, name), again, wanted, properties)?;
+        let mtime = second.stat.mtime;
+        if second.stat.kind != Kind::Directory && ![first.stat.mtime, wanted.mtime].contains(&mtime)
+        {
+            // In the row, the time of a user's write would stand for the log's time, and would never be sent.
+            return Err(FolderError::Unstable(dir.path().join(name)));
+        }
         // With an access list, the mode alone does not say what the user set.
         if second.stat.mode == first.stat.mode || wanted.xattrs.has_lists() {
             return Ok(second);
         }
-        let (mode, mtime) = (first.stat.mode, second.stat.mtime);
-        let users = Properties { mode, mtime, owner: None, lists: None };
+        let users = Properties { mode: first.stat.mode, mtime, owner: None, lists: None };
         dir.set_properties(name, &second.stat, users)?;
         Err(FolderError::Unstable(dir.path().join(name)))
     }
