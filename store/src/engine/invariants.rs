@@ -41,6 +41,8 @@ struct Inputs {
     rows: Vec<(LocalId, Option<Wait>)>,
     files: Vec<(FileId, Option<WaitReason>)>,
     gates: Gates,
+    /// A change without rows holds back the outbox like any other.
+    is_in_flight: bool,
     applied: LogIndex,
     row_changes: u64,
 }
@@ -78,6 +80,7 @@ impl InvariantCheck {
             rows: rows.take(CHECKED_MAX + 1).collect(),
             files: files.take(CHECKED_MAX + 1).collect(),
             gates: engine.gates(),
+            is_in_flight: engine.outbound.in_flight.is_some(),
             applied: engine.index.position().index,
             row_changes: engine.rows.change_count(),
         };
