@@ -1,4 +1,5 @@
-//! Does not delete what a symbolic link still leads to before the link is changed (P10).
+//! Keeps symbolic links from leading nowhere (P10): a target is deleted after the link has left it, and renamed into place
+//! before the link comes.
 //!
 //! A web site often switches to a new release by changing a link, and then deletes the old release. The link has to
 //! wait for large files of the new release. Without this rule the deletions would overtake it, and it would lead
@@ -87,6 +88,31 @@ impl Engine {
         let Some(local) = self.row_of(id)? else { return Ok(false) };
         let path = self.path_of_row(local)?;
         Ok(path.is_some_and(|path| self.order.coming_in.has_link_to(&path, self.clock.now_ms)))
+    }
+
+    /// The renamed rows in the outbox on the way to the target of a link, the topmost first.
+    pub(in crate::engine) fn renamed_on_way_of(
+        &self,
+        link: LocalId,
+    ) -> Result<Vec<LocalId>, Fatal> {
+        let Some(row) = self.row(link)? else { return Ok(Vec::new()) };
+        let Some(Body::Symlink { target: to }) = row.seen.and_then(|seen| seen.body) else {
+            return Ok(Vec::new());
+        };
+        let path = self.path_of_row(row.parent)?.and_then(|directory| target(&directory, &to));
+        let (mut renamed, mut at) = (Vec::new(), LocalId::ROOT);
+        for name in path.iter().flat_map(RelPath::names) {
+            let Some(next) = self.tables()?.at(at, &name)? else { break };
+            at = next;
+            if at != link
+                && self.pending.is_queued(at)
+                && let Some(row) = self.row(at)?
+                && self.vacated_name(&row)?.is_some()
+            {
+                renamed.push(at);
+            }
+        }
+        Ok(renamed)
     }
 
     /// Where the link of a row led when disk and log last agreed about it.

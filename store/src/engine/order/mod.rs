@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | any | the large files before it | [`ORDER_MS`]; none under `order=strict` |
 //! | a link, the rename or mode of a directory, anything in a git repository (trap T9) | the large files that it leads to | [`WAIT_MS`] |
+//! | a link (`links`) | the rename that puts its target in place | that of the rename |
 //! | a deletion (`links`) | the change of a link that still leads there | [`WAIT_MS`] |
 //! | a rename or deletion (`vacated_names`) | the large files that take over its name | their transfer |
 //!

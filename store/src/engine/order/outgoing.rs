@@ -88,8 +88,10 @@ impl Engine {
         if self.pending.is_offered(id) {
             return Ok(false);
         }
-        if self.keeps_name_out(id)? {
-            return Ok(true);
+        for row in [id].into_iter().chain(self.renamed_on_way_of(id)?) {
+            if self.keeps_name_out(row)? {
+                return Ok(true);
+            }
         }
         if self.order.going_out.is_idle() {
             return Ok(false);

@@ -82,7 +82,7 @@ impl Engine {
     }
 
     /// The name from which a user has renamed the file of a row.
-    fn vacated_name(&self, row: &Placed) -> Result<Option<(LocalId, Name)>, Fatal> {
+    pub(super) fn vacated_name(&self, row: &Placed) -> Result<Option<(LocalId, Name)>, Fatal> {
         let Some(base) = row.base.as_ref().filter(|_| row.seen.is_some()) else { return Ok(None) };
         let former = &base.view.place;
         let Some(parent) = former.parent else { return Ok(None) };

@@ -128,6 +128,29 @@ fn what_was_saved_first_reaches_the_log_first() {
     assert_eq!(shown(&fleet), both("new", "r1"));
 }
 
+/// A rename waits a moment for a successor at its old name. A link to its new name must not overtake it meanwhile.
+#[test]
+fn a_link_comes_after_the_rename_of_its_target() {
+    for target in ["r1", "r1/public"] {
+        let mut fleet = released();
+        fs::create_dir_all(fleet.hosts[0].path("next/public")).unwrap();
+        share(&mut fleet, 0, "next/public/page", "new");
+        let at = |path| fleet.hosts[0].path(path);
+        fs::rename(at("next"), at("r1")).unwrap();
+        std::os::unix::fs::symlink(target, at("link")).unwrap();
+        fs::rename(at("link"), at("current")).unwrap();
+        fleet.look(0);
+        fleet.settle();
+        fleet.converge();
+        fleet.assert_same();
+        let index = &fleet.hosts[2].engine().index;
+        let [directory, link] = ["r1", "current"].map(|path| {
+            index.record(index.resolve(&rel(path)).unwrap().unwrap()).unwrap().unwrap()
+        });
+        assert!(directory.named <= link.changed, "{directory:?} {link:?}");
+    }
+}
+
 /// What was saved after a large file waits for it a second, a link to it longer.
 #[test]
 fn a_link_waits_longer_than_a_page() {

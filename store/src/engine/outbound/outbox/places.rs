@@ -34,6 +34,14 @@ impl Engine {
         is_large: bool,
         draft: &mut Draft,
     ) -> Result<Drafted, Fatal> {
+        // A link does not need its target, so it goes on if that is blocked: the target may be waiting for the link's name.
+        for renamed in self.renamed_on_way_of(id)? {
+            match draft_first(&mut Drafting { engine: self, draft, is_large: false }, renamed)? {
+                Drafted::Taken => draft.ring_is_closed(),
+                Drafted::Blocked(_) => {}
+                Drafted::Full => return Ok(Drafted::Full),
+            }
+        }
         draft_first(&mut Drafting { engine: self, draft, is_large }, id)
     }
 
