@@ -103,6 +103,22 @@ impl<S: Read + Write> Client<S> {
         Ok(state)
     }
 
+    /// For each of these files, whether the rule `order=strict` applies to it.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn strict(&mut self, paths: &[RelPath]) -> Result<Vec<bool>, Error> {
+        let longest = paths.iter().map(|path| path.as_bytes().len()).max().unwrap_or(0);
+        let mut all = Vec::new();
+        for batch in paths.chunks((frame::REQUEST_BYTES_MAX / 2 / (longest + 2)).max(1)) {
+            match self.ask(&FeedRequest::Strict(batch.to_vec()))? {
+                Response::Strict(answers) if answers.len() == batch.len() => all.extend(answers),
+                _ => return Err(Error::Unexpected),
+            }
+        }
+        Ok(all)
+    }
+
     /// Succeeds if the node's next tree has all that was committed before this call.
     ///
     /// # Errors

@@ -64,6 +64,8 @@ pub enum FeedRequest {
     Top(Index),
     /// Has a majority confirm that the node has every committed change.
     Confirm,
+    /// Asks for which of these files the rule `order=strict` applies.
+    Strict(Vec<RelPath>),
 }
 
 /// What a node answers.
@@ -94,6 +96,8 @@ pub enum Response {
     Top(TopState),
     /// To [`FeedRequest::Confirm`].
     Confirmed,
+    /// To [`FeedRequest::Strict`]: one answer for each path.
+    Strict(Vec<bool>),
 }
 
 /// What is at the path of a mirror's directory.
@@ -254,6 +258,7 @@ impl FeedRequest {
             | Self::Chunks { .. }
             | Self::Introduce { .. }
             | Self::Top(_)
+            | Self::Strict(_)
             | Self::Confirm => true,
         }
     }

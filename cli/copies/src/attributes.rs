@@ -6,9 +6,10 @@ use std::time::Duration;
 use pickbox_store::access_list::Principal;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::{Accounts, Dir, Kind, Properties, Stat};
-use pickbox_store::name::Name;
+use pickbox_store::name::{Name, RelPath};
 use pickbox_store::owner::{AccountKind, AccountMapping, Ids};
 use pickbox_store::record::Body;
+use pickbox_store::xattr::Xattrs;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::CopyFailure;
@@ -30,13 +31,15 @@ pub struct HostRights {
     /// Whether entries get the cluster's owners, as far as the user may give them away.
     keeps_owners: bool,
     missing: BTreeSet<String>,
+    /// The first entry whose attributes the file system could not store.
+    unstored: Option<RelPath>,
 }
 
 impl HostRights {
     /// Without `keeps_owners`, all entries belong to the user.
     #[must_use]
     pub fn new(accounts: Accounts, user: HostUser, keeps_owners: bool) -> Self {
-        Self { accounts, user, keeps_owners, missing: BTreeSet::new() }
+        Self { accounts, user, keeps_owners, missing: BTreeSet::new(), unstored: None }
     }
 
     /// How the accounts are mapped.
@@ -45,16 +48,39 @@ impl HostRights {
         self.accounts.mapping()
     }
 
-    /// A sentence about the accounts that entries name and this host lacks, if there are any.
+    /// A sentence about the rights and attributes that entries lack on this host, if there are any.
     #[must_use]
     pub fn gaps(&self) -> Option<String> {
         let names: Vec<&str> = self.missing.iter().map(String::as_str).collect();
-        (!names.is_empty()).then(|| {
+        let accounts = (!names.is_empty()).then(|| {
             format!(
                 "this host has no {}: root owns the files of such an account, and ACL entries for it are left out",
                 names.join(", no ")
             )
+        });
+        accounts.or_else(|| {
+            let path = self.unstored.as_ref()?;
+            Some(format!(
+                "the file system cannot store the ACLs or extended attributes of some files, such as '{path}'"
+            ))
         })
+    }
+
+    /// Notes if an entry lacks some of the attributes that it was just given. It is or will be at `path`.
+    pub(crate) fn read_back(
+        &mut self,
+        at: (&Dir, &Name),
+        stat: &Stat,
+        (path, entry): (&RelPath, &WantedEntry),
+    ) {
+        // The entries of a missing account are left out on purpose.
+        if self.unstored.is_none()
+            && self.missing.is_empty()
+            && !has_all_xattrs(at, stat, &entry.attributes.xattrs)
+        {
+            log::warn!("event=attributes_not_stored path=\"{path}\"");
+            self.unstored = Some(path.clone());
+        }
     }
 
     pub(crate) fn user(&self) -> HostUser {
@@ -71,9 +97,9 @@ impl HostRights {
         RightsMark(ContentId::of(&bytes).0.first_chunk().copied().unwrap_or_default())
     }
 
-    /// Whether the next run may rely on the marks. It may not if an account was missing, which may exist by then.
+    /// Whether the next run may rely on the marks. It may not if something was missing, which may be possible by then.
     pub(crate) fn are_marks_lasting(&self) -> bool {
-        self.missing.is_empty()
+        self.missing.is_empty() && self.unstored.is_none()
     }
 
     /// What an entry gets on this host. Files never get set-ID bits: [`Properties`] drops them.
@@ -146,4 +172,20 @@ impl HostRights {
         }
         Ok(dir.set_properties(name, &stat, self.properties(entry)?)?)
     }
+}
+
+/// Whether an entry has the ACLs and extended attributes that it was given. The calls that set them pass over those that the
+/// file system cannot hold.
+pub(crate) fn has_all_xattrs((dir, name): (&Dir, &Name), stat: &Stat, wanted: &Xattrs) -> bool {
+    if wanted.is_empty() {
+        return true;
+    }
+    let Ok((found, _)) = dir.user_attributes(name, stat) else { return true };
+    let lists = wanted.lists();
+    let pairs = [(&lists.access, &found.lists.access), (&lists.default, &found.lists.default)];
+    let has_lists = pairs.iter().all(|(wanted, found)| {
+        wanted.as_ref().map(|list| (list.users.len(), list.groups.len()))
+            == found.as_ref().map(|list| (list.users.len(), list.groups.len()))
+    });
+    has_lists && (found.is_denied || wanted.of_users().eq(found.kept.xattrs.of_users()))
 }

@@ -345,7 +345,7 @@ impl KeptDirectory {
             (user, destination),
         )?;
         let prepared = self.stage(&work, &area, supplier);
-        let outcome = self.place(&work, (&mut area, top.as_ref()), prepared);
+        let outcome = self.place(&work, (&mut area, top.as_ref()), prepared, supplier);
         let pruned = if self.other_files == OtherFiles::Delete {
             area.drop_changes()
         } else {
@@ -419,6 +419,7 @@ impl KeptDirectory {
         Work { plan, findings, relocations, sequence }: &Work<'_>,
         (area, top): (&mut WorkArea, Option<&(Dir, Name)>),
         mut prepared: Result<Staged, CopyFailure>,
+        supplier: &mut dyn Supplier,
     ) -> Result<Round, CopyFailure> {
         if matches!(prepared, Ok(Staged::Tight(_))) {
             let room = self.room(area)?;
@@ -452,7 +453,7 @@ impl KeptDirectory {
         };
         let outcome = match prepared {
             Ok(Staged::All) => placer
-                .carry_out(plan, sequence, relocations)
+                .carry_out(plan, sequence, relocations, supplier)
                 .map(|()| if relocations.is_empty() { Round::Last } else { Round::Again }),
             // A site that is being taken over stays whole until its replacement is here.
             Err(failure) if is_first => Err(failure),

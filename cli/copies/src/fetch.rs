@@ -54,6 +54,12 @@ pub trait Supplier {
     /// # Errors
     /// As [`Self::write`].
     fn read_small(&mut self, files: &[WantedFile<'_>]) -> Result<Vec<Vec<u8>>, CopyFailure>;
+
+    /// For each of these files, whether the rule `order=strict` applies to it.
+    ///
+    /// # Errors
+    /// If the node does not answer, or refuses.
+    fn strict(&mut self, paths: &[RelPath]) -> Result<Vec<bool>, CopyFailure>;
 }
 
 /// The requests by which a mirror gets the contents of one tree.
@@ -69,6 +75,12 @@ pub trait Feed {
     /// # Errors
     /// As [`Self::chunks`].
     fn read(&mut self, parts: &[FilePart]) -> Result<Vec<Vec<u8>>, CopyFailure>;
+
+    /// For each of these files, whether the rule `order=strict` applies to it.
+    ///
+    /// # Errors
+    /// If the node does not answer, or refuses.
+    fn strict(&mut self, paths: &[RelPath]) -> Result<Vec<bool>, CopyFailure>;
 }
 
 impl<F: Feed> Supplier for F {
@@ -90,6 +102,10 @@ impl<F: Feed> Supplier for F {
             len: u32::try_from(file.size).unwrap_or(READ_BYTES_MAX),
         };
         self.read(&files.iter().map(whole).collect::<Vec<_>>())
+    }
+
+    fn strict(&mut self, paths: &[RelPath]) -> Result<Vec<bool>, CopyFailure> {
+        Feed::strict(self, paths)
     }
 }
 

@@ -13,6 +13,7 @@ pub(crate) use self::whole::{Wholes, forget_staged_trees};
 use crate::attributes::HostRights;
 use crate::databases::{WaitingDatabases, take_side_files};
 use crate::failure::CopyFailure;
+use crate::fetch::Supplier;
 use crate::ledger::WrittenFiles;
 use crate::plan::{FoundEntries, FoundEntry, PassPlan};
 use crate::relocate::Relocations;
@@ -44,26 +45,28 @@ pub(crate) struct Placer<'a> {
 }
 
 impl<'a> Placer<'a> {
-    /// Does all of the plan. If an entry cannot be written, later links, whole directories and deletions wait for it.
+    /// Does all of the plan. If an entry cannot be written, later links, whole directories and deletions wait for it, and
+    /// so do the later files that `supplier` calls strict.
     pub(crate) fn carry_out(
         &mut self,
         plan: &PassPlan,
         sequence: &[(Arriving, &RelPath)],
         relocations: &Relocations,
+        supplier: &mut dyn Supplier,
     ) -> PlaceResult {
         relocations.built().try_for_each(|path| self.put_together(path))?;
         let evicted = self.each(&plan.strangers, Self::evict);
         let placed = self.each(&plan.finished, Self::restrict).and_then(|()| {
             let mut outcome = self.each(&plan.directories, Self::put);
             outcome = outcome.and(self.each(&plan.adjusted, Self::adjust));
-            for (kind, path) in sequence {
-                outcome = match kind {
-                    Arriving::File => outcome.and(self.put(path)),
-                    Arriving::Link => outcome.and_then(|()| self.put(path)),
-                    Arriving::Whole => outcome.and_then(|()| self.relocate(path, relocations)),
-                };
-            }
-            outcome
+            let mut rest = sequence.iter();
+            outcome = outcome.and_then(|()| {
+                rest.try_for_each(|(kind, path)| match kind {
+                    Arriving::File | Arriving::Link => self.put(path),
+                    Arriving::Whole => self.relocate(path, relocations),
+                })
+            });
+            outcome.and(self.overtake(rest.as_slice(), supplier))
         });
         let completed = placed
             .and_then(|()| self.discard_displaced())
@@ -73,7 +76,23 @@ impl<'a> Placer<'a> {
         evicted.and(completed)
     }
 
-    /// Frees space for the rest of a plan: it places what is staged and deletes what goes, or else removes some of the files
+    /// Places those files behind a failed entry that need not wait for it.
+    fn overtake(
+        &mut self,
+        rest: &[(Arriving, &RelPath)],
+        supplier: &mut dyn Supplier,
+    ) -> PlaceResult {
+        let files = rest.iter().filter(|(kind, _)| *kind == Arriving::File);
+        let files: Vec<_> = files.map(|(_, path)| (*path).clone()).collect();
+        if files.is_empty() {
+            return Ok(());
+        }
+        let strict = supplier.strict(&files)?;
+        let free = files.into_iter().zip(strict).filter(|(_, is_strict)| !is_strict);
+        self.each(&free.map(|(path, _)| path).collect::<Vec<_>>(), Self::put)
+    }
+
+    /// Frees space for the rest of a plan: it places what is staged and next in order, and deletes what goes, or else removes some of the files
     /// that are to be replaced. Returns false if there was nothing to do.
     pub(crate) fn make_room(
         &mut self,
@@ -84,9 +103,9 @@ impl<'a> Placer<'a> {
         self.each(&plan.finished, Self::restrict)?;
         self.put_staged(plan.directories.clone())?;
         let files = sequence.iter().filter(|(kind, _)| *kind == Arriving::File);
-        let (staged, lacking): (Vec<_>, Vec<_>) = files
-            .map(|(_, path)| (*path).clone())
-            .partition(|path| self.ready.by_path.contains_key(path));
+        let mut staged: Vec<_> = files.map(|(_, path)| (*path).clone()).collect();
+        let ready = staged.iter().take_while(|path| self.ready.by_path.contains_key(path)).count();
+        let lacking = staged.split_off(ready);
         let mut leaving = plan.deleted.clone();
         if staged.is_empty() && leaving.is_empty() {
             let former = |path: &RelPath| self.found(path).and_then(|found| found.body.as_ref());
@@ -320,7 +339,9 @@ impl<'a> Placer<'a> {
         else {
             return Ok(());
         };
-        let stat = self.rights.adjust((&self.folder.dir(&parent)?, &name), &found.stat, entry)?;
+        let dir = self.folder.dir(&parent)?;
+        let stat = self.rights.adjust((&dir, &name), &found.stat, entry)?;
+        self.rights.read_back((&dir, &name), &stat, (path, entry));
         self.ledger.settle(path, entry, stat, self.rights);
         Ok(())
     }
@@ -387,7 +408,11 @@ impl<'a> Placer<'a> {
             dir.set_own_mtime(mtime)
         });
         unless_foreign_top(finished)?;
-        self.ledger.settle(path, entry, dir.stat_self()?, self.rights);
+        let stat = dir.stat_self()?;
+        if let Some((parent, name)) = path.split().filter(|_| !wanted.is_empty()) {
+            self.rights.read_back((&self.folder.dir(&parent)?, &name), &stat, (path, entry));
+        }
+        self.ledger.settle(path, entry, stat, self.rights);
         Ok(())
     }
 }

@@ -313,6 +313,7 @@ impl Stager<'_> {
         }
         let properties = self.rights.properties(entry)?;
         let stat = self.staging.finish_file(&name, &file, properties, &entry.attributes.xattrs)?;
+        self.rights.read_back((self.staging, &name), &stat, (path, entry));
         if !self.ready.needs_sync {
             file.sync_all()?;
         }

@@ -1,6 +1,6 @@
 //! Whole passes on a real directory, with a node in memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
@@ -16,6 +16,7 @@ use pickbox_store::owner::{AccountMapping, Ids};
 use pickbox_store::past::Depth;
 use pickbox_store::record::{Attributes, Body};
 use proptest::prelude::*;
+use rustix::io::Errno;
 
 use crate::{
     CopyFailure, Feed, HostRights, HostUser, KeptDirectory, ListedPart, OtherFiles, Suspects,
@@ -26,6 +27,10 @@ use crate::{
 type Sketch = BTreeMap<String, String>;
 
 impl Feed for Sketch {
+    fn strict(&mut self, paths: &[RelPath]) -> Result<Vec<bool>, CopyFailure> {
+        Ok(paths.iter().map(|path| path.as_bytes() == b"index").collect())
+    }
+
     fn chunks(&mut self, _: &RelPath) -> Result<Vec<Chunk>, CopyFailure> {
         panic!("small files have no chunks")
     }
@@ -186,6 +191,15 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
+    fn a_pass_names_the_paths_that_differ(before in sketches(), mut after in sketches(), moves in moves()) {
+        let (_fs, mut directory) = simulated(&before);
+        let differing = before.keys().chain(after.keys()).filter(|it| before.get(*it) != after.get(*it));
+        let differing: BTreeSet<_> = differing.map(|it| rel(it)).collect();
+        want_by(&mut directory, position(1, 2), &after, &moves);
+        prop_assert_eq!(directory.pass(&mut after).unwrap(), differing);
+    }
+
+    #[test]
     fn any_tree_leads_to_any_other_also_over_a_restart_and_whatever_moves_are_told(
         steps in prop::collection::vec((sketches(), any::<bool>(), moves()), 4),
     ) {
@@ -297,6 +311,44 @@ fn a_link_comes_after_all_that_it_leads_to_and_files_come_in_the_order_of_the_lo
         moments(&fs, &["index", "package"], || drop(directory.pass(&mut tree).unwrap())),
         ["1p", "1q", "2q"]
     );
+}
+
+#[test]
+fn only_strict_files_wait_for_one_that_cannot_be_placed() {
+    let mut tree = sketch(&[("index", "1"), ("package", "p"), ("page", "a")]);
+    let (fs, mut directory) = simulated(&tree);
+    tree = sketch(&[("index", "2"), ("package", "q"), ("page", "b")]);
+    let order = ["package", "index", "page"].map(|path| OrderedChange::Edit(rel(path)));
+    want_by(&mut directory, position(1, 2), &tree, &order);
+    let mut is_first = true;
+    fs.set_hook(Some(Box::new(move |call| {
+        let fails = call.what == "exchange" && std::mem::take(&mut is_first);
+        if fails { Err(Errno::PERM) } else { Ok(()) }
+    })));
+    let shown = || ["top/package", "top/index", "top/page"].map(|it| fs.read(it).unwrap()).concat();
+    assert!(directory.pass(&mut tree).is_err());
+    assert_eq!(shown(), b"p1b");
+    fs.set_hook(None);
+    directory.pass(&mut tree).unwrap();
+    assert_eq!(shown(), b"q2b");
+}
+
+#[test]
+fn attributes_that_the_disk_cannot_store_are_reported() {
+    for (text, is_refused) in [("text", false), ("text", true), ("/", false), ("/", true)] {
+        let mut tree = sketch(&[("a", text)]);
+        let (fs, mut directory) = simulated(&tree);
+        let mut entries = directory.wanted().clone();
+        let xattrs = &mut entries.get_mut(&rel("a")).unwrap().attributes.xattrs;
+        xattrs.push(b"user.note".to_vec(), b"1".to_vec()).unwrap();
+        let part = ListedPart { path: RelPath::root(), depth: Depth::All, entries };
+        directory.want(position(1, 2), vec![part], &[]);
+        fs.set_hook(Some(Box::new(move |call| {
+            if is_refused && call.what == "setxattr" { Err(Errno::OPNOTSUPP) } else { Ok(()) }
+        })));
+        directory.pass(&mut tree).unwrap();
+        assert_eq!(directory.rights().gaps().is_some_and(|it| it.contains("'a'")), is_refused);
+    }
 }
 
 #[test]

@@ -12,6 +12,7 @@ use pickbox_store::name::{Name, RelPath};
 use pickbox_store::owner::Ids;
 use pickbox_store::record::{Attributes, Body};
 
+use crate::attributes::has_all_xattrs;
 use crate::work_area::HostUser;
 
 /// Why a tree is not written.
@@ -136,26 +137,11 @@ impl TreeWriter {
         self.accounts.properties(attributes, attributes.owner.as_ref()).map_err(WriteError::Account)
     }
 
-    /// Reads back an entry of the current directory: the calls that set attributes pass over those that the file
-    /// system cannot hold.
+    /// Reads back an entry of the current directory.
     fn check(&mut self, name: &Name, stat: &Stat, wanted: &Attributes, ids: Option<Ids>) {
         let mut outcome = self.check_owner(stat, wanted, ids);
-        if !wanted.xattrs.is_empty()
-            && let Ok((found, _)) = self.current.user_attributes(name, stat)
-        {
-            let lists = wanted.xattrs.lists();
-            let has_lists =
-                [(&lists.access, &found.lists.access), (&lists.default, &found.lists.default)].map(
-                    |(wanted, found)| {
-                        wanted.as_ref().map(|list| (list.users.len(), list.groups.len()))
-                            == found.as_ref().map(|list| (list.users.len(), list.groups.len()))
-                    },
-                );
-            let has_xattrs =
-                found.is_denied || wanted.xattrs.of_users().eq(found.kept.xattrs.of_users());
-            if has_lists != [true; 2] || !has_xattrs {
-                outcome = Fidelity::Incomplete;
-            }
+        if !has_all_xattrs((&self.current, name), stat, &wanted.xattrs) {
+            outcome = Fidelity::Incomplete;
         }
         if outcome != Fidelity::Exact {
             self.note(&self.current.path().join(name), outcome);

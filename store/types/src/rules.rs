@@ -325,6 +325,12 @@ pub enum RuleRefusal {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuleSet(Vec<Rule>);
 
+impl From<Vec<Rule>> for RuleSet {
+    fn from(rules: Vec<Rule>) -> Self {
+        Self(rules)
+    }
+}
+
 impl RuleSet {
     /// Whether there are no rules.
     #[must_use]

@@ -8,6 +8,7 @@ use super::features::{Feature, Features};
 use super::host::Host;
 use super::people::lock;
 use crate::sim::Random;
+use pickbox_store::owner::OwnerRule;
 
 /// The conditions of all hosts of a world. Chances are per thousand.
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +77,9 @@ impl Conditions {
     pub(super) fn apply(&self, host: &mut Host, features: &Features) {
         if features.has(Feature::Holds) {
             host.holds = HoldRule::Above { files: 2, percent: 5 };
+        }
+        if features.has(Feature::Owners) {
+            host.owners = OwnerRule::Keep;
         }
         host.fs.set_notifier_limits(self.queue, self.watches);
         host.fs.set_stamps(Duration::from_nanos(self.stamp_ns));

@@ -62,7 +62,7 @@ pub(super) fn tree(fs: &FileSystem, dir: &str, found: &mut BTreeMap<String, Stri
             }
             Kind::Special => "special".to_owned(),
         };
-        found.insert(path, what);
+        found.insert(path, if stat.gid == 0 { what } else { format!("{what} group {}", stat.gid) });
     }
 }
 

@@ -53,10 +53,12 @@ pub(super) enum Feature {
     Jobs,
     /// The disk of a host is full for a while.
     FullDisk,
+    /// The hosts replicate owners, and users change groups.
+    Owners,
 }
 
 /// Each feature, and in how many of a thousand seeds it is on.
-const CHANCES: [(Feature, u64); 24] = [
+const CHANCES: [(Feature, u64); 25] = [
     (Feature::Barriers, 700),
     (Feature::Reports, 400),
     (Feature::FileApi, 300),
@@ -81,6 +83,7 @@ const CHANCES: [(Feature, u64); 24] = [
     (Feature::Duels, 200),
     (Feature::Jobs, 250),
     (Feature::FullDisk, 150),
+    (Feature::Owners, 300),
 ];
 
 /// The features of one seed.

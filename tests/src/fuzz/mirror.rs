@@ -43,6 +43,7 @@ fn check_request(request: FeedRequest) {
         | FeedRequest::Introduce { .. }
         | FeedRequest::Top(_)
         | FeedRequest::Confirm => {}
+        FeedRequest::Strict(paths) => paths.iter().for_each(check_path),
         FeedRequest::Changes(query) => assert!(query.since <= query.until),
         FeedRequest::Next { report, .. } => {
             let kept = postcard::to_allocvec(&report.bounded()).expect("a report");
@@ -99,6 +100,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         FeedRequest::Changes(OrderQuery { since: index, until: index, after: None }),
         FeedRequest::Top(index),
         FeedRequest::Confirm,
+        FeedRequest::Strict(vec![path.clone(); 2]),
         FeedRequest::Next { have: Some(index), report },
         FeedRequest::List(ListQuery { path: RelPath::root(), index, depth: Depth::All, after }),
         FeedRequest::Chunks { path: path.clone(), index, from: 2 },
@@ -121,6 +123,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         Response::Changes(OrderPage { changes, next: None }),
         Response::Top(TopState::Renamed),
         Response::Confirmed,
+        Response::Strict(vec![true, false]),
         Response::Hello(Hello { cluster, epoch: 1, name: "edge".into(), directory, nodes }),
         Response::Step(Step { index, changed: Changed::Paths(vec![(path.clone(), Depth::Zero)]) }),
         Response::Page(Page { entries: entries.into(), next: Some(path) }),

@@ -226,6 +226,11 @@ impl<'a> CopySource<'a> {
 }
 
 impl Supplier for CopySource<'_> {
+    /// Nobody reads the copy before it is complete.
+    fn strict(&mut self, paths: &[RelPath]) -> Result<Vec<bool>, CopyFailure> {
+        Ok(vec![false; paths.len()])
+    }
+
     fn write(
         &mut self,
         wanted: WantedFile<'_>,

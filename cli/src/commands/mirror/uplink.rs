@@ -201,7 +201,9 @@ impl Uplink {
 
     /// The contents of the tree of `index`.
     pub(super) fn supplier(&mut self, index: Index) -> impl Supplier + use<'_> {
-        NodeSupplier { client: self.connection.as_mut().map(|it| &mut it.client), index }
+        let is_introduced = self.introduced().is_some();
+        let client = self.connection.as_mut().map(|it| &mut it.client);
+        NodeSupplier { client, is_introduced, index }
     }
 
     /// Connects if necessary, and stores what the node says about the cluster.
@@ -337,10 +339,17 @@ fn offline() -> CopyFailure {
 
 struct NodeSupplier<'a> {
     client: Option<&'a mut Client<GuestStream>>,
+    is_introduced: bool,
     index: Index,
 }
 
 impl Feed for NodeSupplier<'_> {
+    fn strict(&mut self, paths: &[RelPath]) -> Result<Vec<bool>, CopyFailure> {
+        let client = self.client.as_mut().ok_or_else(offline)?;
+        // A node of 0.3.0 tells neither the rules nor the order.
+        Ok(if self.is_introduced { client.strict(paths)? } else { vec![false; paths.len()] })
+    }
+
     fn chunks(&mut self, path: &RelPath) -> Result<Vec<Chunk>, CopyFailure> {
         Ok(self.client.as_mut().ok_or_else(offline)?.chunks(path, self.index)?)
     }

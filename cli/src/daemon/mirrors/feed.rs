@@ -94,6 +94,8 @@ impl Feed {
                 }
                 FeedRequest::Changes(query) => session.changes(query, pulse).map(Response::Changes),
                 FeedRequest::Top(index) => session.top(index, pulse).map(Response::Top),
+                FeedRequest::Strict(paths) => source::rules(&*self.source, || pulse.beat())
+                    .map(|rules| Response::Strict(session.strict(&rules, &paths))),
                 FeedRequest::Confirm => {
                     let answer =
                         ask(&*self.source, Question::Newest(ports::Freshness::Fresh), || {

@@ -14,7 +14,7 @@ use pickbox_store::contents::list_chunks;
 use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::folder::{Accounts, FakeNameService, ServiceHealth};
 use pickbox_store::name::{Name, RelPath};
-use pickbox_store::owner::{Account, AccountMapping, Ids, Owner};
+use pickbox_store::owner::{AccountMapping, Ids};
 use pickbox_store::past::{ChangeQuery, ChangeScope, Depth};
 use pickbox_store::record::Body;
 use pickbox_store::time::Time;
@@ -154,15 +154,11 @@ impl Session<'_> {
         result
     }
 
-    /// The tree of a directory. Each entry gets a group, since the members keep no owners.
+    /// The tree of a directory.
     fn listed(&mut self, top: &RelPath, index: Index) -> Result<WantedTree, Ended> {
         let mut entries = WantedTree::new();
         Part::whole(top).walk(index).visit(self, |path, entry| {
-            let (body, mut attributes) = (entry.body, entry.attributes);
-            let (name, id) = USERS[usize::from(attributes.mode % 2)];
-            let accounts =
-                Account::new("root".to_owned(), 0).zip(Account::new(name.to_owned(), id));
-            attributes.owner = accounts.map(|(user, group)| Owner { user, group });
+            let (body, attributes) = (entry.body, entry.attributes);
             let path = path
                 .rebased(top, &RelPath::root())
                 .filter(|it| !it.is_root() || body == Body::Directory);
@@ -345,6 +341,10 @@ impl SessionFeed<'_, '_> {
 }
 
 impl Feed for SessionFeed<'_, '_> {
+    fn strict(&mut self, paths: &[RelPath]) -> Result<Vec<bool>, CopyFailure> {
+        Ok(vec![false; paths.len()])
+    }
+
     fn chunks(&mut self, path: &RelPath) -> Result<Vec<Chunk>, CopyFailure> {
         let bytes = self.bytes(path)?;
         let (chunks, _) = list_chunks(bytes.as_slice(), u64::try_from(bytes.len()).unwrap_or(0))?;

@@ -69,6 +69,7 @@ const DEEDS: &[(usize, Deed)] = &[
         people.replace_kind(&link, two)
     }),
     (4, |people, one, _| people.change_mode(one)),
+    (8, |people, one, _| people.change_group(one)),
     (6, |people, one, _| people.attach(one)),
     (8, |people, one, _| people.change_list(one)),
     (3, |people, one, _| {
@@ -106,6 +107,7 @@ pub(in crate::folders) const KINDS: &[&str] = &[
     "append",
     "attach something",
     "change an access list",
+    "change the group",
     "change the mode of a directory",
     "change the mode of a file",
     "close",

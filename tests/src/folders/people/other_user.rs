@@ -4,13 +4,28 @@
 use pickbox_store::folder::Kind;
 
 use super::People;
+use crate::attributes::USERS;
+use crate::folders::features::Feature;
 
 const OTHER_USER: u32 = 1_000;
 
 impl People {
     /// Saves a new file as the other user.
     pub(super) fn save_as_other_user(&mut self, path: &str) -> bool {
-        self.kind(path).is_none() && self.save(path) && self.fs.set_owner(path, OTHER_USER).is_ok()
+        // The daemons could not give it that owner.
+        !self.features.has(Feature::Owners)
+            && self.kind(path).is_none()
+            && self.save(path)
+            && self.fs.set_owner(path, OTHER_USER).is_ok()
+    }
+
+    /// The daemons are not root, so the group is the part of the owner that they can set.
+    pub(super) fn change_group(&mut self, path: &str) -> Option<&'static str> {
+        if !self.features.has(Feature::Owners) {
+            return None;
+        }
+        let (_, gid) = self.random.pick(&USERS)?;
+        self.fs.set_group(path, gid).ok().map(|()| "change the group")
     }
 
     /// Programs do not keep such files open: the daemon would take unfinished contents, which P2 allows.

@@ -11,6 +11,7 @@ use pickbox_raft::core::ids::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{ChangeOrder, ChangeQuery, PastEntry, TreeQuery};
 use pickbox_store::record::Body;
+use pickbox_store::rules::{RuleSet, SendOrder};
 use pickbox_store::time::Time;
 
 use super::border::{self, Guest};
@@ -58,6 +59,12 @@ impl<'a> FeedSession<'a> {
         // A node that lacks the later tree refuses this.
         self.entry(&RelPath::root(), query.until, pulse)?;
         self.reader.order(self.guest.directory, query, pulse).map(|page| OrderPage::clone(&page))
+    }
+
+    /// For each file of the mirror, whether `order=strict` applies to it.
+    pub(super) fn strict(&self, rules: &RuleSet, paths: &[RelPath]) -> Vec<bool> {
+        let in_folder = paths.iter().map(|it| self.guest.directory.clone().join_all(it.names()));
+        in_folder.map(|it| rules.policy(it.as_bytes(), false).order == SendOrder::Strict).collect()
     }
 
     /// What is at the path of the mirror's directory.

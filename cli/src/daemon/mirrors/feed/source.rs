@@ -15,6 +15,7 @@ use pickbox_store::name::RelPath;
 use pickbox_store::past::{
     ChangePage, ChangeQuery, ChangeScope, PastAnswer, PastQuery, PastRefusal, TreeQuery,
 };
+use pickbox_store::rules::RuleSet;
 
 /// A mirror that waits for an answer hears this often that the node is alive.
 pub(super) const PULSE_EVERY: Duration = Duration::from_secs(1);
@@ -32,6 +33,7 @@ pub(super) enum Question {
     Watch(Index),
     Changes(ChangeQuery, ChangeScope),
     Tree(TreeQuery),
+    Rules,
     Piece {
         content: ContentId,
         size: u64,
@@ -48,17 +50,18 @@ pub(super) trait FeedSource: Debug + Send + Sync {
 impl FeedSource for Sender<Request> {
     fn submit(&self, question: Question) -> Receiver<Answer> {
         let freshness = if let Question::Newest(it) = question { it } else { Freshness::Local };
-        let query = Query::File(match question {
-            Question::Newest(_) => FileQuery::Changes { below: RelPath::root(), after: None },
-            Question::Watch(at) => FileQuery::Changes { below: RelPath::root(), after: Some(at) },
-            Question::Changes(query, scope) => {
-                FileQuery::Past(PastQuery::NotedChanges(query, scope))
-            }
-            Question::Tree(query) => FileQuery::Past(PastQuery::Tree(query)),
+        let changes = |after| Query::File(FileQuery::Changes { below: RelPath::root(), after });
+        let past = |query| Query::File(FileQuery::Past(query));
+        let query = match question {
+            Question::Newest(_) => changes(None),
+            Question::Watch(at) => changes(Some(at)),
+            Question::Changes(query, scope) => past(PastQuery::NotedChanges(query, scope)),
+            Question::Tree(query) => past(PastQuery::Tree(query)),
+            Question::Rules => Query::Rules,
             Question::Piece { content, size, offset } => {
-                FileQuery::Past(PastQuery::Content { content, size, offset })
+                past(PastQuery::Content { content, size, offset })
             }
-        });
+        };
         let (sender, answer) = bounded(1);
         let reply = Box::new(move |answer| drop(sender.try_send(answer)));
         // A request that the engine does not take is dropped, which closes the channel.
@@ -71,15 +74,34 @@ impl FeedSource for Sender<Request> {
 pub(super) fn ask(
     source: &dyn FeedSource,
     question: Question,
-    mut beat: impl FnMut() -> Result<(), FeedRefusal>,
+    beat: impl FnMut() -> Result<(), FeedRefusal>,
 ) -> Result<FileAnswer, FeedRefusal> {
+    without_text(answer_to(source, question, beat)?)
+}
+
+/// Asks for the rules of the folder.
+pub(super) fn rules(
+    source: &dyn FeedSource,
+    beat: impl FnMut() -> Result<(), FeedRefusal>,
+) -> Result<RuleSet, FeedRefusal> {
+    match answer_to(source, Question::Rules, beat)? {
+        Answer::Rules(rules) => Ok(rules.into()),
+        _ => Err(FeedRefusal::Busy),
+    }
+}
+
+fn answer_to(
+    source: &dyn FeedSource,
+    question: Question,
+    mut beat: impl FnMut() -> Result<(), FeedRefusal>,
+) -> Result<Answer, FeedRefusal> {
     let is_content = matches!(question, Question::Piece { .. });
     let until = clock::now() + if is_content { CONTENT_WAIT } else { ANSWER_WAIT };
     let answer = source.submit(question);
     loop {
         beat()?;
         match answer.recv_timeout(PULSE_EVERY) {
-            Ok(answer) => return without_text(answer),
+            Ok(answer) => return Ok(answer),
             Err(RecvTimeoutError::Timeout) if clock::now() < until => {}
             Err(_) => return Err(FeedRefusal::Busy),
         }

@@ -22,7 +22,9 @@ use pickbox_store::past::{
     ChangeOrder, ChangePage, NotedPage, PastAnswer, PastChange, PastEntry, PastRefusal, TreePage,
     TreeQuery,
 };
+use pickbox_store::pattern::Pattern;
 use pickbox_store::record::{Attributes, Body, FileId};
+use pickbox_store::rules::{Assignment, Rule, SendOrder};
 use proptest::prelude::*;
 
 use super::source::{FeedSource, Question};
@@ -108,6 +110,12 @@ impl FeedSource for Fake {
                 let page = ChangePage { index, changes, ..ChangePage::default() };
                 FileAnswer::Past(PastAnswer::NotedChanges(NotedPage { page, notes: Vec::new() }))
             }
+            Question::Rules => {
+                let pattern = Pattern::parse("/sites/shop/repo").unwrap();
+                let rule = Rule { pattern, assignment: Assignment::Order(SendOrder::Strict) };
+                sender.send(Answer::Rules(vec![rule])).unwrap();
+                return answer;
+            }
             Question::Tree(query) => past.tree(&query),
             Question::Piece { content, offset, .. } => {
                 let rest = &past.contents[&content][usize::try_from(offset).unwrap()..];
@@ -182,6 +190,14 @@ fn part(file: &str, offset: u64, len: u32) -> FilePart {
 
 fn noise(len: usize) -> Vec<u8> {
     (0..len / 32).flat_map(|at| ContentId::of(&at.to_le_bytes()).0).collect()
+}
+
+#[test]
+fn rules_apply_by_the_path_in_the_folder() {
+    let (_fake, feed) = Fake::with_feed();
+    let paths: Vec<_> =
+        (0..40_000).map(|at| path(&format!("{}/{at}", ["repo", "other"][at % 2]))).collect();
+    assert_eq!(connect(&feed).strict(&paths).unwrap(), [true, false].repeat(20_000));
 }
 
 #[test]
