@@ -1,35 +1,26 @@
 <?php
 
 /**
- * Returns when a file or directory in the folder is on all hosts.
+ * Waits until a file or directory in the folder is on all hosts, for at most 10 s.
  *
- * If a host is down or too slow, it logs that and returns: the file is safe, and that host gets it later.
+ * A failure is logged and does not fail the upload: the file stays on this host, and the others get it later.
  *
  * @param string $path an absolute path
- * @throws RuntimeException if the file is not stored on a majority of the hosts
+ * @return bool false if a host lacks the file, for example because it is down. This host may then have the only copy.
  */
-function pickbox_publish(string $path): void
+function pickbox_publish(string $path): bool
 {
-    $index = pickbox_run('flush', $path);
-    try {
-        pickbox_run('wait', '--all', $index, $path);
-    } catch (RuntimeException $error) {
-        error_log($error->getMessage());
-    }
-}
-
-/** Runs `pickbox` without a shell, and returns its output. */
-function pickbox_run(string ...$words): string
-{
-    $streams = [['file', '/dev/null', 'r'], ['pipe', 'w'], ['pipe', 'w']];
-    $process = proc_open(['/usr/bin/pickbox', ...$words], $streams, $pipes);
+    $streams = [['file', '/dev/null', 'r'], ['file', '/dev/null', 'w'], ['pipe', 'w']];
+    // With an array, no shell is involved.
+    $process = proc_open(['/usr/bin/pickbox', 'sync', '--timeout=10s', $path], $streams, $pipes);
     if ($process === false) {
-        throw new RuntimeException('cannot start pickbox');
+        error_log('cannot start pickbox');
+        return false;
     }
-    $output = stream_get_contents($pipes[1]);
     $errors = stream_get_contents($pipes[2]);
     if (proc_close($process) !== 0) {
-        throw new RuntimeException("pickbox $words[0] failed: $errors");
+        error_log("$path is not on all hosts yet: $errors");
+        return false;
     }
-    return trim($output);
+    return true;
 }

@@ -19,9 +19,12 @@ pub(super) const QUIET: Duration = Duration::from_millis(100);
 /// The worker processes of nginx.
 pub(super) const WORKERS: usize = 2;
 /// The directories that the packages would have made.
-const DIRECTORIES: [&str; 11] = [
+const DIRECTORIES: [&str; 14] = [
     "etc/cron.d",
     "etc/nginx/conf.d",
+    "etc/nginx/sites-available",
+    "etc/nginx/sites-enabled",
+    "etc/nginx/snippets",
     "etc/ssl",
     "hooks",
     "run/php",
@@ -32,6 +35,25 @@ const DIRECTORIES: [&str; 11] = [
     "var/tmp",
     "var/www",
 ];
+/// The files of Debian's nginx that sites include.
+const NGINX_FILES: [&str; 5] =
+    ["mime.types", "fastcgi.conf", "fastcgi_params", "proxy_params", "snippets/fastcgi-php.conf"];
+/// The lines of Debian's `nginx.conf` that matter here.
+const NGINX_CONF: &str = "user www-data;
+worker_processes auto;
+pid /run/nginx.pid;
+error_log /var/log/nginx/error.log;
+include /etc/nginx/modules-enabled/*.conf;
+events {}
+http {
+    sendfile on;
+    include /etc/nginx/mime.types;
+    default_type application/octet-stream;
+    access_log /var/log/nginx/access.log;
+    include /etc/nginx/conf.d/*.conf;
+    include /etc/nginx/sites-enabled/*;
+}
+";
 /// nginx runs in the top directory of its host. So with this in front, one path in a replicated file names another
 /// file on each host, as it does on real hosts.
 const OWN_TOP: &str = "/proc/self/cwd";
@@ -87,12 +109,11 @@ impl WebHost {
             symlink(&program, self.path("usr/local/bin").join(program.file_name().unwrap()))
                 .unwrap();
         }
-        for name in ["mime.types", "fastcgi.conf", "fastcgi_params"] {
+        for name in NGINX_FILES {
             fs::copy(Path::new("/etc/nginx").join(name), self.path("etc/nginx").join(name))
                 .unwrap();
         }
-        let settings = sources::read("examples/nginx/config/nginx.conf");
-        self.write("etc/nginx/nginx.conf", &self.relocate(&settings, OWN_TOP));
+        self.write("etc/nginx/nginx.conf", &self.for_nginx(NGINX_CONF));
         let kinds = ["client_body", "fastcgi", "proxy", "uwsgi", "scgi"];
         let temporary = kinds.map(|kind| format!("{kind}_temp_path {OWN_TOP}/var/tmp/nginx;\n"));
         self.write("etc/nginx/conf.d/temporary.conf", &temporary.concat());
@@ -102,6 +123,11 @@ impl WebHost {
     /// Lets `new` stand for `old` in all recipes.
     pub(super) fn replace(&mut self, old: &str, new: &str) {
         self.replacements.push((old.to_owned(), new.to_owned()));
+    }
+
+    /// A part of nginx's configuration, in a form that is right on every host.
+    pub(super) fn for_nginx(&self, text: &str) -> String {
+        self.relocate(text, OWN_TOP)
     }
 
     /// Makes the replacements, and moves the system's directories below `top`.
@@ -139,6 +165,7 @@ impl WebHost {
     }
 
     /// Runs commands as they would be typed on a real host. Returns what they print, as an error if one fails.
+    /// A block of a recipe is one command, so it stops by itself as it would in a terminal.
     pub(super) fn try_run(&self, commands: &str) -> Result<String, String> {
         let commands = self.relocate(commands, self.top.to_str().unwrap());
         assert!(!commands.contains("https://chat"), "a test must stay on this machine: {commands}");
@@ -164,18 +191,20 @@ impl WebHost {
 
     /// Copies a recipe to this host, and returns the commands under a heading of its README.
     pub(super) fn commands_of(&self, recipe: &str, heading: &str) -> String {
-        for path in sources::files(&format!("examples/{recipe}")) {
-            let is_replicated = path.starts_with("examples/nginx/config/");
-            let top = if is_replicated { OWN_TOP } else { self.top.to_str().unwrap() };
-            self.write(&path, &self.relocate(&sources::read(&path), top));
+        // Other recipes use scripts of the one for nginx.
+        let files = |name| sources::files(&format!("examples/{name}"));
+        for path in [recipe, "nginx"].into_iter().flat_map(files) {
+            self.write(&path, &self.relocate(&sources::read(&path), self.top.to_str().unwrap()));
             let permissions = sources::root().join(&path).metadata().unwrap().permissions();
             fs::set_permissions(self.path(&path), permissions).unwrap();
         }
         let readme = sources::read(&format!("examples/{recipe}/README.md"));
         let (_, section) = readme.split_once(&format!("\n## {heading}\n")).expect(heading);
         let block = section.split("```").nth(1).and_then(|block| block.strip_prefix("sh\n"));
-        // `set -e` overlooks a failure before `&&`.
-        format!("cd examples/{recipe}\n{}", block.expect("commands").replace(" && ", "\n"))
+        let block = block.expect("commands");
+        let goes_on = |line: &str| line.ends_with("&&") || line.ends_with('\\');
+        assert!(block.lines().rev().skip(1).all(goes_on), "it goes on after a failure:\n{block}");
+        format!("cd examples/{recipe}\n{block}")
     }
 
     /// Starts a service, whose messages go to a log.

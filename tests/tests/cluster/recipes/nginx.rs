@@ -2,25 +2,117 @@
 
 use std::fs;
 use std::net::TcpListener;
+use std::os::unix::fs::symlink;
 
 use pickbox_tests::cluster::Cluster;
 
 use super::host::{KilledOnDrop, WebHost};
 use crate::web_server::WebProcess;
 
+const PLAIN_SITE: &str = "server { listen 80; root /var/www/html; }";
+/// It includes the files of Debian's package by relative paths.
+const PHP_SITE: &str = r"server {
+    listen 80;
+    root /var/www/html;
+    index index.php;
+    location ~ \.php$ { include snippets/fastcgi-php.conf; fastcgi_pass unix:/run/php/php-fpm.sock; }
+    location /api/ { include proxy_params; proxy_pass http://unix:/run/api.sock; }
+}";
+const DROP_IN: &str = "etc/systemd/system/nginx.service.d/live.conf";
+
+/// Stops the nginx that `systemctl restart` has started, which is no child of the test.
+struct StoppedOnDrop<'a>(&'a WebHost);
+
+impl Drop for StoppedOnDrop<'_> {
+    fn drop(&mut self) {
+        let _ = self.0.try_run("systemctl stop nginx");
+    }
+}
+
+/// Gives a host its default site, in Debian's way.
+fn enable_site(host: &WebHost, site: &str) {
+    let available = "etc/nginx/sites-available/default";
+    host.write(available, &host.for_nginx(site));
+    symlink(host.path(available), host.path("etc/nginx/sites-enabled/default")).unwrap();
+}
+
 /// Follows the README on all hosts. Returns their nginx and their runners.
 pub(super) fn install(
     cluster: &Cluster,
     hosts: &[WebHost],
 ) -> (Vec<WebProcess>, Vec<KilledOnDrop>) {
+    enable_site(&hosts[0], PLAIN_SITE);
     hosts[0].follow("nginx", "On one host");
     let install = |host: &WebHost| {
         let (packaged, runner) = (host.start_nginx(cluster), host.start_runner());
+        let restarted = StoppedOnDrop(host);
         host.follow("nginx", "On each host");
-        drop(packaged);
+        drop((restarted, packaged));
         (host.start_nginx(cluster), runner)
     };
     hosts.iter().map(install).unzip()
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_debian_site_with_php_is_served_after_the_recipe_and_after_each_failure_of_it() {
+    let cluster = Cluster::start(2);
+    let hosts = WebHost::all(&cluster);
+    let mut services = Vec::new();
+    for host in &hosts {
+        enable_site(host, PHP_SITE);
+        host.write("var/www/html/index.php", "<?php echo 6 * 7;");
+        let started = (host.start_nginx(&cluster), host.start_php(&cluster), host.start_runner());
+        services.push((StoppedOnDrop(host), started));
+    }
+    hosts[0].follow("nginx", "On one host");
+    let paste = || hosts[0].try_run(&hosts[0].commands_of("nginx", "On each host"));
+    let fails_with = |reason: &str| {
+        let error = paste().unwrap_err();
+        assert!(error.contains(reason), "{error}");
+        assert!(!hosts[0].path(DROP_IN).exists());
+        hosts[0].await_page(&cluster, "42");
+    };
+    let set_extra_site = |site: &str| {
+        cluster.write(0, "nginx/sites/extra.conf", site);
+        hosts[0].run("pickbox sync /srv/shared/nginx");
+    };
+
+    set_extra_site("include missing.conf;");
+    fails_with("missing.conf");
+
+    // This passes the check, and fails only at the start.
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    set_extra_site(&format!("server {{ listen {}; }}", taken.local_addr().unwrap()));
+    fails_with("runs with its former configuration");
+
+    set_extra_site("");
+    for host in &hosts {
+        host.follow("nginx", "On each host");
+        assert!(host.path(DROP_IN).exists());
+        host.await_page(&cluster, "42");
+    }
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_site_that_nginx_rejects_is_taken_out_again() {
+    let cluster = Cluster::start(1);
+    let host = &WebHost::all(&cluster)[0];
+    let _nginx = host.start_nginx(&cluster);
+    host.commands_of("nginx", "After an edit");
+    let add = |line: &str| {
+        host.try_run(&format!("examples/nginx/add-site a.conf <<<'server {{ listen 80; {line} }}'"))
+    };
+    let site = || fs::read_to_string(host.path("etc/nginx/conf.d/a.conf")).ok();
+    assert!(add("retrun 200 a;").unwrap_err().contains("unknown directive"));
+    assert_eq!(site(), None);
+
+    add("return 200 b;").unwrap();
+    let good = site();
+    add("retrun 200 c;").unwrap_err();
+    assert_eq!(site(), good);
+    host.await_page(&cluster, "b");
 }
 
 #[test]
@@ -30,8 +122,7 @@ fn an_edit_is_served_and_a_typo_or_a_failed_reload_is_reported() {
     let hosts = WebHost::all(&cluster);
     let services = install(&cluster, &hosts);
     let edit = |line: &str| {
-        let site = fs::read_to_string(hosts[1].path("examples/nginx/config/sites/default.conf"));
-        let site = site.unwrap().replace("server {", &format!("server {{ {line}"));
+        let site = hosts[1].for_nginx(PLAIN_SITE).replace("server {", &format!("server {{ {line}"));
         cluster.write(1, "nginx/sites/default.conf", site);
         hosts[1].try_run(&hosts[1].commands_of("nginx", "After an edit"))
     };

@@ -21,23 +21,29 @@ fn install(cluster: &Cluster, hosts: &[WebHost], heading: &str) -> Vec<[WebProce
     hosts.iter().map(install).collect()
 }
 
-/// Uploads a file through one host and reads it at once through the others. Returns their statuses.
-fn upload_and_read(hosts: &[WebHost], writer: usize, content: &[u8]) -> Vec<u16> {
+/// Uploads a file, which must succeed. Returns its address, and the messages of nginx and PHP.
+fn upload(host: &WebHost, content: &[u8]) -> (String, String) {
     let start = "--edge\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a\"\r\n\r\n";
     let form = [start.as_bytes(), content, b"\r\n--edge--\r\n"].concat();
     let fields = format!(
         "Content-Type: multipart/form-data; boundary=edge\r\nContent-Length: {}\r\n\r\n",
         form.len()
     );
-    let answer = hosts[writer].request("POST /upload.php", &[fields.as_bytes(), &form].concat());
+    let answer = host.request("POST /upload.php", &[fields.as_bytes(), &form].concat());
     let (status, path) = answer.unwrap();
     let path = String::from_utf8(path).unwrap();
+    let log = fs::read_to_string(host.path("var/log/nginx/error.log")).unwrap();
+    assert_eq!(status, 201, "{path}\n{log}");
+    (path.trim().to_owned(), log)
+}
+
+/// Uploads a file through one host and reads it at once through the others. Returns their statuses.
+fn upload_and_read(hosts: &[WebHost], writer: usize, content: &[u8]) -> Vec<u16> {
+    let (path, log) = upload(&hosts[writer], content);
     // The application logs a wait that fails, and goes on.
-    let log = fs::read_to_string(hosts[writer].path("var/log/nginx/error.log")).unwrap();
-    assert!(status == 201 && !log.contains("PHP message"), "{status} {path}\n{log}");
+    assert!(!log.contains("PHP message"), "{log}");
     let read = |reader: usize| {
-        let (status, body) =
-            hosts[reader].request(&format!("GET {}", path.trim()), b"\r\n").unwrap();
+        let (status, body) = hosts[reader].request(&format!("GET {path}"), b"\r\n").unwrap();
         assert!(status != 200 || body == content, "{path} has other bytes");
         status
     };
@@ -62,11 +68,30 @@ fn no_read_misses_an_upload_when_the_application_waits() {
     let mut hosts = WebHost::all(&cluster);
     for host in &mut hosts {
         // On a loaded machine a transfer can take longer than the default timeouts.
-        host.replace("...$words]", "...$words, '--timeout=2m']");
+        host.replace("--timeout=10s", "--timeout=2m");
         host.write("etc/nginx/conf.d/patience.conf", "fastcgi_read_timeout 2m;");
     }
     let _services = install(&cluster, &hosts, "The application waits");
     assert_all_reads_succeed(&hosts);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn uploads_succeed_while_one_of_two_servers_is_dead() {
+    let mut cluster = Cluster::start(2);
+    let hosts = WebHost::all(&cluster);
+    let _services = install(&cluster, &hosts, "The application waits");
+    cluster.kill(1);
+    let (path, log) = upload(&hosts[0], b"alone");
+    assert!(log.contains("is not on all hosts yet"), "{log}");
+    assert_eq!(hosts[0].get(&path).as_deref(), Ok("alone"));
+
+    // Nor does the survivor need its own daemon.
+    cluster.kill(0);
+    upload(&hosts[0], b"without a daemon");
+    cluster.restart(0);
+    cluster.restart(1);
+    cluster.await_that("the other server has it", |_| hosts[1].get(&path).is_ok());
 }
 
 #[test]
