@@ -1,4 +1,5 @@
-//! The limits in docs/guarantees.md are those of the code. Fast: read from the checkout.
+//! The limits in docs/guarantees.md and docs/limits.md are those of the code. Fast: read from the
+//! checkout.
 
 #[cfg(test)]
 mod tests {
@@ -286,6 +287,7 @@ mod tests {
     fn the_limits_of_the_manual_are_those_of_the_code() {
         let manual = read("docs/guarantees.md");
         let (_, tables) = manual.split_once("\n## Limits\n").expect("the limits");
+        let tables = tables.to_owned() + &read("docs/limits.md");
         let mut wrong = Vec::new();
         for (first, sources) in LIMITS {
             let Some(row) = tables
@@ -303,7 +305,7 @@ mod tests {
                 }
             }
         }
-        assert!(wrong.is_empty(), "docs/guarantees.md:\n{}", wrong.join("\n"));
+        assert!(wrong.is_empty(), "docs/guarantees.md or docs/limits.md:\n{}", wrong.join("\n"));
     }
 
     #[test]
