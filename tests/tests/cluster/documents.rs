@@ -23,7 +23,7 @@ use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Network, Shell, tool_program};
 
 /// Pages with commands, from the top of the repository.
-const PAGES: [&str; 17] = [
+const PAGES: [&str; 19] = [
     "README.md",
     "docs/backups.md",
     "docs/conflicts.md",
@@ -36,11 +36,13 @@ const PAGES: [&str; 17] = [
     "docs/mirrors.md",
     "docs/moving.md",
     "docs/operations.md",
+    "docs/programs.md",
     "docs/protocol.md",
     "docs/rules.md",
     "docs/settings.md",
     "docs/tour.md",
     "docs/two-servers.md",
+    "docs/upgrading.md",
 ];
 /// How often a daemon is asked whether it is ready, ten times a second.
 const READY_TRIES: u32 = 600;
@@ -103,11 +105,11 @@ fn fate(comment: &[String]) -> Option<Fate> {
     Some(Fate::Tried { place, first })
 }
 
-/// Commands, each on one line: those that go on behind a backslash are joined.
+/// Commands, each on one line: those that go on behind a backslash or `&&` are joined.
 fn whole<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut commands: Vec<String> = Vec::new();
     for line in lines.filter(|line| !line.trim().is_empty()) {
-        match commands.last_mut().filter(|last| last.ends_with('\\')) {
+        match commands.last_mut().filter(|last| last.ends_with('\\') || last.ends_with("&&")) {
             Some(last) => {
                 last.push('\n');
                 last.push_str(line);
