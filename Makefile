@@ -5,7 +5,7 @@ SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim sim-hour model fuzz crash hammer bank \
   linearize lone recorder planted bench bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-releases test-upgrade test-hosts \
-  test-manual test-names test-snapshot test-nginx test-package-managers bench-hooks bench-mirrors test-package test-containers pictures image dist deb demo demo-programs stop check pre-commit verify-all ci clean setup
+  test-manual test-names test-snapshot test-nginx test-package-managers bench-hooks bench-mirrors test-package test-rpm test-containers test-arm64 test-kernel pictures image dist deb rpm demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
 N ?= 3
@@ -70,11 +70,14 @@ build: ## build bin/pickbox and bin/pickboxd, optimised
 install: ## install the programs, manual pages and completions after `make build` (PREFIX=/usr/local DESTDIR=)
 	scripts/install $(BIN) $(PREFIX)
 
-dist: build ## build an archive for any distribution in target/dist
-	scripts/dist $(BIN) $(dir $(BIN))dist
+dist: $(BUILT) ## build an archive for any distribution, the Debian package, the rpm and SHA256SUMS in target/dist
+	scripts/dist $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
 
-deb: build ## build the package for Debian and Ubuntu in target/dist
-	scripts/deb $(BIN) $(dir $(BIN))dist
+deb: $(BUILT) ## build the package for Debian and Ubuntu in target/dist
+	scripts/deb $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+
+rpm: $(BUILT) ## build the package for distributions that use rpm in target/dist
+	scripts/rpm $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
 
 image: $(BUILT) ## build an OCI image for Podman or Docker in target/dist (PROGRAMS=DIR takes built programs)
 	scripts/image $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
@@ -166,6 +169,15 @@ test-manual: $(if $(PACKAGE),,build) ## run the manual's transcripts on four Deb
 
 test-package: test-hosts ## install, boot, upgrade, remove and purge the package in Debian containers; needs root
 	scripts/try-package "$(DEB)" $(dir $(BIN))package
+
+test-rpm: $(BUILT) ## install, upgrade and remove the rpm in a Debian container while nodes run; needs root
+	scripts/try-rpm $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))package
+
+test-arm64: ## cross-compile the last commit for arm64 and run the demo under qemu-user; needs Debian and Linux 6.7
+	programs=$$(scripts/build-arm64 $(dir $(BIN))arm64) && scripts/try-arm64 "$$programs" $(dir $(BIN))arm64
+
+test-kernel: $(BUILT) ## run the short cluster test on Debian's kernel (6.1 on Debian 12) under qemu-system
+	scripts/try-kernel $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))kernel $(T)
 
 test-containers: $(BUILT) ## run the compose file and the Ansible role, and wipe their first node (T=compose or T=ansible); needs root
 	PACKAGE=$(PACKAGE) scripts/try-containers $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))package $(T)

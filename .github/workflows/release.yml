@@ -1,5 +1,5 @@
-# A tag v1.2.3 becomes a release: for each kind of processor an archive, laid out as it is installed, with its
-# checksum, and a Debian package. They are published only if the programs in them pass the tests.
+# A tag v1.2.3 becomes a release: for each kind of processor an archive, laid out as it is installed, a Debian
+# package, an rpm and their checksums. They are published only if the programs in them pass the tests.
 name: release
 on:
   push:
@@ -28,8 +28,9 @@ jobs:
           docker run --rm --volume "$PWD:/source" --workdir /source --volume "$(rustc --print sysroot):/rust:ro" \
             --env CARGO_TARGET_DIR=target/shipped --env "SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)" ubuntu:22.04 sh -ec '
               apt-get update -qq
-              apt-get install -y -qq --no-install-recommends build-essential ca-certificates
-              PATH=/rust/bin:$PATH make dist deb'
+              apt-get install -y -qq --no-install-recommends build-essential ca-certificates rpm
+              PATH=/rust/bin:$PATH make dist
+            '
       - name: unpack what is shipped
         run: |
           mkdir "$RUNNER_TEMP/shipped"
@@ -47,11 +48,13 @@ jobs:
           as_root make linearize
           as_root make hammer MINUTES=2
           if as_root scripts/can-boot target/package; then
-            as_root make test-hosts
+            as_root make test-hosts test-rpm
           fi
       - name: publish
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
           gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes || true
+          # Each kind of processor has its own checksums. The directory belongs to the container's root.
+          sudo mv target/shipped/dist/SHA256SUMS "target/shipped/dist/SHA256SUMS-$(uname -m)"
           gh release upload "$GITHUB_REF_NAME" target/shipped/dist/*
