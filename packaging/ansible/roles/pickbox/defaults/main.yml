@@ -3,11 +3,20 @@
 
 # The inventory group with all hosts of the cluster. Only its first host can create the cluster.
 pickbox_group: pickbox
-pickbox_port: 8001
+pickbox_port: "{{ pickbox_default_port }}"  # 8001
 pickbox_node_id: "{{ inventory_hostname }}"
 
-# The folder is `folder` in this directory, and the state is `state`.
+# The daemon's own directory. The state is `state` in it.
 pickbox_directory: /var/lib/pickbox
+
+# The folder to replicate. It may exist and have files: those of the first host become the files of a new cluster.
+pickbox_folder: "{{ pickbox_directory }}/folder"
+
+# What happens if a host joins with files in its folder. Files that equal those of the cluster stay in place.
+#   refuse: the play stops before it changes any host.
+#   merge: the files are added to the cluster. If a file differs, one version becomes a conflict copy.
+#   discard-local: extra and different files are moved into `discarded` in the state directory.
+pickbox_existing_files: refuse
 
 # own: files belong to the user pickbox. keep or numeric: the daemon runs as root and replicates owners.
 pickbox_owners: own

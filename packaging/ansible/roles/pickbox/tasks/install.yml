@@ -22,9 +22,17 @@
 # The daemon would make it private. A member's folder is never created: it may only be unmounted.
 - name: Create the folder of a new node
   ansible.builtin.command:
-    argv: [install, -d, -m, "755", -o, "{{ pickbox_user }}", -g, "{{ pickbox_user }}", "{{ pickbox_directory }}/folder"]
-    creates: "{{ pickbox_directory }}/folder"
+    argv: [install, -d, -m, "755", -o, "{{ pickbox_user }}", -g, "{{ pickbox_user }}", "{{ pickbox_folder }}"]
+    creates: "{{ pickbox_folder }}"
   when: not pickbox_state.stat.exists
+
+# The folder is empty, or all files in it belong to this user.
+- name: Give the folder of a new node to the daemon
+  ansible.builtin.file:
+    path: "{{ pickbox_folder }}"
+    state: directory
+    owner: "{{ pickbox_user }}"
+  when: not pickbox_state.stat.exists and pickbox_user != 'root'
 
 - name: Read the unit settings for a daemon that keeps owners
   ansible.builtin.slurp:

@@ -1,12 +1,48 @@
-# A member is restarted while the others run. A new node waits for its peers, so nothing waits for it here.
-- name: Start the daemon
-  ansible.builtin.systemd:
-    name: pickboxd
-    enabled: true
-    daemon_reload: "{{ pickbox_unit is changed }}"
-    state: "{{ 'restarted' if pickbox_unit is changed or pickbox_config is changed else 'started' }}"
-    no_block: "{{ not pickbox_state.stat.exists }}"
-  throttle: 1
+- name: Pass on the choice for the files in the folder
+  ansible.builtin.copy:
+    content: |
+      [Service]
+      Environment=PICKBOX_FLAGS=--{{ pickbox_existing_files }}
+    dest: "{{ pickbox_join_drop_in }}"
+    mode: "0644"
+  when: pickbox_brings_files | bool
+
+- name: Remove the choice of an interrupted run
+  ansible.builtin.file:
+    path: "{{ pickbox_join_drop_in }}"
+    state: absent
+  when: not pickbox_state.stat.exists and not pickbox_brings_files | bool
+
+# An interrupted run may have written settings that are not in force yet.
+- name: Read which settings are in force
+  ansible.builtin.command:
+    argv: [cat, "{{ pickbox_applied_file }}"]
+  register: pickbox_applied
+  changed_when: false
+  failed_when: false
+
+- name: Put the settings in force
+  vars:
+    checksums: "{{ pickbox_config.checksum }} {{ pickbox_unit.checksum }}"
+    restart: >-
+      {{ pickbox_applied.stdout != checksums or pickbox_unit is changed or pickbox_config is changed
+         or not pickbox_state.stat.exists }}
+  block:
+    # A member is restarted while the others run. A new node waits for its peers, so nothing waits for it here.
+    - name: Start the daemon
+      ansible.builtin.systemd:
+        name: pickboxd
+        enabled: true
+        daemon_reload: "{{ restart | bool }}"
+        state: "{{ 'restarted' if restart | bool else 'started' }}"
+        no_block: "{{ not pickbox_state.stat.exists }}"
+      throttle: 1
+
+    - name: Record which settings are in force
+      ansible.builtin.copy:
+        content: "{{ checksums }}\n"
+        dest: "{{ pickbox_applied_file }}"
+        mode: "0644"
 
 - name: Admit the nodes without state
   when: not pickbox_state.stat.exists
@@ -27,6 +63,17 @@
         pickbox_member: >-
           {{ pickbox_members.results | selectattr('rc', 'defined') | selectattr('rc', 'eq', 0)
              | map(attribute='item') | first | default(pickbox_hosts[0]) }}
+
+    # The files of this host are compared with those of the cluster, so the cluster must have all of its own first.
+    - name: Wait until the member has sent its files
+      ansible.builtin.command: pickbox flush --timeout 5 --addr {{ pickbox_socket }}
+      delegate_to: "{{ pickbox_member }}"
+      when: pickbox_brings_files | bool
+      register: pickbox_flushed
+      until: pickbox_flushed.rc == 0
+      retries: "{{ pickbox_wait_seconds | int // 2 }}"
+      delay: 2
+      changed_when: false
 
     # With the name, the token also lets a wiped host take its former place.
     - name: Create a token
@@ -69,3 +116,14 @@
   ansible.builtin.file:
     path: "{{ pickbox_token_file }}"
     state: absent
+
+- name: Remove the choice for the files in the folder
+  ansible.builtin.file:
+    path: "{{ pickbox_join_drop_in }}"
+    state: absent
+  register: pickbox_choice
+
+- name: Reload the unit without that choice
+  ansible.builtin.systemd:
+    daemon_reload: true
+  when: pickbox_choice is changed

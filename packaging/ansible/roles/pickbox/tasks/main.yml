@@ -7,3 +7,4 @@
 - name: Start and join
   ansible.builtin.import_tasks: join.yml
   when: not ansible_check_mode
+  tags: pickbox_start

@@ -1,5 +1,32 @@
 pickbox_hosts: "{{ groups[pickbox_group] }}"
 pickbox_user: "{{ 'pickbox' if pickbox_owners == 'own' else 'root' }}"
-pickbox_token_file: /etc/pickbox/token
+pickbox_state_dir: "{{ pickbox_directory }}/state"
+# What the daemon may write. Each path is a mount of its own, and files can be renamed only within one.
+pickbox_writable: "{{ [pickbox_directory] + ([] if pickbox_folder.startswith(pickbox_directory ~ '/') else [pickbox_folder]) }}"
+
+# `hostvars` has a port from the inventory, but none from the play or from the role's defaults. So if this host's port
+# is from the inventory, it says nothing about a peer that has none there.
+pickbox_default_port: 8001
+pickbox_peer_port: "{{ pickbox_default_port if 'pickbox_port' in hostvars[inventory_hostname] else pickbox_port }}"
+
+# The role deletes this file after use, so it has a name that nothing else uses.
+pickbox_token_file: /etc/pickbox/ansible-join-token
+# The checksums of the settings with which the role last started the daemon.
+pickbox_applied_file: /etc/pickbox/ansible-applied
+# Holds --merge or --discard-local until the node has joined.
+pickbox_join_drop_in: /etc/systemd/system/pickboxd.service.d/ansible-join.conf
 # The address keeps the command from depending on the working directory, or on other folders of the host.
 pickbox_socket: unix:/run/pickbox/admin.sock
+
+# These decide what runs as root, so no folder may contain one or lie in one.
+pickbox_guarded:
+  - /etc/pickbox
+  - /etc/systemd/system
+  - /etc/systemd/system.attached
+  - /etc/systemd/system.control
+  - /etc/systemd/system-generators
+  - /lib/systemd
+  - /usr/bin
+  - /usr/lib/systemd
+  - /usr/local/lib/systemd
+  - /var/lib/pickbox-hooks
