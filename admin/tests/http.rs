@@ -347,10 +347,26 @@ fn a_site_may_know_who_asks() {
     }
 }
 
+/// Another node, which has a free port.
+fn other_node() -> (Admin, SocketAddr) {
+    let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let site = Site { addresses: vec![free], taken: Taken::Wait, ..site(Limits::default()) };
+    let node = bind(site).unwrap();
+    assert_eq!(node.site_addresses("test"), [free]);
+    (node, free)
+}
+
 #[test]
-fn a_taken_port_is_refused_or_waited_for() {
+fn the_port_of_another_program_is_left_to_it() {
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = other.local_addr().unwrap();
+    let addresses = vec![other.local_addr().unwrap()];
+    let admin = bind(Site { addresses, taken: Taken::Wait, ..site(Limits::default()) }).unwrap();
+    assert!(admin.has_left_port("test"));
+}
+
+#[test]
+fn the_port_of_another_node_is_refused_or_waited_for() {
+    let (other, address) = other_node();
     let here = || Site { addresses: vec![address], ..site(Limits::default()) };
     let error = bind(here()).unwrap_err();
     assert_eq!(error.to_string(), format!("cannot serve the test at {address}"));
@@ -367,8 +383,7 @@ fn a_taken_port_is_refused_or_waited_for() {
 
 #[test]
 fn a_second_address_is_taken_only_after_the_first() {
-    let other = TcpListener::bind("127.0.0.1:0").unwrap();
-    let first = other.local_addr().unwrap();
+    let (other, first) = other_node();
     let second = ([127, 0, 0, 2], first.port()).into();
     let (addresses, taken) = (vec![first, second], Taken::WaitInOrder);
     let admin = bind(Site { addresses, taken, ..site(Limits::default()) }).unwrap();

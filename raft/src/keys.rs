@@ -105,7 +105,7 @@ impl fmt::Debug for NodeKey {
 
 impl NodeKey {
     /// Creates a key and the text of its file.
-    fn generate() -> Result<(Self, Zeroizing<String>), KeyError> {
+    pub(crate) fn generate() -> Result<(Self, Zeroizing<String>), KeyError> {
         Self::from_seed(&Zeroizing::new(random_bytes().map_err(KeyError::Random)?))
     }
 

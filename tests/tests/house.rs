@@ -170,6 +170,10 @@ mod tests {
                     "reads the configuration that the command line names",
                 ),
                 (
+                    "cli/src/daemon/state_guard.rs",
+                    "checks what the paths of our own directories lead to",
+                ),
+                (
                     "cli/src/daemon/opening.rs",
                     "makes the folder and the state directory at the first start: there is nothing \
                      yet that a door could be opened on",
@@ -222,7 +226,11 @@ mod tests {
             of: "the opening of directory trees",
             words: &["Folder::open("],
             within: &ROOMS,
-            at: &["cli/src/daemon/mod.rs", "cli/src/daemon/opening.rs"],
+            at: &[
+                "cli/src/daemon/mod.rs",
+                "cli/src/daemon/opening.rs",
+                "cli/src/daemon/state_guard.rs",
+            ],
             except: &[(
                 "store/src/engine/disk/state_dir.rs",
                 "StateDir: the store's door to our own files",

@@ -12,6 +12,9 @@ use super::limits::{HEAD_BYTES_MAX, HEADERS_MAX};
 use super::route::{Answer, Get, Status};
 use super::worker::WORKER_PATH;
 
+/// The paths by which load balancers check a host.
+const CHECKS: [&str; 3] = ["/serving", "/ready", "/health"];
+
 /// The names of this host.
 #[derive(Clone, Copy, Debug)]
 pub struct HostNames<'a> {
@@ -80,6 +83,8 @@ pub fn read(bytes: &[u8], names: HostNames) -> Result<Option<Head>, Answer> {
     let method = match request.method {
         Some("GET") => Method::Get,
         Some("HEAD") => Method::Head,
+        // HAProxy checks a server with this method unless it is told another one.
+        Some("OPTIONS") if request.path.is_some_and(|it| CHECKS.contains(&it)) => Method::Get,
         Some("POST") if request.path.is_some_and(|it| it.starts_with(WORKER_PATH)) => Method::Post,
         _ => return Err(refused(Status::MethodNotAllowed, "only GET and HEAD are supported")),
     };
@@ -329,6 +334,7 @@ mod tests {
         for (line, wanted) in [
             ("POST / HTTP/1.1", Status::MethodNotAllowed),
             ("OPTIONS * HTTP/1.1", Status::MethodNotAllowed),
+            ("OPTIONS / HTTP/1.1", Status::MethodNotAllowed),
             ("GET http://localhost/ HTTP/1.1", Status::BadRequest),
             ("GET / HTTP/2.0", Status::BadRequest),
             ("SSH-2.0-OpenSSH", Status::BadRequest),

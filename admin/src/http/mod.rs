@@ -76,6 +76,7 @@ pub mod head;
 mod limits;
 mod route;
 mod server;
+mod shared_port;
 mod worker;
 
 use std::net::SocketAddr;
@@ -112,7 +113,8 @@ pub struct Site {
 pub enum Taken {
     /// Fail to start.
     Refuse,
-    /// Take the port when it becomes free. So several nodes on a host may share one port.
+    /// Leave it to that program for good. If the program is another node, take the port when it becomes free: so the
+    /// nodes of a host may share one port.
     Wait,
     /// The same, but an address is taken only after those before it. So a program that has the port on 127.0.0.1
     /// does not lose its clients to `::1`.

@@ -14,6 +14,7 @@ use mio::{Interest, Registry, Token, Waker};
 use super::connection::{Connection, Turn, Visitor};
 use super::limits::{ACCEPTS_PER_TURN, BIND_AGAIN, QUESTIONS_MAX};
 use super::route::{Answer, Status};
+use super::shared_port::SharedPort;
 use super::{Site, Taken, Visitors};
 use crate::protocol::node::{Answered, Node, Request, Ticket};
 use crate::server::admin_group::AdminGroup;
@@ -32,8 +33,26 @@ struct Listener {
     address: SocketAddr,
     /// None while another program has the port.
     socket: Option<TcpListener>,
+    port: SharedPort,
     /// When to look at it: a client waits there, or the port is tried again.
     look_at: Option<Instant>,
+}
+
+impl Listener {
+    /// Tries to get a port that is shared.
+    fn take(&mut self, site: &Site) -> io::Result<()> {
+        let taken = self.port.take(self.address);
+        if matches!(self.port, SharedPort::Foreign) {
+            log::warn!(
+                "http=left site={0} address={1} why=\"another program has the port\" action=\"set {0}-port to a free one\"",
+                site.name,
+                self.address
+            );
+        }
+        let (socket, address) = taken?;
+        (self.socket, self.address) = (Some(socket), address);
+        Ok(())
+    }
 }
 
 /// Whether the site with this number must first get one of these earlier listeners.
@@ -63,24 +82,19 @@ impl Sites {
         let mut listeners = Vec::new();
         for (number, site) in sites.iter().enumerate() {
             for &address in &site.addresses {
-                if is_too_early(site, number, &listeners) {
-                    listeners.push(Listener { site: number, address, socket: None, look_at: None });
-                    continue;
+                let (port, look_at) = (SharedPort::NEW, None);
+                let mut listener = Listener { site: number, address, socket: None, port, look_at };
+                if site.taken == Taken::Refuse {
+                    let failed = |source| AdminError::Site { name: site.name, address, source };
+                    let (socket, address) = listeners::listen(address).map_err(failed)?;
+                    (listener.socket, listener.address) = (Some(socket), address);
+                } else if !is_too_early(site, number, &listeners)
+                    && let Err(error) = listener.take(site)
+                    && listener.port.is_awaited()
+                {
+                    log::info!("http=waits site={} address={address} error=\"{error}\"", site.name);
                 }
-                let (socket, address) = match (listeners::listen(address), site.taken) {
-                    (Ok((socket, address)), _) => (Some(socket), address),
-                    (Err(error), Taken::Wait | Taken::WaitInOrder) => {
-                        log::warn!(
-                            "http=waits site={} address={address} error=\"{error}\"",
-                            site.name
-                        );
-                        (None, address)
-                    }
-                    (Err(source), Taken::Refuse) => {
-                        return Err(AdminError::Site { name: site.name, address, source });
-                    }
-                };
-                listeners.push(Listener { site: number, address, socket, look_at: None });
+                listeners.push(listener);
             }
         }
         if listeners.len() > LISTENERS_MAX {
@@ -118,6 +132,15 @@ impl Sites {
                 && self.all.get(listener.site).is_some_and(|site| site.name == name)
         };
         self.listeners.iter().filter(named).map(|listener| listener.address).collect()
+    }
+
+    /// Whether another program than a node has the first address of the site with this name.
+    pub(crate) fn is_left(&self, name: &str) -> bool {
+        let is_named = |it: &&Listener| self.all.get(it.site).is_some_and(|site| site.name == name);
+        self.listeners
+            .iter()
+            .find(is_named)
+            .is_some_and(|it| matches!(it.port, SharedPort::Foreign))
     }
 
     /// When there is something to do without an event.
@@ -188,28 +211,19 @@ impl Sites {
         if listener.look_at.is_none_or(|at| at > now) {
             return;
         }
-        if self
-            .all
-            .get(listener.site)
-            .is_some_and(|site| is_too_early(site, listener.site, earlier))
-        {
-            listener.look_at = Some(now + BIND_AGAIN);
-            return;
-        }
-        let token = Token(HTTP_FIRST + number);
         listener.look_at = None;
         if listener.socket.is_none() {
-            let bound = listeners::listen(listener.address).and_then(|(mut socket, _)| {
-                registry.register(&mut socket, token, Interest::READABLE)?;
-                Ok(socket)
-            });
-            match bound {
-                Ok(socket) => {
-                    log::info!("http=serves address={}", listener.address);
-                    listener.socket = Some(socket);
-                }
-                Err(_) => listener.look_at = Some(now + BIND_AGAIN),
+            let Some(site) = self.all.get(listener.site) else { return };
+            let is_open = !is_too_early(site, listener.site, earlier) && listener.port.is_awaited();
+            if is_open && listener.take(site).is_ok() {
+                log::info!("http=serves address={}", listener.address);
             }
+            let token = Token(HTTP_FIRST + number);
+            let register = |socket: &mut _| registry.register(socket, token, Interest::READABLE);
+            if listener.socket.take_if(|socket| register(socket).is_err()).is_some() {
+                listener.port = SharedPort::NEW;
+            }
+            listener.look_at = listener.port.is_awaited().then(|| now + BIND_AGAIN);
             return;
         }
         for _ in 0..ACCEPTS_PER_TURN {

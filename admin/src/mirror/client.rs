@@ -119,6 +119,17 @@ impl<S: Read + Write> Client<S> {
         Ok(all)
     }
 
+    /// Begins a preview. Returns the tree that can be listed, and how the node treats owners.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn preview(&mut self) -> Result<(Index, super::ClusterOwners), Error> {
+        match self.ask(&FeedRequest::Preview)? {
+            Response::Preview { index, owners } => Ok((index, owners)),
+            _ => Err(Error::Unexpected),
+        }
+    }
+
     /// Succeeds if the node's next tree has all that was committed before this call.
     ///
     /// # Errors

@@ -66,6 +66,8 @@ pub enum FeedRequest {
     Confirm,
     /// Asks for which of these files the rule `order=strict` applies.
     Strict(Vec<RelPath>),
+    /// Begins a preview, in which only [`FeedRequest::List`] may follow, and only for the tree of the answer.
+    Preview,
 }
 
 /// What a node answers.
@@ -98,6 +100,37 @@ pub enum Response {
     Confirmed,
     /// To [`FeedRequest::Strict`]: one answer for each path.
     Strict(Vec<bool>),
+    /// To [`FeedRequest::Preview`].
+    Preview {
+        /// The newest tree.
+        index: Index,
+        /// How the node treats owners.
+        owners: ClusterOwners,
+    },
+}
+
+/// The values of the setting `owners`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClusterOwners {
+    /// Files belong to the daemon's user.
+    #[default]
+    Own,
+    /// Owners are replicated by name, for which the daemon runs as root.
+    Kept,
+    /// Likewise by number.
+    Numeric,
+}
+
+impl ClusterOwners {
+    /// The value as it is written.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Own => "own",
+            Self::Kept => "keep",
+            Self::Numeric => "numeric",
+        }
+    }
 }
 
 /// What is at the path of a mirror's directory.
@@ -259,6 +292,7 @@ impl FeedRequest {
             | Self::Introduce { .. }
             | Self::Top(_)
             | Self::Strict(_)
+            | Self::Preview
             | Self::Confirm => true,
         }
     }

@@ -11,9 +11,9 @@ mod order;
 
 pub use client::{Client, Error};
 pub use message::{
-    CHANGED_PATHS_MAX, Changed, Chunk, FeedRefusal, FeedRequest, FilePart, Hello, ListQuery,
-    ListedEntry, NEXT_WAIT, NodeAddress, PAGE_CHUNKS_MAX, Page, READ_BYTES_MAX, READ_PARTS_MAX,
-    Response, Step, TopState,
+    CHANGED_PATHS_MAX, Changed, Chunk, ClusterOwners, FeedRefusal, FeedRequest, FilePart, Hello,
+    ListQuery, ListedEntry, NEXT_WAIT, NodeAddress, PAGE_CHUNKS_MAX, Page, READ_BYTES_MAX,
+    READ_PARTS_MAX, Response, Step, TopState,
 };
 pub use order::{OrderPage, OrderQuery, OrderedChange};
 pub use pickbox_types::past::Depth;

@@ -179,6 +179,12 @@ impl Admin {
         self.sites.addresses(name)
     }
 
+    /// Whether the HTTP site with this name has left its port to another program.
+    #[must_use]
+    pub fn has_left_port(&self, name: &str) -> bool {
+        self.sites.is_left(name)
+    }
+
     /// A handle that ends [`Admin::run`].
     #[must_use]
     pub fn stopper(&self) -> Stopper {

@@ -66,6 +66,8 @@ pub struct KeptDirectory {
     folder: Folder,
     state_path: PathBuf,
     state: Folder,
+    /// Where unfinished files and local changes are, if not in the state directory.
+    work: Option<(Folder, PathBuf)>,
     /// The directory above, and the name there, while the directory itself may be exchanged.
     top: Option<(Dir, Name)>,
     is_apart: bool,
@@ -111,6 +113,7 @@ impl KeptDirectory {
             folder,
             state_path,
             state,
+            work: None,
             top: None,
             other_files,
             wanted: WantedTree::new(),
@@ -265,6 +268,12 @@ impl KeptDirectory {
         self.suspects.mark(RelPath::root(), Depth::All);
     }
 
+    /// Keeps unfinished files and local changes in this directory from now on, if it is on the right mount.
+    pub fn set_work(&mut self, work: Option<(Folder, PathBuf)>) {
+        self.work = work.filter(|(work, _)| !is_apart(&self.folder, work));
+        self.is_apart = self.work.is_none() && is_apart(&self.folder, &self.state);
+    }
+
     /// Goes on with another directory, since somebody has deleted or replaced the former one.
     pub fn replace(&mut self, folder: Folder) {
         if self.is_taken_over() {
@@ -341,7 +350,7 @@ impl KeptDirectory {
         let work = Work { plan, findings, relocations: &relocations, sequence };
         let mut area = WorkArea::open(
             (&self.folder, &self.path),
-            (&self.state, &self.state_path),
+            self.work.as_ref().map_or((&self.state, &self.state_path), |(work, path)| (work, path)),
             (user, destination),
         )?;
         let prepared = self.stage(&work, &area, supplier);

@@ -38,5 +38,5 @@ pub use fetch::{Feed, GrowingFile, Supplier, WantedFile, copy};
 pub use ledger::TreePosition;
 pub use replaced::ReplacedFiles;
 pub use tree::{ListedPart, Suspects, WantedEntry, WantedTree};
-pub use work_area::HostUser;
+pub use work_area::{HostUser, INSIDE};
 pub use writer::{Shortfalls, TreeWriter, WriteError};

@@ -10,7 +10,7 @@ use pickbox_store::owner::Ids;
 use rustix::io::Errno;
 
 /// Where these directories are if the state directory is on another mount.
-pub(crate) const INSIDE: &str = ".pickbox-mirror";
+pub const INSIDE: &str = ".pickbox-mirror";
 const STAGING: &str = "staging";
 /// The owner may list and enter a directory.
 pub(crate) const OWNER_READS: u16 = 0o500;

@@ -10,6 +10,7 @@ pub(crate) mod moment;
 mod node_client;
 mod past_reader;
 mod path_word;
+pub(crate) mod preview;
 mod reading;
 mod running;
 mod session;

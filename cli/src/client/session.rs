@@ -16,6 +16,7 @@ use crate::client::reading::{Access, Existing, PathChoice, choose};
 use crate::client::{NodeClient, SharedFlags, WrittenPath};
 use crate::exit::CliError;
 use crate::text::output::{is_watched, say};
+use crate::text::question;
 
 /// The node that a command asks, and the way in which it reads paths.
 pub(crate) struct Session {
@@ -173,11 +174,7 @@ impl Session {
             (Some(_), Some(path)) if word.is_absolute() && is_deep => Ok(path),
             (Some(top), Some(here)) if top != here => self.decide(text, top, here, access),
             (Some(top), _) if !self.is_elsewhere(&word, &top, access)? => Ok(top),
-            _ => Err(CliError::Usage(format!(
-                "'{text}' is not in {}. Pass an absolute path in that folder, or a path from its top such as \
-                 docs/plan.md.",
-                self.folder_name()
-            ))),
+            _ => Err(self.outside(text)),
         }
     }
 
@@ -205,6 +202,27 @@ impl Session {
             return Ok(!self.is_on_disk(&first));
         }
         Ok(self.client()?.kind_at(&first, Freshness::Local)?.1.is_none())
+    }
+
+    /// Refuses a word such as `/srv/shraed/www`, which was read as `path` from the top of the folder only because it leads
+    /// nowhere else.
+    pub(crate) fn refuse_stray(&self, text: &str, path: &RelPath) -> Result<(), CliError> {
+        let word = PathWord::parse(text)?;
+        let mut names = path.names();
+        let first = names.next().filter(|_| names.next().is_some());
+        let is_stray = word.is_absolute()
+            && word.counted_from_top().as_ref() == Some(path)
+            && self.folder_here().is_some()
+            && first.is_some_and(|first| !self.is_on_disk(&RelPath::root().join(&first)));
+        if is_stray { Err(self.outside(text)) } else { Ok(()) }
+    }
+
+    fn outside(&self, text: &str) -> CliError {
+        CliError::Usage(format!(
+            "'{text}' is not in {}. Pass an absolute path in that folder, or a path from its top such as \
+             docs/plan.md.",
+            self.folder_name()
+        ))
     }
 
     fn is_on_disk(&self, path: &RelPath) -> bool {
@@ -238,7 +256,22 @@ impl Session {
         let existing = Existing { from_top: exists(&top)?, from_here: exists(&here)? };
         let [at_top, at_here] = [&top, &here].map(|path| shell_word(self.name(path)));
         match choose(existing, access) {
-            PathChoice::FromTop => Ok(top),
+            PathChoice::FromTop => {
+                let is_surprise = matches!(access, Access::Change | Access::Revert)
+                    && !text.starts_with('/')
+                    && !top.is_within(&self.here());
+                if is_surprise && question::can_ask() {
+                    say(format_args!(
+                        "'{text}' is read from the top of the folder: it means {at_top}, not {at_here}."
+                    ));
+                    if !question::agrees("Change that path?")? {
+                        return Err(CliError::Usage(format!(
+                            "Nothing was changed. For the working directory, pass {at_here}."
+                        )));
+                    }
+                }
+                Ok(top)
+            }
             PathChoice::FromHere => Ok(here),
             PathChoice::FromTopWithNote => {
                 say(format_args!(

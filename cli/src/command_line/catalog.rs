@@ -2,7 +2,7 @@
 
 /// The commands of `pickbox` as `pickbox --help` lists them.
 pub(super) const GROUPS: [(&str, &[&str]); 8] = [
-    ("Check the cluster", &["status", "top", "why", "transfers", "flush", "wait"]),
+    ("Check the cluster", &["status", "top", "why", "transfers", "sync", "flush", "wait"]),
     (
         "Look at the history and undo changes",
         &[
@@ -56,7 +56,9 @@ const EXAMPLES: &[&str] = &[
     "pickbox top --interval 5s",
     "pickbox why /srv/www/index.html",
     "pickbox transfers",
-    "pickbox flush && pickbox wait --all",
+    "pickbox sync",
+    "pickbox sync --hooks --mirrors nginx",
+    "pickbox flush",
     "pickbox flush nginx",
     "pickbox wait --all --timeout 2m",
     "pickbox wait --all --hooks nginx",
@@ -123,7 +125,7 @@ const EXAMPLES: &[&str] = &[
     "pickbox scrub --folder www",
     "pickbox fsck --folder www",
     "pickbox finish-upgrade",
-    "pickbox recover --state-dir /srv/.www.pickbox",
+    "pickbox recover --folder www",
     "pickbox cluster start -n 5",
     "pickbox cluster stop",
     "pickbox cluster restart",

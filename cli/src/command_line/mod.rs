@@ -18,7 +18,7 @@ use crate::client::SharedFlags;
 use crate::command_line::completions::CompletionsArguments;
 use crate::command_line::description::{Command, Flag, collect, flags_of};
 use crate::command_line::manual::ManualArguments;
-use crate::commands::barriers::{FlushArguments, WaitArguments};
+use crate::commands::barriers::{FlushArguments, SyncArguments, WaitArguments};
 use crate::commands::cluster::script::ScriptArguments;
 use crate::commands::cluster::{self, ClusterArguments};
 use crate::commands::conflicts::ConflictsArguments;
@@ -92,6 +92,7 @@ pub(crate) enum ToolCommand {
     Conflicts(ConflictsArguments),
     Resolve(ResolveArguments),
     Rule(RuleArguments),
+    Sync(SyncArguments),
     Flush(FlushArguments),
     Wait(WaitArguments),
     Why(WhyArguments),

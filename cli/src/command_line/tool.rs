@@ -123,6 +123,7 @@ fn dispatch(
         ToolCommand::Hook(it) => hooks::hook(&it, shared, to_run),
         ToolCommand::Conflicts(it) => conflicts::list_conflicts(&it, shared),
         ToolCommand::Resolve(it) => resolve::run(&it, shared),
+        ToolCommand::Sync(it) => barriers::sync(&it, shared),
         ToolCommand::Flush(it) => barriers::flush(&it, shared),
         ToolCommand::Wait(it) => barriers::wait(&it, shared),
         ToolCommand::Why(it) => why::why(&it, shared),

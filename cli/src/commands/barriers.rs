@@ -1,6 +1,6 @@
-//! Commands that wait: `flush` and `wait`.
+//! Commands that wait: `flush`, `wait`, and both as `sync`.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
@@ -66,6 +66,65 @@ pub(crate) struct WaitArguments {
     timeout: u64,
 }
 
+/// Wait until every host has this host's changes. This is `pickbox flush` and `pickbox wait --all` in one.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "sync")]
+pub(crate) struct SyncArguments {
+    /// wait only for this file or directory, which need not exist (default: the whole folder)
+    #[argh(positional)]
+    path: Option<String>,
+
+    /// also wait until the hooks have run for these changes, and fail with the error of a hook that failed
+    #[argh(switch)]
+    hooks: bool,
+
+    /// also wait for all mirrors that receive these changes, and with --hooks for their hooks
+    #[argh(switch)]
+    mirrors: bool,
+
+    /// give up after this long in all, such as 90s or 5m (default 30s)
+    #[argh(option, default = "TIMEOUT_SECONDS", arg_name = "duration", from_str_fn(seconds))]
+    timeout: u64,
+}
+
+/// Who must have a change.
+#[derive(Clone, Copy, Debug)]
+struct Receivers {
+    scope: Scope,
+    hooks: bool,
+    mirrors: bool,
+}
+
+impl Receivers {
+    /// Waits until they have the changes below a path up to an index, or all that are committed. Returns that index.
+    fn wait(
+        self,
+        target: &Target,
+        (index, below): (Option<u64>, &RelPath),
+        (started, timeout): (Instant, Duration),
+    ) -> Result<u64, CliError> {
+        let Self { scope, hooks, mirrors } = self;
+        let index = wait_with_progress(target, index, scope, below, timeout)?;
+        if hooks {
+            let goal = HookGoal { index, below: below.clone(), scope };
+            hook_waits::wait(target, &goal, started + timeout)?;
+        }
+        if mirrors {
+            let goal = MirrorGoal { index, below: below.clone(), needs_hooks: hooks };
+            mirror_waits::wait(target, &goal, started + timeout)?;
+        }
+        Ok(index)
+    }
+
+    /// The sentence that says that they have the changes.
+    fn sentence(self, index: u64, below: &RelPath) -> String {
+        let of = if below.is_root() { String::new() } else { format!(" to {below}") };
+        let mirrors = if self.mirrors { " and mirror" } else { "" };
+        let hooks = if self.hooks { ", and their hooks have run" } else { "" };
+        format!("Every member{mirrors} has all changes{of} up to index {index}{hooks}.\n")
+    }
+}
+
 /// The output of `--json`.
 #[derive(Serialize)]
 struct UpTo {
@@ -74,8 +133,8 @@ struct UpTo {
 
 pub(crate) fn flush(arguments: &FlushArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let FlushArguments { path, timeout } = arguments;
-    let index = in_folder(shared, path.as_deref(), |target, below| {
-        flush_with_progress(target, below, Duration::from_secs(*timeout))
+    let (index, _) = in_folder(shared, path.as_deref(), |session, below| {
+        flush_with_progress(session.target(), below, Duration::from_secs(*timeout))
     })?;
     show_index(index, shared.json)
 }
@@ -127,19 +186,29 @@ pub(crate) fn wait(arguments: &WaitArguments, shared: &SharedFlags) -> Result<Ex
     let (index, path) = index_and_path(words)?;
     let started = clock::now();
     let scope = if *all { Scope::All } else { Scope::Here };
-    let index = in_folder(shared, path, |target, below| {
-        let index = wait_with_progress(target, index, scope, below, Duration::from_secs(*timeout))?;
-        if *hooks {
-            let goal = HookGoal { index, below: below.clone(), scope };
-            hook_waits::wait(target, &goal, started + Duration::from_secs(*timeout))?;
-        }
-        if *mirrors {
-            let goal = MirrorGoal { index, below: below.clone(), needs_hooks: *hooks };
-            mirror_waits::wait(target, &goal, started + Duration::from_secs(*timeout))?;
-        }
-        Ok(index)
+    let receivers = Receivers { scope, hooks: *hooks, mirrors: *mirrors };
+    let (index, _) = in_folder(shared, path, |session, below| {
+        receivers.wait(session.target(), (index, below), (started, Duration::from_secs(*timeout)))
     })?;
     show_index(index, shared.json)
+}
+
+pub(crate) fn sync(arguments: &SyncArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
+    let SyncArguments { path, hooks, mirrors, timeout } = arguments;
+    let (started, timeout) = (clock::now(), Duration::from_secs(*timeout));
+    let receivers = Receivers { scope: Scope::All, hooks: *hooks, mirrors: *mirrors };
+    let (index, below) = in_folder(shared, path.as_deref(), |session, below| {
+        path.iter().try_for_each(|word| session.refuse_stray(word, below))?;
+        let index = flush_with_progress(session.target(), below, timeout)?;
+        let now = clock::now();
+        // Without any time, the node could not even say who is late.
+        let left = (started + timeout).saturating_duration_since(now).max(Duration::from_secs(1));
+        receivers.wait(session.target(), (Some(index), below), (now, left))
+    })?;
+    if shared.json {
+        return show_index(index, true);
+    }
+    show(receivers.sentence(index, &below).as_bytes()).map(|()| Exit::Ok)
 }
 
 /// Sorts the operands of `wait`: a word of digits is the index.
@@ -170,12 +239,12 @@ fn index_and_path(words: &[String]) -> Result<(Option<u64>, Option<&str>), CliEr
     }
 }
 
-/// Calls `barrier` with the node and the path to wait for; the top of the folder if there is none.
+/// Calls `barrier` with the node and the path to wait for; the top of the folder if there is none. Returns that path too.
 fn in_folder(
     shared: &SharedFlags,
     path: Option<&str>,
-    barrier: impl Fn(&Target, &RelPath) -> Result<u64, CliError>,
-) -> Result<u64, CliError> {
+    barrier: impl Fn(&Session, &RelPath) -> Result<u64, CliError>,
+) -> Result<(u64, RelPath), CliError> {
     if path == Some("") {
         let text = "PATH is empty. To wait for the whole folder, leave it out.";
         return Err(CliError::Usage(text.to_owned()));
@@ -183,15 +252,15 @@ fn in_folder(
     let session = Session::open(shared, path.as_slice())?;
     let below = path.map(|path| session.path(path, Access::Await)).transpose()?;
     let below = below.unwrap_or_default();
-    let result = barrier(session.target(), &below);
+    let result = barrier(&session, &below);
     let is_denied = matches!(&result, Err(CliError::Refused { code: Code::Denied, .. }));
     if is_denied
         && session.is_default(shared)
         && let Some(own) = session.in_own_folder()?
     {
-        return barrier(own.target(), &below);
+        return Ok((barrier(&own, &below)?, below));
     }
-    result
+    Ok((result?, below))
 }
 
 fn show_index(index: u64, json: bool) -> Result<Exit, CliError> {

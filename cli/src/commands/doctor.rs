@@ -128,7 +128,7 @@ pub(crate) fn run(arguments: &DoctorArguments) -> Result<Exit, CliError> {
     checks.extend(node.warnings.iter().map(|warning| Check::unknown("settings", warning)));
     match &node.directories {
         Some((folder, state)) => {
-            checks.extend(disk::checks(folder, state));
+            checks.extend(disk::checks(folder, state, node.work_dir.as_deref()));
             let exposure = setup::exposure(folder, state);
             checks.extend(exposure.map(|(text, fix)| Check::finding("write access", text, fix)));
         }
@@ -137,6 +137,11 @@ pub(crate) fn run(arguments: &DoctorArguments) -> Result<Exit, CliError> {
             "none was checked. To check the disk of a future folder, pass --data-dir DIR",
         )),
     }
+    let advice = |(what, why, fix): &(&'static str, String, String)| Check {
+        fix: Some(fix.clone()),
+        ..Check::ok(what, why)
+    };
+    checks.extend(node.advice.iter().map(advice));
     checks.extend(daemon::checks(&node, &report));
     checks.extend(addresses::checks(&node, report.as_ref().ok()));
     checks.extend(node.rights.iter().map(|sentence| Check::ok("rights", sentence)));
@@ -205,8 +210,8 @@ fn label(what: &str) -> &str {
 }
 
 /// The problems that a node in these directories would have, each with the command that fixes it.
-pub(crate) fn findings(folder: &Path, state: &Path) -> Vec<String> {
-    let checks = host::checks(Some(folder)).into_iter().chain(disk::checks(folder, state));
+pub(crate) fn findings(folder: &Path, state: &Path, work: Option<&Path>) -> Vec<String> {
+    let checks = host::checks(Some(folder)).into_iter().chain(disk::checks(folder, state, work));
     let findings = checks.filter(|check| check.verdict == CheckResult::Finding);
     let text = |Check { what, text, fix, .. }| {
         format!("{}: {text}\n  run: {}", label(what), fix.unwrap_or_default())

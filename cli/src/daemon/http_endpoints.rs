@@ -4,7 +4,8 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use pickbox_admin::http::{Limits, Site, Taken, Visitors};
-use pickbox_admin::{AdminError, dashboard, monitor};
+use pickbox_admin::{Admin, AdminError, dashboard, monitor};
+use pickbox_raft::disk::{Disk, RealDisk};
 
 use crate::daemon::dashboard::Dashboard;
 use crate::exit::AnyError;
@@ -14,12 +15,43 @@ use crate::settings::options::{DaemonOptions, OptionalPort, PortOrigin};
 /// The name of the site with metrics and health.
 pub(crate) const MONITOR: &str = "monitor";
 
+const DASHBOARD: &str = "dashboard";
+
 /// All sites.
-pub(crate) fn of(options: &DaemonOptions) -> Vec<Site> {
-    monitor_site(options).into_iter().chain(dashboard_site(options)).collect()
+pub(crate) fn of(options: &DaemonOptions, state: &RealDisk) -> Vec<Site> {
+    let mut sites: Vec<_> =
+        monitor_site(options).into_iter().chain(dashboard_site(options)).collect();
+    for (name, port, note) in default_ports(options).filter(|(.., note)| state.open(note).is_ok()) {
+        log::warn!(
+            "http=left site={name} port={port} why=\"another program had the port at an earlier start\" action=\"set \
+             {name}-port, or delete {}\"",
+            options.state_dir.join(note).display()
+        );
+        sites.retain(|site| site.name != name);
+    }
+    sites
 }
 
-/// A port from the command line must be free. The default port is taken when it becomes free.
+/// Notes the default ports that other programs have: at the next boot, the daemon may start before them.
+pub(super) fn remember_ports_of_others(options: &DaemonOptions, admin: &Admin, state: &RealDisk) {
+    for (.., note) in default_ports(options).filter(|(name, ..)| admin.has_left_port(name)) {
+        if let Err(error) = state.create(&note).and_then(|_| state.sync_dir("")) {
+            log::warn!("event=not_written file={note} error=\"{error}\"");
+        }
+    }
+}
+
+/// The sites whose ports nobody has chosen, each with its port and the file that says that another program had it.
+fn default_ports(options: &DaemonOptions) -> impl Iterator<Item = (&'static str, u16, String)> {
+    [(MONITOR, options.monitor), (DASHBOARD, options.dashboard)].into_iter().filter_map(
+        |(name, port)| {
+            let number = port.filter(|it| it.origin == PortOrigin::Default)?.number;
+            Some((name, number, format!("foreign-port-{number}")))
+        },
+    )
+}
+
+/// A port from the command line must be free. The default port is left to a program that has it.
 fn monitor_site(options: &DaemonOptions) -> Option<Site> {
     let OptionalPort { number, origin } = options.monitor?;
     let all: Vec<SocketAddr> =
@@ -58,7 +90,7 @@ fn dashboard_site(options: &DaemonOptions) -> Option<Site> {
         other => other,
     };
     Some(Site {
-        name: "dashboard",
+        name: DASHBOARD,
         addresses: addresses::usable(&all, availability),
         taken: if adds_v6 { Taken::WaitInOrder } else { Taken::Wait },
         hosts: Vec::new(),

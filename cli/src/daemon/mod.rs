@@ -20,6 +20,7 @@ mod running;
 pub mod sandbox;
 pub mod start;
 pub(crate) mod startup_admin;
+mod state_guard;
 mod state_loss;
 pub(crate) mod status_report;
 mod store;
@@ -43,7 +44,6 @@ use pickbox_raft::disk::RealDisk;
 use pickbox_raft::trace::{self, Tracer};
 use pickbox_store::engine::open_index;
 use pickbox_store::folder::Folder;
-use pickbox_store::owner::AccountMapping;
 use pickbox_watch::Watch;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -51,7 +51,9 @@ use signal_hook::iterator::Signals;
 use self::one_start::UsedFlags;
 use self::opening::{Opened, open, open_state, open_state_dir, policy};
 use self::running::{DaemonParts, END, Running, spawn, wait_for};
+use self::state_guard::{Loss, StateGuard};
 use self::state_loss::{StateLoss, index_error, log_error};
+use self::status_report::FixedFacts;
 use self::store::Store;
 use crate::daemon::notify::Notifier;
 use crate::daemon::readmission::Readmission;
@@ -63,6 +65,7 @@ use crate::exit::AnyError;
 use crate::settings::options::{DaemonOptions, StartMode};
 
 pub(crate) use opening::open_stopped;
+pub(crate) use state_guard::open_work_dir;
 
 /// Sightings that may wait for the engine before the watcher keeps them as mere marks.
 const SIGHTINGS_MAX: usize = 256;
@@ -115,17 +118,27 @@ pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyErr
         stopper.stop();
         wait_for(threads.endings(), "admin");
     }
-    let running = match begun {
+    let (running, guard) = match begun {
         Err(_) if cancelled.load(Ordering::Acquire) => return Ok(ExitCode::SUCCESS),
         Err(error) if lost.load(Ordering::Acquire) => return Err(restart_process(&error, again)),
         other => other?,
     };
     notifier.ready(&format!("{} serves {}", options.node_id, options.data_dir.display()));
-    let failure = wait(&running, &stops, threads.endings(), &notifier)?;
+    let failure = wait((&running, &guard), &stops, threads.endings(), &notifier)?;
     notifier.stopping();
     running.stop(threads.endings());
     handle.close();
     threads.join(END);
+    // A thread may fail over a deleted directory before the guard sees it.
+    match failure.as_ref().and_then(|_| guard.loss()) {
+        Some(gone @ Loss::State) => return Err(gone.words(options).into()),
+        // The service creates the directory before it starts the daemon.
+        Some(gone @ Loss::WorkDir) if notifier.is_supervised() => {
+            return Err(gone.words(options).into());
+        }
+        Some(gone) => return Err(restart_process(&gone.words(options).into(), again)),
+        None => {}
+    }
     match failure {
         None => Ok(ExitCode::SUCCESS),
         Some(Ended { failure, .. }) if lost.load(Ordering::Acquire) => {
@@ -144,17 +157,22 @@ fn cause_of(first: Ended, endings: &Receiver<Ended>) -> Ended {
     follows_engine.then(|| endings.recv_timeout(END).ok()).flatten().unwrap_or(first)
 }
 
-/// Waits for a signal, or the end of any thread; says meanwhile that the node is at work, if it is.
+/// Waits for a signal, the end of any thread or the loss of a directory; says meanwhile that the node is at work, if it is.
 fn wait(
-    running: &Running,
+    (running, guard): (&Running, &StateGuard),
     stops: &Receiver<()>,
     endings: &Receiver<Ended>,
     notifier: &Notifier,
 ) -> Result<Option<Ended>, AnyError> {
     let looks = notifier.look_every().map_or_else(never, tick);
     let mut watchdog = Watchdog::new(running.log.clone(), running.requests.clone());
+    let rounds = tick(state_guard::LOOK_EVERY);
     loop {
         select! {
+            recv(rounds) -> _ => match guard.loss() {
+                Some(_) => return Ok(Some(Ended { name: "guard", failure: None })),
+                None => guard.look(),
+            },
             recv(stops) -> _ => return Ok(None),
             recv(endings) -> ended => return Ok(Some(cause_of(ended?, endings))),
             recv(looks) -> _ => {
@@ -203,9 +221,10 @@ fn start(
     startup_admin: StartupAdmin,
     threads: &mut ThreadGroup,
     (cancelled, lost): (&AtomicBool, &Arc<AtomicBool>),
-) -> Result<Running, AnyError> {
-    let Opened { disk, keys, start, under_way, listener, folder, trace, accounts, .. } = opened;
-    let state = open_state_dir(options, &folder)?;
+) -> Result<(Running, StateGuard), AnyError> {
+    let Opened { disk, keys, start, under_way, listener, folder, work, trace, accounts, .. } =
+        opened;
+    let state = open_state_dir(options, &folder, work.as_ref())?;
     let start = match under_way {
         None => start,
         Some(under_way) => Start::Joined(readmission::take_part_anew(
@@ -244,23 +263,18 @@ fn start(
     parts.consensus.search_at(options.other_nodes());
     state_loss.identity = Some(parts.me.identity());
     note_joined(&state_loss.disk, used)?;
-    log::info!(
-        "event=start node_id={} cluster={} key={} address={} folder=\"{}\"",
-        parts.me.name,
-        parts.me.cluster,
-        parts.me.key,
-        options.peer_address,
-        options.data_dir.display()
-    );
+    log_start(&parts, options);
     // All parts work on the very directory that was checked.
     let watched = folder.reopen()?;
     let quarantine = state.path_of("quarantine");
+    let guard = StateGuard::new(state_loss.disk.clone(), &state, options)?;
     let store = Store::open(options, folder, state, index, &parts, accounts)?;
     used.store(&state_loss.disk)?;
     let (sightings, seen) = bounded(SIGHTINGS_MAX);
     let beside = vec![Folder::open(&quarantine)?];
     let (watch, watch_handle) = Watch::new(watched, beside, options.watch.clone(), sightings)?;
     let own = KeyAdmin { log: parts.handle.clone(), keys, disk: state_loss.disk.clone() };
+    let facts = FixedFacts::of(options, parts.me.epoch.get(), guard.alarm());
     let daemon = DaemonParts {
         parts,
         store,
@@ -270,11 +284,21 @@ fn start(
         startup_admin,
         state_loss,
         own,
-        places: [options.data_dir.clone(), options.state_dir.clone()],
-        owners_by_number: options.account_mapping == AccountMapping::ByNumber,
-        mirror_timeout: options.mirror_timeout,
+        facts,
+        owners: options.owners(),
     };
-    spawn(threads, daemon)
+    Ok((spawn(threads, daemon)?, guard))
+}
+
+fn log_start(parts: &pickbox_raft::Parts<RealDisk>, options: &DaemonOptions) {
+    log::info!(
+        "event=start node_id={} cluster={} key={} address={} folder=\"{}\"",
+        parts.me.name,
+        parts.me.cluster,
+        parts.me.key,
+        options.peer_address,
+        options.data_dir.display()
+    );
 }
 
 /// The node has its identity now: nothing must make it join again at the next start.

@@ -39,6 +39,11 @@ impl Notifier {
         Self { socket: socket.ok(), watchdog }
     }
 
+    /// Whether a service manager has started the daemon.
+    pub(crate) fn is_supervised(&self) -> bool {
+        self.socket.is_some()
+    }
+
     /// How often to check whether the daemon is at work; `None` if the service manager does not want to know.
     pub(crate) fn look_every(&self) -> Option<Duration> {
         // A sign of life is sent at the second check at the earliest, and twice in the time allowed.

@@ -26,6 +26,7 @@ use crate::daemon::kernel::KernelSupport;
 use crate::daemon::notify::Notifier;
 use crate::daemon::readmission::{self, Found, Readmission};
 use crate::daemon::sandbox::{self, Policy};
+use crate::daemon::state_guard;
 use crate::exit::{AnyError, CliError};
 use crate::settings::addresses::{self, Availability};
 use crate::settings::options::{AdminOptions, AdminSocket, DaemonOptions, StartMode};
@@ -152,12 +153,15 @@ fn prepare(options: &DaemonOptions, opened: OpenedState) -> Result<(RealDisk, St
 
 /// How a node without state joins. Refuses the folder of another cluster before any member is asked.
 fn join_without_state(options: &DaemonOptions) -> Result<Start, AnyError> {
-    let (seeds, token) = joining::seeds(options)?;
     let of_folder = match Folder::open(&options.data_dir) {
         Ok(folder) => joining::cluster_of_folder(options, &folder)?,
         // It is made or waited for later.
         Err(_) => None,
     };
+    let (seeds, token) = joining::seeds(options).map_err(|error| match of_folder {
+        Some(_) => format!("{error} {}", state_guard::gone_words(options)).into(),
+        None => error,
+    })?;
     let of_token = token.as_ref().map(|token| token.cluster);
     let known = KnownClusters { token: of_token, state: None, folder: of_folder };
     let cluster = joining::cluster_to_join(options, known)?;
@@ -203,6 +207,7 @@ pub(super) struct Opened {
     pub(super) under_way: Option<Readmission>,
     pub(super) listener: TcpListener,
     pub(super) folder: Folder,
+    pub(super) work: Option<Folder>,
     pub(super) trace: Option<File>,
     pub(super) accounts: Accounts,
     pub(super) groups: accounts::HostGroups,
@@ -234,13 +239,17 @@ pub(super) fn open(
     let keys = joining::keys(&disk, has_state, options.rejoin)?;
     let listener = listen(options)?;
     let (names, groups) = accounts::service(options);
-    let admin = admin_options(&options.admin, http_endpoints::of(options), groups.clone())?;
+    let admin = admin_options(&options.admin, http_endpoints::of(options, &disk), groups.clone())?;
     let admin = Admin::bind(admin).map_err(http_endpoints::not_bound)?;
+    http_endpoints::remember_ports_of_others(options, &admin, &disk);
     let folder = await_folder(&options.data_dir, notifier)?;
     warn_of_hooks(options);
     let trace = options.trace.as_deref().map(open_trace).transpose()?;
     let accounts = Accounts::new(names, options.account_mapping);
-    Ok((Opened { disk, keys, start, under_way, listener, folder, trace, accounts, groups }, admin))
+    let work = options.work_dir.as_deref().and_then(state_guard::open_work_dir);
+    let opened =
+        Opened { disk, keys, start, under_way, listener, folder, work, trace, accounts, groups };
+    Ok((opened, admin))
 }
 
 /// Opens the port for peers. With a host name it is on all addresses, since the name may lead to another one at any
@@ -359,6 +368,7 @@ pub(super) fn policy(options: &DaemonOptions) -> Policy {
     Policy {
         folder: options.data_dir.clone(),
         state_dir: options.state_dir.clone(),
+        work_dir: options.work_dir.clone().filter(|path| path.is_dir() && !path.is_symlink()),
         written: options.trace.iter().cloned().collect(),
         read: admin.token_file.iter().chain(join_token).cloned().chain(zone_files()).collect(),
         sockets: socket_dir.into_iter().map(Path::to_owned).collect(),
@@ -380,6 +390,7 @@ fn zone_files() -> impl Iterator<Item = PathBuf> {
 pub(super) fn open_state_dir(
     options: &DaemonOptions,
     folder: &Folder,
+    work: Option<&Folder>,
 ) -> Result<StateDir, AnyError> {
     let state = StateDir::open(options.state_dir.clone())?;
     if !state.is_apart(folder)? {
@@ -391,5 +402,17 @@ pub(super) fn open_state_dir(
         )
         .into());
     }
-    Ok(state.beside(folder, &options.data_dir)?)
+    let work = work.zip(options.work_dir.as_deref());
+    if let Some((work, path)) = work
+        && (folder.holds(work.root())? || work.holds(folder.root())?)
+    {
+        return Err(format!(
+            "the folder {} and the work directory {} are inside each other, through a symlink or a mount. \
+             Pass a --work-dir outside the folder.",
+            options.data_dir.display(),
+            path.display()
+        )
+        .into());
+    }
+    Ok(state.beside((folder, &options.data_dir), work)?)
 }

@@ -1,7 +1,6 @@
 //! Gives each part its thread, connects them by channels, and ends them in order.
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -25,11 +24,13 @@ use crate::daemon::mirrors::list::MirrorList;
 use crate::daemon::mirrors::service::MirrorService;
 use crate::daemon::node::DaemonNode;
 use crate::daemon::startup_admin::StartupAdmin;
+use crate::daemon::state_guard::StateAlarm;
 use crate::daemon::status_report;
 use crate::daemon::status_report::FixedFacts;
 use crate::daemon::threads::{Ended, ThreadGroup};
 use crate::daemon::token_admin::KeyAdmin;
 use crate::exit::AnyError;
+use pickbox_admin::mirror::ClusterOwners;
 
 /// Requests of clients that may wait for the engine.
 const REQUESTS_MAX: usize = 1024;
@@ -84,12 +85,8 @@ pub(super) struct DaemonParts {
     pub(super) startup_admin: StartupAdmin,
     pub(super) state_loss: StateLoss,
     pub(super) own: KeyAdmin,
-    /// The folder and the state directory.
-    pub(super) places: [PathBuf; 2],
-    /// How long a mirror may be offline before that is a problem.
-    pub(super) mirror_timeout: Option<Duration>,
-    /// Whether the node maps owners by their numbers.
-    pub(super) owners_by_number: bool,
+    pub(super) facts: FixedFacts,
+    pub(super) owners: ClusterOwners,
 }
 
 pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Running, AnyError> {
@@ -102,12 +99,9 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
         startup_admin,
         state_loss,
         own,
-        places,
-        mirror_timeout,
-        owners_by_number,
+        facts,
+        owners,
     } = daemon;
-    let facts =
-        FixedFacts { places, mirror_timeout, recoveries: parts.me.epoch.get(), owners_by_number };
     let (requests, asked) = bounded(REQUESTS_MAX);
     let (engine_stop, engine_stops) = bounded(1);
     let running = Running {
@@ -124,8 +118,9 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
         &parts,
         store,
         StoreChannels { seen, asked, stop: engine_stops, watch: watch_handle.clone() },
+        facts.alarm.clone(),
     )?;
-    let mirrors = spawn_mirrors(threads, &parts, &requests, owners_by_number)?;
+    let mirrors = spawn_mirrors(threads, &parts, &requests, owners)?;
     let Parts { consensus, log_writer, gate, bulk, .. } = parts;
     let again = Arc::clone(&state_loss.lost);
     threads.start("consensus", move || match consensus.run() {
@@ -177,6 +172,7 @@ fn spawn_store(
     parts: &Parts<RealDisk>,
     store: Store,
     ends: StoreChannels,
+    alarm: StateAlarm,
 ) -> Result<(Engine, Channels), AnyError> {
     let Store { engine, worker, contents, content_events, peers, sync_folder, history } = store;
     let (jobs, sync_jobs) = bounded(1);
@@ -225,7 +221,9 @@ fn spawn_store(
         }),
         peer: Box::new(move |to, bytes| send_page(&bulk, to, &bytes)),
         sync: jobs,
-        vitals: Box::new(move |store| status_report::vitals(store, &status_log, &status_watch)),
+        vitals: Box::new(move |store| {
+            status_report::vitals((store, &alarm), &status_log, &status_watch)
+        }),
     };
     Ok((engine, channels))
 }
@@ -244,14 +242,14 @@ fn spawn_mirrors(
     threads: &mut ThreadGroup,
     parts: &Parts<RealDisk>,
     engine: &Sender<Request>,
-    owners_by_number: bool,
+    owners: ClusterOwners,
 ) -> io::Result<MirrorList> {
     let list = MirrorList(engine.clone());
     let service = MirrorService::new(
         parts.gate.guests(),
         list.clone(),
         parts.handle.clone(),
-        (parts.me.epoch, owners_by_number),
+        (parts.me.epoch, owners),
     );
     threads.start("mirrors", move || {
         service.run();

@@ -71,6 +71,8 @@ pub struct Policy {
     pub folder: PathBuf,
     /// The state directory, likewise.
     pub state_dir: PathBuf,
+    /// The work directory, likewise.
+    pub work_dir: Option<PathBuf>,
     /// Other existing files that it writes.
     pub written: Vec<PathBuf>,
     /// Other files, and directories with all below them, that it may read later.

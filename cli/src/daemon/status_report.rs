@@ -25,6 +25,9 @@ use pickbox_watch::{Ask, Counts, HotPolicy};
 
 use crate::daemon::member_admin::{alarms, member_report};
 use crate::daemon::process_usage;
+use crate::daemon::state_guard::StateAlarm;
+use crate::settings::options::DaemonOptions;
+use pickbox_store::owner::AccountMapping;
 
 /// How long the log or the watcher may take to answer.
 const TELL: Duration = Duration::from_millis(500);
@@ -45,12 +48,25 @@ pub(crate) struct FixedFacts {
     pub(crate) mirror_timeout: Option<Duration>,
     pub(crate) recoveries: u64,
     pub(crate) owners_by_number: bool,
+    pub(crate) alarm: StateAlarm,
+}
+
+impl FixedFacts {
+    pub(super) fn of(options: &DaemonOptions, recoveries: u64, alarm: StateAlarm) -> Self {
+        Self {
+            places: [options.data_dir.clone(), options.state_dir.clone()],
+            mirror_timeout: options.mirror_timeout,
+            recoveries,
+            owners_by_number: options.account_mapping == AccountMapping::ByNumber,
+            alarm,
+        }
+    }
 }
 
 /// The report, with all members if `others` are known. `own` has the name and the start of this node.
 pub(crate) fn of(
     own: (String, u64),
-    FixedFacts { places, mirror_timeout, recoveries, owners_by_number }: FixedFacts,
+    FixedFacts { places, mirror_timeout, recoveries, owners_by_number, alarm }: FixedFacts,
     store: &StoreStatus,
     others: Option<Vec<PeerReport>>,
     (log, watch): (&pickbox_raft::Handle, &pickbox_watch::Handle),
@@ -60,8 +76,9 @@ pub(crate) fn of(
         let text = "the node is shutting down";
         return Err(Refusal::new(Code::Stopping, text));
     };
-    let report = report(own, store, &log, watch.as_ref());
-    let vitals = || own_node_status(store, Some(&log), watch.as_ref());
+    let alarms = all_alarms((store, &alarm), Some(&log), watch.as_ref());
+    let report = report(own, (store, &alarms), &log, watch.as_ref());
+    let vitals = || own_node_status(store, Some(&log), watch.as_ref()).with_alarms(alarms);
     let mut nodes = others.map(|others| nodes(&report, &log, vitals(), others)).unwrap_or_default();
     let mut mirrors =
         mirror_status::merged(store.mirrors.clone(), take_mirrors(&mut nodes), log.commit);
@@ -99,12 +116,13 @@ fn neighbours(
 
 /// The status of this node for the other members.
 pub(crate) fn vitals(
-    store: &StoreStatus,
+    (store, alarm): (&StoreStatus, &StateAlarm),
     log: &pickbox_raft::Handle,
     watch: &pickbox_watch::Handle,
 ) -> NodeStatus {
     let (log, watch) = neighbours(log, watch);
-    own_node_status(store, log.as_ref(), watch.as_ref())
+    let (log, watch) = (log.as_ref(), watch.as_ref());
+    own_node_status(store, log, watch).with_alarms(all_alarms((store, alarm), log, watch))
 }
 
 /// What the log or the watcher answers, unless it takes too long.
@@ -115,7 +133,7 @@ pub(crate) fn tell<T>(ask: impl FnOnce(Sender<T>) -> bool) -> Option<T> {
 
 fn report(
     (name, started): (String, u64),
-    store: &StoreStatus,
+    (store, alarms): (&StoreStatus, &[Alarm]),
     log: &Status,
     watch: Option<&WatcherState>,
 ) -> StatusReport {
@@ -153,7 +171,7 @@ fn report(
         waiting: waiting(store, watch),
         ignoring: store.ignoring.clone(),
         busiest: store.busiest.iter().map(|(path, bytes)| busy_path(path, *bytes)).collect(),
-        alarms: alarm::messages(&all_alarms(store, Some(log), watch)),
+        alarms: alarm::messages(alarms),
         notices: [watched(|counts| &counts.notices), store.notices.clone()].concat(),
         upgrade: None,
         conflicts: store.conflicts,
@@ -185,14 +203,20 @@ fn unservable(store: &StoreStatus, log: &Status) -> Option<Unservable> {
 }
 
 fn all_alarms(
-    store: &StoreStatus,
+    (store, state): (&StoreStatus, &StateAlarm),
     log: Option<&Status>,
     watch: Option<&WatcherState>,
 ) -> Vec<Alarm> {
     let unwatched = watch.iter().flat_map(|watch| &watch.counts.alarms);
     let unwatched = unwatched.map(|text| Alarm::new(ProblemKind::Unwatched, text)).collect();
     // The store's come last, since only their number is open.
-    [log.map(alarms).unwrap_or_default(), unwatched, store.alarms.clone()].concat()
+    [
+        Vec::from_iter(state.get()),
+        log.map(alarms).unwrap_or_default(),
+        unwatched,
+        store.alarms.clone(),
+    ]
+    .concat()
 }
 
 fn own_node_status(
@@ -215,7 +239,6 @@ fn own_node_status(
         },
         ..NodeStatus::of(store)
     }
-    .with_alarms(all_alarms(store, log, watch))
 }
 
 /// All members side by side.

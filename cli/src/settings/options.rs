@@ -7,6 +7,7 @@ use std::time::Duration;
 use argh::{ArgsInfo, FromArgs};
 use log::LevelFilter;
 use pickbox_admin::members::{NodeName, PeerAddress};
+use pickbox_admin::mirror::ClusterOwners;
 use pickbox_raft::address;
 use pickbox_store::brake::BrakeRule;
 use pickbox_store::breaker::HoldRule;
@@ -28,7 +29,7 @@ pub(crate) const ADMIN_PORT_ABOVE: u16 = 1000;
 const MONITOR_PORT_BELOW: u16 = 2000;
 
 /// The default port of the dashboard.
-const DASHBOARD_PORT: u16 = 8080;
+pub(crate) const DASHBOARD_PORT: u16 = 8080;
 
 /// Shortest time between two scans of the whole folder, in seconds: more than a scan takes.
 const SCAN_INTERVAL_MIN_S: u64 = 5;
@@ -98,7 +99,7 @@ pub(crate) struct DaemonArguments {
     http_name: Vec<String>,
 
     /// HTTP port of the web dashboard, on loopback; 0 turns it off (default 8080). If several nodes of a host
-    /// use the same port, the first one serves it
+    /// use the same port, the first one serves it. If another program has the port, the daemon goes without a dashboard
     #[argh(option)]
     dashboard_port: Option<u16>,
 
@@ -110,6 +111,11 @@ pub(crate) struct DaemonArguments {
     /// to the folder)
     #[argh(option)]
     state_dir: Option<PathBuf>,
+
+    /// directory for the file history and for unfinished files, on the same mount as the folder (default: the
+    /// state directory, or .pickbox-state in the folder if the state directory is on another mount)
+    #[argh(option)]
+    work_dir: Option<PathBuf>,
 
     /// create a new cluster with this node as its first member; ignored once the node has state
     #[argh(switch)]
@@ -257,6 +263,8 @@ pub struct DaemonOptions {
     pub data_dir: PathBuf,
     /// The state directory, an absolute path; neither inside the folder nor around it.
     pub state_dir: PathBuf,
+    /// The directory for what must be on the folder's mount, an absolute path; apart from the other two.
+    pub work_dir: Option<PathBuf>,
     /// How a node without state begins.
     pub start_mode: StartMode,
     /// The nodes that a node without state asks whether the cluster exists.
@@ -381,6 +389,15 @@ impl StartMode {
 }
 
 impl DaemonOptions {
+    /// The setting `owners` in force.
+    pub(crate) fn owners(&self) -> ClusterOwners {
+        match (self.owner_rule, self.account_mapping) {
+            (OwnerRule::Own, _) => ClusterOwners::Own,
+            (OwnerRule::Keep, AccountMapping::ByName) => ClusterOwners::Kept,
+            (OwnerRule::Keep, AccountMapping::ByNumber) => ClusterOwners::Numeric,
+        }
+    }
+
     /// The addresses of other nodes in the settings: those of `--join` and `--peer`.
     pub(crate) fn other_nodes(&self) -> Vec<String> {
         let peers = self.peers.iter().filter(|peer| **peer != self.peer_address);
@@ -401,19 +418,15 @@ impl DaemonArguments {
     pub(crate) fn check(self) -> Result<DaemonOptions, CliError> {
         let node_id = parse_node_id(self.node_id.as_deref())?;
         let (host, host_name) = parse_host(&self.host)?;
-        let port = self.port.filter(|&port| port != 0).ok_or_else(|| {
-            usage(
-                "--port PORT is missing. It is the port on which the other nodes reach this one, for \
-                 example --port 8001.",
-            )
-        })?;
+        let port = self.port.filter(|&port| port != 0).ok_or_else(no_port)?;
         let admin_port = admin_port(port, self.admin_port)?;
         let admin_host = self.admin_host.as_deref();
         let token_file = self.admin_token_file.as_deref();
         let token_file = token_file.map(|path| absolute("--admin-token-file", path)).transpose()?;
         let admin_hosts = admin_hosts(host, admin_host, token_file.as_deref())?;
         let (data_dir, state_dir) = self.directories()?;
-        check_apart(&data_dir, &state_dir)?;
+        let work_dir = self.work_dir.as_deref().map(|it| absolute("--work-dir", it)).transpose()?;
+        check_apart(&data_dir, &state_dir, work_dir.as_deref())?;
         let socket = admin_socket(self.admin_socket.as_deref(), &data_dir, &state_dir)?;
         let member = self.join.as_deref().map(|text| parse_member(text, host)).transpose()?;
         // With peers, the first node may turn out to be one that joins.
@@ -451,6 +464,7 @@ impl DaemonArguments {
             dashboard: optional_port(self.dashboard_port, Some(DASHBOARD_PORT)),
             data_dir,
             state_dir,
+            work_dir,
             start_mode,
             peers: self.peer.iter().map(|text| parse_other_node(text)).collect::<Result<_, _>>()?,
             token_file: self.token_file,
@@ -822,8 +836,21 @@ pub(crate) fn default_state_dir(data_dir: &Path) -> Result<PathBuf, CliError> {
     Ok(data_dir.with_file_name(state))
 }
 
-fn check_apart(data_dir: &Path, state_dir: &Path) -> Result<(), CliError> {
-    if data_dir.starts_with(state_dir) || state_dir.starts_with(data_dir) {
+fn no_port() -> CliError {
+    usage(
+        "--port PORT is missing. It is the port on which the other nodes reach this one, for example --port 8001.",
+    )
+}
+
+fn check_apart(data_dir: &Path, state_dir: &Path, work_dir: Option<&Path>) -> Result<(), CliError> {
+    let overlaps = |one: &Path, other: &Path| one.starts_with(other) || other.starts_with(one);
+    if let Some(work) = work_dir.filter(|it| overlaps(it, data_dir) || overlaps(it, state_dir)) {
+        return Err(usage(format!(
+            "--work-dir {} overlaps with the folder or the state directory. Choose a directory of its own.",
+            work.display()
+        )));
+    }
+    if overlaps(data_dir, state_dir) {
         return Err(usage(format!(
             "--data-dir {} and --state-dir {} must not be inside each other. Choose a state directory \
              outside the folder.",
@@ -974,6 +1001,7 @@ mod tests {
             ("--node-id a --port 5 --admin-port 5", "different ports"),
             ("--node-id a --port 1 --data-dir /x --state-dir /x/y", "inside each other"),
             ("--node-id a --port 1 --data-dir /x/y --state-dir /x", "inside each other"),
+            ("--node-id a --port 1 --data-dir /x --work-dir /x/y", "overlaps"),
             ("--node-id a --port 1 --data-dir /", "--state-dir"),
             ("--node-id a --port x", "--help"),
             ("--node-id a --port 1 --colour", "--help"),

@@ -65,6 +65,26 @@ impl RealDisk {
         &self.root
     }
 
+    /// Checks again what [`Self::open`] has checked: that no other user can access the directory or a file in it.
+    ///
+    /// # Errors
+    /// Permission denied, with the command that repairs it.
+    pub fn check_private(&self) -> io::Result<()> {
+        self.check_entries().and(private::check(&self.root, &self.path))
+    }
+
+    /// As [`Self::check_private`], without the directory itself.
+    ///
+    /// # Errors
+    /// As [`Self::check_private`].
+    pub fn check_entries(&self) -> io::Result<()> {
+        match private::check_entries(&self.root, &self.path) {
+            // A file may be removed meanwhile.
+            Err(error) if error.kind() != io::ErrorKind::PermissionDenied => Ok(()),
+            checked => checked,
+        }
+    }
+
     fn open_beneath(&self, path: &str, flags: OFlags, mode: Mode) -> rustix::io::Result<OwnedFd> {
         let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
         let path = if path.is_empty() { "." } else { path };
@@ -188,7 +208,14 @@ impl DiskFile for RealFile {
 
     fn sync_data(&self) -> DiskResult<()> {
         // An interrupted sync counts as failed and is not repeated.
-        fs::fdatasync(&self.fd).map_err(|errno| self.fail(Operation::Sync, errno))
+        fs::fdatasync(&self.fd).map_err(|errno| self.fail(Operation::Sync, errno))?;
+        // The kernel also syncs a deleted file, which no later start would find.
+        match fs::statx(&self.fd, "", AtFlags::EMPTY_PATH, fs::StatxFlags::NLINK) {
+            Ok(stat) if stat.stx_nlink == 0 => {
+                Err(self.fail(Operation::Sync, io::Error::other("the file was deleted")))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn allocate(&self, length: u64) -> DiskResult<bool> {
@@ -230,6 +257,15 @@ mod tests {
         assert!(RealDisk::open(&directory.path().join("state")).is_err(), "a clone holds it too");
         drop(clone);
         RealDisk::open(&directory.path().join("state")).unwrap();
+    }
+
+    #[test]
+    fn a_deleted_file_cannot_be_synced() {
+        let (_directory, disk) = opened();
+        let file = disk.create("log").unwrap();
+        file.sync_data().unwrap();
+        disk.remove("log").unwrap();
+        assert!(file.sync_data().unwrap_err().to_string().contains("deleted"));
     }
 
     fn set_mode(path: &Path, mode: u32) {

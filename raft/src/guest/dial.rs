@@ -102,6 +102,24 @@ pub fn dial(
             ));
         }
     }
+    dial_as(address, key, node_keys, enrol)
+}
+
+/// Connects to the node that a token of either kind names, for a preview of its cluster.
+///
+/// # Errors
+/// See [`DialError`]. A node of 0.3.0 refuses.
+pub fn dial_for_preview(token: &Token) -> Result<GuestStream, DialError> {
+    let (key, _) = NodeKey::generate().map_err(|it| DialError::Unreachable(it.to_string()))?;
+    dial_as(&token.address, &GuestKey(key), &[token.key], Some((token, "")))
+}
+
+fn dial_as(
+    address: &str,
+    key: &GuestKey,
+    node_keys: &[Fingerprint],
+    enrol: Option<(&Token, &str)>,
+) -> Result<GuestStream, DialError> {
     let mut attempts = 1;
     loop {
         let reason = match attempt(address, key, node_keys, enrol) {

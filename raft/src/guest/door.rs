@@ -42,6 +42,14 @@ pub struct Enrolment {
     pub name: String,
 }
 
+impl Enrolment {
+    /// Whether the guest only wants a preview. Its token may then be that of a member.
+    #[must_use]
+    pub fn is_preview(&self) -> bool {
+        self.name.is_empty()
+    }
+}
+
 /// A connection that has sent its request.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {

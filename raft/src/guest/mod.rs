@@ -5,6 +5,9 @@
 //! `gate` checks its key, or else its token, against the [`GuestList`], and passes the connection to the
 //! [`GuestDoor`]. The owner of the door gives the answer; from then on the stream carries the owner's protocol.
 //!
+//! A guest that proves a token and names itself with nothing only wants a preview of the cluster. That works with the
+//! token of a member too, and uses up neither.
+//!
 //! This crate does not store the list. The owner of the door keeps it up to date.
 
 mod answer;
@@ -12,7 +15,7 @@ mod dial;
 mod door;
 mod stream;
 
-pub use dial::{DialError, GuestKey, dial};
+pub use dial::{DialError, GuestKey, dial, dial_for_preview};
 pub use door::{Enrolment, Guest, GuestDoor, GuestList};
 pub use stream::{Closer, GuestStream};
 

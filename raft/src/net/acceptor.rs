@@ -21,6 +21,7 @@ use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token};
 use pickbox_raft_core::event::JoinAuthorization;
 use pickbox_raft_core::ids::{ClusterId, Epoch, Fingerprint};
+use pickbox_raft_core::members::JoinToken;
 use rustls::{ServerConfig, ServerConnection};
 
 use super::admission::{self, Applicant};
@@ -522,6 +523,12 @@ impl PendingConnection {
         {
             let exporter = self.stream.exporter().unwrap_or_default();
             let caller = Caller::new(request, &exporter, (*key, cluster), clock::now());
+            let is_valid = |token: &JoinToken| clock::wall().as_secs() < token.expires_at;
+            if let Some(preview) = caller.proved.as_ref().filter(|it| it.is_preview())
+                && trust.token(&preview.token).is_some_and(is_valid)
+            {
+                return Ok(Some(Authenticated::Guest(caller.key, caller.proved)));
+            }
             self.stage = Stage::Doubted(caller);
         }
         match &mut self.stage {

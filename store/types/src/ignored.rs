@@ -167,6 +167,10 @@ impl Rules {
             let line = line.strip_suffix(b"\r").unwrap_or(line);
             if let Err(why) = add_line(&mut lines, line, start) {
                 bad.push(BadLine { line: number, why });
+            } else if has_lone_return(line) {
+                let why = "it has a carriage return (CR) that does not end a line, so what follows is no rule of \
+                           its own: save the file with LF or CRLF line ends";
+                bad.push(BadLine { line: number, why: why.to_owned() });
             } else if let Some(blank) = unusual_space(line) {
                 // It counts as it is, as in git: every node must read it alike.
                 let why = format!(
@@ -246,6 +250,11 @@ impl Rules {
         let line = self.text.as_ref()?.split(|byte| *byte == b'\n').nth(at)?;
         Some(String::from_utf8_lossy(line).trim_start_matches('\u{feff}').trim_end().to_owned())
     }
+}
+
+/// Whether text follows a carriage return. The usual patterns for the file `Icon\r` of macOS have none, or a bracket.
+fn has_lone_return(line: &[u8]) -> bool {
+    line.array_windows().any(|[first, next]| *first == b'\r' && !b"\r]".contains(next))
 }
 
 /// A character at the start or end of the line that looks like a space but is not one.
@@ -497,6 +506,10 @@ mod tests {
         let blank = Rules::parse("*.o\n*.a\u{a0}\n".as_bytes());
         assert!(blank.bad().len() == 1 && blank.bad()[0].line == 2, "{:?}", blank.bad());
         assert!(blank.bad()[0].why.contains("U+00A0"));
+        for text in ["*.o\r.env\r", "# secrets\r.env"] {
+            assert!(Rules::parse(text.as_bytes()).bad()[0].why.contains("(CR)"), "{text:?}");
+        }
+        assert_eq!(Rules::parse(b"Icon\r\r\nIcon[\r]\n").bad(), []);
     }
 
     #[test]

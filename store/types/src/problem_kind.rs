@@ -38,6 +38,8 @@ problem_kinds! {
     Rejoining = "rejoining",
     /// The folder was removed, moved or unmounted.
     FolderMissing = "folder-missing",
+    /// The state directory was moved, or other users can access it.
+    StateAtRisk = "state-at-risk",
     /// The folder had other files when the node joined.
     ExistingFiles = "existing-files",
     /// The replicated log needs a later version.

@@ -48,6 +48,7 @@ fn who() -> Result<()> {
 
 fn confine(directory: &Path, mode: &str, port: u16) -> Result<()> {
     let policy = Policy {
+        work_dir: None,
         folder: directory.join("folder"),
         state_dir: directory.join("state"),
         written: vec![directory.join("trace")],

@@ -42,6 +42,7 @@ fn check_request(request: FeedRequest) {
         FeedRequest::Hello
         | FeedRequest::Introduce { .. }
         | FeedRequest::Top(_)
+        | FeedRequest::Preview
         | FeedRequest::Confirm => {}
         FeedRequest::Strict(paths) => paths.iter().for_each(check_path),
         FeedRequest::Changes(query) => assert!(query.since <= query.until),
@@ -100,6 +101,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         FeedRequest::Changes(OrderQuery { since: index, until: index, after: None }),
         FeedRequest::Top(index),
         FeedRequest::Confirm,
+        FeedRequest::Preview,
         FeedRequest::Strict(vec![path.clone(); 2]),
         FeedRequest::Next { have: Some(index), report },
         FeedRequest::List(ListQuery { path: RelPath::root(), index, depth: Depth::All, after }),
@@ -123,6 +125,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         Response::Changes(OrderPage { changes, next: None }),
         Response::Top(TopState::Renamed),
         Response::Confirmed,
+        Response::Preview { index, owners: pickbox_admin::mirror::ClusterOwners::Kept },
         Response::Strict(vec![true, false]),
         Response::Hello(Hello { cluster, epoch: 1, name: "edge".into(), directory, nodes }),
         Response::Step(Step { index, changed: Changed::Paths(vec![(path.clone(), Depth::Zero)]) }),

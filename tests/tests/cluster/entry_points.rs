@@ -76,7 +76,8 @@ fn the_scripts_of_the_original_start_query_and_remove_clusters() {
     for (flags, count, admin, folder) in [
         ("-n 7 -p 9000 -a 10000", 7, 10_000, "data"),
         ("-n 5 -p 12001 --data-dir staging", 5, 13_001, "staging"),
-        ("-c examples/cluster-configs/5-node-cluster.conf", 5, 9101, "data-5"),
+        ("-c examples/cluster-configs/5-node-cluster.conf", 5, 9001, "data"),
+        ("-c examples/cluster-configs/5-nodes.conf", 5, 9101, "data-5"),
         ("-c etc/own.conf", 3, 9001, "data"),
     ] {
         let rows = rows(shell, &manager(&format!("start {flags}")));

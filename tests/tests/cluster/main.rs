@@ -87,4 +87,5 @@ mod tokens;
 mod tools;
 mod undo;
 mod unit;
+mod used_host;
 mod web_server;

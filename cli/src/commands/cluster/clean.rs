@@ -1,12 +1,12 @@
 //! `pickbox cluster clean` and `pickbox script cleanup`: delete the files of a local cluster.
 
-use std::io::{self, BufRead};
 use std::path::PathBuf;
 
 use super::layout::Layout;
 use super::{Form, process};
 use crate::exit::{CliError, Exit};
 use crate::text::output::{say, show_json};
+use crate::text::question;
 
 /// Whether the user agreed on the command line.
 #[derive(Clone, Copy)]
@@ -112,11 +112,7 @@ fn confirm(doomed: &[PathBuf], consent: Consent) -> Result<bool, CliError> {
     for path in doomed {
         say(format_args!("  {}", path.display()));
     }
-    say("Delete? (y/N)");
-    let mut answer = String::new();
-    let doing = CliError::local("Cannot read the answer from standard input");
-    io::stdin().lock().read_line(&mut answer).map_err(doing)?;
-    let agreed = ["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str());
+    let agreed = question::agrees("Delete?")?;
     if !agreed {
         say("Nothing was deleted. Pass --yes to delete without this question.");
     }

@@ -17,6 +17,9 @@ use crate::settings::config::{Configuration, Variables, holds_state};
 pub(super) struct CheckedNode {
     /// The folder and the state directory; `None` if nothing names a folder.
     pub(super) directories: Option<(PathBuf, PathBuf)>,
+    pub(super) work_dir: Option<PathBuf>,
+    /// What an installed node should change; see [`setup::advice`].
+    pub(super) advice: Vec<(&'static str, String, String)>,
     /// The admin address of its daemon.
     pub(super) addr: String,
     /// Where the other nodes reach it.
@@ -77,7 +80,10 @@ impl CheckedNode {
         let addr = arguments.addr.clone().or(admin.map(|address| address.to_string()));
         let ports = [("port for peers", Some(options.listen_address)), ("admin port", admin)];
         let is_node = is_named || holds_state(&options.state_dir);
+        let dashboard = options.dashboard.map(|port| port.number);
         Ok(Self {
+            advice: installed.as_ref().map(|it| setup::advice(it, dashboard)).unwrap_or_default(),
+            work_dir: options.work_dir.clone(),
             peer_address: options.peer_address.to_string(),
             warnings: configuration.warnings(&options),
             rights: if has_settings { setup::rights_sentences(&options.admin) } else { Vec::new() },

@@ -40,7 +40,7 @@ const FOREIGN: [(u64, &str); 8] = [
     (0x5346_414f, "AFS"),
 ];
 
-pub(super) fn checks(folder: &Path, state: &Path) -> Vec<Check> {
+pub(super) fn checks(folder: &Path, state: &Path, work: Option<&Path>) -> Vec<Check> {
     let mut checks = vec![permissions(state)];
     if !folder.exists() && state.exists() {
         let shown = shell_path(folder);
@@ -56,7 +56,7 @@ pub(super) fn checks(folder: &Path, state: &Path) -> Vec<Check> {
         let text = format!("{} does not exist yet; the first start creates it", folder.display());
         checks.push(Check::unknown("folder", text));
     }
-    let Some(place) = existing(state) else { return checks };
+    let Some(place) = existing(work.unwrap_or(state)) else { return checks };
     checks.push(kind(existing(folder).unwrap_or(place)));
     let separate = separate(folder, place);
     let place = separate.unwrap_or(place);
@@ -304,7 +304,7 @@ mod tests {
         fs::create_dir(&state).unwrap();
         fs::set_permissions(&state, fs::Permissions::from_mode(0o750)).unwrap();
         let modified = fs::metadata(&folder).unwrap().modified().unwrap();
-        let checks = checks(&folder, &state);
+        let checks = checks(&folder, &state, None);
         assert_eq!(checks[0].verdict, CheckResult::Finding, "{checks:?}");
         assert_eq!(
             checks[0].fix.as_ref().unwrap(),

@@ -23,6 +23,7 @@ pub(super) struct CheckedMirror {
     pub(super) state: PathBuf,
     /// The command that starts it.
     start: String,
+    work: Option<PathBuf>,
 }
 
 impl CheckedMirror {
@@ -46,7 +47,7 @@ impl CheckedMirror {
                 mirror.socket().parent()?.to_owned(),
                 format!("systemctl start {}", mirror.unit()),
             );
-            return Some(Self { folder: mirror.folder, state, start });
+            return Some(Self { folder: mirror.folder, state, work: mirror.work_dir, start });
         }
         place.ancestors().find_map(|folder| {
             let state = state_dir
@@ -55,13 +56,13 @@ impl CheckedMirror {
                 .filter(|it| is_of_mirror(it))?;
             let start =
                 format!("pickbox mirror {} --state-dir {}", shell_path(folder), shell_path(&state));
-            Some(Self { folder: folder.to_owned(), state, start })
+            Some(Self { folder: folder.to_owned(), state, work: None, start })
         })
     }
 
     pub(super) fn checks(&self) -> Vec<Check> {
         let mut checks = host::checks(Some(&self.folder));
-        checks.extend(disk::checks(&self.folder, &self.state));
+        checks.extend(disk::checks(&self.folder, &self.state, self.work.as_deref()));
         if fs::metadata(&self.folder).is_ok_and(|top| top.mode() & 0o002 != 0) {
             let text = "every user can put files into the mirror's directory, which are served until it notices them";
             checks.push(Check::finding(

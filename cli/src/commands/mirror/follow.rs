@@ -7,7 +7,6 @@ use crossbeam_channel::{Receiver, RecvTimeoutError};
 use pickbox_admin::mirror::{FeedRefusal, OrderedChange};
 use pickbox_copies::{CopyFailure, ListedPart, TreePosition, WantedTree};
 use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_path;
 use pickbox_store::files::Index;
 use pickbox_store::folder::Stat;
 use pickbox_store::mirrors::MirrorReport;
@@ -295,11 +294,7 @@ impl MirrorLoop {
         );
         self.rests_until = may_last.then(|| now + rest);
         if let Err(CopyFailure::Occupied(first)) = &passed {
-            return Err(MirrorFailure::Final(CliError::Usage(format!(
-                "{} contains files that differ from the cluster's, such as '{first}', so nothing was changed. \
-                 Choose an empty directory, or pass --discard-local to move such files aside.",
-                shell_path(&self.site.path)
-            ))));
+            return Err(MirrorFailure::Final(super::paths::occupied(&self.site.path, first)));
         }
         let published = passed.map(|changed| self.publish(position, changed));
         self.site.directory.replaced().clear();

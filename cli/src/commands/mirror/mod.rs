@@ -38,7 +38,7 @@ use crate::exit::{CliError, Exit};
 use crate::settings::options::parse_node_id;
 
 pub(crate) use self::follow::FOLLOWING;
-pub(crate) use self::state::is_of_mirror;
+pub(crate) use self::state::{enrolled_name, is_of_mirror};
 
 /// Keep a directory on this host equal to a directory of a cluster. A mirror only receives: local changes are moved
 /// aside and undone. It runs in the foreground; `pickbox setup` makes it a service.
@@ -61,6 +61,11 @@ pub(crate) struct MirrorArguments {
     /// the directory for the mirror's key and for local changes (default: .NAME.pickbox beside the directory)
     #[argh(option, arg_name = "dir")]
     state_dir: Option<PathBuf>,
+
+    /// the directory for unfinished files and local changes, on the same mount as the mirror's directory (default:
+    /// the state directory, or .pickbox-mirror in the mirror's directory if that is on another mount)
+    #[argh(option, arg_name = "dir")]
+    work_dir: Option<PathBuf>,
 
     /// give files the owner and group that they have in the cluster (requires root, and is the default for root)
     #[argh(switch)]
@@ -104,6 +109,12 @@ pub(crate) fn run(arguments: &MirrorArguments) -> Result<Exit, CliError> {
         paths::check_outside(&path)?;
         paths::check_outside(&state_path)?;
     }
+    if let Some(token) =
+        token.as_ref().filter(|_| !arguments.discard_local && !state::is_used(&state_path))
+    {
+        paths::check_unoccupied(&path, token)?;
+    }
+    let work_path = arguments.work_dir.as_deref().map(|it| paths::work(it, &path)).transpose()?;
     let name = match (&arguments.node_id, &known.hello) {
         (None, Some(hello)) => hello.name.clone(),
         (given, _) => parse_node_id(given.as_deref())?.to_string(),
@@ -122,7 +133,7 @@ pub(crate) fn run(arguments: &MirrorArguments) -> Result<Exit, CliError> {
     if std::mem::replace(&mut known.place, place) != known.place && known.hello.is_some() {
         state.store(&known).map_err(CliError::local("Cannot write to the state directory"))?;
     }
-    let (uplink, site) = (Uplink::new(state, known, token, name)?, open()?);
+    let (uplink, site) = (Uplink::new(state, known, token, name)?, open()?.with_work(work_path));
     let (board, placing) =
         (MirrorBoard::open(&state_path, site.directory.replaced()), site.directory.placing());
     let _socket = MirrorSocket::open(&board, &path, &state_path)?;

@@ -3,9 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use pickbox_raft::terminal::shell_path;
+use pickbox_raft::token::Token;
+use pickbox_store::name::RelPath;
 
 use super::state::{self, KnownCluster};
 use crate::client::folder_around;
+use crate::client::preview::Preview;
 use crate::exit::CliError;
 use crate::settings::options::default_state_dir;
 
@@ -30,6 +33,38 @@ pub(super) fn find(dir: &Path, state_dir: Option<&Path>) -> Result<(PathBuf, Pat
         )));
     }
     Ok((path, state_path))
+}
+
+/// The absolute path of the work directory, for the mirror at `path`.
+pub(super) fn work(given: &Path, path: &Path) -> Result<PathBuf, CliError> {
+    let (work, real) = (absolute(given)?, state::resolved(given).map_err(cannot_use(given))?);
+    if real.starts_with(path) || path.starts_with(&real) {
+        return Err(CliError::Usage(format!(
+            "--work-dir {} overlaps with the mirror's directory. Choose a directory of its own.",
+            shell_path(given)
+        )));
+    }
+    Ok(work)
+}
+
+/// Refuses a directory with other files than the cluster's before the mirror enrols, so that the token and the name stay
+/// free. Without a preview, the first pass refuses it.
+pub(super) fn check_unoccupied(path: &Path, token: &Token) -> Result<(), CliError> {
+    if path.read_dir().map_or(true, |mut entries| entries.next().is_none()) {
+        return Ok(());
+    }
+    let differing = Preview::open(token).and_then(|it| it.compare(path)).unwrap_or_default();
+    let first = differing.keys().find(|it| it.as_bytes() != pickbox_copies::INSIDE.as_bytes());
+    first.map_or(Ok(()), |first| Err(occupied(path, first)))
+}
+
+/// The error for a directory that has other files than the cluster's.
+pub(super) fn occupied(path: &Path, first: &RelPath) -> CliError {
+    CliError::Usage(format!(
+        "{} contains files that differ from the cluster's, such as '{first}', so nothing was changed. \
+         Choose an empty directory, or pass --discard-local to move such files aside.",
+        shell_path(path)
+    ))
 }
 
 fn absolute(path: &Path) -> Result<PathBuf, CliError> {

@@ -14,12 +14,14 @@ use pickbox_store::owner::AccountMapping;
 
 use super::failure::MirrorFailure;
 use super::state::{open_directory, reopen_directory};
+use crate::daemon::open_work_dir;
 use crate::exit::CliError;
 
 #[derive(Debug)]
 pub(super) struct MirrorSite {
     pub(super) path: PathBuf,
     state_path: PathBuf,
+    work_path: Option<PathBuf>,
     pub(super) directory: KeptDirectory,
 }
 
@@ -37,7 +39,12 @@ impl MirrorSite {
         let state = (open_directory(&state_path).map_err(cannot(&state_path))?, state_path.clone());
         let directory = KeptDirectory::open(folder, state, rights(mapping), other_files)
             .map_err(|failure| cannot(&state_path)(std::io::Error::other(failure.to_string())))?;
-        Ok(Self { path, state_path, directory })
+        Ok(Self { path, state_path, work_path: None, directory })
+    }
+
+    /// Keeps unfinished files and local changes in this directory.
+    pub(super) fn with_work(self, work_path: Option<PathBuf>) -> Self {
+        Self { work_path, ..self }
     }
 
     /// Maps accounts as the node does that serves the mirror.
@@ -64,6 +71,10 @@ impl MirrorSite {
                 ))
             })?);
             log::warn!("event=directory_replaced path=\"{}\"", self.path.display());
+        }
+        if let Some(path) = &self.work_path {
+            // It may have been deleted, or opened to others.
+            self.directory.set_work(open_work_dir(path).map(|work| (work, path.clone())));
         }
         if self.directory.awaits_new_top() {
             self.offer_top();

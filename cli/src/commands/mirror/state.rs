@@ -108,6 +108,16 @@ pub(crate) fn is_of_mirror(state: &Path) -> bool {
     state.join(CLUSTER).exists()
 }
 
+/// The name under which the mirror with this state directory has enrolled.
+pub(crate) fn enrolled_name(state: &Path) -> Option<String> {
+    Some(load(state).ok()?.hello?.name)
+}
+
+/// Whether a mirror has ever started with this state directory.
+pub(super) fn is_used(state: &Path) -> bool {
+    state.join(KEY_DIRECTORY).exists()
+}
+
 /// Reads the stored reports of hooks. A damaged file must not keep the mirror from starting.
 pub(super) fn load_hooks(state: &Path) -> Vec<HookStatus> {
     let read = fs::read(state.join(HOOKS)).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));

@@ -61,14 +61,14 @@ pub(super) fn repair(
     if moves {
         node.state_dir = instance.state();
         let text =
-            settings::with_value(&known.settings, "state-dir", &node.state_dir.to_string_lossy());
+            settings::with_value(&known.settings, "state-dir", &*node.state_dir.to_string_lossy());
         steps.extend([
             SetupStep::Stop { unit: instance.unit(), was_active },
             SetupStep::CopyState { from: options.state_dir.clone(), to: node.state_dir.clone() },
             SetupStep::Write { path: instance.settings(), text },
         ]);
     }
-    let text = unit::access(system, &node.data_dir, &node.state_dir);
+    let text = unit::access(system, &node.data_dir, &node.state_dir, node.work_dir.as_deref());
     steps.extend([
         SetupStep::Write { path: instance.drop_in(unit::ACCESS), text },
         SetupStep::systemctl("daemon-reload", ""),

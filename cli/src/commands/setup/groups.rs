@@ -15,10 +15,12 @@ use crate::settings::options::AdminOptions;
 /// Longest name that `systemd-sysusers` accepts.
 const NAME_BYTES_MAX: usize = 31;
 
-/// If groups or a token are given for a folder that is set up already, its path is enough to choose the node.
+/// If a change or a token is given for a folder that is set up already, its path is enough to choose the node.
 pub(super) fn choose_node(host: &Host<'_>, arguments: &SetupArguments, request: &mut SetupRequest) {
     let has_groups = arguments.admin_group.is_some() || arguments.reader_group.is_some();
-    if !(has_groups || request.token().is_some()) || arguments.name.is_some() {
+    if !(has_groups || super::changes::are_requested(request) || request.token().is_some())
+        || arguments.name.is_some()
+    {
         return;
     }
     let mut nodes = installed::find(host).into_iter();
@@ -53,7 +55,7 @@ pub(super) fn add_steps(
     check(known, plan.kind)?;
     for (key, group) in changes.into_iter().flatten() {
         let text = settings_text(host, instance, &mut plan.steps)?;
-        *text = settings::with_value(text, key, group);
+        *text = settings::with_value(text, key, group.as_str());
     }
     for group in admin.into_iter().chain(reader) {
         if host.run("getent", &["group", "--", group]).unwrap_or_default().is_empty() {

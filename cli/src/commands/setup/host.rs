@@ -11,7 +11,9 @@ use std::process::{Command, Stdio};
 
 use pickbox_raft::core::ids::ClusterId;
 use pickbox_raft::terminal::shell_word;
+use rustix::fs::{AtFlags, CWD, RenameFlags, StatxFlags, renameat_with, statx};
 
+use crate::commands::mirror::is_of_mirror;
 use crate::exit::CliError;
 
 /// How many files are checked for their owners. The rest is assumed to have the same ones.
@@ -47,8 +49,6 @@ pub(super) const ROOT: Account = Account { uid: 0, gid: 0 };
 pub(super) struct Folder {
     pub(super) is_there: bool,
     pub(super) is_empty: bool,
-    /// Whether it is on another disk than its parent directory.
-    pub(super) is_apart: bool,
     /// The owners of the directory and of everything in it.
     pub(super) owners: BTreeSet<u32>,
     /// The cluster whose node used it last.
@@ -63,7 +63,7 @@ pub(super) enum Former {
     /// The file had this content and mode.
     File(PathBuf, Vec<u8>, u32),
     /// There was no state. Anything that a daemon wrote there counts only once the node is a
-    /// member.
+    /// member or a mirror.
     NoState(PathBuf),
     /// The directory was empty, and has a copy of a state now.
     Copy(PathBuf),
@@ -71,6 +71,10 @@ pub(super) enum Former {
     NoDirectory(PathBuf),
     /// It had another owner.
     Owner(PathBuf, Account),
+    /// It had another owner, with all in it.
+    Owners(PathBuf, Account),
+    /// It was somewhere else.
+    Place { now: PathBuf, before: PathBuf },
 }
 
 impl Host<'static> {
@@ -129,6 +133,33 @@ impl Host<'_> {
         found.unwrap_or_else(|| path.to_owned())
     }
 
+    /// The highest directory at or above a path that is on the same mount, or that the path would be on.
+    pub(super) fn mount_of(&self, path: &Path) -> PathBuf {
+        let mount = |path: &Path| {
+            let found = statx(CWD, self.at(path), AtFlags::empty(), StatxFlags::MNT_ID).ok()?;
+            // Each subvolume of btrfs is a device of its own.
+            Some((found.stx_mnt_id, found.stx_dev_major, found.stx_dev_minor))
+        };
+        let own = path.ancestors().find_map(mount);
+        let same = path.ancestors().take_while(|it| mount(it).is_none_or(|it| Some(it) == own));
+        same.last().unwrap_or(path).to_owned()
+    }
+
+    /// Renames something, unless that would replace anything or cross a mount.
+    pub(super) fn rename(&self, from: &Path, to: &Path) -> Option<Former> {
+        renameat_with(CWD, self.at(from), CWD, self.at(to), RenameFlags::NOREPLACE).ok()?;
+        Some(Former::Place { now: to.to_owned(), before: from.to_owned() })
+    }
+
+    /// Gives a directory with all in it to somebody.
+    pub(super) fn give_all(
+        &self,
+        path: &Path,
+        Account { uid, gid }: Account,
+    ) -> Result<(), CliError> {
+        self.run("chown", &["-R", "-h", &format!("{uid}:{gid}"), &path.to_string_lossy()]).map(drop)
+    }
+
     /// Looks at a folder, and whose the files in it are.
     pub(super) fn folder(&self, path: &Path) -> Result<Folder, CliError> {
         let place = self.at(path);
@@ -140,11 +171,9 @@ impl Host<'_> {
         if !found.is_dir() {
             return Err(CliError::Usage(format!("{} is not a directory.", path.display())));
         }
-        let around = place.parent().and_then(|parent| fs::metadata(parent).ok());
-        let is_apart = around.is_some_and(|around| around.dev() != found.dev());
         let mut owners = BTreeSet::from([found.uid()]);
         let is_empty = owners_below(&place, &mut owners).map_err(doing())? == 0;
-        Ok(Folder { is_there: true, is_empty, is_apart, owners, cluster: None })
+        Ok(Folder { is_there: true, is_empty, owners, cluster: None })
     }
 
     /// Makes a directory, and those around it for all to enter.
@@ -229,11 +258,17 @@ impl Host<'_> {
         let done = match former {
             Former::NoFile(path) => fs::remove_file(self.at(path)),
             Former::File(path, bytes, mode) => self.write(path, bytes, (ROOT, *mode)).map(drop),
-            Former::NoState(path) if self.has(&path.join(IDENTITY)) => Ok(()),
+            Former::NoState(path)
+                if self.has(&path.join(IDENTITY)) || is_of_mirror(&self.at(path)) =>
+            {
+                Ok(())
+            }
             // The directory itself is removed as it was made.
             Former::NoState(path) | Former::Copy(path) => self.empty(path),
             Former::NoDirectory(path) => fs::remove_dir(self.at(path)),
             Former::Owner(path, owner) => self.give(path, *owner).map(drop),
+            Former::Owners(path, owner) => self.give_all(path, *owner).map_err(io::Error::other),
+            Former::Place { now, before } => fs::rename(self.at(now), self.at(before)),
         };
         // It may be gone, or in use: then there is nothing to make as it was.
         let _ = done;

@@ -15,7 +15,7 @@ use super::{ports, settings, steps};
 use crate::daemon::joining;
 use crate::exit::CliError;
 use crate::settings::config::Configuration;
-use crate::settings::options::DaemonOptions;
+use crate::settings::options::{DaemonOptions, default_state_dir};
 use crate::settings::system_paths::SystemPaths;
 
 /// An existing node of this host.
@@ -38,6 +38,12 @@ pub(super) struct ExistingNode {
 pub(super) struct HostState {
     pub(super) nodes: Vec<ExistingNode>,
     pub(super) folder: Folder,
+    /// Where the mount of the folder begins.
+    pub(super) mount: PathBuf,
+    /// Whether a node has its state beside the folder.
+    pub(super) has_state_beside: bool,
+    /// Whether a node has its state in the directory that a new one would get.
+    pub(super) is_state_taken: bool,
     /// The user `pickbox`.
     pub(super) user: Option<Account>,
     /// Names of the other users who own files in the folder.
@@ -67,8 +73,19 @@ impl HostState {
             .map(|name| host.text(&format!("/proc/net/{name}")));
         let mut listening = ports::listening(&tcp);
         listening.append(&mut ports::listening(&tcp6));
+        let nodes = nodes(host)?;
+        let known = nodes.iter().find(|node| node.instance == request.instance);
+        let place = request.folder.as_ref().or(known.map(|node| &node.options.data_dir));
+        let has_state = |state: PathBuf| host.has(&state.join(IDENTITY));
         Ok(Self {
-            nodes: nodes(host)?,
+            mount: place.map(|place| host.mount_of(place)).unwrap_or_default(),
+            has_state_beside: place
+                .and_then(|it| default_state_dir(it).ok())
+                .is_some_and(has_state),
+            is_state_taken: has_state(
+                request.state_dir.clone().unwrap_or(request.instance.state()),
+            ),
+            nodes,
             folder,
             user,
             strangers,

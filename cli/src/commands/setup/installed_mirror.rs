@@ -14,6 +14,8 @@ pub(crate) struct InstalledMirror {
     /// Its directory, without symlinks.
     pub(crate) folder: PathBuf,
     pub(super) state_dir: PathBuf,
+    /// The directory for unfinished files and local changes, if that is another one.
+    pub(crate) work_dir: Option<PathBuf>,
 }
 
 impl InstalledMirror {
@@ -34,13 +36,20 @@ impl InstalledMirror {
             let quoted = drop_in.lines().find_map(|line| line.strip_prefix(key))?;
             serde_json::from_str::<PathBuf>(quoted).ok()
         };
-        Some(Self { name: name.to_owned(), folder: value("Folder=")?, state_dir: value("State=")? })
+        let (folder, state_dir) = (value("Folder=")?, value("State=")?);
+        Some(Self { name: name.to_owned(), folder, state_dir, work_dir: value("Work=") })
     }
 
     /// The part of the drop-in file that names the directories. systemd ignores a section that begins with `X-`.
     pub(super) fn section(&self) -> String {
         let quoted = |path: &Path| serde_json::Value::from(path.to_string_lossy());
-        format!("[X-Pickbox]\nFolder={}\nState={}\n", quoted(&self.folder), quoted(&self.state_dir))
+        let work =
+            self.work_dir.as_ref().map(|it| format!("Work={}\n", quoted(it))).unwrap_or_default();
+        format!(
+            "[X-Pickbox]\nFolder={}\nState={}\n{work}",
+            quoted(&self.folder),
+            quoted(&self.state_dir)
+        )
     }
 
     /// The name of its service.
@@ -70,7 +79,12 @@ mod tests {
     #[test]
     fn the_drop_in_file_gives_back_any_path() {
         let (folder, state_dir) = ("/srv/a \"b\" %i\\".into(), "/srv/.a $b.pickbox".into());
-        let mirror = InstalledMirror { name: "a".to_owned(), folder, state_dir };
+        let mirror = InstalledMirror {
+            name: "a".to_owned(),
+            folder,
+            state_dir,
+            work_dir: Some("/w".into()),
+        };
         assert_eq!(InstalledMirror::parse("a", &mirror.section()), Some(mirror));
         assert_eq!(InstalledMirror::parse("a", "[Service]\nNice=5\n"), None);
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use crate::exit::CliError;
 pub(super) use crate::settings::config::SETTINGS_DIR;
 
-/// The directory for states that cannot be beside their folder.
+/// The directory for the states.
 pub(super) const STATE_DIR: &str = "/var/lib/pickbox";
 /// The name in the file names of the first node.
 const FIRST: &str = "pickbox";
@@ -84,7 +84,12 @@ impl Instance {
         PathBuf::from(format!("/run/systemd/system/{}.d/once.conf", self.unit()))
     }
 
-    /// The state directory, if it cannot be beside the folder.
+    /// The name of its work directory.
+    pub(super) fn work_name(&self) -> String {
+        self.0.as_ref().map_or(".pickbox-work".to_owned(), |name| format!(".pickbox-work-{name}"))
+    }
+
+    /// The default state directory.
     pub(super) fn state(&self) -> PathBuf {
         let top = Path::new(STATE_DIR);
         self.0.as_ref().map_or(top.join("state"), |name| top.join(name).join("state"))

@@ -3,23 +3,28 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use pickbox_admin::mirror::ClusterOwners;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::Token;
 use serde::Serialize;
 
+use super::existing_files::ExistingFiles;
 use super::host::Host;
 use super::installed_mirror::InstalledMirror;
-use super::request::{OwnerPolicy, SetupRequest};
+use super::request::SetupRequest;
 use super::steps::{self, ServiceUser, SetupStep};
 use super::unit::{self, Unit};
-use super::{SetupArguments, confinement, host_state, installed};
-use crate::commands::mirror::FOLLOWING;
+use super::{SetupArguments, confinement, host_state, installed, places};
+use crate::client::preview::Preview;
+use crate::commands::mirror::{FOLLOWING, enrolled_name, is_of_mirror};
 use crate::exit::{CliError, Exit};
 use crate::settings::options::default_state_dir;
 use crate::settings::system_paths::SystemPaths;
 use crate::text::output::{say, show_json, show_text};
 
+/// The directory for the states of mirrors.
+const STATE_DIR: &str = "/var/lib/pickbox-mirrors";
 const TEMPLATE: &str = "pickbox-mirror@.service";
 /// The unit file, for hosts where it is not installed.
 const SHIPPED: &str = include_str!("../../../../packaging/pickbox-mirror@.service");
@@ -33,7 +38,10 @@ struct MirrorSetupReport<'a> {
     folder: &'a Path,
     state_dir: &'a Path,
     unit: String,
+    work_dir: Option<&'a Path>,
     steps: Vec<String>,
+    #[serde(skip_serializing_if = "ExistingFiles::is_unknown")]
+    files: ExistingFiles,
     changed: bool,
     serves: bool,
 }
@@ -52,7 +60,9 @@ pub(super) fn set_up(
     })?;
     let system = host_state::system_paths(host);
     let known = InstalledMirror::of_folder(host, folder);
-    let mirror = known.clone().map_or_else(|| place(host, &system, arguments, folder), Ok)?;
+    let mirror =
+        known.clone().map_or_else(|| place(host, &system, (arguments, request), folder), Ok)?;
+    refuse_changes(host, request, &mirror)?;
     let found = Unit::parse(&host.run("systemctl", &["show", unit::PROPERTIES, &mirror.unit()])?);
     let is_running = found.is_active && !found.has_failed;
     let mut plan = Vec::new();
@@ -66,7 +76,10 @@ pub(super) fn set_up(
     }
     let mut report = report(&mirror, &plan);
     if arguments.dry_run {
-        return show(arguments, &report, &super::listed(&report.steps)).map(|()| Exit::Ok);
+        let preview = token.filter(|_| known.is_none()).map(Preview::open);
+        report.files = ExistingFiles::compare(host, arguments, folder, preview);
+        let text = super::listed(&report.steps) + &report.files.text(usize::MAX);
+        return show(arguments, &report, &text).map(|()| Exit::Ok);
     }
     let changes = steps::carry_out(host, &plan)?;
     report.changed = !plan.is_empty();
@@ -134,9 +147,10 @@ fn refuse_flags_of_members(
         ("--bootstrap", arguments.bootstrap),
         ("--host", arguments.host.is_some()),
         ("--port", arguments.port.is_some()),
+        ("--dashboard-port", arguments.dashboard_port.is_some()),
         ("--rejoin", arguments.rejoin),
         ("--merge", arguments.merge),
-        ("--owners numeric", request.files == OwnerPolicy::Numeric),
+        ("--owners numeric", request.owners == Some(ClusterOwners::Numeric)),
         ("--reader-group", arguments.reader_group.is_some()),
         ("--admin-group", arguments.admin_group.is_some()),
     ];
@@ -147,11 +161,38 @@ fn refuse_flags_of_members(
     })
 }
 
+/// Refuses flags that a mirror which exists would not follow.
+fn refuse_changes(
+    host: &Host<'_>,
+    request: &SetupRequest,
+    mirror: &InstalledMirror,
+) -> Result<(), CliError> {
+    let (folder, state) = (shell_path(&mirror.folder), shell_path(&mirror.state_dir));
+    let name = enrolled_name(&host.at(&mirror.state_dir));
+    let text = if request.state_dir.as_ref().is_some_and(|it| *it != mirror.state_dir) {
+        format!(
+            "The state of this mirror is in {state}. To move it, run `pickbox setup {folder} --undo`, move that \
+             directory, delete {}, and run this command again with a new token.",
+            shell_path(mirror.drop_in())
+        )
+    } else if let Some(name) = name.filter(|name| {
+        request.token().is_none() && request.node_id.as_ref().is_some_and(|it| it != name)
+    }) {
+        format!(
+            "The cluster knows this mirror as {name}. To rename it, run `pickbox mirrors revoke {name}` on a member, \
+             and this command with a new token."
+        )
+    } else {
+        return Ok(());
+    };
+    Err(CliError::Usage(text))
+}
+
 /// Chooses the name and the state directory of a new mirror.
 fn place(
     host: &Host<'_>,
     system: &SystemPaths,
-    arguments: &SetupArguments,
+    (arguments, request): (&SetupArguments, &SetupRequest),
     folder: &Path,
 ) -> Result<InstalledMirror, CliError> {
     unit::check_folder(folder)?;
@@ -173,9 +214,14 @@ fn place(
             shell_path(&other.folder)
         )));
     }
-    let beside = unit::common(system, folder).and_then(|_| default_state_dir(folder).ok());
-    let state_dir = beside.unwrap_or_else(|| Path::new("/var/lib/pickbox-mirrors").join(&name));
-    Ok(InstalledMirror { name, folder: folder.to_owned(), state_dir })
+    let beside = default_state_dir(folder).ok().filter(|it| is_of_mirror(&host.at(it)));
+    let chosen = request.state_dir.clone().or(beside);
+    let state_dir = chosen.unwrap_or_else(|| Path::new(STATE_DIR).join(&name));
+    unit::check_directory(&state_dir, ("state directory", &format!("{STATE_DIR}/{name}")))?;
+    confinement::check(system, &state_dir)?;
+    let (mount, work_name) = (host.mount_of(folder), format!(".pickbox-mirror-{name}"));
+    let work_dir = places::work_dir(system, (folder, &mount), &state_dir, &work_name);
+    Ok(InstalledMirror { name, folder: folder.to_owned(), state_dir, work_dir })
 }
 
 /// The last name of a path, with the characters that an instance of a unit can have.
@@ -206,9 +252,10 @@ fn install(
     }
     let mut words = vec![program, "mirror".into(), mirror.folder.clone()];
     words.extend(["--state-dir".into(), mirror.state_dir.clone()]);
+    words.extend(mirror.work_dir.iter().flat_map(|work| ["--work-dir".into(), work.clone()]));
     words.extend(["--token-file".into(), mirror.token()]);
     words.extend(request.node_id.iter().flat_map(|name| ["--node-id".into(), name.into()]));
-    words.extend((request.files == OwnerPolicy::Kept).then(|| "--keep-owners".into()));
+    words.extend((request.owners == Some(ClusterOwners::Kept)).then(|| "--keep-owners".into()));
     words.extend(request.existing_files.map(PathBuf::from));
     let text = drop_in(system, mirror, &words);
     plan.push(SetupStep::Write { path: mirror.drop_in(), text });
@@ -217,12 +264,11 @@ fn install(
 }
 
 fn drop_in(system: &SystemPaths, mirror: &InstalledMirror, command: &[PathBuf]) -> String {
-    // In a command line, `$` begins a variable (systemd.service(5)).
-    let word = |path: &PathBuf| unit::quoted(path).replace('$', "$$");
+    let word = |path: &PathBuf| unit::command_word(path);
     let command = command.iter().map(word).collect::<Vec<_>>().join(" ");
     format!(
         "{}ExecStartPre=+/bin/mkdir -p -m 755 {}\nExecStart=\nExecStart={command}\n{}",
-        unit::access(system, &mirror.folder, &mirror.state_dir),
+        unit::access(system, &mirror.folder, &mirror.state_dir, mirror.work_dir.as_deref()),
         word(&mirror.folder),
         mirror.section()
     )
@@ -266,6 +312,8 @@ fn report<'a>(mirror: &'a InstalledMirror, plan: &[SetupStep]) -> MirrorSetupRep
     MirrorSetupReport {
         folder: &mirror.folder,
         state_dir: &mirror.state_dir,
+        work_dir: mirror.work_dir.as_deref(),
+        files: ExistingFiles::default(),
         unit: mirror.unit(),
         steps: plan.iter().map(SetupStep::to_string).collect(),
         changed: false,

@@ -5,7 +5,9 @@
 //! fails.
 
 mod addresses;
+mod changes;
 mod confinement;
+mod existing_files;
 mod groups;
 mod hook_runner;
 mod host;
@@ -14,6 +16,7 @@ mod installed;
 mod installed_mirror;
 mod instance;
 mod mirror;
+mod places;
 mod plan;
 mod ports;
 mod rejoin;
@@ -30,12 +33,16 @@ mod unit;
 use std::path::{Path, PathBuf};
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::mirror::ClusterOwners;
 use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::TokenKind;
 
+use crate::client::preview::Preview;
 use crate::commands::doctor;
 use crate::exit::{CliError, Exit};
+use crate::settings::options::DaemonOptions;
 use crate::text::output::say;
+use existing_files::ExistingFiles;
 pub(crate) use groups::rights_sentences;
 use host::Host;
 use host_state::HostState;
@@ -51,8 +58,7 @@ use steps::SetupStep;
 /// Set up a replicated folder as a systemd service. This creates the user, the directories, the settings and
 /// the service, starts it, and enables it at boot. On the first host pass --bootstrap; the command then
 /// prints the line to run on the next host. With a token it also takes back a host that was removed, missed a
-/// recovery or lost its state. It is safe to repeat, and then also repairs a service that
-/// version 0.2.0 allowed to write a system directory such as /etc.
+/// recovery or lost its state. It is safe to repeat, also with other flags, which it applies or refuses.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "setup")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
@@ -80,6 +86,16 @@ pub(crate) struct SetupArguments {
     #[argh(option)]
     port: Option<u16>,
 
+    /// HTTP port of the dashboard, on loopback; 0 turns it off (default: that of the host's other folders, or
+    /// 8411; if that is in use, the next free one)
+    #[argh(option)]
+    dashboard_port: Option<u16>,
+
+    /// directory for the node's key and log (default: below /var/lib/pickbox); the state of an existing node
+    /// is moved there
+    #[argh(option)]
+    state_dir: Option<PathBuf>,
+
     /// name of this node in the cluster (default: the host name); a different name renames an existing node
     #[argh(option)]
     node_id: Option<String>,
@@ -90,12 +106,12 @@ pub(crate) struct SetupArguments {
     name: Option<String>,
 
     /// replicate the owner and group of each file, for folders that several users write to. The daemon then
-    /// runs as root. Pass it on every host
+    /// runs as root. A host that joins does as its cluster does
     #[argh(switch)]
     keep_owners: bool,
 
     /// keep (the same as --keep-owners), numeric (the same, but by number instead of by name, for files of
-    /// containers) or own (default: files belong to the user pickbox). Pass the same on every host
+    /// containers) or own (files belong to the user pickbox). Default: as in the cluster, and own in a new one
     #[argh(option)]
     owners: Option<String>,
 
@@ -109,13 +125,13 @@ pub(crate) struct SetupArguments {
     #[argh(option, arg_name = "group")]
     admin_group: Option<String>,
 
-    /// when joining with a folder that is not empty: add its files to the cluster. If a file differs, one
-    /// version becomes a conflict copy
+    /// when joining with a folder that is not empty: add its files to the cluster. If a file differs, the
+    /// cluster's version keeps the name, and this host's becomes a conflict copy
     #[argh(switch)]
     merge: bool,
 
     /// when joining with a folder that is not empty: use the cluster's files, and move local files that are extra or
-    /// different into discarded/ in the state directory
+    /// different into discarded/ beside the file history
     #[argh(switch)]
     discard_local: bool,
 
@@ -128,7 +144,7 @@ pub(crate) struct SetupArguments {
     #[argh(switch)]
     undo: bool,
 
-    /// print the steps without changing anything
+    /// print the steps, and the files that differ from the cluster's, without changing anything
     #[argh(switch)]
     dry_run: bool,
 
@@ -169,6 +185,14 @@ pub(crate) fn exposure(folder: &Path, state: &Path) -> Option<(String, String)> 
     let nodes = installed::find(&host);
     let node = nodes.iter().find(|node| node.folder == folder)?;
     confinement::exposure(&host, node).or_else(|| confinement::leftover(&host, node))
+}
+
+/// What an installed node should change: for each piece of advice, its subject, the reason and the command.
+pub(crate) fn advice(
+    node: &InstalledNode,
+    dashboard: Option<u16>,
+) -> Vec<(&'static str, String, String)> {
+    changes::advice(node, dashboard)
 }
 
 /// Enables and starts the service that runs the hooks, and installs its unit if that is missing. Returns false
@@ -222,6 +246,10 @@ fn set_up(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError>
     }
     groups::choose_node(host, arguments, &mut request);
     let found = HostState::look(host, &request)?;
+    let preview = request.token().filter(|_| plan::is_new(&request, &found)).map(Preview::open);
+    if let Some(Ok(preview)) = &preview {
+        follow_owners(&mut request, preview.owners);
+    }
     let mut plan = plan::plan(&request, &found)?;
     groups::add_steps(host, arguments, &request.instance, &mut plan)?;
     for directory in [&plan.node.data_dir, &plan.node.state_dir] {
@@ -237,34 +265,74 @@ fn set_up(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError>
     let rejoining = rejoin::planned(host, &request, &found, &mut plan)?;
     output.steps.extend(plan.steps.iter().chain(&rejoining).map(SetupStep::to_string));
     if plan.kind == PlanKind::New {
-        for finding in doctor::findings(&plan.node.data_dir, &plan.node.state_dir) {
+        let DaemonOptions { data_dir, state_dir, work_dir, .. } = &plan.node;
+        for finding in doctor::findings(data_dir, state_dir, work_dir.as_deref()) {
             say(format_args!("Warning: {finding}"));
         }
     }
+    output.files = ExistingFiles::compare(host, arguments, &plan.node.data_dir, preview);
     if arguments.dry_run {
-        let text = listed(&output.steps);
+        let text = listed(&output.steps) + &output.files.text(usize::MAX);
         return output.show(arguments.json, &text).map(|()| Exit::Ok);
     }
     let outcome = start(host, (&request, &plan), &rejoining, &mut output.steps)?;
     output.changed = !output.steps.is_empty();
+    conclude(host, (&request, &plan), (output, arguments.json), outcome)
+}
+
+/// A host that joins treats owners as its cluster does, unless the command line says otherwise.
+fn follow_owners(request: &mut SetupRequest, of_cluster: ClusterOwners) {
+    let word = of_cluster.word();
+    match request.owners {
+        None if of_cluster == ClusterOwners::Own => {}
+        None => {
+            say(format_args!(
+                "The cluster replicates owners, so this host does too (--owners {word}), and its daemon runs as root."
+            ));
+            request.owners = Some(of_cluster);
+        }
+        Some(said) if said != of_cluster => say(format_args!(
+            "Warning: the cluster has --owners {word}, so files can have other owners on this host than there."
+        )),
+        Some(_) => {}
+    }
+}
+
+/// Reports how the start went.
+fn conclude(
+    host: &Host<'_>,
+    (request, plan): (&SetupRequest, &Plan),
+    (mut output, json): (SetupReport, bool),
+    outcome: StartOutcome,
+) -> Result<Exit, CliError> {
     match outcome {
         StartOutcome::Waits(why) => {
-            output.show(arguments.json, "")?;
-            say(waits(&request, &plan, &why));
+            output.show(json, "")?;
+            say(waits(request, plan, &why));
             Ok(Exit::Failed)
         }
         StartOutcome::Excluded(why) => {
-            output.show(arguments.json, "")?;
+            output.show(json, "")?;
             say(format_args!("pickbox: {why}."));
             Ok(Exit::Failed)
         }
         StartOutcome::Serves(report) => {
-            clear(host, &request);
+            clear(host, request);
+            if let Some(token) =
+                request.token().filter(|it| it.cluster.to_string() != report.cluster_id)
+            {
+                return Err(CliError::Usage(format!(
+                    "This node is a member of cluster {}, and the token is for cluster {}, so it was not used. To \
+                     add a folder of that cluster, pass another directory and --name NAME.",
+                    report.cluster_id, token.cluster
+                )));
+            }
+            output.missing_hooks = report::missing_hooks(&report);
             output.serves = true;
             if plan.kind == PlanKind::New {
                 output.next = report::next(&plan.node, plan.owner, &report, &request.instance);
             }
-            output.show(arguments.json, &output.text(&report, plan.owner))?;
+            output.show(json, &output.text(&report, plan.owner))?;
             for alarm in &report.alarms {
                 say(format_args!("alarm: {alarm}"));
             }

@@ -4,15 +4,16 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use pickbox_admin::mirror::ClusterOwners;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::owner::AccountMapping;
 
 use super::host_state::{ExistingNode, HostState};
 use super::ports::{self, PortOwners};
-use super::request::{OwnerPolicy, SetupMode, SetupRequest};
+use super::request::{SetupMode, SetupRequest};
 use super::settings::{self, Pair};
 use super::steps::{ServiceUser, SetupStep};
-use super::{addresses, confinement, unit};
+use super::{addresses, changes, confinement, places, unit};
 use crate::exit::CliError;
 use crate::settings::addresses::{parse_ip, parse_name};
 use crate::settings::options::{ADMIN_PORT_ABOVE, DaemonOptions, default_state_dir};
@@ -45,18 +46,23 @@ pub(super) enum PlanKind {
 /// # Errors
 /// With [`CliError::Usage`] if the request is impossible, with the reason and the remedy.
 pub(super) fn plan(request: &SetupRequest, found: &HostState) -> Result<Plan, CliError> {
-    let known = found.nodes.iter().find(|node| node.instance == request.instance);
-    match known {
-        // It has lost its state. Its settings may have been edited, so they stay.
-        Some(known) if is_members_folder(request, found) && request.existing_files.is_none() => {
-            again(request, found, known)
-        }
-        // A node that never became a member is set up again from the start.
-        Some(known) if known.has_state || !known.is_own || request.entry.is_none() => {
-            again(request, found, known)
-        }
-        _ => first(request, found),
+    match continued(request, found) {
+        Some(known) => again(request, found, known),
+        None => first(request, found),
     }
+}
+
+/// Whether the node is set up from the start.
+pub(super) fn is_new(request: &SetupRequest, found: &HostState) -> bool {
+    continued(request, found).is_none()
+}
+
+/// The node whose settings stay. One that never became a member is set up again from the start.
+fn continued<'a>(request: &SetupRequest, found: &'a HostState) -> Option<&'a ExistingNode> {
+    let known = found.nodes.iter().find(|node| node.instance == request.instance)?;
+    // Its settings may have been edited.
+    let has_lost_state = is_members_folder(request, found) && request.existing_files.is_none();
+    (has_lost_state || known.has_state || !known.is_own || request.entry.is_none()).then_some(known)
 }
 
 /// Whether a node of the token's cluster has used the folder. The daemon can then tell outdated files from edits.
@@ -90,20 +96,21 @@ fn again(
             request.instance
         )));
     }
-    if request.files == OwnerPolicy::Numeric && options.account_mapping != AccountMapping::ByNumber
-    {
-        return Err(usage(format!(
-            "This node is already set up without --owners numeric. If it runs as root, write owners = \
-             \"numeric\" in {file}, then run `systemctl restart {}`.",
-            request.instance
-        )));
-    }
     let mut steps = Vec::new();
     if !found.unit.is_enabled {
         steps.push(SetupStep::systemctl("enable", &request.instance.unit()));
     }
     let other_name = request.node_id.as_ref().filter(|name| *name != options.node_id.as_str());
     let repair = confinement::repair(&found.system, known, found.unit.is_active);
+    if let Some(changed) = changes::plan(request, found, known)? {
+        if other_name.is_none() && repair.is_none() {
+            return Ok(changed);
+        }
+        return Err(usage(
+            "This node must first be renamed or repaired. Run this command without --keep-owners, --owners, \
+             --state-dir and --dashboard-port, and then again with them.",
+        ));
+    }
     let mut node = options.clone();
     if let Some((repair, repaired)) = repair.filter(|_| other_name.is_none()) {
         steps.extend(repair);
@@ -139,13 +146,13 @@ fn first(request: &SetupRequest, found: &HostState) -> Result<Plan, CliError> {
     check_apart(request, folder, &found.nodes)?;
     confinement::check(&found.system, folder)?;
     check_existing_files(request, entry, found)?;
-    let owner = match (request.files, found.unit.is_root) {
-        (OwnerPolicy::Own, false) => ServiceUser::Pickbox,
+    let owner = match (request.owners.unwrap_or_default(), found.unit.is_root) {
+        (ClusterOwners::Own, false) => ServiceUser::Pickbox,
         _ => ServiceUser::Root,
     };
     let folder_step = folder_step(folder, owner, found)?;
     let mut node = node(request, found, (folder, entry))?;
-    if request.files == OwnerPolicy::Numeric {
+    if request.owners == Some(ClusterOwners::Numeric) {
         node.account_mapping = AccountMapping::ByNumber;
     }
     let mut steps = Vec::new();
@@ -153,7 +160,8 @@ fn first(request: &SetupRequest, found: &HostState) -> Result<Plan, CliError> {
         steps.push(SetupStep::MakeUser);
     }
     steps.extend(folder_step);
-    steps.push(SetupStep::MakeState { path: node.state_dir.clone(), owner });
+    let own = [&node.state_dir].into_iter().chain(&node.work_dir);
+    steps.extend(own.map(|path| SetupStep::MakeState { path: path.clone(), owner }));
     steps.extend(files(request, found, (&node, entry, owner)));
     let unit = request.instance.unit();
     steps.extend(
@@ -188,10 +196,10 @@ fn files(
             unit::shipped(program, instance),
         ));
     }
-    if request.files != OwnerPolicy::Own && !found.unit.is_root {
+    if owner == ServiceUser::Root && !found.unit.is_root {
         steps.push(write(instance.drop_in("root.conf"), unit::AS_ROOT.to_owned()));
     }
-    let access = unit::access(&found.system, &node.data_dir, &node.state_dir);
+    let access = unit::access_of_node(&found.system, node, owner);
     steps.push(write(instance.drop_in(unit::ACCESS), access));
     if let Some(flag) = request.existing_files {
         let text = format!("[Service]\nEnvironment=PICKBOX_FLAGS={flag}\n");
@@ -215,8 +223,9 @@ fn node(
         Some(name) => name,
         None => addresses::choose(said, &found.addresses, member.map(|at| at.ip()))?.to_string(),
     };
-    let is_beside = !found.folder.is_apart && unit::common(&found.system, folder).is_some();
-    let state = if is_beside { default_state_dir(folder)? } else { request.instance.state() };
+    let state = state_dir(request, found, folder)?;
+    let work = work_dir(request, found, (folder, &state));
+    let dashboard = ports::dashboard(request.dashboard_port, found)?;
     let path = |path: &Path| path.display().to_string().into();
     let settings = |port: u16| {
         let mut pairs: Vec<Pair> = vec![
@@ -224,7 +233,9 @@ fn node(
             ("port", i64::from(port).into()),
             ("data-dir", path(folder)),
             ("state-dir", path(&state)),
+            ("dashboard-port", i64::from(dashboard).into()),
         ];
+        pairs.extend(work.as_deref().map(|work| ("work-dir", path(work))));
         pairs.extend(request.node_id.clone().map(|name| ("node-id", name.into())));
         settings::check(&pairs)
     };
@@ -237,7 +248,58 @@ fn node(
     };
     let first = first.filter(|port| port.checked_add(ADMIN_PORT_ABOVE).is_some());
     let first = first.unwrap_or(ports::PORT_DEFAULT);
-    ports::choose(request.port, first, &taken(request, found), settings)
+    let mut taken = taken(request, found);
+    taken.insert(dashboard, "the dashboard".to_owned());
+    ports::choose(request.port, first, &taken, settings)
+}
+
+/// The state directory of a node without settings.
+fn state_dir(
+    request: &SetupRequest,
+    found: &HostState,
+    folder: &Path,
+) -> Result<PathBuf, CliError> {
+    if request.state_dir.is_none() && found.has_state_beside {
+        return default_state_dir(folder);
+    }
+    let state = request.state_dir.clone().unwrap_or_else(|| request.instance.state());
+    check_state_dir(request, (&state, folder), found)?;
+    if found.is_state_taken && found.folder.cluster.is_none() {
+        return Err(usage(format!(
+            "{} has the state of a node of another folder. Remove it if that node is gone for good, or pass \
+             --state-dir DIR.",
+            shell_path(&state)
+        )));
+    }
+    Ok(state)
+}
+
+/// Refuses a state directory that a service cannot use, or that would be replicated or shared.
+pub(super) fn check_state_dir(
+    request: &SetupRequest,
+    (state, folder): (&Path, &Path),
+    found: &HostState,
+) -> Result<(), CliError> {
+    unit::check_directory(state, ("state directory", "/var/lib/pickbox/state"))?;
+    let others = found.nodes.iter().filter(|node| node.instance != request.instance);
+    let theirs = others.flat_map(|node| [&*node.options.data_dir, &*node.options.state_dir]);
+    match theirs.chain([folder]).find(|it| it.starts_with(state) || state.starts_with(it)) {
+        Some(other) => Err(usage(format!(
+            "The state directory {} overlaps with {}. Pass --state-dir with a directory of its own.",
+            shell_path(state),
+            shell_path(other)
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// The work directory of a node with this folder and this state directory.
+pub(super) fn work_dir(
+    request: &SetupRequest,
+    found: &HostState,
+    (folder, state): (&Path, &Path),
+) -> Option<PathBuf> {
+    places::work_dir(&found.system, (folder, &found.mount), state, &request.instance.work_name())
 }
 
 /// The ports that this node cannot use. It can use its own ones from an earlier try.
@@ -296,9 +358,9 @@ fn check_existing_files(
         return Ok(());
     }
     Err(usage(
-        "The folder is not empty. Pass --merge to add its files to the cluster (if a file differs, one \
-         version becomes a conflict copy), or --discard-local to move them aside. Files that equal those of \
-         the cluster stay in place either way.",
+        "The folder is not empty. Pass --merge to add its files to the cluster (if a file differs, this \
+         host's version becomes a conflict copy), or --discard-local to move them aside. Files that equal those of \
+         the cluster stay in place either way. Add --dry-run to list the others first.",
     ))
 }
 
@@ -324,7 +386,7 @@ fn folder_step(
         if found.user.is_none() { "useradd --system --user-group pickbox && " } else { "" };
     Err(usage(format!(
         "Files in {shown} belong to {}. The daemon runs as the user pickbox and could not change them. Pass \
-         --keep-owners on every host to run it as root and replicate owners and groups. Or give the files \
+         --keep-owners to run it as root and replicate owners and groups. Or give the files \
          to that user: {create}chown -R pickbox: {shown}",
         found.strangers.join(", ")
     )))

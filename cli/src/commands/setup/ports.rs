@@ -2,11 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::host_state::HostState;
 use crate::exit::CliError;
-use crate::settings::options::DaemonOptions;
+use crate::settings::options::{DASHBOARD_PORT, DaemonOptions, PortOrigin};
 
 /// The default port for the other nodes.
 pub(super) const PORT_DEFAULT: u16 = 8001;
+/// The first port that is tried for the dashboard. IANA has not assigned it.
+pub(super) const DASHBOARD_FIRST: u16 = 8411;
 /// How many ports are tried. The range is short because a firewall has to open it.
 const TRIES: u16 = 100;
 
@@ -18,6 +21,28 @@ pub(super) fn of(options: &DaemonOptions) -> Vec<u16> {
     let admin = options.admin.addresses.iter().map(std::net::SocketAddr::port);
     let monitor = options.monitor.map(|port| port.number);
     [options.listen_address.port()].into_iter().chain(admin).chain(monitor).collect()
+}
+
+/// The port of a node's dashboard: `said` unless another program has it, or else the one that the host's nodes share, or a
+/// free one.
+pub(super) fn dashboard(said: Option<u16>, found: &HostState) -> Result<u16, CliError> {
+    let of_nodes = found.nodes.iter().filter_map(|node| node.options.dashboard);
+    let mut chosen =
+        of_nodes.clone().filter(|it| it.origin == PortOrigin::Given).map(|it| it.number);
+    let is_free = |port: &u16| {
+        !found.listening.contains(port)
+            && !found.nodes.iter().any(|it| of(&it.options).contains(port))
+    };
+    match said {
+        Some(port) if is_free(&port) || of_nodes.clone().any(|it| it.number == port) => Ok(port),
+        Some(port) => Err(CliError::Usage(format!(
+            "--dashboard-port {port} is in use. Pass another one, or 0 for no dashboard."
+        ))),
+        None => Ok(chosen
+            .find(|port| *port != DASHBOARD_PORT)
+            .or_else(|| (DASHBOARD_FIRST..=u16::MAX).find(is_free))
+            .unwrap_or(0)),
+    }
 }
 
 /// The ports with a listener, from the text of /proc/net/tcp or /proc/net/tcp6.

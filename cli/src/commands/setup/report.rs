@@ -1,5 +1,6 @@
 //! The report of a setup: the state of the node, and the next step.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 
@@ -8,17 +9,20 @@ use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_store::owner::AccountMapping;
 use serde::Serialize;
 
-use super::groups;
+use super::existing_files::ExistingFiles;
 use super::instance::Instance;
 use super::steps::ServiceUser;
+use super::{groups, places};
 use crate::client::ask::{self, ADDRESS_DEFAULT, Output};
 use crate::commands::rules;
 use crate::exit::CliError;
 use crate::settings::options::DaemonOptions;
-use crate::text::output::{show, show_json};
+use crate::text::output::{harmless, show, show_json};
 
 /// This many hosts stay available when one is lost.
 const HOSTS_ENOUGH: usize = 3;
+/// Most files of each kind that a real run names; `pickbox conflicts` lists the rest.
+const FILES_SHOWN_MAX: usize = 20;
 
 /// The state of a node, for programs.
 #[derive(Debug, Serialize)]
@@ -28,8 +32,18 @@ pub(super) struct SetupReport {
     admin: String,
     folder: String,
     state: String,
+    /// The directory of the history, if that has one of its own.
+    work: Option<String>,
+    dashboard_port: Option<u16>,
     settings: String,
     unit: String,
+    #[serde(skip)]
+    history: String,
+    /// The files of a joining host that the cluster lacks, or has in another version.
+    #[serde(skip_serializing_if = "ExistingFiles::is_unknown")]
+    pub(super) files: ExistingFiles,
+    /// The hooks that other members have and this one lacks, each with those members.
+    pub(super) missing_hooks: BTreeMap<String, Vec<String>>,
     #[serde(skip)]
     instance: Instance,
     #[serde(skip)]
@@ -56,6 +70,15 @@ impl SetupReport {
             admin: admin.unwrap_or_else(|| ADDRESS_DEFAULT.to_owned()),
             folder: node.data_dir.display().to_string(),
             state: node.state_dir.display().to_string(),
+            work: node.work_dir.as_ref().map(|work| work.display().to_string()),
+            dashboard_port: node.dashboard.map(|port| port.number),
+            history: places::history_words(
+                &node.data_dir,
+                &node.state_dir,
+                node.work_dir.as_deref(),
+            ),
+            files: ExistingFiles::default(),
+            missing_hooks: BTreeMap::new(),
             settings: instance.settings().display().to_string(),
             unit: instance.unit(),
             instance: instance.clone(),
@@ -80,11 +103,25 @@ impl SetupReport {
     pub(super) fn text(&self, report: &StatusReport, owner: ServiceUser) -> String {
         let Self { node, address, folder, state, settings, unit, changed, .. } = self;
         let nothing = if *changed { "" } else { "Nothing to do: " };
+        let dashboard =
+            self.dashboard_port.map(|port| format!(" Dashboard: http://localhost:{port}"));
+        let dashboard = dashboard.unwrap_or_default();
         let mut text = format!(
             "{nothing}{node} replicates {folder} and listens on {address}. {unit} starts it at boot.\n\
-             Settings: {settings}. State: {state}.\n"
+             Settings: {settings}. State: {state}.{dashboard}\n"
         );
-        text.extend(self.rights.iter().flat_map(|sentence| [sentence.as_str(), "\n"]));
+        if *changed {
+            text += &self.history;
+            text.extend(self.rights.iter().flat_map(|sentence| [sentence.as_str(), "\n"]));
+        }
+        text += &self.files.text(FILES_SHOWN_MAX);
+        text.extend(self.missing_hooks.iter().map(|(name, nodes)| {
+            format!(
+                "This host lacks the hook {} of {}. Hooks are not replicated: add it here with `pickbox hook add`.\n",
+                harmless(name),
+                harmless(&nodes.join(", "))
+            )
+        }));
         let count = report.members.len();
         if count > 1 && (!report.is_live || report.pending > 0) {
             // Writing to a String cannot fail.
@@ -130,6 +167,20 @@ impl SetupReport {
         }
         format!(" --folder {}", shell_path(&self.folder))
     }
+}
+
+/// The hooks that other members have and this one lacks, each with those members.
+pub(super) fn missing_hooks(report: &StatusReport) -> BTreeMap<String, Vec<String>> {
+    let (own, others): (Vec<_>, Vec<_>) =
+        report.nodes.iter().partition(|it| it.node_id == report.node_id);
+    let has = |name: &str| own.iter().flat_map(|it| it.hooks()).any(|it| it.name == name);
+    let mut missing = BTreeMap::<_, Vec<_>>::new();
+    for node in others {
+        for hook in node.hooks().iter().filter(|it| !it.is_transient && !has(&it.name)) {
+            missing.entry(hook.name.clone()).or_default().push(node.node_id.clone());
+        }
+    }
+    missing
 }
 
 /// The command that sets up another host in the same way, with a token from standard input.

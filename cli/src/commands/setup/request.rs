@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
+use pickbox_admin::mirror::ClusterOwners;
 use pickbox_raft::token::Token;
 
 use super::SetupArguments;
@@ -21,31 +22,20 @@ pub(super) enum SetupMode {
     Join(Token),
 }
 
-/// The owners of the files in the folder.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum OwnerPolicy {
-    /// The user `pickbox`, as which the daemon runs.
-    Own,
-    /// Many users; the daemon runs as root to keep them.
-    Kept,
-    /// As `Kept`, by number.
-    Numeric,
-}
-
-impl OwnerPolicy {
-    fn parse(arguments: &SetupArguments) -> Result<Self, CliError> {
-        match (arguments.keep_owners, arguments.owners.as_deref()) {
-            (true, None) | (_, Some("keep")) => Ok(Self::Kept),
-            (true, Some(_)) => {
-                Err(CliError::Usage("Pass either --keep-owners or --owners, not both.".to_owned()))
-            }
-            (false, None | Some("own")) => Ok(Self::Own),
-            (false, Some("numeric")) => Ok(Self::Numeric),
-            (false, Some(other)) => Err(CliError::Usage(format!(
-                "--owners '{}' is not valid. Use keep, numeric or own.",
-                other.escape_debug()
-            ))),
+/// The owners that the command line names.
+fn owners(arguments: &SetupArguments) -> Result<Option<ClusterOwners>, CliError> {
+    match (arguments.keep_owners, arguments.owners.as_deref()) {
+        (true, None) | (_, Some("keep")) => Ok(Some(ClusterOwners::Kept)),
+        (true, Some(_)) => {
+            Err(CliError::Usage("Pass either --keep-owners or --owners, not both.".to_owned()))
         }
+        (false, None) => Ok(None),
+        (false, Some("own")) => Ok(Some(ClusterOwners::Own)),
+        (false, Some("numeric")) => Ok(Some(ClusterOwners::Numeric)),
+        (false, Some(other)) => Err(CliError::Usage(format!(
+            "--owners '{}' is not valid. Use keep, numeric or own.",
+            other.escape_debug()
+        ))),
     }
 }
 
@@ -59,7 +49,11 @@ pub(super) struct SetupRequest {
     pub(super) host: Option<String>,
     pub(super) port: Option<u16>,
     pub(super) node_id: Option<String>,
-    pub(super) files: OwnerPolicy,
+    /// From the command line, or else from the cluster that a new node joins.
+    pub(super) owners: Option<ClusterOwners>,
+    /// An absolute path without symlinks.
+    pub(super) state_dir: Option<PathBuf>,
+    pub(super) dashboard_port: Option<u16>,
     /// Whether the node must join again, whatever its members say.
     pub(super) rejoin: bool,
     /// The daemon's flag for files that are in the folder before it joins.
@@ -88,6 +82,8 @@ impl SetupRequest {
             (false, true) => Some("--discard-local"),
             (false, false) => None,
         };
+        let state_dir =
+            arguments.state_dir.as_deref().map(|path| folder(host, path)).transpose()?;
         let folder = arguments.folder.as_deref().map(|path| folder(host, path)).transpose()?;
         Ok(Self {
             instance,
@@ -96,7 +92,9 @@ impl SetupRequest {
             host: arguments.host.clone(),
             port: arguments.port,
             node_id: arguments.node_id.clone(),
-            files: OwnerPolicy::parse(arguments)?,
+            owners: owners(arguments)?,
+            state_dir,
+            dashboard_port: arguments.dashboard_port,
             rejoin: arguments.rejoin,
             existing_files,
         })

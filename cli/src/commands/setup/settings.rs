@@ -43,6 +43,10 @@ pub(super) fn text(options: &DaemonOptions, entry: Pair, instance: &Instance) ->
         ("data-dir", path(&options.data_dir)),
         ("state-dir", path(&options.state_dir)),
     ];
+    let work = options.work_dir.as_deref().map(|work| ("work-dir", path(work)));
+    let dashboard = options.dashboard.map_or(0, |port| port.number);
+    let pairs =
+        pairs.into_iter().chain(work).chain([("dashboard-port", i64::from(dashboard).into())]);
     let mut text = format!(
         "{HEAD}. `man pickbox.toml` describes all settings.\n# After a change, run: systemctl restart \
          {instance}\n"
@@ -65,9 +69,9 @@ pub(super) fn renamed(text: &str, name: &str) -> String {
 }
 
 /// The same file with another value for one key.
-pub(super) fn with_value(text: &str, key: &str, value: &str) -> String {
+pub(super) fn with_value(text: &str, key: &str, value: impl Into<Value>) -> String {
     let is_name = |line: &&str| line.split_once('=').is_some_and(|(name, _)| name.trim() == key);
-    let new = format!("{key} = {}", Value::String(value.to_owned()));
+    let new = format!("{key} = {}", value.into());
     // If the key had its default, the new line comes after the first comments, which may mark the file as ours.
     let first = text.lines().find(is_name).map_or(Some(new.as_str()), |_| None);
     let head = text.lines().take_while(|line| line.starts_with('#'));

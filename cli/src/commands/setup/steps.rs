@@ -43,6 +43,13 @@ pub(super) enum SetupStep {
     },
     /// Give an empty directory to the user `pickbox`.
     Give(PathBuf),
+    /// Give a directory of the daemon to root, with all in it.
+    GiveToRoot(PathBuf),
+    /// Rename a directory of a stopped node, if it exists and that is possible. Otherwise the daemon moves its files.
+    Move {
+        from: PathBuf,
+        to: PathBuf,
+    },
     /// Write a file that everybody may read.
     Write {
         path: PathBuf,
@@ -102,6 +109,10 @@ impl fmt::Display for SetupStep {
             }
             Self::Give(path) => {
                 write!(f, "change the owner of the empty directory {} to {NAME}", path.display())
+            }
+            Self::GiveToRoot(path) => write!(f, "give {} to root", path.display()),
+            Self::Move { from, to } => {
+                write!(f, "move {} to {}, if it exists", from.display(), to.display())
             }
             Self::Write { path, text } => {
                 write!(f, "write {}", path.display())?;
@@ -177,6 +188,13 @@ impl Changes {
                 let doing = format!("Cannot change the owner of {} to {NAME}", path.display());
                 self.former.push(given.map_err(CliError::local(doing))?);
             }
+            SetupStep::GiveToRoot(path) if host.has(path) => {
+                self.former
+                    .push(Former::Owners(path.clone(), account(host, ServiceUser::Pickbox)?));
+                host.give_all(path, ROOT)?;
+            }
+            SetupStep::GiveToRoot(_) => {}
+            SetupStep::Move { from, to } => self.former.extend(host.rename(from, to)),
             SetupStep::Write { path, text } => self.write(host, path, (text, ROOT, 0o644))?,
             SetupStep::WriteToken { path, owner, token } => {
                 let line = token.line();

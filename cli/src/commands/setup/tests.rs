@@ -92,11 +92,11 @@ fn a_host_is_set_up_once() {
         let found = fs::metadata(root.path().join(path)).unwrap();
         found.permissions().mode() & 0o777
     };
-    assert_eq!((mode("srv/shared"), mode("srv/.shared.pickbox")), (0o755, 0o700));
+    assert_eq!((mode("srv/shared"), mode("srv/.pickbox-work")), (0o755, 0o700));
     assert_eq!(mode("etc/pickbox/pickbox.toml"), 0o644);
     assert!(calls.all.borrow().last().unwrap().ends_with("restart --no-block pickboxd.service"));
     // The daemon has been there.
-    fs::write(root.path().join("srv/.shared.pickbox/identity"), "").unwrap();
+    fs::write(root.path().join("var/lib/pickbox/state/identity"), "").unwrap();
     let before = listing(root.path());
     for line in ["/srv/shared --bootstrap", "/srv/shared", "--node-id a"] {
         let again = plan_of(&host, line);
@@ -264,7 +264,7 @@ fn groups_are_named_in_the_settings_of_a_new_node_and_of_an_existing_one() {
         carry_out(&host, &plan.steps).map(|_| plan)
     };
     set_up("/srv/www --name www --bootstrap --node-id a --reader-group www-read").unwrap();
-    fs::write(root.path().join("srv/.www.pickbox/identity"), "").unwrap();
+    fs::write(root.path().join("var/lib/pickbox/www/state/identity"), "").unwrap();
     let plan = set_up("/srv/www --admin-group www").unwrap();
     let steps: Vec<String> = plan.steps.iter().map(ToString::to_string).collect();
     assert_eq!(steps[0], "create the group www");
@@ -303,7 +303,7 @@ fn a_node_without_its_state_gets_the_token_before_it_is_started() {
     let entry = Some(request::SetupMode::Join(token.unwrap()));
     let steps = planned(&SetupRequest { entry, rejoin: false, ..request }).unwrap();
     let at = |words: &str| steps.iter().position(|step| step.contains(words)).unwrap();
-    assert!(at("/srv/.shared.pickbox/rejoin.token") < at("restart"), "{steps:?}");
+    assert!(at("/var/lib/pickbox/state/rejoin.token") < at("restart"), "{steps:?}");
 }
 
 #[test]

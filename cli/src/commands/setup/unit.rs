@@ -6,7 +6,9 @@ use std::path::{Component, Path, PathBuf};
 use pickbox_raft::terminal::shell_path;
 
 use super::instance::{Instance, STATE_DIR};
+use super::steps::ServiceUser;
 use crate::exit::CliError;
+use crate::settings::options::DaemonOptions;
 use crate::settings::system_paths::SystemPaths;
 
 /// The unit file, for hosts where it is not installed.
@@ -75,6 +77,14 @@ pub(super) fn shipped(program: &Path, instance: &Instance) -> String {
 
 /// Refuses a folder that a service cannot access, or that is not permanent.
 pub(super) fn check_folder(folder: &Path) -> Result<(), CliError> {
+    check_directory(folder, ("folder", "/srv/shared"))
+}
+
+/// The same for any directory of the service, given what it is and an example.
+pub(super) fn check_directory(
+    folder: &Path,
+    (what, example): (&str, &str),
+) -> Result<(), CliError> {
     let shown = folder.display();
     let why = if folder.parent().is_none() || HOMES.iter().any(|home| folder == Path::new(home)) {
         "it would include the whole system or all home directories"
@@ -88,7 +98,7 @@ pub(super) fn check_folder(folder: &Path) -> Result<(), CliError> {
         return Ok(());
     };
     Err(CliError::Usage(format!(
-        "The folder cannot be {}: {why}. Choose a dedicated directory, such as /srv/shared.",
+        "The {what} cannot be {}: {why}. Choose a dedicated directory, such as {example}.",
         shown.to_string().escape_debug()
     )))
 }
@@ -100,11 +110,39 @@ pub(super) fn common<'a>(system: &SystemPaths, folder: &'a Path) -> Option<&'a P
     folder.parent().filter(|parent| !system.is_system(parent) && !is_hidden)
 }
 
-/// The drop-in file that gives the daemon write access to its folder and its state. If one
-/// directory holds both, it is one mount, and files can be renamed between them.
-pub(super) fn access(system: &SystemPaths, folder: &Path, state: &Path) -> String {
-    let beside = common(system, folder).filter(|common| state.parent() == Some(common));
-    let places: Vec<&Path> = beside.map_or_else(|| vec![folder, state], |common| vec![common]);
+/// The drop-in file of a node; see [`access`].
+pub(super) fn access_of_node(
+    system: &SystemPaths,
+    node: &DaemonOptions,
+    owner: ServiceUser,
+) -> String {
+    let text = access(system, &node.data_dir, &node.state_dir, node.work_dir.as_deref());
+    let Some(work) = node.work_dir.as_deref().map(command_word) else { return text };
+    // The daemon's user cannot create it. With -h, a symlink in its place is not followed.
+    format!(
+        "{text}ExecStartPre=-+/bin/mkdir -p -m 700 {work}\nExecStartPre=-+/bin/chown -h {owner}: {work}\n"
+    )
+}
+
+/// A path as a word of a command line, in which `$` begins a variable (systemd.service(5)).
+pub(super) fn command_word(path: &Path) -> String {
+    quoted(path).replace('$', "$$")
+}
+
+/// The drop-in file that gives the daemon write access to its folder and its state. The directory that holds the folder
+/// and the work directory, or else the state, is one mount, so that files can be renamed between them.
+pub(super) fn access(
+    system: &SystemPaths,
+    folder: &Path,
+    state: &Path,
+    work: Option<&Path>,
+) -> String {
+    let above =
+        work.and_then(Path::parent).filter(|it| folder.starts_with(it) && !system.is_system(it));
+    let shared = above.or(common(system, folder).filter(|common| state.parent() == Some(common)));
+    let own = [folder, state].into_iter().chain(work);
+    let apart = own.filter(|place| shared.is_none_or(|shared| !place.starts_with(shared)));
+    let places: Vec<&Path> = shared.into_iter().chain(apart).collect();
     let words =
         |places: &[&Path]| places.iter().map(|one| quoted(one)).collect::<Vec<_>>().join(" ");
     let is_hidden = |place: &&Path| HOMES.iter().any(|home| place.starts_with(home));
@@ -166,7 +204,7 @@ mod tests {
 
     fn access_of(folder: &str, state: &str) -> String {
         let system = SystemPaths::new(Path::to_owned, None);
-        let text = access(&system, Path::new(folder), Path::new(state));
+        let text = access(&system, Path::new(folder), Path::new(state), None);
         let lines: Vec<&str> = text.lines().skip_while(|line| !line.starts_with("Read")).collect();
         lines.join("\n").replace("\nReadOnlyPaths=-/var/lib/pickbox", " ONLY")
     }

@@ -16,9 +16,10 @@ mod tests;
 use std::io::{self, ErrorKind, Read, Write};
 
 use crossbeam_channel::Sender;
-use pickbox_admin::mirror::{FeedRefusal, FeedRequest, Hello, Response, frame};
+use pickbox_admin::mirror::{ClusterOwners, FeedRefusal, FeedRequest, Hello, Response, frame};
 use pickbox_store::engine::ports;
 use pickbox_store::mirrors::MirrorReport;
+use pickbox_store::name::RelPath;
 
 pub(crate) use self::border::Guest;
 use self::journal::Journal;
@@ -32,13 +33,13 @@ pub(crate) struct Feed {
     source: Box<dyn FeedSource>,
     journal: Journal,
     caches: reading::Caches,
-    owners_by_number: bool,
+    owners: ClusterOwners,
 }
 
 impl Feed {
     /// A feed from this engine. It asks nothing until a mirror does.
-    pub(crate) fn new(engine: Sender<ports::Request>, owners_by_number: bool) -> Self {
-        Self { owners_by_number, ..Self::from_source(Box::new(engine)) }
+    pub(crate) fn new(engine: Sender<ports::Request>, owners: ClusterOwners) -> Self {
+        Self { owners, ..Self::from_source(Box::new(engine)) }
     }
 
     fn from_source(source: Box<dyn FeedSource>) -> Self {
@@ -46,7 +47,38 @@ impl Feed {
             source,
             journal: Journal::default(),
             caches: reading::Caches::default(),
-            owners_by_number: false,
+            owners: ClusterOwners::Own,
+        }
+    }
+
+    /// Lets the holder of a token list one tree of a directory: the newest, without any content.
+    ///
+    /// # Errors
+    /// When the connection ends, or the host asks for anything else.
+    pub(crate) fn preview(
+        &self,
+        stream: &mut (impl Read + Write),
+        directory: &RelPath,
+    ) -> io::Result<()> {
+        let refuse = |stream: &mut _, why| frame::write_response(stream, &Response::Refused(why));
+        if frame::read_request(stream)? != FeedRequest::Preview {
+            return refuse(stream, FeedRefusal::Invalid);
+        }
+        let index = match self.journal.catch_up(&*self.source) {
+            Ok(index) => index,
+            Err(why) => return refuse(stream, why),
+        };
+        frame::write_response(stream, &Response::Preview { index, owners: self.owners })?;
+        let reader = FeedReader::new(&*self.source, &self.caches);
+        let session = FeedSession::new(Guest { directory, enrolled: index }, reader);
+        loop {
+            let page = match frame::read_request(stream)? {
+                FeedRequest::List(query) if query.index == index => {
+                    session.list(&query, &mut Pulse::new(stream))
+                }
+                _ => return refuse(stream, FeedRefusal::Invalid),
+            };
+            frame::write_response(stream, &page.map_or_else(Response::Refused, Response::Page))?;
         }
     }
 
@@ -90,12 +122,15 @@ impl Feed {
                 }
                 FeedRequest::Introduce { run } => {
                     session.introduce(run);
-                    Ok(Response::Introduction { owners_by_number: self.owners_by_number })
+                    Ok(Response::Introduction {
+                        owners_by_number: self.owners == ClusterOwners::Numeric,
+                    })
                 }
                 FeedRequest::Changes(query) => session.changes(query, pulse).map(Response::Changes),
                 FeedRequest::Top(index) => session.top(index, pulse).map(Response::Top),
                 FeedRequest::Strict(paths) => source::rules(&*self.source, || pulse.beat())
                     .map(|rules| Response::Strict(session.strict(&rules, &paths))),
+                FeedRequest::Preview => Err(FeedRefusal::Invalid),
                 FeedRequest::Confirm => {
                     let answer =
                         ask(&*self.source, Question::Newest(ports::Freshness::Fresh), || {

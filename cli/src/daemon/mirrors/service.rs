@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, after, bounded, never, select};
 use pickbox_admin::engine_request;
-use pickbox_admin::mirror::{Hello, NodeAddress};
+use pickbox_admin::mirror::{ClusterOwners, Hello, NodeAddress};
 use pickbox_raft::api::Command;
 use pickbox_raft::clock;
 use pickbox_raft::core::ids::Epoch;
@@ -13,8 +13,10 @@ use pickbox_raft::guest::{Enrolment, Guest, GuestDoor};
 use pickbox_store::engine::ports::{Answer, Freshness};
 use pickbox_store::mirrors::{Mirror, MirrorChange, MirrorQuery, MirrorReport};
 
+use pickbox_store::name::RelPath;
+
 use super::feed::{self, Feed};
-use super::list::MirrorList;
+use super::list::{MirrorList, wall_ms};
 use super::register::{Register, Seat};
 use crate::daemon::status_report::tell;
 use crate::daemon::threads::start_detached;
@@ -43,10 +45,10 @@ impl MirrorService {
         door: GuestDoor,
         list: MirrorList,
         log: pickbox_raft::Handle,
-        (epoch, owners_by_number): (Epoch, bool),
+        (epoch, owners): (Epoch, ClusterOwners),
     ) -> Arc<Self> {
         let (register, feed) =
-            (Arc::new(Register::new(door.clone())), Feed::new(list.0.clone(), owners_by_number));
+            (Arc::new(Register::new(door.clone())), Feed::new(list.0.clone(), owners));
         Arc::new(Self { door, register, list, log, epoch, feed })
     }
 
@@ -130,6 +132,9 @@ impl MirrorService {
             return guest.put_off("the node was removed from the cluster".to_owned());
         }
         let (key, peer) = (guest.key, guest.peer);
+        if let Some(preview) = guest.enrolment.take_if(|it| it.is_preview()) {
+            return self.preview(guest, &preview.token);
+        }
         if let Some(Enrolment { token, name }) = guest.enrolment.take() {
             let change = MirrorChange::Enrol { token, name: name.clone(), key };
             match self.list.change(change).map_err(|why| *why) {
@@ -152,6 +157,24 @@ impl MirrorService {
             self.report(&mirror, None, None);
         }
         log::debug!("event=mirror_left name={} result=\"{ended:?}\"", mirror.name);
+    }
+
+    /// Shows the holder of a token the names in the directory that it would receive.
+    fn preview(&self, guest: Guest, token: &[u8; 32]) {
+        let mirrors = self.register.set();
+        let of_mirror = mirrors.tokens(wall_ms()).find(|it| it.public_key == *token);
+        let directory = of_mirror.map(|it| it.directory.clone()).or_else(|| {
+            self.log_status()?.tokens.iter().any(|it| it.public_key == *token).then(RelPath::root)
+        });
+        let Some(directory) = directory else {
+            return guest.refuse("the token has expired, is used up or was revoked".to_owned());
+        };
+        log::info!(target: "audit", "event=preview peer={}", guest.peer);
+        let ended = guest.welcome().and_then(|mut stream| {
+            stream.set_timeout(SILENCE_MAX)?;
+            self.feed.preview(&mut stream, &directory)
+        });
+        log::debug!("event=preview_ended result=\"{ended:?}\"");
     }
 
     fn serve(&self, guest: Guest, mirror: &Mirror) -> std::io::Result<()> {

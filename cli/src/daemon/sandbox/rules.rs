@@ -171,6 +171,7 @@ fn ports(mut ruleset: RulesetCreated, ports: &[u16]) -> Result<RulesetCreated, R
 /// All paths with their rights.
 fn paths(policy: &Policy) -> Vec<(&Path, BitFlags<AccessFs>)> {
     let mut all: Vec<(&Path, _)> = vec![(&policy.folder, OWN), (&policy.state_dir, OWN)];
+    all.extend(policy.work_dir.as_deref().map(|path| (path, OWN)));
     let mut add = |paths: &[&'static str], rights| {
         all.extend(paths.iter().map(|path| (Path::new(*path), rights)));
     };

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use pickbox_admin::fits_socket;
 use pickbox_store::breaker::HoldRule;
-use pickbox_store::owner::{AccountMapping, OwnerRule};
 use toml::Value;
 
 use crate::settings::addresses;
@@ -68,6 +67,7 @@ pub(super) fn settings(options: &DaemonOptions) -> Vec<(&'static str, Option<Val
         ("dashboard-port", port(options.dashboard)),
         ("data-dir", path(&options.data_dir)),
         ("state-dir", path(&options.state_dir)),
+        ("work-dir", options.work_dir.as_deref().and_then(path)),
         ("bootstrap", Some(Value::Boolean(*start_mode == StartMode::Bootstrap))),
         ("join", member),
         ("token-file", options.token_file.as_deref().and_then(path)),
@@ -75,7 +75,7 @@ pub(super) fn settings(options: &DaemonOptions) -> Vec<(&'static str, Option<Val
         ("trace", options.trace.as_deref().and_then(path)),
         ("hold-deletes", Some(text(&hold_deletes(options.hold_rule)))),
         ("hold-overwrites", Some(text(&options.brake_rule))),
-        ("owners", Some(text(&owners(options)))),
+        ("owners", Some(text(&options.owners().word()))),
         ("scan-interval", seconds(watch.scan_every)),
         ("hot", Some(Value::Array(watch.hot.text().iter().map(text).collect()))),
         ("bulk-rate", Some(text(&options.bulk_rate))),
@@ -95,13 +95,5 @@ fn hold_deletes(rule: HoldRule) -> String {
     match rule {
         HoldRule::Off => "off".to_owned(),
         HoldRule::Above { files, percent } => format!("{files},{percent}"),
-    }
-}
-
-fn owners(options: &DaemonOptions) -> &'static str {
-    match (options.owner_rule, options.account_mapping) {
-        (OwnerRule::Own, _) => "own",
-        (OwnerRule::Keep, AccountMapping::ByName) => "keep",
-        (OwnerRule::Keep, AccountMapping::ByNumber) => "numeric",
     }
 }

@@ -69,7 +69,7 @@ pub(super) fn is_relative(name: &str, value: &str) -> bool {
     let is_path = match name {
         "admin-socket" => value != "none",
         "token-file" => value != "-",
-        _ => ["admin-token-file", "data-dir", "state-dir", "trace"].contains(&name),
+        _ => ["admin-token-file", "data-dir", "state-dir", "trace", "work-dir"].contains(&name),
     };
     is_path && !value.is_empty() && !value.starts_with('/')
 }

@@ -1,8 +1,8 @@
 //! The state directory, with the staging, quarantine and history directories.
 //!
-//! Files enter and leave the folder by rename(2), which works only within one file system. The folder may be a mount
-//! point, a subvolume, or have its own quota, so that the state directory is on another file system. Then these three
-//! directories are in the folder itself, in [`OWN`], which is not replicated. So are the files of `--discard-local`.
+//! Files enter and leave the folder by rename(2), which works only within one mount. So these three directories, and the
+//! files of `--discard-local`, are in the first of these places that is on the folder's mount: the work directory of the
+//! settings, the state directory, or [`OWN`] in the folder itself, which is not replicated.
 //!
 //! The history of a folder below `/etc` stays in the state directory, and old versions are copied there. It holds
 //! private keys for weeks, and `/etc` is commonly put under version control or handed around whole.
@@ -34,6 +34,8 @@ pub struct StateDir {
     path: PathBuf,
     /// Where [`NEAR`] lies, if not here.
     near: Option<(Dir, PathBuf)>,
+    /// Whether the history's directory was missing at this start.
+    has_new_history: bool,
 }
 
 /// All names in a directory.
@@ -55,15 +57,15 @@ impl StateDir {
     /// # Errors
     /// When it cannot be opened or written to.
     pub fn open(path: PathBuf) -> Result<Self, FolderError> {
-        let root = Folder::open(&path)?;
-        Self { root, path, near: None }.whole()
+        Self::whole(Folder::open(&path)?, path)
     }
 
-    fn whole(self) -> Result<Self, FolderError> {
+    fn whole(root: Folder, path: PathBuf) -> Result<Self, FolderError> {
+        let has_new_history = existing(root.root(), HISTORY).is_none();
         for name in NEAR {
-            self.child(name)?;
+            made(root.root(), name)?;
         }
-        Ok(self)
+        Ok(Self { root, path, near: None, has_new_history })
     }
 
     /// A state directory on a simulated volume.
@@ -72,34 +74,58 @@ impl StateDir {
     /// As [`Self::open`].
     #[cfg(any(test, feature = "simulated"))]
     pub fn simulated(root: Folder) -> Result<Self, FolderError> {
-        Self { root, path: PathBuf::new(), near: None }.whole()
+        Self::whole(root, PathBuf::new())
     }
 
-    /// Prepares it for the folder at `path`: the directories that must be on the folder's file system are moved there.
+    /// Prepares it for the folder at `path`: the directories that must be on the folder's mount are moved there. `work` is
+    /// the place that the operator has chosen for them.
     ///
     /// # Errors
     /// When no file can be renamed into the folder.
-    pub fn beside(mut self, folder: &Folder, path: &Path) -> Result<Self, FolderError> {
-        if reaches(&self.child("staging")?, folder.root())? {
-            // A former run may have kept these directories in the folder.
-            if let Ok(own) = folder.root().open_dir(&Name::made(OWN.into())) {
-                for name in NEAR {
-                    bring(&made(&own, name)?, &self.child(name)?)?;
+    pub fn beside(
+        mut self,
+        (folder, path): (&Folder, &Path),
+        work: Option<(&Folder, &Path)>,
+    ) -> Result<Self, FolderError> {
+        self.near = match work {
+            Some((work, path)) if reaches(&made(work.root(), "staging")?, folder.root())? => {
+                Some((work.root().reopen()?, path.to_owned()))
+            }
+            _ if reaches(&self.child("staging")?, folder.root())? => None,
+            _ => Some((made(folder.root(), OWN)?, path.join(OWN))),
+        };
+        if let Some((near, path)) = &self.near {
+            log::info!("event=state_beside path=\"{}\"", path.display());
+            if is_near(HISTORY, path) {
+                self.has_new_history = existing(near, HISTORY).is_none();
+            }
+        }
+        // An earlier run may have kept them in any of the places.
+        let own = existing(folder.root(), OWN);
+        let places = [Some(self.root.root()), own.as_ref(), work.map(|(work, _)| work.root())];
+        for name in NEAR {
+            let target = self.child(name)?;
+            for former in places.iter().filter_map(|place| existing((*place)?, name)) {
+                if !former.stat_self()?.same_inode(&target.stat_self()?) && bring(&former, &target)?
+                {
+                    self.has_new_history &= name != HISTORY;
                 }
             }
-            return Ok(self);
         }
-        let own = made(folder.root(), OWN)?;
-        for name in NEAR {
-            if is_near(name, path) {
-                bring(&self.child(name)?, &made(&own, name)?)?;
-            } else if let Ok(former) = own.open_dir(&Name::made(name.into())) {
-                bring(&former, &self.child(name)?)?;
-            }
-        }
-        log::info!("event=state_beside path=\"{}\"", path.join(OWN).display());
-        self.near = Some((own, path.join(OWN)));
         Ok(self)
+    }
+
+    /// The directories that must exist for as long as the store runs.
+    ///
+    /// # Errors
+    /// When one cannot be opened.
+    pub fn needed(&self) -> Result<Vec<Dir>, FolderError> {
+        NEAR.into_iter().map(|name| self.child(name)).collect()
+    }
+
+    /// Whether the history's directory was missing at this start, so that the old versions are gone.
+    pub(in crate::engine) fn has_new_history(&self) -> bool {
+        self.has_new_history
     }
 
     /// One of its directories, created if missing.
@@ -122,12 +148,13 @@ impl StateDir {
         }
     }
 
-    /// Its part in the folder, if it has one.
-    pub(in crate::engine) fn in_folder(&self) -> Option<&Dir> {
-        self.near.as_ref().map(|(near, _)| near)
+    /// Its part in the work directory or in the folder, if it has one, and the path of that.
+    #[must_use]
+    pub fn near(&self) -> Option<(&Dir, &Path)> {
+        self.near.as_ref().map(|(near, path)| (near, path.as_path()))
     }
 
-    /// Whether it is on one file system with the folder.
+    /// Whether all of it is known to be on one file system with the folder.
     pub(in crate::engine) fn shares_file_system(&self) -> bool {
         self.near.is_none()
     }
@@ -197,6 +224,10 @@ fn reaches(staging: &Dir, folder: &Dir) -> Result<bool, FolderError> {
     }
 }
 
+fn existing(parent: &Dir, name: &str) -> Option<Dir> {
+    parent.open_dir(&Name::made(name.into())).ok()
+}
+
 fn made(parent: &Dir, name: &str) -> Result<Dir, FolderError> {
     let name = Name::new(name).map_err(|_| FolderError::Absent(RelPath::root()))?;
     match parent.mkdir(&name, 0o700) {
@@ -205,10 +236,16 @@ fn made(parent: &Dir, name: &str) -> Result<Dir, FolderError> {
     }
 }
 
-/// Moves all files of a directory to another file system. After a crash, another call continues.
-fn bring(from: &Dir, to: &Dir) -> Result<(), FolderError> {
+/// Moves all files of a directory, also to another file system. Returns whether there were any. After a crash, another
+/// call continues.
+fn bring(from: &Dir, to: &Dir) -> Result<bool, FolderError> {
+    let mut has_any = false;
     for entry in from.list()? {
         let name = entry?.name;
+        has_any = true;
+        if from.rename_no_replace(&name, to, &name).is_ok() {
+            continue;
+        }
         let stat = from.stat(&name)?;
         let (mode, mtime, owner) = (stat.masked_mode(), stat.mtime, Some(stat.ids()));
         let properties = Properties { mode, mtime, owner, lists: None };
@@ -241,7 +278,7 @@ fn bring(from: &Dir, to: &Dir) -> Result<(), FolderError> {
         to.sync()?;
         from.unlink(&name)?;
     }
-    Ok(())
+    Ok(has_any)
 }
 
 fn copy((from, name): (&Dir, &Name), (to, part): (&Dir, &Name)) -> Result<(), FolderError> {
@@ -278,6 +315,31 @@ mod tests {
     use crate::content_id::ContentId;
     use crate::contents::history::{HistoryObject, HistoryStore, Stored};
 
+    #[test]
+    fn the_history_follows_the_work_directory_and_its_loss_is_noticed() {
+        let [place, home] = ["/dev/shm", "/tmp"].map(|top| tempfile::tempdir_in(top).unwrap());
+        let [folder, near] = ["folder", "work"].map(|name| place.path().join(name));
+        let far = tempfile::tempdir_in("/tmp").unwrap();
+        let open = |work: Option<&Path>| {
+            let [folder, work] = [Some(folder.as_path()), work].map(|path| {
+                fs::create_dir_all(path?).unwrap();
+                Some((Folder::open(path?).unwrap(), path?))
+            });
+            let [folder, work] = [&folder, &work].map(|it| it.as_ref().map(|it| (&it.0, it.1)));
+            let state = StateDir::open(home.path().to_owned()).unwrap();
+            let state = state.beside(folder.unwrap(), work).unwrap();
+            (state.path_of(HISTORY), state.has_new_history())
+        };
+        let [own, in_work] = [folder.join(OWN), near.clone()].map(|top| top.join(HISTORY));
+        assert_eq!(open(Some(far.path())), (own.clone(), true), "it is on another mount");
+        fs::write(own.join("old"), "old").unwrap();
+        assert_eq!(open(Some(&near)), (in_work.clone(), false));
+        assert!(in_work.join("old").exists() && !own.join("old").exists());
+        assert!(!open(Some(&near)).1);
+        fs::remove_dir_all(&near).unwrap();
+        assert_eq!(open(Some(&near)), (in_work, true));
+    }
+
     /// Source: `pickbox setup /etc/letsencrypt` must not keep former private keys below /etc.
     #[test]
     fn the_history_of_a_folder_below_etc_is_in_the_state_directory() {
@@ -285,7 +347,7 @@ mod tests {
         let folder = Folder::open(place.path()).unwrap();
         let open = |path: &str| {
             let state = StateDir::open(home.path().to_owned()).unwrap();
-            let state = state.beside(&folder, Path::new(path)).unwrap();
+            let state = state.beside((&folder, Path::new(path)), None).unwrap();
             (HistoryStore::open(state.child(HISTORY).unwrap()).unwrap(), state)
         };
         let own = place.path().join(OWN);

@@ -111,8 +111,9 @@ impl Engine {
         sizes: &BTreeSet<u64>,
     ) -> Result<Vec<RelPath>, Fatal> {
         let mut directories = BTreeSet::new();
-        for top in
-            [Some(&self.disk.state.dir()?), self.disk.state.in_folder()].into_iter().flatten()
+        for top in [Some(&self.disk.state.dir()?), self.disk.state.near().map(|(near, _)| near)]
+            .into_iter()
+            .flatten()
         {
             let names = [Name::made(DISCARDED.to_owned())].into_iter().chain(path.names());
             let Some(dir) = below(top, names)? else { continue };

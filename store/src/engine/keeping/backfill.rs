@@ -78,7 +78,7 @@ impl Engine {
         self.find_lacking_versions()
     }
 
-    /// This node has taken over the state of another one.
+    /// This node has taken over the state of another one, or has lost its history.
     pub(in crate::engine) fn begin_backfill(&mut self) -> Result<(), Fatal> {
         note(&self.index)?;
         self.drop_meta(PACKED_ROW)?;

@@ -148,7 +148,14 @@ impl Engine {
         self.rows.resume(&self.index)?;
         self.load_folder_mode()?;
         self.load_filling()?;
-        self.load_backfill()?;
+        if self.disk.state.has_new_history() && self.index.position().index.get() > 0 {
+            log::warn!(
+                "event=history_lost action=\"fetching the old versions from the other nodes\""
+            );
+            self.begin_backfill()?;
+        } else {
+            self.load_backfill()?;
+        }
         self.load_first_files()?;
         self.load_pause()?;
         self.load_hold_number()?;

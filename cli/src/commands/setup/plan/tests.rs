@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 
 use pickbox_raft::core::ids::{ClusterId, Fingerprint};
 use pickbox_raft::token::Token;
+use pickbox_store::owner::OwnerRule;
 
 use super::*;
 use crate::commands::setup::addresses;
 use crate::commands::setup::host::{Account, Folder};
 use crate::commands::setup::instance::Instance;
 use crate::commands::setup::unit::Unit;
+use crate::settings::options::{OptionalPort, PortOrigin};
 use crate::settings::system_paths::SystemPaths;
 
 const PICKBOX: u32 = 990;
@@ -20,6 +22,9 @@ fn host() -> HostState {
     HostState {
         nodes: Vec::new(),
         folder: Folder::default(),
+        mount: "/".into(),
+        has_state_beside: false,
+        is_state_taken: false,
         user: Some(Account { uid: PICKBOX, gid: PICKBOX }),
         strangers: Vec::new(),
         addresses: addresses::parse(trie, "", ""),
@@ -38,7 +43,9 @@ fn request(folder: &str, entry: Option<SetupMode>) -> SetupRequest {
         host: None,
         port: None,
         node_id: Some("a".to_owned()),
-        files: OwnerPolicy::Own,
+        owners: None,
+        state_dir: None,
+        dashboard_port: None,
         rejoin: false,
         existing_files: None,
     }
@@ -52,7 +59,7 @@ fn joins(member: &str) -> Option<SetupMode> {
 
 fn folder(owners: &[u32], is_empty: bool) -> Folder {
     let owners = owners.iter().copied().collect();
-    Folder { is_there: true, is_empty, is_apart: false, owners, cluster: None }
+    Folder { is_there: true, is_empty, owners, cluster: None }
 }
 
 /// A node that this host has already.
@@ -89,20 +96,25 @@ fn refusal(request: &SetupRequest, found: &HostState) -> String {
 fn the_first_host_founds_a_cluster() {
     let must = "\
 create the directory /srv/shared (owner pickbox, mode 0755)
-create the directory /srv/.shared.pickbox (owner pickbox, mode 0700)
+create the directory /var/lib/pickbox/state (owner pickbox, mode 0700)
+create the directory /srv/.pickbox-work (owner pickbox, mode 0700)
 write /etc/pickbox/pickbox.toml
     node-id = \"a\"
     host = \"10.0.0.1\"
     port = 8001
     data-dir = \"/srv/shared\"
-    state-dir = \"/srv/.shared.pickbox\"
+    state-dir = \"/var/lib/pickbox/state\"
+    work-dir = \"/srv/.pickbox-work\"
+    dashboard-port = 8411
     bootstrap = true
 write /etc/systemd/system/pickboxd.service.d/setup.conf
     [Unit]
-    RequiresMountsFor=/srv/shared /srv/.shared.pickbox
+    RequiresMountsFor=/srv/shared /var/lib/pickbox/state
     [Service]
-    ReadWritePaths=/srv
+    ReadWritePaths=/srv /var/lib/pickbox/state
     ReadOnlyPaths=-/var/lib/pickbox
+    ExecStartPre=-+/bin/mkdir -p -m 700 /srv/.pickbox-work
+    ExecStartPre=-+/bin/chown -h pickbox: /srv/.pickbox-work
 run systemctl daemon-reload
 run systemctl enable pickboxd.service
 run systemctl restart --no-block pickboxd.service
@@ -199,13 +211,13 @@ fn files_of_many_owners_are_left_to_them() {
     let text = refusal(&request("/srv/o'neil files", Some(SetupMode::Found)), &found);
     let command = shlex::split(text.rsplit_once("user: ").unwrap().1).unwrap();
     assert_eq!(command, ["chown", "-R", "pickbox:", "/srv/o'neil files"]);
-    shared.files = OwnerPolicy::Kept;
+    shared.owners = Some(ClusterOwners::Kept);
     let text = told(&shared, &found);
     assert!(!text.contains("directory /srv/shared "), "{text}");
-    assert!(text.contains("/srv/.shared.pickbox (owner root, mode 0700)"), "{text}");
+    assert!(text.contains("/var/lib/pickbox/state (owner root, mode 0700)"), "{text}");
     assert!(text.contains("root.conf\n    [Service]\n    User=root"), "{text}");
     let numeric = SetupRequest {
-        files: OwnerPolicy::Numeric,
+        owners: Some(ClusterOwners::Numeric),
         ..request("/srv/shared", Some(SetupMode::Found))
     };
     assert_eq!(told(&numeric, &found).replace("    owners = \"numeric\"\n", ""), text);
@@ -225,11 +237,71 @@ fn an_empty_directory_of_root_is_given_to_the_daemon() {
     assert!(refusal(&request("/srv/shared", Some(SetupMode::Found)), &found).contains("alice"));
 }
 
-/// A mount of its own cannot have its state beside it.
 #[test]
-fn state_is_beside_the_folder_if_both_can_be_one_mount() {
+fn a_state_that_is_there_is_used_only_for_its_own_folder() {
+    let shared = request("/srv/shared", Some(SetupMode::Found));
+    let text = told(&shared, &HostState { has_state_beside: true, ..host() });
+    assert!(
+        text.contains("state-dir = \"/srv/.shared.pickbox\"") && !text.contains("work"),
+        "{text}"
+    );
+    let text = refusal(&shared, &HostState { is_state_taken: true, ..host() });
+    assert!(text.contains("another folder"), "{text}");
+    let inside = SetupRequest { state_dir: Some("/srv/shared/state".into()), ..shared };
+    assert!(refusal(&inside, &host()).contains("overlaps"));
+}
+
+#[test]
+fn the_dashboard_gets_a_free_port_that_the_nodes_of_a_host_share() {
+    let mut shared = request("/srv/shared", Some(SetupMode::Found));
+    let mut found = HostState { listening: BTreeSet::from([8411]), ..host() };
+    assert!(told(&shared, &found).contains("dashboard-port = 8412\n"));
+    shared.dashboard_port = Some(8411);
+    assert!(refusal(&shared, &found).contains("in use"));
+    shared.dashboard_port = None;
+    let mut www = known(Some("www"), "/srv/www", 8002);
+    www.options.dashboard = Some(OptionalPort { number: 8411, origin: PortOrigin::Given });
+    found.nodes.push(www);
+    assert!(told(&shared, &found).contains("dashboard-port = 8411\n"));
+}
+
+#[test]
+fn other_flags_are_applied_to_a_node_that_is_there_or_refused() {
     let mut found = host();
-    found.folder = Folder { is_apart: true, ..folder(&[PICKBOX], true) };
+    found.nodes.push(known(None, "/var/www/html/uploads", 8001));
+    found.unit = Unit { is_there: true, is_enabled: true, is_active: true, ..Unit::default() };
+    let same = || request("/var/www/html/uploads", None);
+    let text = told(&SetupRequest { owners: Some(ClusterOwners::Kept), ..same() }, &found);
+    assert!(
+        text.contains("give /var/www/html/.uploads.pickbox to root") && text.contains("User=root"),
+        "{text}"
+    );
+    let text =
+        told(&SetupRequest { state_dir: Some("/var/lib/pickbox/state".into()), ..same() }, &found);
+    let steps = [
+        "stop pickboxd",
+        "move /var/www/html/.uploads.pickbox/history to /var/www/.pickbox-work/history",
+        "copy the state",
+        "work-dir = \"/var/www/.pickbox-work\"",
+        "ReadWritePaths=/var/www /var/lib/pickbox/state",
+        "restart",
+        "remove /var/www/html/.uploads.pickbox",
+    ];
+    assert!(steps.map(|step| text.find(step).expect(step)).is_sorted(), "{text}");
+    let text = told(&SetupRequest { dashboard_port: Some(8411), ..same() }, &found);
+    assert!(text.contains("dashboard-port = 8411") && !text.contains("setup.conf"), "{text}");
+    let own = SetupRequest { owners: Some(ClusterOwners::Own), ..same() };
+    assert_eq!(told(&own, &found), "");
+    found.unit.is_root = true;
+    found.nodes[0].options.owner_rule = OwnerRule::Keep;
+    assert!(refusal(&own, &found).contains("replicates owners"));
+}
+
+/// A mount of its own has no directory above it for the history.
+#[test]
+fn the_daemon_gets_only_a_folder_that_is_a_mount() {
+    let found =
+        HostState { folder: folder(&[PICKBOX], true), mount: "/srv/shared".into(), ..host() };
     let text = told(&request("/srv/shared", Some(SetupMode::Found)), &found);
     assert!(text.contains("ReadWritePaths=/srv/shared /var/lib/pickbox/state"), "{text}");
     let text = told(&request("/shared", Some(SetupMode::Found)), &host());
@@ -241,7 +313,7 @@ fn state_is_beside_the_folder_if_both_can_be_one_mount() {
 fn a_folder_in_a_system_directory_gets_no_more_than_itself() {
     for folder in ["/etc/nginx", "/etc/ssl/site", "/usr/local/share", "/var/lib/app", "/opt/a/b"] {
         let mut system = request(folder, Some(SetupMode::Found));
-        system.files = OwnerPolicy::Kept;
+        system.owners = Some(ClusterOwners::Kept);
         let text = told(&system, &host());
         assert!(text.contains("state-dir = \"/var/lib/pickbox/state\""), "{text}");
         let writable = format!("ReadWritePaths={folder} /var/lib/pickbox/state\n");

@@ -193,6 +193,29 @@ fn noise(len: usize) -> Vec<u8> {
 }
 
 #[test]
+fn a_preview_lists_one_tree_and_gives_nothing_else() {
+    let (fake, feed) = Fake::with_feed();
+    fake.commit(None, "sites/shop", &Body::Directory);
+    let index = fake.put("sites/shop/f", b"text");
+    let begin = || {
+        let ((near, mut far), feed) = (UnixStream::pair().unwrap(), Arc::clone(&feed));
+        let serve = move || feed.preview(&mut far, &path("sites/shop"));
+        std::thread::Builder::new().spawn(serve).unwrap();
+        let mut client = Client::new(near);
+        let (shown, _) = client.preview().unwrap();
+        (client, shown)
+    };
+    let (mut client, shown) = begin();
+    assert_eq!(shown, index);
+    assert_eq!(client.list_all(&path("f"), index, Depth::Zero).unwrap().len(), 1);
+    let later = fake.put("sites/shop/g", b"SECRET");
+    assert_eq!(refusal(client.list_all(&path("g"), later, Depth::Zero)), FeedRefusal::Invalid);
+    let (mut client, shown) = begin();
+    let part = FilePart { path: path("f"), offset: 0, len: 4 };
+    assert_eq!(refusal(client.read(shown, &[part])), FeedRefusal::Invalid);
+}
+
+#[test]
 fn rules_apply_by_the_path_in_the_folder() {
     let (_fake, feed) = Fake::with_feed();
     let paths: Vec<_> =
