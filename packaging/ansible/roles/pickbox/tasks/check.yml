@@ -26,9 +26,9 @@
     get_checksum: false
   register: pickbox_state
 
-- name: Read the paths in the present settings
+- name: Read the present settings
   ansible.builtin.command:
-    argv: [grep, -E, '^\s*(data|state)-dir\s*=', /etc/pickbox/pickbox.toml]
+    argv: [grep, -E, '^\s*((data|state|work)-dir|dashboard-port)\s*=', /etc/pickbox/pickbox.toml]
   register: pickbox_former
   check_mode: false
   changed_when: false
@@ -84,6 +84,39 @@
       vars:
         folder: "{{ pickbox_real.stdout_lines[0].rstrip('/') }}/"
 
+    # As `pickbox setup` does: at the top of the folder's mount, but in no directory of the system or of a user.
+    - name: Find a place for the work directory
+      ansible.builtin.shell: |
+        dir={{ pickbox_real.stdout_lines[0] | quote }} top=
+        case $dir in
+          /var/www/*) ;;
+          /boot/* | /etc/* | /home/* | /opt/* | /root/* | /usr/* | /var/*) exit ;;
+        esac
+        until [ "$dir" = /var/www ] || [ -z "${dir%/*}" ] || mountpoint -q "$dir"; do
+          # A subvolume is a device of its own.
+          if [ -e "$dir" ] && [ "$(stat -c %d "$dir")" != "$(stat -c %d "$dir/..")" ]; then break; fi
+          dir=${dir%/*}
+          top=$dir
+        done
+        echo "${top:+$top/.pickbox-work}"
+      when: pickbox_work_dir == 'auto' and not pickbox_folder_is_inside
+      register: pickbox_found_work_dir
+      changed_when: false
+
+    - name: Stop if the work directory is in the wrong place
+      ansible.builtin.fail:
+        msg: >-
+          The work directory cannot be {{ pickbox_work }}. The directory that holds it must hold the folder too, and no
+          files of the system. Correct pickbox_work_dir.
+      when:
+        - pickbox_work != ''
+        - >-
+          not pickbox_real.stdout_lines[0].startswith(above) or (pickbox_work ~ '/').startswith(pickbox_real.stdout_lines[0] ~ '/')
+          or pickbox_real.stdout_lines[2:] | select('match', above | regex_escape) | list | length > 0
+      any_errors_fatal: true
+      vars:
+        above: "{{ (pickbox_work | dirname).rstrip('/') }}/"
+
     - name: List the owners of the files in the folder
       ansible.builtin.shell: >-
         cd {{ pickbox_folder | quote }} &&
@@ -125,6 +158,6 @@
     msg: >-
       {{ pickbox_folder }} is not empty, and {{ inventory_hostname }} would join a cluster. Set pickbox_existing_files
       to merge, which adds its files to the cluster (if a file differs, one version becomes a conflict copy), or to
-      discard-local, which moves extra and different files into {{ pickbox_state_dir }}/discarded. Nothing was changed.
+      discard-local, which moves extra and different files into `discarded` in the work directory. Nothing was changed.
   when: pickbox_brings_files | bool and pickbox_existing_files == 'refuse'
   any_errors_fatal: true

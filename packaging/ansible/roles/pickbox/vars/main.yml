@@ -1,8 +1,22 @@
 pickbox_hosts: "{{ groups[pickbox_group] }}"
 pickbox_user: "{{ 'pickbox' if pickbox_owners == 'own' else 'root' }}"
 pickbox_state_dir: "{{ pickbox_directory }}/state"
+pickbox_folder_is_inside: "{{ pickbox_folder.startswith(pickbox_directory ~ '/') }}"
+
+# A node keeps the work directory and the dashboard port that it has, or lacks. Only a new one gets them from the role.
+pickbox_new_work_dir: "{{ pickbox_found_work_dir.stdout | default('') if pickbox_work_dir == 'auto' else pickbox_work_dir }}"
+pickbox_new_settings: "{{ {'dashboard-port': 8411} | combine({'work-dir': pickbox_new_work_dir} if pickbox_new_work_dir else {}) }}"
+pickbox_kept_settings: >-
+  {{ pickbox_former.stdout_lines | select('match', ' *(work-dir|dashboard-port)')
+     | map('regex_replace', '^ *([a-z-]+) *=', '\1: ') | map('from_yaml') | list | combine }}
+pickbox_further_settings: >-
+  {{ ({} if pickbox_state.stat.exists else pickbox_new_settings) | combine(pickbox_kept_settings, pickbox_settings) }}
+pickbox_work: "{{ pickbox_further_settings['work-dir'] | default('') }}"
+
 # What the daemon may write. Each path is a mount of its own, and files can be renamed only within one.
-pickbox_writable: "{{ [pickbox_directory] + ([] if pickbox_folder.startswith(pickbox_directory ~ '/') else [pickbox_folder]) }}"
+pickbox_writable: >-
+  {{ ([pickbox_directory] + ([pickbox_work | dirname] if pickbox_work else [] if pickbox_folder_is_inside else [pickbox_folder]))
+     | unique }}
 
 # `hostvars` has a port from the inventory, but none from the play or from the role's defaults. So if this host's port
 # is from the inventory, it says nothing about a peer that has none there.
