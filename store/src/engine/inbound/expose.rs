@@ -19,7 +19,7 @@ use crate::sqlite::placing::{Cleared, DatabaseWait};
 
 impl Engine {
     /// Places a file that has no row on this disk.
-    pub(super) fn place_new(&mut self, id: FileId, record: &Record) -> Placing<()> {
+    pub(in crate::engine) fn place_new(&mut self, id: FileId, record: &Record) -> Placing<()> {
         let parent = self.directory(record.parent)?;
         self.await_swap(parent, record)?;
         let dir = self.dir_step(parent)?;

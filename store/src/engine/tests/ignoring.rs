@@ -360,6 +360,24 @@ fn a_directory_that_the_log_moves_out_of_a_rule_is_made_anew_if_it_is_gone() {
     assert_quiet(&mut fleet);
 }
 
+#[test]
+fn a_directory_follows_the_log_into_an_ignored_one_that_the_host_never_had() {
+    let mut fleet = Fleet::new(2);
+    std::fs::create_dir(fleet.hosts[0].path("old")).unwrap();
+    share(&mut fleet, 0, "old/page", "text");
+    fleet.ask(1, Query::SetPause(Scope::Here, Some("test".to_owned())));
+    std::fs::create_dir_all(fleet.hosts[0].path("build/in")).unwrap();
+    std::fs::rename(fleet.hosts[0].path("old"), fleet.hosts[0].path("build/in/new")).unwrap();
+    fleet.look(0);
+    fleet.settle();
+    share(&mut fleet, 0, RULES, "build/\n");
+    fleet.ask(1, Query::SetPause(Scope::Here, None));
+    fleet.converge();
+    assert_eq!(fleet.hosts[1].read("build/in/new/page"), "text");
+    assert!(!exists(&fleet, 1, "old"));
+    assert_quiet(&mut fleet);
+}
+
 /// What a rule hides is left alone also where a name is in the way.
 #[test]
 fn a_name_that_an_ignored_thing_has_blocks_and_is_named() {

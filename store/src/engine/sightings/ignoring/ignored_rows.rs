@@ -335,6 +335,10 @@ impl Engine {
                 return Ok(());
             }
         }
+        if self.rows().below(local, 0)?.is_none() {
+            // Its entries are in the log too, so it cannot be removed.
+            self.make_hidden_directory(record.parent)?;
+        }
         if let Some(parent) = self.row_of(record.parent)?
             && self.is_directory(parent)?
         {
@@ -351,6 +355,18 @@ impl Engine {
         self.set_row(local, Some(&row))?;
         self.settle(local)?;
         Ok(())
+    }
+
+    /// Makes an ignored directory of the log, and those above it, if they were never placed on this disk.
+    fn make_hidden_directory(&mut self, id: FileId) -> Placing<()> {
+        let (mut missing, mut at) = (Vec::new(), id);
+        while self.row_of(at)?.is_none()
+            && let Some(record) = self.index.record(at)?
+            && self.is_hidden(at, &record)?
+        {
+            missing.push((std::mem::replace(&mut at, record.parent), record));
+        }
+        missing.iter().rev().try_for_each(|(id, record)| self.place_new(*id, record))
     }
 
     /// The ignored files that the log has below a directory, deepest first. Deleting the directory must delete them
