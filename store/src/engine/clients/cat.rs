@@ -193,7 +193,7 @@ impl Engine {
     /// Removes a content that was fetched for a reader from staging, unless a file or a repair waits for it.
     pub(in crate::engine) fn release_fetched(&mut self, content: ContentId) {
         if !self.inbound.stuck.wants(content) && !self.scrubs.wants(content) {
-            self.out.push_back(Outgoing::Content(ContentCommand::Release(content)));
+            self.release_unless_coming(content);
         }
     }
 

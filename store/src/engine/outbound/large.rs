@@ -248,16 +248,25 @@ impl Engine {
     /// Moves a content from staging into the history.
     pub(in crate::engine) fn retire_staged(&mut self, content: ContentId, author: NodeId) {
         let staged = whole_name(content);
-        let command = match self.disk.history.keep(&self.disk.staging, &staged, content) {
-            Ok(_) => ContentCommand::Adopted { content, author },
-            // Another change with the same content has moved it already.
-            Err(FolderError::Absent(_)) => ContentCommand::Release(content),
-            Err(error) => {
-                log::warn!("event=history_failed content={content} error=\"{error}\"");
-                ContentCommand::Release(content)
+        match self.disk.history.keep(&self.disk.staging, &staged, content) {
+            Ok(_) => {
+                let adopted = ContentCommand::Adopted { content, author };
+                return self.out.push_back(Outgoing::Content(adopted));
             }
-        };
-        self.out.push_back(Outgoing::Content(command));
+            // Another change with the same content has moved it already.
+            Err(FolderError::Absent(_)) => {}
+            Err(error) => log::warn!("event=history_failed content={content} error=\"{error}\""),
+        }
+        self.release_unless_coming(content);
+    }
+
+    /// Has the worker drop a content from staging. That would also end a fetch of it, which nobody would begin again.
+    pub(in crate::engine) fn release_unless_coming(&mut self, content: ContentId) {
+        if self.contents.transfers.fetching.contains(&content) {
+            self.contents.staging_gc.unwanted(content);
+        } else {
+            self.out.push_back(Outgoing::Content(ContentCommand::Release(content)));
+        }
     }
 
     /// Ends all work for a row that neither the disk nor the log has any more.
