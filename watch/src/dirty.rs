@@ -558,6 +558,11 @@ impl Marks {
         }
     }
 
+    /// Whether one of these files existed at this time.
+    pub(crate) fn has_found(&self, upto: Time) -> bool {
+        self.found.first().is_some_and(|(time, _)| *time <= upto)
+    }
+
     /// Takes the oldest of these files, if it existed at this time.
     pub(crate) fn take_found(&mut self, upto: Time) -> Option<Mark> {
         let (time, id) = self.found.first().copied()?;

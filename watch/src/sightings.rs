@@ -10,7 +10,7 @@ use pickbox_types::observation::{Flushed, Hint, Observation, Place, Seen, Sighti
 use pickbox_types::time::Time;
 use rustix::io::Errno;
 
-use crate::dirty::{Mark, NameEvent};
+use crate::dirty::{DEFER_MAX, Mark, NameEvent};
 use crate::examine::{Evidence, Patience, examine, examine_entry};
 use crate::hot::HotPolicy;
 use crate::reach::Unreached;
@@ -26,6 +26,9 @@ const UNKNOWN_QUIET_SKIPPED: Duration = Duration::from_mins(15);
 
 /// Most files in new directories that are reported before a newer file.
 const FOUND_MAX: usize = 256;
+
+/// The pause between two looks at a link that waits for the listing of new directories.
+const LINK_PAUSE: Duration = Duration::from_millis(1);
 
 /// Most open files that the answer to a flush names. A flush of one path has to count the others as its own.
 const OPEN_NAMED_MAX: usize = 16 * 1024;
@@ -47,7 +50,9 @@ impl Watcher {
             self.dirty.put_back(mark, None);
             self.look_for(above, now);
         } else {
+            self.turn_of = Some(mark.id);
             self.look_for(mark, now);
+            self.turn_of = None;
         }
         true
     }
@@ -161,6 +166,10 @@ impl Watcher {
         let seen = self.examine_closed(&mark, (place, dir), hint, now);
         if let Some(stat) = seen.stat().filter(|stat| stat.kind != Kind::Directory) {
             self.tell_found(stat.ctime, now);
+            if stat.kind == Kind::Symlink && self.is_early_link(&mark, stat.ctime, now) {
+                // New directories are listed between the looks, and other marks need not wait for that.
+                return self.dirty.put_back(mark, self.fresh.has_work().then(|| now + LINK_PAUSE));
+            }
         }
         if matches!(seen, Seen::Directory(_)) && mark.hint.has(Hint::ATTRIBUTES) {
             self.tell_went_below(&mark.key, now);
@@ -293,6 +302,16 @@ impl Watcher {
             }
         }
         self.tells_found = false;
+    }
+
+    /// Whether a user has made or switched a link at this time, and new directories may have older files that are not
+    /// reported yet. The link may lead to them: a release must be whole before it is served.
+    fn is_early_link(&self, mark: &Mark, changed: Time, now: Instant) -> bool {
+        self.turn_of == Some(mark.id)
+            && mark.hint.has(Hint::CREATED.with(Hint::MOVED_HERE))
+            && !mark.hint.has(Hint::FRESH)
+            && now < mark.first + DEFER_MAX
+            && (self.fresh.has_work() || self.dirty.has_found(changed))
     }
 
     fn unreadable(&mut self, mark: &Mark, place: Place, dir: &RelPath, errno: Errno, now: Instant) {

@@ -43,17 +43,23 @@ impl Steps {
         }
     }
 
-    /// One turn, as in the thread: the queue always comes first. Nothing is examined while a
-    /// sighting waits to be taken.
+    /// Whether a sighting waits to be taken. The thread then takes no request and examines nothing.
+    #[must_use]
+    pub fn is_backed_up(&self) -> bool {
+        !self.watcher.outbox.is_empty()
+    }
+
+    /// One turn, as in the thread: the queue always comes first. With `has_taken_asks` it goes on although their answers
+    /// wait to be taken.
     ///
     /// # Errors
     /// When the queue cannot be read.
-    pub fn turn(&mut self, now: Instant) -> Result<(), WatchError> {
+    pub fn turn(&mut self, now: Instant, has_taken_asks: bool) -> Result<(), WatchError> {
         while self.watcher.drain(now)? == Drained::More {}
         self.watcher.expire_moves(now);
         self.watcher.retry_unreadable(now);
         self.watcher.check_root(now)?;
-        if self.watcher.outbox.is_empty() {
+        if has_taken_asks || !self.is_backed_up() {
             self.watcher.step_fresh(LIST_ENTRIES, now);
             self.watcher.hand_on(now);
             // The sightings are on their way by now, as in the thread: a store that keeps asking

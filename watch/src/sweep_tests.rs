@@ -97,6 +97,24 @@ fn a_write_through_a_name_outside_is_found_within_seconds() {
     assert_eq!(rig.watcher.counts().linked, 0, "one name needs no sweep");
 }
 
+#[test]
+fn a_link_is_reported_after_all_files_of_a_release_that_was_moved_in() {
+    let mut rig = Rig::new();
+    for number in 0..900 {
+        let directory = rig.at(&format!("../outside/release/{}", number % 3));
+        fs::create_dir_all(&directory).unwrap();
+        fs::write(directory.join(number.to_string()), "page").unwrap();
+    }
+    rig.pass(1000);
+    fs::rename(rig.at("../outside/release"), rig.at("r2")).unwrap();
+    std::os::unix::fs::symlink("r2", rig.at("link")).unwrap();
+    fs::rename(rig.at("link"), rig.at("current")).unwrap();
+    let looks = [rig.looks(1), rig.looks(1000)].concat();
+    let before = looks.iter().take_while(|look| look.path.to_string() != "current");
+    assert_eq!(before.filter(|look| brief(&look.seen) == "page").count(), 900);
+    assert!(looks.iter().any(|look| look.path.to_string() == "current"));
+}
+
 /// A file gets a second name and is written through it, and another file takes that name, all
 /// before it is examined.
 #[test]

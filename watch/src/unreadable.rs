@@ -105,7 +105,7 @@ mod tests {
             self.now += pause;
             let mut seen = Vec::new();
             for _ in 0..TURNS {
-                self.steps.turn(self.now).unwrap();
+                self.steps.turn(self.now, false).unwrap();
                 seen.extend(std::iter::from_fn(|| self.steps.take()));
             }
             seen

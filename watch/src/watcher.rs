@@ -190,6 +190,8 @@ pub(crate) struct Watcher {
     pub(crate) has_reported_gone: bool,
     /// Whether files in new directories are being reported.
     pub(crate) tells_found: bool,
+    /// The mark that is examined in its own turn. Only that one may be put off: the others are needed by it.
+    pub(crate) turn_of: Option<u64>,
     /// All directories above the deleted names, with the count of deletions for which this was
     /// computed.
     pub(crate) above_went: (u64, HashSet<DirId>),
@@ -235,6 +237,7 @@ impl Watcher {
             outbox: VecDeque::new(),
             has_reported_gone: false,
             tells_found: false,
+            turn_of: None,
             above_went: (0, HashSet::new()),
             overflow_count: 0,
             root_gone: false,

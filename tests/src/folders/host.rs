@@ -390,11 +390,13 @@ impl Host {
         self.with(now_us, |up| {
             // One at a time gives more orders. A real turn takes all, so it never falls behind repeated requests.
             let count = if up.asks.len() > SINGLE_ASKS_MAX { up.asks.len() } else { 1 };
-            for ask in up.asks.drain(..count.min(up.asks.len())) {
+            up.take_sightings();
+            let count = if up.watch.is_backed_up() { 0 } else { count.min(up.asks.len()) };
+            for ask in up.asks.drain(..count) {
                 up.watch.ask(ask, now);
             }
             up.take_sightings();
-            failed = up.watch.turn(now).err();
+            failed = up.watch.turn(now, count > 0).err();
             up.take_sightings();
             Ok(())
         })?;

@@ -135,8 +135,9 @@ fn a_link_comes_after_the_rename_of_its_target() {
         let mut fleet = released();
         fs::create_dir_all(fleet.hosts[0].path("next/public")).unwrap();
         share(&mut fleet, 0, "next/public/page", "new");
+        fs::rename(fleet.hosts[0].path("next"), fleet.hosts[0].path("r1")).unwrap();
+        fleet.look(0);
         let at = |path| fleet.hosts[0].path(path);
-        fs::rename(at("next"), at("r1")).unwrap();
         std::os::unix::fs::symlink(target, at("link")).unwrap();
         fs::rename(at("link"), at("current")).unwrap();
         fleet.look(0);
