@@ -96,6 +96,10 @@ impl Course {
         successors.chain(self.arrivals.clone()).collect()
     }
 
+    pub(crate) fn has_arrival(&self, path: &RelPath) -> bool {
+        self.arrivals.contains_key(path)
+    }
+
     /// The moves are done, or the rest goes path by path.
     pub(crate) fn forget_moves(&mut self) {
         self.arrivals.clear();

@@ -205,6 +205,12 @@ impl KeptDirectory {
         self.course.arrivals().contains_key(&RelPath::root())
     }
 
+    /// Whether a directory has been renamed to this path in the cluster.
+    #[must_use]
+    pub fn awaits_move_to(&self, path: &RelPath) -> bool {
+        self.course.has_arrival(path)
+    }
+
     /// Lets the next pass exchange the directory itself, which has this name in `parent`.
     pub fn offer_top(&mut self, parent: Dir, name: Name) {
         self.top = Some((parent, name));

@@ -276,7 +276,9 @@ impl MirrorLoop {
 
     fn place(&mut self) -> Result<(), MirrorFailure> {
         let began = clock::now();
-        let waits = self.successors.lasts(self.site.directory.gaps(), began)
+        let directory = &self.site.directory;
+        let is_filled = |name: &RelPath| directory.awaits_move_to(name);
+        let waits = self.successors.lasts(directory.gaps(), is_filled, began)
             && self.lifetime == Lifetime::UntilStopped;
         let rests = self.rests_until.is_some_and(|until| began < until);
         let Some(position) = self.wanted.filter(|_| !waits && !rests) else { return Ok(()) };

@@ -21,13 +21,17 @@ pub(super) struct SuccessorWait {
     gaps: BTreeSet<RelPath>,
     /// When the first and the latest of them were noticed.
     since: Option<(Instant, Instant)>,
+    /// The names that the latest wait has ended without.
+    open: BTreeSet<RelPath>,
 }
 
 impl SuccessorWait {
-    /// Whether a tree that leaves these names free has to wait.
+    /// Whether a tree that leaves these names free has to wait. It does not if a name that readers are missing `is_filled` by
+    /// a rename.
     pub(super) fn lasts<'a>(
         &mut self,
         gaps: impl Iterator<Item = &'a RelPath>,
+        is_filled: impl Fn(&RelPath) -> bool,
         now: Instant,
     ) -> bool {
         let gaps: BTreeSet<RelPath> = gaps.cloned().collect();
@@ -36,10 +40,17 @@ impl SuccessorWait {
         } else if !gaps.is_subset(&self.gaps) {
             self.since.get_or_insert((now, now)).1 = now;
         }
+        let fills = self.open.difference(&gaps).any(is_filled);
         self.gaps = gaps;
-        self.since.is_some_and(|(first, latest)| {
-            now < (latest + SUCCESSOR_WAIT).min(first + SUCCESSORS_WAIT_MAX)
-        })
+        let lasts = self.since.is_some_and(|(first, latest)| {
+            !fills && now < (latest + SUCCESSOR_WAIT).min(first + SUCCESSORS_WAIT_MAX)
+        });
+        if fills {
+            self.open.clear();
+        } else if !lasts && !self.gaps.is_empty() {
+            self.open.clone_from(&self.gaps);
+        }
+        lasts
     }
 }
 
@@ -91,12 +102,27 @@ mod tests {
             (0..20).map(|number| RelPath::new(number.to_string()).unwrap()).collect();
         let at =
             |halves: usize| start + Duration::from_millis(500) * u32::try_from(halves).unwrap();
-        assert_eq!((0..20).filter(|step| wait.lasts(gaps[..=*step].iter(), at(*step))).count(), 8);
-        assert!(!wait.lasts([].iter(), at(20)));
         assert_eq!(
-            [21, 22, 23].map(|step| wait.lasts(gaps[..1].iter(), at(step))),
+            (0..20).filter(|step| wait.lasts(gaps[..=*step].iter(), |_| false, at(*step))).count(),
+            8
+        );
+        assert!(!wait.lasts([].iter(), |_| false, at(20)));
+        assert_eq!(
+            [21, 22, 23].map(|step| wait.lasts(gaps[..1].iter(), |_| false, at(step))),
             [true, true, false]
         );
+    }
+
+    #[test]
+    fn a_late_second_rename_does_not_wait_again() {
+        let (mut wait, start) = (SuccessorWait::default(), clock::now());
+        let [www, new] = ["www", "new"].map(|name| [RelPath::new(name).unwrap()]);
+        let at = |seconds| start + Duration::from_secs(seconds);
+        assert_eq!([0, 2].map(|it| wait.lasts(www.iter(), |_| false, at(it))), [true, false]);
+        assert!(!wait.lasts([].iter(), |_| false, at(3)));
+        assert!(!wait.lasts(new.iter(), |name| www.contains(name), at(4)));
+        assert!(!wait.lasts([].iter(), |_| false, at(5)));
+        assert!(wait.lasts(www.iter(), |_| false, at(6)), "the next release");
     }
 
     #[test]
