@@ -7,6 +7,7 @@ use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::node::Scope;
 use pickbox_raft::clock;
+use pickbox_raft::terminal::shell_word;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use serde::Serialize;
@@ -118,7 +119,11 @@ impl Receivers {
 
     /// The sentence that says that they have the changes.
     fn sentence(self, index: u64, below: &RelPath) -> String {
-        let of = if below.is_root() { String::new() } else { format!(" to {below}") };
+        let of = if below.is_root() {
+            String::new()
+        } else {
+            format!(" to {}", shell_word(below.as_bytes()))
+        };
         let mirrors = if self.mirrors { " and mirror" } else { "" };
         let hooks = if self.hooks { ", and their hooks have run" } else { "" };
         format!("Every member{mirrors} has all changes{of} up to index {index}{hooks}.\n")

@@ -128,7 +128,7 @@ pub(crate) fn run(arguments: &DoctorArguments) -> Result<Exit, CliError> {
     checks.extend(node.warnings.iter().map(|warning| Check::unknown("settings", warning)));
     match &node.directories {
         Some((folder, state)) => {
-            checks.extend(disk::checks(folder, state, node.work_dir.as_deref()));
+            checks.extend(disk::checks_of_member(folder, state, node.work_dir.as_deref()));
             let exposure = setup::exposure(folder, state);
             checks.extend(exposure.map(|(text, fix)| Check::finding("write access", text, fix)));
         }

@@ -15,10 +15,11 @@ use pickbox_raft::disk::RealDisk;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::alarm::Alarm;
 use pickbox_store::engine::StateDir;
-use pickbox_store::folder::{Dir, Folder, FolderError, Properties};
+use pickbox_store::folder::{Dir, Folder, FolderError, Properties, Stat};
 use pickbox_store::name::Name;
 use pickbox_store::owner::Ids;
 use pickbox_store::problem_kind::ProblemKind;
+use rustix::process::geteuid;
 
 use crate::settings::options::DaemonOptions;
 
@@ -102,9 +103,10 @@ impl Loss {
 pub(super) fn gone_words(options: &DaemonOptions) -> String {
     format!(
         "The state of this node in {} was deleted; its folder is kept. To take it back into its cluster, run `pickbox token \
-         create` on another member, and `pickbox setup {} --token-file FILE` here (or start pickboxd with --token-file). See \
-         docs/hosts.md",
+         create --node {}` on another member, and `pickbox setup {} --token-file FILE` here (or start pickboxd with \
+         --token-file). See docs/hosts.md#if-its-state-was-deleted",
         shell_path(&options.state_dir),
+        options.node_id,
         shell_path(&options.data_dir)
     )
 }
@@ -181,12 +183,13 @@ impl StateGuard {
         let history = self.near.as_ref().and_then(|(dir, path)| keep_private(dir, path).err());
         let (top, path) = &self.top;
         let shown = shell_path(path);
-        if let Err(error) = self.disk.check_private() {
-            if self.disk.check_entries().is_err() {
-                // The alarm stays either way: the key may have been read.
-                let _ = keep_private(top, path);
-            }
-            return Some((Risk::Exposed, format!("{error}; {}", repair(path))));
+        if !self.disk.has_private_entries() {
+            // The alarm stays either way: the key may have been read.
+            let _ = keep_private(top, path);
+            return Some((Risk::Exposed, open_words(path)));
+        }
+        if open_to_others(top).is_some() {
+            return Some((Risk::Exposed, open_words(path)));
         }
         let here = top.stat_self().ok().map(|stat| stat.ino);
         if path.symlink_metadata().ok().map(|found| found.ino()) != here {
@@ -203,9 +206,16 @@ fn is_deleted(dir: &Dir) -> bool {
     dir.stat_self().is_ok_and(|stat| stat.nlink == 0)
 }
 
-fn repair(path: &Path) -> String {
-    let (uid, shown) = (rustix::process::geteuid().as_raw(), shell_path(path));
-    format!("to repair all of it, run: chown -R {uid} {shown} && chmod -R go-rwx {shown}")
+fn open_words(path: &Path) -> String {
+    let (uid, shown) = (geteuid().as_raw(), shell_path(path));
+    format!(
+        "other users can access {shown}; run: chown -R {uid} {shown} && chmod -R go-rwx {shown}"
+    )
+}
+
+/// The metadata of a directory, if other users can enter it.
+fn open_to_others(dir: &Dir) -> Option<Stat> {
+    dir.stat_self().ok().filter(|stat| stat.uid != geteuid().as_raw() || stat.mode & 0o077 != 0)
 }
 
 /// Closes a directory of the daemon again if other users can enter it.
@@ -213,14 +223,12 @@ fn repair(path: &Path) -> String {
 /// # Errors
 /// If it stays open, with the command that closes it.
 fn keep_private(dir: &Dir, path: &Path) -> Result<(), String> {
-    let uid = rustix::process::geteuid().as_raw();
-    let open = || dir.stat_self().ok().filter(|stat| stat.uid != uid || stat.mode & 0o077 != 0);
-    let Some(stat) = open() else { return Ok(()) };
-    let (owner, lists) = (Some(Ids { uid, gid: stat.gid }), None);
+    let Some(stat) = open_to_others(dir) else { return Ok(()) };
+    let (owner, lists) = (Some(Ids { uid: geteuid().as_raw(), gid: stat.gid }), None);
     // Whether it has worked is checked below.
     let _ = dir.set_own_properties(Properties { mode: PRIVATE, mtime: stat.mtime, owner, lists });
-    if open().is_some() {
-        return Err(format!("other users can access {}; {}", shell_path(path), repair(path)));
+    if open_to_others(dir).is_some() {
+        return Err(open_words(path));
     }
     log::warn!(
         "event=directory_closed path=\"{}\" why=\"other users could access it (owner {}, mode {:03o})\"",

@@ -92,7 +92,7 @@ impl std::fmt::Display for Stop {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Asked => write!(f, "the replicated log was asked to stop"),
-            Self::Disk(text) => write!(f, "disk error in the replicated log: {text}"),
+            Self::Disk(text) => f.write_str(text),
             Self::Fatal(text) => write!(f, "the replicated log cannot continue: {text}"),
             Self::Lost { why, .. } => write!(f, "this node's state cannot be trusted: {why}"),
             Self::Poll(error) => write!(f, "cannot poll: {error}"),

@@ -65,24 +65,12 @@ impl RealDisk {
         &self.root
     }
 
-    /// Checks again what [`Self::open`] has checked: that no other user can access the directory or a file in it.
-    ///
-    /// # Errors
-    /// Permission denied, with the command that repairs it.
-    pub fn check_private(&self) -> io::Result<()> {
-        self.check_entries().and(private::check(&self.root, &self.path))
-    }
-
-    /// As [`Self::check_private`], without the directory itself.
-    ///
-    /// # Errors
-    /// As [`Self::check_private`].
-    pub fn check_entries(&self) -> io::Result<()> {
-        match private::check_entries(&self.root, &self.path) {
-            // A file may be removed meanwhile.
-            Err(error) if error.kind() != io::ErrorKind::PermissionDenied => Ok(()),
-            checked => checked,
-        }
+    /// Whether it still holds that no other user can access a file in the directory, as [`Self::open`] has checked.
+    #[must_use]
+    pub fn has_private_entries(&self) -> bool {
+        // Other errors come from files that are removed meanwhile.
+        let checked = private::check_entries(&self.root, &self.path);
+        !checked.is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
     }
 
     fn open_beneath(&self, path: &str, flags: OFlags, mode: Mode) -> rustix::io::Result<OwnedFd> {

@@ -63,6 +63,7 @@ fn a_node_whose_state_is_deleted_acknowledges_nothing_more() {
     assert_eq!(cluster.daemon_mut(0).await_exit().unwrap().code(), Some(1));
     let log = cluster.daemon(0).log_text();
     assert!(log.contains("was deleted; its folder is kept"), "{log}");
+    assert!(log.contains("pickbox token create --node node1"), "{log}");
 }
 
 #[test]

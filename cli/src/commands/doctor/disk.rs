@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
+use pickbox_store::folder::Folder;
 use pickbox_store::ignored::OWN;
 use rustix::fs::{
     CWD, Mode, OFlags, RenameFlags, XattrFlags, ioctl_ficlone, ioctl_getflags, open, renameat_with,
@@ -18,6 +19,7 @@ use rustix::fs::{
 };
 
 use super::{Check, attributes};
+use crate::daemon::joining;
 
 /// With less free space, history and staging soon fill the disk.
 const FREE_PERCENT_MIN: u64 = 5;
@@ -82,6 +84,30 @@ pub(super) fn checks(folder: &Path, state: &Path, work: Option<&Path>) -> Vec<Ch
 /// The path, or the nearest directory above it that exists.
 fn existing(path: &Path) -> Option<&Path> {
     path.ancestors().find(|path| path.is_dir())
+}
+
+/// As [`checks`], for a member, which must have a state if its folder has its mark.
+pub(super) fn checks_of_member(folder: &Path, state: &Path, work: Option<&Path>) -> Vec<Check> {
+    let mut checks = checks(folder, state, work);
+    if let Some(lost) = lost_state(folder, state) {
+        checks.retain(|check| check.what != lost.what);
+        checks.insert(0, lost);
+    }
+    checks
+}
+
+fn lost_state(folder: &Path, state: &Path) -> Option<Check> {
+    joining::cluster_of_mark(&joining::mark_of(&Folder::open(folder).ok()?).ok()??)?;
+    let error = fs::symlink_metadata(state.join("wal")).err()?;
+    (error.kind() == io::ErrorKind::NotFound).then(|| {
+        let text = format!(
+            "the folder belongs to a node, but {} does not have its state. Check that its disk is mounted. If the state \
+             was deleted, run `pickbox token create --node NAME` on another member",
+            shell_path(state)
+        );
+        let fix = format!("pickbox setup {} --token-file FILE", shell_path(folder));
+        Check::finding("state directory", text, fix)
+    })
 }
 
 /// Only the daemon's user may read its keys.
@@ -313,6 +339,19 @@ mod tests {
         assert!(checks.iter().any(|check| check.what == "disk latency"));
         assert_eq!(fs::read_dir(&state).unwrap().count(), 0);
         assert_eq!(fs::metadata(&folder).unwrap().modified().unwrap(), modified);
+    }
+
+    #[test]
+    fn the_folder_of_a_node_without_its_state_is_a_finding() {
+        let root = tempfile::tempdir().unwrap();
+        let (folder, state) = (root.path().join("folder"), root.path().join("state"));
+        fs::create_dir(&folder).unwrap();
+        assert!(lost_state(&folder, &state).is_none());
+        let mark = format!("pickbox 1 {} 3", "0a".repeat(16));
+        Folder::open(&folder).unwrap().root().set_mark(&mark).unwrap();
+        assert_eq!(lost_state(&folder, &state).unwrap().verdict, CheckResult::Finding);
+        fs::create_dir_all(state.join("wal")).unwrap();
+        assert!(lost_state(&folder, &state).is_none());
     }
 
     #[test]

@@ -126,7 +126,7 @@ pub(crate) fn rights_sentences(options: &AdminOptions) -> Vec<String> {
     let add = |group: &str| format!(" To add one: usermod -aG {} USER", shell_word(group));
     let admin = members(&options.group, admin_grant(&options.group));
     vec![
-        "Users who may write in the folder can run `pickbox flush` and `pickbox wait`.".to_owned(),
+        "Users who may write in the folder can run `pickbox sync`, `flush` and `wait`.".to_owned(),
         match &options.reader_group {
             Some(group) => members(group, READER_GRANT) + &add(group),
             None => {

@@ -303,7 +303,7 @@ fn a_node_without_its_state_gets_the_token_before_it_is_started() {
     let entry = Some(request::SetupMode::Join(token.unwrap()));
     let steps = planned(&SetupRequest { entry, rejoin: false, ..request }).unwrap();
     let at = |words: &str| steps.iter().position(|step| step.contains(words)).unwrap();
-    assert!(at("/var/lib/pickbox/state/rejoin.token") < at("restart"), "{steps:?}");
+    assert!(at("/srv/.shared.pickbox/rejoin.token") < at("restart"), "{steps:?}");
 }
 
 #[test]

@@ -116,7 +116,19 @@ pub(super) fn access_of_node(
     node: &DaemonOptions,
     owner: ServiceUser,
 ) -> String {
-    let text = access(system, &node.data_dir, &node.state_dir, node.work_dir.as_deref());
+    let mut text = access(system, &node.data_dir, &node.state_dir, node.work_dir.as_deref());
+    if node.state_dir.starts_with(STATE_DIR) {
+        // If the state is deleted, the unit must still start: only the daemon can say what to do.
+        let make =
+            format!(r#"test -e "$$0" || {{ mkdir -m 700 "$$0" && chown -h {owner}: "$$0"; }}"#);
+        text.extend([
+            "ExecStartPre=-+/bin/sh -c '",
+            &make,
+            "' ",
+            &command_word(&node.state_dir),
+            "\n",
+        ]);
+    }
     let Some(work) = node.work_dir.as_deref().map(command_word) else { return text };
     // The daemon's user cannot create it. With -h, a symlink in its place is not followed.
     format!(

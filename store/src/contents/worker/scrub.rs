@@ -158,7 +158,7 @@ impl ContentWorker {
                             Ok(content) => next.push(ScrubStep::Read(Subject::Version(content))),
                             Err(name) if report.kind == ScrubKind::Fsck => {
                                 report.problems.add(format!(
-                                    "history/{byte:02x}/{name} in the state directory is not an \
+                                    "history/{byte:02x}/{name} in the work directory is not an \
                                  old version and will never be cleaned up: move or delete it"
                                 ));
                             }

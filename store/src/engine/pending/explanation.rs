@@ -319,7 +319,7 @@ impl Explanation {
         let passing = |code, text: Text| Self { flush: FlushRule::Passes, ..Self::new(code, text) };
         let failed = |errno: Errno, what: &str| {
             let code = Reason::Blocked("STATE-DIR/quarantine".to_owned(), errno.raw_os_error());
-            let text = format!("its previous version in STATE-DIR/quarantine {what}");
+            let text = format!("its previous version in WORK-DIR/quarantine {what}");
             Self { health: HealthRule::Alarm, ..Self::new(code, text) }.action(errno_words(errno))
         };
         match why {
@@ -345,7 +345,7 @@ impl Explanation {
             )
             .action("make the program close the database and open it again"),
             Quarantined::Commits => {
-                let text = "a program commits to the previous version of this SQLite database, in STATE-DIR/quarantine, \
+                let text = "a program commits to the previous version of this SQLite database, in WORK-DIR/quarantine, \
                      and no other host has these rows";
                 let action = "stop the program; they then become a conflict copy, which `pickbox resolve --take theirs` keeps";
                 Self {

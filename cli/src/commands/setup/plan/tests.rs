@@ -113,6 +113,7 @@ write /etc/systemd/system/pickboxd.service.d/setup.conf
     [Service]
     ReadWritePaths=/srv /var/lib/pickbox/state
     ReadOnlyPaths=-/var/lib/pickbox
+    ExecStartPre=-+/bin/sh -c 'test -e \"$$0\" || { mkdir -m 700 \"$$0\" && chown -h pickbox: \"$$0\"; }' /var/lib/pickbox/state
     ExecStartPre=-+/bin/mkdir -p -m 700 /srv/.pickbox-work
     ExecStartPre=-+/bin/chown -h pickbox: /srv/.pickbox-work
 run systemctl daemon-reload

@@ -88,10 +88,7 @@
     - name: Find a place for the work directory
       ansible.builtin.shell: |
         dir={{ pickbox_real.stdout_lines[0] | quote }} top=
-        case $dir in
-          /var/www/*) ;;
-          /boot/* | /etc/* | /home/* | /opt/* | /root/* | /usr/* | /var/*) exit ;;
-        esac
+        case $dir in /var/www/*) ;; *) ! echo "$dir" | grep -Eq '^/(boot|etc|home|opt|root|usr|var)/' || exit 0 ;; esac
         until [ "$dir" = /var/www ] || [ -z "${dir%/*}" ] || mountpoint -q "$dir"; do
           # A subvolume is a device of its own.
           if [ -e "$dir" ] && [ "$(stat -c %d "$dir")" != "$(stat -c %d "$dir/..")" ]; then break; fi
