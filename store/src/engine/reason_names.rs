@@ -42,7 +42,7 @@ names! { of_row(Wait), ROWS:
     Wait::Queued(Some(Blocker::OtherChange)) => "a row waits: for another change",
     Wait::Queued(Some(Blocker::Repeats { .. })) => "a row waits: it repeats",
     Wait::Quarantined(Quarantined::Unexamined) => "a row waits: in quarantine",
-    Wait::Quarantined(Quarantined::ForName) => "a row waits: in quarantine, for its name",
+    Wait::Quarantined(Quarantined::ForName { .. }) => "a row waits: in quarantine, for its name",
     Wait::Quarantined(Quarantined::Writer) => "a row waits: in quarantine, for a writer",
     Wait::Quarantined(Quarantined::Reader) => "a row waits: in quarantine, for a reader of a database",
     Wait::Quarantined(Quarantined::Commits) => "a row waits: in quarantine, for a writer of a database",

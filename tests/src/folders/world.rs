@@ -150,7 +150,7 @@ impl World {
         if !line.is_empty() && self.report.story.last() != Some(&line) {
             self.report.story.push(line);
         }
-        if self.report.story.len() > 2 * STORY_LINES {
+        if self.report.story.len() > 2 * STORY_LINES && !log::log_enabled!(log::Level::Trace) {
             self.report.story.drain(..STORY_LINES);
         }
     }

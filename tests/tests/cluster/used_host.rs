@@ -91,8 +91,9 @@ fn a_node_gets_back_what_was_deleted_in_its_work_directory() {
     cluster.restart(1);
     let versions = [1, 2, 3].map(|byte| vec![byte; 100_000]);
     for version in &versions[..2] {
-        cluster.write(0, "photo", version);
-        cluster.assert_prints(0, &["sync"], 0, &["Every member has all changes up to index"]);
+        // The host that overwrites a large file has no copy of it.
+        cluster.write(1, "photo", version);
+        cluster.assert_prints(1, &["sync"], 0, &["Every member has all changes up to index"]);
     }
     set_mode(&work, 0o755);
     cluster.await_that("it is closed again", |_| mode(&work) == 0o700);

@@ -204,7 +204,9 @@ impl Engine {
         }
         let waits = self.waits_for_its_name(id, &row)?;
         if waits {
-            self.pending.keep_quarantined(id, Quarantined::ForName);
+            let is_unread = stat.kind != Kind::Directory
+                && (seen.body.is_none() || !seen.stat.same_content_hint(&stat));
+            self.pending.keep_quarantined(id, Quarantined::ForName { is_unread });
         }
         if waits
             && let Some(base) = &row.base

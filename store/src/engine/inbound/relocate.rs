@@ -61,6 +61,11 @@ impl Engine {
             return Ok(None);
         }
         if self.index.record(base.id)?.is_some() {
+            if self.has_unread_stranger(&row) {
+                // After a power cut, it may be another file of the log. In quarantine it would pass for an edit of this one.
+                self.ask_while_waiting(parent, name)?;
+                return Err(WaitReason::Undecided.into());
+            }
             // The log has it at another path: it waits in quarantine until it is placed there.
             let id = base.id;
             self.evict(other, row)?;
@@ -77,6 +82,14 @@ impl Engine {
             taken => taken?,
         }
         Ok(None)
+    }
+
+    /// Whether the name of an unread row has another inode than the row.
+    fn has_unread_stranger(&mut self, row: &Placed) -> bool {
+        row.seen.as_ref().filter(|seen| seen.body.is_none()).is_some_and(|seen| {
+            let now = self.dir(row.parent).and_then(|dir| dir.stat(&row.name));
+            now.is_ok_and(|now| !now.same_inode(&seen.stat))
+        })
     }
 
     /// Makes a directory of this disk the one of the log that has its name.

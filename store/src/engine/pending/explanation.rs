@@ -326,9 +326,10 @@ impl Explanation {
             Quarantined::Unexamined => {
                 Self::new(Reason::LookedAtAgain, "its previous version is being checked")
             }
-            Quarantined::ForName => {
-                passing(Reason::Placing, "is moved aside until its new name is free".into())
-                    .needs(Activity::Place, gates)
+            Quarantined::ForName { is_unread } => {
+                let flush = if is_unread { FlushRule::Waits } else { FlushRule::Passes };
+                let text = "is moved aside until its new name is free";
+                Self { flush, ..Self::new(Reason::Placing, text) }.needs(Activity::Place, gates)
             }
             Quarantined::Writer => Self::new(
                 Reason::FormerOpen,

@@ -65,8 +65,8 @@ pub(in crate::engine) enum Blocker {
 pub(in crate::engine) enum Quarantined {
     /// The sweep has not come to it yet, or needs another step.
     Unexamined,
-    /// It waits until its name in the folder is free.
-    ForName,
+    /// It waits until its name in the folder is free. If it is unread, it may have an edit that is found only then.
+    ForName { is_unread: bool },
     /// It is a former version that a program still has open for writing.
     Writer,
     /// It is a former version of a database, to which a connection has committed nothing.
