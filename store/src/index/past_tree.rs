@@ -102,6 +102,26 @@ impl Index {
             .transpose()
     }
 
+    /// The first `limit` states that have ended under a name of a directory after an entry, one for each entry.
+    ///
+    /// # Errors
+    /// When the database fails.
+    pub fn ended_under(
+        &self,
+        (directory, name): (FileId, &Name),
+        mut after: LogIndex,
+        limit: usize,
+    ) -> Result<Vec<FileState>, IndexError> {
+        let (prefix, mut states) = (place_prefix(directory, name), Vec::new());
+        while states.len() < limit
+            && let Some(row) = self.first_ended(&prefix, after)?
+        {
+            after = row.head.key.index;
+            states.extend(row.before);
+        }
+        Ok(states)
+    }
+
     /// What a directory had under a name at an index. `present` is what it has there now.
     fn child_at(
         &self,

@@ -83,7 +83,8 @@ impl Engine {
         let versions = self.index.newest_history(&HistoryFilter::File(file), VERSIONS_MAX)?;
         let has_old_time = views.iter().any(|view| view.attributes.mtime == mtime)
             || versions.iter().any(|version| version.attributes.mtime == mtime)
-            || self.is_former_occupant(seen)?;
+            || self.is_former_occupant(seen)?
+            || self.is_former_link(row, seen)?;
         Ok(match (matches!(seen.body, Some(Body::File { size: 0, .. })), has_old_time) {
             (false, false) => Difference::NewContent,
             (false, true) => Difference::ContentWithOldTime,
@@ -108,6 +109,16 @@ impl Engine {
         }
         let versions = self.index.newest_history(&HistoryFilter::Content(content), VERSIONS_MAX)?;
         Ok(versions.iter().any(|it| it.key.index > since && it.attributes.mtime == mtime))
+    }
+
+    /// The same for a symlink, which has no content to look up: whether the log once had it under this name.
+    fn is_former_link(&self, row: &Placed, seen: &Seen) -> Result<bool, Fatal> {
+        let Some(link @ Body::Symlink { .. }) = &seen.body else { return Ok(false) };
+        let Some(directory) = self.file_of(row.parent)? else { return Ok(false) };
+        let since = self.lifecycle.cut.as_ref().and_then(|cut| cut.since).unwrap_or_default();
+        let states = self.index.ended_under((directory, &row.name), since, VERSIONS_MAX)?;
+        let mtime = seen.attributes().mtime;
+        Ok(states.iter().any(|it| it.body == *link && it.attributes.mtime == mtime))
     }
 
     fn placement(&self, row: &Placed, agreed: Option<&Agreed>) -> Result<Placement, Fatal> {
