@@ -216,6 +216,18 @@ impl Pending {
         }
     }
 
+    pub(super) fn place_in_outbox(&self, id: LocalId) -> Option<u64> {
+        let Stage::Queued(turn) = self.stage(id) else { return None };
+        Some(turn.place)
+    }
+
+    /// Gives a row that was queued again the place that it had before.
+    pub(super) fn return_to_place(&mut self, id: LocalId, place: Option<u64>) {
+        if let (Stage::Queued(turn), Some(place)) = (self.stage(id), place) {
+            self.enter(id, Stage::Queued(OutboxSlot { place, ..turn }));
+        }
+    }
+
     /// A draft passed over a row, which keeps its place.
     pub(super) fn note_blocker(&mut self, id: LocalId, blocker: Blocker) {
         if let Stage::Queued(turn) = self.stage(id)

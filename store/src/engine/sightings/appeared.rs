@@ -351,7 +351,13 @@ impl Engine {
             // A file that was not read when the former run ended is read now.
             let is_known = row.base.is_some() && old.body.is_some();
             let settled = is_known && self.is_settled(id);
-            return if settled { Ok(()) } else { self.settle(id) };
+            if !settled {
+                // It is the same edit as before, so later ones must not overtake it.
+                let place = self.pending.place_in_outbox(id);
+                self.settle(id)?;
+                self.pending.return_to_place(id, place);
+            }
+            return Ok(());
         }
 
         row.seen = Some(self.seen(found.stat, body, Some(&old)).with(found.attached));

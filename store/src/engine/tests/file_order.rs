@@ -152,6 +152,27 @@ fn a_link_comes_after_the_rename_of_its_target() {
     }
 }
 
+/// A walk may report a file again while it waits in the outbox.
+#[test]
+fn a_second_look_at_a_file_does_not_let_a_link_overtake_it() {
+    let mut fleet = released();
+    let tell = |fleet: &mut Fleet, path| {
+        let look = fleet.see(0, &rel(path)).unwrap();
+        fleet.tell(0, look);
+    };
+    for path in ["in-flight", "page"] {
+        fleet.hosts[0].write(path, "text");
+        tell(&mut fleet, path);
+    }
+    std::os::unix::fs::symlink("page", fleet.hosts[0].path("link")).unwrap();
+    tell(&mut fleet, "link");
+    tell(&mut fleet, "page");
+    fleet.converge();
+    let index = &fleet.hosts[2].engine().index;
+    let [page, link] = ["page", "link"].map(|path| index.resolve(&rel(path)).unwrap().unwrap());
+    assert!(page < link, "{page:?} {link:?}");
+}
+
 /// What was saved after a large file waits for it a second, a link to it longer.
 #[test]
 fn a_link_waits_longer_than_a_page() {
