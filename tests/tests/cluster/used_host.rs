@@ -89,6 +89,7 @@ fn a_node_gets_back_what_was_deleted_in_its_work_directory() {
     cluster.terminate(1);
     cluster.daemon_mut(1).entry.push(format!("--work-dir={}", work.display()));
     cluster.restart(1);
+    cluster.await_members();
     let versions = [1, 2, 3].map(|byte| vec![byte; 100_000]);
     for version in &versions[..2] {
         // The host that overwrites a large file has no copy of it.
