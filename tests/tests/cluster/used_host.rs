@@ -2,7 +2,8 @@
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -21,6 +22,11 @@ fn has_problem(cluster: &Cluster, asked: usize, kind: ProblemKind) -> bool {
 
 fn set_mode(path: &Path, mode: u32) {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+}
+
+/// Frees a port at once. A process that another test is starting has a copy of the descriptor until its `exec`.
+fn close(listener: TcpListener) {
+    TcpStream::from(OwnedFd::from(listener)).shutdown(Shutdown::Both).unwrap();
 }
 
 fn mode(path: &Path) -> u32 {
@@ -43,8 +49,8 @@ fn a_port_that_another_program_had_stays_free_also_after_a_restart() {
         let mut command = Command::new(usual.get_program());
         let mut child = command.args(words).stderr(Stdio::null()).spawn().unwrap();
         cluster.await_that("it runs", |cluster| cluster.status(0).is_some());
-        drop(application);
-        let is_free = listen().is_ok();
+        application.into_iter().for_each(close);
+        let is_free = listen().map(close).is_ok();
         child.kill().and_then(|()| child.wait()).unwrap();
         is_free
     };
