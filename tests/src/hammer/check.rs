@@ -113,6 +113,7 @@ fn judge_trees(cluster: &Cluster, verdict: &mut Verdict) {
 fn judge_writings(cluster: &Cluster, pages: &Pages, found: &Found, verdict: &mut Verdict) {
     let mut missing: Vec<(&Hash, &Vec<Deed>)> = Vec::new();
     let logged = changes::contents(&cluster.root().join(changes::FILE));
+    let rejected = rejected_contents(cluster);
     for (hash, deeds) in &pages.closed {
         if found.folders.contains_key(hash) {
             verdict.in_folders += 1;
@@ -123,7 +124,9 @@ fn judge_writings(cluster: &Cluster, pages: &Pages, found: &Found, verdict: &mut
             continue;
         };
         // No command lists a content that the log never had, so a copy in a history does not count.
-        let was_logged = logged.contains(&hex(hash)) || is_listed(cluster, hash);
+        let was_logged = logged.contains(&hex(hash))
+            || rejected.contains(&hex(hash))
+            || is_listed(cluster, hash);
         if was_logged && found.history.contains_key(hash) {
             verdict.in_history += 1;
         } else if was_logged && found.is_tight {
@@ -136,6 +139,16 @@ fn judge_writings(cluster: &Cluster, pages: &Pages, found: &Found, verdict: &mut
     for (number, (hash, deeds)) in missing.into_iter().enumerate().take(TOLD) {
         verdict.lost[number].push_str(&tell(cluster, pages, hash, deeds));
     }
+}
+
+/// The overwrites that were rejected. They go to the history without a change, and the daemon's log names them.
+fn rejected_contents(cluster: &Cluster) -> BTreeSet<String> {
+    let logs: Vec<_> = (0..cluster.count()).map(|node| cluster.daemon(node).log_text()).collect();
+    let lines = logs
+        .iter()
+        .flat_map(|log| log.lines())
+        .filter(|line| line.contains("event=overwrite_rejected"));
+    lines.filter_map(|line| Some(line.rsplit_once(" content=")?.1.to_owned())).collect()
 }
 
 /// Why a content that is nowhere must not be gone; none if programs destroyed it where it was.
