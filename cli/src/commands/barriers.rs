@@ -17,6 +17,7 @@ use crate::client::{Access, Session, SharedFlags};
 use crate::commands::hook_waits::{self, HookGoal};
 use crate::commands::mirror_waits::{self, MirrorGoal};
 use crate::commands::transfers::with_progress;
+use crate::commands::why;
 use crate::exit::{CliError, Exit};
 use crate::text::duration::seconds;
 use crate::text::output::{harmless, say, show};
@@ -208,7 +209,17 @@ pub(crate) fn sync(arguments: &SyncArguments, shared: &SharedFlags) -> Result<Ex
         let now = clock::now();
         // Without any time, the node could not even say who is late.
         let left = (started + timeout).saturating_duration_since(now).max(Duration::from_secs(1));
-        receivers.wait(session.target(), (Some(index), below), (now, left))
+        let index = receivers.wait(session.target(), (Some(index), below), (now, left))?;
+        if !below.is_root()
+            && let Some(file) = why::ignored_by(session.target(), below)
+        {
+            return Err(CliError::Cluster(format!(
+                "{} is not replicated, because a rule in {} ignores it. `pickbox why` shows the rule.",
+                shell_word(below.as_bytes()),
+                shell_word(file)
+            )));
+        }
+        Ok(index)
     })?;
     if shared.json {
         return show_index(index, true);

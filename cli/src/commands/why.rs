@@ -1,7 +1,9 @@
 //! `pickbox why`: explains why a path is as it is.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::client::Target;
 use pickbox_admin::why::text;
+use pickbox_store::name::RelPath;
 use pickbox_store::why::{Disk, FileOnDisk, Reason, WhyReport};
 
 use crate::client::ask::{Output, ask_ok, parse, path_argument};
@@ -19,6 +21,15 @@ pub(crate) struct WhyArguments {
     /// a path in the folder: absolute, or relative to the working directory or to the top of the folder
     #[argh(positional)]
     path: String,
+}
+
+/// The ignore file that keeps a path from being replicated. `None` also if the node does not tell this user.
+pub(super) fn ignored_by(target: &Target, path: &RelPath) -> Option<String> {
+    let answer = ask_ok(target, &format!("WHY +json {}", path_argument(path))).ok()?;
+    parse::<WhyReport>(&answer).ok()?.here.reasons.into_iter().find_map(|reason| match reason {
+        Reason::Ignored { file, .. } => Some(file),
+        _ => None,
+    })
 }
 
 pub(crate) fn why(arguments: &WhyArguments, shared: &SharedFlags) -> Result<Exit, CliError> {

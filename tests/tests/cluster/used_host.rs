@@ -165,6 +165,10 @@ fn sync_succeeds_only_when_every_member_has_the_change() {
         .args(["sync", "/srv/shraed/www"])
         .output();
     assert_eq!(output.unwrap().status.code(), Some(64));
+    cluster.write(0, ".pickboxignore", "*.log\n");
+    cluster.assert_prints(0, &["sync"], 0, &[]);
+    cluster.write(0, "app.log", "line");
+    cluster.assert_prints(0, &["sync", "app.log"], 1, &["is not replicated"]);
     cluster.terminate(2);
     cluster.write(0, "page", "2");
     cluster.assert_prints(0, &["sync"], 1, &["node3"]);
