@@ -33,7 +33,10 @@ impl Engine {
             floor.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default();
         let mark = self.meta("mark")?;
         self.lifecycle.cut = self.open_cut()?;
-        if mark.is_some_and(|mark| mark != b"clean" && mark != now.as_bytes()) {
+        if mark.as_deref() == Some(now.as_bytes()) {
+            // The last run was killed. What it placed is in the page cache, and only that run knew which files those are.
+            self.lifecycle.unsynced.insert_all();
+        } else if mark.is_some_and(|mark| mark != b"clean") {
             let time = wall_time(&self.disk.folder);
             let floor = self.lifecycle.checkpoint.floor.index;
             let former = self.lifecycle.cut.take();
