@@ -4,7 +4,7 @@
 SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim sim-hour model fuzz crash hammer bank \
-  linearize lone recorder planted bench bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-releases test-upgrade test-hosts \
+  linearize lone recorder planted bench bench-busy bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-releases test-upgrade test-hosts \
   test-manual test-wordpress test-names test-snapshot test-nginx test-package-managers bench-hooks bench-mirrors test-package test-rpm test-containers test-arm64 test-kernel pictures image dist deb rpm demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
@@ -202,6 +202,10 @@ bench: build ## run the benchmarks, some minutes; every bench target takes AGAIN
 
 bench-copies: build ## measure copying photos, larger files and a source tree; SCALE=10 ROUNDS=1 needs 30 GB
 	$(BENCH) copies
+
+bench-busy: build ## measure the bytes that busy files write, and an edit beside a copy (ONLY=database,log,edit,journal); needs root and 8 GB
+	scripts/setup sqlite3 mkfs.ext4 mkfs.xfs losetup
+	$(BENCH) busy
 
 bench-costly: build ## measure a growing log, a sparse image, many ignore files and renames
 	$(BENCH) costly

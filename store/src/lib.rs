@@ -46,7 +46,7 @@ pub use pickbox_fs as folder;
 pub use pickbox_fs::lease;
 pub use pickbox_types::{
     access_list, breaker, bytes, content_id, counters, data_loss, digest, directory_time, files,
-    git_index, hasher, history_rows, history_status, ignored, locks, name, node_status,
+    git_index, hasher, history_rows, history_status, ignored, interim, locks, name, node_status,
     observation, once, op, owner, past, pattern, reconcile, record, reftable, requests, restoring,
     rules, scrub, series, sessions, snapshots, status, thinning, time, transfers, why, xattr,
 };

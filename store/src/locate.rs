@@ -42,6 +42,9 @@ pub trait Catalog {
     /// Whether a file of the log has a content.
     fn is_current(&self, content: ContentId) -> Result<bool, IndexError>;
 
+    /// The path of an [interim](crate::interim) version that nothing else needs. `None` for any other content.
+    fn interim_path(&self, content: ContentId) -> Result<Option<RelPath>, IndexError>;
+
     /// The files among the first few of these rows. Those rows are taken off the range.
     fn next_files(&self, rows: &mut Range<u64>) -> Result<Vec<LocalFile>, IndexError>;
 
@@ -80,6 +83,10 @@ impl Catalog for Reader {
 
     fn is_current(&self, content: ContentId) -> Result<bool, IndexError> {
         Ok(!self.holders_of_content(content, 1)?.is_empty())
+    }
+
+    fn interim_path(&self, content: ContentId) -> Result<Option<RelPath>, IndexError> {
+        self.claims()?.interim_path(content)
     }
 
     fn next_files(&self, rows: &mut Range<u64>) -> Result<Vec<LocalFile>, IndexError> {

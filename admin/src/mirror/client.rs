@@ -119,6 +119,17 @@ impl<S: Read + Write> Client<S> {
         Ok(all)
     }
 
+    /// Whether `pickbox forget` has removed the content of a file in a tree.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn is_forgotten(&mut self, path: &RelPath, index: Index) -> Result<bool, Error> {
+        match self.ask(&FeedRequest::IsForgotten { path: path.clone(), index })? {
+            Response::IsForgotten(is_forgotten) => Ok(is_forgotten),
+            _ => Err(Error::Unexpected),
+        }
+    }
+
     /// Begins a preview. Returns the tree that can be listed, and how the node treats owners.
     ///
     /// # Errors

@@ -68,6 +68,13 @@ pub enum FeedRequest {
     Strict(Vec<RelPath>),
     /// Begins a preview, in which only [`FeedRequest::List`] may follow, and only for the tree of the answer.
     Preview,
+    /// Asks whether `pickbox forget` has removed the content of a file.
+    IsForgotten {
+        /// The file.
+        path: RelPath,
+        /// The tree.
+        index: Index,
+    },
 }
 
 /// What a node answers.
@@ -107,6 +114,8 @@ pub enum Response {
         /// How the node treats owners.
         owners: ClusterOwners,
     },
+    /// To [`FeedRequest::IsForgotten`].
+    IsForgotten(bool),
 }
 
 /// The values of the setting `owners`.
@@ -293,6 +302,7 @@ impl FeedRequest {
             | Self::Top(_)
             | Self::Strict(_)
             | Self::Preview
+            | Self::IsForgotten { .. }
             | Self::Confirm => true,
         }
     }

@@ -24,6 +24,7 @@ use crate::relocate::Relocations;
 use crate::replaced::ReplacedFiles;
 use crate::room::{Room, bytes_of};
 use crate::sequence::{Arriving, sequence, target};
+use crate::spares::{SPARES, Spares};
 use crate::stage::{ReadyEntries, Stager};
 use crate::survey::Surveyor;
 use crate::tree::{ListedPart, Suspects, WantedTree, merge, upwards, within};
@@ -82,6 +83,7 @@ pub struct KeptDirectory {
     rights: HostRights,
     databases: WaitingDatabases,
     replaced: ReplacedFiles,
+    spares: Spares,
     aside_sizes: BTreeMap<Name, u64>,
     is_recovering: bool,
     /// The room with which the wanted tree did not fit.
@@ -105,6 +107,11 @@ impl KeptDirectory {
         suspects.mark(RelPath::root(), Depth::All);
         let mut ledger = WrittenFiles::load(state.root())?;
         forget_staged_trees(&mut ledger, folder.identity());
+        let inside = folder.root().open_dir(&Name::made(INSIDE.to_owned())).ok();
+        for top in inside.iter().filter(|_| is_apart(&folder, &state)).chain([state.root()]) {
+            // Usually there are none.
+            let _ = rights.user().remove_tree(top, &Name::made(SPARES.to_owned()));
+        }
         Ok(Self {
             ledger,
             is_apart: is_apart(&folder, &state),
@@ -124,6 +131,7 @@ impl KeptDirectory {
             rights,
             databases: WaitingDatabases::new(),
             replaced: ReplacedFiles::default(),
+            spares: Spares::default(),
             aside_sizes: BTreeMap::new(),
             shortage: None,
             placing: Arc::default(),
@@ -164,6 +172,17 @@ impl KeptDirectory {
     #[must_use]
     pub fn replaced(&self) -> &ReplacedFiles {
         &self.replaced
+    }
+
+    /// Keeps replaced files of at least this size as spares. The caller removes them in time, by [`Self::spares`].
+    #[must_use]
+    pub fn with_spares(self, bytes_min: u64) -> Self {
+        Self { spares: Spares::from_size(bytes_min), ..self }
+    }
+
+    /// The replaced files that later versions will be made from.
+    pub fn spares(&mut self) -> &mut Spares {
+        &mut self.spares
     }
 
     /// The newest tree of which something may be in the directory.
@@ -314,6 +333,7 @@ impl KeptDirectory {
         (self.suspects, self.course, self.shortage) =
             (Suspects::default(), Course::default(), None);
         self.databases.clear();
+        self.spares.complete(self.ledger.position());
         if self.is_apart
             && self.wanted.contains_key(&RelPath::root().join(&Name::made(INSIDE.to_owned())))
         {
@@ -385,7 +405,7 @@ impl KeptDirectory {
                 return Err(too_large(room));
             }
         }
-        let Self { folder, wanted, ledger, ready, rights, arriving, .. } = self;
+        let Self { folder, wanted, ledger, ready, rights, arriving, spares, .. } = self;
         let single = work
             .sequence
             .iter()
@@ -397,7 +417,7 @@ impl KeptDirectory {
         let paths: Vec<&RelPath> = single.iter().copied().chain(built).collect();
         let staging = &area.staging;
         let mut stager =
-            Stager { folder, staging, ready, rights, supplier, arriving, lacking: None };
+            Stager { folder, staging, ready, rights, supplier, arriving, spares, lacking: None };
         let extent = match stager.prepare(&paths, (wanted, ledger), work.relocations) {
             Ok(()) => stager.lacking.clone().map_or(Staged::All, Staged::Lacking),
             Err(CopyFailure::Full(text)) => stager.sync().map(|()| Staged::Tight(text))?,
@@ -437,6 +457,9 @@ impl KeptDirectory {
         supplier: &mut dyn Supplier,
     ) -> Result<Round, CopyFailure> {
         if matches!(prepared, Ok(Staged::Tight(_))) {
+            if self.spares.clear() {
+                return Ok(Round::Again);
+            }
             let room = self.room(area)?;
             if !room.fits() {
                 // The old tree stays whole, and the disk does not stay full.
@@ -463,6 +486,7 @@ impl KeptDirectory {
             rights,
             databases,
             replaced,
+            spares: &mut self.spares,
             wholes,
             linked,
         };

@@ -37,7 +37,7 @@ impl WantedFile<'_> {
 
 /// The contents of the wanted tree.
 pub trait Supplier {
-    /// Writes a file, and returns whether the result has the wanted content. `to` may have a beginning of it, and `former`
+    /// Writes a file, and returns whether the result has the wanted content. `to` may have a beginning or a former version of it, and `former`
     /// may have parts of it.
     ///
     /// # Errors
@@ -109,11 +109,13 @@ impl<F: Feed> Supplier for F {
     }
 }
 
-/// A file that is written from its beginning to its end.
+/// A file that is written from its beginning to its end. Pages that it has already are not written again.
 #[derive(Debug)]
 pub struct GrowingFile<'a> {
     file: &'a File,
     offset: u64,
+    /// Its length before.
+    former_size: u64,
     hasher: Hasher,
 }
 
@@ -124,16 +126,20 @@ impl<'a> GrowingFile<'a> {
     /// If the disk fails.
     pub fn after(file: &'a File, size: u64) -> io::Result<Self> {
         let mut hasher = Hasher::default();
-        file.resize(size)?;
+        let former_size = file.stat()?.size;
         read_pieces(file, size, |piece| {
             hasher.update(piece);
             Ok(())
         })?;
-        Ok(Self { file, offset: size, hasher })
+        Ok(Self { file, offset: size, former_size, hasher })
     }
 
     pub(crate) fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_sparse_at(bytes, self.offset)?;
+        if self.offset < self.former_size {
+            self.file.patch_at(bytes, self.offset)?;
+        } else {
+            self.file.write_sparse_at(bytes, self.offset)?;
+        }
         self.hasher.update(bytes);
         self.offset += u64::try_from(bytes.len()).unwrap_or(0);
         Ok(())
@@ -165,7 +171,7 @@ impl Write for GrowingFile<'_> {
 pub fn copy(from: &File, to: &File, WantedFile { size, content, .. }: WantedFile<'_>) -> bool {
     let copy = || {
         let mut growing = GrowingFile::after(to, 0)?;
-        if is_large(size) && to.clone_from(from) {
+        if is_large(size) && growing.former_size == 0 && to.clone_from(from) {
             return GrowingFile::after(to, size)?.is(content);
         }
         read_pieces(from, size, |piece| growing.push(piece))?;

@@ -23,6 +23,7 @@ mod reuse;
 mod room;
 mod sequence;
 mod similar;
+mod spares;
 mod stage;
 mod survey;
 #[cfg(test)]
@@ -37,6 +38,7 @@ pub use failure::CopyFailure;
 pub use fetch::{Feed, GrowingFile, Supplier, WantedFile, copy};
 pub use ledger::TreePosition;
 pub use replaced::ReplacedFiles;
+pub use spares::Spares;
 pub use tree::{ListedPart, Suspects, WantedEntry, WantedTree};
 pub use work_area::{HostUser, INSIDE};
 pub use writer::{Shortfalls, TreeWriter, WriteError};

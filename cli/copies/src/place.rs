@@ -20,6 +20,7 @@ use crate::relocate::Relocations;
 use crate::replaced::ReplacedFiles;
 use crate::room::bytes_of;
 use crate::sequence::Arriving;
+use crate::spares::Spares;
 use crate::stage::{ReadyEntries, ReadyEntry};
 use crate::tree::{WantedEntry, WantedTree};
 use crate::work_area::{OWNER_WRITES, WorkArea, names};
@@ -39,6 +40,7 @@ pub(crate) struct Placer<'a> {
     pub(crate) rights: &'a mut HostRights,
     pub(crate) databases: &'a mut WaitingDatabases,
     pub(crate) replaced: &'a ReplacedFiles,
+    pub(crate) spares: &'a mut Spares,
     pub(crate) wholes: Wholes<'a>,
     /// The new entries that had a second name when they were placed.
     pub(crate) linked: Vec<(RelPath, Stat)>,
@@ -324,13 +326,23 @@ impl<'a> Placer<'a> {
         self.ready.by_path.remove(path);
         let adjusted = self.rights.adjust((dir, name), &written.stat()?, entry);
         if is_from_cluster {
-            staging.unlink(staged)?;
+            // It has the new version, which is nearer still to the next one.
+            if !self.keep_as_spare((path, &staging.stat(staged)?), (&staging, staged)) {
+                staging.unlink(staged)?;
+            }
         } else {
             written.keep_former(&staging, staged)?;
             self.area.move_aside(&staging, staged, path)?;
         }
         self.ledger.settle(path, entry, adjusted?, self.rights);
         Ok(())
+    }
+
+    /// Takes a file as a spare if the wanted tree has a file at its path, and returns whether it did.
+    fn keep_as_spare(&mut self, (path, stat): (&RelPath, &Stat), at: (&Dir, &Name)) -> bool {
+        stat.kind == Kind::File
+            && self.wanted.get(path).is_some_and(|it| matches!(it.body, Body::File { .. }))
+            && self.spares.keep((path, stat), at, || self.area.spares()).is_some()
     }
 
     fn adjust(&mut self, path: &RelPath) -> PlaceResult {
@@ -372,6 +384,9 @@ impl<'a> Placer<'a> {
                 && present.nlink == 1
             {
                 self.replaced.keep(content, dir, name);
+            }
+            if self.keep_as_spare((path, &present), (dir, name)) {
+                return Ok(());
             }
             // RACE: a local write after the last look is lost instead of moved aside.
             return dir.unlink(name);

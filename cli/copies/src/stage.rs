@@ -16,6 +16,7 @@ use crate::ledger::WrittenFiles;
 use crate::relocate::Relocations;
 use crate::reuse::{LocalFiles, LocalSource, parts_of, staged_name};
 use crate::similar::{SimilarFiles, is_large};
+use crate::spares::Spares;
 use crate::survey::{hash, is_untouched};
 use crate::tree::{WantedEntry, WantedTree};
 use crate::work_area::{OWNER_WRITES, names};
@@ -54,6 +55,7 @@ pub(crate) struct Stager<'a> {
     pub(crate) ready: &'a mut ReadyEntries,
     pub(crate) rights: &'a mut HostRights,
     pub(crate) supplier: &'a mut dyn Supplier,
+    pub(crate) spares: &'a mut Spares,
     /// The paths that the cluster has changed since the last complete tree. All others are repairs.
     pub(crate) arriving: &'a BTreeSet<RelPath>,
     /// The first file whose content no node has. After it, only repairs are prepared.
@@ -293,7 +295,8 @@ impl Stager<'_> {
             (name, file, is_whole)
         } else {
             let name = self.new_name(Some(content));
-            let file = self.staging.create_new(&name)?;
+            let spare = self.spares.take((self.folder, path), (self.staging, &name));
+            let file = spare.map_or_else(|| self.staging.create_new(&name), Ok)?;
             (name, file, false)
         };
         match if is_whole { Ok(true) } else { write(self.supplier, &file) } {

@@ -9,6 +9,8 @@ use pickbox_store::name::{Name, RelPath};
 use pickbox_store::owner::Ids;
 use rustix::io::Errno;
 
+use crate::spares::SPARES;
+
 /// Where these directories are if the state directory is on another mount.
 pub const INSIDE: &str = ".pickbox-mirror";
 const STAGING: &str = "staging";
@@ -115,6 +117,11 @@ impl WorkArea {
 
     fn shelf_directory(&self) -> Result<Dir, FolderError> {
         self.user.private(&self.top, &Name::made(self.shelf.name().to_owned()))
+    }
+
+    /// The directory of the spares.
+    pub(crate) fn spares(&self) -> Option<Dir> {
+        self.user.private(&self.top, &Name::made(SPARES.to_owned())).ok()
     }
 
     pub(crate) fn empty_staging(&self) -> Result<(), FolderError> {

@@ -153,7 +153,7 @@ pub(super) fn set_rights(
     let wanted = lists.access.as_ref().map(|list| PosixAcl::of_file(mode, list));
     let is_held = match &wanted {
         Some(wanted) if now.as_ref() == Some(wanted) => true,
-        Some(wanted) => is_set(thing.set_attribute(ACCESS, &wanted.write()))?,
+        Some(wanted) => is_set(thing, thing.set_attribute(ACCESS, &wanted.write()))?,
         None => false,
     };
     // Without the list, users with fewer rights than everybody would count as everybody.
@@ -164,7 +164,7 @@ pub(super) fn set_rights(
     if !is_held && now.is_some() {
         // Without the list, the mask would become the rights of the owning group.
         thing.set_mode_pinned(with_group(mode, 0))?;
-        if !is_set(thing.remove_attribute(ACCESS))? {
+        if !is_set(thing, thing.remove_attribute(ACCESS))? {
             return Ok(());
         }
     }
@@ -193,19 +193,21 @@ fn set_default(thing: &FileHandle, wanted: Option<&AccessList<u32>>) -> Result<(
         return Ok(());
     }
     let is_held = match &wanted {
-        Some(wanted) => is_set(thing.set_attribute(DEFAULT, &wanted.write()))?,
+        Some(wanted) => is_set(thing, thing.set_attribute(DEFAULT, &wanted.write()))?,
         None => false,
     };
     if !is_held && now.is_some() {
-        is_set(thing.remove_attribute(DEFAULT))?;
+        is_set(thing, thing.remove_attribute(DEFAULT))?;
     }
     Ok(())
 }
 
 /// Whether the change was made. It is no error if this disk cannot store it.
-fn is_set(done: Result<(), Errno>) -> Result<bool, Errno> {
+fn is_set(thing: &FileHandle, done: Result<(), Errno>) -> Result<bool, Errno> {
     match done {
         Ok(()) => Ok(true),
+        // Either the disk refuses lists, or the file is another user's. Only then its mode is refused too.
+        Err(Errno::PERM) => thing.set_mode_pinned(thing.stat()?.mode).map(|()| false),
         Err(Errno::NOSPC | Errno::DQUOT | Errno::TOOBIG) => Ok(false),
         Err(errno) if is_unsupported(errno) => Ok(false),
         Err(errno) => Err(errno),

@@ -288,6 +288,14 @@ impl FileHandle {
         matches!(self, Self::Kernel(handle) if handle.is_open_elsewhere())
     }
 
+    /// Simulated programs keep files open only to write them.
+    pub(super) fn is_open_only_here(&self) -> bool {
+        match self {
+            Self::Kernel(handle) => handle.is_open_only_here(),
+            Self::Simulated(handle) => handle.lease() == Lease::Idle,
+        }
+    }
+
     pub(super) fn writers(&self) -> Option<Lease> {
         either!(self, handle => handle.writers())
     }

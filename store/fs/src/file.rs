@@ -89,7 +89,7 @@ impl File {
     }
 
     /// Fills the buffer until it is full or the file ends.
-    fn read_some_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    pub(super) fn read_some_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let (mut at, mut read) = (offset, 0);
         while let Some(rest) = buffer.get_mut(read..).filter(|rest| !rest.is_empty()) {
             match self.read_at(rest, at)? {
@@ -224,7 +224,7 @@ const LONG_READ_BYTES: usize = 256 * 1024;
 /// waits until their new bytes are on the disk.
 const SPARSE_BYTES_MIN: u64 = 8 * 1024 * 1024;
 /// The unit in which file systems allocate space.
-const PAGE_BYTES: usize = 4096;
+pub(super) const PAGE_BYTES: usize = 4096;
 
 /// The kind of a run of bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

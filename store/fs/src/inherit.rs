@@ -62,6 +62,11 @@ fn is_inherited(attribute: &[u8], lists: OldLists, replaced: &Xattrs) -> bool {
         || (ACLS.contains(&attribute) && lists == OldLists::Inherit)
 }
 
+/// Whether a new file may have this attribute without anybody setting it.
+pub(super) fn is_made_by_kernel(attribute: &[u8]) -> bool {
+    attribute == LABEL || MADE_BY_KERNEL.contains(&attribute)
+}
+
 /// Whether an attribute is neither replicated nor inherited, so that a version from another node lacks it.
 fn is_dropped(attribute: &[u8]) -> bool {
     !attribute.is_empty()

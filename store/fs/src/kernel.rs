@@ -484,7 +484,11 @@ impl FileHandle {
     }
 
     pub(super) fn is_open_elsewhere(&self) -> bool {
-        lease::is_open_elsewhere(&self.0)
+        lease::is_open_elsewhere(&self.0) == Some(true)
+    }
+
+    pub(super) fn is_open_only_here(&self) -> bool {
+        lease::is_open_elsewhere(&self.0) == Some(false)
     }
 
     pub(super) fn writers(&self) -> Option<Lease> {

@@ -96,17 +96,18 @@ pub(crate) fn lock_in_the_way(
     is_met.then(|| lock.l_pid.try_into().unwrap_or(0))
 }
 
-/// Whether any other descriptor has the file open, also just for reading. False if leases are not
-/// available. Like [`open_for_writing`], it holds a lease for a moment.
-pub(crate) fn is_open_elsewhere(file: impl AsFd) -> bool {
+/// Whether any other descriptor or mapping has the file open, also just for reading. `None` if leases
+/// are not available. Like [`open_for_writing`], it holds a lease for a moment.
+pub(crate) fn is_open_elsewhere(file: impl AsFd) -> Option<bool> {
     let fd = file.as_fd().as_raw_fd();
     // SAFETY: F_SETLEASE takes an int by value and touches no memory of ours.
     if unsafe { libc::fcntl(fd, libc::F_SETLEASE, libc::F_WRLCK) } != 0 {
-        return std::io::Error::last_os_error().raw_os_error() == Some(libc::EAGAIN);
+        let errno = std::io::Error::last_os_error().raw_os_error();
+        return (errno == Some(libc::EAGAIN)).then_some(true);
     }
     // SAFETY: as above.
     unsafe { libc::fcntl(fd, libc::F_SETLEASE, libc::F_UNLCK) };
-    false
+    Some(false)
 }
 
 /// Ignores `SIGIO`, which the kernel sends when a lease is broken and which ends a process by

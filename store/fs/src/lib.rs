@@ -42,6 +42,7 @@ pub mod lease;
 mod list;
 mod mark;
 mod name_service;
+mod patch;
 pub mod processes;
 mod properties;
 mod read;

@@ -5,7 +5,8 @@
 //! Small contents are also in `packs`, because a program may overwrite the file.
 //!
 //! Contents that a snapshot pins stay. The rest is bounded (`room`), and shrinks before anything else is refused for
-//! lack of bytes or inodes (`trimming` for objects, `recycling` for packs).
+//! lack of bytes or inodes (`trimming` for objects, `recycling` for packs). Most versions of a busy file stay only until
+//! their file is needed for a later one (`spares`).
 //!
 //! Trimming runs on another thread, and sees only the committed index. So an object is *recent*, and is left alone,
 //! until the engine has committed the entry that displaced it (`HistoryStore::settle`).
@@ -15,9 +16,10 @@ mod pack_format;
 mod packs;
 mod recycling;
 mod room;
+mod spares;
 mod trimming;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -71,6 +73,8 @@ struct Usage {
     needs_recount: bool,
     /// The recent objects, with what each added to `held`.
     recent: HashMap<ContentId, HistorySize>,
+    /// The newest large objects, with their sizes.
+    candidates: VecDeque<(ContentId, u64)>,
     /// While objects are chosen for removal: those that are too new for the index by which they are chosen.
     spared: Option<HashSet<ContentId>>,
     /// Whether the committed index has all entries that the former run applied.
@@ -159,6 +163,7 @@ impl HistoryStore {
             pinned: HistorySize::default(),
             needs_recount: false,
             recent: HashMap::new(),
+            candidates: VecDeque::new(),
             spared: None,
             is_caught_up: false,
             limit: Allowance::ALL,
@@ -360,6 +365,7 @@ impl HistoryStore {
         let mut usage = self.usage();
         let recent = usage.recent.entry(content).or_default();
         *recent = recent.plus(added);
+        usage.note_candidate(content, stat.size);
         if let Some(spared) = &mut usage.spared {
             spared.insert(content);
         }
@@ -593,6 +599,15 @@ impl HistoryStore {
 
     /// Removes an object, if it is there. The caller holds `moves`.
     fn unlink_object(&self, content: ContentId) -> Result<Evicted, FolderError> {
+        self.remove_object(content, |dir, object| dir.unlink(object).map(|()| true))
+    }
+
+    /// The same by `remove`, which returns whether it did.
+    fn remove_object(
+        &self,
+        content: ContentId,
+        remove: impl FnOnce(&Dir, &Name) -> Result<bool, FolderError>,
+    ) -> Result<Evicted, FolderError> {
         let Some((group, object)) = names(content) else { return Ok(Evicted::default()) };
         let dir = match self.dir.open_dir(&group) {
             Err(FolderError::Absent(_)) => return Ok(Evicted::default()),
@@ -602,8 +617,11 @@ impl HistoryStore {
             Err(FolderError::Absent(_)) => return Ok(Evicted::default()),
             other => bytes_on_disk(&dir, &object, &other?),
         };
-        dir.unlink(&object)?;
+        if !remove(&dir, &object)? {
+            return Ok(Evicted::default());
+        }
         let mut usage = self.usage();
+        usage.candidates.retain(|(it, _)| *it != content);
         usage.held = usage.held.minus(HistorySize::one(bytes));
         usage.recent.remove(&content);
         (usage.changes, usage.removals) = (usage.changes + 1, usage.removals + 1);

@@ -7,7 +7,7 @@ use super::PULLS_ACTIVE_MAX;
 use super::chunks::Chunk;
 use super::live_file::slice_of;
 use super::machine::PullKey;
-use crate::folder::{Dir, FolderError, Stat};
+use crate::folder::{Dir, File, FolderError, Stat};
 use crate::name::Name;
 
 /// How their names in staging begin.
@@ -22,6 +22,22 @@ pub(super) const SUCCESSOR_WAIT: Duration = Duration::from_secs(10);
 const SIZE_FACTOR_MAX: u64 = 4;
 /// The chunks that it looks for. Bytes come from the front, and any of them may have changed.
 const PROBES: [usize; 6] = [0, 1, 3, 7, 23, 63];
+
+/// Whether a file of one size is worth a look for a content of the other.
+pub(super) fn is_near(one: u64, other: u64) -> bool {
+    one.max(other) / SIZE_FACTOR_MAX <= one.min(other)
+}
+
+/// Whether a file has some of the first chunks of a content, in their places.
+pub(super) fn has_some(file: &File, chunks: &[Chunk], buffer: &mut [u8]) -> bool {
+    PROBES.iter().filter_map(|at| chunks.get(*at)).any(|chunk| {
+        let bytes = slice_of(buffer, chunk.len.into());
+        // Zeros are wherever nothing has arrived.
+        file.read_exact_at(bytes, chunk.offset).is_ok()
+            && chunk.matches(bytes)
+            && bytes.iter().any(|byte| *byte != 0)
+    })
+}
 
 /// Renames a partial file to a remnant, or removes it if it is small.
 pub(super) fn set_aside(dir: &Dir, partial: &Name) -> Result<Option<(Name, u64)>, FolderError> {
@@ -93,19 +109,10 @@ impl Remnants {
         chunks: &[Chunk],
         buffer: &mut [u8],
     ) -> Option<Name> {
-        let mut has_some = |name: &Name| {
-            let Ok(file) = dir.open_ours(name) else { return false };
-            PROBES.iter().filter_map(|at| chunks.get(*at)).any(|chunk| {
-                let bytes = slice_of(buffer, chunk.len.into());
-                // Zeros are wherever nothing has arrived.
-                file.read_exact_at(bytes, chunk.offset).is_ok()
-                    && chunk.matches(bytes)
-                    && bytes.iter().any(|byte| *byte != 0)
-            })
-        };
-        let is_near = |other: u64| other.max(size) / SIZE_FACTOR_MAX <= other.min(size);
-        let at =
-            self.0.iter().rposition(|remnant| is_near(remnant.size) && has_some(&remnant.name))?;
+        let at = self.0.iter().rposition(|remnant| {
+            is_near(remnant.size, size)
+                && dir.open_ours(&remnant.name).is_ok_and(|file| has_some(&file, chunks, buffer))
+        })?;
         Some(self.0.remove(at).name)
     }
 

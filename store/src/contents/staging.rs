@@ -158,6 +158,8 @@ pub(crate) struct Partial {
     file: File,
     size: u64,
     reservation: Reservation,
+    /// Whether the file had bytes before, most of which are right.
+    is_patched: bool,
     written: u64,
     flushed: u64,
     hasher: Hasher,
@@ -194,6 +196,7 @@ impl Partial {
             file,
             size,
             reservation,
+            is_patched: false,
             written: 0,
             flushed: 0,
             hasher: Hasher::default(),
@@ -256,6 +259,7 @@ impl Partial {
             file,
             size,
             reservation,
+            is_patched: false,
             written: 0,
             flushed: 0,
             hasher: Hasher::default(),
@@ -271,7 +275,8 @@ impl Partial {
     ) -> Result<Self, PullFailure> {
         let Self { size, reservation, .. } = *self;
         self.remove(dir);
-        let partial = Self { reservation, ..Self::take(dir, key, remnant, size)? };
+        let partial =
+            Self { reservation, is_patched: true, ..Self::take(dir, key, remnant, size)? };
         let sized =
             partial.file.resize(size).map_err(errno_failure).and_then(|()| partial.reserve());
         sized.inspect_err(|_| partial.remove(dir))?;
@@ -286,6 +291,11 @@ impl Partial {
     /// The size of the whole content.
     pub(crate) fn size(&self) -> u64 {
         self.size
+    }
+
+    /// Whether it had other bytes before. Then a power cut could leave a mixture that looks like an edit.
+    pub(crate) fn is_patched(&self) -> bool {
+        self.is_patched
     }
 
     /// Makes it share the blocks of `source`, if the file system can.
@@ -315,6 +325,8 @@ impl Partial {
         let written = if self.size <= INLINE_BYTES_MAX {
             // Its size is not set ahead, so a hole at its end would be missing.
             self.file.write_all_at(bytes, offset)
+        } else if self.is_patched {
+            self.file.patch_at(bytes, offset)
         } else {
             self.file.write_sparse_at(bytes, offset)
         };
@@ -327,7 +339,8 @@ impl Partial {
         super::costs::hashed(bytes);
         self.hasher.update(bytes);
         self.written += u64::try_from(bytes.len()).unwrap_or_default();
-        if self.written - self.flushed >= page_cache::STEP_BYTES {
+        // The next version of a patched file reads all of it again.
+        if !self.is_patched && self.written - self.flushed >= page_cache::STEP_BYTES {
             page_cache::drop_behind(&self.file, self.flushed..self.written);
             self.write_behind();
         }

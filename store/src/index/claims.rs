@@ -13,7 +13,8 @@ use super::state::State;
 use super::tables::{self, LIVE, STATE};
 use super::{Reader, STATE_ROW};
 use crate::content_id::ContentId;
-use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
+use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow, Reason};
+use crate::interim;
 use crate::name::RelPath;
 use crate::past::PinnedContent;
 use crate::record::Body;
@@ -153,6 +154,31 @@ impl Claims {
             }
             _ => Ok(false),
         }
+    }
+
+    /// The path of an [interim](crate::interim) version that nothing else needs. `None` for any other content.
+    pub(crate) fn interim_path(&self, content: ContentId) -> Result<Option<RelPath>, IndexError> {
+        let Some(tables) = &self.0 else { return Ok(None) };
+        let [key] = tables.newest_keys(&HistoryFilter::Content(content), 2)?[..] else {
+            return Ok(None);
+        };
+        let Some(HistoryRow { path, body: Body::File { size, .. }, .. }) =
+            tables::history_row(&tables.history, key)?
+        else {
+            return Ok(None);
+        };
+        let keys = tables.newest_keys(&HistoryFilter::Path(&path), 2 * interim::TIMES_MAX)?;
+        let mut replaced_ms = Vec::new();
+        for key in keys.into_iter().skip_while(|it| *it != key).take(interim::TIMES_MAX) {
+            match tables::history_row(&tables.history, key)? {
+                Some(row) if row.reason == Reason::Replaced => replaced_ms.push(row.wall_ms),
+                _ => break,
+            }
+        }
+        let is_free = interim::is_interim(size, &replaced_ms)
+            && !self.is_current(&content.0)?
+            && !self.is_pinned(content)?;
+        Ok(is_free.then_some(path))
     }
 
     /// Whether a path has several old versions in the list.

@@ -47,6 +47,7 @@ pub mod history_rows;
 pub mod history_status;
 pub mod hook_status;
 pub mod ignored;
+pub mod interim;
 pub mod json_path;
 pub mod level;
 pub mod locks;

@@ -67,7 +67,7 @@ pub fn copies(
 }
 
 /// Copies the tree `source` in `root`.
-fn tree(what: &str, root: &Path, rounds: usize, target: &'static str) -> [Row; 3] {
+pub(super) fn tree(what: &str, root: &Path, rounds: usize, target: &'static str) -> [Row; 3] {
     let source = root.join("source");
     let files = files_below(&source);
     let (mut floors, mut times, mut cpu, mut peak) = (Vec::new(), Vec::new(), 0.0, String::new());
@@ -120,7 +120,7 @@ fn three_copies(program: &[&str], root: &Path, name: &str) -> Duration {
     begun.elapsed()
 }
 
-fn copy_at_once(program: &[&str], source: &Path, copies: &[PathBuf]) {
+pub(super) fn copy_at_once(program: &[&str], source: &Path, copies: &[PathBuf]) {
     std::thread::scope(|scope| {
         for copy in copies {
             let mut command = Command::new(program[0]);
@@ -131,7 +131,7 @@ fn copy_at_once(program: &[&str], source: &Path, copies: &[PathBuf]) {
 }
 
 /// The regular files of a tree, relative to it.
-fn files_below(top: &Path) -> Vec<PathBuf> {
+pub(super) fn files_below(top: &Path) -> Vec<PathBuf> {
     let (mut files, mut directories) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(top.join(&directory)).expect("a directory").flatten() {
@@ -148,7 +148,7 @@ fn files_below(top: &Path) -> Vec<PathBuf> {
 }
 
 /// Empties the files of a tree. They are not deleted, since ext4 would then make new files slowly for minutes.
-fn release_space(top: &Path) {
+pub(super) fn release_space(top: &Path) {
     for file in files_below(top) {
         // A read-only file keeps its bytes.
         let _ = File::create(top.join(file));

@@ -24,6 +24,11 @@ const MIB: usize = 1 << 20;
 /// to a follower that writes and syncs it too and answers with one byte; then written beside and
 /// renamed into place in three directories. Nothing is watched or found.
 pub(super) fn latency(root: &Path, count: usize) -> Sample {
+    Sample::new(edits(root, 0..count))
+}
+
+/// The times of such edits with these numbers.
+pub(super) fn edits(root: &Path, numbers: impl Iterator<Item = usize>) -> Vec<Duration> {
     let root = root.join("floor-latency");
     let folders: Vec<PathBuf> = (1..=3).map(|node| root.join(format!("n{node}"))).collect();
     make_all(&folders);
@@ -35,11 +40,11 @@ pub(super) fn latency(root: &Path, count: usize) -> Sample {
         scope.spawn(move || follow(&listener, &follower_log));
         let mut peer = TcpStream::connect(address).expect("the follower");
         peer.set_nodelay(true).expect("a socket");
-        let edits = (0..count).map(|number| {
+        let edits = numbers.map(|number| {
             std::thread::sleep(PACE);
             edit(number, &leader_log, &mut peer, &folders)
         });
-        Sample::new(edits.collect())
+        edits.collect()
     })
 }
 

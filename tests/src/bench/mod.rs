@@ -20,6 +20,7 @@
 
 mod against;
 mod beside_lsyncd;
+mod busy;
 mod catch_up;
 mod copies;
 mod costly;
@@ -45,6 +46,7 @@ use std::path::Path;
 
 use crate::cluster::{Cluster, Place, env_number};
 pub use against::comparison;
+pub use busy::busy;
 pub use catch_up::catch_up;
 pub use copies::copies;
 pub use costly::costly;

@@ -12,8 +12,8 @@ use std::process::{Command, Stdio};
 use std::{env, fs, io};
 
 use pickbox_tests::bench::{
-    Parts, Plan, Row, ScanPlan, catch_up, comparison, copies, costly, growth, hooks, many_nodes,
-    mirrors, past, run, scan, table, transfers,
+    Parts, Plan, Row, ScanPlan, busy, catch_up, comparison, copies, costly, growth, hooks,
+    many_nodes, mirrors, past, run, scan, table, transfers,
 };
 use pickbox_tests::cluster::env_number;
 
@@ -44,10 +44,14 @@ fn measure(directory: &Path) -> Vec<Row> {
                 rows.extend(hooks(directory, plan.edit_count.min(60)));
                 rows.extend(copies(directory, 1, 3, say));
                 rows.extend(costly(directory, say));
+                rows.extend(busy(directory, "", 3, say));
             }
             rows
         }
         Some("copies") => copies(directory, env_number("SCALE", 1), env_number("ROUNDS", 3), say),
+        Some("busy") => {
+            busy(directory, &env::var("ONLY").unwrap_or_default(), env_number("ROUNDS", 3), say)
+        }
         Some("costly") => costly(directory, say),
         Some("hooks") => hooks(directory, env_number("OPS", 60)),
         Some("scan") => scan(directory, ScanPlan::from_environment(), say),
@@ -67,7 +71,7 @@ fn measure(directory: &Path) -> Vec<Row> {
         Some("transfers") => transfers(directory, env_number("BIG_MIB", 1024), say),
         Some(other) => {
             eprintln!(
-                "bench: '{other}' is not known: pass nothing, scan, catch-up, copies, costly, growth, hooks, mirrors, nodes, past or transfers"
+                "bench: '{other}' is not known: pass nothing, scan, busy, catch-up, copies, costly, growth, hooks, mirrors, nodes, past or transfers"
             );
             std::process::exit(2);
         }

@@ -1,6 +1,7 @@
 //! Small file systems that run out of room. Mounting them needs root.
 
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -113,6 +114,33 @@ impl SmallDisk {
         let done =
             if ballast.is_dir() { fs::remove_dir_all(ballast) } else { fs::remove_file(ballast) };
         done.expect("what was taken");
+    }
+
+    /// The number of its loop device, as `MAJOR:MINOR`.
+    fn device(&self) -> String {
+        let device = fs::metadata(&self.at).expect("a mount").dev();
+        format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device))
+    }
+
+    /// Syncs it, and returns the bytes that its device has written so far.
+    ///
+    /// # Panics
+    /// If it has no device.
+    #[must_use]
+    pub fn written_bytes(&self) -> u64 {
+        rustix::fs::syncfs(File::open(&self.at).expect("a mount")).expect("a disk");
+        let counts = fs::read_to_string(format!("/sys/dev/block/{}/stat", self.device()));
+        let sectors = counts.expect("a device").split_whitespace().nth(6).map(str::parse::<u64>);
+        sectors.expect("a count").expect("a number") * 512
+    }
+
+    /// Has its device bypass the page cache of the image, as a disk would.
+    #[must_use]
+    pub fn direct(self) -> Self {
+        let link = fs::read_link(format!("/sys/dev/block/{}", self.device())).unwrap_or_default();
+        let device = Path::new("/dev").join(link.file_name().unwrap_or_default());
+        run("losetup", &["--direct-io=on", &device.to_string_lossy()]);
+        self
     }
 
     fn ballast(&self) -> PathBuf {

@@ -43,6 +43,7 @@ fn check_request(request: FeedRequest) {
         | FeedRequest::Introduce { .. }
         | FeedRequest::Top(_)
         | FeedRequest::Preview
+        | FeedRequest::IsForgotten { .. }
         | FeedRequest::Confirm => {}
         FeedRequest::Strict(paths) => paths.iter().for_each(check_path),
         FeedRequest::Changes(query) => assert!(query.since <= query.until),
@@ -101,6 +102,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         FeedRequest::Changes(OrderQuery { since: index, until: index, after: None }),
         FeedRequest::Top(index),
         FeedRequest::Confirm,
+        FeedRequest::IsForgotten { path: path.clone(), index },
         FeedRequest::Preview,
         FeedRequest::Strict(vec![path.clone(); 2]),
         FeedRequest::Next { have: Some(index), report },
@@ -125,6 +127,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         Response::Changes(OrderPage { changes, next: None }),
         Response::Top(TopState::Renamed),
         Response::Confirmed,
+        Response::IsForgotten(true),
         Response::Preview { index, owners: pickbox_admin::mirror::ClusterOwners::Kept },
         Response::Strict(vec![true, false]),
         Response::Hello(Hello { cluster, epoch: 1, name: "edge".into(), directory, nodes }),

@@ -58,6 +58,8 @@ pub(super) struct MirrorLoop {
     marks: (LocalMarks, Stat),
     /// The newest tree that a node has told of.
     seen: Option<TreePosition>,
+    /// The tree at which the spares were last reviewed.
+    reviewed: Option<TreePosition>,
     /// While the cluster has no directory for this mirror.
     absence: Option<Absence>,
     successors: SuccessorWait,
@@ -87,6 +89,7 @@ impl MirrorLoop {
             marks: marks(&site, lifetime),
             site,
             seen: None,
+            reviewed: None,
             absence: None,
             successors: SuccessorWait::default(),
             failures: 0,
@@ -198,10 +201,22 @@ impl MirrorLoop {
             self.uplink.disconnect();
         }
         // Some local changes can be undone without a node.
-        match self.place() {
+        let placed = self.place();
+        self.review_spares();
+        match placed {
             Err(MirrorFailure::Final(error)) => Err(MirrorFailure::Final(error)),
             placed => received.and(placed),
         }
+    }
+
+    /// Deletes the spares that are old, or that `pickbox forget` may have meant. That is an entry of the log, so the node is
+    /// asked once for each tree, before it hears that the tree is in place.
+    fn review_spares(&mut self) {
+        let is_new = std::mem::replace(&mut self.reviewed, self.seen) != self.seen;
+        self.site.directory.spares().retain(|path, tree| {
+            self.lifetime == Lifetime::UntilStopped
+                && (!is_new || self.uplink.is_forgotten(path, tree.index) == Some(false))
+        });
     }
 
     /// Has a majority confirm the node's tree. If no node can, it goes on without.

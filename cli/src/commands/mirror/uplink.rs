@@ -166,6 +166,17 @@ impl Uplink {
         Ok(client.confirm()?)
     }
 
+    /// Whether the version of a file in a tree was forgotten, if the node can tell.
+    pub(super) fn is_forgotten(&mut self, path: &RelPath, index: Index) -> Option<bool> {
+        match self.introduced()?.is_forgotten(path, index) {
+            Ok(is_forgotten) => return Some(is_forgotten),
+            Err(pickbox_admin::mirror::Error::Refused(_)) => {}
+            // Its answer may still come.
+            Err(_) => self.disconnect(),
+        }
+        None
+    }
+
     /// Why the cluster has no directory for this mirror in a tree.
     pub(super) fn absent_top(&mut self, index: Index) -> Result<TopState, MirrorFailure> {
         Ok(self.introduced().map_or(Ok(TopState::Deleted), |client| client.top(index))?)

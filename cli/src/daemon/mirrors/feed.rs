@@ -130,6 +130,10 @@ impl Feed {
                 FeedRequest::Top(index) => session.top(index, pulse).map(Response::Top),
                 FeedRequest::Strict(paths) => source::rules(&*self.source, || pulse.beat())
                     .map(|rules| Response::Strict(session.strict(&rules, &paths))),
+                FeedRequest::IsForgotten { path, index } => session
+                    .content(&path, index, pulse)
+                    .and_then(|(it, _)| source::is_forgotten(&*self.source, it, || pulse.beat()))
+                    .map(Response::IsForgotten),
                 FeedRequest::Preview => Err(FeedRefusal::Invalid),
                 FeedRequest::Confirm => {
                     let answer =

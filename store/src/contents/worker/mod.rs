@@ -23,6 +23,7 @@ mod serve;
 mod snapshots;
 mod sole_copies;
 mod space;
+mod spares;
 mod syncs;
 #[cfg(test)]
 mod tests;

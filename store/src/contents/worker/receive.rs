@@ -12,7 +12,7 @@ use crate::content_id::ContentId;
 use crate::contents::PIECE_BYTES_U64;
 use crate::contents::chunks::{Chunk, PAGE_CHUNKS_MAX};
 use crate::contents::live_file::slice_of;
-use crate::contents::machine::{Done, Input, PullFailure, PullKey};
+use crate::contents::machine::{Done, Durability, Input, PullFailure, PullKey};
 use crate::contents::remnants::{RESUME_WAIT, SUCCESSOR_WAIT};
 use crate::contents::staging::{Partial, staged_name};
 
@@ -89,16 +89,17 @@ impl ContentWorker {
         true
     }
 
-    /// Replaces the empty file of a pull with a remnant that has some of its chunks.
+    /// Replaces the empty file of a pull with a remnant or a spare that has some of its chunks.
     fn resume(
         &mut self,
         pull: PullKey,
         assembly: &mut Assembly,
         buffer: &mut [u8],
     ) -> Result<(), PullFailure> {
-        let (staging, size) = (&self.parts.staging, assembly.partial.size());
-        if let Some(remnant) = self.remnants.take_with(staging, size, &assembly.chunks, buffer) {
-            assembly.partial = assembly.partial.resume(staging, pull, &remnant)?;
+        let (size, chunks) = (assembly.partial.size(), &assembly.chunks);
+        let remnant = self.remnants.take_with(&self.parts.staging, size, chunks, buffer);
+        if let Some(name) = remnant.or_else(|| self.take_spare(size, chunks, buffer)) {
+            assembly.partial = assembly.partial.resume(&self.parts.staging, pull, &name)?;
             assembly.search.prefill = Prefill::Remnant;
         }
         Ok(())
@@ -191,6 +192,7 @@ impl ContentWorker {
             (Ok(_), Some((expect, durability))) if assembly.rest() == 0 => {
                 let Assembly { partial, chunks, .. } = assembly;
                 let origin = FinishSource::Peers;
+                let durability = if partial.is_patched() { Durability::Synced } else { durability };
                 self.finishing.push(Finishing {
                     key: pull,
                     partial,

@@ -42,7 +42,7 @@ pub(super) struct ChunkSearch {
 pub(super) enum Prefill {
     #[default]
     Nothing,
-    /// The bytes of an earlier attempt.
+    /// The bytes of an earlier attempt, or of a spare.
     Remnant,
     /// The blocks of this content.
     Clone(ContentId),

@@ -42,6 +42,17 @@ fn a_checkpoint_syncs_what_this_node_proposed_itself() {
     assert_eq!(files_of(job), ["d", "d/f"]);
 }
 
+/// The journal has the rows of those files, so they are not placed again.
+#[test]
+fn a_checkpoint_syncs_what_a_killed_run_has_placed() {
+    let mut fleet = Fleet::new(2);
+    share(&mut fleet, 0, "f", "only in the page cache");
+    fleet.kill(1);
+    fleet.start(1);
+    fleet.settle();
+    assert_eq!(fleet.hosts[1].engine().begin_checkpoint().unwrap(), Some(SyncJob::All));
+}
+
 /// Else a deleted file that a power cut brings back would be proposed as a new one.
 #[test]
 fn a_checkpoint_syncs_the_directory_that_lost_a_name() {

@@ -69,6 +69,7 @@ impl MirrorHost {
         };
         let rights = HostRights::new(self.accounts(), USER, true);
         KeptDirectory::open(open("mirror")?, open("state")?, rights, OtherFiles::MoveAside)
+            .map(|it| it.with_spares(1))
             .map_err(|it| it.to_string())
     }
 

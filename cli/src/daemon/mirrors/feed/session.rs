@@ -208,7 +208,8 @@ impl<'a> FeedSession<'a> {
         Ok(bytes)
     }
 
-    fn content(
+    /// The content of a file in a tree, and its size.
+    pub(super) fn content(
         &self,
         path: &RelPath,
         index: Index,

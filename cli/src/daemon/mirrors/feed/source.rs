@@ -34,6 +34,7 @@ pub(super) enum Question {
     Changes(ChangeQuery, ChangeScope),
     Tree(TreeQuery),
     Rules,
+    IsForgotten(ContentId),
     Piece {
         content: ContentId,
         size: u64,
@@ -58,6 +59,7 @@ impl FeedSource for Sender<Request> {
             Question::Changes(query, scope) => past(PastQuery::NotedChanges(query, scope)),
             Question::Tree(query) => past(PastQuery::Tree(query)),
             Question::Rules => Query::Rules,
+            Question::IsForgotten(content) => past(PastQuery::IsForgotten(content)),
             Question::Piece { content, size, offset } => {
                 past(PastQuery::Content { content, size, offset })
             }
@@ -86,6 +88,18 @@ pub(super) fn rules(
 ) -> Result<RuleSet, FeedRefusal> {
     match answer_to(source, Question::Rules, beat)? {
         Answer::Rules(rules) => Ok(rules.into()),
+        _ => Err(FeedRefusal::Busy),
+    }
+}
+
+/// Asks whether `pickbox forget` has removed a content.
+pub(super) fn is_forgotten(
+    source: &dyn FeedSource,
+    content: ContentId,
+    beat: impl FnMut() -> Result<(), FeedRefusal>,
+) -> Result<bool, FeedRefusal> {
+    match ask(source, Question::IsForgotten(content), beat)? {
+        FileAnswer::Past(PastAnswer::IsForgotten(is_forgotten)) => Ok(is_forgotten),
         _ => Err(FeedRefusal::Busy),
     }
 }

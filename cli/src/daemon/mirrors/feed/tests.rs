@@ -116,6 +116,7 @@ impl FeedSource for Fake {
                 sender.send(Answer::Rules(vec![rule])).unwrap();
                 return answer;
             }
+            Question::IsForgotten(_) => FileAnswer::Past(PastAnswer::IsForgotten(false)),
             Question::Tree(query) => past.tree(&query),
             Question::Piece { content, offset, .. } => {
                 let rest = &past.contents[&content][usize::try_from(offset).unwrap()..];

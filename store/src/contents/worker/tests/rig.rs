@@ -113,6 +113,10 @@ impl Catalog for FolderCatalog {
         Ok(!self.holders(content)?.is_empty())
     }
 
+    fn interim_path(&self, _: ContentId) -> Result<Option<RelPath>, IndexError> {
+        Ok(None)
+    }
+
     fn next_files(&self, rows: &mut Range<u64>) -> Result<Vec<LocalFile>, IndexError> {
         let folder = Folder::open(&self.folder).unwrap();
         let names =
