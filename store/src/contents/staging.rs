@@ -352,6 +352,13 @@ impl Partial {
         self.flushed = self.written;
     }
 
+    /// Has the kernel begin what [`Self::sync`] waits for.
+    pub(crate) fn start_sync(&self) {
+        if !self.is_patched {
+            self.file.write_behind(self.flushed, self.written - self.flushed);
+        }
+    }
+
     /// Waits until the bytes are on disk.
     pub(crate) fn sync(&self) -> Result<(), PullFailure> {
         self.file.sync_data().map_err(|error| io_failure(&error))

@@ -13,6 +13,10 @@ const THREADS_MAX: usize = 6;
 pub(super) fn sync_all(partials: &[&Partial]) -> Vec<Result<(), PullFailure>> {
     #[cfg(test)]
     crate::contents::costs::synced(partials.len());
+    if partials.len() > 1 {
+        // Then the first commit of the file system's journal covers them all.
+        partials.iter().for_each(|partial| partial.start_sync());
+    }
     let sync = |part: &[&Partial]| part.iter().map(|partial| partial.sync()).collect::<Vec<_>>();
     let mut parts = partials.chunks(partials.len().div_ceil(THREADS_MAX).max(1));
     let own = parts.next().unwrap_or_default();

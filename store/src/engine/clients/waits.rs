@@ -127,6 +127,7 @@ impl Engine {
         for number in self.clients.barriers.waits.numbers_for(peer) {
             self.clients.barriers.waits.end(number, Answer::Unreachable(name.clone()));
         }
+        self.outbound.pace.heard(peer, None);
         self.clients.barriers.path_reports.skip_peer(peer);
         self.path_reports_turn();
         self.clients.barriers.decisions.give_up(|sent| sent.holder == peer);

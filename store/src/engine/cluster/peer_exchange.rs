@@ -6,6 +6,7 @@ use crate::engine::cluster::latency_tracker::FOLLOWS;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse, QUESTIONS_VERSION};
 use crate::engine::deletions::rejections::Decider;
 use crate::engine::fatal::Fatal;
+use crate::engine::outbound::bulk_pace::PACES;
 use crate::engine::peer_message::PeerMessage;
 use crate::engine::ports::{Answer, HoldChoice, Outgoing};
 use crate::engine::state::Engine;
@@ -123,6 +124,7 @@ impl Engine {
             PeerResponse::NoHold { why } => {
                 self.clients.barriers.decisions.answer(from, number, Answer::NoHold(why));
             }
+            told if number == PACES => self.outbound.pace.heard(from, Some(&told)),
             told if number == FOLLOWS => self.latency_response(from, &told),
             told => {
                 let now_ms = self.clock.now_ms;

@@ -85,6 +85,9 @@ impl Engine {
                 self.touch_all(&change, &touched)?;
                 if mine {
                     self.settle_landed()?;
+                    self.pace_bulk(change.ops.len())?;
+                } else if origin != self.me && !touched.is_empty() && self.is_live() {
+                    self.outbound.pace.share(self.clock.now_ms);
                 }
                 if origin == self.me && serial == self.outbound.last_serial && self.is_live() {
                     self.out.push_back(Outgoing::Log(Command::Settled(serial)));
@@ -170,6 +173,7 @@ impl Engine {
         self.settle_undecided_offers();
         let Some(in_flight) = self.outbound.in_flight.take() else { return false };
         self.inbound.landed = in_flight.flights;
+        self.outbound.pace.committed(self.clock.now_us.saturating_sub(in_flight.sent_us));
         for since in in_flight.since_us {
             self.metrics
                 .counters

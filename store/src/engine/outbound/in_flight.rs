@@ -14,6 +14,8 @@ pub(in crate::engine) struct InFlight {
     pub(in crate::engine) flights: Vec<Flight>,
     /// When its rows entered the outbox, in microseconds of this run.
     pub(in crate::engine) since_us: Vec<u64>,
+    /// When it was proposed.
+    pub(in crate::engine) sent_us: u64,
 }
 
 impl InFlight {

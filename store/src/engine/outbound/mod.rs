@@ -11,6 +11,7 @@
 mod api_queue;
 pub(super) mod api_write;
 pub(super) mod budget;
+pub(super) mod bulk_pace;
 mod changing;
 pub(super) mod in_flight;
 mod large;
@@ -31,6 +32,7 @@ mod write_set;
 use pickbox_raft::core::ids::Serial;
 
 use self::api_queue::ApiQueue;
+use self::bulk_pace::BulkPace;
 use self::changing::ChangingFiles;
 use self::in_flight::InFlight;
 use self::snapshots::Snapshots;
@@ -49,6 +51,7 @@ pub(super) struct Outbound {
     pub(super) sent_ms: u64,
     /// No rows are drafted before this time.
     next_draft_ms: u64,
+    pub(super) pace: BulkPace,
     /// The proposal that was in flight when the previous run ended, until this run is open.
     pub(super) former: Option<ProposalNote>,
     pub(super) last_serial: Serial,

@@ -56,7 +56,8 @@ impl Engine {
             return Ok(());
         }
         let mut draft = Draft::default();
-        if self.may(Activity::Propose) && !self.awaits_first_level() {
+        let is_paced = self.outbound.pace.waits(self.clock.now_ms);
+        if self.may(Activity::Propose) && !self.awaits_first_level() && !is_paced {
             // They come first: a new file may need a name that one of them has.
             for id in self.files_to_untrack(OPS_MAX / 2)? {
                 draft.push(Op::Untrack { id }, Flight::Forgotten, 0);
@@ -91,8 +92,11 @@ impl Engine {
         // Large files that a majority holds go first, since other files may wait for them.
         ids.extend(self.pending.queued_with_majority().chain(self.pending.queued()).take(OPS_MAX));
         draft.rules = self.rules_to_come()?;
-        let mut waiting = 0;
+        let (mut waiting, ops_max) = (0, self.outbound.pace.ops_max(self.clock.now_ms));
         for id in ids.into_iter().take(OPS_MAX) {
+            if draft.ops.len() >= ops_max && self.brings_file(id)? {
+                break;
+            }
             // What a large file waits for must not wait for large files.
             let is_urgent = draft.urgent.contains(&id);
             let is_large = is_urgent || self.pending.is_offered(id);
@@ -124,6 +128,11 @@ impl Engine {
             self.outbound.next_draft_ms = self.clock.now_ms + TICK_MS / 2;
         }
         Ok(())
+    }
+
+    /// Whether a row is a regular file. A batch ends only before one, so that the steps of a swap stay together.
+    fn brings_file(&self, id: LocalId) -> Result<bool, Fatal> {
+        Ok(self.seen_stat(id)?.is_some_and(|stat| stat.kind == crate::folder::Kind::File))
     }
 
     /// Whether a row waits because of `order=strict`. A large file that needs its name may still take it along.
@@ -162,7 +171,7 @@ impl Engine {
                 since_us.extend(self.pending.send(*id));
             }
         }
-        let in_flight = InFlight { proposal: proposal.clone(), flights, since_us };
+        let in_flight = InFlight { proposal: proposal.clone(), flights, since_us, sent_us: self.clock.now_us };
         self.note_flight(Some(&in_flight));
         self.outbound.in_flight = Some(in_flight);
         self.outbound.sent_ms = self.clock.now_ms;

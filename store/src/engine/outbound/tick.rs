@@ -14,6 +14,7 @@ impl Engine {
         let may_draft = self.outbound.in_flight.is_none() && self.may(Activity::Propose);
         let waits = !self.contents.staging_gc.is_empty()
             || self.clock.now_ms < self.outbound.next_draft_ms
+            || self.outbound.pace.waits(self.clock.now_ms)
             || may_draft && (self.pending.wants_draft() || self.has_files_to_untrack());
         let wake_ms = self.order.wake_ms(self.clock.now_ms);
         self.next_tick(waits).into_iter().chain(wake_ms).min()
