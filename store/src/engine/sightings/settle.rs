@@ -105,6 +105,10 @@ impl Engine {
             Decision::Adopt if !self.is_live() => {}
             Decision::Adopt => self.adopt(id, row)?,
             Decision::Create | Decision::Propose(_) | Decision::Delete => {
+                if self.may_be_moved_by_cut(&row) {
+                    self.mark_missing(id);
+                    return Ok(());
+                }
                 if let Some(file) = self.suspect(&row)? {
                     return self.recover(id, row, file);
                 }
