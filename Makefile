@@ -3,7 +3,7 @@
 # `make setup` installs the rest.
 SHELL := bash
 .DEFAULT_GOAL := help
-.PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim sim-hour model fuzz crash hammer bank \
+.PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim sim-hour model fuzz crash hammer bank drill \
   linearize lone recorder planted bench bench-busy bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-releases test-upgrade test-hosts \
   test-manual test-wordpress test-names test-snapshot test-nginx test-package-managers bench-hooks bench-mirrors test-package test-rpm test-containers test-arm64 test-kernel pictures image dist deb rpm demo demo-programs stop check pre-commit verify-all ci clean setup
 
@@ -148,6 +148,9 @@ hammer: $(BUILT) ## write on every node while daemons are killed (MINUTES=5 NODE
 
 bank: $(BUILT) ## transfer money in SQLite databases, with readers, moves, restores and faults that a seed draws (MINUTES=30 SEED=1)
 	$(TESTED) MINUTES=$(or $(MINUTES),30) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin bank
+
+drill: $(BUILT) ## root: crash, cut off and freeze the host of a service; check its data and time each takeover (ROUNDS=200 TTL=3 SEED=1)
+	$(TESTED) ROUNDS=$(or $(ROUNDS),200) TTL=$(or $(TTL),3) SEED=$(or $(SEED),1) cargo run -q -p pickbox-tests --bin drill
 
 lone: $(BUILT) ## compare one writer's changes with the same changes in a plain directory (CASES=2000 SEED=1 KILLS=1 NODES=3)
 	$(TESTED) CASES=$(CASES) KILLS=$(KILLS) \

@@ -25,7 +25,9 @@ restart_running_services() {
 }
 
 stop_services() {
-  # The runner first: its hooks would report the end of the nodes as a failure.
+  # These need the daemon for their last changes. An upgrade leaves them running.
+  "$1" stop 'pickbox-own@*.service' >/dev/null || true
+  # The runner comes before the nodes: its hooks would report the end of the nodes as a failure.
   "$1" stop pickbox-hooks.service >/dev/null || true
   "$1" stop pickboxd.service 'pickboxd@*.service' 'pickbox-mirror@*.service' >/dev/null || true
 }

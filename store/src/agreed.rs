@@ -15,6 +15,7 @@
 //! - If two different things are created at one name, the first keeps it. A directory that is renamed into a name
 //!   takes it from one that was only created there.
 //! - A transaction, in which a program names files by path, is applied as a whole or not at all.
+//! - A directory with the rule `writer` is changed by no operation of another node.
 //! - Nothing is lost: a version that is replaced or deleted goes to the history. A deleted directory that is made again
 //!   for a new entry has the same access rights as before.
 
@@ -26,6 +27,7 @@ mod content;
 mod create;
 pub(crate) mod directory_cache;
 mod directory_times;
+mod fence;
 mod git_index;
 pub mod level;
 mod moves;

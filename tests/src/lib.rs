@@ -23,6 +23,13 @@ pub mod bench;
     reason = "it belongs to tests and fails by panicking"
 )]
 pub mod cluster;
+#[expect(
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::missing_panics_doc,
+    reason = "it belongs to tests and fails by panicking"
+)]
+pub mod drill;
 #[expect(clippy::indexing_slicing, reason = "it belongs to tests and fails by panicking")]
 pub mod folders;
 pub mod fuzz;

@@ -43,7 +43,7 @@ fn the_unit_leaves_little() {
 /// A setting that is misspelt is none: systemd goes on without it.
 #[test]
 fn the_unit_says_nothing_that_systemd_does_not_know() {
-    for unit in ["pickboxd.service", "pickbox-hooks.service"] {
+    for unit in ["pickboxd.service", "pickbox-hooks.service", "pickbox-own@.service"] {
         let Some(output) = analyze(&["verify"], &packaging(unit)) else { return };
         let told = text(&output.stderr);
         // It looks whether the program is there too, which it is not on the machine that builds it.

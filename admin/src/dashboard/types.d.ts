@@ -12,7 +12,7 @@ interface Status {
   node_id: string; cluster_id: string; leader_id: string | null; version: string; data_dir: string | null;
   is_removed: boolean; upgrade: string | null; commit_index: number; applied_index: number;
   conflicts: number; root_digest: string; counters: Record<string, number>;
-  nodes: Host[]; mirrors?: Mirror[];
+  nodes: Host[]; mirrors?: Mirror[]; writers?: Writer[];
 }
 
 interface Problem { kind: string; node_id: string; is_mirror: boolean; hook: string | null; text: string; detail: string | null }
@@ -33,6 +33,8 @@ interface Hook {
   name: string; trigger: 'changes' | 'status'; path: string | null; state: string;
   runs: number; failures: number; last_run_ms: number | null;
 }
+
+interface Writer { directory: string; writer: string; is_service: boolean; is_running: boolean; standbys: string[] }
 
 interface Mirror { name: string; directory: string | null; served_by: string | null; behind: number | null; problem: string | null }
 

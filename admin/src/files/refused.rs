@@ -37,6 +37,9 @@ pub(super) fn refused(why: FileRefusal) -> Refusal {
                  token, or wait until it is released"
             ),
         ),
+        FileRefusal::Fenced(fence) => {
+            (Code::NotWriter, crate::protocol::rules::fence_words(&fence))
+        }
         FileRefusal::NoLock => (
             Code::NoLock,
             "no lock has this token (it may have expired or been released): nothing was changed"

@@ -419,6 +419,18 @@ const REPORT_METRICS: &[ReportMetric] = &[
         },
     },
     ReportMetric {
+        name: "pickbox_service_running",
+        kind: MetricKind::Gauge,
+        help: "Whether the member runs the service of `pickbox own` in the directory.",
+        values: |report| of_services(report, |it, member| it.is_running && it.writer == *member),
+    },
+    ReportMetric {
+        name: "pickbox_service_standby",
+        kind: MetricKind::Gauge,
+        help: "Whether the member is ready to take the service in the directory over.",
+        values: |report| of_services(report, |it, member| it.standbys.contains(member)),
+    },
+    ReportMetric {
         name: "pickbox_threads",
         kind: MetricKind::Gauge,
         help: "Threads of the daemon.",
@@ -484,6 +496,22 @@ fn of_mirrors(
         Some((format!("{{mirror=\"{}\"}}", mirror.name), Value::Count(count(mirror)?)))
     };
     report.mirrors.iter().filter_map(value).collect()
+}
+
+/// A value for each service and member.
+fn of_services(
+    report: &StatusReport,
+    is_so: fn(&pickbox_types::writers::WriterStatus, &String) -> bool,
+) -> Vec<(String, Value)> {
+    let mut values = Vec::new();
+    for service in report.writers.iter().filter(|it| it.is_service) {
+        let directory = service.directory.replace('\\', r"\\").replace('"', "\\\"");
+        for name in report.members.iter().map(|member| &member.node_id) {
+            let labels = format!("{{member=\"{name}\",directory=\"{directory}\"}}");
+            values.push((labels, Value::Count(is_so(service, name).into())));
+        }
+    }
+    values
 }
 
 fn member(name: &str) -> String {

@@ -93,6 +93,7 @@ impl AdminCommand {
             Self::Ask(Request::Rules, _) => "RULE LIST",
             Self::Ask(Request::ChangeRules(RuleChange::Set(..)), _) => "RULE SET",
             Self::Ask(Request::ChangeRules(RuleChange::Unset(..)), _) => "RULE UNSET",
+            Self::Ask(Request::ChangeRules(RuleChange::Claim(..)), _) => "RULE CLAIM",
             Self::Ask(Request::Decide(decision, _), _) => decision.word(),
         }
     }

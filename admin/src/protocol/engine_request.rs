@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use pickbox_types::content_id::ContentId;
-use pickbox_types::files::{FileQuery, Index};
+use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal, Index};
 use pickbox_types::hook_status::HOOKS_MAX;
 use pickbox_types::ignored::IGNORE_BYTES_MAX;
 use pickbox_types::op::Refusal as Cannot;
@@ -240,6 +240,9 @@ pub fn refusal(answer: Answer) -> Refusal {
         ),
         Answer::Ignored(rule) => {
             Refusal::new(Code::Ignored, format!("the path is ignored by {rule}: nothing was done"))
+        }
+        Answer::Fenced(fence) | Answer::File(FileAnswer::Not(FileRefusal::Fenced(fence))) => {
+            Refusal::new(Code::NotWriter, rules::fence_words(&fence))
         }
         Answer::RulesTooLong => Refusal::new(
             Code::TooLarge,

@@ -39,6 +39,8 @@ pub enum Code {
     Locked,
     /// The lock has expired or was released.
     NoLock,
+    /// Only another node may change that path.
+    NotWriter,
     /// There is no such handle, or the data written through it are lost.
     NoHandle,
     /// The path is a symlink, not a file.
@@ -125,6 +127,7 @@ words! {
     Conflict = "conflict",
     Locked = "locked",
     NoLock = "no-lock",
+    NotWriter = "not-writer",
     NoHandle = "no-handle",
     NotAFile = "not-a-file",
     Compacted = "compacted",

@@ -1,9 +1,11 @@
 //! The request `RULE`: lists and changes the rules by pattern.
 
+use pickbox_types::files::Index;
 use pickbox_types::pattern::Pattern;
 use pickbox_types::rules::{PATTERNS_BYTES_MAX, RULES_MAX, RuleChange, RuleRefusal};
 use pickbox_types::terminal::escaped;
 use pickbox_types::why::RuleLine;
+use pickbox_types::writers::Fence;
 
 use crate::protocol::arguments::split_word;
 use crate::protocol::refusal::{Code, Refusal, bad};
@@ -12,7 +14,7 @@ use crate::protocol::refusal::{Code, Refusal, bad};
 const ITEMS_MAX: usize = 16;
 
 const USAGE: &str = "usage: RULE LIST [json], RULE SET key=value[,key=value] pattern, \
-                     or RULE UNSET key[,key]|all pattern";
+                     RULE UNSET key[,key]|all pattern, or RULE CLAIM token pattern";
 
 /// Parses what follows `RULE`. The pattern comes last, so it needs no quotes.
 pub(crate) fn parse_change(text: &[u8]) -> Result<RuleChange, Refusal> {
@@ -32,6 +34,9 @@ pub(crate) fn parse_change(text: &[u8]) -> Result<RuleChange, Refusal> {
             Ok(RuleChange::Unset(pattern()?, Vec::new()))
         }
         b"UNSET" => Ok(RuleChange::Unset(pattern()?, parse_list(list)?)),
+        b"CLAIM" => {
+            Ok(RuleChange::Claim(pattern()?, Index::new(list.parse().map_err(|_| bad(USAGE))?)))
+        }
         _ => Err(bad(USAGE)),
     }
 }
@@ -51,6 +56,7 @@ pub fn line(change: &RuleChange) -> String {
         RuleChange::Set(_, assignments) => {
             ("SET", assignments.iter().map(ToString::to_string).collect())
         }
+        RuleChange::Claim(_, token) => ("CLAIM", vec![token.to_string()]),
         RuleChange::Unset(_, keys) if keys.is_empty() => ("UNSET", vec!["all".to_owned()]),
         RuleChange::Unset(_, keys) => {
             ("UNSET", keys.iter().map(|key| key.name().to_owned()).collect())
@@ -67,6 +73,15 @@ pub(crate) fn list_text(rules: &[RuleLine]) -> String {
     [format!("OK {} rules\n", rules.len())].into_iter().chain(lines).collect()
 }
 
+/// Why this node cannot change a path.
+pub(crate) fn fence_words(Fence { path, node }: &Fence) -> String {
+    let place = if path.is_root() { "the folder".to_owned() } else { path.to_string() };
+    format!(
+        "only {node} may change {place}, so no change from this host counts there: make the change on {node}, or \
+         choose another writer with `pickbox rule set`"
+    )
+}
+
 /// Why the rules were not changed.
 pub(crate) fn refusal(reason: RuleRefusal) -> Refusal {
     match reason {
@@ -80,6 +95,28 @@ pub(crate) fn refusal(reason: RuleRefusal) -> Refusal {
                 "a folder can have at most {RULES_MAX} rules, with {PATTERNS_BYTES_MAX} bytes of patterns in all, so \
                  nothing was changed: remove some, or cover more with one pattern"
             ),
+        ),
+        RuleRefusal::NotOnePath => bad(
+            "a writer needs the path of one directory, so nothing was changed: write it from the top of the folder and \
+             without wildcards, such as /site, or write * for the whole folder",
+        ),
+        RuleRefusal::Overlaps => Refusal::new(
+            Code::Conflict,
+            "a directory above or below this one has a writer already, so nothing was changed: `pickbox rule list` \
+             shows it, and `pickbox rule unset` removes it",
+        ),
+        RuleRefusal::NoSuchNode => Refusal::new(
+            Code::NotFound,
+            "no member has the name of this writer, so nothing was changed: `pickbox member list` shows the names",
+        ),
+        RuleRefusal::Locked => Refusal::new(
+            Code::Locked,
+            "the writer cannot change while the directory is locked, so nothing was changed: stop its `pickbox own` \
+             on all hosts, or wait for `pickbox lock` to end",
+        ),
+        RuleRefusal::NoLock => Refusal::new(
+            Code::NoLock,
+            "no lock on this directory has this token (it may have expired), so nothing was changed",
         ),
         RuleRefusal::NeedsUpgrade => Refusal::new(
             Code::Blocked,

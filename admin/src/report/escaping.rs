@@ -19,8 +19,10 @@ impl StatusReport {
         for lines in [&mut self.waiting, &mut self.ignoring, &mut self.alarms, &mut self.notices] {
             escape(lines);
         }
-        for Problem { node_id, text, detail, hook, hold, .. } in &mut self.reasons {
-            escape([node_id, text].into_iter().chain(detail).chain(hook).chain(hold));
+        for Problem { node_id, text, detail, hook, hold, directory, .. } in &mut self.reasons {
+            escape(
+                [node_id, text].into_iter().chain(detail).chain(hook).chain(hold).chain(directory),
+            );
         }
         for member in &mut self.members {
             escape([&mut member.node_id, &mut member.address]);
@@ -28,6 +30,9 @@ impl StatusReport {
         for mirror in &mut self.mirrors {
             escape(mirror.served_by.iter_mut().chain([&mut mirror.name]));
             escape(mirror.texts());
+        }
+        for it in &mut self.writers {
+            escape(it.standbys.iter_mut().chain([&mut it.directory, &mut it.writer]));
         }
         for transfer in &mut self.transfers {
             escape(&mut transfer.nodes);

@@ -13,3 +13,4 @@ mod unservable;
 pub(crate) mod upgrade;
 pub mod verdict;
 pub mod why;
+mod writers;

@@ -119,6 +119,9 @@ pub struct StatusReport {
     /// Whether this node maps owners and access lists by their numbers. Copies of its files do the same.
     #[serde(default)]
     pub owners_by_number: bool,
+    /// The directories that have a writer, and their services.
+    #[serde(default)]
+    pub writers: Vec<pickbox_types::writers::WriterStatus>,
 }
 
 /// A histogram of durations.
@@ -431,6 +434,7 @@ impl StatusReport {
         let mut text = self.verdict_text() + &self.nodes_text();
         text.extend(self.hooks_text());
         text.extend(self.mirrors_text());
+        text.extend(self.writers_text());
         // Writing to a String cannot fail.
         let _ = self.write_lines(&mut text);
         text
@@ -599,6 +603,7 @@ pub(crate) mod tests {
             scrub: None,
             recoveries: 0,
             owners_by_number: false,
+            writers: Vec::new(),
             history: HistoryExtent::default(),
             mirrors: Vec::new(),
         }

@@ -56,6 +56,7 @@ impl StatusReport {
     /// The same, with problems of mirrors that the fields do not show.
     #[must_use]
     pub fn judged_with(mut self, of_mirrors: Vec<Problem>) -> Self {
+        self.drop_lost_standbys();
         self.reasons = if self.role == Role::Mirror {
             let hooks = self.nodes.iter().flat_map(NodeReport::hooks);
             let of_hooks = hooks.flat_map(|hook| of_hook(&self.node_id, hook));
@@ -63,17 +64,21 @@ impl StatusReport {
         } else if self.is_removed {
             of_members(&self)
         } else {
-            [of_members(&self), of_mirrors].concat()
+            [of_members(&self), self.writer_problems(), of_mirrors].concat()
         };
         self.verdict = ClusterVerdict::of(self.reasons.iter().map(|problem| problem.kind));
         self.upgrade = self.upgrade_words();
         self.escaped()
     }
 
-    /// The verdict without the problems of mirrors.
+    /// The verdict without the problems of mirrors and services.
     #[must_use]
     pub fn verdict_of_members(&self) -> ClusterVerdict {
-        if self.reasons.iter().all(|it| it.is_mirror) { ClusterVerdict::Ok } else { self.verdict }
+        if self.reasons.iter().all(|it| it.is_mirror || it.directory.is_some()) {
+            ClusterVerdict::Ok
+        } else {
+            self.verdict
+        }
     }
 
     /// The report with a kind for each problem, also if it comes from a daemon up to 0.3.0.

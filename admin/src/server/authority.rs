@@ -236,6 +236,7 @@ mod tests {
         ("RULE LIST", "omtr----"),
         ("RULE SET open=skip a", "omt-----"),
         ("RULE UNSET all a", "omt-----"),
+        ("RULE CLAIM 7 /a", "omt-----"),
     ];
 
     /// Source: fault 91 and the design of the admin port: reading how a node is is open to this host,

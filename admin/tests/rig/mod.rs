@@ -157,6 +157,7 @@ pub(crate) fn report() -> StatusReport {
         mirrors: Vec::new(),
         recoveries: 0,
         owners_by_number: false,
+        writers: Vec::new(),
         state_dir: None,
         counters: std::collections::BTreeMap::new(),
         histograms: std::collections::BTreeMap::new(),

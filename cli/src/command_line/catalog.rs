@@ -22,7 +22,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
     ("Decide conflicts and held changes", &["conflicts", "resolve", "held", "approve", "reject"]),
     (
         "Read and write files through the cluster",
-        &["ls", "stat", "get", "put", "mkdir", "mv", "rm", "txn", "lock", "once"],
+        &["ls", "stat", "get", "put", "mkdir", "mv", "rm", "txn", "lock", "own", "once"],
     ),
     (
         "Set up and maintain hosts",
@@ -90,6 +90,7 @@ const EXAMPLES: &[&str] = &[
     "pickbox rm /srv/www/old.html",
     "echo '{\"do\":[{\"op\":\"rename\",\"path\":\"a\",\"to\":\"b\"}]}' | pickbox txn",
     "pickbox lock --wait 1m deploy -- ./deploy.sh",
+    "pickbox own apps/wiki -- /usr/bin/wiki",
     "pickbox once \"backup-$(date +%F)\" -- ./backup",
     "pickbox run site -- systemctl reload php-fpm",
     "pickbox hook add nginx --on nginx --copy-to /etc/nginx/live --check 'nginx -t -c {}/nginx.conf' -- systemctl reload nginx",
@@ -154,13 +155,14 @@ pub(super) fn example(path: &str) -> Option<&'static str> {
 
 /// Whether a command takes another command after `--`.
 pub(super) fn runs_command(path: &str) -> bool {
-    ["pickbox lock", "pickbox once", "pickbox run", "pickbox hook add"].contains(&path)
+    ["pickbox lock", "pickbox own", "pickbox once", "pickbox run", "pickbox hook add"]
+        .contains(&path)
 }
 
 /// Whether a command takes one of the shared flags.
 pub(super) fn takes_shared(path: &str, flag: &str) -> bool {
     let Some(word) = path.split(' ').nth(1) else { return false };
     // The standard output of these belongs to the command that they run.
-    let has_no_output = ["lock", "once", "run"].contains(&word) && flag == "--json";
+    let has_no_output = ["lock", "own", "once", "run"].contains(&word) && flag == "--json";
     !WITHOUT_NODE.contains(&word) && !has_no_output && path != "pickbox hook serve"
 }

@@ -25,7 +25,7 @@ use crate::commands::conflicts::ConflictsArguments;
 use crate::commands::doctor::DoctorArguments;
 use crate::commands::files::{
     GetArguments, ListArguments, LockArguments, MakeDirectoryArguments, MoveArguments,
-    OnceArguments, PutArguments, RemoveArguments, RestoreArguments, StatArguments,
+    OnceArguments, OwnArguments, PutArguments, RemoveArguments, RestoreArguments, StatArguments,
     TransactArguments, UndoArguments, WatchArguments,
 };
 use crate::commands::forget::ForgetArguments;
@@ -85,6 +85,7 @@ pub(crate) enum ToolCommand {
     Move(MoveArguments),
     Transact(TransactArguments),
     Lock(LockArguments),
+    Own(OwnArguments),
     Once(OnceArguments),
     Watch(WatchArguments),
     Run(RunArguments),

@@ -98,6 +98,7 @@ fn dispatch(
 ) -> Result<ExitCode, CliError> {
     let ended = match command {
         ToolCommand::Lock(it) => return files::run_locked(&it, shared, to_run),
+        ToolCommand::Own(it) => return files::run_owned(&it, shared, to_run),
         ToolCommand::Once(it) => files::run_once(&it, shared, to_run),
         ToolCommand::Node(_) => Err(CliError::Usage("Run `pickbox node start`.".to_owned())),
         ToolCommand::Status(_) => status::status(shared),

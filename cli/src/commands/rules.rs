@@ -42,8 +42,9 @@ struct ListRules {}
 /// a change wait for the large files that were written before it. open=skip replicates a file only after its writer has
 /// closed it. hold=never lets mass deletions and overwrites pass without approval. follow=none and follow=all say which
 /// ignored entries a directory gets from the one that it replaces. unignore=always replicates files whose line has gone
-/// from the ignore file in any way, and unignore=never keeps them on their host. The defaults are conflicts=copy,
-/// ignored=keep, order=relaxed, open=default, hold=default, follow=files and unignore=edit.
+/// from the ignore file in any way, and unignore=never keeps them on their host. writer=NODE lets only that node change a
+/// directory: the changes of other hosts are set aside there. The defaults are conflicts=copy, ignored=keep,
+/// order=relaxed, open=default, hold=default, follow=files and unignore=edit.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "set")]
 struct SetRule {
@@ -103,6 +104,7 @@ fn done(change: &RuleChange) -> String {
             let all: Vec<_> = all.iter().map(ToString::to_string).collect();
             format!("set {} for {pattern} on all hosts", all.join(" and "))
         }
+        RuleChange::Claim(..) => format!("made this node the writer of {pattern}"),
         RuleChange::Unset(_, keys) if keys.is_empty() => format!("removed the rules for {pattern}"),
         RuleChange::Unset(_, keys) => {
             let keys: Vec<_> = keys.iter().map(|key| key.name()).collect();

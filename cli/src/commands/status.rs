@@ -136,6 +136,9 @@ fn for_people(report: &StatusReport) -> String {
     if let Some(mirrors) = report.mirrors_text() {
         text.extend(["\n", &mirrors]);
     }
+    if let Some(writers) = report.writers_text() {
+        text.extend(["\n", &writers]);
+    }
     if let Some(words) = report.two_voters_words() {
         text.extend(["\ntwo voters: ", &words, "\n"]);
     }

@@ -188,6 +188,7 @@ fn report(
         scrub: store.scrub.clone(),
         recoveries: 0,
         owners_by_number: false,
+        writers: store.writers.clone(),
         history: HistoryExtent::default(),
         mirrors: Vec::new(),
     }

@@ -34,8 +34,13 @@ impl CommandGroup {
     /// Starts the guard of a new group. With a `marker` file, it first ends what is left of the group that used this
     /// file last.
     pub(crate) fn new(marker: Option<&Path>) -> io::Result<Self> {
+        Self::with_kill(marker, None)
+    }
+
+    /// The same, and the guard starts the shell command `kill` if it has to end the group.
+    pub(super) fn with_kill(marker: Option<&Path>, kill: Option<&str>) -> io::Result<Self> {
         marker.map(GroupMarker::end_former).transpose()?;
-        let guard = GroupGuard::start()?;
+        let guard = GroupGuard::start(kill)?;
         let marker = marker.map(|path| GroupMarker::write(path, guard.pid().as_raw_pid()));
         Ok(Self { marker: marker.transpose()?, guard, command: None, deadlines: None })
     }

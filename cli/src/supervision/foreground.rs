@@ -12,6 +12,7 @@ use pickbox_raft::clock;
 use rustix::process::{Signal, getpgid, getpid, kill_current_process_group, kill_process};
 
 use super::command_group::CommandGroup;
+use super::guard::kill_command;
 use super::held_lock::HeldLock;
 use super::processes::is_pending;
 use super::signals::{FATAL, SignalInbox};
@@ -34,16 +35,28 @@ pub(crate) enum LockedEnd {
     NotStarted,
 }
 
-/// Runs a command under a lock that lasts for `ttl` after each renewal.
+/// What may be left of a command when it has ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Leftovers<'a> {
+    /// The processes that it has put in the background stay.
+    Stay,
+    /// They are ended, and this shell command is run for what is outside its process group.
+    End(Option<&'a str>),
+}
+
+/// Runs a command under a lock that lasts for `ttl` after each renewal. `signals` takes those for it, and for this process
+/// until it is dropped.
 pub(crate) fn run_while_held(
     command: &mut Command,
-    lock: &HeldLock,
-    ttl: Duration,
+    (lock, ttl): (&HeldLock, Duration),
+    signals: &mut SignalInbox,
+    leftovers: Leftovers<'_>,
 ) -> io::Result<LockedEnd> {
     let grace = (ttl / 10).min(GRACE_MAX);
+    let kill = if let Leftovers::End(kill) = leftovers { kill } else { None };
     let mut job = ForegroundJob {
-        group: CommandGroup::new(None)?,
-        signals: SignalInbox::open()?,
+        group: CommandGroup::with_kill(None, kill)?,
+        signals,
         terminal: LentTerminal::open(),
         // In a pipeline another program may need the terminal, so the command gets it only on demand.
         wants_terminal: io::stdin().is_terminal() && output::is_terminal(),
@@ -61,14 +74,20 @@ pub(crate) fn run_while_held(
     if job.take_terminal_back() {
         job.finish_at_terminal(end.as_ref().ok().copied());
     }
+    if let Leftovers::End(_) = leftovers {
+        let killer = kill.map(|script| kill_command(script).spawn()).transpose();
+        job.group.end(grace);
+        // The lock must not be released before it is done.
+        killer?.map(|mut killer| killer.wait()).transpose()?;
+    }
     end
 }
 
 /// The command and this process, which a shell sees as one job.
 #[derive(Debug)]
-struct ForegroundJob {
+struct ForegroundJob<'a> {
     group: CommandGroup,
-    signals: SignalInbox,
+    signals: &'a mut SignalInbox,
     terminal: Option<LentTerminal>,
     /// Whether the command has the terminal while the job is in the foreground.
     wants_terminal: bool,
@@ -76,7 +95,7 @@ struct ForegroundJob {
     is_stopping: bool,
 }
 
-impl ForegroundJob {
+impl ForegroundJob<'_> {
     fn supervise(&mut self, lock: &HeldLock, grace: Duration) -> io::Result<LockedEnd> {
         loop {
             self.group.set_deadline_with_grace(lock.safe_until(), grace);

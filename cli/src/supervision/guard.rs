@@ -24,6 +24,8 @@ use super::signals::with_signals_blocked;
 const ARGUMENT: &str = "--guard-process-group";
 /// Its name in lists of processes.
 const NAME: &str = "pickbox-guard";
+/// The variable that has the [kill command](kill_command).
+const KILL_COMMAND: &str = "PICKBOX_GUARD_KILL";
 /// The longest time between SIGTERM and SIGKILL after the owner has died.
 const ORPHAN_GRACE: Duration = Duration::from_secs(1);
 
@@ -70,13 +72,14 @@ pub(super) struct GroupGuard {
 }
 
 impl GroupGuard {
-    /// Starts a guard in a new process group.
-    pub(super) fn start() -> io::Result<Self> {
+    /// Starts a guard in a new process group. When it has to end the group, it also starts the shell command `kill`.
+    pub(super) fn start(kill: Option<&str>) -> io::Result<Self> {
         let (reader, writer) = io::pipe()?;
         // A guard that is stopped must not block its owner.
         rustix::io::ioctl_fionbio(&writer, true)?;
         let mut command = Command::new("/proc/self/exe");
         command.arg0(NAME).arg(ARGUMENT).process_group(0).current_dir("/");
+        command.env_remove(KILL_COMMAND).envs(kill.map(|script| (KILL_COMMAND, script)));
         command.stdin(reader).stdout(Stdio::null()).stderr(Stdio::null());
         let process = with_signals_blocked(|| command.spawn())?;
         Ok(Self { process, orders: OwnedFd::from(writer).into() })
@@ -143,8 +146,19 @@ pub(crate) fn serve() -> ExitCode {
             break left(order.kill_ms);
         }
     };
+    if let Ok(script) = std::env::var(KILL_COMMAND) {
+        let _ = kill_command(&script).spawn();
+    }
     ProcessGroups::new(getpid().as_raw_pid(), RawPid::try_from(order.command).ok()).end(grace);
     ExitCode::FAILURE
+}
+
+/// The command that ends what a group has started outside itself, such as a container. It outlives the group.
+pub(super) fn kill_command(script: &str) -> Command {
+    let mut command = Command::new("/bin/sh");
+    command.args(["-c", script]).process_group(0).current_dir("/");
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    command
 }
 
 /// The clock of [`Instant`], as a number that means the same in another process.

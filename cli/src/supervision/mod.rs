@@ -12,7 +12,7 @@ mod signals;
 mod terminal;
 
 pub(crate) use command_group::CommandGroup;
-pub(crate) use foreground::{LockedEnd, run_while_held};
+pub(crate) use foreground::{Leftovers, LockedEnd, run_while_held};
 pub(crate) use held_lock::{HeldLock, LockName};
 pub(crate) use lock_queue::take_in_turn;
-pub(crate) use signals::start_without_signals;
+pub(crate) use signals::{SignalInbox, start_without_signals};

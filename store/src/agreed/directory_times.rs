@@ -32,6 +32,9 @@ impl Namespace<'_, '_> {
         let Some(id) = id.filter(|_| self.context.level >= Level::RULES) else {
             return Ok(Outcome::Nothing);
         };
+        if self.fence_around(id)?.is_some() {
+            return Ok(Outcome::Nothing);
+        }
         let is_set = self.write_time(id, Time { nanos: mtime.nanos.min(NANOS_MAX), ..mtime })?;
         Ok(if is_set { Outcome::Done(id) } else { Outcome::Nothing })
     }

@@ -70,7 +70,11 @@ impl Namespace<'_, '_> {
     pub(super) fn retry_moves(&mut self) -> Result<(), IndexError> {
         for waiting in std::mem::take(&mut self.waiting) {
             self.op = waiting.op;
-            if let Some(outcome) = self.retry_move(&waiting)?
+            let retried = match self.fenced(|it| Ok(it.retry_move(&waiting)?)) {
+                Err(Stop::Failed(error)) => return Err(error),
+                other => other.ok().flatten(),
+            };
+            if let Some(outcome) = retried
                 && let Some(slot) = self.effects.outcomes.get_mut(waiting.op)
             {
                 *slot = outcome;

@@ -19,8 +19,9 @@ use crate::mirrors::{MirrorChange, MirrorRefusal};
 use crate::name::{Name, RelPath};
 use crate::op::{Change, Note, Op, Outcome, Refusal};
 use crate::record::{Body, FileId, Record};
-use crate::rules::{RuleChange, RuleRefusal, RuleSet};
+use crate::rules::RuleSet;
 use crate::time::Time;
+use crate::writers::Fences;
 
 use pickbox_raft::core::ids::NodeId;
 use redb::ReadableTable;
@@ -52,6 +53,10 @@ pub(crate) struct Namespace<'a, 't> {
     pub(super) note: Option<Note>,
     /// The times that transactions give to directories.
     pub(super) given_times: Vec<(FileId, Time)>,
+    /// The directories that the origin may not change.
+    pub(super) fences: Fences,
+    /// No later effect is merged into the first so many, because it may be taken back by itself.
+    pub(super) sealed: usize,
     minted: u32,
 }
 
@@ -75,15 +80,18 @@ impl<'a, 't> Namespace<'a, 't> {
             op,
             note,
             given_times,
+            fences: Fences::default(),
+            sealed: 0,
             minted,
         }
     }
 
     /// Applies all operations in order.
     pub(crate) fn change(mut self, change: &Change) -> Result<Effects, IndexError> {
+        self.set_fences();
         for (number, op) in change.ops.iter().enumerate() {
             self.op = number;
-            let outcome = match self.op(op) {
+            let outcome = match self.fenced(|it| it.op(op)) {
                 Ok(outcome) => outcome,
                 Err(Stop::Refused(refusal)) => Outcome::Refused(refusal),
                 Err(Stop::Not(refusal)) => Outcome::Not(refusal),
@@ -264,7 +272,7 @@ impl<'a, 't> Namespace<'a, 't> {
         let touched = self.touched(id, before, after)?;
         let (before, after) = (touched.before.as_ref(), touched.after.as_ref());
         write_row(self.tables, self.state, id, before, after)?;
-        match self.effects.touched.last_mut() {
+        match self.effects.touched.get_mut(self.sealed..).and_then(<[_]>::last_mut) {
             // Each content that the file had gets an effect of its own, because its bytes are kept.
             Some(last) if last.id == id && last.op == self.op && keeps_body(last, after) => {
                 last.merge(touched);
@@ -300,14 +308,6 @@ impl<'a, 't> Namespace<'a, 't> {
     fn lock(&mut self, asked: &LockOp) -> Result<Outcome, Stop> {
         let held = self.state.locks.apply(asked, self.context.index).map_err(Stop::Not)?;
         Ok(held.map_or(Outcome::Transacted, |token| Outcome::Locked { token }))
-    }
-
-    fn change_rules(&mut self, change: &RuleChange) -> Result<(), RuleRefusal> {
-        if self.context.level < change.level() {
-            return Err(RuleRefusal::NeedsUpgrade);
-        }
-        self.state.rules = Arc::new(self.state.rules.changed(change)?);
-        Ok(())
     }
 
     fn change_mirrors(

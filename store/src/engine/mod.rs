@@ -54,6 +54,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod uneven_rows;
+mod writers;
 
 pub use self::clients::content_reads::CAT_PIECE_BYTES;
 pub use self::clients::pending_restores::{VERSIONS_AHEAD_MAX, VERSIONS_BACK_MAX};

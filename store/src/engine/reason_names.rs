@@ -34,6 +34,7 @@ names! { of_row(Wait), ROWS:
     Wait::Queued(Some(Blocker::NewName)) => "a row waits: for its new name",
     Wait::Queued(Some(Blocker::LargeFile)) => "a row waits: for a large file",
     Wait::Queued(Some(Blocker::StrictOrder)) => "a row waits: for order=strict",
+    Wait::Queued(Some(Blocker::Commits)) => "a row waits: to stay in step with databases",
     Wait::Queued(Some(Blocker::Link)) => "a row waits: for a symlink",
     Wait::Queued(Some(Blocker::Deletions)) => "a row waits: for deletions inside it",
     Wait::Queued(Some(Blocker::HeldDeletion)) => "a row waits: for a held deletion",

@@ -418,6 +418,7 @@ impl Engine {
                 self.find_root();
                 Ok(())
             }
+            Sighting::Flushed(flushed) if self.round_flushed(flushed.id)? => Ok(()),
             Sighting::Flushed(flushed) if self.suspects_flushed(flushed.id)? => Ok(()),
             Sighting::Flushed(flushed) if self.folder_check_flushed(&flushed)? => Ok(()),
             Sighting::Flushed(flushed) => self.flushed(&flushed),

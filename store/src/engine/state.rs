@@ -24,6 +24,7 @@ use crate::engine::ports::Outgoing;
 use crate::engine::rows::Rows;
 use crate::engine::scrub::Scrubs;
 use crate::engine::sightings::Sightings;
+use crate::engine::writers::Writers;
 use crate::index::Index;
 use crate::placed::LocalId;
 
@@ -54,6 +55,7 @@ pub struct Engine {
     pub(super) scrubs: Scrubs,
     pub(super) forgetting: Forgetting,
     pub(super) order: Order,
+    pub(super) writers: Writers,
     pub(super) metrics: Metrics,
 }
 

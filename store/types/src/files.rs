@@ -502,6 +502,8 @@ pub enum FileRefusal {
         /// The current version.
         now: Option<Index>,
     },
+    /// Only another node may change that path.
+    Fenced(crate::writers::Fence),
     /// Another client holds a lock on this path.
     Locked {
         /// The path that is locked.

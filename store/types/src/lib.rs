@@ -81,6 +81,7 @@ pub mod thinning;
 pub mod time;
 pub mod transfers;
 pub mod why;
+pub mod writers;
 pub mod xattr;
 
 pub use pickbox_raft::terminal;

@@ -9,6 +9,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::name::RelPath;
+
 /// The longest pattern, in bytes.
 pub const PATTERN_BYTES_MAX: usize = 1_024;
 
@@ -125,6 +127,34 @@ impl Pattern {
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
+    }
+
+    /// The pattern for just this path. `None` for the folder itself, and for names that a pattern cannot have.
+    #[must_use]
+    pub fn of_path(path: &RelPath) -> Option<Self> {
+        // A request line is trimmed, so a space at the end is written as a class.
+        let line = crate::ignored::line_for(path)?;
+        let text = line.strip_suffix("\\ ").map_or(line.clone(), |rest| format!("{rest}[ ]"));
+        Self::parse(&text).ok()
+    }
+
+    /// The path, if it covers only one and what is below. `*` stands for the folder itself.
+    #[must_use]
+    pub fn path(&self) -> Option<RelPath> {
+        if self.text == "*" {
+            return Some(RelPath::root());
+        }
+        let body = self.text.get(..self.glob.body_len.into()).filter(|_| self.glob.is_anchored)?;
+        let (mut chars, mut path) = (body.strip_prefix('/').unwrap_or(body).chars(), String::new());
+        while let Some(next) = chars.next() {
+            path.push(match next {
+                '\\' => chars.next()?,
+                '[' => chars.by_ref().take(2).eq([' ', ']']).then_some(' ')?,
+                '*' | '?' => return None,
+                plain => plain,
+            });
+        }
+        RelPath::new(path).ok()
     }
 
     /// Whether it matches a path, given by its names from the top of the folder, or a directory above the path.

@@ -84,6 +84,14 @@ problem_kinds! {
     SnapshotIncomplete = "snapshot-incomplete",
     /// A new node is still fetching the old versions.
     HistoryFilling = "history-filling",
+    /// Changes below a directory of another writer were set aside on the node.
+    SetAside = "set-aside",
+    /// The writer of a directory is no member.
+    WriterMissing = "writer-missing",
+    /// No host runs a service of `pickbox own`.
+    ServiceDown = "service-down",
+    /// No other host could take a service over.
+    NoStandby = "no-standby",
     /// The hook's file cannot be read, or the runner refuses it.
     HookInvalid = "hook-invalid",
     /// The hook's runner does not report.
@@ -112,6 +120,7 @@ impl ProblemKind {
     #[must_use]
     pub fn is_cluster_wide(self) -> bool {
         matches!(self, Self::ClocksDiffer | Self::LostRefs | Self::SnapshotIncomplete)
+            || matches!(self, Self::WriterMissing | Self::ServiceDown | Self::NoStandby)
     }
 }
 

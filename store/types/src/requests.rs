@@ -278,6 +278,8 @@ pub enum Answer {
     NoHold(String),
     /// To [`Query::File`].
     File(FileAnswer),
+    /// To a flush of a path that only another node may change. Nothing is pending there.
+    Fenced(crate::writers::Fence),
     /// To [`Query::Rules`].
     Rules(Vec<Rule>),
     /// To [`Query::ChangeRules`]: nothing was changed.

@@ -6,10 +6,13 @@
 use std::fmt;
 use std::str::FromStr;
 
+use pickbox_raft::core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use crate::level::Level;
+use crate::name::RelPath;
 use crate::pattern::Pattern;
+use crate::writers::Writer;
 
 /// The most rules that a folder can have.
 pub const RULES_MAX: usize = 1_000;
@@ -126,11 +129,13 @@ pub enum RuleKey {
     Follow,
     /// See [`Unignoring`].
     Unignore,
+    /// See [`Writer`].
+    Writer,
 }
 
 impl RuleKey {
     /// All keys.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Conflicts,
         Self::Ignored,
         Self::Order,
@@ -138,6 +143,7 @@ impl RuleKey {
         Self::Hold,
         Self::Follow,
         Self::Unignore,
+        Self::Writer,
     ];
 
     /// The key as users write it.
@@ -151,6 +157,7 @@ impl RuleKey {
             Self::Hold => "hold",
             Self::Follow => "follow",
             Self::Unignore => "unignore",
+            Self::Writer => "writer",
         }
     }
 
@@ -159,11 +166,11 @@ impl RuleKey {
     pub fn level(self) -> Level {
         match self {
             Self::Conflicts | Self::Ignored | Self::Order | Self::Open => Level::RULES,
-            Self::Hold | Self::Follow | Self::Unignore => Level::UNTRACK,
+            Self::Hold | Self::Follow | Self::Unignore | Self::Writer => Level::UNTRACK,
         }
     }
 
-    /// Its values, the default first.
+    /// Its values, the default first. `writer` has no fixed ones.
     #[must_use]
     pub fn values(self) -> Vec<Assignment> {
         match self {
@@ -182,6 +189,7 @@ impl RuleKey {
             Self::Unignore => [Unignoring::Edit, Unignoring::Always, Unignoring::Never]
                 .map(Assignment::Unignore)
                 .into(),
+            Self::Writer => Vec::new(),
         }
     }
 }
@@ -197,7 +205,7 @@ impl FromStr for RuleKey {
 }
 
 /// A key with a value, written `KEY=VALUE`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Assignment {
     /// A value of `conflicts`.
     Conflicts(ConflictNames),
@@ -213,12 +221,14 @@ pub enum Assignment {
     Follow(Following),
     /// A value of `unignore`.
     Unignore(Unignoring),
+    /// A value of `writer`.
+    Writer(Writer),
 }
 
 impl Assignment {
     /// Its key.
     #[must_use]
-    pub fn key(self) -> RuleKey {
+    pub fn key(&self) -> RuleKey {
         match self {
             Self::Conflicts(_) => RuleKey::Conflicts,
             Self::Ignored(_) => RuleKey::Ignored,
@@ -227,12 +237,13 @@ impl Assignment {
             Self::Hold(_) => RuleKey::Hold,
             Self::Follow(_) => RuleKey::Follow,
             Self::Unignore(_) => RuleKey::Unignore,
+            Self::Writer(_) => RuleKey::Writer,
         }
     }
 
     /// Its value as users write it.
     #[must_use]
-    pub fn value(self) -> &'static str {
+    pub fn value(&self) -> &str {
         match self {
             Self::Conflicts(ConflictNames::Copy) => "copy",
             Self::Conflicts(ConflictNames::Hidden) => "hidden",
@@ -248,6 +259,7 @@ impl Assignment {
             Self::Follow(Following::All) => "all",
             Self::Unignore(Unignoring::Edit) => "edit",
             Self::Unignore(Unignoring::Always) => "always",
+            Self::Writer(writer) => &writer.node,
         }
     }
 }
@@ -265,9 +277,12 @@ impl FromStr for Assignment {
         let Some((key, value)) = text.split_once('=') else {
             return Err(format!("{text:?} is not of the form KEY=VALUE, such as conflicts=hidden"));
         };
-        let values = key.parse::<RuleKey>()?.values();
-        values.iter().copied().find(|it| it.value() == value).ok_or_else(|| {
-            let names: Vec<_> = values.iter().map(|it| it.value()).collect();
+        let values = match key.parse()? {
+            RuleKey::Writer => return Writer::parse(value).map(Self::Writer),
+            key => key.values(),
+        };
+        values.iter().find(|it| it.value() == value).cloned().ok_or_else(|| {
+            let names: Vec<_> = values.iter().map(Self::value).collect();
             format!("{key} must be {}, not {value:?}", names.join(" or "))
         })
     }
@@ -289,13 +304,15 @@ pub enum RuleChange {
     Set(Pattern, Vec<Assignment>),
     /// Removes the rules with these keys, or with any key if none is given.
     Unset(Pattern, Vec<RuleKey>),
+    /// Makes the node that proposes this the writer, if the lock with this token is held on that path.
+    Claim(Pattern, Index),
 }
 
 impl RuleChange {
     /// The pattern.
     #[must_use]
     pub fn pattern(&self) -> &Pattern {
-        let (Self::Set(pattern, _) | Self::Unset(pattern, _)) = self;
+        let (Self::Set(pattern, _) | Self::Unset(pattern, _) | Self::Claim(pattern, _)) = self;
         pattern
     }
 
@@ -305,6 +322,7 @@ impl RuleChange {
         let highest = match self {
             Self::Set(_, assignments) => assignments.iter().map(|it| it.key().level()).max(),
             Self::Unset(_, keys) => keys.iter().map(|key| key.level()).max(),
+            Self::Claim(..) => Some(RuleKey::Writer.level()),
         };
         highest.unwrap_or(Level::RULES)
     }
@@ -319,6 +337,16 @@ pub enum RuleRefusal {
     TooMany,
     /// The cluster is at a level that has no rules, or lacks one of the keys.
     NeedsUpgrade,
+    /// The pattern of a writer is not the path of one directory.
+    NotOnePath,
+    /// A directory above or below has a writer.
+    Overlaps,
+    /// No member has the name of the writer.
+    NoSuchNode,
+    /// The writer would change while a client has locked its directory.
+    Locked,
+    /// The lock of a claim is not held.
+    NoLock,
 }
 
 /// All rules of a folder, in the order in which they were set.
@@ -340,8 +368,16 @@ impl RuleSet {
 
     /// Whether any rule has this value.
     #[must_use]
-    pub fn has(&self, assignment: Assignment) -> bool {
-        self.0.iter().any(|rule| rule.assignment == assignment)
+    pub fn has(&self, assignment: &Assignment) -> bool {
+        self.0.iter().any(|rule| rule.assignment == *assignment)
+    }
+
+    /// The directories that have a writer. No two overlap.
+    pub fn writers(&self) -> impl Iterator<Item = (RelPath, &Writer)> {
+        self.0.iter().filter_map(|rule| match &rule.assignment {
+            Assignment::Writer(writer) => Some((rule.pattern.path()?, writer)),
+            _ => None,
+        })
     }
 
     /// The rules, the oldest first.
@@ -360,12 +396,16 @@ impl RuleSet {
     /// The rules after a change.
     ///
     /// # Errors
-    /// If there is nothing to remove, or no room for more.
+    /// If there is nothing to remove, or no room for more, or a writer cannot have that pattern. Only the log can decide
+    /// a claim.
     pub fn changed(&self, change: &RuleChange) -> Result<Self, RuleRefusal> {
         let mut after = self.clone();
         match change {
             RuleChange::Set(pattern, assignments) => {
-                for assignment in assignments.iter().copied() {
+                for assignment in assignments.iter().cloned() {
+                    if assignment.key() == RuleKey::Writer {
+                        after.free_for_writer(pattern)?;
+                    }
                     after.remove(pattern, &[assignment.key()]);
                     after.0.push(Rule { pattern: pattern.clone(), assignment });
                 }
@@ -375,7 +415,18 @@ impl RuleSet {
                 after.remove(pattern, if keys.is_empty() { &RuleKey::ALL } else { keys });
                 (after.0.len() < self.0.len()).then_some(after).ok_or(RuleRefusal::NotSet)
             }
+            RuleChange::Claim(..) => Err(RuleRefusal::NoLock),
         }
+    }
+
+    /// Removes the writer of the directory that a pattern names.
+    fn free_for_writer(&mut self, pattern: &Pattern) -> Result<(), RuleRefusal> {
+        let path = pattern.path().ok_or(RuleRefusal::NotOnePath)?;
+        self.0.retain(|rule| {
+            rule.assignment.key() != RuleKey::Writer || rule.pattern.path().as_ref() != Some(&path)
+        });
+        let is_free = self.writers().all(|(other, _)| !other.overlaps(&path));
+        is_free.then_some(()).ok_or(RuleRefusal::Overlaps)
     }
 
     /// The rules with `* follow=all` added, which is how [`Level::RULES`] treats ignored entries. `None` if there is no
@@ -419,6 +470,8 @@ impl RuleSet {
                 Assignment::Hold(value) => policy.hold = value,
                 Assignment::Follow(value) => policy.follow = value,
                 Assignment::Unignore(value) => policy.unignore = value,
+                // It comes last, so no rule `order` can undo this.
+                Assignment::Writer(_) => policy.order = SendOrder::Strict,
             }
         }
         policy
@@ -503,15 +556,15 @@ mod tests {
         ) {
             let (path, mut rules) = (names.join("/"), RuleSet::default());
             let names: Vec<_> = names.iter().map(String::as_bytes).collect();
-            let mut expected = [None; 4];
+            let mut expected = [const { None }; 4];
             for (pattern, key, value) in all {
-                let (pattern, assignment) = (Pattern::parse(&pattern).unwrap(), RuleKey::ALL[key].values()[value]);
+                let (pattern, assignment) = (Pattern::parse(&pattern).unwrap(), RuleKey::ALL[key].values()[value].clone());
                 if pattern.covers(&names, false) {
-                    expected[key] = Some(assignment);
+                    expected[key] = Some(assignment.clone());
                 }
                 rules = rules.changed(&RuleChange::Set(pattern, vec![assignment])).unwrap();
-                let found = rules.deciding(path.as_bytes(), false).into_iter().map(|rule| rule.assignment);
-                prop_assert!(found.eq(expected.into_iter().flatten()));
+                let found = rules.deciding(path.as_bytes(), false).into_iter().map(|rule| &rule.assignment);
+                prop_assert!(found.eq(expected.iter().flatten()));
             }
         }
     }

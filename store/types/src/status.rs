@@ -127,4 +127,6 @@ pub struct StoreStatus {
     pub mirrors: Vec<MirrorStatus>,
     /// Its latest contact with each of them.
     pub mirror_contacts: Vec<MirrorContact>,
+    /// The directories that have a writer.
+    pub writers: Vec<crate::writers::WriterStatus>,
 }

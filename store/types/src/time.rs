@@ -12,3 +12,11 @@ pub struct Time {
     /// Nanoseconds within the second, 0..1e9.
     pub nanos: u32,
 }
+
+/// A time of day in UTC, such as `20261230T093000Z`, for names that sort by age.
+#[must_use]
+pub fn time_name(wall_ms: u64) -> String {
+    let time =
+        i64::try_from(wall_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    time.unwrap_or_default().strftime("%Y%m%dT%H%M%SZ").to_string()
+}

@@ -2,19 +2,26 @@
 
 use std::process::{Command, Stdio};
 
-use super::{Cluster, tool_program};
+use super::{Cluster, Host, tool_program};
 
 impl Cluster {
+    /// `pickbox` with these words, on the host of a node and against that node.
+    #[must_use]
+    pub fn tool(&self, number: usize, words: &[&str]) -> Command {
+        let daemon = self.daemon(number);
+        let mut command = daemon.host.as_ref().map_or_else(|| Command::new("env"), Host::command);
+        command.arg(tool_program()).args(words).stdin(Stdio::null());
+        command.args(["--addr", &daemon.admin_address().to_string()]);
+        command
+    }
+
     /// Runs `pickbox` against a node. Returns all that it prints, and its exit code.
     ///
     /// # Panics
     /// If the program cannot be started.
     #[must_use]
     pub fn pickbox(&self, number: usize, words: &[&str]) -> (String, Option<i32>) {
-        let address = self.daemon(number).admin_address().to_string();
-        let mut command = Command::new(tool_program());
-        let output = command.args(words).args(["--addr", &address]).stdin(Stdio::null()).output();
-        let output = output.expect("pickbox");
+        let output = self.tool(number, words).output().expect("pickbox");
         (
             String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
             output.status.code(),

@@ -19,6 +19,22 @@ impl Cluster {
         cluster
     }
 
+    /// The same, and each node has its folder and its state in a place of its own.
+    #[must_use]
+    pub fn start_on_hosts_in(places: impl IntoIterator<Item = Place>) -> Self {
+        let network = Some(Network::new());
+        let mut cluster = Self { place: Place::new(), daemons: Vec::new(), network };
+        for Place { root, launcher, .. } in places {
+            let number = cluster.prepare_node();
+            let daemon = &mut cluster.daemons[number];
+            (daemon.folder, daemon.state) = (root.join("folder"), root.join("state"));
+            daemon.launcher = launcher;
+            cluster.start_node(number);
+        }
+        cluster.await_members();
+        cluster
+    }
+
     /// A join token, made on this node, in a file that only this user can read.
     #[must_use]
     pub fn create_token(&self, number: usize) -> PathBuf {

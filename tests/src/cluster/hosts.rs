@@ -233,6 +233,17 @@ impl Host {
         })
     }
 
+    /// Sends a signal to all of its processes.
+    pub fn signal_all(&self, signal: Signal) {
+        signal_all_within(&self.name, signal);
+    }
+
+    /// Kills all of its processes. None of them sees the end of another one.
+    pub fn crash(&self) {
+        self.signal_all(Signal::STOP);
+        end_all_within(&self.name);
+    }
+
     /// Lets it send no more than this, whatever it sends; up to 100 ms of it wait (`tc-tbf(8)`).
     pub fn narrow(&self, megabits_per_second: u32) {
         let rate = format!("{megabits_per_second}mbit");
@@ -270,21 +281,21 @@ fn sweep() {
 
 fn end_all_within(name: &str) {
     let end = clock::now() + END;
-    loop {
-        let output = Command::new("ip").args(["netns", "pids", name]).output().expect("ip runs");
-        let text = String::from_utf8_lossy(&output.stdout).into_owned();
-        let pids = text.split_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().ok()?));
-        let pids: Vec<Pid> = pids.collect();
-        if pids.is_empty() {
-            return;
-        }
-        assert!(clock::now() < end, "{pids:?} in {name} do not end");
-        for pid in pids {
-            // It may have ended by itself.
-            let _ = kill_process(pid, Signal::KILL);
-        }
+    while signal_all_within(name, Signal::KILL) {
+        assert!(clock::now() < end, "the processes in {name} do not end");
         std::thread::sleep(super::LOOK_AGAIN);
     }
+}
+
+/// Returns whether there were any processes.
+fn signal_all_within(name: &str, signal: Signal) -> bool {
+    let output = Command::new("ip").args(["netns", "pids", name]).output().expect("ip runs");
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    for pid in text.split_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)) {
+        // It may have ended by itself.
+        let _ = kill_process(pid, signal);
+    }
+    !text.trim().is_empty()
 }
 
 fn ip(line: &str) {

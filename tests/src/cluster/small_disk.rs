@@ -168,7 +168,7 @@ impl Cluster {
     }
 }
 
-fn run(program: &str, arguments: &[&str]) {
+pub(super) fn run(program: &str, arguments: &[&str]) {
     let output = Command::new(program).args(arguments).output();
     let output = output.unwrap_or_else(|error| panic!("{program}: {error}; see `make setup`"));
     assert!(output.status.success(), "{program} {arguments:?}: {output:?}");

@@ -55,10 +55,12 @@ pub(super) enum Feature {
     FullDisk,
     /// The hosts replicate owners, and users change groups.
     Owners,
+    /// With `Rules`: directories get a writer, which changes.
+    Writers,
 }
 
 /// Each feature, and in how many of a thousand seeds it is on.
-const CHANCES: [(Feature, u64); 25] = [
+const CHANCES: [(Feature, u64); 26] = [
     (Feature::Barriers, 700),
     (Feature::Reports, 400),
     (Feature::FileApi, 300),
@@ -84,6 +86,7 @@ const CHANCES: [(Feature, u64); 25] = [
     (Feature::Jobs, 250),
     (Feature::FullDisk, 150),
     (Feature::Owners, 300),
+    (Feature::Writers, 600),
 ];
 
 /// The features of one seed.

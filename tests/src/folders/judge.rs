@@ -31,6 +31,9 @@ pub(super) const KINDS: &[&str] = &[
     "judged: a forgotten content",
 ];
 
+/// Where a host keeps its changes to a directory of another writer.
+pub(super) const SET_ASIDE: &str = "state/discarded/writer";
+
 /// What a flush has to send: the folder when it was asked.
 #[derive(Debug)]
 pub(super) struct Unflushed {
@@ -121,8 +124,12 @@ impl World {
         let bodies = bodies(fs, folder);
         let files =
             bodies.iter().filter_map(|(path, body)| Some((path.clone(), content_of(body)?)));
+        // An earlier flush may have reported these, though the folder still has them.
+        let mut set_aside = Vec::new();
+        contents(fs, SET_ASIDE, &mut set_aside);
         let saved = files.filter(|(path, content)| {
             people.saved.contains(content)
+                && !set_aside.contains(content)
                 && self.is_replicated(path, None)
                 && !fs.is_open(&format!("{folder}/{path}"))
         });

@@ -12,6 +12,9 @@ use pickbox_store::content_id::ContentId;
 use pickbox_store::index::{Index, IndexError};
 use pickbox_store::op::{Change, Op};
 use pickbox_store::record::{Body, FileId, Record};
+use pickbox_store::writers::{Fence, Fences};
+
+use super::judge::is_within;
 
 /// A tree by its paths from the top of the folder.
 pub(super) type Tree = BTreeMap<String, (FileId, Body)>;
@@ -21,6 +24,8 @@ pub(super) struct ReplicatedLog {
     entries: Vec<Entry>,
     /// All entries are applied to it.
     applied: Index,
+    /// Its records.
+    records: BTreeMap<FileId, Record>,
     /// The tree after each number of entries, beginning with none.
     trees: Vec<Arc<Tree>>,
     /// The entries that bring each content.
@@ -65,13 +70,22 @@ impl ReplicatedLog {
 
     pub(super) fn new() -> Result<Self, String> {
         let (applied, trees) = (Index::in_memory().map_err(failed)?, vec![Arc::default()]);
-        Ok(Self { entries: Vec::new(), applied, trees, brought: BTreeMap::new() })
+        Ok(Self {
+            entries: Vec::new(),
+            applied,
+            records: BTreeMap::new(),
+            trees,
+            brought: BTreeMap::new(),
+        })
     }
 
     pub(super) fn append(&mut self, content: Content) -> Result<(), String> {
         let (length, change) = (self.len() + 1, change_of(&content));
         let entry = Entry { index: index_at(length), term: Term::new(1), content };
+        let fences = self.fences_of(&entry);
         self.applied.apply(&entry).map_err(failed)?;
+        // The entry itself may have changed the rules.
+        let after = self.fences_of(&entry);
         self.entries.push(entry);
         let Some(change) = change else {
             self.trees.push(self.trees[length - 1].clone());
@@ -83,8 +97,27 @@ impl ReplicatedLog {
             }
         }
         let records = self.applied.records(None, usize::MAX).map_err(failed)?;
-        self.trees.push(Arc::new(tree_of(&records.into_iter().collect())));
+        let records = records.into_iter().collect();
+        self.trees.push(Arc::new(tree_of(&records)));
+        let former = std::mem::replace(&mut self.records, records);
+        for Fence { path, node } in fences.all().iter().filter(|it| after.all().contains(it)) {
+            let below = |length, records: &BTreeMap<FileId, Record>| -> Vec<_> {
+                let all =
+                    self.tree(length).iter().filter(|(it, _)| is_within(it, &path.to_string()));
+                all.map(|(path, (id, _))| (path.clone(), records.get(id).cloned())).collect()
+            };
+            if below(length - 1, &former) != below(length, &self.records) {
+                return Err(format!("entry {length} changes {path}, whose writer is {node}"));
+            }
+        }
         Ok(())
+    }
+
+    /// The directories that the origin of an entry may not change now.
+    fn fences_of(&self, entry: &Entry) -> Fences {
+        let Content::Proposal(proposal) = &entry.content else { return Fences::default() };
+        let origin = self.members().members.iter().find(|it| it.id == proposal.origin);
+        origin.map_or_else(Fences::default, |it| Fences::against(&it.name, self.applied.rules()))
     }
 
     /// Drops all entries but the first ones, as the loss of a majority does.

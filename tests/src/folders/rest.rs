@@ -10,8 +10,9 @@ use pickbox_store::folder::Kind;
 use pickbox_store::folder::simulated::FileSystem;
 use pickbox_store::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, line_for};
 use pickbox_store::name::RelPath;
+use pickbox_store::pattern::Pattern;
 use pickbox_store::record::Body;
-use pickbox_store::rules::{Assignment, Unignoring};
+use pickbox_store::rules::{Assignment, RuleChange, RuleKey, Unignoring};
 use pickbox_store::scrub::ScrubKind;
 
 use super::disk::{bodies, hash, tree};
@@ -135,6 +136,7 @@ impl World {
         }
         self.check_secrets()?;
         self.check_nothing_is_lost()?;
+        self.end_writers()?;
         self.delete_everywhere(SECRET)?;
         if self.conditions.is_upgraded && self.features.has(Feature::Rules) {
             self.set_rule(0, "*", Assignment::Unignore(Unignoring::Always))?;
@@ -153,6 +155,18 @@ impl World {
             }
         }
         self.delete_everywhere(IGNORE_FILE)
+    }
+
+    /// Removes the rules `writer`, once the locks that keep them have expired.
+    fn end_writers(&mut self) -> Result<(), String> {
+        for _ in 0..ROUNDS_MAX {
+            let Some((path, _)) = self.log.state().rules().writers().next() else { return Ok(()) };
+            let pattern = Pattern::of_path(&path).ok_or("a writer has no pattern")?;
+            self.ask(0, Query::ChangeRules(RuleChange::Unset(pattern, vec![RuleKey::Writer])))?;
+            self.pass(60_000_000);
+            self.settle(1)?;
+        }
+        Err("a writer cannot be removed".to_owned())
     }
 
     /// An ignore line for each path that a rule may have covered, and that the hosts and the log do not agree on.
@@ -377,6 +391,7 @@ impl World {
         for host in &self.hosts {
             contents(&host.fs, "", &mut found);
             contents(&host.fs, "folder", &mut shown);
+            contents(&host.fs, super::judge::SET_ASIDE, &mut shown);
         }
         let written = lock(&self.written);
         // No command lists a content that the log never had, so a copy in a history does not count. Only the repair

@@ -8,7 +8,7 @@ use pickbox_tests::cluster::{Cluster, HookRunner};
 
 use crate::files::noise;
 
-const SECRET: &str = "hunter2-is-the-password";
+pub(crate) const SECRET: &str = "hunter2-is-the-password";
 /// The first bytes of a zstd frame (RFC 8878, 3.1.1).
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
@@ -29,7 +29,7 @@ fn has_secret(bytes: &[u8]) -> bool {
 }
 
 /// The files below a directory that have the secret, also in compressed form.
-fn traces(directory: &Path) -> Vec<PathBuf> {
+pub(crate) fn traces(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for path in fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()) {
         if path.is_dir() {

@@ -14,7 +14,7 @@ use crate::files::noise;
 
 /// A shell script for a node. `$F` is its folder, `$A` the flag with its address and `$P` the program. Files that the
 /// test and the script share are in its working directory.
-fn shell(cluster: &Cluster, node: usize, script: &str) -> Command {
+pub(crate) fn shell(cluster: &Cluster, node: usize, script: &str) -> Command {
     let mut command = Command::new("env");
     // The tests may have been started with signals ignored.
     command
@@ -27,20 +27,20 @@ fn shell(cluster: &Cluster, node: usize, script: &str) -> Command {
     command
 }
 
-fn start(cluster: &Cluster, node: usize, script: &str) -> Child {
+pub(crate) fn start(cluster: &Cluster, node: usize, script: &str) -> Child {
     shell(cluster, node, script).spawn().unwrap()
 }
 
 /// Waits for a script and checks its exit code and a part of its messages. Returns its output.
 #[track_caller]
-fn finish(script: Child, code: i32, message: &str) -> String {
+pub(crate) fn finish(script: Child, code: i32, message: &str) -> String {
     let Output { status, stdout, stderr } = script.wait_with_output().unwrap();
     let stderr = String::from_utf8_lossy(&stderr);
     assert!(status.code() == Some(code) && stderr.contains(message), "{status}: {stderr}");
     String::from_utf8(stdout).unwrap()
 }
 
-fn await_file(cluster: &Cluster, name: &str) {
+pub(crate) fn await_file(cluster: &Cluster, name: &str) {
     cluster.await_that(name, |cluster| cluster.root().join(name).exists());
 }
 

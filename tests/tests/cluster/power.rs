@@ -1,116 +1,26 @@
 //! Power cuts: all nodes on one ext4 that loses whatever was not synced.
-//!
-//! The file system is a file, mounted by a loop device, and cut off by `FS_IOC_SHUTDOWN` without
-//! flushing its journal: after the next mount, data and renames that were not synced are gone, as
-//! after a power cut. The kernel's boot id, by which a daemon tells another boot, is replaced in the
-//! daemons' mount namespace. All of this needs root.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::time::Duration;
 
-use pickbox_tests::cluster::{Cluster, LOOK_AGAIN, Place, differences, env_number};
+use pickbox_tests::cluster::{Cluster, LOOK_AGAIN, PowerDisk, differences, env_number};
 
 use super::files::noise;
 
-/// A host whose power can be cut.
-struct Host {
-    root: PathBuf,
-    boots: u32,
-}
-
-impl Host {
-    fn new() -> Self {
-        let root = tempfile::Builder::new().prefix("pickbox-power-").tempdir().unwrap().keep();
-        let host = Self { root, boots: 0 };
-        fs::create_dir(host.disk()).unwrap();
-        let image = host.image();
-        fs::File::create(&image).unwrap().set_len(1 << 30).unwrap();
-        run("mkfs.ext4", &["-q", "-F", image.to_str().unwrap()]);
-        host
+/// Cuts the power, starts all nodes again, and waits until they agree.
+fn cut_and_restart(disk: &mut PowerDisk, cluster: &mut Cluster) {
+    disk.cut_power();
+    for node in 0..cluster.count() {
+        cluster.kill(node);
     }
-
-    fn disk(&self) -> PathBuf {
-        self.root.join("disk")
+    disk.boot_again();
+    for node in 0..cluster.count() {
+        cluster.restart(node);
     }
-
-    fn image(&self) -> PathBuf {
-        self.root.join("image")
-    }
-
-    fn boot_id(&self) -> PathBuf {
-        self.root.join("boot_id")
-    }
-
-    /// Mounts the disk and makes a new boot id.
-    fn power_on(&mut self) {
-        self.boots += 1;
-        let id = format!("{:08x}-0000-4000-8000-000000000000\n", self.boots);
-        fs::write(self.boot_id(), id).unwrap();
-        run(
-            "mount",
-            &["-o", "loop", self.image().to_str().unwrap(), self.disk().to_str().unwrap()],
-        );
-    }
-
-    /// From here on nothing reaches the disk.
-    fn cut_power(&self) {
-        // FS_IOC_SHUTDOWN with FS_SHUTDOWN_FLAGS_NOLOGFLUSH; perl is part of every Debian.
-        let script = r#"open F, "<", $ARGV[0] or die $!; $x = pack("L", 2); ioctl(F, 0x8004587d, $x) or die $!"#;
-        run("perl", &["-e", script, self.disk().to_str().unwrap()]);
-    }
-
-    fn unmount(&self) {
-        run("umount", &[self.disk().to_str().unwrap()]);
-        // The mount namespace of another test may keep the dead file system, and mount(8) would take its loop device
-        // again for the same file.
-        let copy = self.root.join("copy");
-        run("cp", &["--sparse=always", self.image().to_str().unwrap(), copy.to_str().unwrap()]);
-        fs::rename(copy, self.image()).unwrap();
-    }
-
-    /// Cuts the power, starts all nodes again, and waits until they agree.
-    fn cut_and_restart(&mut self, cluster: &mut Cluster) {
-        self.cut_power();
-        for node in 0..cluster.count() {
-            cluster.kill(node);
-        }
-        self.unmount();
-        self.power_on();
-        for node in 0..cluster.count() {
-            cluster.restart(node);
-        }
-        cluster.await_members();
-        cluster.await_converged();
-    }
-
-    fn place(&self) -> Place {
-        let script = "mount --bind \"$0\" /proc/sys/kernel/random/boot_id && exec \"$@\"";
-        let boot_id = self.boot_id().to_str().unwrap().to_owned();
-        let words = ["unshare", "-m", "sh", "-c", script].map(str::to_owned);
-        Place {
-            root: self.disk(),
-            logs: self.root.clone(),
-            launcher: words.into_iter().chain([boot_id]).collect(),
-        }
-    }
-}
-
-impl Drop for Host {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg("-l").arg(self.disk()).output();
-        if !std::thread::panicking() {
-            let _ = fs::remove_dir_all(&self.root);
-        }
-    }
-}
-
-fn run(program: &str, arguments: &[&str]) {
-    let output = Command::new(program).args(arguments).output();
-    let output = output.unwrap_or_else(|error| panic!("{program}: {error}; see `make setup`"));
-    assert!(output.status.success(), "{program} {arguments:?}: {output:?}");
+    cluster.await_members();
+    cluster.await_converged();
 }
 
 /// What must be there after the cut.
@@ -183,14 +93,13 @@ fn power_cuts_lose_and_empty_nothing() {
         println!("skipped: mounting needs root");
         return;
     }
-    let mut host = Host::new();
-    host.power_on();
-    let mut cluster = Cluster::start_in(host.place(), 3);
+    let mut disk = PowerDisk::boot();
+    let mut cluster = Cluster::start_in(disk.place(), 3);
     let mut promised = Promised::default();
     for round in 0..env_number("CUTS", 5) {
         let lasting = Duration::from_millis(200 + u64::try_from(round * 137 % 900).unwrap());
         promised.work(&cluster, round, pickbox_raft::clock::now() + lasting);
-        host.cut_and_restart(&mut cluster);
+        cut_and_restart(&mut disk, &mut cluster);
         for node in 0..cluster.count() {
             promised.check(cluster.folder(node));
         }
@@ -207,9 +116,8 @@ fn a_file_that_was_just_put_back_survives_a_power_cut() {
         println!("skipped: mounting needs root");
         return;
     }
-    let mut host = Host::new();
-    host.power_on();
-    let mut cluster = Cluster::start_in(host.place(), 2);
+    let mut disk = PowerDisk::boot();
+    let mut cluster = Cluster::start_in(disk.place(), 2);
     fs::create_dir(cluster.path(0, "d")).unwrap();
     for number in 0..120 {
         cluster.write(
@@ -233,8 +141,8 @@ fn a_file_that_was_just_put_back_survives_a_power_cut() {
     cluster.assert_prints(1, &["reject", "--all"], 0, &[]);
     cluster.await_converged();
     // This commits the file system's journal: the names are on the disk, and the bytes are not.
-    fs::File::create(host.disk().join("other")).unwrap().sync_all().unwrap();
-    host.cut_and_restart(&mut cluster);
+    fs::File::create(disk.place().root.join("other")).unwrap().sync_all().unwrap();
+    cut_and_restart(&mut disk, &mut cluster);
     let found = differences(&before, &cluster.await_converged());
     assert!(found.is_empty(), "{}", found.join("\n"));
 }

@@ -1,4 +1,4 @@
-// The state of one folder: its verdict, hosts, transfers, latest changes, mirrors and hooks.
+// The state of one folder: its verdict, hosts, transfers, latest changes, services, mirrors and hooks.
 
 import { actionButton, snapshotButton } from '../actions.js';
 import { link } from '../address.js';
@@ -172,6 +172,19 @@ function mirrorsTable({ mirrors = [], reasons }) {
   return titledTable('Mirrors', { Mirror: 'name', State: 'long', Receives: 'long labelled', From: 'labelled' }, rows);
 }
 
+/** @param {Writer} writer */
+function serviceState({ is_service: isService, is_running: isRunning, standbys }) {
+  if (!isService) return '–';
+  if (!isRunning) return badge('down', 'bad');
+  return standbys.length ? badge('running', 'ok') : badge('no standby', 'warn');
+}
+
+/** @param {Status} status */
+function writersTable({ writers = [] }) {
+  const rows = writers.map((it) => [it.directory, serviceState(it), it.writer, it.standbys.join(', ') || '–']);
+  return titledTable('Services and writers', { Directory: 'name', Service: '', Writer: 'labelled', Standby: 'long labelled' }, rows);
+}
+
 /** @param {Status} status */
 function decisionsNotice({ conflicts, nodes }) {
   const held = sum(nodes.map((node) => (node.holds?.length ? (node.held ?? 0) : 0)));
@@ -194,18 +207,20 @@ function recentChanges(element) {
 
 /** @returns {View} */
 export function overviewView() {
-  const [top, transfers, recent, mirrors, hooks] = ['verdict', 'transfers', 'changes', 'mirrors', 'hooks'].map((id) => make('section', { id, class: 'stack' }));
+  const ids = ['verdict', 'writers', 'transfers', 'changes', 'mirrors', 'hooks'];
+  const [top, writers, transfers, recent, mirrors, hooks] = ids.map((id) => make('section', { id, class: 'stack' }));
   const [buttons, hosts, charts] = [row(), make('ul', { class: 'nodes' }), make('div', { class: 'pair' })];
   const hostsPart = make('section', { class: 'stack' }, titleBar(make('h2', {}, 'Hosts'), buttons), hosts);
   const [drawRate, showRecent] = [rateChart(), recentChanges(recent)];
   return {
-    parts: [top, hostsPart, transfers, recent, mirrors, hooks, charts],
+    parts: [top, hostsPart, writers, transfers, recent, mirrors, hooks, charts],
     update(status) {
       refill(top, verdictCard(status), decisionsNotice(status), status.upgrade && notice(status.upgrade));
       // A removed host reaches none of the others, which says nothing about them.
       hostsPart.hidden = hooks.hidden = status.is_removed;
       refill(buttons, snapshotButton(), ...pauseButtons(status));
       refill(hosts, ...status.nodes.map((node) => hostCard(status, node)));
+      refill(writers, ...writersTable(status));
       refill(transfers, ...transfersTable(status));
       refill(mirrors, ...mirrorsTable(status));
       refill(hooks, ...hooksTable(status));

@@ -34,6 +34,8 @@ pub struct Problem {
     pub hook: Option<String>,
     /// The id of the hold that it is about.
     pub hold: Option<String>,
+    /// The directory with a writer that it is about.
+    pub directory: Option<String>,
 }
 
 impl Problem {
@@ -66,6 +68,7 @@ impl Problem {
             mirror,
             hook: self.hook.clone(),
             hold: self.hold.clone(),
+            directory: self.directory.clone(),
         }
     }
 }
@@ -90,13 +93,21 @@ pub struct ProblemId {
     pub hook: Option<String>,
     /// With which hold.
     pub hold: Option<String>,
+    /// With which directory that has a writer.
+    pub directory: Option<String>,
 }
 
 impl ProblemId {
     /// The names and values of the fields that it has in addition to its kind.
     pub fn labels(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        let Self { kind: _, member, mirror, hook, hold } = self;
-        let all = [("member", member), ("mirror", mirror), ("hook", hook), ("hold", hold)];
+        let Self { kind: _, member, mirror, hook, hold, directory } = self;
+        let all = [
+            ("member", member),
+            ("mirror", mirror),
+            ("hook", hook),
+            ("hold", hold),
+            ("directory", directory),
+        ];
         all.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)))
     }
 

@@ -17,7 +17,9 @@ use super::barrier::Barrier;
 use super::handover::Handover;
 use crate::client::{Access, Session, SharedFlags};
 use crate::exit::CliError;
-use crate::supervision::{HeldLock, LockedEnd, run_while_held, take_in_turn};
+use crate::supervision::{
+    HeldLock, Leftovers, LockedEnd, SignalInbox, run_while_held, take_in_turn,
+};
 use crate::text::duration::seconds;
 use crate::text::output::say;
 
@@ -58,12 +60,7 @@ pub(crate) fn run_locked(
     let (program, words) = command.split_first().ok_or_else(|| without_command(arguments))?;
     let session = Session::open(shared, &[&arguments.path])?;
     let path = session.path(&arguments.path, Access::Name)?;
-    if !LOCK_TTL_MS.contains(&arguments.ttl.saturating_mul(1_000)) {
-        // The node would say so only when it is this client's turn.
-        let text = "--ttl must be between 1s and 24h".to_owned();
-        return Err(CliError::Refused { code: Code::BadRequest, text });
-    }
-    let ttl = Duration::from_secs(arguments.ttl);
+    let ttl = checked_ttl(arguments.ttl)?;
     let until = arguments.wait.and_then(|wait| clock::now().checked_add(Duration::from_secs(wait)));
     let Some(lock) = take_in_turn(&mut session.client()?, &path, ttl, until)? else {
         let text = format!(
@@ -76,7 +73,10 @@ pub(crate) fn run_locked(
     let held = std::env::var(TOKENS).unwrap_or_default();
     let tokens = format!("{held} {}", turn.lock.token());
     let mut command = Command::new(program);
-    let end = run_while_held(command.args(words).env(TOKENS, tokens.trim()), &turn.lock, ttl);
+    command.args(words).env(TOKENS, tokens.trim());
+    let end = SignalInbox::open().and_then(|mut signals| {
+        run_while_held(&mut command, (&turn.lock, ttl), &mut signals, Leftovers::Stay)
+    });
     let status = match end.map_err(CliError::local(format!("Cannot run {}", program.display())))? {
         LockedEnd::Exited(status) => status,
         LockedEnd::Killed => {
@@ -90,6 +90,15 @@ pub(crate) fn run_locked(
         Ok(()) => {}
     }
     Ok(exit_code(status))
+}
+
+/// The value of `--ttl`. The node would refuse a wrong one only when it is this client's turn.
+pub(super) fn checked_ttl(seconds: u64) -> Result<Duration, CliError> {
+    if LOCK_TTL_MS.contains(&seconds.saturating_mul(1_000)) {
+        return Ok(Duration::from_secs(seconds));
+    }
+    let text = "--ttl must be between 1s and 24h".to_owned();
+    Err(CliError::Refused { code: Code::BadRequest, text })
 }
 
 /// The time for which this process holds the lock. Dropping it releases the lock.
@@ -153,7 +162,7 @@ impl LockTurn {
 }
 
 /// The exit code as a shell tells it: 128 and the signal, if one ended the command.
-fn exit_code(status: ExitStatus) -> ExitCode {
+pub(super) fn exit_code(status: ExitStatus) -> ExitCode {
     let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1).into()
 }

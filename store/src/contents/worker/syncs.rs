@@ -15,7 +15,9 @@ pub(super) fn sync_all(partials: &[&Partial]) -> Vec<Result<(), PullFailure>> {
     crate::contents::costs::synced(partials.len());
     if partials.len() > 1 {
         // Then the first commit of the file system's journal covers them all.
-        partials.iter().for_each(|partial| partial.start_sync());
+        for partial in partials {
+            partial.start_sync();
+        }
     }
     let sync = |part: &[&Partial]| part.iter().map(|partial| partial.sync()).collect::<Vec<_>>();
     let mut parts = partials.chunks(partials.len().div_ceil(THREADS_MAX).max(1));

@@ -28,6 +28,7 @@ use crate::ignored::IGNORE_FILE;
 use crate::name::RelPath;
 use crate::observation::Flushed;
 use crate::placed::LocalId;
+use crate::writers::Reach;
 
 /// Paths that an answer names of one kind.
 const NAMED_MAX: usize = 8;
@@ -43,6 +44,8 @@ impl Engine {
     pub(in crate::engine) fn flush(&mut self, request: Request, below: RelPath, timeout_ms: u64) {
         self.is_short_of_space();
         if let Some(refusal) = self.halted_answer(Activity::Barrier) {
+            (request.reply)(refusal);
+        } else if let Some(refusal) = self.unreported_answer(&below) {
             (request.reply)(refusal);
         } else if self.clients.barriers.flushes.len() >= FLUSHES_MAX {
             (request.reply)(Answer::Busy);
@@ -67,6 +70,7 @@ impl Engine {
     pub(in crate::engine) fn not_taken(&mut self, ask: &WatchRequest) {
         match ask {
             WatchRequest::Flush(id) => {
+                self.round_not_taken(*id);
                 let flushes = &mut self.clients.barriers.flushes;
                 if let Some(question) = flushes.take_question(*id) {
                     flushes.ask_again(question.waiting);
@@ -222,7 +226,8 @@ impl Engine {
         open.paths.truncate(NAMED_MAX);
         let (index, held) = (self.index.position().index, self.held_by_name(below)?);
         if open.count + held.count + unreadable.count == 0 {
-            return Ok(Answer::Flushed(index));
+            let fence = self.writers.fence_at(below, Reach::Entry).filter(|_| !below.is_root());
+            return Ok(fence.cloned().map_or(Answer::Flushed(index), Answer::Fenced));
         }
         let has_overwrites = held.count > 0 && self.deletions.held.holds_overwrites(&self.pending);
         Ok(Answer::Partial(Box::new(Partial { index, open, held, has_overwrites, unreadable })))

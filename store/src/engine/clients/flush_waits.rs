@@ -139,6 +139,14 @@ impl Flushes {
         late
     }
 
+    /// Refuses the flushes that concern a directory. Returns whether one of them was of more than that.
+    pub(in crate::engine) fn give_up_at(&mut self, directory: &RelPath, answer: &Answer) -> bool {
+        let taken = self.take(|flush| flush.below.overlaps(directory));
+        let is_wider = taken.iter().any(|it| it.below.is_root() || !it.below.is_within(directory));
+        reply_all(taken, answer);
+        is_wider
+    }
+
     /// Refuses all flushes.
     pub(super) fn give_up(&mut self, answer: &Answer) {
         reply_all(self.take(|_| true), answer);

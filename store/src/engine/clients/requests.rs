@@ -85,6 +85,7 @@ impl Engine {
                 Answer::File(FileAnswer::Not(FileRefusal::Locked { .. })) => {
                     Answer::Refused(Refusal::Locked)
                 }
+                Answer::File(FileAnswer::Not(FileRefusal::Fenced(fence))) => Answer::Fenced(fence),
                 other => other,
             });
         };

@@ -58,6 +58,7 @@ impl Engine {
         );
         self.report_lost_refs(&mut alarms, &mut waiting)?;
         self.report_databases(&mut alarms, &mut waiting)?;
+        alarms.extend(self.set_aside_alarm());
         // There can be many holds, and a report to another node is cut at its end.
         alarms.extend(holds.iter().map(hold_alarm));
         let (counts, history) = (self.index.counts(), self.disk.history.held());
@@ -100,6 +101,7 @@ impl Engine {
             scrub: self.scrub_report(),
             hooks: hook_statuses,
             mirrors: self.mirror_statuses(),
+            writers: crate::writers::WriterStatus::all(self.index.rules(), self.index.locks()),
             mirror_contacts: self.clients.mirrors.contacts(self.clock.now_ms),
         })
     }

@@ -32,6 +32,7 @@ impl Engine {
     pub(in crate::engine) fn rules_changed(&mut self) -> Result<(), Fatal> {
         log::debug!("event=rules_in_force count={}", self.index.rules().all().len());
         self.tell_watcher_rules();
+        self.writers_changed()?;
         self.release_exempt()?;
         self.release_pins_by_rule()?;
         self.try_all_kept()

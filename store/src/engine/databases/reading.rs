@@ -213,6 +213,7 @@ impl Engine {
                 if self.offer_to(id, row, Reading::Database(effort), group)?.is_none() {
                     return Ok(false);
                 }
+                self.copy_begins(id)?;
                 let last_flush = self.clients.barriers.flushes.last_question();
                 self.contents.snapshots.begin_database(id, row, last_flush);
             }

@@ -52,7 +52,7 @@ impl Engine {
 
     /// Whether the rule `hold=never` covers a row: at its path in the log, if it has one.
     pub(super) fn is_never_held_row(&self, row: &Placed) -> Result<bool, Fatal> {
-        if !self.index.rules().has(Assignment::Hold(Holding::Never)) {
+        if !self.index.rules().has(&Assignment::Hold(Holding::Never)) {
             return Ok(false);
         }
         let (path, is_directory) = match &row.base {

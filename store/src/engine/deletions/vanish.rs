@@ -162,6 +162,7 @@ impl Engine {
         self.pending.end_missing(id);
         self.outbound.data.remove(id);
         if row.base.is_none() && !self.pending.is_in_flight(id) {
+            self.gone_unsent(&row)?;
             return self.set_row(id, None);
         }
         self.lost_from_view(id, row)

@@ -75,11 +75,7 @@ impl Engine {
                 self.count_bytes(&change);
                 self.note_changes(position.index, origin, &touched);
                 if self.is_live() {
-                    self.metrics.counters.change(&change, &outcomes);
-                    self.count_appends(origin, &change, &outcomes)?;
-                }
-                if origin == self.me && self.is_live() {
-                    self.announce_deletions(&change, &outcomes)?;
+                    self.report_applied(origin, &change, &outcomes)?;
                 }
                 self.keep_applied((&change, &outcomes), &touched, &pruned)?;
                 self.touch_all(&change, &touched)?;
@@ -93,12 +89,30 @@ impl Engine {
                     self.out.push_back(Outgoing::Log(Command::Settled(serial)));
                 }
             }
-            EntryResult::Members => self.regroup_offers(),
+            EntryResult::Members => {
+                self.regroup_offers();
+                self.writers_changed()?;
+            }
             EntryResult::Undecodable { origin, serial }
             | EntryResult::Duplicate { origin, serial } => {
                 self.drop_ineffective_proposal(origin, serial)?;
             }
             _ => {}
+        }
+        Ok(())
+    }
+
+    /// Counts a change that is new to this node, and announces its own deletions.
+    fn report_applied(
+        &mut self,
+        origin: NodeId,
+        change: &Change,
+        outcomes: &[Outcome],
+    ) -> Result<(), Fatal> {
+        self.metrics.counters.change(change, outcomes);
+        self.count_appends(origin, change, outcomes)?;
+        if origin == self.me {
+            self.announce_deletions(change, outcomes)?;
         }
         Ok(())
     }

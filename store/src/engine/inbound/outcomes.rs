@@ -15,7 +15,7 @@ use crate::engine::ports::Answer;
 use crate::engine::row_view::place_in_log;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::files::FileAnswer;
+use crate::files::{FileAnswer, FileRefusal};
 use crate::op::{Outcome, Refusal};
 use crate::placed::journal::{DiskFacts, OperationKind, ProposedRow};
 use crate::placed::{LocalId, Placed};
@@ -64,6 +64,7 @@ impl Engine {
         self.clients.barriers.flushes.landed(&landed, self.outbound.last_serial, satisfies);
         self.follow_landed(&landed)?;
         for (id, proposed) in whole {
+            self.landed_in_order(id);
             self.large_file_landed(id);
             self.settle_offer(id);
             if self.pending.is_refused(id) {
@@ -77,6 +78,7 @@ impl Engine {
         for id in names {
             self.settle(id)?;
         }
+        self.writers.end_entry();
         Ok(())
     }
 
@@ -90,6 +92,10 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let Some(mut row) = self.row(id)? else { return Ok(()) };
         match (what, outcome) {
+            (_, Outcome::Not(FileRefusal::Fenced(fence))) => {
+                self.writers.refuse(id, fence.clone());
+                return Ok(());
+            }
             (OperationKind::Delete, Outcome::Done(_) | Outcome::Nothing) => row.base = None,
             (OperationKind::Delete, _) | (OperationKind::Move, Outcome::Kept(_)) => {
                 // Another change won over the deletion, or over the rename to a backup: the file comes back as if it

@@ -238,7 +238,9 @@ impl Engine {
         }
         if self.is_edit(&row)? && !self.is_left_by_cut(&row)? {
             // After a power cut, the index knows all former versions only once it has caught up.
-            if self.lifecycle.cut.is_none() || self.is_live() {
+            if (self.lifecycle.cut.is_none() || self.is_live())
+                && !self.put_back_displaced(id, &row)?
+            {
                 self.pending.queue(id);
             }
             return Ok(());

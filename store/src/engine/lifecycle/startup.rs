@@ -107,6 +107,7 @@ impl Engine {
             ending: EndingSnapshots::default(),
             lifecycle: Lifecycle::new(adoption::under_way(&index)?),
             databases: Databases::default(),
+            writers: crate::engine::writers::Writers::default(),
             scrubs: Scrubs::default(),
             forgetting: Forgetting::default(),
             order: Order::default(),

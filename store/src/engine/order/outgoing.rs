@@ -223,6 +223,9 @@ impl Engine {
 
     /// Whether a large file is complete and can be sent. One that is open, unreadable or keeps changing may never be.
     fn is_on_its_way(&self, id: LocalId) -> bool {
+        if self.is_ordered_database(id) {
+            return false;
+        }
         if self.pending.reason(id) == Some(Wait::Queued(Some(Blocker::Rules))) {
             // It is about to be ignored, and waits for the ignore file.
             return false;

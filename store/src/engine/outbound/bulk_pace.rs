@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     fn peers() -> [NodeId; 2] {
-        [2, 3].map(|id| NodeId::new(id).unwrap())
+        [2, 3].map(NodeId::new)
     }
 
     #[test]

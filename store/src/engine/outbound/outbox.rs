@@ -88,6 +88,7 @@ impl Engine {
 
     /// Puts as many rows of the outbox into a draft as fit, and notes why the others have to wait.
     fn draft_rows(&mut self, draft: &mut Draft) -> Result<(), Fatal> {
+        self.begin_commit_order();
         let mut ids = self.edited_rules();
         // Large files that a majority holds go first, since other files may wait for them.
         ids.extend(self.pending.queued_with_majority().chain(self.pending.queued()).take(OPS_MAX));
@@ -107,6 +108,8 @@ impl Engine {
             }
             let drafted = if !is_urgent && self.is_behind_strictly(id, draft)? {
                 Drafted::Blocked(Blocker::StrictOrder)
+            } else if !is_urgent && self.waits_for_commits(id, |it| draft.is_done(it))? {
+                Drafted::Blocked(Blocker::Commits)
             } else if self.deletes_link_target(id)? {
                 Drafted::Blocked(Blocker::Link)
             } else {
@@ -171,7 +174,8 @@ impl Engine {
                 since_us.extend(self.pending.send(*id));
             }
         }
-        let in_flight = InFlight { proposal: proposal.clone(), flights, since_us, sent_us: self.clock.now_us };
+        let in_flight =
+            InFlight { proposal: proposal.clone(), flights, since_us, sent_us: self.clock.now_us };
         self.note_flight(Some(&in_flight));
         self.outbound.in_flight = Some(in_flight);
         self.outbound.sent_ms = self.clock.now_ms;

@@ -295,6 +295,9 @@ impl Explanation {
             },
             Blocker::LargeFile => queued("is waiting for a large file that was saved earlier"),
             Blocker::StrictOrder => Self { health: HealthRule::Patient, ..queued(STRICT_ORDER) },
+            Blocker::Commits => queued(
+                "is waiting so that the SQLite databases of its directory name no missing file on the other hosts",
+            ),
             Blocker::Link => {
                 queued("deleted; waiting until the change to a symlink that points to it is sent")
             }

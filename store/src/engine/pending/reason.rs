@@ -44,6 +44,8 @@ pub(in crate::engine) enum Blocker {
     LargeFile,
     /// The rule `order=strict` applies to it, and earlier large files are not committed yet.
     StrictOrder,
+    /// In a directory of this writer: a database waits for files, or a deletion for databases.
+    Commits,
     /// It is a deletion of something that a symlink in the log still leads to.
     Link,
     /// It is a directory that was moved or made readable after files below it were deleted.

@@ -94,7 +94,7 @@ impl Engine {
         mut row: Placed,
         decision: &Decision,
     ) -> Result<(), Fatal> {
-        if self.stays_held(id, &mut row, decision)? {
+        if self.put_back(id, &row, decision)? || self.stays_held(id, &mut row, decision)? {
             return Ok(());
         }
         match decision {
@@ -188,7 +188,11 @@ impl Engine {
                 // Rules must be inside a log entry to be in force where the entry is applied.
                 return self.leave_out(id, LeftOut::LongRules);
             }
-            if !is_database && self.may_be_known(row)? {
+            // No other node needs the bytes of a change that will be taken back.
+            let is_closed = self.sighted(row).is_some_and(|hint| !hint.has(Hint::HOT));
+            if !is_database
+                && (self.may_be_known(row)? || is_closed && self.fence_around(row)?.is_some())
+            {
                 return self.hash_locally(id, row);
             }
             if row.base.is_none() && self.handle_existing_file(id, row)? {

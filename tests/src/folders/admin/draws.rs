@@ -15,6 +15,7 @@ use pickbox_store::rules::{RuleChange, RuleKey};
 use pickbox_store::scrub::ScrubKind;
 use pickbox_store::snapshots::{SnapshotChange, SnapshotName};
 
+use crate::folders::features::Feature;
 use crate::folders::people::{Area, NAMES, lock};
 use crate::folders::replicated_log::index_at;
 use crate::folders::world::World;
@@ -255,15 +256,34 @@ impl Drawer<'_> {
     }
 
     pub(super) fn change_rules(&mut self) -> Option<Query> {
+        if self.world.features.has(Feature::Writers) && self.chance(700) {
+            return self.change_writer().map(Query::ChangeRules);
+        }
         let patterns = ["*", "/a", "b", "/private", "/srv"];
         let pattern = Pattern::parse(self.world.random.pick(&patterns)?).ok()?;
         if self.chance(200) {
             return Some(Query::ChangeRules(RuleChange::Unset(pattern, Vec::new())));
         }
         let values = self.world.random.pick(&RuleKey::ALL)?.values();
-        let value =
-            if self.chance(800) { self.world.random.pick(&values[1..])? } else { values[0] };
+        let first = usize::from(self.chance(800));
+        let value = self.one_of(values.get(first..)?.to_vec())?;
         Some(Query::ChangeRules(RuleChange::Set(pattern, vec![value])))
+    }
+
+    fn change_writer(&mut self) -> Option<RuleChange> {
+        if self.chance(200)
+            && let Some((path, token)) = self.held_lock()
+            && NAMES.iter().any(|name| path.as_bytes() == name.as_bytes())
+        {
+            return Some(RuleChange::Claim(Pattern::of_path(&path)?, token));
+        }
+        let pattern = Pattern::parse(self.world.random.pick(&["/a", "/b", "/c", "/d/a"])?).ok()?;
+        if self.chance(150) {
+            return Some(RuleChange::Unset(pattern, vec![RuleKey::Writer]));
+        }
+        let host = self.world.random.below(self.world.hosts.len());
+        let writer = format!("writer={}", self.world.hosts[host].name());
+        Some(RuleChange::Set(pattern, vec![writer.parse().ok()?]))
     }
 
     pub(super) fn resolve(&mut self) -> Option<Query> {

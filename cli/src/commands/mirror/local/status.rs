@@ -68,6 +68,7 @@ pub(super) fn report(
         scrub: None,
         recoveries: facts.recoveries,
         owners_by_number: facts.owners_by_number,
+        writers: Vec::new(),
         history: HistoryExtent::default(),
         mirrors: Vec::new(),
     }

@@ -186,7 +186,7 @@ impl Engine {
 
     /// Ends the pins that `unignore=always` covers.
     pub(in crate::engine) fn release_pins_by_rule(&mut self) -> Result<(), Fatal> {
-        if !self.index.rules().has(Assignment::Unignore(Unignoring::Always)) {
+        if !self.index.rules().has(&Assignment::Unignore(Unignoring::Always)) {
             return Ok(());
         }
         let at = self.index.position().index;

@@ -85,7 +85,8 @@ impl Engine {
             match self.index.path_of(old.dir)?.zip(new) {
                 Some((path, new)) => {
                     self.release_pins(&RuleEdit::new(path, [old.rules, new], at))?;
-                    let keeps_any = self.index.rules().has(Assignment::Unignore(Unignoring::Never));
+                    let keeps_any =
+                        self.index.rules().has(&Assignment::Unignore(Unignoring::Never));
                     searched.extend(keeps_any.then_some((old.dir, Pinning::ByRule)));
                 }
                 None => searched.push((old.dir, Pinning::All)),

@@ -82,6 +82,9 @@ impl Engine {
         let (rules, is_directory) = (self.agreed_ignore_rules()?, record.body == Body::Directory);
         let path =
             self.index.path_of(id)?.filter(|it| rules.certainly_by(it, is_directory).is_some());
+        // Only the writer can take those out of the tree.
+        let path =
+            path.filter(|it| self.writers.fence_at(it, crate::writers::Reach::Tree).is_none());
         Ok(path.map(|path| (Reverse(path.names().count()), id)))
     }
 

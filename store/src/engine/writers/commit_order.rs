@@ -1,0 +1,223 @@
+//! Keeps the SQLite databases of a directory in step with the files beside them, so that no entry of the log has a row
+//! without its file.
+//!
+//! A program writes a file and then its row, or deletes a row and then its file. So a version of a database waits for the
+//! files that were closed before it was copied, and a deletion waits for a version of each changed database that was
+//! copied after it. Other files wait for neither, so these waits form no cycle.
+//!
+//! Each wait is a *round*: the watcher reports all that has happened so far, and what is unsent then is awaited.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::content_id::ContentId;
+use crate::engine::fatal::Fatal;
+use crate::engine::pending::explanation::FlushRule;
+use crate::engine::ports::{Outgoing, WatchRequest};
+use crate::engine::state::Engine;
+use crate::name::RelPath;
+use crate::placed::{LocalId, Placed};
+
+/// The numbers of the rounds begin here, apart from those of other questions to the watcher.
+const FIRST_ROUND: u64 = 1 << 61;
+/// Copies of a database in a row that are given up for a file that came and went. A program may make such files all the
+/// time.
+const RECOPIES_MAX: u8 = 2;
+
+/// What a round waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Awaited {
+    Files,
+    Databases,
+}
+
+#[derive(Debug)]
+struct Round {
+    directory: RelPath,
+    kind: Awaited,
+    /// `None` until the watcher has answered.
+    unsent: Option<BTreeSet<LocalId>>,
+}
+
+/// The last copy of a database.
+#[derive(Debug, Default)]
+struct LastCopy {
+    /// The number of rounds before it began.
+    rounds_before: u64,
+    /// Whether a file has gone since then that was never sent. The copy may have its row.
+    misses_file: bool,
+    recopies: u8,
+}
+
+/// The rounds, and who waits for them.
+#[derive(Debug, Default)]
+pub(super) struct CommitOrder {
+    rounds: BTreeMap<u64, Round>,
+    count: u64,
+    /// The number of rounds whose question may have left. No row joins those.
+    asked: u64,
+    /// For each waiting row its round, and the content that it had then.
+    waiting: BTreeMap<LocalId, (u64, Option<ContentId>)>,
+    copies: BTreeMap<LocalId, LastCopy>,
+}
+
+impl Engine {
+    /// The directory of this writer that has a row.
+    fn own_directory(&self, id: LocalId) -> Result<Option<RelPath>, Fatal> {
+        let path = if self.writers.own.is_empty() { None } else { self.path_of_row(id)? };
+        Ok(path.and_then(|path| self.writers.own.iter().find(|it| path.is_within(it)).cloned()))
+    }
+
+    /// Forgets the rounds that no queued row waits for. It runs before each draft.
+    pub(in crate::engine) fn begin_commit_order(&mut self) {
+        let (order, pending) = (&mut self.writers.order, &self.pending);
+        order.asked = order.count;
+        order.waiting.retain(|id, _| pending.is_queued(*id));
+        let used: BTreeSet<_> = order.waiting.values().map(|(round, _)| *round).collect();
+        order.rounds.retain(|round, _| used.contains(round));
+        order.copies.retain(|id, _| self.databases.has(*id));
+    }
+
+    /// Whether a queued row has to wait: a database for files, or a deletion for databases. `is_drafted` says which rows
+    /// are in the same change.
+    pub(in crate::engine) fn waits_for_commits(
+        &mut self,
+        id: LocalId,
+        is_drafted: impl Fn(LocalId) -> bool,
+    ) -> Result<bool, Fatal> {
+        let Some(directory) = self.own_directory(id)? else { return Ok(false) };
+        let Some(row) = self.row(id)? else { return Ok(false) };
+        let (order, content) = (&self.writers.order, row.content());
+        let known = order.waiting.get(&id).filter(|(_, then)| *then == content);
+        let Some(round) = known.and_then(|(round, _)| order.rounds.get(round)) else {
+            let kind = match row.seen {
+                None => Awaited::Databases,
+                Some(_) if self.is_database(Some(id))? => Awaited::Files,
+                Some(_) => return Ok(false),
+            };
+            let round = self.join_round(directory, kind);
+            self.writers.order.waiting.insert(id, (round, content));
+            return Ok(true);
+        };
+        let Some(unsent) = &round.unsent else { return Ok(true) };
+        for other in unsent.iter().filter(|other| !is_drafted(**other)) {
+            if self.is_unsent(*other, round.kind)? {
+                return Ok(true);
+            }
+        }
+        self.copies_again(id)
+    }
+
+    fn join_round(&mut self, directory: RelPath, kind: Awaited) -> u64 {
+        let order = &mut self.writers.order;
+        let mut fresh = order.rounds.range(order.asked..);
+        if let Some((number, _)) =
+            fresh.find(|(_, it)| it.kind == kind && it.directory == directory)
+        {
+            return *number;
+        }
+        let number = order.count;
+        order.count += 1;
+        order.rounds.insert(number, Round { directory, kind, unsent: None });
+        self.out.push_back(Outgoing::Watch(WatchRequest::Flush(FIRST_ROUND + number)));
+        number
+    }
+
+    /// Whether a row has a change on this disk that a round of this kind waits for. An open or growing file may never be
+    /// complete.
+    fn is_unsent(&self, id: LocalId, kind: Awaited) -> Result<bool, Fatal> {
+        let is_here = self.seen_stat(id)?.is_some();
+        Ok(match kind {
+            Awaited::Files => {
+                is_here
+                    && self.flush_rule(id) == FlushRule::Waits
+                    && self.contents.changing.due_ms(id).is_none()
+                    && !self.is_ordered_database(id)
+                    && !self.waits_for_deletions(id)
+            }
+            Awaited::Databases => {
+                let has_copy = self.contents.snapshots.is_on_offer(id)
+                    || self.contents.snapshots.has_ended(id);
+                is_here
+                    && (has_copy || self.pending.is_unsettled(id) && !self.pending.is_refused(id))
+            }
+        })
+    }
+
+    /// Whether a row needs a deletion first, which in turn may wait for a database.
+    fn waits_for_deletions(&self, id: LocalId) -> bool {
+        !self.pending.awaited_deletions(id).is_empty()
+    }
+
+    /// Whether a row is a database that waits for files. They must not wait for it too.
+    pub(in crate::engine) fn is_ordered_database(&self, id: LocalId) -> bool {
+        let order = &self.writers.order;
+        let round = order.waiting.get(&id).and_then(|(round, _)| order.rounds.get(round));
+        order.copies.contains_key(&id) || round.is_some_and(|it| it.kind == Awaited::Files)
+    }
+
+    /// Takes the watcher's answer if it is about a round, and returns whether it was.
+    pub(in crate::engine) fn round_flushed(&mut self, question: u64) -> Result<bool, Fatal> {
+        let number = question.wrapping_sub(FIRST_ROUND);
+        let Some(round) = self.writers.order.rounds.get(&number) else { return Ok(false) };
+        let (directory, kind, mut unsent) = (round.directory.clone(), round.kind, BTreeSet::new());
+        for id in self.pending.ids().chain(self.contents.snapshots.ended()).collect::<Vec<_>>() {
+            if self.path_of_row(id)?.is_some_and(|path| path.is_within(&directory))
+                && self.is_database(Some(id))? == (kind == Awaited::Databases)
+                && self.is_unsent(id, kind)?
+            {
+                unsent.insert(id);
+            }
+        }
+        self.writers.order.rounds.entry(number).and_modify(|round| round.unsent = Some(unsent));
+        Ok(true)
+    }
+
+    /// The watcher did not take a question. If it was that of a round, its rows begin a new one.
+    pub(in crate::engine) fn round_not_taken(&mut self, question: u64) {
+        self.writers.order.rounds.remove(&question.wrapping_sub(FIRST_ROUND));
+    }
+
+    /// The copy of a database begins.
+    pub(in crate::engine) fn copy_begins(&mut self, id: LocalId) -> Result<(), Fatal> {
+        if self.own_directory(id)?.is_some() {
+            let order = &mut self.writers.order;
+            let copy = order.copies.entry(id).or_default();
+            (copy.rounds_before, copy.misses_file) = (order.count, false);
+        }
+        Ok(())
+    }
+
+    /// The file of a row has gone before the log had it.
+    pub(in crate::engine) fn gone_unsent(&mut self, row: &Placed) -> Result<(), Fatal> {
+        let may_matter = !self.writers.order.copies.is_empty() && row.seen.is_some();
+        if may_matter && self.own_directory(row.parent)?.is_some() {
+            self.writers.order.copies.values_mut().for_each(|copy| copy.misses_file = true);
+        }
+        Ok(())
+    }
+
+    /// Has a database copied again if its copy may name a file that no host has, and returns whether it does.
+    fn copies_again(&mut self, id: LocalId) -> Result<bool, Fatal> {
+        let copy = self.writers.order.copies.get_mut(&id);
+        let Some(copy) = copy.filter(|it| it.misses_file && it.recopies < RECOPIES_MAX) else {
+            return Ok(false);
+        };
+        (copy.misses_file, copy.recopies) = (false, copy.recopies + 1);
+        self.copy_database_again(id).map(|()| true)
+    }
+
+    /// The log has the change of a row.
+    pub(in crate::engine) fn landed_in_order(&mut self, id: LocalId) {
+        let order = &mut self.writers.order;
+        order.waiting.remove(&id);
+        let is_copy = self.contents.snapshots.is_on_offer(id);
+        let copy = order.copies.get_mut(&id).filter(|_| is_copy);
+        let rounds_before = copy.map_or(u64::MAX, |copy| {
+            copy.recopies = 0;
+            copy.rounds_before
+        });
+        for (_, round) in order.rounds.range_mut(..rounds_before) {
+            round.unsent.iter_mut().for_each(|unsent| _ = unsent.remove(&id));
+        }
+    }
+}

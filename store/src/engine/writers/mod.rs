@@ -1,0 +1,81 @@
+//! The rule `writer` on this node. The log [enforces](crate::agreed) it, whatever a node knows.
+//!
+//! - In a directory of another writer, `put_back` takes local changes back, and `set_aside` keeps their bytes.
+//! - In a directory of this node, `commit_order` keeps databases and the files beside them in step.
+
+mod commit_order;
+mod put_back;
+mod set_aside;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::commit_order::CommitOrder;
+use self::set_aside::OpenSet;
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::name::RelPath;
+use crate::placed::LocalId;
+use crate::record::FileId;
+use crate::writers::{Fence, Fences, Reach};
+
+/// The directories that have a writer, as this node sees them.
+#[derive(Debug, Default)]
+pub(super) struct Writers {
+    /// Those of other nodes.
+    fences: Fences,
+    /// Those of this node.
+    own: Vec<RelPath>,
+    /// The rows whose change the last entry of this node has refused.
+    refused: BTreeMap<LocalId, Fence>,
+    /// The directories in which changes were set aside, until a flush has failed for that.
+    unreported: BTreeSet<RelPath>,
+    set: Option<OpenSet>,
+    order: CommitOrder,
+}
+
+impl Writers {
+    /// The log has refused the change of a row.
+    pub(super) fn refuse(&mut self, id: LocalId, fence: Fence) {
+        self.refused.insert(id, fence);
+    }
+
+    /// The rows of the last entry are compared.
+    pub(super) fn end_entry(&mut self) {
+        self.refused.clear();
+    }
+
+    /// The directory of another writer that a change at a path would cross.
+    pub(super) fn fence_at(&self, path: &RelPath, reach: Reach) -> Option<&Fence> {
+        self.fences.crossed_at(path, reach)
+    }
+}
+
+impl Engine {
+    /// Takes up the writers that the rules name now.
+    pub(super) fn writers_changed(&mut self) -> Result<(), Fatal> {
+        let (rules, members) = (self.index.rules(), &self.index.members().members);
+        let name = members.iter().find(|it| it.id == self.me).map_or(&self.name, |it| &it.name);
+        let own = rules.writers().filter(|(_, writer)| writer.node == *name);
+        self.writers.own = own.map(|(path, _)| path).collect();
+        let fences = Fences::against(name, rules);
+        if fences == self.writers.fences {
+            return Ok(());
+        }
+        self.writers.unreported.retain(|path| fences.crossed_at(path, Reach::Entry).is_some());
+        self.writers.fences = fences;
+        if !self.is_live() {
+            // All rows will be compared.
+            return Ok(());
+        }
+        self.search_for_ignored(FileId::ROOT);
+        for id in self.pending.ids().collect::<Vec<_>>() {
+            let waits = self.pending.is_held(id)
+                || self.pending.is_weighing(id)
+                || self.pending.is_queued(id);
+            if waits && self.row(id)?.map_or(Ok(None), |row| self.fence_around(&row))?.is_some() {
+                self.settle(id)?;
+            }
+        }
+        Ok(())
+    }
+}

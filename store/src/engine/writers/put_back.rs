@@ -1,0 +1,164 @@
+//! Takes back the changes of this disk in a directory of another writer.
+//!
+//! The changed file is kept first. Then its row gets a base that equals the disk, so the comparison finds the log ahead,
+//! and placing does the rest with all its care for open files and databases.
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use crate::engine::fatal::Fatal;
+use crate::engine::gates::Activity;
+use crate::engine::ports::Answer;
+use crate::engine::sightings::LOOK_MS;
+use crate::engine::state::Engine;
+use crate::name::{DEPTH_MAX, RelPath};
+use crate::placed::{LocalId, Placed};
+use crate::reconcile::{Base, Decision, Part};
+use crate::record::{Body, FileId, VersionVector};
+use crate::writers::{Fence, Reach};
+
+/// An id that the log never gives. A file with such a base counts as deleted there.
+fn never_logged(row: LocalId) -> FileId {
+    FileId { epoch: u32::MAX, index: LogIndex::new(row.get()), ordinal: 0 }
+}
+
+impl Engine {
+    /// The directory of another writer that has a row, on this disk or in the log.
+    pub(in crate::engine) fn fence_around(&self, row: &Placed) -> Result<Option<Fence>, Fatal> {
+        self.fence_of(row, Reach::Entry)
+    }
+
+    fn fence_of(&self, row: &Placed, reach: Reach) -> Result<Option<Fence>, Fatal> {
+        if self.writers.fences.all().is_empty() {
+            return Ok(None);
+        }
+        let logged = row.base.as_ref().map_or(Ok(None), |base| self.index.path_of(base.id))?;
+        let paths = [logged, self.path_as_proposed(row)?];
+        Ok(paths.iter().flatten().find_map(|path| self.writers.fence_at(path, reach)).cloned())
+    }
+
+    /// The path that a row would get in the log, where a directory above it may have another name by now.
+    fn path_as_proposed(&self, row: &Placed) -> Result<Option<RelPath>, Fatal> {
+        let (mut names, mut row) = (Vec::new(), row.clone());
+        while names.len() < DEPTH_MAX {
+            let top = if row.parent == LocalId::QUARANTINE {
+                self.home_path_in_log(&row)?
+            } else {
+                names.push(row.name);
+                self.file_of(row.parent)?.map_or(Ok(None), |file| self.path_of_file(file))?
+            };
+            match (top, self.row(row.parent)?) {
+                (None, Some(above)) if row.parent != LocalId::QUARANTINE => row = above,
+                (top, _) => return Ok(top.map(|top| top.join_all(names.iter().rev()))),
+            }
+        }
+        Ok(None)
+    }
+
+    /// The directory of another writer that the proposal of a row would change.
+    fn crossed_by(&self, row: &Placed, decision: &Decision) -> Result<Option<Fence>, Fatal> {
+        let was_directory = row.base.as_ref().is_some_and(|it| it.view.body == Body::Directory);
+        match decision {
+            Decision::Propose(parts) if was_directory && parts.place == Part::Change => {
+                self.fence_of(row, Reach::Tree)
+            }
+            Decision::Delete if was_directory => match self.fence_of(row, Reach::Tree)? {
+                Some(fence) if self.index.resolve(&fence.path)?.is_some() => Ok(Some(fence)),
+                _ => self.fence_around(row),
+            },
+            Decision::Create | Decision::Propose(_) | Decision::Delete => self.fence_around(row),
+            _ => Ok(None),
+        }
+    }
+
+    /// Takes the change of a row back if another node is its writer, and returns whether it is.
+    pub(in crate::engine) fn put_back(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+        decision: &Decision,
+    ) -> Result<bool, Fatal> {
+        let is_change =
+            matches!(decision, Decision::Create | Decision::Propose(_) | Decision::Delete);
+        if !is_change || !self.is_live() {
+            return Ok(false);
+        }
+        let refused = self.writers.refused.remove(&id);
+        let Some(fence) = self.crossed_by(row, decision)?.or(refused) else { return Ok(false) };
+        if self.may_be_moved_by_cut(row) {
+            return Ok(false);
+        }
+        if let Some(file) = self.suspect(row)? {
+            return self.recover(id, row.clone(), file).map(|()| true);
+        }
+        let actual = self.actual(row)?.known();
+        let (what, has_bytes) = match decision {
+            Decision::Delete => ("deleted", false),
+            Decision::Create => ("created", true),
+            Decision::Propose(parts) if parts.content == Part::Change => ("changed", true),
+            Decision::Propose(parts) if parts.place == Part::Change => ("moved", false),
+            _ => ("attributes", false),
+        };
+        // Without the right to place, the file would stay and be kept again with each edit.
+        if !self.may(Activity::Place) || !self.set_aside_row((id, row), what, has_bytes)? {
+            self.await_look(id, row, self.clock.now_ms + LOOK_MS)?;
+            return Ok(true);
+        }
+        self.report_set_aside(&fence);
+        self.pending.forget_deletion(id);
+        let Some(view) = actual else { return self.set_row(id, None).map(|()| true) };
+        let file = row.base.as_ref().map_or(never_logged(id), |base| base.id);
+        let base = Some(Base { id: file, view, version: VersionVector::default() });
+        self.set_row(id, Some(&Placed { base, hold: None, ..row.clone() }))?;
+        self.settle(id).map(|()| true)
+    }
+
+    /// The same for the edit of a file that was displaced meanwhile. Once that is kept, the file is done with.
+    pub(in crate::engine) fn put_back_displaced(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+    ) -> Result<bool, Fatal> {
+        let refused = self.writers.refused.remove(&id);
+        let Some(fence) = self.fence_around(row)?.or(refused).filter(|_| self.is_live()) else {
+            return Ok(false);
+        };
+        self.pending.unqueue(id);
+        let mut row = row.clone();
+        if let Some(body) = row.seen.as_ref().and_then(|seen| seen.body.clone())
+            && self.set_aside_row((id, &row), "changed", true)?
+            && let Some(base) = &mut row.base
+        {
+            base.view.body = body;
+            self.report_set_aside(&fence);
+            self.set_row(id, Some(&row))?;
+        }
+        Ok(true)
+    }
+
+    /// Fails the flushes that may have been waiting for the change, or else the next one.
+    fn report_set_aside(&mut self, fence: &Fence) {
+        let answer = self.set_aside_answer(&fence.path);
+        if !self.clients.barriers.flushes.give_up_at(&fence.path, &answer) {
+            self.writers.unreported.insert(fence.path.clone());
+        }
+    }
+
+    /// The answer to a flush above a directory in which changes were set aside since the last one. As with `fsync`, it is
+    /// given once.
+    pub(in crate::engine) fn unreported_answer(&mut self, below: &RelPath) -> Option<Answer> {
+        let is_above = |path: &RelPath| path.is_within(below) && (path != below || below.is_root());
+        let lost: Vec<_> = self.writers.unreported.extract_if(.., is_above).collect();
+        lost.first().map(|path| self.set_aside_answer(path))
+    }
+
+    fn set_aside_answer(&self, directory: &RelPath) -> Answer {
+        let place =
+            if directory.is_root() { "the folder".to_owned() } else { directory.to_string() };
+        Answer::Blocked(format!(
+            "changes in {place} were not replicated, because {} is not its writer: they were set aside in {}; run \
+             the flush again for other changes",
+            self.name,
+            self.set_aside_path().display()
+        ))
+    }
+}

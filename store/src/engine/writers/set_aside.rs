@@ -1,0 +1,179 @@
+//! Keeps what this host has written in a directory of another writer, in `discarded/writer/TIME/`.
+//!
+//! Such a *set* has the list `changes`, and the files below `files/` at their paths. A file gets a second name there
+//! while it is still in the folder, so it is kept at once whatever its size, and a database has its log beside it.
+
+use std::path::PathBuf;
+
+use rustix::io::Errno;
+
+use crate::alarm::Alarm;
+use crate::contents::live_file::copy;
+use crate::engine::disk::state_dir::DISCARDED;
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::folder::{Dir, File, FolderError, Kind};
+use crate::name::{DEPTH_MAX, Name, RelPath};
+use crate::placed::{LocalId, Placed};
+use crate::problem_kind::ProblemKind;
+use crate::time::time_name;
+
+const SETS: &str = "writer";
+const LIST: &str = "changes";
+const FILES: &str = "files";
+/// A change after so long a pause begins a new set.
+const PAUSE_MS: u64 = 60_000;
+/// So many of the oldest sets are kept, and as many of the newest. A program that runs on the wrong host must neither
+/// fill the disk nor push out what a takeover left.
+const KEPT_SETS: usize = 100;
+
+/// The set that takes the next change.
+#[derive(Debug)]
+pub(super) struct OpenSet {
+    name: Name,
+    used_ms: u64,
+}
+
+fn made(text: &str) -> Name {
+    Name::made(text.to_owned())
+}
+
+fn directory(above: &Dir, name: &Name) -> Result<Dir, FolderError> {
+    match above.open_dir(name) {
+        Err(FolderError::Absent(_)) => above.mkdir(name, 0o700),
+        other => other,
+    }
+}
+
+fn failure(dir: &Dir, error: &std::io::Error) -> FolderError {
+    FolderError::from_errno(dir.path().clone(), Errno::from_io_error(error).unwrap_or(Errno::IO))
+}
+
+/// Gives a file a second name, or copies it if the daemon may not. `Exists` if another file has that name.
+fn keep(from: &Dir, name: &Name, to: &Dir, kept: &Name) -> Result<(), FolderError> {
+    let stat = from.stat(name)?;
+    match from.link(name, to, kept) {
+        Err(FolderError::Exists(_)) if to.stat(kept)?.same_inode(&stat) => Ok(()),
+        Err(FolderError::Blocked { .. } | FolderError::Other { .. }) if stat.kind == Kind::File => {
+            let (original, target): (File, File) = (from.open_read(name)?, to.create_new(kept)?);
+            let copied = copy(&original, &target, stat.size).map_err(|error| failure(to, &error));
+            copied.inspect_err(|_| drop(to.unlink(kept)))
+        }
+        Err(FolderError::Blocked { .. }) if stat.kind == Kind::Symlink => {
+            to.symlink(kept, &from.read_link(name)?.1)
+        }
+        other => other,
+    }
+}
+
+fn note(set: &Dir, line: &str) -> Result<(), FolderError> {
+    let list = set.open_ours(&made(LIST)).or_else(|_| set.create_new(&made(LIST)))?;
+    let written =
+        list.stat().map_err(Into::into).and_then(|it| list.write_all_at(line.as_bytes(), it.size));
+    written.map_err(|error| failure(set, &error))
+}
+
+fn names(dir: &Dir) -> Result<Vec<Name>, FolderError> {
+    dir.list()?.map(|entry| Ok(entry?.name)).collect()
+}
+
+fn remove_tree(dir: &Dir, name: &Name, levels: usize) -> Result<(), FolderError> {
+    let Some(inner) = dir.open_dir(name).ok().filter(|_| levels > 0) else {
+        return dir.unlink(name);
+    };
+    names(&inner)?.iter().try_for_each(|name| remove_tree(&inner, name, levels - 1))?;
+    dir.rmdir(name)
+}
+
+impl Engine {
+    /// Where the sets are.
+    pub(super) fn set_aside_path(&self) -> PathBuf {
+        self.disk.state.path_of(DISCARDED).join(SETS)
+    }
+
+    /// Lists the change of a row, and keeps its file if that `has_bytes` of its own. False if the disk refuses.
+    pub(super) fn set_aside_row(
+        &mut self,
+        (id, row): (LocalId, &Placed),
+        what: &str,
+        has_bytes: bool,
+    ) -> Result<bool, Fatal> {
+        let path = self.home_path(id)?.unwrap_or_else(|| RelPath::root().join(&row.name));
+        let is_leaf = row.seen.as_ref().is_some_and(|seen| seen.stat.kind != Kind::Directory);
+        let mut attempt = |is_new| {
+            let set = self.open_set(is_new)?;
+            if has_bytes && is_leaf {
+                self.keep_in(&set, row, &path)?;
+            }
+            note(&set, &format!("{what} {path}\n"))
+        };
+        let kept = attempt(false).or_else(|error| match error {
+            FolderError::Exists(_) | FolderError::NotDirectory(_) => attempt(true),
+            other => Err(other),
+        });
+        self.lifecycle.unsynced.insert_all();
+        if self.may_log() {
+            match &kept {
+                Ok(()) => log::warn!("event=set_aside path=\"{path}\" change={what}"),
+                Err(error) => log::warn!("event=not_set_aside path=\"{path}\" error=\"{error}\""),
+            }
+        }
+        Ok(kept.is_ok())
+    }
+
+    /// Keeps the file of a row at `path` in a set, with the side files of a database.
+    fn keep_in(&mut self, set: &Dir, row: &Placed, path: &RelPath) -> Result<(), FolderError> {
+        let (above, name) = path.split().ok_or_else(|| FolderError::WrongKind(path.clone()))?;
+        let to =
+            above.names().try_fold(directory(set, &made(FILES))?, |at, it| directory(&at, &it))?;
+        let from = self.dir(row.parent)?;
+        keep(&from, &row.name, &to, &name)?;
+        // SQLite makes the shared memory anew, and would share it with the live database otherwise.
+        let side_files = self.side_files_of(&from, &row.name);
+        for side in side_files.iter().filter(|it| !it.as_bytes().ends_with(b"-shm")) {
+            match keep(&from, side, &to, side) {
+                Err(FolderError::Absent(_)) => {}
+                other => other?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The set for a change. The admin may have deleted the last one.
+    fn open_set(&mut self, is_new: bool) -> Result<Dir, FolderError> {
+        let (sets, now_ms) =
+            (directory(&self.disk.state.child(DISCARDED)?, &made(SETS))?, self.clock.now_ms);
+        if let Some(open) =
+            self.writers.set.as_mut().filter(|it| !is_new && now_ms < it.used_ms + PAUSE_MS)
+        {
+            open.used_ms = now_ms;
+            return directory(&sets, &open.name);
+        }
+        let mut former = names(&sets)?;
+        former.sort_unstable();
+        if let Some(middle) = former.get(KEPT_SETS).filter(|_| former.len() >= 2 * KEPT_SETS) {
+            log::warn!("event=set_aside_deleted set={middle}");
+            remove_tree(&sets, middle, DEPTH_MAX)?;
+        }
+        let time = time_name(self.wall_now_ms());
+        let mut free = (0..=former.len()).map(|number| Name::made(format!("{time}-{number:03}")));
+        let name = free.find(|name| !former.contains(name)).unwrap_or_else(|| made(&time));
+        directory(&sets, &self.writers.set.insert(OpenSet { name, used_ms: now_ms }).name)
+    }
+
+    /// The alarm that lasts until the admin has removed the sets.
+    pub(in crate::engine) fn set_aside_alarm(&self) -> Option<Alarm> {
+        let state = self.disk.state.dir().ok()?;
+        let mut tops = [&state].into_iter().chain(self.disk.state.near().map(|(near, _)| near));
+        let sets =
+            tops.find_map(|top| top.open_dir(&made(DISCARDED)).ok()?.open_dir(&made(SETS)).ok())?;
+        sets.list().ok()?.next()?.ok()?;
+        let text = format!(
+            "changes on {} were set aside, because another host is the writer of their directory: copy what you need \
+             from {} there, then delete it",
+            self.name,
+            self.set_aside_path().display()
+        );
+        Some(Alarm::new(ProblemKind::SetAside, text))
+    }
+}

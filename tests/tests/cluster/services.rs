@@ -1,0 +1,128 @@
+//! `pickbox own`: a service runs on one host at a time, with its directory.
+
+use std::fs;
+use std::process::Child;
+
+use pickbox_tests::cluster::{Cluster, hosts};
+use pickbox_tests::drill::{self, FAULTS, Setting};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::locks::{await_file, finish, start};
+
+/// A service that adds the name of its node to `app/turns`, and then runs `rest`.
+fn own(cluster: &Cluster, node: usize, flags: &str, rest: &str) -> Child {
+    let service = format!(r#"mkdir -p "$F/app"; echo {node} >>"$F/app/turns"; {rest}"#);
+    start(cluster, node, &format!(r#"exec "$P" own $A "$F/app" {flags} -- sh -c '{service}'"#))
+}
+
+fn stop(owner: Child) {
+    kill_process(Pid::from_child(&owner), Signal::TERM).unwrap();
+    finish(owner, 0, "");
+}
+
+fn await_service(cluster: &Cluster, writer: &str, standbys: &[&str]) {
+    cluster.await_that("the service and its standbys", |cluster| {
+        let writers = cluster.status(0).map(|it| it.writers).unwrap_or_default();
+        writers.iter().any(|it| it.is_running && it.writer == writer && it.standbys == standbys)
+    });
+}
+
+fn await_status(cluster: &Cluster, code: i32, text: &str) {
+    cluster.await_that(text, |cluster| {
+        let (found, exit) = cluster.pickbox(0, &["status"]);
+        exit == Some(code) && found.contains(text)
+    });
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_service_stays_through_restarts_and_moves_with_its_last_words() {
+    let mut cluster = Cluster::start(3);
+    let service = r#"trap "echo last >>\"$F/app/turns\"; exit 0" TERM; sleep 600 & wait"#;
+    let first = own(&cluster, 0, "--ttl 60", service);
+    await_status(&cluster, 1, "no other host could take it over");
+    let second = own(&cluster, 1, "--ttl 60", service);
+    await_service(&cluster, "node1", &["node2"]);
+    await_status(&cluster, 0, "running");
+    let metrics = cluster.daemon(2).monitor("/metrics", "").unwrap().body;
+    assert!(metrics.contains(r#"pickbox_service_running{member="node1",directory="app"} 1"#));
+    cluster.assert_prints(1, &["rule", "set", "/app", "writer=node2"], 1, &["lock"]);
+    for node in 0..3 {
+        cluster.terminate(node);
+        cluster.restart(node);
+        cluster.await_members();
+    }
+    await_service(&cluster, "node1", &["node2"]);
+    stop(first);
+    cluster.await_content("app/turns", "0\nlast\n1\n");
+    stop(second);
+    await_status(&cluster, 1, "no host runs the service");
+    assert_eq!(cluster.daemon(0).monitor("/ready", "").unwrap().status, 200);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_failing_service_moves_past_a_paused_host() {
+    let cluster = Cluster::start(3);
+    let failing = own(&cluster, 0, "", "until [ -e fail ]; do sleep 0.1; done; exit 7");
+    await_service(&cluster, "node1", &[]);
+    let paused = own(&cluster, 1, "", "sleep 600");
+    await_service(&cluster, "node1", &["node2"]);
+    let healthy = own(&cluster, 2, "", "sleep 600");
+    await_service(&cluster, "node1", &["node2", "node3"]);
+    cluster.assert_prints(1, &["pause", "for repairs"], 0, &[]);
+    await_service(&cluster, "node1", &["node3"]);
+    fs::write(cluster.root().join("fail"), "").unwrap();
+    finish(failing, 7, "");
+    await_service(&cluster, "node3", &[]);
+    cluster.assert_prints(1, &["resume"], 0, &[]);
+    cluster.await_content("app/turns", "0\n2\n");
+    stop(paused);
+    stop(healthy);
+}
+
+/// A container is no descendant of its command either.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn what_a_killed_owner_has_started_elsewhere_ends_before_the_takeover() {
+    let cluster = Cluster::start(3);
+    let mut detached =
+        start(&cluster, 0, "exec flock --no-fork busy sh -c 'touch held; exec sleep 600'");
+    await_file(&cluster, "held");
+    let kill = format!("--ttl 5 --kill 'kill -9 {}'", detached.id());
+    let mut killed = own(&cluster, 0, &kill, "touch runs; sleep 600");
+    await_file(&cluster, "runs");
+    let next = own(&cluster, 1, "", "flock -n busy true");
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+    finish(next, 0, "");
+    detached.wait().unwrap();
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn two_voters_are_refused() {
+    let cluster = Cluster::start(2);
+    finish(own(&cluster, 0, "", "true"), 1, "two voters");
+    assert_eq!(cluster.read(0, "app/turns"), None);
+}
+
+fn drill(journal_mode: &'static str) {
+    if hosts::are_wanted() {
+        let setting =
+            Setting { program: env!("CARGO_BIN_EXE_drill").into(), ttl_s: 5, journal_mode };
+        assert_eq!(drill::run(setting, 1, FAULTS.len()).len(), FAULTS.len());
+    }
+}
+
+#[test]
+#[ignore = "needs built daemons and root: make test-cluster HOSTS=netns"]
+fn a_gallery_in_wal_mode_survives_each_fault() {
+    drill("wal");
+}
+
+#[test]
+#[ignore = "needs built daemons and root: make test-cluster HOSTS=netns"]
+fn a_gallery_with_a_rollback_journal_survives_each_fault() {
+    drill("delete");
+}
