@@ -155,8 +155,19 @@ impl DatabaseCopy {
     }
 
     /// The database, opened anew so that it has no locks, and the copy.
+    ///
+    /// The database is synced first, since its program may not do that. Otherwise a power cut could set it back behind
+    /// the copy, and that state would be replicated as its next version.
     pub(crate) fn into_files(self) -> Result<(File, File), CopyFailure> {
         let original = self.dir.open_read(&self.database.name).map_err(|_| CHANGED)?;
+        let wal = self.database.side_file(&self.dir, SideFile::Wal).map_err(unreadable)?;
+        let uses_journal = !self.database.header.uses_wal;
+        drop((self.gate, self.locked_index, self.database));
+        wal.iter().chain([&original]).try_for_each(File::sync_data).map_err(unreadable)?;
+        if uses_journal {
+            // The deletion of the journal is the commit.
+            self.dir.sync().map_err(unreadable)?;
+        }
         Ok((original, self.target))
     }
 

@@ -163,7 +163,8 @@ impl World {
             let Some((path, _)) = self.log.state().rules().writers().next() else { return Ok(()) };
             let pattern = Pattern::of_path(&path).ok_or("a writer has no pattern")?;
             self.ask(0, Query::ChangeRules(RuleChange::Unset(pattern, vec![RuleKey::Writer])))?;
-            self.pass(60_000_000);
+            self.settle(1)?;
+            self.pass(30_000_000);
             self.settle(1)?;
         }
         Err("a writer cannot be removed".to_owned())

@@ -62,7 +62,10 @@ impl Engine {
     }
 
     /// Opens the file of a row in the folder, if it is a database.
-    pub(super) fn open_database(&mut self, row: &Placed) -> Option<(Arc<Dir>, OpenDatabase)> {
+    pub(in crate::engine) fn open_database(
+        &mut self,
+        row: &Placed,
+    ) -> Option<(Arc<Dir>, OpenDatabase)> {
         let is_in_folder = row.parent != LocalId::QUARANTINE;
         let seen = row.seen.as_ref().filter(|seen| may_be_database(&seen.stat));
         seen.filter(|_| is_in_folder && self.knows_databases())?;

@@ -69,6 +69,8 @@ impl Engine {
                     self.link_outcomes(position, &outcomes)?;
                     self.note_flight(None);
                     self.find_carried_edits(&change, &outcomes, &touched)?;
+                } else if origin == self.me {
+                    self.note_own_writes(position.index, (&change, &outcomes));
                 }
                 self.carried_touched(&touched);
                 self.directory_times_applied(&timed, origin == self.me)?;

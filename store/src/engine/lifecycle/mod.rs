@@ -1,7 +1,7 @@
 //! The life of an engine: start, checkpoints, state transfer.
 //!
 //! - `startup` opens the engine. [`folder_identity`](crate::engine::disk::folder_identity) accepts or refuses the
-//!   folder, `file_recovery` and `cut_recovery` repair what the last run left behind.
+//!   folder, `file_recovery`, `cut_recovery` and `own_writes` repair what the last run left behind.
 //! - `adopt` and `existing_files` compare the files of a folder that is new to this node; `filling` knows when
 //!   it has had all files.
 //! - `checkpoint` makes the index and the files durable.
@@ -23,6 +23,7 @@ mod first_files;
 pub(super) mod lost;
 pub(super) mod open_index;
 pub(super) mod options;
+mod own_writes;
 pub(super) mod power_cut;
 mod racy;
 mod racy_files;
@@ -30,7 +31,7 @@ mod renamed;
 mod startup;
 mod tick;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
@@ -83,6 +84,8 @@ pub(super) struct Lifecycle {
 
     /// Files that a power cut may have damaged.
     pub(super) suspects: BTreeSet<FileId>,
+    /// The last entry in which this node has sent each file, where a power cut has made it forget that.
+    own_writes: BTreeMap<FileId, pickbox_raft::core::ids::Index>,
     /// Files that may have changed unseen at the end of the last run.
     pub(super) racy: RacyFiles,
     pub(super) explained: ExplainedChanges,

@@ -48,6 +48,7 @@ impl Engine {
         }
         self.hide_known_rot(id, &mut row)?;
         self.adopt_written_version(id, &mut row)?;
+        self.adopt_own_write(id, &mut row)?;
         let actual = match self.actual(&row)? {
             Actual::Unread => {
                 self.pending.unqueue(id);

@@ -62,7 +62,7 @@ pub(super) struct CommitOrder {
 
 impl Engine {
     /// The directory of this writer that has a row.
-    fn own_directory(&self, id: LocalId) -> Result<Option<RelPath>, Fatal> {
+    pub(in crate::engine) fn own_directory(&self, id: LocalId) -> Result<Option<RelPath>, Fatal> {
         let path = if self.writers.own.is_empty() { None } else { self.path_of_row(id)? };
         Ok(path.and_then(|path| self.writers.own.iter().find(|it| path.is_within(it)).cloned()))
     }

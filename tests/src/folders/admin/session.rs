@@ -123,6 +123,10 @@ impl<'a> Session<'a> {
                 Answer::File(FileAnswer::Not(FileRefusal::Locked { .. })) => {
                     Err(NotSent::Refused(TaskRefusal::Locked))
                 }
+                Answer::Fenced(fence)
+                | Answer::File(FileAnswer::Not(FileRefusal::Fenced(fence))) => {
+                    Err(NotSent::Refused(TaskRefusal::Other(fence.node)))
+                }
                 Answer::File(FileAnswer::Not(_)) => Err(NotSent::Refused(TaskRefusal::Changed)),
                 Answer::Ignored(_) => Err(NotSent::Refused(TaskRefusal::Ignored)),
                 Answer::Unavailable(_) => Err(NotSent::Refused(TaskRefusal::Gone)),

@@ -15,11 +15,12 @@ use pickbox_admin::rules;
 use pickbox_raft::clock;
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::pattern::Pattern;
+use pickbox_store::problem_kind::ProblemKind;
 use pickbox_store::rules::RuleChange;
 use pickbox_store::writers::{standby_node, standbys_path};
 
 use crate::client::NodeClient;
-use crate::client::ask::ask_ok;
+use crate::client::ask::{ask_ok, fetch_status};
 use crate::commands::files::barrier::Barrier;
 use crate::exit::CliError;
 use crate::supervision::{HeldLock, LockName, SignalInbox};
@@ -121,6 +122,7 @@ impl<'a> Standby<'a> {
     /// Makes the directory equal to the cluster's. Changes of this host are sent if it still is the writer, and are set
     /// aside otherwise. It fails on a host that is paused, full or behind.
     fn catch_up(&self) -> Result<(), CliError> {
+        self.check_health()?;
         let until = clock::now() + CATCH_UP;
         // A flush tells what this node knows, so the node has to know the latest writer first.
         let _ = Barrier::Wait(None).pass_within(self.target, &self.path, until, Duration::ZERO);
@@ -129,6 +131,15 @@ impl<'a> Standby<'a> {
             _ => {}
         }
         Barrier::Wait(None).pass(self.target, &self.path, until)
+    }
+
+    /// Fails if this node could not send the changes of the service, although nothing may be waiting yet.
+    fn check_health(&self) -> Result<(), CliError> {
+        use ProblemKind::{DigestsDiffer, DiskFull, DiskLow, Paused};
+        let problems = fetch_status(self.target)?.reasons;
+        let mut own = problems.into_iter().filter(|it| it.node_id == self.node && !it.is_mirror);
+        let grave = own.find(|it| matches!(it.kind, DigestsDiffer | DiskFull | DiskLow | Paused));
+        grave.map_or(Ok(()), |problem| Err(CliError::Cluster(problem.text)))
     }
 
     fn hold_ticket(&mut self) -> Result<(), CliError> {

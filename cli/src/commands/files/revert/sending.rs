@@ -80,7 +80,7 @@ fn not_sent(node: &mut NodeClient, batch: TaskBatch<'_>, error: CliError) -> Not
         Code::NotADirectory => TaskRefusal::NotADirectory,
         Code::IsADirectory => TaskRefusal::IsADirectory,
         Code::NoSpace => TaskRefusal::NoSpace,
-        Code::BadRequest | Code::TooMany | Code::TooLarge | Code::TooLong => {
+        Code::BadRequest | Code::NotWriter | Code::TooMany | Code::TooLarge | Code::TooLong => {
             TaskRefusal::Other(text.clone())
         }
         _ => return NotSent::Stopped(error),

@@ -1,0 +1,71 @@
+//! Versions that this node had sent from its disk when a power cut made it forget that.
+//!
+//! The journal is not synced, so the row of such a file has an older base, or none. A program that went on writing has
+//! made a later version of the same file. Without its true base, that would be a conflict with this node's own version,
+//! and the older one would keep the name.
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::op::{Change, Op, Outcome};
+use crate::placed::{LocalId, Placed};
+use crate::reconcile::Base;
+use crate::record::Body;
+
+impl Engine {
+    /// Notes the files that an entry of this node has written, if no row expects that entry.
+    pub(in crate::engine) fn note_own_writes(
+        &mut self,
+        index: LogIndex,
+        (change, outcomes): (&Change, &[Outcome]),
+    ) {
+        if self.lifecycle.cut.is_none() {
+            return;
+        }
+        for (op, outcome) in change.ops.iter().zip(outcomes) {
+            if let (Op::Create { .. } | Op::Replace { .. }, Outcome::Done(file)) = (op, outcome) {
+                self.lifecycle.own_writes.insert(*file, index);
+            }
+        }
+    }
+
+    /// Bases the row of a database, or of a file of which this node is the only writer, on such a version.
+    pub(in crate::engine) fn adopt_own_write(
+        &mut self,
+        id: LocalId,
+        row: &mut Placed,
+    ) -> Result<(), Fatal> {
+        if self.lifecycle.own_writes.is_empty() {
+            return Ok(());
+        }
+        let body = row.seen.as_ref().and_then(|seen| seen.body.clone());
+        let Some(body @ Body::File { .. }) = body else { return Ok(()) };
+        let file = match &row.base {
+            Some(base) if base.view.body == body => None,
+            Some(base) => Some(base.id),
+            None => self.file_at_same_place(row)?,
+        };
+        let Some(file) = file else { return Ok(()) };
+        let (Some(index), Some(agreed)) =
+            (self.lifecycle.own_writes.get(&file), self.agreed(file)?)
+        else {
+            return Ok(());
+        };
+        let is_current = agreed.version.counters().max_by_key(|it| it.1) == Some((self.me, *index));
+        if !is_current || row.base.as_ref().is_some_and(|base| base.version == agreed.version) {
+            return Ok(());
+        }
+        if self.open_database(row).is_some()
+            || self.own_directory(id)?.is_some() && self.is_edit_despite_cut(row, file)?
+        {
+            let mut view = row.base.take().map_or_else(|| agreed.view.clone(), |base| base.view);
+            (view.body, view.attributes.mtime) = (agreed.view.body, agreed.view.attributes.mtime);
+            row.base = Some(Base { id: file, view, version: agreed.version });
+            self.lifecycle.own_writes.remove(&file);
+            self.lifecycle.suspects.remove(&file);
+            self.set_row(id, Some(row))?;
+        }
+        Ok(())
+    }
+}
