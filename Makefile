@@ -5,7 +5,7 @@ SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim sim-hour model fuzz crash hammer bank drill \
   linearize lone recorder planted bench bench-busy bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-releases test-upgrade test-hosts \
-  test-manual test-wordpress test-names test-snapshot test-nginx test-package-managers bench-hooks bench-mirrors test-package test-rpm test-containers test-arm64 test-kernel pictures image dist deb rpm demo demo-programs stop check pre-commit verify-all ci clean setup
+  test-manual test-wordpress test-service test-names test-snapshot test-nginx test-package-managers bench-hooks bench-mirrors test-package test-rpm test-containers test-arm64 test-kernel pictures image dist deb rpm demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
 N ?= 3
@@ -172,6 +172,9 @@ test-manual: $(if $(PACKAGE),,build) ## run the manual's transcripts on four Deb
 
 test-wordpress: $(if $(PACKAGE),,build) ## follow docs/wordpress.md on four Debian containers under requests; needs root
 	scripts/try-wordpress "$(DEB)" $(dir $(BIN))wordpress
+
+test-service: $(if $(PACKAGE),,build) ## follow docs/failover.md with MediaWiki on Debian containers, as a unit and as a container; needs root
+	scripts/try-service "$(DEB)" $(dir $(BIN))service
 
 test-package: test-hosts ## install, boot, upgrade, remove and purge the package in Debian containers; needs root
 	scripts/try-package "$(DEB)" $(dir $(BIN))package

@@ -35,6 +35,21 @@ base() {
   touch "$base.done"
 }
 
+# Adds packages to the base, and disables some of their units: install_programs 'UNIT...' PACKAGE...
+install_programs() {
+  [[ $work/programs.done -nt $work/base.done ]] && return
+  # No service may start in the chroot, which has the network of this machine.
+  printf '#!/bin/sh\nexit 101\n' >"$work/base/usr/sbin/policy-rc.d"
+  chmod +x "$work/base/usr/sbin/policy-rc.d"
+  DEBIAN_FRONTEND=noninteractive chroot "$work/base" sh -ec "
+    apt-get update
+    apt-get install -y --no-install-recommends ${*:2}
+    apt-get clean
+    systemctl disable $1 apt-daily.timer apt-daily-upgrade.timer
+    rm /usr/sbin/policy-rc.d" >"$work/programs.log" 2>&1 || { tail "$work/programs.log" >&2; fail "the programs are not installed"; }
+  touch "$work/programs.done"
+}
+
 # Hosts are directories; all steps name theirs, so that there can be several. HOST has no network but its own loopback,
 # unless NETWORK is another option of systemd-nspawn(1).
 new_host() {
@@ -80,6 +95,16 @@ power_cut() {
 fail() { echo "FAIL: $*" >&2; exit 1; }
 
 step() { echo "=== $*"; }
+
+# Repeats a command until it succeeds: within SECONDS COMMAND...
+within() {
+  local end=$((SECONDS + $1))
+  shift
+  until "$@"; do
+    ((SECONDS < end)) || fail "this did not succeed in time: $*"
+    sleep 0.3
+  done
+}
 
 # Whether a unit is enabled or active: is HOST enabled UNIT disabled
 is() {

@@ -67,14 +67,28 @@ groups:
           description: "`pickbox status` on that node lists the files and what to do."
       - alert: PickboxAlarm
         expr: >-
-          max by (cluster, kind, member, mirror) (pickbox_problem{
-            kind!~"no-quorum|digests-differ|disk-full|held|unreachable|blocked|unwatched|hook-.*|mirror-failing|mirror-offline"
+          max by (cluster, kind, member, mirror, directory) (pickbox_problem{
+            kind!~"no-quorum|digests-differ|disk-full|held|unreachable|blocked|unwatched|hook-.*|mirror-failing|mirror-offline|service-down|no-standby"
           })
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: '{{ or $labels.member $labels.mirror "The cluster" }} needs attention: {{ $labels.kind }}'
           description: "`pickbox status` describes the problem."
+      - alert: PickboxServiceDown
+        expr: max by (cluster, directory) (pickbox_problem{kind="service-down"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No host runs the service in {{ $labels.directory }}"
+          description: "Start `pickbox own` on the hosts, and read its messages."
+      - alert: PickboxNoStandby
+        expr: max by (cluster, directory) (pickbox_problem{kind="no-standby"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The service in {{ $labels.directory }} has no standby"
+          description: "It stops if its host fails. Start `pickbox own` on another host, or read its messages there."
       - alert: PickboxHookFailing
         expr: max by (cluster, kind, member, mirror, hook) (pickbox_problem{kind=~"hook-.*"})
         for: 2m

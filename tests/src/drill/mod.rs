@@ -88,6 +88,8 @@ pub fn run(setting: Setting, seed: u64, rounds: usize) -> BTreeMap<Fault, Vec<Co
     for host in ALL {
         site.retire(host);
     }
+    // The first flush of a host reports what it has set aside.
+    let _ = ALL.map(|host| site.cluster.pickbox(host, &["flush"]));
     site.cluster.await_flushed();
     let tree = site.cluster.await_converged();
     let copies: Vec<_> = tree.keys().filter(|it| format!("{it:?}").contains(".conflict")).collect();

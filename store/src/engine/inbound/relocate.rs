@@ -254,7 +254,10 @@ impl Engine {
     ) -> Placing<()> {
         row.base = row.base.map(|base| with_place(base, record));
         let now = to.stat(&row.name).ok();
-        if let (Some(seen), Some(stat)) = (&mut row.seen, now) {
+        // If something else has the name of a directory by now, the watcher will report it. The rows below go then.
+        if let (Some(seen), Some(stat)) = (&mut row.seen, now)
+            && (seen.stat.kind != Kind::Directory || seen.stat.same_inode(&stat))
+        {
             // If another inode or another content was moved along, that is an edit, and is read like any other.
             let same = seen.stat.same_content_hint(&stat);
             let body = seen.body.clone().filter(|_| same);

@@ -92,6 +92,9 @@ impl Engine {
     /// staging: then only the log has them.
     pub(in crate::engine) fn begin_checkpoint(&mut self) -> Result<Option<SyncJob>, Fatal> {
         self.keep_mark();
+        if self.lifecycle.cut.is_none() {
+            self.lifecycle.own_writes.clear();
+        }
         if let Err(error) = self.put_incoming_aside() {
             if self.may_log() {
                 log::error!("event=checkpoint_failed error=\"{error}\"");
@@ -194,7 +197,6 @@ impl Engine {
         if std::mem::take(&mut self.lifecycle.checkpoint.settles_cut) {
             self.drop_meta("cut")?;
             self.lifecycle.cut = None;
-            self.lifecycle.own_writes.clear();
         } else if let Some(PowerCut { time, .. }) = self.lifecycle.cut {
             // Changes of checked files are edits again, even while other files are still suspect.
             let left = self.lifecycle.suspects.iter().copied().collect();

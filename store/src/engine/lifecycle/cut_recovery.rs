@@ -163,7 +163,7 @@ impl Engine {
     }
 
     /// The file of the log at the place of a file whose row the power cut removed.
-    pub(super) fn file_at_same_place(&self, row: &Placed) -> Result<Option<FileId>, Fatal> {
+    fn file_at_same_place(&self, row: &Placed) -> Result<Option<FileId>, Fatal> {
         let is_file = row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::File);
         if self.lifecycle.cut.is_none() || !is_file {
             return Ok(None);

@@ -11,7 +11,7 @@ use crate::engine::state::Engine;
 use crate::op::{Change, Op, Outcome};
 use crate::placed::{LocalId, Placed};
 use crate::reconcile::Base;
-use crate::record::Body;
+use crate::record::{Body, FileId};
 
 impl Engine {
     /// Notes the files that an entry of this node has written, if no row expects that entry.
@@ -44,7 +44,7 @@ impl Engine {
         let file = match &row.base {
             Some(base) if base.view.body == body => None,
             Some(base) => Some(base.id),
-            None => self.file_at_same_place(row)?,
+            None => self.rowless_file_at(id)?,
         };
         let Some(file) = file else { return Ok(()) };
         let (Some(index), Some(agreed)) =
@@ -67,5 +67,12 @@ impl Engine {
             self.set_row(id, Some(row))?;
         }
         Ok(())
+    }
+
+    /// The file that the log has at the path of a row, unless another row has it. The directories may lack their bases too.
+    fn rowless_file_at(&self, id: LocalId) -> Result<Option<FileId>, Fatal> {
+        let Some(path) = self.path_of_row(id)? else { return Ok(None) };
+        let Some(file) = self.index.resolve(&path)? else { return Ok(None) };
+        Ok(self.row_of(file)?.is_none().then_some(file))
     }
 }

@@ -156,6 +156,9 @@ impl Engine {
     }
 
     fn send(&mut self, draft: Draft) -> Result<(), Fatal> {
+        for path in draft.versions() {
+            self.outbound.traffic.pace.went(path, self.clock.now_ms);
+        }
         let (ops, flights, holders) = draft.into_parts();
         let change = Change { wall_ms: self.wall_now_ms(), ops };
         let payload = payload::encode(&change, self.index.level()).map_err(|_| Fatal::Encode)?;

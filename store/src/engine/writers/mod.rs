@@ -56,8 +56,13 @@ impl Engine {
         let (rules, members) = (self.index.rules(), &self.index.members().members);
         let name = members.iter().find(|it| it.id == self.me).map_or(&self.name, |it| &it.name);
         let own = rules.writers().filter(|(_, writer)| writer.node == *name);
-        self.writers.own = own.map(|(path, _)| path).collect();
-        let fences = Fences::against(name, rules);
+        let (own, fences): (Vec<_>, _) =
+            (own.map(|(path, _)| path).collect(), Fences::against(name, rules));
+        if self.is_live() && own.iter().any(|path| !self.writers.own.contains(path)) {
+            // Otherwise a power cut could make this node forget which versions its programs began with.
+            self.checkpoint_within(0);
+        }
+        self.writers.own = own;
         if fences == self.writers.fences {
             return Ok(());
         }

@@ -8,6 +8,7 @@ use pickbox_raft::core::ids::NodeId;
 use crate::engine::deletions::overwrite_count::DraftCount;
 use crate::engine::outbound::in_flight::Flight;
 use crate::ignored::Ignored;
+use crate::name::RelPath;
 use crate::op::{CHANGE_BYTES_MAX, Location, Note, OPS_MAX, Op, Parent};
 use crate::placed::LocalId;
 use crate::record::FileId;
@@ -45,6 +46,8 @@ struct Rows {
     /// Rows that gave up their names and do not have their own yet, with their former places.
     aside: HashMap<LocalId, Location>,
     bytes: usize,
+    /// The paths whose budget of versions it spends.
+    versions: Vec<RelPath>,
     /// What the last [`Note::Existing`] says.
     are_existing: bool,
     /// The nodes that hold all large contents of the draft.
@@ -83,6 +86,16 @@ impl Draft {
         if std::mem::replace(&mut self.rows.are_existing, is_existing) != is_existing {
             self.note(Some(Note::Existing(is_existing)));
         }
+    }
+
+    /// Notes a version that counts once the change is sent. One that is taken back must cost nothing, or the changes of a
+    /// ring could use up each other's budgets for ever.
+    pub(super) fn count_version(&mut self, path: RelPath) {
+        self.rows.versions.push(path);
+    }
+
+    pub(super) fn versions(&self) -> &[RelPath] {
+        &self.rows.versions
     }
 
     /// Whether a row is in the draft, or need not be.

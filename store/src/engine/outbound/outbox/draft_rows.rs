@@ -289,7 +289,7 @@ impl Engine {
         if !draft.has_room(bytes) {
             return Ok(Drafted::Full);
         }
-        self.outbound.traffic.pace.went(&at.path, self.clock.now_ms);
+        draft.count_version(at.path.clone());
         draft.note_existing(self.is_first_file(row));
         draft.note(note.or_else(|| self.late_edit_note(row)).or_else(|| self.moved_in_note(id)));
         let op = if how == NewDirectory::Apart {
@@ -358,7 +358,7 @@ impl Engine {
             return Ok(Drafted::Full);
         }
         if is_answer {
-            self.outbound.traffic.pace.went(&path, self.clock.now_ms);
+            draft.count_version(path);
         }
         if let Some(op) = self.keeps_ignored(id, row) {
             draft.push(op, Flight::Forgotten, 0);
