@@ -13,6 +13,8 @@ pub(super) const DATABASE: &str = "gallery.db";
 pub(super) const UPLOADS: &str = "uploads";
 /// The pause between two requests.
 const PAUSE: Duration = Duration::from_millis(40);
+/// The size of the database, apart from the rows of pictures.
+const FILLER_BYTES: usize = 2_000_000;
 /// The gallery grows to so many pictures, and then loses as many as it gains.
 const PICTURES: usize = 300;
 
@@ -40,7 +42,8 @@ pub fn serve(host: usize, directory: &Path, shared: &Path, journal_mode: &str) {
     let mut shell = SqliteShell::open(&directory.join(DATABASE));
     let checked = shell.run(&format!(
         ".timeout 20000\npragma synchronous=extra; pragma journal_mode={journal_mode};
-         create table if not exists pictures(name text); pragma integrity_check;"
+         create table if not exists pictures(name text);
+         create table if not exists filler as select randomblob({FILLER_BYTES}); pragma integrity_check;"
     ));
     let mut all = rows(&mut shell);
     let lacking = all.iter().filter(|name| !has_upload(directory, name));

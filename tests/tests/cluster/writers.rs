@@ -14,6 +14,7 @@ fn site(nodes: usize) -> Cluster {
     for name in ["edited", "deleted", "renamed", "mode", "leaves", "sub/file"] {
         cluster.write(0, &format!("apps/site/{name}"), name);
     }
+    cluster.write(0, "apps/site/large", noise(2, 200_000));
     cluster.assert_prints(0, &["flush"], 0, &[]);
     set_writer(&cluster, "node1");
     cluster
@@ -41,6 +42,7 @@ fn each_kind_of_change_on_another_host_is_taken_back_and_reported() {
         }
         let at = |name: &str| cluster.path(1, "apps/site").join(name);
         fs::write(at("edited"), "mine").unwrap();
+        fs::write(at("large"), &large).unwrap();
         fs::create_dir_all(at("new/deep")).unwrap();
         // The directory may be taken back before the file is in it.
         let has_large = fs::write(at("new/deep/large"), &large).is_ok();
@@ -56,6 +58,7 @@ fn each_kind_of_change_on_another_host_is_taken_back_and_reported() {
         cluster.assert_prints(1, &["flush"], 1, &["not its writer", "discarded/writer"]);
         assert_eq!(differences(&before, &cluster.await_converged()), [""; 0]);
         assert_eq!(set_aside(&cluster, 1, "apps/site/edited"), [b"mine"]);
+        assert!(set_aside(&cluster, 1, "apps/site/large").contains(&large));
         assert_eq!(set_aside(&cluster, 1, "apps/site/new/deep/large").contains(&large), has_large);
         cluster.await_that("a problem", |it| it.pickbox(0, &["status"]).0.contains("set aside"));
         fs::remove_dir_all(cluster.daemon(1).state.join("discarded/writer")).unwrap();

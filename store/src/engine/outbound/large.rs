@@ -119,6 +119,7 @@ impl Engine {
         let body = Body::File { size, content };
         if self.is_hashed_locally(ticket)
             && row.base.as_ref().is_some_and(|base| base.view.body != body)
+            && self.fence_around(&row)?.is_none()
         {
             // An edit after all. It goes the usual way, which begins with the check for writers.
             self.drop_offer(ticket);

@@ -166,7 +166,7 @@ fn cut_short() -> Fleet {
 }
 
 /// Ends a host so that its next start finds another boot than the one that wrote last.
-fn cut_power(fleet: &mut Fleet, at: usize) {
+pub(super) fn cut_power(fleet: &mut Fleet, at: usize) {
     let engine = fleet.hosts[at].engine();
     engine.set_meta("mark", b"another boot").unwrap();
     engine.index.checkpoint().unwrap();

@@ -62,4 +62,5 @@ mod state_transfer;
 mod swaps_under_kills;
 mod symlink_races;
 mod versions;
+mod writers;
 mod xattrs;

@@ -1,0 +1,66 @@
+//! The rule `writer`.
+
+use std::fs;
+use std::process::Command;
+
+use super::durability::cut_power;
+use super::fleet::{Fleet, share};
+use crate::agreed::level::Level;
+use crate::engine::ports::{Answer, Query};
+use crate::pattern::Pattern;
+use crate::rules::RuleChange;
+
+/// Two hosts with the file `app/f`, whose writer is the first one.
+fn app(text: &str) -> Fleet {
+    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    fleet.converge();
+    fs::create_dir(fleet.hosts[0].path("app")).unwrap();
+    share(&mut fleet, 0, "app/f", text);
+    let writer = format!("writer={}", fleet.hosts[0].engine().name).parse().unwrap();
+    let rule = RuleChange::Set(Pattern::parse("/app").unwrap(), vec![writer]);
+    assert!(matches!(fleet.ask(0, Query::ChangeRules(rule)), Answer::Committed(_)));
+    fleet.converge();
+    fleet
+}
+
+#[test]
+fn an_edit_of_any_size_on_another_host_is_set_aside() {
+    for size in [1, 40_000] {
+        let (agreed, edit) = ("a".repeat(size), "b".repeat(size + 1));
+        let mut fleet = app(&agreed);
+        let entries = fleet.log_len();
+        fleet.hosts[1].write("app/f", &edit);
+        fleet.converge();
+        assert_eq!((fleet.hosts[1].read("app/f"), fleet.log_len()), (agreed, entries));
+        let mut sets = fs::read_dir(fleet.hosts[1].state().join("discarded/writer")).unwrap();
+        let kept = sets.next().unwrap().unwrap().path().join("files/app/f");
+        assert_eq!(fs::read_to_string(kept).unwrap(), edit);
+    }
+}
+
+#[test]
+fn a_writer_does_not_conflict_with_a_version_that_a_power_cut_made_it_forget() {
+    let mut fleet = app("first");
+    cut_power(&mut fleet, 0);
+    let (state, saved) = (fleet.hosts[0].state(), fleet.hosts[0].state().with_extension("saved"));
+    assert!(Command::new("cp").arg("-a").args([&state, &saved]).status().unwrap().success());
+    fleet.start(0);
+    fleet.converge();
+    share(&mut fleet, 0, "app/f", "sent");
+    share(&mut fleet, 0, "app/new", "sent");
+    fleet.kill(0);
+    fs::remove_dir_all(&state).unwrap();
+    fs::rename(&saved, &state).unwrap();
+    for path in ["app/f", "app/new"] {
+        fleet.hosts[0].write(path, "unsent");
+        // The clock of the file system may not have moved since the last version.
+        fs::File::open(fleet.hosts[0].path(path))
+            .unwrap()
+            .set_modified(std::time::UNIX_EPOCH)
+            .unwrap();
+    }
+    fleet.start(0);
+    fleet.converge();
+    assert_eq!(["app/f", "app/new"].map(|path| fleet.hosts[1].read(path)), ["unsent"; 2]);
+    assert_eq!(fs::read_dir(fleet.hosts[1].path("app")).unwrap().count(), 2);
+}
