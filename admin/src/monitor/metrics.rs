@@ -600,6 +600,9 @@ mod tests {
         let counters = counted.iter().map(|metric| (metric.key.to_owned(), 7)).collect();
         let mut report = healthy();
         report.nodes[1].vitals.as_mut().unwrap().hooks = vec![failing()];
+        let service =
+            pickbox_types::writers::WriterStatus { is_service: true, ..Default::default() };
+        report.writers = vec![service];
         let name = "edge".to_owned();
         report.mirrors = vec![MirrorStatus { name, behind: Some(2), ..MirrorStatus::default() }];
         StatusReport { counters, histograms: timed.collect::<BTreeMap<_, _>>(), ..report }.judged()

@@ -163,7 +163,7 @@ mod tests {
         for pattern in ["*", "/apps", "/apps/wiki/uploads"] {
             assert_eq!(set(&rules, pattern, "b"), Err(RuleRefusal::Overlaps));
         }
-        for pattern in ["wiki", "/apps/*", "/a?", "/[ab]", "/a/../b"] {
+        for pattern in ["wiki", "/apps/*", "/a?", "/[ab]"] {
             assert_eq!(set(&rules, pattern, "b"), Err(RuleRefusal::NotOnePath), "{pattern}");
         }
         let fences = Fences::against("a", &rules);

@@ -13,13 +13,14 @@ use crate::command_line::{catalog, help};
 use crate::exit::CliError;
 
 /// Commands whose output is no answer about anything: there is no JSON of it.
-const NO_JSON: [&str; 10] = [
+const NO_JSON: [&str; 11] = [
     "pickbox completions",
     "pickbox hook serve",
     "pickbox lock",
     "pickbox manual",
     "pickbox mirror",
     "pickbox node start",
+    "pickbox own",
     "pickbox node multi",
     "pickbox once",
     "pickbox run",

@@ -36,6 +36,8 @@ struct Round {
     kind: Awaited,
     /// `None` until the watcher has answered.
     unsent: Option<BTreeSet<LocalId>>,
+    /// Whether it had answered when the last draft began.
+    precedes_draft: bool,
 }
 
 /// The last copy of a database.
@@ -74,6 +76,7 @@ impl Engine {
         order.waiting.retain(|id, _| pending.is_queued(*id));
         let used: BTreeSet<_> = order.waiting.values().map(|(round, _)| *round).collect();
         order.rounds.retain(|round, _| used.contains(round));
+        order.rounds.values_mut().for_each(|round| round.precedes_draft = round.unsent.is_some());
         order.copies.retain(|id, _| self.databases.has(*id));
     }
 
@@ -88,7 +91,8 @@ impl Engine {
         let Some(row) = self.row(id)? else { return Ok(false) };
         let (order, content) = (&self.writers.order, row.content());
         let known = order.waiting.get(&id).filter(|(_, then)| *then == content);
-        let Some(round) = known.and_then(|(round, _)| order.rounds.get(round)) else {
+        let Some((number, round)) = known.and_then(|(round, _)| order.rounds.get_key_value(round))
+        else {
             let kind = match row.seen {
                 None => Awaited::Databases,
                 Some(_) if self.is_database(Some(id))? => Awaited::Files,
@@ -99,8 +103,9 @@ impl Engine {
             return Ok(true);
         };
         let Some(unsent) = &round.unsent else { return Ok(true) };
-        for other in unsent.iter().filter(|other| !is_drafted(**other)) {
-            if self.is_unsent(*other, round.kind)? {
+        for other in unsent {
+            let goes_along = is_drafted(*other) && self.is_read_after(*other, *number);
+            if !goes_along && self.is_unsent(*other, round.kind)? {
                 return Ok(true);
             }
         }
@@ -117,7 +122,7 @@ impl Engine {
         }
         let number = order.count;
         order.count += 1;
-        order.rounds.insert(number, Round { directory, kind, unsent: None });
+        order.rounds.insert(number, Round { directory, kind, unsent: None, precedes_draft: false });
         self.out.push_back(Outgoing::Watch(WatchRequest::Flush(FIRST_ROUND + number)));
         number
     }
@@ -135,12 +140,15 @@ impl Engine {
                     && !self.waits_for_deletions(id)
             }
             Awaited::Databases => {
-                let has_copy = self.contents.snapshots.is_on_offer(id)
-                    || self.contents.snapshots.has_ended(id);
                 is_here
-                    && (has_copy || self.pending.is_unsettled(id) && !self.pending.is_refused(id))
+                    && (self.has_copy(id)
+                        || self.pending.is_unsettled(id) && !self.pending.is_refused(id))
             }
         })
+    }
+
+    fn has_copy(&self, id: LocalId) -> bool {
+        self.contents.snapshots.is_on_offer(id) || self.contents.snapshots.has_ended(id)
     }
 
     /// Whether a row needs a deletion first, which in turn may wait for a database.
@@ -208,16 +216,25 @@ impl Engine {
 
     /// The log has the change of a row.
     pub(in crate::engine) fn landed_in_order(&mut self, id: LocalId) {
+        let rounds = self.writers.order.rounds.keys().copied();
+        let satisfied: Vec<_> = rounds.filter(|round| self.is_read_after(id, *round)).collect();
         let order = &mut self.writers.order;
         order.waiting.remove(&id);
-        let is_copy = self.contents.snapshots.is_on_offer(id);
-        let copy = order.copies.get_mut(&id).filter(|_| is_copy);
-        let rounds_before = copy.map_or(u64::MAX, |copy| {
-            copy.recopies = 0;
-            copy.rounds_before
-        });
-        for (_, round) in order.rounds.range_mut(..rounds_before) {
-            round.unsent.iter_mut().for_each(|unsent| _ = unsent.remove(&id));
+        order.copies.entry(id).and_modify(|copy| copy.recopies = 0);
+        for round in satisfied {
+            order
+                .rounds
+                .entry(round)
+                .and_modify(|it| it.unsent.iter_mut().for_each(|unsent| _ = unsent.remove(&id)));
+        }
+    }
+
+    /// Whether the version of a row in the last draft has all that was written before a round began.
+    fn is_read_after(&self, id: LocalId, round: u64) -> bool {
+        let order = &self.writers.order;
+        match order.copies.get(&id).filter(|_| self.has_copy(id)) {
+            Some(copy) => round < copy.rounds_before,
+            None => order.rounds.get(&round).is_some_and(|it| it.precedes_draft),
         }
     }
 }
