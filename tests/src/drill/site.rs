@@ -29,6 +29,7 @@ impl Site {
     pub(super) fn start(setting: Setting) -> Self {
         let disks = std::array::from_fn(|_| PowerDisk::boot());
         let cluster = Cluster::start_on_hosts_in(disks.iter().map(PowerDisk::place));
+        cluster.assert_prints(0, &["rule", "set", DIRECTORY, "hold=never"], 0, &[]);
         let ledger = Ledger::new(cluster.root().join("events"));
         Self { cluster, disks, ledger, owners: Default::default(), setting }
     }

@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 
+use pickbox_tests::bank::SqliteShell;
 use pickbox_tests::cluster::{Cluster, differences};
 
 use crate::files::noise;
@@ -110,4 +111,32 @@ fn two_servers_change_the_writer_by_hand() {
     cluster.assert_prints(1, &["wait", "--all"], 0, &[]);
     cluster.write(0, "apps/site/edited", "again");
     cluster.await_content("apps/site/edited", "again");
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_database_is_kept_whole_when_its_program_on_another_host_dies() {
+    let cluster = site(2);
+    for mode in ["wal", "delete"] {
+        let path = format!("apps/site/{mode}.db");
+        let open = |node| SqliteShell::open(&cluster.path(node, &path));
+        open(0).run(&format!(
+            "pragma journal_mode={mode}; create table t as select randomblob(99999) as v;"
+        ));
+        cluster.assert_prints(0, &["sync"], 0, &[]);
+        let mut stray = open(1);
+        stray.run(".timeout 20000\ninsert into t values('mine');");
+        cluster.await_that("a problem", |it| it.pickbox(0, &["status"]).0.contains("set aside"));
+        stray.run("insert into t values('more'); pragma cache_size=1; begin; update t set v = randomblob(999999);");
+        stray.kill();
+        cluster.await_content(&path, cluster.read(0, &path).unwrap());
+        let sets = cluster.daemon(1).state.join("discarded/writer");
+        let kept =
+            fs::read_dir(&sets).unwrap().map(|set| set.unwrap().path().join("files").join(&path));
+        let rows = SqliteShell::open(&kept.filter(|it| it.exists()).max().unwrap())
+            .run("pragma integrity_check; select v from t where rowid > 1;");
+        assert_eq!(rows, "ok mine more");
+        fs::remove_dir_all(sets).unwrap();
+        cluster.await_that("no problem", |it| it.pickbox(0, &["status"]).1 == Some(0));
+    }
 }

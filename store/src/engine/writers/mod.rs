@@ -29,6 +29,8 @@ pub(super) struct Writers {
     refused: BTreeMap<LocalId, Fence>,
     /// The directories in which changes were set aside, until a flush has failed for that.
     unreported: BTreeSet<RelPath>,
+    /// The changed databases that are reported, and are kept once their programs have closed them.
+    busy_databases: BTreeSet<LocalId>,
     set: Option<OpenSet>,
     order: CommitOrder,
 }

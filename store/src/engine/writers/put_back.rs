@@ -4,6 +4,7 @@
 //! and placing does the rest with all its care for open files and databases.
 
 use pickbox_raft::core::ids::Index as LogIndex;
+use pickbox_types::sqlite::state::Programs;
 
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
@@ -14,6 +15,7 @@ use crate::name::{DEPTH_MAX, RelPath};
 use crate::placed::{LocalId, Placed};
 use crate::reconcile::{Base, Decision, Part};
 use crate::record::{Body, FileId, VersionVector};
+use crate::sqlite::placing::recover;
 use crate::writers::{Fence, Reach};
 
 /// An id that the log never gives. A file with such a base counts as deleted there.
@@ -87,7 +89,13 @@ impl Engine {
         if self.may_be_moved_by_cut(row) {
             return Ok(false);
         }
-        if let Some(file) = self.suspect(row)? {
+        // Commits in a write-ahead log leave the time of their database alone, so they look like the damage of a power cut.
+        if let Some(file) = self.suspect(row)?
+            && self
+                .dir(row.parent)
+                .ok()
+                .is_none_or(|dir| self.side_files_of(&dir, &row.name).is_empty())
+        {
             return self.recover(id, row.clone(), file).map(|()| true);
         }
         let actual = self.actual(row)?.known();
@@ -99,10 +107,14 @@ impl Engine {
             _ => ("attributes", false),
         };
         // Without the right to place, the file would stay and be kept again with each edit.
-        if !self.may(Activity::Place) || !self.set_aside_row((id, row), what, has_bytes)? {
+        if !self.may(Activity::Place)
+            || has_bytes && self.is_busy_database((id, row), &fence)?
+            || !self.set_aside_row((id, row), what, has_bytes)?
+        {
             self.await_look(id, row, self.clock.now_ms + LOOK_MS)?;
             return Ok(true);
         }
+        self.writers.busy_databases.remove(&id);
         self.report_set_aside(&fence);
         self.pending.forget_deletion(id);
         let Some(view) = actual else { return self.set_row(id, None).map(|()| true) };
@@ -112,7 +124,25 @@ impl Engine {
         self.settle(id).map(|()| true)
     }
 
-    /// The same for the edit of a file that was displaced meanwhile. Once that is kept, the file is done with.
+    /// Whether a row is a database that cannot be kept yet, which is reported once. A kept journal would be out of date
+    /// after the next commit, and a database with two names is never rolled back.
+    fn is_busy_database(
+        &mut self,
+        (id, row): (LocalId, &Placed),
+        fence: &Fence,
+    ) -> Result<bool, Fatal> {
+        let Some((dir, database)) = self.open_database(row) else { return Ok(false) };
+        if matches!(database.state(&dir).programs, Programs::Absent | Programs::ReadOnly) {
+            return Ok(recover(&dir, &database));
+        }
+        if self.writers.busy_databases.insert(id) {
+            self.set_aside_row((id, row), "kept-when-closed", false)?;
+            self.report_set_aside(fence);
+        }
+        Ok(true)
+    }
+
+    /// Takes back the edit of a file that was displaced meanwhile. Once that is kept, the file is done with.
     pub(in crate::engine) fn put_back_displaced(
         &mut self,
         id: LocalId,
