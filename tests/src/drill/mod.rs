@@ -16,6 +16,7 @@ use rustix::process::Signal;
 
 use self::ledger::Start;
 use self::site::{HOSTS, Site};
+use crate::cluster::Tree;
 use crate::sim::Random;
 
 const ALL: [usize; HOSTS] = [0, 1, 2];
@@ -91,8 +92,10 @@ pub fn run(setting: Setting, seed: u64, rounds: usize) -> BTreeMap<Fault, Vec<Co
     // The first flush of a host reports what it has set aside.
     let _ = ALL.map(|host| site.cluster.pickbox(host, &["flush"]));
     site.cluster.await_flushed();
-    let tree = site.cluster.await_converged();
-    let copies: Vec<_> = tree.keys().filter(|it| format!("{it:?}").contains(".conflict")).collect();
+    // The trees may differ in the last writer's write-ahead log.
+    assert_eq!(site.cluster.fsck(), [""; 0]);
+    let paths = site.cluster.trees().into_values().flat_map(Tree::into_keys);
+    let copies: Vec<_> = paths.filter(|it| format!("{it:?}").contains(".conflict")).collect();
     assert!(copies.is_empty(), "{copies:?}");
     costs
 }

@@ -107,3 +107,14 @@ fn forget_removes_the_spares() {
     assert_eq!(traces(states[0]), Vec::<PathBuf>::new());
     busy.cluster.await_that("the mirror has no spare", |_| traces(states[1]).is_empty());
 }
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_new_host_does_not_wait_for_the_versions_that_became_spares() {
+    let mut busy = Busy::start();
+    let node = busy.cluster.add_node();
+    busy.cluster.await_members();
+    busy.cluster.await_content("busy", &busy.bytes);
+    busy.cluster.await_that("no problem", |it| it.pickbox(node, &["status"]).1 == Some(0));
+    assert_eq!(busy.cluster.fsck(), [""; 0]);
+}

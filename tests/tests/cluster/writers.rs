@@ -1,7 +1,7 @@
 //! The rule `writer`: only one node's changes count, and those of the others are kept aside.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
 use pickbox_tests::bank::SqliteShell;
 use pickbox_tests::cluster::{Cluster, differences};
@@ -129,11 +129,18 @@ fn a_database_is_kept_whole_when_its_program_on_another_host_dies() {
         cluster.await_that("a problem", |it| it.pickbox(0, &["status"]).0.contains("set aside"));
         stray.run("insert into t values('more'); pragma cache_size=1; begin; update t set v = randomblob(999999);");
         stray.kill();
-        cluster.await_content(&path, cluster.read(0, &path).unwrap());
         let sets = cluster.daemon(1).state.join("discarded/writer");
-        let kept =
-            fs::read_dir(&sets).unwrap().map(|set| set.unwrap().path().join("files").join(&path));
-        let rows = SqliteShell::open(&kept.filter(|it| it.exists()).max().unwrap())
+        let kept = || {
+            let files =
+                fs::read_dir(&sets).unwrap().map(|it| it.unwrap().path().join("files").join(&path));
+            files.filter(|it| it.exists()).max()
+        };
+        // The file in the folder has become another one.
+        cluster.await_that("the kept file", |_| {
+            kept().is_some_and(|it| it.metadata().unwrap().nlink() == 1)
+        });
+        cluster.await_content(&path, cluster.read(0, &path).unwrap());
+        let rows = SqliteShell::open(&kept().unwrap())
             .run("pragma integrity_check; select v from t where rowid > 1;");
         assert_eq!(rows, "ok mine more");
         fs::remove_dir_all(sets).unwrap();
