@@ -437,7 +437,8 @@ impl<'a> Bank<'a> {
         self.insist(self.home, &["wait", &now, "--all", "--mirrors", "--timeout", "20"]);
         let (said, code) =
             self.cluster.pickbox(self.home, &["restore", DATABASE, "--at", &format!("@{index}")]);
-        assert_eq!(code, Some(0), "{said}\n{}", self.cluster.describe());
+        let waits = code == Some(1) && said.contains("the changes are committed, but not yet in");
+        assert!(code == Some(0) || waits, "{said}\n{}", self.cluster.describe());
         self.transfers = transfers;
         let mut has_alarm = false;
         self.cluster.await_that("the version is placed, or an alarm says why not", |cluster| {
