@@ -56,7 +56,6 @@ impl StatusReport {
     /// The same, with problems of mirrors that the fields do not show.
     #[must_use]
     pub fn judged_with(mut self, of_mirrors: Vec<Problem>) -> Self {
-        self.drop_lost_standbys();
         self.reasons = if self.role == Role::Mirror {
             let hooks = self.nodes.iter().flat_map(NodeReport::hooks);
             let of_hooks = hooks.flat_map(|hook| of_hook(&self.node_id, hook));
@@ -64,7 +63,9 @@ impl StatusReport {
         } else if self.is_removed {
             of_members(&self)
         } else {
-            [of_members(&self), self.writer_problems(), of_mirrors].concat()
+            let of_members = of_members(&self);
+            self.drop_lost_standbys(&of_members);
+            [of_members, self.writer_problems(), of_mirrors].concat()
         };
         self.verdict = ClusterVerdict::of(self.reasons.iter().map(|problem| problem.kind));
         self.upgrade = self.upgrade_words();

@@ -7,10 +7,24 @@ use crate::report::problems::{Problem, ProblemKind};
 use crate::report::status::StatusReport;
 use crate::table::table;
 
+impl Problem {
+    /// Whether it keeps a node from taking over a service, because the node could not send the service's changes.
+    #[must_use]
+    pub fn bars_takeover_by(&self, node: &str) -> bool {
+        use ProblemKind::{DigestsDiffer, DiskFull, DiskLow, Paused};
+        self.node_id == node
+            && !self.is_mirror
+            && matches!(self.kind, DigestsDiffer | DiskFull | DiskLow | Paused)
+    }
+}
+
 impl StatusReport {
-    /// Drops the standbys that cannot be reached. Their locks last a while longer.
-    pub(super) fn drop_lost_standbys(&mut self) {
-        let lost = self.nodes.iter().filter(|node| node.reached != Reached::Yes);
+    /// Drops the standbys that cannot be reached, or cannot take over. They may be unable to release their locks.
+    pub(super) fn drop_lost_standbys(&mut self, problems: &[Problem]) {
+        let lost = self.nodes.iter().filter(|node| {
+            node.reached != Reached::Yes
+                || problems.iter().any(|problem| problem.bars_takeover_by(&node.node_id))
+        });
         for node in lost {
             self.writers.iter_mut().for_each(|it| it.standbys.retain(|name| *name != node.node_id));
         }

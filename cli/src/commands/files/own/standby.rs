@@ -15,7 +15,6 @@ use pickbox_admin::rules;
 use pickbox_raft::clock;
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::pattern::Pattern;
-use pickbox_store::problem_kind::ProblemKind;
 use pickbox_store::rules::RuleChange;
 use pickbox_store::writers::{standby_node, standbys_path};
 
@@ -135,10 +134,8 @@ impl<'a> Standby<'a> {
 
     /// Fails if this node could not send the changes of the service, although nothing may be waiting yet.
     fn check_health(&self) -> Result<(), CliError> {
-        use ProblemKind::{DigestsDiffer, DiskFull, DiskLow, Paused};
         let problems = fetch_status(self.target)?.reasons;
-        let mut own = problems.into_iter().filter(|it| it.node_id == self.node && !it.is_mirror);
-        let grave = own.find(|it| matches!(it.kind, DigestsDiffer | DiskFull | DiskLow | Paused));
+        let grave = problems.into_iter().find(|problem| problem.bars_takeover_by(self.node));
         grave.map_or(Ok(()), |problem| Err(CliError::Cluster(problem.text)))
     }
 
