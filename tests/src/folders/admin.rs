@@ -16,6 +16,7 @@ use pickbox_store::engine::ports::{Answer, Freshness, Query, Request};
 use pickbox_store::files::DraftId;
 use pickbox_store::name::RelPath;
 
+use self::draws::Drawer;
 pub(super) use self::followers::KINDS as MIRROR_KINDS;
 pub(super) use self::jobs::KINDS as JOB_KINDS;
 pub(super) use self::requests::{drawn_requests, undrawn_requests};
@@ -124,6 +125,13 @@ impl World {
             Some(query) => self.ask(at, query),
             None => Ok(()),
         }
+    }
+
+    /// Gives a directory a writer, or takes it away. As one request among all others, this would be too rare: the rule has
+    /// to meet files that are older than it, and users who change them.
+    pub(super) fn change_writer(&mut self, at: usize) -> Result<(), String> {
+        let change = Drawer { world: self, at }.change_writer();
+        change.map_or(Ok(()), |change| self.ask(at, Query::ChangeRules(change)))
     }
 
     /// Sends a request, if the daemon runs.

@@ -55,7 +55,7 @@ pub(super) enum Feature {
     FullDisk,
     /// The hosts replicate owners, and users change groups.
     Owners,
-    /// With `Rules`: directories get a writer, which changes.
+    /// Directories get a writer, which changes.
     Writers,
 }
 
@@ -86,7 +86,7 @@ const CHANCES: [(Feature, u64); 26] = [
     (Feature::Jobs, 250),
     (Feature::FullDisk, 150),
     (Feature::Owners, 300),
-    (Feature::Writers, 600),
+    (Feature::Writers, 200),
 ];
 
 /// The features of one seed.

@@ -85,6 +85,8 @@ impl World {
         let mut shown: Vec<_> = disk.values().filter_map(content_of).collect();
         // A later change may have moved it aside, or a user to a name that a new version took.
         contents(&host.fs, "state/quarantine", &mut shown);
+        // Or a user has moved it into the directory of another writer, while its creation was on its way.
+        contents(&host.fs, SET_ASIDE, &mut shown);
         let paths: BTreeSet<_> = tree.keys().chain(disk.keys()).collect();
         for path in paths.into_iter().filter(|path| is_within(path, below)) {
             let (agreed, actual) = (tree.get(path).map(|(_, body)| body), disk.get(path));

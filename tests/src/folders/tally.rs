@@ -22,6 +22,8 @@ pub(super) const FAULTS: &[&str] = &[
     "cut off from the log",
     "a full disk",
     "nothing happens for seconds",
+    "set aside: a large file",
+    "set aside: a small file",
     "the kernel writes back",
 ];
 

@@ -9,14 +9,16 @@ use pickbox_raft::core::ids::Serial;
 use pickbox_raft::core::log::{Content, Payload, Proposal};
 use pickbox_store::agreed::level::{self, Level};
 use pickbox_store::agreed::payload;
-use pickbox_store::content_id::ContentId;
+use pickbox_store::content_id::{ContentId, INLINE_BYTES_MAX};
 use pickbox_store::op::{Change, Op};
+use pickbox_store::record::Body;
 
 use super::admin::Admin;
 use super::conditions::Conditions;
 use super::disk::bodies;
 use super::features::{Feature, Features};
 use super::host::{Host, Past};
+use super::judge::SET_ASIDE;
 use super::machinery::Part;
 use super::membership::founders;
 use super::people::{Presence, Shared, Written, lock};
@@ -189,6 +191,15 @@ impl World {
             self.report.tally.add(&people.tally);
             self.report.tally.add(&between.tally);
             self.report.tally.note_times("a queue overflowed", host.overflows());
+            for body in bodies(&host.fs, SET_ASIDE).values() {
+                match body {
+                    Body::File { size: ..=INLINE_BYTES_MAX, .. } => {
+                        self.report.tally.note("set aside: a small file");
+                    }
+                    Body::File { .. } => self.report.tally.note("set aside: a large file"),
+                    _ => {}
+                }
+            }
         }
         self.report.entries = u64::try_from(self.log.len()).unwrap_or(0);
         Ok(())
@@ -261,6 +272,7 @@ impl World {
                 let is_full = self.random.per_mille(300);
                 self.set_full(at, is_full)?;
             }
+            491..=510 if self.features.has(Feature::Writers) => self.change_writer(at)?,
             chance if chance >= 1000 - self.conditions.rounds => self.catch_up()?,
             _ => {
                 let part = self.random.pick(&Part::ALL).unwrap_or(Part::Turn);

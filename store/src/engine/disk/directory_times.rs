@@ -190,6 +190,11 @@ impl Engine {
             if !is_made(id) && self.file_of(id)?.is_none() {
                 continue;
             }
+            if self.row(id)?.map_or(Ok(None), |row| self.fence_around(&row))?.is_some() {
+                // The log would refuse it. The writer's time comes back instead.
+                self.disk.times.doubt(id, self.clock.now_ms);
+                continue;
+            }
             let Ok(stat) = self.dir(id).and_then(|dir| dir.stat_self()) else { continue };
             let agreed = self.directory_record(id)?.map(|record| record.attributes.mtime);
             if self.disk.times.sends((id, edit), stat.mtime, agreed.unwrap_or_default()) {

@@ -1,12 +1,14 @@
 //! The rule `writer`.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
 use super::durability::cut_power;
-use super::fleet::{Fleet, share};
+use super::fleet::{Fleet, rel, share};
 use crate::agreed::level::Level;
 use crate::engine::ports::{Answer, Query};
+use crate::observation::{Hint, Observation, Sighting};
 use crate::pattern::Pattern;
 use crate::rules::RuleChange;
 
@@ -63,4 +65,32 @@ fn a_writer_does_not_conflict_with_a_version_that_a_power_cut_made_it_forget() {
     fleet.converge();
     assert_eq!(["app/f", "app/new"].map(|path| fleet.hosts[1].read(path)), ["unsent"; 2]);
     assert_eq!(fs::read_dir(fleet.hosts[1].path("app")).unwrap().count(), 2);
+}
+
+#[test]
+fn the_oldest_and_the_newest_sets_are_kept() {
+    let mut fleet = app("agreed");
+    let sets = fleet.hosts[1].state().join("discarded/writer");
+    for number in 0..200 {
+        fs::create_dir_all(sets.join(format!("1970-{number:03}/files/app"))).unwrap();
+    }
+    fleet.hosts[1].write("app/f", "stray");
+    fleet.converge();
+    let is_gone = |number: &usize| !sets.join(format!("1970-{number:03}")).exists();
+    assert_eq!((0..200).filter(is_gone).collect::<Vec<_>>(), [100]);
+    let newest = fs::read_dir(&sets).unwrap().map(|it| it.unwrap().path()).max().unwrap();
+    assert_eq!(fs::read_to_string(newest.join("files/app/f")).unwrap(), "stray");
+}
+
+#[test]
+fn a_directory_keeps_the_time_that_its_writer_gave_it() {
+    let mut fleet = app("agreed");
+    let time = |fleet: &Fleet| fs::metadata(fleet.hosts[1].path("app")).unwrap().mtime();
+    let (agreed, entries) = (time(&fleet), fleet.log_len());
+    let later = std::time::UNIX_EPOCH + std::time::Duration::from_secs(4_000_000_000);
+    fs::File::open(fleet.hosts[1].path("app")).unwrap().set_modified(later).unwrap();
+    let Some(Sighting::Saw(seen)) = fleet.see(1, &rel("app")) else { panic!() };
+    fleet.tell(1, Sighting::Saw(Observation { hint: Hint::ATTRIBUTES, ..seen }));
+    fleet.settle();
+    assert_eq!((time(&fleet), fleet.log_len()), (agreed, entries));
 }

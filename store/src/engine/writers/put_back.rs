@@ -89,6 +89,10 @@ impl Engine {
         if self.may_be_moved_by_cut(row) {
             return Ok(false);
         }
+        if row.seen.is_some() && self.abandoned_by(row)?.is_some() {
+            // The directory above it is gone, so this is no move, and the file has to be found first.
+            return self.check_directory_of(id).map(|()| true);
+        }
         // Commits in a write-ahead log leave the time of their database alone, so they look like the damage of a power cut.
         if let Some(file) = self.suspect(row)?
             && self

@@ -15,7 +15,6 @@ use pickbox_store::rules::{RuleChange, RuleKey};
 use pickbox_store::scrub::ScrubKind;
 use pickbox_store::snapshots::{SnapshotChange, SnapshotName};
 
-use crate::folders::features::Feature;
 use crate::folders::people::{Area, NAMES, lock};
 use crate::folders::replicated_log::index_at;
 use crate::folders::world::World;
@@ -256,9 +255,6 @@ impl Drawer<'_> {
     }
 
     pub(super) fn change_rules(&mut self) -> Option<Query> {
-        if self.world.features.has(Feature::Writers) && self.chance(700) {
-            return self.change_writer().map(Query::ChangeRules);
-        }
         let patterns = ["*", "/a", "b", "/private", "/srv"];
         let pattern = Pattern::parse(self.world.random.pick(&patterns)?).ok()?;
         if self.chance(200) {
@@ -270,7 +266,7 @@ impl Drawer<'_> {
         Some(Query::ChangeRules(RuleChange::Set(pattern, vec![value])))
     }
 
-    fn change_writer(&mut self) -> Option<RuleChange> {
+    pub(super) fn change_writer(&mut self) -> Option<RuleChange> {
         if self.chance(200)
             && let Some((path, token)) = self.held_lock()
             && NAMES.iter().any(|name| path.as_bytes() == name.as_bytes())
