@@ -93,10 +93,13 @@ impl Engine {
             return Err(FolderError::Unstable(dir.path().join(name)));
         }
         // With an access list, the mode alone does not say what the user set.
-        if second.stat.mode == first.stat.mode || wanted.xattrs.has_lists() {
+        let mode = if wanted.xattrs.has_lists() { second.stat.mode } else { first.stat.mode };
+        // The time may be all that shows a write.
+        let is_written = second.stat.kind != Kind::Directory && mtime != first.stat.mtime;
+        if second.stat.mode == mode && !is_written {
             return Ok(second);
         }
-        let users = Properties { mode: first.stat.mode, mtime, owner: None, lists: None };
+        let users = Properties { mode, mtime: first.stat.mtime, owner: None, lists: None };
         dir.set_properties(name, &second.stat, users)?;
         Err(FolderError::Unstable(dir.path().join(name)))
     }
@@ -115,6 +118,9 @@ impl Engine {
         let stat = dir.set_properties(name, &seen.stat, properties.clone())?;
         if has_other_owner(stat.ids(), seen.stat.ids(), properties.owner) {
             // In the row, these numbers would stand for the log's owner, and the change would never be sent.
+            return Err(FolderError::Unstable(dir.path().join(name)));
+        }
+        if stat.kind == Kind::File && stat.size != seen.stat.size {
             return Err(FolderError::Unstable(dir.path().join(name)));
         }
         let held = self.as_held(&wanted.xattrs);
