@@ -1,9 +1,11 @@
 //! `pickbox own`: a service runs on one host at a time, with its directory.
 
+use std::cell::RefCell;
 use std::fs;
 use std::process::Child;
 
-use pickbox_tests::cluster::{Cluster, hosts};
+use pickbox_tests::bank::SqliteShell;
+use pickbox_tests::cluster::{Browser, Cluster, SmallDisk, free_pair, hosts};
 use pickbox_tests::drill::{self, FAULTS, Setting};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -79,6 +81,83 @@ fn a_failing_service_moves_past_a_paused_host() {
     cluster.await_content("app/turns", "0\n2\n");
     stop(paused);
     stop(healthy);
+}
+
+/// Runs the service on the first node with the second one as its standby, which `weaken` makes unfit. It does not take
+/// over when the service ends, until `mend` has made it fit again.
+fn pass_over(cluster: &Cluster, weaken: impl FnOnce(), why: &str, mend: impl FnOnce()) {
+    let first = own(cluster, 0, "", "sleep 600");
+    await_service(cluster, "node1", &[]);
+    let second = own(cluster, 1, "2>said", r#"cp -r "$F/app" found; touch started; sleep 600"#);
+    await_service(cluster, "node1", &["node2"]);
+    weaken();
+    await_service(cluster, "node1", &[]);
+    stop(first);
+    cluster.await_that(why, |cluster| {
+        let said = fs::read_to_string(cluster.root().join("said")).unwrap();
+        said.lines().any(|line| line.contains("cannot take over app now") && line.contains(why))
+    });
+    await_status(cluster, 1, "no host runs the service");
+    assert_eq!(cluster.read(1, "app/turns").unwrap(), b"0\n");
+    mend();
+    await_file(cluster, "started");
+    await_service(cluster, "node2", &[]);
+    stop(second);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_full_host_takes_over_only_when_it_has_space() {
+    if !rustix::process::geteuid().is_root() {
+        println!("skipped: mounting needs root");
+        return;
+    }
+    let mut cluster = Cluster::start(3);
+    let disk = SmallDisk::mount(&cluster.root().join("small"), 192, &[]);
+    cluster.move_to(1, &disk);
+    cluster.await_converged();
+    pass_over(&cluster, || disk.fill(), "disk", || disk.empty());
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_host_that_is_behind_takes_over_only_when_it_has_caught_up() {
+    let cluster = Cluster::start(3);
+    fs::create_dir(cluster.path(0, "app")).unwrap();
+    cluster.await_converged();
+    let open = |node| SqliteShell::open(&cluster.path(node, "app/data.db"));
+    open(0).run("create table t as select 'old' as v;");
+    cluster.assert_prints(0, &["sync"], 0, &[]);
+    // A transaction keeps the next version out of the folder.
+    let reader = RefCell::new(open(1));
+    let weaken = || {
+        reader.borrow_mut().run("begin; select v from t;");
+        open(0).run(".timeout 20000\nupdate t set v = 'new';");
+    };
+    pass_over(&cluster, weaken, "data.db", || drop(reader.borrow_mut().run("commit;")));
+    let found = SqliteShell::open(&cluster.root().join("found/data.db")).run("select v from t;");
+    assert_eq!(found, "new");
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn the_dashboard_shows_where_a_service_runs() {
+    let (port, _) = free_pair();
+    let cluster = Cluster::start_with(3, &[&format!("--dashboard-port={port}")]);
+    let browser = Browser::start(&[]);
+    browser.open(&format!("http://localhost:{port}/"));
+    let await_row = |cells: &str| {
+        let row = "[...document.querySelectorAll('#writers td')].map((it) => it.textContent)";
+        browser.await_that(&format!("{row}.join() === '{cells}'"));
+    };
+    let first = own(&cluster, 1, "", "sleep 600");
+    await_row("app,no standby,node2,–");
+    let second = own(&cluster, 2, "", "sleep 600");
+    await_row("app,running,node2,node3");
+    stop(first);
+    await_row("app,no standby,node3,–");
+    stop(second);
+    await_row("app,down,node3,–");
 }
 
 /// A container is no descendant of its command either.
