@@ -128,7 +128,7 @@ impl Engine {
             return Ok(());
         };
         let dir = self.dir_step(row.parent)?;
-        let of = self.properties(&record.attributes)?;
+        let mut of = self.properties(&record.attributes)?;
         let mut staged = self.stage_any(id, record).inspect_err(|why| {
             if let (WaitReason::Content(_), Some(basis)) = (why, large_content(&old_base.view.body))
             {
@@ -136,6 +136,10 @@ impl Engine {
                 self.out.push_front(Outgoing::Content(ContentCommand::Basis(basis)));
             }
         })?;
+        if old_seen.owner.is_some() && self.is_set_aside(&row)? {
+            // Its owner is part of the change that does not count, so the new version must not inherit it.
+            of.owner.get_or_insert(staged.stat.ids());
+        }
         let at = (&*dir, &row.name);
         let ready = self
             .inherit_rights(&mut staged, at, &old_seen, &of)
