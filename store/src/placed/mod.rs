@@ -91,6 +91,13 @@ fn list_bits(group: Option<u16>) -> u16 {
 }
 
 impl Seen {
+    /// The same file with a later `stat`. It keeps the numbers that its owner stands for, so that the next look shows
+    /// if a user has changed them.
+    #[must_use]
+    pub fn with_stat(self, stat: Stat) -> Self {
+        Self { stat: Stat { uid: self.stat.uid, gid: self.stat.gid, ..stat }, ..self }
+    }
+
     /// The attributes as the log keeps them: files have no set-id or sticky bits, directories no time (it is replicated
     /// separately), symlinks no mode. What the disk could not store counts as stored while the disk still shows what it
     /// made of it.

@@ -135,7 +135,7 @@ impl Engine {
                 self.databases.all.remove(&local);
                 self.set_row(
                     local,
-                    Some(&Placed { seen: Some(Seen { stat, ..seen.clone() }), ..row.clone() }),
+                    Some(&Placed { seen: Some(seen.clone().with_stat(stat)), ..row.clone() }),
                 )?;
                 DatabaseWait::Moment
             }

@@ -44,7 +44,7 @@ impl Engine {
         }
     }
 
-    /// Notes that the creation of this directory is being proposed.
+    /// Notes that the log gets this directory from this node, and needs its time.
     pub(in crate::engine) fn directory_proposed(&mut self, id: LocalId) {
         if self.has_directory_time(id) {
             self.disk.times.edit(id, Edit::Entries, self.clock.now_ms);

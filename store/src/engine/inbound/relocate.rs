@@ -13,6 +13,7 @@ use crate::name::Name;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::{Agreed, Base};
 use crate::record::{Body, FileId, Record};
+use crate::time::Time;
 
 /// The most rows below a deleted directory that are searched for those that move out of it.
 const CYCLE_ROWS_MAX: usize = 65_536;
@@ -115,6 +116,10 @@ impl Engine {
         }
         row.base = Some(Base { id, view, version });
         self.directory_joined(local);
+        if record.author == self.me && record.attributes.mtime == Time::default() {
+            // The log has made it as a missing parent, so only this disk has a time for it.
+            self.directory_proposed(local);
+        }
         self.pending.unqueue(local);
         self.set_row(local, Some(&row))?;
         self.rules_moved(&row);

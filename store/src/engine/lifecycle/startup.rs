@@ -44,7 +44,7 @@ use crate::engine::state::Engine;
 use crate::index::Index;
 use crate::name::RelPath;
 use crate::placed::journal::{Replay, replay};
-use crate::placed::{Placed, Seen};
+use crate::placed::Placed;
 use crate::record::FileId;
 
 impl Engine {
@@ -222,7 +222,7 @@ impl Engine {
         if stat.same_content_hint(&seen.stat)
             && read.is_ok_and(|read| read.attached.xattrs == seen.xattrs)
         {
-            row.seen = Some(Seen { stat, ..seen });
+            row.seen = Some(seen.with_stat(stat));
         }
         Some(row)
     }

@@ -80,7 +80,7 @@ impl Engine {
         // the open mode is not taken for an edit.
         stat.mode = open;
         row.seen =
-            Some(Seen { stat, ..closed.clone() }.placed_with(&closed.attributes(), &closed.xattrs));
+            Some(closed.clone().with_stat(stat).placed_with(&closed.attributes(), &closed.xattrs));
         self.set_row(id, Some(&row))?;
         self.flush_journal()?;
         if dir.set_own_mode(open).is_ok() {
@@ -100,7 +100,7 @@ impl Engine {
         }
         match dir.set_own_mode(closed.stat.mode) {
             Ok(stat) => {
-                row.seen = Some(Seen { stat, unsupported: closed.unsupported.clone(), ..seen });
+                row.seen = Some(Seen { unsupported: closed.unsupported.clone(), ..seen.with_stat(stat) });
                 self.set_row(id, Some(&row))
             }
             Err(error) => {
@@ -133,7 +133,7 @@ impl Engine {
             return Ok(());
         };
         let closed =
-            Seen { stat, body: Some(body.clone()), ..seen.clone() }.with(Some(read.attached));
+            self.seen(stat, Some(body.clone()), Some(seen)).with(Some(read.attached));
         if *seen != closed {
             row.seen = Some(closed);
             self.set_row(id, Some(&row))?;
@@ -157,7 +157,7 @@ impl Engine {
         // If it is gone by now, the watcher will report it.
         let Ok(dir) = self.dir(id) else { return };
         match dir.set_own_mode(joined) {
-            Ok(stat) => seen.stat = stat,
+            Ok(stat) => *seen = seen.clone().with_stat(stat),
             // It belongs to another user.
             Err(error) => log::warn!("event=mode_not_set error=\"{error}\""),
         }
@@ -182,7 +182,7 @@ impl Engine {
             {
                 let wanted = seen.attributes();
                 let xattrs = seen.xattrs.clone();
-                let closed = Seen { stat, unsupported: None, ..seen };
+                let closed = Seen { unsupported: None, ..seen.with_stat(stat) };
                 row.seen = Some(closed.placed_with(&wanted, &xattrs));
                 self.set_row(*id, Some(&row))?;
             }

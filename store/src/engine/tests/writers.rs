@@ -94,3 +94,18 @@ fn a_directory_keeps_the_time_that_its_writer_gave_it() {
     fleet.settle();
     assert_eq!((time(&fleet), fleet.log_len()), (agreed, entries));
 }
+
+#[test]
+fn a_file_counts_as_kept_only_if_no_other_one_had_taken_its_name() {
+    let mut fleet = app("agreed");
+    fleet.hosts[1].write("app/new", "first");
+    let late = fleet.see(1, &rel("app/new")).unwrap();
+    fs::rename(fleet.hosts[1].path("app/new"), fleet.hosts[1].path("rescued")).unwrap();
+    fleet.hosts[1].write("app/new", "second");
+    fleet.tell(1, late);
+    let changes = fleet.hosts[1].state().join("discarded/writer");
+    let has_list = |set: std::io::Result<fs::DirEntry>| set.unwrap().path().join("changes").exists();
+    assert!(!fs::read_dir(changes).into_iter().flatten().any(has_list));
+    fleet.converge();
+    assert_eq!(fleet.hosts[0].read("rescued"), "first");
+}

@@ -127,7 +127,14 @@ impl Engine {
         let to =
             above.names().try_fold(directory(set, &made(FILES))?, |at, it| directory(&at, &it))?;
         let from = self.dir(row.parent)?;
+        // Another file may have taken the name. The file of the row would count as kept then, wherever it is.
+        let has_its_name = || match (&row.seen, from.stat(&row.name)?) {
+            (Some(seen), now) if now.same_inode(&seen.stat) => Ok(()),
+            _ => Err(FolderError::Unstable(path.clone())),
+        };
+        has_its_name()?;
         keep(&from, &row.name, &to, &name)?;
+        has_its_name()?;
         // SQLite makes the shared memory anew, and would share it with the live database otherwise.
         let side_files = self.side_files_of(&from, &row.name);
         for side in side_files.iter().filter(|it| !it.as_bytes().ends_with(b"-shm")) {
