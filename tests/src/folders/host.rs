@@ -287,6 +287,7 @@ impl Host {
         let name = self.name();
         let Some(up) = &mut self.up else { return Ok(()) };
         up.engine.set_time((now_us - up.started_us) / 1000);
+        let differed = lock(&self.people).lone.differs.clone();
         let acted = act(up);
         let at = self.at;
         lock(&self.people).story.extend(said::take().iter().map(|line| format!("host {at}{line}")));
@@ -298,8 +299,10 @@ impl Host {
         up.invariants.after_turn(&up.engine).map_err(|broken| format!("{name}: {broken}"))?;
         if let Some(next) = up.take_outgoing() {
             self.next = next;
-            // The outcome of its last change is not known to it (P9).
-            lock(&self.people).lone.begin_elsewhere();
+            // The outcome of its last change is not known to it (P9), which may have shown in this very step.
+            let lone = &mut lock(&self.people).lone;
+            lone.differs = differed;
+            lone.begin_elsewhere();
         }
         let mut between = lock(&self.between);
         up.invariants.take_reasons().into_iter().for_each(|reason| between.tally.note(reason));

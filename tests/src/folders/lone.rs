@@ -28,7 +28,7 @@ pub(super) struct Lone {
     /// Directories that he has left.
     count: u64,
     /// What went otherwise in the folder than in the plain directory.
-    differs: Option<String>,
+    pub(super) differs: Option<String>,
     /// Whether he wrote to a file through one of several names. If that was gone again before the watcher
     /// looked, only a full scan finds it, which comes every hour.
     pub(super) needs_scan: bool,

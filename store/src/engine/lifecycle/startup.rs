@@ -43,8 +43,8 @@ use crate::engine::sightings::Sightings;
 use crate::engine::state::Engine;
 use crate::index::Index;
 use crate::name::RelPath;
-use crate::placed::journal::{Replay, replay};
 use crate::placed::Placed;
+use crate::placed::journal::{Replay, replay};
 use crate::record::FileId;
 
 impl Engine {

@@ -100,7 +100,8 @@ impl Engine {
         }
         match dir.set_own_mode(closed.stat.mode) {
             Ok(stat) => {
-                row.seen = Some(Seen { unsupported: closed.unsupported.clone(), ..seen.with_stat(stat) });
+                row.seen =
+                    Some(Seen { unsupported: closed.unsupported.clone(), ..seen.with_stat(stat) });
                 self.set_row(id, Some(&row))
             }
             Err(error) => {
@@ -132,8 +133,7 @@ impl Engine {
         let Ok(read) = self.read_attributes((parent, name), &now, Some(seen)) else {
             return Ok(());
         };
-        let closed =
-            self.seen(stat, Some(body.clone()), Some(seen)).with(Some(read.attached));
+        let closed = self.seen(stat, Some(body.clone()), Some(seen)).with(Some(read.attached));
         if *seen != closed {
             row.seen = Some(closed);
             self.set_row(id, Some(&row))?;

@@ -104,7 +104,8 @@ fn a_file_counts_as_kept_only_if_no_other_one_had_taken_its_name() {
     fleet.hosts[1].write("app/new", "second");
     fleet.tell(1, late);
     let changes = fleet.hosts[1].state().join("discarded/writer");
-    let has_list = |set: std::io::Result<fs::DirEntry>| set.unwrap().path().join("changes").exists();
+    let has_list =
+        |set: std::io::Result<fs::DirEntry>| set.unwrap().path().join("changes").exists();
     assert!(!fs::read_dir(changes).into_iter().flatten().any(has_list));
     fleet.converge();
     assert_eq!(fleet.hosts[0].read("rescued"), "first");
