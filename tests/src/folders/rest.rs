@@ -138,7 +138,7 @@ impl World {
         self.check_nothing_is_lost()?;
         self.end_writers()?;
         self.delete_everywhere(SECRET)?;
-        if self.conditions.is_upgraded && self.features.has(Feature::Rules) {
+        if self.features.has(Feature::Rules) {
             self.set_rule(0, "*", Assignment::Unignore(Unignoring::Always))?;
         }
         // A held rule may be rejected, and is written again then.
