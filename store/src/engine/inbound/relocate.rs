@@ -62,7 +62,8 @@ impl Engine {
             return Ok(None);
         }
         if self.index.record(base.id)?.is_some() {
-            if self.has_unread_stranger(&row) {
+            if row.seen.as_ref().is_some_and(|seen| seen.body.is_none()) && self.has_stranger(&row)
+            {
                 // After a power cut, it may be another file of the log. In quarantine it would pass for an edit of this one.
                 self.ask_while_waiting(parent, name)?;
                 return Err(WaitReason::Undecided.into());
@@ -85,9 +86,9 @@ impl Engine {
         Ok(None)
     }
 
-    /// Whether the name of an unread row has another inode than the row.
-    fn has_unread_stranger(&mut self, row: &Placed) -> bool {
-        row.seen.as_ref().filter(|seen| seen.body.is_none()).is_some_and(|seen| {
+    /// Whether the name of a row has another inode than the row.
+    fn has_stranger(&mut self, row: &Placed) -> bool {
+        row.seen.as_ref().is_some_and(|seen| {
             let now = self.dir(row.parent).and_then(|dir| dir.stat(&row.name));
             now.is_ok_and(|now| !now.same_inode(&seen.stat))
         })
@@ -103,6 +104,11 @@ impl Engine {
         let Some(mut row) = self.row(local)? else { return Ok(()) };
         if row.seen.as_ref().is_some_and(Seen::lacks_names) {
             // Its rights cannot be compared yet.
+            return Err(WaitReason::Undecided.into());
+        }
+        if self.lifecycle.cut.is_some() && self.has_stranger(&row) {
+            // The row is older than the disk. Its directory would be found elsewhere, and pass for a move of this one.
+            self.ask_while_waiting(row.parent, &row.name)?;
             return Err(WaitReason::Undecided.into());
         }
         let Agreed { mut view, version } = self.agreed_of(record);
