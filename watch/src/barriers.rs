@@ -20,6 +20,8 @@ pub(crate) enum Asks {
 /// A barrier: first all new directories must be walked, then all marks be reported.
 #[derive(Debug)]
 struct Barrier {
+    /// The first sweep that begins after it.
+    sweep: u64,
     noted_up_to: Option<u64>,
     /// The last walk whose marks were made due for it.
     hurried_walk: Option<u64>,
@@ -35,18 +37,19 @@ enum Waiter {
 
 impl Barriers {
     /// Adds an [`Ask::Sync`](crate::Ask::Sync).
-    pub(crate) fn sync(&mut self, reply: Sender<()>) {
-        self.push(Waiter::Caller(reply));
+    pub(crate) fn sync(&mut self, reply: Sender<()>, watcher: &Watcher) {
+        self.push(Waiter::Caller(reply), watcher);
     }
 
     /// Adds an [`Ask::Flush`](crate::Ask::Flush).
     pub(crate) fn flush(&mut self, id: u64, watcher: &mut Watcher, now: Instant) {
         watcher.walk_soon(now);
-        self.push(Waiter::Flush(id));
+        self.push(Waiter::Flush(id), watcher);
     }
 
-    fn push(&mut self, reply: Waiter) {
-        self.0.push(Barrier { noted_up_to: None, hurried_walk: None, reply });
+    fn push(&mut self, reply: Waiter, watcher: &Watcher) {
+        let sweep = watcher.walks.next_sweep_number();
+        self.0.push(Barrier { sweep, noted_up_to: None, hurried_walk: None, reply });
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -58,7 +61,6 @@ impl Barriers {
         if self.is_empty() || !watcher.outbox.is_empty() {
             return;
         }
-        let walked = watcher.is_walked() && asks == Asks::Done;
         if self.0.iter().any(|barrier| matches!(barrier.reply, Waiter::Flush(_))) {
             watcher.dirty.hurry_deletes(now);
             watcher.walks.hurry();
@@ -71,6 +73,7 @@ impl Barriers {
             {
                 watcher.dirty.hurry_all(now);
             }
+            let walked = asks == Asks::Done && watcher.is_walked_up_to(barrier.sweep);
             if walked && barrier.noted_up_to.is_none() {
                 if matches!(barrier.reply, Waiter::Flush(_)) {
                     watcher.dirty.hurry_all(now);

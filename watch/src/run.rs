@@ -270,7 +270,7 @@ impl Watch {
                 let asked = self.asks.len();
                 let _ = reply.try_send(Counts { asked, ..self.watcher.counts() });
             }
-            Ask::Sync(reply) => self.barriers.sync(reply),
+            Ask::Sync(reply) => self.barriers.sync(reply, &self.watcher),
             Ask::Flush(id) => self.barriers.flush(id, &mut self.watcher, clock::now()),
             Ask::Examine(path) => self.watcher.answer(path, clock::now()),
             Ask::Walk(top) => self.watcher.walks.request(top),

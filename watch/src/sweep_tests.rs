@@ -9,6 +9,7 @@ use pickbox_fs::Folder;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Hint, Observation, Sighting};
 
+use crate::barriers::{Asks, Barriers};
 use crate::hot::{HotPolicy, HotRules};
 use crate::linked::LINKED_EVERY;
 use crate::tests::{Rig, brief};
@@ -261,4 +262,27 @@ fn missing_watches_are_an_alarm() {
     assert!(alarms.len() == 1 && words.iter().all(|word| alarms[0].contains(word)), "{alarms:?}");
     rig.pass(30_000);
     assert_eq!(rig.watcher.counts().alarms, Vec::<String>::new(), "there was room again");
+}
+
+/// Each flush asks for a sweep, and here they come faster than sweeps end.
+#[test]
+fn a_flush_waits_for_its_own_sweep_and_for_no_later_one() {
+    let mut rig = Rig::with(|folder| {
+        for at in 0..20 {
+            fs::create_dir(folder.join(format!("d{at}"))).unwrap();
+            fs::write(folder.join(format!("d{at}/f")), "one").unwrap();
+        }
+    });
+    write_silently(&mut rig, "d0/f", " two");
+    let (mut barriers, mut sightings, now) = (Barriers::default(), Vec::new(), rig.now);
+    for id in 0..500 {
+        rig.watcher.doubted.extend(rig.watcher.root());
+        barriers.flush(id, &mut rig.watcher, now);
+        rig.watcher.step_walk(1, now);
+        rig.watcher.hand_on(now);
+        sightings.extend(rig.watcher.outbox.drain(..));
+        barriers.pass(&mut rig.watcher, Asks::Done, now);
+    }
+    let answer = sightings.iter().position(|it| matches!(it, Sighting::Flushed(_))).unwrap();
+    assert!(format!("{:?}", &sightings[..answer]).contains("size: 7"), "the write comes first");
 }

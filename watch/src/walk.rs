@@ -77,6 +77,8 @@ pub(crate) struct Walks {
     next_sweep: Instant,
     /// Whether a flush waits for the next sweep.
     sweep_awaited: bool,
+    /// The number of sweeps that have begun.
+    sweeps: u64,
     /// Longest interval between two scans.
     scan_every: Option<Duration>,
     next_scan: Option<Instant>,
@@ -97,6 +99,7 @@ impl Walks {
             last_end: now,
             next_sweep: now + SWEEP_EVERY,
             sweep_awaited: false,
+            sweeps: 0,
             generation: 0,
         }
     }
@@ -145,6 +148,18 @@ impl Walks {
     pub(crate) fn count(&self) -> usize {
         let needed = self.running.is_some() && !self.is_scanning();
         self.waiting.len() + usize::from(needed) + usize::from(self.sweep_awaited)
+    }
+
+    /// The number that the next sweep will have.
+    pub(crate) fn next_sweep_number(&self) -> u64 {
+        self.sweeps + 1
+    }
+
+    /// Whether the sweep with this number has ended, and only later sweeps and scans are left.
+    fn is_past_sweep(&self, number: u64) -> bool {
+        let purpose = self.running.as_ref().map(|walk| walk.purpose);
+        let ended = self.sweeps - u64::from(purpose == Some(Purpose::Sweep));
+        ended >= number && self.waiting.is_empty() && purpose != Some(Purpose::Needed)
     }
 
     /// Whether a running or waiting walk covers everything because something may have been missed.

@@ -51,6 +51,7 @@ impl Watcher {
         if self.has_to_sweep() && now >= self.walks.next_sweep {
             self.walks.next_sweep = now + SWEEP_EVERY;
             self.walks.sweep_awaited = false;
+            self.walks.sweeps += 1;
             let lane = self.lane_to_sweep();
             self.walks.running = Some(Walk::new(Vec::new(), Purpose::Sweep, lane));
         } else if self.walks.next_scan.is_some_and(|next| now >= next) {
@@ -202,6 +203,11 @@ impl Watcher {
     /// Whether no walk is needed and all new directories are listed.
     pub(crate) fn is_walked(&self) -> bool {
         self.fresh.len() == 0 && self.walks.count() == 0
+    }
+
+    /// The same for a barrier that needs this sweep. It does not wait for those of later flushes, which may never end.
+    pub(crate) fn is_walked_up_to(&self, sweep: u64) -> bool {
+        self.is_walked() || self.fresh.len() == 0 && self.walks.is_past_sweep(sweep)
     }
 
     /// Logs when some directories have no watch, and when all have one again. Called after a walk,
