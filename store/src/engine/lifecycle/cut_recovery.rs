@@ -64,8 +64,18 @@ impl Engine {
         incarnation: Incarnation,
     ) -> Result<(), Fatal> {
         let run = incarnation.get().to_be_bytes();
-        if let Some(PowerCut { time, .. }) = self.lifecycle.cut
+        if self.lifecycle.cut.is_some()
             && self.meta(CUT_NOTICED_BY)?.as_deref() == Some(run.as_slice())
+        {
+            self.end_cut_here()?;
+        }
+        Ok(())
+    }
+
+    /// Notes that the entries after the applied ones did not exist at the time of the cut, unless an earlier end is known.
+    pub(super) fn end_cut_here(&mut self) -> Result<(), Fatal> {
+        if let Some(PowerCut { time, .. }) = self.lifecycle.cut
+            && self.cut_over()?.is_none()
         {
             let over = (self.index.position().index, time);
             let bytes = postcard::to_allocvec(&over).map_err(|_| Fatal::Encode)?;

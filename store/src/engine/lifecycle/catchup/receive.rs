@@ -172,7 +172,15 @@ impl Engine {
         }
         // The state may contain the entry that opens this run: then no other one follows.
         let open = self.index.sessions().get(self.me).map(|session| session.incarnation);
-        if open == Some(self.incarnation) { self.open_run() } else { Ok(()) }
+        if open != Some(self.incarnation) {
+            return Ok(());
+        }
+        if self.lifecycle.cut.is_some() {
+            self.end_cut_here()?;
+            // After a kill, no entry would tell it again.
+            self.index.checkpoint()?;
+        }
+        self.open_run()
     }
 
     /// The line of STATUS when the state of another node is refused.
