@@ -121,6 +121,9 @@ impl Engine {
         if !is_the_same {
             // The open handle belongs to another directory.
             self.disk.dirs.remove(&id);
+            if let Some(former) = &former {
+                self.clients.barriers.flushes.file_departed(id, &former.stat);
+            }
         }
         if let Some(by) = moved_by {
             self.directory_has_path(id, by)?;

@@ -5,16 +5,19 @@
 //! lead to questions about other paths; then the watcher is asked once more. What is *undecided* then is
 //! what the flush waits for: the first proposal drafted afterwards decides each of these rows, or the row
 //! is found equal to the log. The *log* has all of it at the index of the answer. Later edits do not
-//! delay a flush that has passed the watcher.
+//! delay a flush that has passed the watcher. But if a file leaves its row meanwhile, the watcher is asked
+//! again, and the flush waits for the row that has the file then.
 //!
 //! One question to the watcher stands for all flushes that waited when it was asked, as with reads. A flush of one path
 //! waits only for the work that concerns it ([`super::awaited_files`]).
 
 use std::collections::BTreeSet;
 
+use pickbox_raft::core::ids::Serial;
+
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::clients::flush_waits::{
-    FLUSHES_MAX, NO_LEADER_MS, PendingFlush, by_path, reply_all,
+    Departed, FLUSHES_MAX, NO_LEADER_MS, PendingFlush, by_path, reply_all,
 };
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::{Activity, Halt};
@@ -119,6 +122,10 @@ impl Engine {
             .in_flight
             .as_ref()
             .map_or(self.outbound.last_serial, |it| it.proposal.serial);
+        self.follow_departed(flushed.id, serial)?;
+        if question.waiting.is_empty() {
+            return Ok(());
+        }
         let pending: Vec<_> = self.outgoing_items().collect();
         // They are looked up once, however many paths are flushed.
         let mut paths_of = Vec::new();
@@ -154,9 +161,31 @@ impl Engine {
                 serial,
                 open,
                 unreadable,
+                departed: Departed::default(),
             };
             self.clients.barriers.flushes.landing.push(flush);
         }
+        Ok(())
+    }
+
+    /// Lets the flushes that seek files wait for the rows that have them at the watcher's answer to `question`.
+    fn follow_departed(&mut self, question: u64, serial: Serial) -> Result<(), Fatal> {
+        let mut landing = std::mem::take(&mut self.clients.barriers.flushes.landing);
+        for flush in &mut landing {
+            if !flush.seeks_files() || question <= flush.departed.question {
+                continue;
+            }
+            for file in std::mem::take(&mut flush.departed).files {
+                let Some(id) = self.tables()?.of_inode(file.ino)? else { continue };
+                let seen = self.row(id)?.and_then(|row| row.seen);
+                if seen.is_some_and(|seen| seen.stat.same_inode(&file)) {
+                    flush.items.insert(PendingItem::Row(id));
+                }
+            }
+            (flush.question, flush.serial) = (question, serial);
+            self.hurry(&flush.items);
+        }
+        self.clients.barriers.flushes.landing = landing;
         Ok(())
     }
 
@@ -197,7 +226,7 @@ impl Engine {
                 landing.items.remove(&item);
             }
             // What was written at the path of a missing folder is in no log.
-            if !landing.items.is_empty() || !self.is_folder_at_its_path() {
+            if !landing.items.is_empty() || landing.seeks_files() || !self.is_folder_at_its_path() {
                 self.clients.barriers.flushes.landing.push(landing);
                 continue;
             }

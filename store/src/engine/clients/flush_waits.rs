@@ -6,6 +6,7 @@ use pickbox_raft::core::ids::Serial;
 
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::ports::{Answer, PathSample, Request};
+use crate::folder::Stat;
 use crate::name::RelPath;
 use crate::placed::LocalId;
 
@@ -58,9 +59,26 @@ pub(super) struct PendingFlush {
     pub(super) open: PathSample,
     /// Paths that could not be read at the watcher's answer. No item stands for their changes.
     pub(super) unreadable: Vec<RelPath>,
+    pub(super) departed: Departed,
+}
+
+/// Files that left their rows while a flush waited for those. Each is gone, or waits in another row: it was renamed over
+/// another file, or exchanged with one.
+#[derive(Debug, Default)]
+pub(super) struct Departed {
+    pub(super) files: Vec<Stat>,
+    /// The rows that they left. The next file of such a row is a later edit, which must not delay the flush.
+    rows: BTreeSet<LocalId>,
+    /// The last question to the watcher that was asked too early to find them all.
+    pub(super) question: u64,
 }
 
 impl PendingFlush {
+    /// Whether it only has to learn where the departed files are.
+    pub(super) fn seeks_files(&self) -> bool {
+        self.items.is_empty() && !self.departed.files.is_empty()
+    }
+
     /// Sends the same answer to all clients.
     pub(super) fn answer(self, answer: &Answer) {
         reply_all(self.waiting, answer);
@@ -92,7 +110,9 @@ impl Flushes {
 
     /// The number of the next question to the watcher. `None` if no flush needs one, or one is out.
     pub(super) fn next_question(&mut self) -> Option<u64> {
-        if self.asked.is_some() || self.waiting.is_empty() {
+        let is_needed =
+            !self.waiting.is_empty() || self.landing.iter().any(PendingFlush::seeks_files);
+        if self.asked.is_some() || !is_needed {
             return None;
         }
         let waiting = std::mem::take(&mut self.waiting);
@@ -166,6 +186,16 @@ impl Flushes {
     /// Whether a flush that has passed the watcher waits for this row.
     pub(in crate::engine) fn wait_for(&self, id: LocalId) -> bool {
         self.landing.iter().any(|landing| landing.items.contains(&PendingItem::Row(id)))
+    }
+
+    /// A row does not have this file any more.
+    pub(in crate::engine) fn file_departed(&mut self, id: LocalId, file: &Stat) {
+        for PendingFlush { items, departed, .. } in &mut self.landing {
+            if items.contains(&PendingItem::Row(id)) && departed.rows.insert(id) {
+                departed.files.push(*file);
+                departed.question = self.last_id;
+            }
+        }
     }
 
     /// These rows are in the log, by the proposal with this number. `satisfies` tells whether the version of a row is

@@ -125,6 +125,34 @@ fn a_flush_waits_for_the_proposal_drafted_after_it() {
     assert!(matches!(answers.try_recv(), Ok(Answer::Flushed(_))), "the second is in the log");
 }
 
+/// The file that a flush waits for is renamed over one whose former version is on its way to the log.
+#[test]
+fn a_flush_follows_a_file_to_another_row() {
+    let mut fleet = Fleet::new(1);
+    fleet.settle();
+    let look = |fleet: &mut Fleet, path| {
+        let look = fleet.see(0, &rel(path)).unwrap();
+        fleet.tell(0, look);
+    };
+    fleet.hosts[0].write("target", "on its way");
+    look(&mut fleet, "target");
+    fleet.hosts[0].write("draft", "saved before the flush");
+    look(&mut fleet, "draft");
+    let answers = flush(&mut fleet, 0);
+    let end = |id| Sighting::Flushed(Flushed { id, ..Flushed::default() });
+    fleet.sight(0, end(1));
+    std::fs::rename(fleet.hosts[0].path("draft"), fleet.hosts[0].path("target")).unwrap();
+    look(&mut fleet, "draft");
+    fleet.commit(0);
+    while fleet.deliver(0) {}
+    assert!(is_waiting(&answers), "its new name is not reported yet");
+    look(&mut fleet, "target");
+    fleet.sight(0, end(2));
+    assert!(is_waiting(&answers), "it is not in the log");
+    fleet.settle();
+    assert_eq!(answers.try_recv(), Ok(Answer::Flushed(index_of(&mut fleet, 0))));
+}
+
 /// Trap T28, T12: what left its place and was found nowhere is a deletion; a flush does not wait for its
 /// time.
 #[test]
