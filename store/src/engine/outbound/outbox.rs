@@ -145,6 +145,10 @@ impl Engine {
 
     /// Adds the times of the directories that users changed.
     fn draft_directory_times(&mut self, draft: &mut Draft) -> Result<(), Fatal> {
+        // Not while the rows are drafted: one that is taken back would have its time sent again and again.
+        for id in draft.directories() {
+            self.directory_proposed(id);
+        }
         while draft.has_room(0)
             && let Some((id, mtime)) = self.next_directory_time(|id| draft.makes(id))?
         {

@@ -11,7 +11,7 @@ use crate::ignored::Ignored;
 use crate::name::RelPath;
 use crate::op::{CHANGE_BYTES_MAX, Location, Note, OPS_MAX, Op, Parent};
 use crate::placed::LocalId;
-use crate::record::FileId;
+use crate::record::{Body, FileId};
 
 /// The encoded size of an operation besides its path and its bytes, rounded up.
 const OP_OVERHEAD_BYTES: usize = 512;
@@ -110,6 +110,17 @@ impl Draft {
     /// Whether this change makes a directory.
     pub(super) fn makes(&self, id: LocalId) -> bool {
         self.rows.made.contains_key(&id)
+    }
+
+    /// The rows that this change brings to the log as directories.
+    pub(super) fn directories(&self) -> impl Iterator<Item = LocalId> {
+        self.ops.iter().zip(&self.flights).filter_map(|pair| match pair {
+            (
+                Op::Create { new, .. } | Op::CreateApart { new, .. } | Op::Replace { new, .. },
+                Flight::Row(row),
+            ) if new.body == Body::Directory => Some(row.id),
+            _ => None,
+        })
     }
 
     /// The reference to a directory that this change makes.

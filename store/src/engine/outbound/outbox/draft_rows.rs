@@ -417,11 +417,7 @@ impl Engine {
                 Some(data) => Some(data),
                 None => return Ok(Err(Blocker::OtherChange)),
             },
-            Body::Directory => {
-                self.directory_proposed(id);
-                None
-            }
-            Body::Symlink { .. } => None,
+            Body::Directory | Body::Symlink { .. } => None,
         };
         Ok(Ok(Incoming { body: body.clone(), attributes: seen.attributes(), inline }))
     }
