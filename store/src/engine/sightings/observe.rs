@@ -32,6 +32,12 @@ impl Engine {
         let is_retry = self.sightings.left_out.waits_for_attributes(&path);
         // The look that failed may have been of a write.
         let hint = if is_retry { hint.with(Hint::ATTRIBUTES).with(Hint::INCOMPLETE) } else { hint };
+        if let observation::Seen::Directory(_) = seen
+            && let Some(LeftOut::Unreadable(_)) = self.sightings.left_out.get(&path)
+        {
+            // The look that failed may have been of a rename. The watcher lists no directory again for that.
+            self.ask_watch(WatchRequest::Rescan(path.clone()));
+        }
         self.sightings.left_out.looked_at(&path);
         self.sightings.open_for_writing.remove(&path);
         self.saw_index(&path);
@@ -61,6 +67,12 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let found = match self.saw_database((parent, name), seen, hint)? {
             observation::Seen::Gone | observation::Seen::ParentGone => return Ok(()),
+            // The look is older than the loss of its directory. No later report would remove the path.
+            observation::Seen::Busy(_) | observation::Seen::Unreadable(_)
+                if parent != LocalId::ROOT && self.seen_stat(parent)?.is_none() =>
+            {
+                return self.look_anew(parent, name);
+            }
             observation::Seen::Busy(_) => {
                 if let Some((id, _)) = self.row_at(parent, name)? {
                     self.order.offer_over(id);

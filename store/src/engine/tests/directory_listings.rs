@@ -160,3 +160,28 @@ fn a_file_in_an_unknown_directory_has_only_that_directory_walked() {
     fleet.settle();
     assert_eq!(fleet.hosts[1].read("new/below/f"), "text");
 }
+
+/// The first look at a renamed directory fails, so its rows go with the former name.
+#[test]
+fn a_renamed_directory_is_listed_after_a_failed_look() {
+    let mut fleet = Fleet::new(1);
+    mkdir(&mut fleet, "old");
+    share(&mut fleet, 0, "old/file", "in there");
+    fs::rename(fleet.hosts[0].path("old"), fleet.hosts[0].path("new")).unwrap();
+    fleet.tell(0, saw("new", Seen::Unreadable(rustix::io::Errno::ACCESS)));
+    fleet.tell(0, saw("old", Seen::Gone));
+    let stat = fleet.hosts[0].engine().disk.folder.dir(&rel("new")).unwrap().stat_self().unwrap();
+    fleet.tell(0, saw("new", Seen::Directory(stat)));
+    assert!(fleet.asked(0).contains(&WatchRequest::Rescan(rel("new"))));
+}
+
+#[test]
+fn a_failed_look_that_is_reported_after_its_directory_went_is_forgotten() {
+    let mut fleet = Fleet::new(1);
+    mkdir(&mut fleet, "d");
+    share(&mut fleet, 0, "d/file", "in there");
+    fs::remove_dir_all(fleet.hosts[0].path("d")).unwrap();
+    fleet.tell(0, saw("d", Seen::Gone));
+    fleet.tell(0, saw("d/file", Seen::Unreadable(rustix::io::Errno::ACCESS)));
+    assert!(left_out(&mut fleet).is_empty());
+}
