@@ -330,3 +330,47 @@ fn a_directory_that_is_renamed_into_a_deleted_one_waits_only_a_moment_for_a_swap
     }
     assert!((4..20).contains(&ticks), "{ticks} ticks");
 }
+
+/// The rename waits for the large file, that file for the new rules, and the rules for the rename.
+#[test]
+fn an_ignore_file_does_not_wait_for_a_large_file_that_waits_for_it() {
+    let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
+    fs::create_dir(fleet.hosts[0].path("site")).unwrap();
+    share(&mut fleet, 0, "site/page", "text");
+    fleet.raise(0);
+    fleet.has_slow_offers = true;
+    fs::rename(fleet.hosts[0].path("site"), fleet.hosts[0].path("former")).unwrap();
+    fs::create_dir_all(fleet.hosts[0].path("site/cache")).unwrap();
+    fleet.hosts[0].write("site/cache/large", &pack());
+    fleet.look(0);
+    fleet.answer_asks(0);
+    fs::rename(fleet.hosts[0].path("former"), fleet.hosts[0].path("site/former")).unwrap();
+    fleet.hosts[0].write("site/.pickboxignore", "cache\n");
+    fleet.look(0);
+    fleet.finish_offers(0);
+    fleet.settle();
+    fleet.settle();
+    assert_eq!(fleet.hosts[1].read("site/.pickboxignore"), "cache\n");
+    assert_eq!(fleet.hosts[1].read("site/former/page"), "text");
+    assert!(!fleet.hosts[1].path("site/cache").exists());
+}
+
+/// The rules need their directory, and that needs the name of the one that they match.
+#[test]
+fn a_directory_moves_into_a_successor_whose_rules_match_it() {
+    let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
+    fs::create_dir(fleet.hosts[0].path("site")).unwrap();
+    share(&mut fleet, 0, "site/page", "former");
+    fleet.raise(0);
+    fs::rename(fleet.hosts[0].path("site"), fleet.hosts[0].path("old")).unwrap();
+    fs::create_dir(fleet.hosts[0].path("site")).unwrap();
+    fs::rename(fleet.hosts[0].path("old"), fleet.hosts[0].path("site/old")).unwrap();
+    fleet.hosts[0].write("site/.pickboxignore", "old\n");
+    fleet.hosts[0].write("site/page", "new");
+    fleet.look(0);
+    fleet.settle();
+    fleet.settle();
+    assert_eq!(fleet.hosts[1].read("site/.pickboxignore"), "old\n");
+    assert_eq!(fleet.hosts[1].read("site/page"), "new");
+    assert_eq!(fleet.hosts[0].read("site/old/page"), "former");
+}

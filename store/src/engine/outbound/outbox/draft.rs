@@ -28,7 +28,9 @@ pub(super) struct Draft {
     before_ring: Option<(usize, Rows)>,
     /// Ignore rules that the log does not have yet.
     pub(super) rules: Ignored,
-    /// Deletions that large files wait for, in the directories that they need.
+    /// Whether the row that is being drafted, with all that it needs, is a file of such rules.
+    pub(super) is_for_rules: bool,
+    /// Rows that large files wait for: ignore files, and deletions in the directories that they need.
     pub(super) urgent: BTreeSet<LocalId>,
     /// Whether the index of its entry becomes the token of a lock.
     pub(super) gives_lock: bool,

@@ -183,7 +183,9 @@ impl Engine {
         draft: &mut Draft,
     ) -> Result<Option<Drafted>, Fatal> {
         let Some(base) = &row.base else { return Ok(None) };
-        if self.is_held_rules(id) || self.waits_for_rules(id, row, &draft.rules)? {
+        // A rename that an ignore file needs cannot wait for that file's rules.
+        let waits = !draft.is_for_rules && self.waits_for_rules(id, row, &draft.rules)?;
+        if waits || self.is_held_rules(id) {
             return Ok(None);
         }
         let Some(to) = self.location_of(row, draft)? else { return Ok(None) };

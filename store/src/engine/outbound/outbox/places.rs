@@ -34,6 +34,7 @@ impl Engine {
         is_large: bool,
         draft: &mut Draft,
     ) -> Result<Drafted, Fatal> {
+        draft.is_for_rules = self.rules_edited_in(id).is_some();
         // A link does not need its target, so it goes on if that is blocked: the target may be waiting for the link's name.
         for renamed in self.renamed_on_way_of(id)? {
             match draft_first(&mut Drafting { engine: self, draft, is_large: false }, renamed)? {
@@ -224,7 +225,12 @@ impl Places for Drafting<'_> {
     }
 
     fn put(&mut self, id: LocalId, dependency: Option<Dependency>) -> Result<Drafted, Fatal> {
-        self.engine.draft_row(id, dependency, self.draft)
+        let drafted = self.engine.draft_row(id, dependency, self.draft)?;
+        if self.is_large && drafted == Drafted::Blocked(Blocker::Rules) {
+            // The ignore files may need a rename that waits for this large file.
+            self.draft.urgent.extend(self.engine.edited_rules());
+        }
+        Ok(drafted)
     }
 
     fn step_aside(&mut self, id: LocalId) -> Result<Drafted, Fatal> {
