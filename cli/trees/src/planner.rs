@@ -6,22 +6,51 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pickbox_types::files::Index;
 use pickbox_types::files::{Source, Step};
 use pickbox_types::name::RelPath;
 use pickbox_types::restoring::StateHash;
 
-use crate::picture::{Item, ItemKey, Picture, parking_name};
+use crate::picture::{Item, ItemKey, Picture, parking_name, parking_path};
 use crate::plan::{PathChange, Task, Verb, size};
+use crate::source::PastSource;
+
+/// As [`plan`], for the folder of index `now`. An interrupted run may have left a name for parking taken there.
+pub(crate) fn plan_at<N: PastSource>(
+    node: &mut N,
+    present: Picture,
+    wanted: &Picture,
+    now: Index,
+) -> Result<Vec<Task>, N::Error> {
+    let mut beside = Picture::default();
+    for (key, item) in wanted.iter() {
+        let is_parked = |there: &ItemKey| {
+            *there != key && (wanted.contains(*there) || !matches!(there, ItemKey::File(_)))
+        };
+        let Some(there) = present.at(item.place()).filter(is_parked) else { continue };
+        let mut last = present.path(there);
+        while let Some(parked) = parking_path(&last)
+            && let Some(entry) = node.entry_at(&parked, now)?
+        {
+            if present.along(&parked).len() < parked.names().count() {
+                beside.add(&parked, entry);
+            }
+            last = parked;
+        }
+    }
+    Ok(plan(present, wanted, &beside))
+}
 
 /// The tasks that turn `present` into `wanted`, in order. An item with the same key in both is renamed and changed
-/// in place.
-pub(crate) fn plan(present: Picture, wanted: &Picture) -> Vec<Task> {
+/// in place. `beside` has items outside of both trees, whose names are not free.
+pub(crate) fn plan(present: Picture, wanted: &Picture, beside: &Picture) -> Vec<Task> {
     let leaves = |(key, item): &(ItemKey, &Item)| {
         wanted.get(*key).is_none_or(|wanted| wanted.place() != item.place())
     };
     let origins = present.iter().filter(leaves).map(|(key, _)| (key, present.path(key))).collect();
     let settled = BTreeSet::from([ItemKey::ROOT]);
-    let mut planner = TaskPlanner { now: present, wanted, origins, settled, task: Task::default() };
+    let mut planner =
+        TaskPlanner { now: present, wanted, beside, origins, settled, task: Task::default() };
     let (mut tasks, mut opened) = (Vec::new(), Vec::new());
     for (key, item) in wanted.preorder() {
         let parked = planner.place(key, item);
@@ -59,6 +88,7 @@ struct TaskPlanner<'a> {
     /// The tree after the steps so far.
     now: Picture,
     wanted: &'a Picture,
+    beside: &'a Picture,
     /// The first paths of the items that are moved or removed.
     origins: BTreeMap<ItemKey, RelPath>,
     /// The directories that have their final paths.
@@ -81,7 +111,10 @@ impl TaskPlanner<'_> {
             }
             Some(there) => {
                 let mut name = parking_name(&item.name);
-                while self.now.at((item.parent, &name)).is_some() {
+                while [&self.now, self.beside]
+                    .iter()
+                    .any(|it| it.at((item.parent, &name)).is_some())
+                {
                     name = parking_name(&name);
                 }
                 self.rename(there, &Item { name, ..item.clone() });

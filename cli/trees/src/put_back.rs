@@ -12,7 +12,7 @@ use crate::directory_times::{self, Times};
 use crate::part::Part;
 use crate::picture::{Item, ItemKey, Picture};
 use crate::plan::{LeftPath, LeftReason, Plan};
-use crate::planner::plan;
+use crate::planner::plan_at;
 use crate::source::{NotedChange, Obstacle, PastSource, parent, previous};
 use crate::trail::Trail;
 
@@ -300,7 +300,7 @@ impl Present {
             let path = one.path.clone();
             left.extend(wanted.add(node, one)?.map(|reason| LeftPath::new(path, reason)));
         }
-        let mut tasks = plan(self.picture, &wanted.picture);
+        let mut tasks = plan_at(node, self.picture, &wanted.picture, self.now)?;
         directory_times::add(node, &mut tasks, wanted.times, self.now)?;
         Ok(Plan { tasks, left })
     }

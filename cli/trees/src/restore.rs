@@ -12,7 +12,7 @@ use crate::former_tree::{FormerTree, former_tree};
 use crate::part::Part;
 use crate::picture::{ItemKey, Picture, parking_path};
 use crate::plan::{LeftPath, LeftReason, Plan, Task};
-use crate::planner::plan;
+use crate::planner::plan_at;
 use crate::source::{PastSource, parent};
 
 /// What to restore.
@@ -86,7 +86,7 @@ impl Restore<'_> {
         let tree = former_tree((&then.picture, &present.picture), path, later, now.get());
         let mut left = left(&tree, &present.picture);
         left.retain(|it| lists_unchanged || it.reason != LeftReason::Same);
-        let mut tasks = plan(present.picture, &tree.wanted);
+        let mut tasks = plan_at(node, present.picture, &tree.wanted, now)?;
         let times = wanted_times((then.times, &present.times), &tasks, &left);
         directory_times::add(node, &mut tasks, times, now)?;
         Ok(Some(Plan { tasks, left }))

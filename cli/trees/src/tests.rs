@@ -79,12 +79,12 @@ fn restore_tasks(
         }
     }
     let tree = former_tree((&former, &present), top, later, 9);
-    plan(present, &tree.wanted)
+    plan(present, &tree.wanted, &Picture::default())
 }
 
 fn undo_tasks(folder: &FolderModel, top: &RelPath) -> Vec<Task> {
     let tree = folder.undone(top);
-    plan(tree.present, &tree.wanted)
+    plan(tree.present, &tree.wanted, &Picture::default())
 }
 
 fn apply(folder: &mut FolderModel, tasks: &[Task]) {
@@ -318,4 +318,16 @@ proptest! {
             prop_assert!(folder.files.values().any(|(now, data)| *now == id && data.body == body));
         }
     }
+}
+
+#[test]
+fn a_name_that_another_run_has_left_is_not_used_for_parking() {
+    let left = parking_path(&rel("c")).unwrap();
+    let (mut folder, then) =
+        folder("mkdir c; put c/a 1", &format!("rm c/a; rm c; put c 2; put {left} 3"));
+    let (top, beside) = (rel("c/a"), picture(&folder.files, &left));
+    let present = picture(&folder.files, &rel("c"));
+    let tree = former_tree((&picture(&then, &top), &present), &top, LaterItems::Keep, 9);
+    apply(&mut folder, &plan(present, &tree.wanted, &beside));
+    assert!(folder.files.contains_key(&top) && folder.files.contains_key(&left));
 }

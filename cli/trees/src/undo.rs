@@ -14,7 +14,7 @@ use crate::ledger::{Ledger, Maker, Posting};
 use crate::part::PartWalk;
 use crate::picture::{Item, ItemKey};
 use crate::plan::{LeftPath, LeftReason, Plan};
-use crate::planner::plan;
+use crate::planner::plan_at;
 use crate::repositories::partly_undone;
 use crate::source::{ChangeReader, NotedChange, Obstacle, PastSource, parent, previous};
 use crate::undone_tree::{UndoneTree, undone_tree};
@@ -78,7 +78,7 @@ impl Undo<'_> {
             fitted(node, &mut ledger, self.top, now)?;
         let directories = present.iter().filter(|(_, item)| item.is_directory());
         let places: BTreeMap<_, _> = directories.map(|(key, _)| (key, present.path(key))).collect();
-        let mut tasks = plan(present, &wanted);
+        let mut tasks = plan_at(node, present, &wanted, now)?;
         // A restore may have changed nothing but times.
         if !tasks.is_empty() || self.job.is_some() {
             let is_covered = |path: &RelPath| {
