@@ -98,19 +98,7 @@ impl Engine {
             self.clients.barriers.flushes.ask_again(question.waiting);
             return Ok(());
         }
-        // A file that left its place and was not found by now was deleted.
-        for id in self.pending.missing_until(u64::MAX) {
-            self.end_missing(id)?;
-        }
-        self.claim_files()?;
-        for id in self.pending.quarantined().collect::<Vec<_>>() {
-            if let Some(row) = self.row(id)?.filter(|row| row.parent == LocalId::QUARANTINE) {
-                self.sweep_one(id, row)?;
-            }
-        }
-        if self.pending.end_look(LocalId::ROOT) {
-            self.ask_watch(WatchRequest::Rescan(RelPath::root()));
-        }
+        self.end_waits_for_watcher()?;
         if self.clients.barriers.flushes.looks_asked > question.looks_asked {
             let id = self.clients.barriers.flushes.question_for(question.waiting);
             self.out.push_back(Outgoing::Watch(WatchRequest::Flush(id)));
@@ -164,6 +152,24 @@ impl Engine {
                 departed: Departed::default(),
             };
             self.clients.barriers.flushes.landing.push(flush);
+        }
+        Ok(())
+    }
+
+    /// Decides what was put off in case the watcher had more to report.
+    fn end_waits_for_watcher(&mut self) -> Result<(), Fatal> {
+        // A file that left its place and was not found by now was deleted.
+        for id in self.pending.missing_until(u64::MAX) {
+            self.end_missing(id)?;
+        }
+        self.claim_files()?;
+        for id in self.pending.quarantined().collect::<Vec<_>>() {
+            if let Some(row) = self.row(id)?.filter(|row| row.parent == LocalId::QUARANTINE) {
+                self.sweep_one(id, row)?;
+            }
+        }
+        if self.pending.end_look(LocalId::ROOT) {
+            self.ask_watch(WatchRequest::Rescan(RelPath::root()));
         }
         Ok(())
     }
