@@ -386,6 +386,19 @@ impl Engine {
         made.ok_or_else(|| WaitReason::Undecided.into())
     }
 
+    /// Waits if a directory has the name of a file after a power cut. The row is older than the disk then, and the
+    /// directory would pass for a user's and become a conflict copy.
+    fn await_look_after_cut(&mut self, dir: &Dir, row: &Placed, body: &Body) -> Placing<()> {
+        if self.lifecycle.cut.is_some()
+            && *body != Body::Directory
+            && dir.stat(&row.name).is_ok_and(|now| now.kind == Kind::Directory)
+        {
+            self.ask_while_waiting(row.parent, &row.name)?;
+            return Err(WaitReason::Undecided.into());
+        }
+        Ok(())
+    }
+
     /// Removes a file from the folder that the log has deleted.
     pub(in crate::engine) fn take_away(&mut self, local: LocalId) -> Placing<()> {
         let Some(row) = self.row(local)? else { return Ok(()) };
@@ -405,6 +418,7 @@ impl Engine {
             return Err(WaitReason::Undecided.into());
         }
         let dir = self.dir_step(row.parent)?;
+        self.await_look_after_cut(&dir, &row, &actual.body)?;
         self.directory_written(row.parent);
         if actual.body == Body::Directory {
             return match self.remove_directory(local, &dir, &row.name)? {

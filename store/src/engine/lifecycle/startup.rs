@@ -264,6 +264,12 @@ impl Engine {
             if !complete {
                 log::warn!("event=scan_incomplete");
             }
+            if !complete && !self.has_scanned() {
+                // Nothing has shown yet that the power cut left these files alone.
+                for file in self.lifecycle.suspects.clone() {
+                    self.inbound.unplaced.insert(file);
+                }
+            }
             self.lifecycle.phase = StartPhase::Live;
         }
     }

@@ -165,6 +165,20 @@ fn cut_short() -> Fleet {
     fleet
 }
 
+#[test]
+fn an_incomplete_scan_does_not_vouch_for_what_a_power_cut_may_have_torn() {
+    let mut fleet = cut_short();
+    fleet.commit(1);
+    while fleet.deliver(1) {}
+    fleet.sight(1, crate::observation::Sighting::WalkDone { top: rel(""), complete: false });
+    let engine = fleet.hosts[1].engine();
+    let file = engine.index.resolve(&rel("f")).unwrap().unwrap();
+    assert!(engine.has_scanned() && engine.lacks_since(file).is_some());
+    fleet.look(1);
+    fleet.settle();
+    assert_eq!(fleet.hosts[1].read("f"), "the newer version");
+}
+
 /// Ends a host so that its next start finds another boot than the one that wrote last.
 pub(super) fn cut_power(fleet: &mut Fleet, at: usize) {
     let engine = fleet.hosts[at].engine();
