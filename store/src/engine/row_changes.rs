@@ -175,7 +175,10 @@ impl Engine {
             self.pending.forget(id);
             self.unplace(was);
             let above = self.row(old.parent)?;
-            if above.is_none_or(|above| above.seen.is_some() || above.base.is_some()) {
+            // One that is being created gets its base from the log, and is deleted there afterwards.
+            if above.is_none_or(|above| above.seen.is_some() || above.base.is_some())
+                || self.pending.is_in_flight(old.parent)
+            {
                 return Ok(());
             }
             id = old.parent;

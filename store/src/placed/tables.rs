@@ -11,6 +11,7 @@ use super::schema::{
 };
 use super::stored::{FILES, ROWS};
 use super::{LocalId, Placed, Seen};
+use crate::folder::Stat;
 use crate::index::cache::CachedTable;
 use crate::index::cursor::TableCursor;
 use crate::index::{Index, IndexError, Reader};
@@ -276,9 +277,22 @@ impl<'t> Tables<'t> {
         }
         self.link_file(id, row)?;
         if let Some(seen) = &row.seen {
-            self.inodes.set(seen.stat.ino, Some(id))?;
+            let was = former.as_ref().and_then(|old| old.seen.as_ref());
+            let is_known = was.is_some_and(|was| was.stat.same_inode(&seen.stat));
+            if !(is_known && self.is_number_reused(id, &seen.stat)?) {
+                self.inodes.set(seen.stat.ino, Some(id))?;
+            }
         }
         Ok(former)
+    }
+
+    /// Whether a younger file has the inode number of a row's file, whose deletion is not reported yet.
+    fn is_number_reused(&self, id: LocalId, stat: &Stat) -> Result<bool, IndexError> {
+        let Some(other) = self.of_inode(stat.ino)?.filter(|other| *other != id) else {
+            return Ok(false);
+        };
+        let other = self.shared(other)?;
+        Ok(other.is_some_and(|it| it.seen.as_ref().is_some_and(|it| it.stat.btime > stat.btime)))
     }
 
     /// Makes a row stand for the file of its base, unless another row does. A displaced row stands for no file: it has

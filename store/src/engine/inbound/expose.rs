@@ -260,6 +260,10 @@ impl Engine {
     ) -> Placing<()> {
         let name = &new.name;
         let removed = self.remove_directory(local, dir, name)?;
+        if removed.is_ok() {
+            // It was empty, even if the watcher has not reported all deletions in it.
+            self.children_vanish(local)?;
+        }
         let put =
             removed.and_then(|()| self.disk.staging.rename_no_replace(&staged.name, dir, name));
         if let Err(error) = put {

@@ -1,6 +1,7 @@
 //! Things that were taken for others: what is new, what is unread, what only has the path of another.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 
 use rustix::fs::{CWD, FileType, Mode};
 
@@ -110,4 +111,65 @@ fn a_file_does_not_go_into_itself() {
     fleet.converge();
     fleet.assert_same();
     assert_eq!(fleet.hosts[1].read("a"), "the next");
+}
+
+#[test]
+fn a_deleted_file_does_not_take_its_inode_number_back() {
+    let mut fleet = Fleet::new(1);
+    share(&mut fleet, 0, "deleted", "text");
+    share(&mut fleet, 0, "younger", "text");
+    let engine = fleet.hosts[0].engine();
+    let [(deleted, mut stale), (younger, row)] = ["deleted", "younger"].map(|path| {
+        let id = engine.resolve_local(&rel(path)).unwrap().unwrap();
+        (id, engine.row(id).unwrap().unwrap())
+    });
+    let (stat, former) = (row.seen.as_ref().unwrap().stat, &mut stale.seen.as_mut().unwrap().stat);
+    (former.ino, former.btime.secs) = (stat.ino, stat.btime.secs - 1);
+    for (id, row) in [(deleted, &stale), (younger, &row), (deleted, &stale)] {
+        engine.set_row(id, Some(row)).unwrap();
+    }
+    assert_eq!(engine.tables().unwrap().of_inode(stat.ino).unwrap(), Some(younger));
+}
+
+/// The last row below it goes earlier in the same change.
+#[test]
+fn a_directory_that_is_deleted_while_its_creation_is_sent_does_not_come_back() {
+    let mut fleet = Fleet::new(1);
+    share(&mut fleet, 0, "old", "text");
+    fleet.hosts[0].write("first", "its proposal lets the others gather");
+    fleet.look(0);
+    fs::create_dir(fleet.hosts[0].path("new")).unwrap();
+    fs::rename(fleet.hosts[0].path("old"), fleet.hosts[0].path("new/old")).unwrap();
+    for path in ["new", "new/old"] {
+        let moved = fleet.see_moved(0, &rel(path)).unwrap();
+        fleet.tell(0, moved);
+    }
+    fs::remove_file(fleet.hosts[0].path("new/old")).unwrap();
+    fleet.look(0);
+    fleet.pass(0, 5_000);
+    fs::set_permissions(fleet.hosts[0].path("new"), PermissionsExt::from_mode(0o700)).unwrap();
+    fleet.look(0);
+    fleet.commit(0);
+    while fleet.deliver(0) {}
+    fs::remove_dir(fleet.hosts[0].path("new")).unwrap();
+    fleet.look(0);
+    fleet.settle();
+    assert_eq!(fleet.hosts[0].tree().into_keys().collect::<Vec<_>>(), ["first"]);
+    fleet.assert_same();
+}
+
+#[test]
+fn nothing_stays_below_a_directory_that_the_log_has_made_a_file() {
+    let mut fleet = Fleet::new(2);
+    fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+    share(&mut fleet, 0, "d/f", "text");
+    fs::remove_file(fleet.hosts[1].path("d/f")).unwrap();
+    fs::remove_dir_all(fleet.hosts[0].path("d")).unwrap();
+    fleet.hosts[0].write("d", "a file by now");
+    let Some(Sighting::Saw(seen)) = fleet.see(0, &rel("d")) else { unreachable!("it is there") };
+    fleet.tell(0, Sighting::Saw(Observation { hint: Hint::WENT, ..seen }));
+    fleet.settle_others(1);
+    while fleet.deliver(1) {}
+    assert_eq!(fleet.hosts[1].read("d"), "a file by now");
+    assert_eq!(fleet.hosts[1].engine().check_nothing_is_forgotten(), Ok(()));
 }
