@@ -136,7 +136,7 @@ impl Engine {
                         }
                         match compared {
                             Compared::Equal | Compared::Exempt => {}
-                            Compared::Changing => self.scrubs.skipped += 1,
+                            Compared::Changing => self.skip_changing(&path),
                             Compared::Differs(mismatch) => check.suspects.push((path, mismatch)),
                         }
                     }
@@ -150,6 +150,11 @@ impl Engine {
             check.await_watcher(CheckPhase::Confirming);
         }
         Ok(())
+    }
+
+    fn skip_changing(&mut self, path: &RelPath) {
+        log::debug!("event=fsck_skipped path=\"{path}\"");
+        self.scrubs.skipped += 1;
     }
 
     /// Takes the watcher's answer if it is for the comparison, and returns whether it was.
@@ -171,7 +176,7 @@ impl Engine {
                             self.examine_mismatch(&path, &now)?;
                             check.suspects.push((path, now));
                         }
-                        Compared::Differs(_) | Compared::Changing => self.scrubs.skipped += 1,
+                        Compared::Differs(_) | Compared::Changing => self.skip_changing(&path),
                         Compared::Equal | Compared::Exempt => {}
                     }
                 }
