@@ -389,7 +389,7 @@ impl Host {
     /// One turn of the watcher.
     pub(super) fn look(&mut self, epoch: Instant, now_us: u64) -> Result<(), String> {
         let now = epoch + Duration::from_micros(now_us);
-        let mut failed = None;
+        let (mut failed, mut is_quiet) = (None, false);
         self.with(now_us, |up| {
             // One at a time gives more orders. A real turn takes all, so it never falls behind repeated requests.
             let count = if up.asks.len() > SINGLE_ASKS_MAX { up.asks.len() } else { 1 };
@@ -400,9 +400,13 @@ impl Host {
             }
             up.take_sightings();
             failed = up.watch.turn(now, count > 0).err();
+            is_quiet = !up.watch.is_backed_up();
             up.take_sightings();
             Ok(())
         })?;
+        if is_quiet {
+            lock(&self.people).quiet_us = now_us;
+        }
         failed.map_or(Ok(()), |error| Err(in_words(&error)))
     }
 

@@ -155,6 +155,8 @@ pub(super) struct People {
     pub(super) lone: Lone,
     pub(super) tally: Tally,
     pub(super) now_us: u64,
+    /// When the watcher of their host last had nothing to report.
+    pub(super) quiet_us: u64,
     pub(super) deeds: u64,
     pub(super) story: Vec<String>,
 }
@@ -180,6 +182,7 @@ impl People {
             steps: VecDeque::new(),
             tally: Tally::default(),
             now_us: 0,
+            quiet_us: 0,
             deeds: 0,
             story: Vec::new(),
         }

@@ -327,7 +327,14 @@ impl World {
                 self.pass(100_000);
             }
             let report = report.ok_or("fsck does not end")?;
-            if report.repaired.count + report.problems.count + report.skipped > 0 {
+            // A file with several names may change without an event, so one with a new change time is skipped.
+            let fs = &self.hosts[at].fs;
+            let linked = bodies(fs, "folder").into_keys().filter(|path| {
+                fs.stat(&format!("folder/{path}"))
+                    .is_ok_and(|stat| stat.kind == Kind::File && stat.nlink > 1)
+            });
+            let may_skip = u64::try_from(linked.count()).unwrap_or(0);
+            if report.repaired.count + report.problems.count > 0 || report.skipped > may_skip {
                 return Err(format!("fsck on host {at}: {report:?}"));
             }
         }

@@ -8,7 +8,7 @@ use super::{HOT_US, Holding, OPEN_MAX, People, lock};
 /// A file that is closed is taken at once, however long it was open.
 const LONG_US: u64 = HOT_US + 10_000_000;
 /// A file counts as open from its first writer on, if the next one comes within this time. Without events, the watcher
-/// looks for writers every 2 s.
+/// looks for writers every 2 s, unless it is behind.
 const GAP_US: u64 = 3_000_000;
 /// The draw for which a program appends to what it has open.
 const APPEND: usize = 5;
@@ -26,8 +26,8 @@ impl People {
         if let Ok(bytes) = file.read() {
             lock(&self.written).finished.insert(ContentId::of(&bytes));
         }
-        let now_us = self.now_us;
-        self.closed.retain(|(_, open_us)| now_us <= open_us.end + GAP_US);
+        let (now_us, quiet_us) = (self.now_us, self.quiet_us);
+        self.closed.retain(|(_, open_us)| quiet_us <= open_us.end + GAP_US);
         let present =
             self.holding.iter().filter_map(|it| Some((it.file.stat().ok()?, it.since_us)));
         let writers =
