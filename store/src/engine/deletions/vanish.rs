@@ -28,6 +28,11 @@ impl Engine {
             // The sighting is older than a file that was placed there since.
             return if self.stands_as_seen(parent, name)? { Ok(()) } else { self.look_again(id) };
         }
+        if row.seen.is_some() && self.awaits_scan_after_cut(&row) {
+            // Its rows keep their inodes, by which even a later run finds it where the cut has left it.
+            self.mark_missing(id);
+            return Ok(());
+        }
         self.vanished(id)
     }
 

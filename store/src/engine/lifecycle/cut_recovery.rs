@@ -150,10 +150,15 @@ impl Engine {
     /// Whether a suspect directory is gone from its name, and the first scan may still find it. The cut may have undone its
     /// rename. If it were made anew, the former one would count as a user's, and its files as moved there.
     pub(in crate::engine) fn may_be_moved_by_cut(&self, row: &Placed) -> bool {
+        row.seen.is_none() && self.awaits_scan_after_cut(row)
+    }
+
+    /// Whether a row is a suspect directory, and the first scan is not over.
+    pub(in crate::engine) fn awaits_scan_after_cut(&self, row: &Placed) -> bool {
         let is_suspect = |base: &Base| {
             base.view.body == Body::Directory && self.lifecycle.suspects.contains(&base.id)
         };
-        row.seen.is_none() && !self.has_scanned() && row.base.as_ref().is_some_and(is_suspect)
+        !self.has_scanned() && row.base.as_ref().is_some_and(is_suspect)
     }
 
     /// Whether a power cut destroyed the only copy of a file, on the only node. Then the damaged file counts as its

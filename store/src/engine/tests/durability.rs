@@ -179,6 +179,32 @@ fn an_incomplete_scan_does_not_vouch_for_what_a_power_cut_may_have_torn() {
     assert_eq!(fleet.hosts[1].read("f"), "the newer version");
 }
 
+/// The run that misses the directory ends before its scan has found it.
+#[test]
+fn a_rename_that_a_power_cut_undid_is_recognised_by_a_later_run() {
+    let mut fleet = Fleet::new(2);
+    fs::create_dir(fleet.hosts[0].path("old")).unwrap();
+    share(&mut fleet, 0, "old/f", "text");
+    fleet.checkpoint(1);
+    fs::rename(fleet.hosts[0].path("old"), fleet.hosts[0].path("new")).unwrap();
+    fleet.look(0);
+    fleet.settle();
+    cut_power(&mut fleet, 1);
+    fs::rename(fleet.hosts[1].path("new"), fleet.hosts[1].path("old")).unwrap();
+    shift_journals(&fleet.hosts[1], 5);
+    fleet.start(1);
+    fleet.commit(1);
+    while fleet.deliver(1) {}
+    let gone = fleet.see(1, &rel("new")).unwrap();
+    fleet.tell(1, gone);
+    fleet.kill(1);
+    fleet.start(1);
+    fleet.settle();
+    fleet.converge();
+    fleet.assert_same();
+    assert_eq!(fleet.hosts[0].tree().into_keys().collect::<Vec<_>>(), ["new", "new/f"]);
+}
+
 /// Ends a host so that its next start finds another boot than the one that wrote last.
 pub(super) fn cut_power(fleet: &mut Fleet, at: usize) {
     let engine = fleet.hosts[at].engine();
