@@ -90,6 +90,8 @@ fn pass_over(cluster: &Cluster, weaken: impl FnOnce(), why: &str, mend: impl FnO
     await_service(cluster, "node1", &[]);
     let second = own(cluster, 1, "2>said", r#"cp -r "$F/app" found; touch started; sleep 600"#);
     await_service(cluster, "node1", &["node2"]);
+    // A service counts as running before it has written anything, and a full host could not get the file later.
+    cluster.await_content("app/turns", "0\n");
     weaken();
     await_service(cluster, "node1", &[]);
     stop(first);
