@@ -15,10 +15,23 @@ use crate::source::{PastSource, parent};
 /// Times by the paths that the directories have after the tasks. Zero means that a time is not known.
 pub(crate) type Times = BTreeMap<RelPath, Time>;
 
-/// The directories whose times the tasks change.
+/// The directories whose times the tasks change, by the paths that they have afterwards.
 pub(crate) fn touched(tasks: &[Task]) -> BTreeSet<RelPath> {
-    let paths = tasks.iter().flat_map(|task| &task.steps).flat_map(Step::paths);
-    paths.flat_map(|path| [parent(path), path.clone()]).collect()
+    let mut touched = BTreeSet::<RelPath>::new();
+    for step in tasks.iter().flat_map(|task| &task.steps) {
+        if let Step::Rename(from, to) = step {
+            let alike = touched.range(from..);
+            let alike = alike.take_while(|path| path.as_bytes().starts_with(from.as_bytes()));
+            let moved: Vec<_> =
+                alike.filter_map(|path| Some((path.clone(), path.rebased(from, to)?))).collect();
+            for (former, path) in moved {
+                touched.remove(&former);
+                touched.insert(path);
+            }
+        }
+        touched.extend(step.paths().flat_map(|path| [parent(path), path.clone()]));
+    }
+    touched
 }
 
 /// Adds the tasks for the wanted times. Other directories keep the time that they have at `now`, if all their names stay.
@@ -58,4 +71,22 @@ pub(crate) fn add<N: PastSource>(
         ..Task::default()
     }));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_touched_directory_is_followed_through_renames() {
+        let rel = |path: &str| RelPath::new(path).unwrap();
+        let steps = vec![
+            Step::Remove(rel("aside/deep/file")),
+            Step::Remove(rel("aside.old/file")),
+            Step::Rename(rel("aside"), rel("home")),
+        ];
+        let found = touched(&[Task { steps, ..Task::default() }]);
+        let has = ["home/deep", "aside.old", "aside/deep"].map(|path| found.contains(&rel(path)));
+        assert_eq!(has, [true, true, false]);
+    }
 }
