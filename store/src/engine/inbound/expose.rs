@@ -226,6 +226,7 @@ impl Engine {
         let inherited =
             self.disk.staging.inherit(&staged.name, wanted, dir, name, &old.stat, &old.xattrs)?;
         if let Some(ids) = inherited.owner {
+            staged.has_users_owner = ids != old.stat.ids() && ids != staged.stat.ids();
             (staged.stat.uid, staged.stat.gid) = (ids.uid, ids.gid);
         }
         staged.stat.mode = inherited.mode.unwrap_or(staged.stat.mode);
@@ -294,7 +295,12 @@ impl Engine {
         staged: &Staged,
     ) -> Placed {
         let Agreed { view, version } = self.agreed_of(record);
-        let (stat, owner) = (staged.stat, view.attributes.owner.clone());
+        let stat = staged.stat;
+        let owner = if staged.has_users_owner {
+            self.seen(stat, None, None).owner
+        } else {
+            view.attributes.owner.clone()
+        };
         let xattrs = self.staged_xattrs(staged, &record.attributes.xattrs);
         let seen = Seen { stat, body: Some(record.body.clone()), owner, xattrs, unsupported: None };
         Placed {

@@ -19,11 +19,20 @@ pub(in crate::engine) struct Staged {
     pub(super) directory: Option<Dir>,
     /// Whether it has user attributes or access lists that the log did not give it.
     pub(super) has_users_attributes: bool,
+    /// Whether it has inherited an owner that a user has set, and that the watcher has not reported yet.
+    pub(super) has_users_owner: bool,
 }
 
 impl Staged {
     pub(super) fn new(name: Name, stat: Stat) -> Self {
-        Self { name, stat, taken: None, directory: None, has_users_attributes: false }
+        Self {
+            name,
+            stat,
+            taken: None,
+            directory: None,
+            has_users_attributes: false,
+            has_users_owner: false,
+        }
     }
 }
 

@@ -4,7 +4,7 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, lchown, symlink};
 
-use super::fleet::{Fleet, share};
+use super::fleet::{Fleet, rel, share};
 use crate::engine::ports::{Answer, Query};
 use crate::folder::{Accounts, FakeNameService, ServiceHealth};
 use crate::owner::OwnerRule;
@@ -349,4 +349,20 @@ fn files_wait_for_the_owner_and_mode_of_their_directory() {
     fleet.recover_service(1, &service);
     assert_eq!(fleet.owner(1, "d"), (2000, 0));
     fleet.assert_quiet();
+}
+
+/// The log has no owner for the new version, so that inherits the one of the file that it replaces.
+#[test]
+fn an_unreported_owner_that_a_new_version_inherits_is_sent() {
+    let Some(mut fleet) = fleet(&[Own, Keep]) else { return };
+    share(&mut fleet, 0, "file", "old");
+    fleet.hosts[0].write("file", "the same on both");
+    fleet.look(0);
+    fleet.settle_others(1);
+    fleet.hosts[1].write("file", "the same on both");
+    chown(fleet.hosts[1].path("file"), Some(2000), Some(51)).unwrap();
+    while fleet.deliver(1) {}
+    fleet.converge();
+    let record = fleet.hosts[0].engine().index.find(&rel("file")).unwrap().unwrap().record;
+    assert_eq!(record.unwrap().attributes.owner.unwrap().group.id(), 51);
 }
