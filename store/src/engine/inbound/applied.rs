@@ -240,6 +240,7 @@ impl Engine {
         let superseded = std::mem::take(&mut self.inbound.landed);
         self.give_back_landed(superseded)?;
         self.note_renames(touched);
+        self.note_deleted_directories(touched);
         self.rules_touched(change, touched)?;
         for touch in touched {
             self.keep_unplaced(touch);

@@ -1,6 +1,10 @@
 //! Where a file in quarantine belongs. Its directory may have been deleted since it left the folder, and so may those
 //! above. A [`Home`] then names each of them with its access rights: no other directory stands in for a missing one.
 
+use std::collections::BTreeMap;
+
+use crate::agreed::Touched;
+use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::{former_file, former_name};
 use crate::engine::state::Engine;
@@ -13,6 +17,14 @@ use crate::record::{Attributes, Body, FileId};
 pub const LOST_AND_FOUND: &str = "pickbox-lost+found";
 /// The mode of a directory whose former rights are not known.
 const PRIVATE_MODE: u16 = 0o700;
+
+/// The most deleted directories that are remembered.
+const DELETED_MAX: usize = 4096;
+
+/// The last places of directories that were deleted while something was in quarantine. The history has them only from
+/// [`Level::LISTS`] on.
+#[derive(Debug, Default)]
+pub(super) struct DeletedDirectories(BTreeMap<FileId, LastPlace>);
 
 /// A directory that has to be made again.
 #[derive(Clone, Debug)]
@@ -49,6 +61,32 @@ impl<Id: Copy> Home<Id> {
 }
 
 impl Engine {
+    /// Remembers the directories that a change deletes, as long as a home may lead through them.
+    pub(super) fn note_deleted_directories(&mut self, touched: &[Touched]) {
+        let DeletedDirectories(deleted) = &mut self.inbound.deleted_directories;
+        if self.index.level() >= Level::LISTS || self.pending.quarantined().next().is_none() {
+            return deleted.clear();
+        }
+        for touch in touched.iter().filter(|touch| touch.after.is_none()) {
+            if let Some(last) = touch.before.as_ref().filter(|it| it.body == Body::Directory)
+                && deleted.len() < DELETED_MAX
+            {
+                let (parent, attributes) =
+                    (Trace::File(last.parent), Some(last.attributes.clone()));
+                deleted.insert(touch.id, LastPlace { parent, name: last.name.clone(), attributes });
+            }
+        }
+    }
+
+    fn last_place(&self, of: &Trace) -> Result<Option<LastPlace>, Fatal> {
+        if let Trace::File(id) = of
+            && let Some(place) = self.inbound.deleted_directories.0.get(id)
+        {
+            return Ok(Some(place.clone()));
+        }
+        Ok(self.index.last_place(of)?)
+    }
+
     /// The home of a row in quarantine, in the log's tree.
     pub(in crate::engine) fn home_in_log(&self, row: &Placed) -> Result<Home<FileId>, Fatal> {
         self.home(row, FileId::ROOT, |id| Ok(self.is_logged_directory(id)?.then_some(id)))
@@ -105,8 +143,7 @@ impl Engine {
                     missing.reverse();
                     return Ok(Home { top, missing, name });
                 }
-                let Some(LastPlace { parent, name, attributes }) = self.index.last_place(&at)?
-                else {
+                let Some(LastPlace { parent, name, attributes }) = self.last_place(&at)? else {
                     break;
                 };
                 missing.push(MissingDirectory::new(name, attributes));
@@ -124,7 +161,7 @@ impl Engine {
         else {
             return Ok(Vec::new());
         };
-        let last = self.index.last_place(&Trace::File(file))?;
+        let last = self.last_place(&Trace::File(file))?;
         let mut places: Vec<_> = last.into_iter().map(|last| (last.parent, last.name)).collect();
         if let Some(base) = row.base.as_ref().filter(|_| row.is_displaced())
             && let Some(parent) = base.view.place.parent

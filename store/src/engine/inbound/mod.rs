@@ -47,6 +47,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::carried_edits::CarriedEdits;
 use self::content_search::ContentSearch;
 use self::displaced_hashes::DisplacedHashes;
+use self::home::DeletedDirectories;
 use self::incoming::Incoming;
 use self::landed_rows::LandedRows;
 use self::open_swaps::Swaps;
@@ -71,6 +72,7 @@ pub(super) struct Inbound {
     /// The last row in quarantine that was swept; the next sweep goes on behind it.
     swept: LocalId,
     hashes: DisplacedHashes,
+    deleted_directories: DeletedDirectories,
     pub(super) carried: CarriedEdits,
     /// Names in quarantine that have lost their rows.
     pub(super) unclaimed: BTreeSet<Name>,

@@ -195,6 +195,11 @@ impl Engine {
             self.pending.release(id);
             return self.set_row(id, None);
         };
+        if seen.stat.kind == Kind::Directory && !row.is_displaced() && !seen.stat.same_inode(&stat)
+        {
+            // A user replaced it before a directory above left the folder. The row's own file is placed anew.
+            return self.return_to_folder(id, row);
+        }
         if self.sweep_database(id, &row, &stat)? {
             return Ok(());
         }

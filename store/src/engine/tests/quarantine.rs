@@ -3,6 +3,7 @@
 use std::fs;
 
 use super::fleet::{Fleet, rel, share};
+use crate::agreed::level::Level;
 use crate::content_id::ContentId;
 use crate::folder::UNFINISHED_FILE;
 use crate::name::Name;
@@ -180,4 +181,51 @@ fn a_file_whose_row_ends_in_quarantine_comes_back() {
         );
         assert_eq!(fs::read_dir(fleet.hosts[0].state().join("quarantine")).unwrap().count(), 0);
     }
+}
+
+/// Moves a directory to quarantine, as if another file needed its name. Returns its path there.
+fn evict(fleet: &mut Fleet, at: usize, path: &str) -> std::path::PathBuf {
+    let engine = fleet.hosts[at].engine();
+    let id = engine.resolve_local(&rel(path)).unwrap().unwrap();
+    let row = engine.row(id).unwrap().unwrap();
+    engine.evict(id, row).unwrap();
+    let name = engine.row(id).unwrap().unwrap().name;
+    fleet.hosts[at].state().join("quarantine").join(name.to_string())
+}
+
+#[test]
+fn a_directory_that_is_another_one_in_quarantine_holds_nothing_up() {
+    let mut fleet = Fleet::of(2, Level::RULES);
+    fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+    fleet.converge();
+    let kept = evict(&mut fleet, 0, "d");
+    fs::rename(&kept, fleet.hosts[0].state().join("elsewhere")).unwrap();
+    fs::create_dir(&kept).unwrap();
+    fs::write(kept.join("stranger"), "text").unwrap();
+    fleet.hosts[0].engine().disk.dirs.clear();
+    fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+    fleet.hosts[0].write("d/new", "text");
+    fleet.look(0);
+    fleet.pass(0, 1_000);
+    fleet.converge();
+    fleet.assert_same();
+    assert_eq!(fleet.hosts[1].read("d/new"), "text");
+    assert!(fleet.hosts[1].tree().keys().any(|path| path.ends_with("/stranger")));
+}
+
+/// At the top of the folder, no rule would ignore the file.
+#[test]
+fn before_the_upgrade_a_deleted_directory_returns_below_its_ignore_rules() {
+    let mut fleet = Fleet::of(2, Level::FIRST);
+    fs::create_dir_all(fleet.hosts[0].path("site/d")).unwrap();
+    share(&mut fleet, 0, "site/.pickboxignore", ".env\n");
+    fleet.hosts[1].write("site/d/.env", "secret");
+    fs::remove_dir(fleet.hosts[0].path("site/d")).unwrap();
+    fleet.look(0);
+    fleet.settle_others(1);
+    evict(&mut fleet, 1, "site/d");
+    while fleet.deliver(1) {}
+    fleet.converge();
+    let has_secret = |at: usize| fleet.hosts[at].tree().keys().any(|path| path.ends_with(".env"));
+    assert_eq!([has_secret(0), has_secret(1)], [false, true]);
 }
