@@ -220,16 +220,16 @@ impl Host {
         })
     }
 
-    /// The content worker keeps only what is whole: a power cut may leave less under the name of a content.
+    /// The content worker sets aside what a power cut has left under the name of another content.
     fn verify_staged(&self) {
         for name in self.fs.names("state/staging").unwrap_or_default() {
             let path = format!("state/staging/{name}");
             let Some(content) = name.strip_prefix("c.") else { continue };
-            let is_whole =
-                self.fs.read(&path).is_ok_and(|bytes| ContentId::of(&bytes).to_string() == content);
-            if !is_whole {
+            if let Ok(found) = self.fs.read(&path).map(|bytes| ContentId::of(&bytes).to_string())
+                && found != content
+            {
                 // A user of this volume may have been faster.
-                let _ = self.fs.unlink(&path);
+                let _ = self.fs.rename(&path, &format!("state/staging/f.{found}"));
             }
         }
     }

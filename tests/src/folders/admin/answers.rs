@@ -102,8 +102,7 @@ impl World {
                 self.judge_write(open, *index, None)
             }
             (Query::Cat { path, index, .. }, Answer::Piece(piece)) => {
-                let body = self.log.tree(length_at(*index)).get(&path.to_string());
-                self.judge_piece(piece, body.and_then(|(_, body)| content_of(body)))
+                self.judge_cat((&path.to_string(), *index), open, piece)
             }
             (
                 Query::File(FileQuery::Past(PastQuery::Content { content, .. })),
@@ -275,6 +274,25 @@ impl World {
         let tree = self.log.tree(length_at(at)).iter().filter(|(path, _)| is_meant(path));
         let agreed: BTreeMap<_, _> = tree.map(|(path, (_, body))| (path.clone(), body)).collect();
         require(*found == agreed, || format!("the log has {agreed:?}"))
+    }
+
+    /// Without the exact past, the log has no record of renames: a path means the file that has it now.
+    fn judge_cat(
+        &mut self,
+        (path, index): (&str, Index),
+        open: &OpenRequest,
+        piece: &Piece,
+    ) -> Result<(), String> {
+        let then = self.log.tree(length_at(index));
+        let is_there_since = |id| {
+            (length_at(index).min(open.length)..=self.log.len())
+                .any(|length| self.log.tree(length).get(path).is_some_and(|(it, _)| it == id))
+        };
+        let mut may_be = then.values().filter(|_| !self.conditions.is_upgraded);
+        let renamed =
+            may_be.find(|(id, body)| content_of(body) == piece.content && is_there_since(id));
+        let content = renamed.or(then.get(path)).and_then(|(_, body)| content_of(body));
+        self.judge_piece(piece, content)
     }
 
     fn judge_piece(&mut self, piece: &Piece, content: Option<ContentId>) -> Result<(), String> {

@@ -9,8 +9,9 @@ use pickbox_store::files::{FileAnswer, FileQuery};
 use pickbox_store::name::RelPath;
 use pickbox_store::op::Op;
 use pickbox_store::past::{Moment, PastQuery};
-use pickbox_store::record::Body;
+use pickbox_store::record::{Attributes, Body};
 use pickbox_store::restoring::JobMark;
+use pickbox_store::time::Time;
 use pickbox_trees::Verb;
 use pickbox_trees::archive::Archive;
 use pickbox_trees::batches::{Achieved, TaskRefusal};
@@ -35,6 +36,20 @@ pub(in crate::folders) const KINDS: &[&str] = &[
 ];
 
 type Bodies = BTreeMap<String, Body>;
+type Exported = BTreeMap<RelPath, (Body, Attributes)>;
+
+/// The first path that differs, with both its states. A directory whose time the log did not know may get any.
+fn first_change(before: &Exported, after: &Exported) -> Option<String> {
+    before.keys().chain(after.keys()).find_map(|path| {
+        let (former, mut later) = (before.get(path), after.get(path).cloned());
+        if let (Some((Body::Directory, former)), Some((_, later))) = (former, &mut later)
+            && former.mtime == Time::default()
+        {
+            later.mtime = former.mtime;
+        }
+        (former != later.as_ref()).then(|| format!("{path} from {former:?} to {later:?}"))
+    })
+}
 
 fn require(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), Ended> {
     if holds { Ok(()) } else { Err(Ended::Wrong(otherwise())) }
@@ -59,7 +74,7 @@ impl World {
         })
     }
 
-    /// At rest, the undo of a restore gives the former tree: an export has the same bytes again.
+    /// At rest, the undo of a restore gives the former tree: an export has the same entries again.
     pub(in crate::folders) fn restore_and_undo(&mut self) -> Result<(), String> {
         self.tell("--- trial: the undo of a restore".to_owned());
         let at = self.random.below(self.hosts.len());
@@ -76,8 +91,9 @@ impl World {
             let achieved = session.send(&plan.tasks, mark)?;
             let last = achieved.indices.last().map_or(later.index, |last| Index::new(*last));
             if achieved.missing.is_empty() && session.world.has_only_jobs(now.index, last) {
-                require(session.export(top, last)? == before, || {
-                    format!("the undo of a restore has changed {top}")
+                let changed = first_change(&before, &session.export(top, last)?);
+                require(changed.is_none(), || {
+                    format!("the undo of a restore has changed {changed:?}")
                 })?;
                 session.world.report.tally.note("trial: the undo of a restore");
             }
@@ -157,8 +173,8 @@ impl Session<'_> {
         JobMark { command, began: now.index, after, upto: now.index, is_last: false }
     }
 
-    /// The archive of a tree.
-    fn export(&mut self, top: &RelPath, index: Index) -> Result<Vec<u8>, Ended> {
+    /// Writes the archive of a tree, and returns its entries.
+    fn export(&mut self, top: &RelPath, index: Index) -> Result<Exported, Ended> {
         let (mut entries, mut bytes) = (Vec::new(), Vec::new());
         Part::whole(top).walk(index).visit(self, |path, entry| entries.push((path, entry)))?;
         let listed: Bodies =
@@ -167,19 +183,19 @@ impl Session<'_> {
             format!("{top} at {index} is listed as {listed:?}")
         })?;
         let mut archive = Archive::new(&mut bytes);
-        for (path, entry) in entries {
+        for (path, entry) in &entries {
             let data = match entry.body {
                 Body::File { content, size } => self.content(content, size)?,
                 _ => Vec::new(),
             };
-            let begun = archive.begin(&path, (&entry.body, &entry.attributes), None);
+            let begun = archive.begin(path, (&entry.body, &entry.attributes), None);
             begun
                 .and_then(|()| archive.write(&data))
                 .and_then(|()| archive.end())
                 .map_err(|it| it.to_string())?;
         }
         self.world.report.tally.note("judged: an export");
-        Ok(bytes)
+        Ok(entries.into_iter().map(|(path, it)| (path, (it.body, it.attributes))).collect())
     }
 
     pub(super) fn content(&mut self, content: ContentId, size: u64) -> Result<Vec<u8>, Ended> {
