@@ -226,6 +226,6 @@ fn before_the_upgrade_a_deleted_directory_returns_below_its_ignore_rules() {
     evict(&mut fleet, 1, "site/d");
     while fleet.deliver(1) {}
     fleet.converge();
-    let has_secret = |at: usize| fleet.hosts[at].tree().keys().any(|path| path.ends_with(".env"));
+    let has_secret = |at: usize| fleet.hosts[at].tree().keys().any(|path| path.ends_with("/.env"));
     assert_eq!([has_secret(0), has_secret(1)], [false, true]);
 }
