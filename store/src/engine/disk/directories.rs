@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError};
 use crate::name::{DEPTH_MAX, RelPath};
 use crate::placed::LocalId;
+use crate::record::FileId;
 
 /// Directories that are kept open; when there are more, all are closed.
 const DIRS_MAX: usize = 256;
@@ -23,6 +25,20 @@ impl Engine {
         let dir = Arc::new(opened);
         self.disk.dirs.insert(id, dir.clone());
         Ok(dir)
+    }
+
+    /// Closes the directories of a file, here and in the log, if they were opened by a former path. Errors would name that.
+    pub(in crate::engine) fn close_moved_parents(&mut self, file: FileId) -> Result<(), Fatal> {
+        let here = self.row_of(file)?.map_or(Ok(None), |id| self.row(id))?.map(|row| row.parent);
+        let agreed = self.index.record(file)?.map_or(Ok(None), |it| self.row_of(it.parent))?;
+        for id in here.into_iter().chain(agreed) {
+            if let Some(dir) = self.disk.dirs.get(&id)
+                && self.path_of_row(id)?.is_some_and(|path| path != *dir.path())
+            {
+                self.disk.dirs.remove(&id);
+            }
+        }
+        Ok(())
     }
 
     fn open_dir(&self, id: LocalId) -> Result<Dir, FolderError> {

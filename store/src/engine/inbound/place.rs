@@ -160,6 +160,9 @@ impl Engine {
             return Ok(());
         }
         self.inbound.tried_count += 1;
+        if let Some(WaitReason::Blocked(_)) = self.inbound.stuck.get(id) {
+            self.close_moved_parents(id)?;
+        }
         let placed = match self.reason_to_wait(id)? {
             Some(reason) => Err(reason),
             None => or_waits(self.place_file(id))?,

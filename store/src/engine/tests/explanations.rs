@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::process::Command as Program;
 
+use rustix::fs::{CWD, FileType, Mode};
+
 use super::fleet::{Fleet, rel, share};
 use crate::engine::clients::path_reports::{OTHERS_MS, WHYS_MAX};
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
@@ -212,4 +214,20 @@ fn another_version_is_not_understood() {
     fleet.hosts[1].engine().told(me, 1, 1, told()).unwrap();
     fleet.pass(1, 0);
     assert!(answers.try_recv().is_ok());
+}
+
+#[test]
+fn an_obstacle_is_named_by_the_path_that_it_has_now() {
+    let mut fleet = Fleet::new(2);
+    std::fs::create_dir(fleet.hosts[0].path("old")).unwrap();
+    share(&mut fleet, 0, "old/first", "text");
+    let (pipe, mode) = (fleet.hosts[1].path("old/second"), Mode::from_raw_mode(0o600));
+    rustix::fs::mknodat(CWD, pipe, FileType::Fifo, mode, 0).unwrap();
+    share(&mut fleet, 0, "old/second", "text");
+    std::fs::rename(fleet.hosts[0].path("old"), fleet.hosts[0].path("new")).unwrap();
+    let moved = fleet.see_moved(0, &rel("new")).unwrap();
+    fleet.tell(0, moved);
+    fleet.settle();
+    let lines = fleet.waiting_lines(1);
+    assert!(lines.contains("an error at new/second:"), "{lines}");
 }
