@@ -262,7 +262,7 @@ impl World {
             if status.blocked > 0 {
                 // The status asks a person to act where the daemon may not change a file of another user.
                 lock(&host.people).hand_over("folder");
-                self.remove_ignored_obstacles(at);
+                self.remove_ignored_obstacles(at, &status.waiting);
             }
             settled &= status.live && status.undecided + status.unplaced == 0;
             // What could not be read while calls were refused can be by now, and is tried again.
@@ -288,8 +288,9 @@ impl World {
         }
     }
 
-    /// A user deletes what only this host has where ignore rules apply, since an ignored file may be in the way.
-    fn remove_ignored_obstacles(&self, at: usize) {
+    /// An ignored file may be in the way. So where ignore rules apply, a user deletes what only this host has, and what
+    /// the lines of the status name as being in the way.
+    fn remove_ignored_obstacles(&self, at: usize, waiting: &[String]) {
         let (host, tree) = (&self.hosts[at], self.log.newest_tree());
         for (path, body) in bodies(&host.fs, "folder") {
             // An ignored directory may have the name of one in the log. Once its files are gone, it is empty.
@@ -299,7 +300,9 @@ impl World {
             };
             let is_local =
                 tree.get(&path).is_none_or(|(_, agreed)| *agreed != body) || lacks_all_entries();
-            if is_local && !self.is_replicated(&path, Some(&body)) {
+            let named = format!("because of an error at {path}: File exists");
+            let is_named = waiting.iter().any(|line| line.contains(&named));
+            if (is_local || is_named) && !self.is_replicated(&path, Some(&body)) {
                 let mut people = lock(&host.people);
                 people.deeds += 1;
                 people.delete(&format!("folder/{path}"));
