@@ -64,7 +64,10 @@ impl Engine {
             }
             self.drop_offer(offer.ticket);
         }
-        let Some(path) = self.path_of_row(id)? else { return Ok(None) };
+        let Some(path) = self.path_of_row(id)? else {
+            // Its directory is in quarantine, and may wait there for this very file. A pending look brings it into sight.
+            return self.ask_examine(row.parent, &row.name).map(|()| None);
+        };
         let (file, expect) = match self.sound_copy(id, row) {
             Some((name, stat)) => (OfferedFile::Staged(name), stat),
             None => (OfferedFile::Live(path), seen.stat),

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use rustix::fs::{CWD, FileType, Mode};
+
 use super::fleet::{Fleet, rel, share};
 use crate::agreed::level::Level;
 use crate::content_id::ContentId;
@@ -228,4 +230,31 @@ fn before_the_upgrade_a_deleted_directory_returns_below_its_ignore_rules() {
     fleet.converge();
     let has_secret = |at: usize| fleet.hosts[at].tree().keys().any(|path| path.ends_with("/.env"));
     assert_eq!([has_secret(0), has_secret(1)], [false, true]);
+}
+
+#[test]
+fn a_large_file_is_sent_although_its_directory_waits_for_its_name() {
+    let mut fleet = Fleet::of(2, Level::RULES);
+    fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+    fleet.converge();
+    fleet.has_slow_offers = true;
+    let large = "x".repeat(100_000);
+    fleet.hosts[0].write("d/large", &large);
+    let seen = fleet.see(0, &rel("d/large")).unwrap();
+    fleet.sight(0, seen);
+    let id = fleet.hosts[0].engine().resolve_local(&rel("d/large")).unwrap().unwrap();
+    evict(&mut fleet, 0, "d");
+    let (pipe, mode) = (fleet.hosts[0].path("d"), Mode::from_raw_mode(0o600));
+    rustix::fs::mknodat(CWD, pipe, FileType::Fifo, mode, 0).unwrap();
+    let engine = fleet.hosts[0].engine();
+    let mut row = engine.row(id).unwrap().unwrap();
+    engine.cancel_offer(id);
+    let content = ContentId::of(large.as_bytes());
+    row.seen.as_mut().unwrap().body = Some(Body::File { size: 100_000, content });
+    engine.set_row(id, Some(&row)).unwrap();
+    engine.settle(id).unwrap();
+    fleet.has_slow_offers = false;
+    fleet.settle_others(1);
+    while fleet.deliver(1) {}
+    assert_eq!(fleet.hosts[1].read("d/large"), large);
 }
