@@ -5,6 +5,7 @@
 
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
+use crate::engine::sightings::LOOK_MS;
 use crate::engine::state::Engine;
 use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
@@ -40,6 +41,16 @@ impl Engine {
             self.ask_examine(parent, name)?;
         }
         Ok(())
+    }
+
+    /// Has the watcher look at a directory that was missing when it looked at an entry. One answer serves all entries.
+    /// A request for each, and again for each directory above, would keep the watcher from reporting the rename.
+    pub(super) fn ask_for_missed(&mut self, directory: RelPath) {
+        let (missed, now_ms) = (&mut self.sightings.missed_directory, self.clock.now_ms);
+        if missed.as_ref().is_none_or(|(asked, ms)| *asked != directory || ms + LOOK_MS <= now_ms) {
+            *missed = Some((directory.clone(), now_ms));
+            self.ask_watch(WatchRequest::Examine(directory));
+        }
     }
 
     /// Has the watcher walk a directory.

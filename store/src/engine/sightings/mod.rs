@@ -47,6 +47,8 @@ pub(super) struct Sightings {
     /// Directories whose contents must be listed again, by inode and birth time.
     pub(super) given_up: BTreeSet<(u64, Time)>,
     pub(super) lookups: PendingLookups,
+    /// The directory that was last asked for because an entry's look did not find it, and when. The answer ends that.
+    missed_directory: Option<(RelPath, u64)>,
     /// The walk that makes up for lost events.
     pub(super) after_loss: owed_walk::Walk,
     /// Directories that stand for another directory of the log than before. Their contents are compared before anything

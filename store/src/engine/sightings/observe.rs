@@ -23,6 +23,7 @@ impl Engine {
         if place != observation::Place::Folder {
             return self.observe_quarantine(&name);
         }
+        self.sightings.missed_directory.take_if(|(asked, _)| *asked == path);
         let (directory, known) = self.resolve_renamed_directory(directory, dir_ino)?;
         let path = directory.join(&name);
         if self.is_to_be_ignored(&path, &seen)? {
@@ -196,7 +197,7 @@ impl Engine {
             self.sightings.left_out.remove(path);
             return self.children_vanish(parent);
         }
-        self.ask_watch(WatchRequest::Examine(directory));
+        self.ask_for_missed(directory);
         Ok(())
     }
 

@@ -65,3 +65,22 @@ fn a_silent_watcher_is_asked_again_at_its_pace() {
     assert!(count > 1_000 && count <= 8 * 1_000, "{count} questions in 20 s");
     fleet.converge();
 }
+
+#[test]
+fn the_entries_of_a_missing_directory_cause_one_question() {
+    let mut fleet = Fleet::new(1);
+    std::fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+    let paths = ["d/a", "d/b", "d/c"];
+    for path in paths {
+        fleet.hosts[0].write(path, "text");
+    }
+    fleet.converge();
+    std::fs::rename(fleet.hosts[0].path("d"), fleet.hosts[0].path("e")).unwrap();
+    let before = questions(&mut fleet, 0);
+    for path in paths {
+        let nothing = fleet.see(0, &rel(path)).unwrap();
+        fleet.sight(0, nothing);
+    }
+    assert_eq!(questions(&mut fleet, 0) - before, 1);
+    assert_eq!(fleet.asked(0), [WatchRequest::Examine(rel("d"))]);
+}
