@@ -1,5 +1,7 @@
 //! Collects the facts about a suspect file for [`CutTimes::is_edit`].
 
+use pickbox_raft::core::ids::Index as LogIndex;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::VERSIONS_MAX;
 use crate::engine::lifecycle::cut_verdict::{CutTimes, Difference, Placement};
@@ -95,20 +97,22 @@ impl Engine {
 
     /// Whether a file has the bytes and the time of one that the log has moved, replaced or deleted since the last
     /// checkpoint. The cut may have undone that step, and so given the name back to the file that had it before.
+    /// A version that is younger than the cut does not count: it may be this very file, under a temporary name.
     fn is_former_occupant(&self, seen: &Seen) -> Result<bool, Fatal> {
         let Some(Body::File { content, size: 1.. }) = seen.body else { return Ok(false) };
         let Some(since) = self.lifecycle.cut.as_ref().and_then(|cut| cut.since) else {
             return Ok(false);
         };
-        let mtime = seen.attributes().mtime;
+        let (mtime, over) = (seen.attributes().mtime, self.cut_over()?.unwrap_or(LogIndex::MAX));
         for holder in self.index.holders_of_content(content, VERSIONS_MAX)? {
-            let record = self.index.record(holder)?;
+            let record = self.index.record(holder)?.filter(|it| it.made() <= over);
             if record.is_some_and(|it| it.changed > since && it.attributes.mtime == mtime) {
                 return Ok(true);
             }
         }
         let versions = self.index.newest_history(&HistoryFilter::Content(content), VERSIONS_MAX)?;
-        Ok(versions.iter().any(|it| it.key.index > since && it.attributes.mtime == mtime))
+        let mut older = versions.iter().filter(|it| it.made <= over);
+        Ok(older.any(|it| it.key.index > since && it.attributes.mtime == mtime))
     }
 
     /// The same for a symlink, which has no content to look up: whether the log once had it under this name.

@@ -57,15 +57,16 @@ impl Engine {
         self.set_meta("mark", now.as_bytes())
     }
 
-    /// The log opened a run of this node. If that run detected the power cut, later entries did not exist at the time
-    /// of the cut.
+    /// The log opened a run of this node. If that run detected the power cut, or is the present one, later entries did
+    /// not exist at the time of the cut.
     pub(in crate::engine) fn note_end_of_cut(
         &mut self,
         incarnation: Incarnation,
     ) -> Result<(), Fatal> {
         let run = incarnation.get().to_be_bytes();
         if self.lifecycle.cut.is_some()
-            && self.meta(CUT_NOTICED_BY)?.as_deref() == Some(run.as_slice())
+            && (incarnation == self.incarnation
+                || self.meta(CUT_NOTICED_BY)?.as_deref() == Some(run.as_slice()))
         {
             self.end_cut_here()?;
         }

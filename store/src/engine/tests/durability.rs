@@ -991,3 +991,24 @@ fn a_write_through_another_hard_link_does_not_reach_the_history() {
     let kept = fleet.hosts[1].engine().disk.history.open_object(ContentId::of(old.as_bytes()));
     assert!(kept.unwrap().read_up_to(2 * old.len()).unwrap() == old.as_bytes());
 }
+
+/// The log has the same bytes with the same time under the temporary name, but only since the cut.
+#[test]
+fn a_save_by_a_rename_after_a_power_cut_is_an_edit() {
+    let mut fleet = Fleet::new(2);
+    share(&mut fleet, 0, "file", "old");
+    cut_power(&mut fleet, 1);
+    shift_journals(&fleet.hosts[1], 5);
+    fleet.start(1);
+    fleet.hosts[1].write("temporary", "new");
+    let temporary = fleet.see(1, &rel("temporary")).unwrap();
+    fleet.tell(1, temporary);
+    for _ in 0..3 {
+        fleet.commit(1);
+        while fleet.deliver(1) {}
+    }
+    assert!(fleet.hosts[1].engine().index.resolve(&rel("temporary")).unwrap().is_some());
+    fs::rename(fleet.hosts[1].path("temporary"), fleet.hosts[1].path("file")).unwrap();
+    fleet.converge();
+    assert_eq!(fleet.hosts[0].read("file"), "new");
+}
