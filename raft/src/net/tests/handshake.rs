@@ -32,8 +32,6 @@ fn frame(from: u64, payload: &[u8]) -> TransportEvent {
 #[test]
 fn members_exchange_messages() {
     let nodes = mesh(2);
-    nodes[0].expect(|incoming| *incoming == TransportEvent::Up(node(2)));
-    nodes[1].expect(|incoming| *incoming == TransportEvent::Up(node(1)));
     nodes[0].order(Order::Send(node(2), FrameKind::Control, b"hello".to_vec()));
     nodes[1].order(Order::Send(node(1), FrameKind::Entries, vec![9; 2_000_000]));
     nodes[1].expect(|incoming| *incoming == frame(1, b"hello"));
@@ -212,7 +210,6 @@ fn a_member_from_the_future_is_let_in_once_it_is_vouched_for() {
 #[test]
 fn garbage_at_the_door_harms_nobody() {
     let nodes = mesh(2);
-    nodes[0].expect(|incoming| *incoming == TransportEvent::Up(node(2)));
     let at = nodes[0].address.clone();
     let idle: Vec<TcpStream> = (0..200).map(|_| TcpStream::connect(&at).unwrap()).collect();
     for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0xff; 5_000], &[0; 3], &[0, 0, 0, 0x80]] {
@@ -251,7 +248,7 @@ fn a_peer_that_reads_nothing_costs_a_bounded_queue() {
     // This test acts as node 2: it answers the greetings, and then reads nothing. Both other nodes
     // dial it for two purposes each, in any order.
     let sockets: Vec<Secured<TcpStream>> = (0..4).map(|_| welcome(&second.0, 2)).collect();
-    one.expect(|incoming| *incoming == TransportEvent::Up(node(2)));
+    one.expect_links([2, 3]);
     for _ in 0..40 {
         one.order(Order::Send(node(2), FrameKind::Entries, vec![1; 2 * 1024 * 1024]));
     }
@@ -312,8 +309,6 @@ fn silent_connections_are_turned_away() {
 fn running_out_of_descriptors_harms_nobody_inside() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let nodes = mesh(2);
-    nodes[0].expect(|incoming| *incoming == TransportEvent::Up(node(2)));
-    nodes[1].expect(|incoming| *incoming == TransportEvent::Up(node(1)));
     let before = getrlimit(Resource::Nofile);
     let used = u64::try_from(std::fs::read_dir("/proc/self/fd").unwrap().count()).unwrap();
     setrlimit(Resource::Nofile, Rlimit { current: Some(used + 10), ..before }).unwrap();

@@ -188,6 +188,17 @@ impl Node {
         }
     }
 
+    /// Waits until this node can send to these nodes. Each direction is a link of its own, and one
+    /// that is not up yet drops what is sent.
+    pub(crate) fn expect_links(&self, numbers: impl IntoIterator<Item = u64>) {
+        let mut awaited: Vec<_> =
+            numbers.into_iter().map(|number| TransportEvent::Up(node(number))).collect();
+        while !awaited.is_empty() {
+            let come = self.expect(|incoming| awaited.contains(incoming));
+            awaited.retain(|event| *event != come);
+        }
+    }
+
     pub(crate) fn expect_event(&self, wanted: &BulkEvent) {
         let deadline = clock::now() + PATIENCE;
         while !is_same(&self.events.recv_deadline(deadline).expect("it comes in time"), wanted) {}
@@ -250,7 +261,7 @@ fn turn(
     }
 }
 
-/// A full mesh of this many nodes.
+/// A full mesh of this many nodes, each of which can send to all others.
 pub(crate) fn mesh(count: u64) -> Vec<Node> {
     let listeners: Vec<_> = (0..count).map(|_| listen()).collect();
     let addresses: Vec<_> = listeners.iter().map(|(_, address)| *address).collect();
@@ -258,5 +269,9 @@ pub(crate) fn mesh(count: u64) -> Vec<Node> {
     let start = |(number, (listener, address)): (u64, (TcpListener, SocketAddr))| {
         Node::start(identity(number, address), listener, &members)
     };
-    (1..).zip(listeners).map(start).collect()
+    let nodes: Vec<Node> = (1..).zip(listeners).map(start).collect();
+    for (own, node) in (1..).zip(&nodes) {
+        node.expect_links((1..=count).filter(|other| *other != own));
+    }
+    nodes
 }

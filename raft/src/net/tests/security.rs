@@ -76,7 +76,6 @@ fn a_member_speaks_for_itself_alone() {
 #[test]
 fn who_wants_to_join_says_one_message() {
     let nodes = mesh(2);
-    nodes[0].expect(|incoming| *incoming == TransportEvent::Up(node(2)));
     let mut line = dial(&nodes[0].address, &keys(9), tls::of_joiners());
     let mut frames = greeting(2, Purpose::Consensus);
     frames.resize(JOIN_REQUEST_BYTES, 0);
@@ -182,7 +181,6 @@ fn a_stranger_at_a_members_address_hears_nothing() {
 #[test]
 fn whatever_is_no_handshake_of_ours_is_closed() {
     let nodes = mesh(2);
-    nodes[0].expect(|incoming| *incoming == TransportEvent::Up(node(2)));
     let before = nodes[0].traffic().refused;
     let of_member = client_hello(tls::of_members());
     let mut tls12 = of_member.clone();
