@@ -352,7 +352,13 @@ impl KeptDirectory {
         let (user, top) = (self.rights.user(), self.top.take().filter(|_| !self.is_apart));
         user.grant_own(self.folder.root(), OWNER_READS)?;
         let Self { folder, wanted, ledger, rights, course, is_apart, .. } = self;
-        let relocations = Relocations::of(course, (wanted, ledger, rights), top.is_some());
+        let is_on_disk = |path: &RelPath| {
+            let stat =
+                path.split().and_then(|(above, name)| folder.dir(&above).ok()?.stat(&name).ok());
+            stat.zip(ledger.entries().get(path)).is_some_and(|(now, it)| it.stat.same_inode(&now))
+        };
+        let relocations =
+            Relocations::of(course, (wanted, ledger, rights), top.is_some(), is_on_disk);
         for path in relocations.places() {
             self.suspects.mark(path.clone(), Depth::All);
         }

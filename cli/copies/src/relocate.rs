@@ -32,10 +32,14 @@ pub(crate) struct Relocations {
 
 impl Relocations {
     /// `may_replace_top` says whether the top itself can be exchanged. Otherwise each directory in it is.
+    ///
+    /// `is_on_disk` says whether a directory of the ledger still has its path. A user may have replaced it, or a pass that
+    /// was killed before it could record that.
     pub(crate) fn of(
         course: &Course,
         (wanted, ledger, rights): (&WantedTree, &WrittenFiles, &HostRights),
         may_replace_top: bool,
+        is_on_disk: impl Fn(&RelPath) -> bool,
     ) -> Self {
         let is_directory =
             |path: &RelPath| wanted.get(path).is_some_and(|it| it.body == Body::Directory);
@@ -76,7 +80,8 @@ impl Relocations {
                     && below(&arrivals, from, Depth::All).next().is_none()
                     && within(&all.sources, from).next().is_none()
             };
-            let from = origin.clone().filter(|from| is_apart(from) && has(from, path));
+            let from =
+                origin.clone().filter(|from| is_apart(from) && has(from, path) && is_on_disk(from));
             all.sources.extend(from.clone().map(|from| (from, path.clone())));
             // The former release can wait for all that precedes the last change of the new one.
             let last = ledger.entries().get(path).map_or(0, |_| course.last_within(path));

@@ -418,6 +418,21 @@ fn a_renamed_file_or_directory_stays_the_same_one() {
 }
 
 #[test]
+fn a_renamed_directory_arrives_although_the_disk_has_lost_its_source() {
+    for is_replaced in [false, true] {
+        let (fs, mut directory) = simulated(&sketch(&[("d", "/"), ("d/f", "1")]));
+        fs.rename("top/d", "aside").unwrap();
+        if is_replaced {
+            fs.make_dir("top/d").unwrap();
+        }
+        let mut tree = sketch(&[("e", "/"), ("e/f", "1")]);
+        want_by(&mut directory, position(1, 2), &tree, &[moved(2, "d", "e")]);
+        directory.pass(&mut tree).unwrap();
+        assert_eq!(fs.read("top/e/f").unwrap(), b"1");
+    }
+}
+
+#[test]
 fn a_tree_that_fits_the_disk_gets_there_and_one_that_does_not_leaves_the_old_one() {
     let tree = |count, letter: &str| {
         (0..count)
