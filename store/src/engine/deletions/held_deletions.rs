@@ -109,6 +109,10 @@ impl HeldDeletions {
         self.walking = false;
     }
 
+    pub(in crate::engine) fn is_walking(&self) -> bool {
+        self.walking
+    }
+
     /// Whether the watcher has reported all that it knows, or the fresh deletions have waited long enough.
     pub(super) fn is_reported(&self, now_ms: u64) -> bool {
         !self.walking && (!self.gathering || self.series.waited_ms(now_ms) >= WAIT_MS_MAX)

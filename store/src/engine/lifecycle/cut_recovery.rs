@@ -13,6 +13,7 @@ use crate::engine::inbound::staged::whole_name;
 use crate::engine::lifecycle::power_cut::PowerCut;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::row_view::Actual;
+use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
 use crate::folder::Kind;
 use crate::placed::{LocalId, Placed};
@@ -148,18 +149,26 @@ impl Engine {
         Ok((is_emptied && !self.is_edit_despite_cut(row, file)?).then_some(file))
     }
 
-    /// Whether a suspect directory is gone from its name, and the first scan may still find it. The cut may have undone its
+    /// Whether a suspect directory is gone from its name, and a scan may still find it. The cut may have undone its
     /// rename. If it were made anew, the former one would count as a user's, and its files as moved there.
     pub(in crate::engine) fn may_be_moved_by_cut(&self, row: &Placed) -> bool {
         row.seen.is_none() && self.awaits_scan_after_cut(row)
     }
 
-    /// Whether a row is a suspect directory, and the first scan is not over.
+    /// Whether a row is a suspect directory, and the watcher has not reported all places where it may be.
     pub(in crate::engine) fn awaits_scan_after_cut(&self, row: &Placed) -> bool {
         let is_suspect = |base: &Base| {
             base.view.body == Body::Directory && self.lifecycle.suspects.contains(&base.id)
         };
-        !self.has_scanned() && row.base.as_ref().is_some_and(is_suspect)
+        row.base.as_ref().is_some_and(is_suspect)
+            && (!self.has_scanned() || self.deletions.held.is_walking() || self.lacks_a_list())
+    }
+
+    /// Whether a directory of the log could not be listed. The watcher tries it again, and then walks what is below it.
+    fn lacks_a_list(&self) -> bool {
+        self.sightings.left_out.iter().any(|(path, why)| {
+            matches!(why, LeftOut::Unlisted(_)) && !matches!(self.index.resolve(path), Ok(None))
+        })
     }
 
     /// Whether a power cut destroyed the only copy of a file, on the only node. Then the damaged file counts as its

@@ -179,9 +179,8 @@ fn an_incomplete_scan_does_not_vouch_for_what_a_power_cut_may_have_torn() {
     assert_eq!(fleet.hosts[1].read("f"), "the newer version");
 }
 
-/// The run that misses the directory ends before its scan has found it.
-#[test]
-fn a_rename_that_a_power_cut_undid_is_recognised_by_a_later_run() {
+/// A fleet in which a power cut has undone the rename of `old` to `new` on host 1, which has not scanned yet.
+fn rename_undone() -> Fleet {
     let mut fleet = Fleet::new(2);
     fs::create_dir(fleet.hosts[0].path("old")).unwrap();
     share(&mut fleet, 0, "old/f", "text");
@@ -195,6 +194,35 @@ fn a_rename_that_a_power_cut_undid_is_recognised_by_a_later_run() {
     fleet.start(1);
     fleet.commit(1);
     while fleet.deliver(1) {}
+    fleet
+}
+
+#[test]
+fn a_rename_that_a_power_cut_undid_is_recognised_after_a_scan_that_failed() {
+    use crate::observation::Sighting::{Listed, Unlisted, WalkDone, WalkStarted};
+    for is_walking_again in [false, true] {
+        let mut fleet = rename_undone();
+        fleet.sight(1, Unlisted { dir: rel(""), errno: rustix::io::Errno::ACCESS });
+        fleet.sight(1, WalkDone { top: rel(""), complete: false });
+        if is_walking_again {
+            let ino = fleet.hosts[1].engine().disk.folder.identity().ino;
+            fleet.sight(1, WalkStarted(rel("")));
+            fleet.sight(1, Listed { dir: rel(""), ino, names: rel("old").names().collect() });
+        }
+        let gone = fleet.see(1, &rel("new")).unwrap();
+        fleet.tell(1, gone);
+        fleet.look(1);
+        fleet.settle();
+        fleet.converge();
+        fleet.assert_same();
+        assert_eq!(fleet.hosts[0].tree().into_keys().collect::<Vec<_>>(), ["new", "new/f"]);
+    }
+}
+
+/// The run that misses the directory ends before its scan has found it.
+#[test]
+fn a_rename_that_a_power_cut_undid_is_recognised_by_a_later_run() {
+    let mut fleet = rename_undone();
     let gone = fleet.see(1, &rel("new")).unwrap();
     fleet.tell(1, gone);
     fleet.kill(1);
