@@ -216,8 +216,9 @@ impl Engine {
         if waits
             && let Some(base) = &row.base
             && let Some(record) = self.index.record(base.id)?
+            && (seen.body.is_some() || !self.is_hidden(base.id, &record)?)
         {
-            // Its content is read after it is back in its place.
+            // Its content is read after it is back in its place, unless that is ignored.
             if self.is_overdue(&row) {
                 self.inbound.unplaced.insert(base.id);
             }

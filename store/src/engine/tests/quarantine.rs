@@ -258,3 +258,31 @@ fn a_large_file_is_sent_although_its_directory_waits_for_its_name() {
     while fleet.deliver(1) {}
     assert_eq!(fleet.hosts[1].read("d/large"), large);
 }
+
+/// The watcher reads nothing at an ignored name, so the sweep has to.
+#[test]
+fn an_unread_entry_leaves_quarantine_for_an_ignored_name() {
+    for path in ["d", "d/f"] {
+        let mut fleet = Fleet::of(2, Level::FIRST);
+        fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+        share(&mut fleet, 0, "d/f", "text");
+        fs::rename(fleet.hosts[0].path(path), fleet.hosts[0].path("hidden")).unwrap();
+        fleet.look(0);
+        fleet.settle_others(1);
+        fleet.hosts[0].write(".pickboxignore", "/hidden\n");
+        fleet.look(0);
+        fleet.settle_others(1);
+        let id = fleet.hosts[1].engine().resolve_local(&rel(path)).unwrap().unwrap();
+        fleet.hosts[1].write(".pickboxignore", "/hidden\n");
+        fleet.look(1);
+        let kept = evict(&mut fleet, 1, path);
+        let engine = fleet.hosts[1].engine();
+        let mut row = engine.row(id).unwrap().unwrap();
+        row.seen.as_mut().unwrap().body = None;
+        engine.set_row(id, Some(&row)).unwrap();
+        while fleet.deliver(1) {}
+        fleet.pass(1, 1_000);
+        fleet.converge();
+        assert!(!kept.exists() && fleet.hosts[1].path("hidden").exists(), "{path}");
+    }
+}

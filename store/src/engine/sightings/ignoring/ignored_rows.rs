@@ -57,7 +57,11 @@ impl Engine {
     }
 
     /// Whether the path of a file in the log is ignored.
-    fn is_hidden(&mut self, id: FileId, record: &Record) -> Result<bool, Fatal> {
+    pub(in crate::engine) fn is_hidden(
+        &mut self,
+        id: FileId,
+        record: &Record,
+    ) -> Result<bool, Fatal> {
         if self.sightings.ignoring.is_empty() {
             return Ok(false);
         }
