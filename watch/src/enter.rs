@@ -134,8 +134,13 @@ impl Watcher {
             self.dirty.found(&key, stat.ctime);
         }
         let kind = entry.kind.or_else(|| stat().map(|stat| stat.kind));
+        // In a directory without a watch, no event tells that another one has taken the name.
+        let is_known = |id| {
+            let node = self.tree.get(id).filter(|_| self.tree.is_linked(id));
+            node.zip(stat()).is_some_and(|(node, stat)| node.ino == stat.ino)
+        };
         let looks_after_itself = current.why == EnterReason::Sweep
-            && self.tree.child(current.id, &key.name).is_some_and(|id| self.tree.is_linked(id));
+            && self.tree.child(current.id, &key.name).is_some_and(is_known);
         if kind == Some(Kind::Directory) && !looks_after_itself {
             let why = if current.why == EnterReason::Walk {
                 EnterReason::Walk

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use pickbox_fs::Folder;
-use pickbox_types::name::{Name, RelPath};
+use pickbox_types::name::Name;
 use pickbox_types::observation::{Hint, Observation, Sighting};
 
 use crate::barriers::{Asks, Barriers};
@@ -251,12 +251,7 @@ fn mounts_below_the_folder_are_named_and_not_entered() {
 fn missing_watches_are_an_alarm() {
     let mut rig = Rig::with(|folder| fs::create_dir_all(folder.join("a")).unwrap());
     assert_eq!(rig.watcher.counts().alarms, Vec::<String>::new());
-    let root = rig.watcher.root().unwrap();
-    let a = rig.watcher.tree.find(root, &RelPath::new("a").unwrap()).unwrap();
-    let wd = rig.watcher.tree.get_mut(a).unwrap().wd.take().unwrap();
-    rig.watcher.source.remove(wd);
-    rig.watcher.wds.remove(wd);
-    rig.watcher.unwatched.insert(a);
+    rig.unwatch("a");
     let alarms = rig.watcher.counts().alarms;
     let words = ["needs 3 inotify watches", "run: sysctl -w fs.inotify.max_user_watches="];
     assert!(alarms.len() == 1 && words.iter().all(|word| alarms[0].contains(word)), "{alarms:?}");
@@ -285,4 +280,15 @@ fn a_flush_waits_for_its_own_sweep_and_for_no_later_one() {
     }
     let answer = sightings.iter().position(|it| matches!(it, Sighting::Flushed(_))).unwrap();
     assert!(format!("{:?}", &sightings[..answer]).contains("size: 7"), "the write comes first");
+}
+
+/// The watch stays with the former directory, and no event tells of the rename.
+#[test]
+fn a_sweep_enters_a_directory_that_replaced_a_watched_one() {
+    let mut rig = Rig::with(|folder| fs::create_dir_all(folder.join("a/e")).unwrap());
+    rig.unwatch("a");
+    fs::rename(rig.at("a/e"), rig.at("../outside/e")).unwrap();
+    rig.mkdir("a/e");
+    rig.write("a/e/f", "new");
+    assert_eq!(rig.seen(30_000).get("a/e/f").map(String::as_str), Some("new"));
 }

@@ -57,8 +57,18 @@ impl Rig {
         fs::write(self.at(path), text).unwrap();
     }
 
-    fn mkdir(&self, path: &str) {
+    pub(crate) fn mkdir(&self, path: &str) {
         fs::create_dir_all(self.at(path)).unwrap();
+    }
+
+    /// Takes the watch of a directory away, as if there had been none left for it.
+    pub(crate) fn unwatch(&mut self, path: &str) {
+        let watcher = &mut self.watcher;
+        let id = watcher.tree.find(watcher.root().unwrap(), &RelPath::new(path).unwrap()).unwrap();
+        let wd = watcher.tree.get_mut(id).unwrap().wd.take().unwrap();
+        watcher.source.remove(wd);
+        watcher.wds.remove(wd);
+        watcher.unwatched.insert(id);
     }
 
     fn mv(&self, from: &str, to: &str) {
@@ -94,7 +104,7 @@ impl Rig {
     }
 
     /// The last observation of each path, in short form.
-    fn seen(&mut self, ms: u64) -> BTreeMap<String, String> {
+    pub(crate) fn seen(&mut self, ms: u64) -> BTreeMap<String, String> {
         let looks = self.looks(ms).into_iter();
         looks.map(|look| (look.path.to_string(), brief(&look.seen))).collect()
     }
@@ -820,13 +830,7 @@ fn deletes_that_go_together_are_told_to_be_all() {
 #[test]
 fn without_watches_directories_are_swept() {
     let mut rig = Rig::with(|folder| fs::create_dir_all(folder.join("a/b")).unwrap());
-    let a =
-        rig.watcher.tree.find(rig.watcher.root().unwrap(), &RelPath::new("a").unwrap()).unwrap();
-    let b = rig.watcher.tree.find(a, &RelPath::new("b").unwrap()).unwrap();
-    let wd = rig.watcher.tree.get_mut(b).unwrap().wd.take().unwrap();
-    rig.watcher.source.remove(wd);
-    rig.watcher.wds.remove(wd);
-    rig.watcher.unwatched.insert(b);
+    rig.unwatch("a/b");
     rig.write("a/b/f", "unseen");
     assert!(rig.looks(1000).is_empty());
     assert_eq!(rig.watcher.counts().unwatched, 1);
