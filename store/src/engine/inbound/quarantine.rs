@@ -213,16 +213,8 @@ impl Engine {
                 && (seen.body.is_none() || !seen.stat.same_content_hint(&stat));
             self.pending.keep_quarantined(id, Quarantined::ForName { is_unread });
         }
-        if waits
-            && let Some(base) = &row.base
-            && let Some(record) = self.index.record(base.id)?
-            && (seen.body.is_some() || !self.is_hidden(base.id, &record)?)
-        {
-            // Its content is read after it is back in its place, unless that is ignored.
-            if self.is_overdue(&row) {
-                self.inbound.unplaced.insert(base.id);
-            }
-            return self.bring_into_sight(id, base.id, record);
+        if waits && self.leave_to_placing(id, &row)? {
+            return Ok(());
         }
         if stat.kind == Kind::Directory {
             if seen.body.is_none() && !row.is_displaced() {
@@ -252,6 +244,21 @@ impl Engine {
             return Ok(());
         }
         self.finish_displaced(id, &row)
+    }
+
+    /// Has a row that waits for its name placed, and returns whether that settles it. Its content is read after it is back
+    /// in its place, unless that is ignored.
+    fn leave_to_placing(&mut self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
+        let Some(base) = &row.base else { return Ok(false) };
+        let Some(record) = self.index.record(base.id)? else { return Ok(false) };
+        let is_unread = row.seen.as_ref().is_some_and(|seen| seen.body.is_none());
+        if is_unread && self.is_hidden(base.id, &record)? {
+            return Ok(false);
+        }
+        if self.is_overdue(row) {
+            self.inbound.unplaced.insert(base.id);
+        }
+        self.bring_into_sight(id, base.id, record).map(|()| true)
     }
 
     /// Leaves a row in quarantine until a later sweep.
