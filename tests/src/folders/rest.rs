@@ -149,12 +149,25 @@ impl World {
             if lines.is_empty() {
                 return Ok(());
             }
+            self.free_name_of_rules(round)?;
             for rules in [&lines, &format!("# no rules in round {round}\n")] {
                 lock(&self.hosts[0].people).write_rules(&format!("folder/{IGNORE_FILE}"), rules);
                 self.come_to_rest()?;
             }
         }
         self.delete_everywhere(IGNORE_FILE)
+    }
+
+    /// A user renames a directory that has the name of the ignore file at the top.
+    fn free_name_of_rules(&mut self, round: usize) -> Result<(), String> {
+        let (host, path) = (&self.hosts[0], format!("folder/{IGNORE_FILE}"));
+        if !host.fs.stat(&path).is_ok_and(|stat| stat.kind == Kind::Directory) {
+            return Ok(());
+        }
+        lock(&host.people).deeds += 1;
+        let renamed = host.fs.rename(&path, &format!("folder/no-rules-{round}"));
+        renamed.map_err(|errno| format!("{path}: {errno}"))?;
+        self.come_to_rest()
     }
 
     /// Removes the rules `writer`, once the locks that keep them have expired.
