@@ -46,9 +46,10 @@ impl Watcher {
         {
             self.dirty.put_back(mark, Some(until));
         } else if let Some(above) = self.take_first(&above, now) {
-            // The mark follows when its turn comes.
             self.dirty.put_back(mark, None);
             self.look_for(above, now);
+            // The mark follows at once. By the next turn, the store may have asked for the directory again.
+            self.hand_on(now);
         } else {
             self.turn_of = Some(mark.id);
             self.look_for(mark, now);

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use pickbox_fs::Folder;
-use pickbox_types::name::Name;
+use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Hint, Observation, Sighting};
 
 use crate::barriers::{Asks, Barriers};
@@ -291,4 +291,20 @@ fn a_sweep_enters_a_directory_that_replaced_a_watched_one() {
     rig.mkdir("a/e");
     rig.write("a/e/f", "new");
     assert_eq!(rig.seen(30_000).get("a/e/f").map(String::as_str), Some("new"));
+}
+
+/// The store asks again whenever it hears of a directory that it cannot remove.
+#[test]
+fn requests_for_a_directory_do_not_starve_its_entries() {
+    let mut rig = Rig::with(|folder| fs::create_dir(folder.join("d")).unwrap());
+    rig.write("d/f~", "backup");
+    assert!(rig.looks(0).is_empty(), "a temporary name waits");
+    rig.now += crate::dirty::TRANSIENT_WAIT * 2;
+    for _ in 0..3 {
+        rig.watcher.answer(RelPath::new("d").unwrap(), rig.now);
+        rig.watcher.hand_on(rig.now);
+    }
+    let looks = rig.watcher.outbox.drain(..).flat_map(Sighting::into_looks);
+    let paths: Vec<_> = looks.map(|look| look.path.to_string()).collect();
+    assert_eq!(paths, ["d", "d/f~", "d", "d"]);
 }
