@@ -249,6 +249,7 @@ impl Chaos {
 }
 
 fn tell(seed: u64, rounds: u64) {
+    let _no_forks = crate::forks::NoForks::hold();
     let mut chaos = Chaos::new(seed);
     let story = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         for round in 0..rounds {

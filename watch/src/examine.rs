@@ -170,6 +170,7 @@ mod tests {
 
     #[test]
     fn each_kind_is_told() {
+        let _no_forks = crate::forks::NoForks::hold();
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("small"), b"abc").unwrap();
         std::fs::write(dir.path().join("large"), vec![0; 32 * 1024 + 1]).unwrap();
@@ -194,6 +195,7 @@ mod tests {
     /// trap T6: no part of a file is reported while its writer has it open.
     #[test]
     fn a_file_in_the_middle_of_a_write_is_busy() {
+        let _no_forks = crate::forks::NoForks::hold();
         let dir = tempfile::tempdir().unwrap();
         let writer = std::fs::File::create(dir.path().join("f")).unwrap();
         assert!(matches!(look_at(&dir, "f", Hint::WROTE), Seen::Busy(_)));
@@ -208,6 +210,7 @@ mod tests {
     /// truncated and not written yet is not a version.
     #[test]
     fn a_file_that_is_emptied_between_probe_and_read_is_busy() {
+        let _no_forks = crate::forks::NoForks::hold();
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("f");
         std::fs::write(&path, b"whole").unwrap();

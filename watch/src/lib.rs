@@ -39,6 +39,8 @@ mod dirty;
 mod enter;
 mod events;
 mod examine;
+#[cfg(test)]
+mod forks;
 mod hot;
 mod ignore;
 mod lane;

@@ -14,12 +14,14 @@ use pickbox_types::name::RelPath;
 use pickbox_types::observation::{Hint, Observation, Place, Seen, Sighting};
 
 use crate::events::Drained;
+use crate::forks::NoForks;
 use crate::watcher::{WatchOptions, Watcher};
 
 pub(crate) struct Rig {
     temp: tempfile::TempDir,
     pub(crate) watcher: Watcher,
     pub(crate) now: Instant,
+    _no_forks: NoForks,
 }
 
 impl Rig {
@@ -31,6 +33,7 @@ impl Rig {
     /// The same with these options.
     pub(crate) fn with_options(options: WatchOptions, make: impl FnOnce(&std::path::Path)) -> Self {
         pickbox_fs::lease::ignore_sigio().unwrap();
+        let no_forks = NoForks::hold();
         let temp = tempfile::tempdir().unwrap();
         for dir in ["folder", "quarantine", "outside"] {
             fs::create_dir(temp.path().join(dir)).unwrap();
@@ -40,7 +43,7 @@ impl Rig {
         let now = pickbox_raft::clock::now();
         let watcher =
             Watcher::open(open("folder"), vec![open("quarantine")], options, now).unwrap();
-        let mut rig = Self { temp, watcher, now };
+        let mut rig = Self { temp, watcher, now, _no_forks: no_forks };
         rig.pass(0);
         rig
     }
@@ -157,7 +160,7 @@ fn the_first_walk_lists_the_whole_folder() {
     let watcher =
         Watcher::open(Folder::open(temp.path()).unwrap(), Vec::new(), WatchOptions::default(), now)
             .unwrap();
-    let mut rig = Rig { temp, watcher, now };
+    let mut rig = Rig { temp, watcher, now, _no_forks: NoForks::hold() };
     let sightings = rig.pass(0);
     let root = RelPath::root();
     assert_eq!(sightings.first(), Some(&Sighting::WalkStarted(root.clone())));
@@ -779,7 +782,7 @@ fn a_folder_that_went_with_the_directory_above_is_missed() {
     let now = pickbox_raft::clock::now();
     let folder = Folder::open(&above.path().join("a/folder")).unwrap();
     let watcher = Watcher::open(folder, Vec::new(), WatchOptions::default(), now).unwrap();
-    let mut rig = Rig { temp: above, watcher, now };
+    let mut rig = Rig { temp: above, watcher, now, _no_forks: NoForks::hold() };
     rig.pass(0);
     fs::rename(rig.temp.path().join("a"), rig.temp.path().join("b")).unwrap();
     rig.check_root();
@@ -887,7 +890,7 @@ fn in_a_namespace(limit: &str, test: &str) -> bool {
     let program = std::env::current_exe().unwrap();
     let unshare = |script: &str| {
         let mut command = std::process::Command::new("unshare");
-        command.args(["-Ur", "sh", "-c", script]).arg(&program).output()
+        crate::forks::output(command.args(["-Ur", "sh", "-c", script]).arg(&program))
     };
     if !unshare("true").is_ok_and(|output| output.status.success()) {
         println!("skipped: no user namespaces here: {test} was not run");
