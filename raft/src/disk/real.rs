@@ -22,9 +22,20 @@ const FILE_MODE: Mode = Mode::RUSR.union(Mode::WUSR);
 /// All paths are resolved from its descriptor, stay beneath it, and follow no symlinks.
 #[derive(Clone, Debug)]
 pub struct RealDisk {
-    root: Arc<OwnedFd>,
+    root: Arc<Locked>,
     /// The path at which it was opened, for messages.
     path: Arc<Path>,
+}
+
+/// A directory with an exclusive `flock`.
+#[derive(Debug)]
+struct Locked(OwnedFd);
+
+impl Drop for Locked {
+    /// A close would leave the lock with a child of this process that has not called exec yet.
+    fn drop(&mut self) {
+        let _ = fs::flock(&self.0, FlockOperation::Unlock);
+    }
 }
 
 impl RealDisk {
@@ -55,28 +66,30 @@ impl RealDisk {
             };
             fail(Operation::Open, source)
         })?;
-        private::check_entries(&root, directory).map_err(|source| fail(Operation::Open, source))?;
+        let root = Locked(root);
+        private::check_entries(&root.0, directory)
+            .map_err(|source| fail(Operation::Open, source))?;
         Ok(Self { root: Arc::new(root), path: directory.into() })
     }
 
     /// The descriptor of the directory, to check or sync its file system.
     #[must_use]
     pub fn root(&self) -> &OwnedFd {
-        &self.root
+        &self.root.0
     }
 
     /// Whether it still holds that no other user can access a file in the directory, as [`Self::open`] has checked.
     #[must_use]
     pub fn has_private_entries(&self) -> bool {
         // Other errors come from files that are removed meanwhile.
-        let checked = private::check_entries(&self.root, &self.path);
+        let checked = private::check_entries(self.root(), &self.path);
         !checked.is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
     }
 
     fn open_beneath(&self, path: &str, flags: OFlags, mode: Mode) -> rustix::io::Result<OwnedFd> {
         let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
         let path = if path.is_empty() { "." } else { path };
-        retry_on_intr(|| fs::openat2(&*self.root, path, flags | OFlags::CLOEXEC, mode, resolve))
+        retry_on_intr(|| fs::openat2(self.root(), path, flags | OFlags::CLOEXEC, mode, resolve))
     }
 
     fn file(&self, path: &str, flags: OFlags, operation: Operation) -> DiskResult<RealFile> {
@@ -107,7 +120,7 @@ impl Disk for RealDisk {
     }
 
     fn make_dir(&self, path: &str) -> DiskResult<()> {
-        match fs::mkdirat(&*self.root, path, DIRECTORY_MODE) {
+        match fs::mkdirat(self.root(), path, DIRECTORY_MODE) {
             Ok(()) | Err(Errno::EXIST) => Ok(()),
             Err(errno) => Err(DiskError::new(Operation::Create, path, errno.into())),
         }
@@ -127,12 +140,12 @@ impl Disk for RealDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> DiskResult<()> {
-        fs::renameat(&*self.root, from, &*self.root, to)
+        fs::renameat(self.root(), from, self.root(), to)
             .map_err(|errno| DiskError::new(Operation::Rename, from, errno.into()))
     }
 
     fn remove(&self, path: &str) -> DiskResult<()> {
-        fs::unlinkat(&*self.root, path, AtFlags::empty())
+        fs::unlinkat(self.root(), path, AtFlags::empty())
             .map_err(|errno| DiskError::new(Operation::Remove, path, errno.into()))
     }
 
@@ -243,6 +256,7 @@ mod tests {
         let clone = disk.clone();
         drop(disk);
         assert!(RealDisk::open(&directory.path().join("state")).is_err(), "a clone holds it too");
+        let _of_a_child = clone.root().try_clone().unwrap();
         drop(clone);
         RealDisk::open(&directory.path().join("state")).unwrap();
     }
