@@ -3,7 +3,6 @@
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 
 use pickbox_raft::core::ids::NodeId;
 
@@ -409,8 +408,7 @@ fn a_pipe_in_the_way_blocks_and_is_named() {
     fleet.look(0);
     fleet.settle();
     for path in ["d/pipe", "name"] {
-        let made = Command::new("mkfifo").arg(fleet.hosts[1].path(path)).status().unwrap();
-        assert!(made.success());
+        rustix::fs::mkfifoat(rustix::fs::CWD, fleet.hosts[1].path(path), 0o644.into()).unwrap();
     }
     fleet.look(1);
     fs::remove_dir(fleet.hosts[0].path("d")).unwrap();

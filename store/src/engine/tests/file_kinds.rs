@@ -7,13 +7,13 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::symlink;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
-use std::process::Command;
 
 use proptest::prelude::*;
 use rustix::fs::{CWD, FileType, Mode};
 use rustix::io::Errno;
 
 use super::fleet::{Fleet, rel, share};
+use super::tools::set_immutable;
 use crate::observation::{Hint, Observation, Place, Seen, Sighting};
 
 /// Everything below a directory, as bytes.
@@ -243,23 +243,18 @@ fn what_is_not_replicated_is_named() {
     fleet.assert_same();
 }
 
-fn chattr(flag: &str, path: &Path) -> bool {
-    let done = Command::new("chattr").arg(flag).arg(path).status();
-    done.is_ok_and(|status| status.success())
-}
-
 /// Takes the flag away also when a test fails: nothing could be removed otherwise.
 struct Immutable(std::path::PathBuf);
 
 impl Immutable {
     fn make(path: std::path::PathBuf) -> Option<Self> {
-        chattr("+i", &path).then_some(Self(path))
+        set_immutable(&path, true).then_some(Self(path))
     }
 }
 
 impl Drop for Immutable {
     fn drop(&mut self) {
-        chattr("-i", &self.0);
+        set_immutable(&self.0, false);
     }
 }
 

@@ -61,6 +61,7 @@ mod space;
 mod state_transfer;
 mod swaps_under_kills;
 mod symlink_races;
+mod tools;
 mod versions;
 mod writers;
 mod xattrs;

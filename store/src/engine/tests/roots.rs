@@ -81,8 +81,7 @@ fn an_accepted_copy_loses_neither_side() {
     let mut fleet = fleet_with_files();
     let (folder, away) = folder_and_away(&fleet);
     std::fs::rename(&folder, &away).unwrap();
-    let copied = std::process::Command::new("cp").arg("-a").args([&away, &folder]).status();
-    assert!(copied.unwrap().success());
+    super::tools::copy_tree(&away, &folder);
     assert!(matches!(refused(&mut fleet), FolderMismatch::Copied | FolderMismatch::Unmarked));
     fleet.hosts[1].write("edited", "edited in the copy");
     std::fs::remove_file(fleet.hosts[1].path("gone")).unwrap();

@@ -3,6 +3,7 @@
 use pickbox_raft::core::ids::NodeId;
 
 use super::fleet::{Fleet, rel};
+use super::tools::set_immutable;
 use crate::content_id::ContentId;
 use crate::contents::message::OfferRefusal;
 use crate::contents::{ContentEvent, FetchFailure, Ticket};
@@ -149,12 +150,6 @@ fn a_stop_on_a_full_disk_is_clean() {
     fleet.assert_same();
 }
 
-/// Makes a directory immutable, or lets it be changed again; false where that cannot be done.
-fn chattr(flag: &str, path: &std::path::Path) -> bool {
-    let output = std::process::Command::new("chattr").arg(flag).arg(path).output();
-    output.is_ok_and(|output| output.status.success())
-}
-
 /// What is blocked is tried again, however much there is: nothing waits behind the first.
 #[test]
 fn what_is_blocked_keeps_nothing_else_waiting() {
@@ -165,7 +160,7 @@ fn what_is_blocked_keeps_nothing_else_waiting() {
     fleet.look(0);
     fleet.settle();
     let (many, one) = (fleet.hosts[1].path("many"), fleet.hosts[1].path("one"));
-    if !chattr("+i", &many) || !chattr("+i", &one) {
+    if !set_immutable(&many, true) || !set_immutable(&one, true) {
         println!("skipped: immutable directories need root and ext4");
         return;
     }
@@ -179,12 +174,12 @@ fn what_is_blocked_keeps_nothing_else_waiting() {
     fleet.settle();
     let status = fleet.hosts[1].engine().store_status().unwrap();
     assert_eq!(status.blocked, 301);
-    assert!(chattr("-i", &one));
+    assert!(set_immutable(&one, false));
     for _ in 0..3 {
         fleet.pass(1, 100);
     }
     assert_eq!(fleet.hosts[1].read("one/more"), "x");
-    assert!(chattr("-i", &many));
+    assert!(set_immutable(&many, false));
     fleet.converge();
     fleet.assert_same();
 }

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::process::Command;
 
 use super::durability::cut_power;
 use super::fleet::{Fleet, rel, share};
@@ -45,7 +44,7 @@ fn a_writer_does_not_conflict_with_a_version_that_a_power_cut_made_it_forget() {
     let mut fleet = app("first");
     cut_power(&mut fleet, 0);
     let (state, saved) = (fleet.hosts[0].state(), fleet.hosts[0].state().with_extension("saved"));
-    assert!(Command::new("cp").arg("-a").args([&state, &saved]).status().unwrap().success());
+    super::tools::copy_tree(&state, &saved);
     fleet.start(0);
     fleet.converge();
     share(&mut fleet, 0, "app/f", "sent");

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::process::Command;
 
 use rustix::fs::{
     CWD, RenameFlags, XattrFlags, getxattr, listxattr, removexattr, renameat_with, setxattr,
 };
+use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use super::fleet::{Fleet, rel, share};
 use crate::engine::ports::{Answer, Query};
@@ -176,14 +176,13 @@ struct Bare(std::path::PathBuf);
 
 impl Bare {
     fn over(path: std::path::PathBuf) -> Option<Self> {
-        let mounted = Command::new("mount").args(["-t", "ramfs", "none"]).arg(&path).status();
-        mounted.is_ok_and(|status| status.success()).then_some(Self(path))
+        mount("none", &path, "ramfs", MountFlags::empty(), None).is_ok().then_some(Self(path))
     }
 }
 
 impl Drop for Bare {
     fn drop(&mut self) {
-        let _ = Command::new("umount").arg("-l").arg(&self.0).status();
+        let _ = unmount(&self.0, UnmountFlags::DETACH);
     }
 }
 
