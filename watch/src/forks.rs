@@ -42,11 +42,15 @@ fn a_file_is_closed_at_once_while_other_tests_start_programs() {
     let file = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     let reader = std::fs::File::open(&file).unwrap();
     std::thread::scope(|scope| {
-        let starter = scope.spawn(|| (0..20).all(|_| output(&mut Command::new("true")).is_ok()));
-        for _ in 0..5_000 {
-            let _no_forks = NoForks::hold();
-            std::fs::write(&file, "x").unwrap();
+        let starter = scope.spawn(|| (0..100).all(|_| output(&mut Command::new("true")).is_ok()));
+        while !starter.is_finished() {
+            let no_forks = NoForks::hold();
+            let writer = std::fs::File::options().append(true).open(&file).unwrap();
+            std::thread::yield_now();
+            drop(writer);
             assert_ne!(open_for_writing(&reader), Lease::Busy);
+            drop(no_forks);
+            std::thread::yield_now();
         }
         assert!(starter.join().unwrap());
     });
