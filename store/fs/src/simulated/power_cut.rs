@@ -4,6 +4,9 @@
 //! are kept in order. The bytes of a file are those of its last sync or, page by page, newer ones.
 //! A file that was never synced is complete or empty (measured on ext4: a rename without a sync
 //! leaves size 0).
+//!
+//! One real outcome is left out: a user's write keeps its bytes, but shows in neither size nor
+//! times. It counts as corruption (`docs/guarantees.md`), and no content rots here.
 
 use std::collections::BTreeMap;
 
@@ -26,10 +29,16 @@ impl Volume {
         self.keep_reachable();
         for (id, inode) in &self.inodes {
             if matches!(inode.content, InodeContent::File) {
-                let found = data.remove(id).unwrap_or_default();
+                let mut found = data.remove(id).unwrap_or_default();
+                if found.edited.is_some_and(|edited| inode.ctime < edited)
+                    && let Some(old) =
+                        found.synced.as_ref().filter(|it| it.len() == found.now.len())
+                {
+                    found.now.clone_from(old);
+                }
                 let now = left_of(found, dice);
                 let synced = Some(now.clone());
-                self.data.insert(*id, Data { now, synced });
+                self.data.insert(*id, Data { now, synced, edited: None });
             }
         }
         self.links.clear();
@@ -67,7 +76,7 @@ impl Volume {
 }
 
 fn left_of(data: Data, dice: &mut dyn FnMut(u64) -> u64) -> Vec<u8> {
-    let Data { now, synced } = data;
+    let Data { now, synced, .. } = data;
     let Some(mut bytes) = synced else {
         return if dice(2) == 0 { now } else { Vec::new() };
     };

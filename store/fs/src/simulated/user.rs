@@ -59,6 +59,7 @@ impl Open {
             return Err(Errno::IO);
         }
         volume.tick();
+        volume.note_edit(self.at.id);
         volume.store(self.at.id, bytes, offset)
     }
 

@@ -67,6 +67,8 @@ pub(super) struct Data {
     pub(super) now: Vec<u8>,
     /// The bytes at the last sync, if there was one.
     pub(super) synced: Option<Vec<u8>>,
+    /// The time of a user's first write since then.
+    pub(super) edited: Option<Time>,
 }
 
 /// Number of open descriptors of an inode.
@@ -379,16 +381,24 @@ impl Volume {
         Ok(())
     }
 
+    /// Notes that a user writes to a file.
+    pub(super) fn note_edit(&mut self, id: Id) {
+        let now = self.now();
+        if let Some(data) = self.data.get_mut(&id) {
+            data.edited.get_or_insert(now);
+        }
+    }
+
     pub(super) fn sync(&mut self, id: Id) {
         if let Some(data) = self.data.get_mut(&id) {
-            data.synced = Some(data.now.clone());
+            (data.synced, data.edited) = (Some(data.now.clone()), None);
         }
         self.commit();
     }
 
     pub(super) fn sync_all(&mut self) {
         for data in self.data.values_mut() {
-            data.synced = Some(data.now.clone());
+            (data.synced, data.edited) = (Some(data.now.clone()), None);
         }
         self.commit();
     }
