@@ -169,10 +169,16 @@ impl Engine {
         if from.rmdir(&row.name).is_ok() {
             self.drop_merged(other)?;
         } else if let Ok(name) = self.move_beside((&from, &row.name), (parent, &to), &record.name) {
-            // RACE: a program wrote to it meanwhile. The rest is replicated under a name like that of a conflict copy.
+            // RACE: a program wrote to it meanwhile, or an entry could not be moved. The rest is replicated under a name
+            // like that of a conflict copy. If the log has deleted the directory, only a new entry brings it back.
             self.pending.end_missing(other);
             self.tables()?.claim(other)?;
-            self.set_row(other, Some(&Placed { name, base: None, ..there }))?;
+            let mut rest = Placed { name, ..there };
+            let place = self.place_of(&rest)?;
+            if let Some(base) = &mut rest.base {
+                base.view.place = place;
+            }
+            self.set_row(other, Some(&rest))?;
             self.ask_rescan(other)?;
             self.settle(other)?;
         }

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use super::super::fleet::{Fleet, rel, share};
+use super::super::tools::set_immutable;
 use super::{mkdir, paths};
 
 /// What the log has when the directory of node 2 is proposed.
@@ -187,5 +188,40 @@ fn the_old_file_stays_for_as_long_as_its_large_successor_travels() {
         fleet.converge();
         fleet.assert_same();
         assert_eq!(fleet.hosts[1].read("data"), large);
+    }
+}
+
+/// The cluster has deleted `site`. On node 2 an entry of it can neither be removed nor moved for a while.
+#[test]
+fn what_remains_of_a_deleted_directory_is_a_conflict_only_with_a_new_file() {
+    for has_new_file in [false, true] {
+        let mut fleet = two_releases();
+        mkdir(&fleet, 0, "site/stuck");
+        fleet.converge();
+        let stuck = fs::File::open(fleet.hosts[1].path("site/stuck")).unwrap();
+        if has_new_file {
+            fleet.hosts[1].write("site/stuck/upload", "new");
+        }
+        if !set_immutable(&fleet.hosts[1].path("site/stuck"), true) {
+            return println!("skipped: directories cannot be made immutable here");
+        }
+        fs::remove_dir_all(fleet.hosts[0].path("site")).unwrap();
+        rename(&mut fleet, 0, "new", "site");
+        fleet.look(0);
+        fleet.settle_others(1);
+        fleet.pass(0, 5_000);
+        fleet.settle_others(1);
+        while fleet.deliver(1) {}
+        fleet.pass(1, 1_000);
+        let is_swapped = fleet.hosts[1].path("site/cache").exists();
+        let now = format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&stuck));
+        assert!(set_immutable(now.as_ref(), false) && is_swapped);
+        fleet.pass(1, 60_000);
+        fleet.converge();
+        fleet.assert_same();
+        let mut others = paths(&fleet, 0);
+        others.retain(|path| !["site", "site/cache", "site/index"].contains(&path.as_str()));
+        assert_eq!(others.len(), if has_new_file { 3 } else { 0 }, "{others:?}");
+        assert!(others.iter().all(|path| path.starts_with("site.conflict-")), "{others:?}");
     }
 }
