@@ -231,9 +231,10 @@ impl Engine {
             return false;
         }
         if !self.pending.is_offered(id)
-            && self.pending.reason(id) == Some(Wait::Queued(Some(Blocker::StrictOrder)))
+            && let Some(Wait::Queued(Some(Blocker::StrictOrder | Blocker::LargeFile))) =
+                self.pending.reason(id)
         {
-            // It has no content to send, so it cannot take along the waiting change that frees its name.
+            // It sends no content, but waits itself: for a change that frees its name, or for what takes its former one.
             return false;
         }
         // If the index fails, the next step of the engine fails too.

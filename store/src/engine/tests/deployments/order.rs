@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::super::fleet::{Fleet, share};
+use super::super::fleet::{Fleet, rel, share};
 use super::{mkdir, paths, set_rule};
 use crate::engine::order::WAIT_MS;
 
@@ -96,4 +96,26 @@ fn a_deletion_waits_for_an_index_that_was_written_again() {
         assert_eq!(paths(&fleet, 2), ["repo", "repo/Packages", "repo/app1"], "{is_slow_out}");
         assert_ends_with(&mut fleet, 3);
     }
+}
+
+/// The renamed file is read again after the restart, and so gets a turn before the new one. Its rename waits for the new one.
+#[test]
+fn a_large_file_that_was_only_renamed_does_not_hold_back_what_takes_its_name() {
+    let mut fleet = repository();
+    share(&mut fleet, 0, "repo/app2", &large("old"));
+    fs::rename(fleet.hosts[0].path("repo/app2"), fleet.hosts[0].path("repo/app2.old")).unwrap();
+    mkdir(&fleet, 0, "repo/app2");
+    fleet.hosts[0].write("repo/app2/data", &large("new"));
+    fleet.has_slow_offers = true;
+    let look = fleet.see_moved(0, &rel("repo/app2.old")).unwrap();
+    fleet.tell(0, look);
+    fleet.look(0);
+    fleet.checkpoint(0);
+    fleet.kill(0);
+    fleet.told.clear();
+    fleet.start(0);
+    fleet.has_slow_offers = false;
+    wait_long(&mut fleet);
+    fleet.assert_same();
+    assert_eq!(fleet.hosts[2].read("repo/app2/data").trim(), "new");
 }
