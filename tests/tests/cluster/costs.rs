@@ -35,10 +35,14 @@ const REPLACING_CALLS_MAX: [(&str, u64); 7] = [
     ("fdatasync", 1),
 ];
 
-/// How often all threads made a call so far.
+/// How often all threads made a call so far. Writes to the index do not count: a checkpoint makes them once a minute,
+/// so it depends on the speed of the machine whether one falls into a burst.
 fn calls(traces: &Path, call: &str) -> u64 {
     let (files, start) = (fs::read_dir(traces).unwrap().flatten(), format!("{call}("));
-    let count = |text: String| text.lines().filter(|line| line.starts_with(&start)).count();
+    let is_checkpoint = |line: &str| call == "pwrite64" && line.contains("/index.redb>");
+    let count = |text: String| {
+        text.lines().filter(|line| line.starts_with(&start) && !is_checkpoint(line)).count()
+    };
     let all: usize = files.map(|file| count(fs::read_to_string(file.path()).unwrap())).sum();
     all.try_into().unwrap()
 }
@@ -52,7 +56,7 @@ fn traced(root: &Path, nodes: usize) -> (Cluster, PathBuf) {
     let (root, traces) = (root.to_owned(), root.join("traces"));
     fs::create_dir(&traces).unwrap();
     let output = traces.join("trace").display().to_string();
-    let launcher = ["strace", "-D", "-ff", "-qq", "-s", "0", "-o", &output];
+    let launcher = ["strace", "-D", "-ff", "-qq", "-y", "-s", "0", "-o", &output];
     let launcher = launcher.map(str::to_owned).to_vec();
     let cluster = Cluster::start_in(Place { logs: root.clone(), root, launcher }, nodes);
     cluster.await_converged();
