@@ -250,9 +250,10 @@ impl Engine {
         // A user may just have moved that one here, as when he keeps a conflict copy.
         let is_there = self.place_of(&first)? == place_in_log(record)
             && !self.is_absent(first.parent, &first.name);
+        // The rows are compared: below a duplicate directory, the place in terms of the log is the same.
         Ok(is_there
             && row.parent != LocalId::QUARANTINE
-            && self.place_of(row)? != place_in_log(record))
+            && (row.parent, &row.name) != (first.parent, &first.name))
     }
 
     /// Moves such a row out of the folder; what it holds goes into the other one.

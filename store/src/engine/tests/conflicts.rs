@@ -288,3 +288,34 @@ fn a_long_list_comes_in_pages() {
     expected.sort();
     assert_eq!((found, pages), (expected, 3));
 }
+
+/// Node 3 has placed the copy of node 2 when it learns that its own tree is the same copy.
+#[test]
+fn two_trees_that_lose_to_one_file_become_one_copy() {
+    let mut fleet = Fleet::of(3, crate::agreed::level::NEWEST);
+    // While this is in flight, the whole tree of node 3 gathers for one proposal.
+    fleet.hosts[2].write("first", "text");
+    fleet.look(2);
+    fleet.hosts[0].write("c", "a file");
+    for at in [1, 2] {
+        std::fs::create_dir_all(fleet.hosts[at].path("c/a/b")).unwrap();
+    }
+    fleet.hosts[1].write("c/a/b/f", "text");
+    (0..3).for_each(|at| fleet.look(at));
+    let first = fleet.hosts[2].proposed.take();
+    fleet.commit(0);
+    fleet.settle_others(2);
+    fleet.hosts[2].proposed = first;
+    fleet.commit(2);
+    while fleet.deliver(2) {}
+    let copy = fleet.hosts[2].tree().into_keys().find(|path| path.starts_with("c.")).unwrap();
+    let placed = fleet.hosts[2].path(&copy).join("a");
+    let inode = || std::os::unix::fs::MetadataExt::ino(&placed.metadata().unwrap());
+    let before = inode();
+    fleet.converge();
+    assert_eq!(inode(), before, "the directory that was in its place stays");
+    fleet.assert_same();
+    let tree = fleet.hosts[0].tree();
+    let below = tree.keys().filter_map(|path| Some(path.split_once('/')?.1));
+    assert_eq!(below.collect::<Vec<_>>(), ["a", "a/b", "a/b/f"], "{tree:?}");
+}
