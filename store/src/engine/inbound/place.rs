@@ -437,9 +437,10 @@ impl Engine {
                     if self.is_being_emptied(local)? {
                         return Err(WaitReason::RemovalsFirst.into());
                     }
-                    // The watcher does not list quarantine: the directory goes back into the folder, as a new one.
+                    // The watcher does not list quarantine: the directory goes back into the folder.
+                    let base = row.base.clone();
                     self.return_to_folder(local, row)?;
-                    Ok(())
+                    Ok(self.keep_deleted(local, base)?)
                 }
                 Err(error @ FolderError::NotEmpty(_)) => {
                     self.remove_orphans_in(local)?;

@@ -19,6 +19,7 @@ use crate::observation::{self, Observation};
 use crate::op::Note;
 use crate::owner::OwnerRule;
 use crate::placed::{LocalId, Placed};
+use crate::reconcile::Base;
 
 /// The permissions that the daemon needs on a directory to fill it, unless it is root.
 const OWNER_RIGHTS: u16 = 0o700;
@@ -57,6 +58,16 @@ impl Engine {
             }
         }
         returned
+    }
+
+    /// The engine has given a directory another name, as a new one. If `base` is one that the log has deleted, it stays
+    /// deleted: only a new entry in it brings it back.
+    pub(super) fn keep_deleted(&mut self, id: LocalId, base: Option<Base>) -> Result<(), Fatal> {
+        let row = self.row(id)?.filter(|row| row.base.is_none());
+        let Some((mut row, mut base)) = row.zip(base) else { return Ok(()) };
+        base.view.place = self.place_of(&row)?;
+        row.base = Some(base);
+        self.set_row(id, Some(&row))
     }
 
     fn move_home(

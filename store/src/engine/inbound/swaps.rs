@@ -170,15 +170,12 @@ impl Engine {
             self.drop_merged(other)?;
         } else if let Ok(name) = self.move_beside((&from, &row.name), (parent, &to), &record.name) {
             // RACE: a program wrote to it meanwhile, or an entry could not be moved. The rest is replicated under a name
-            // like that of a conflict copy. If the log has deleted the directory, only a new entry brings it back.
+            // like that of a conflict copy.
             self.pending.end_missing(other);
             self.tables()?.claim(other)?;
-            let mut rest = Placed { name, ..there };
-            let place = self.place_of(&rest)?;
-            if let Some(base) = &mut rest.base {
-                base.view.place = place;
-            }
-            self.set_row(other, Some(&rest))?;
+            let base = there.base.clone();
+            self.set_row(other, Some(&Placed { name, base: None, ..there }))?;
+            self.keep_deleted(other, base)?;
             self.ask_rescan(other)?;
             self.settle(other)?;
         }

@@ -286,3 +286,34 @@ fn an_unread_entry_leaves_quarantine_for_an_ignored_name() {
         assert!(!kept.exists() && fleet.hosts[1].path("hidden").exists(), "{path}");
     }
 }
+
+/// It returns to the folder, because the watcher cannot look at its entry in quarantine.
+#[test]
+fn a_deleted_directory_that_returns_for_a_look_stays_only_with_a_new_file() {
+    use std::os::unix::fs::PermissionsExt;
+    for has_new_file in [false, true] {
+        let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
+        fs::create_dir_all(fleet.hosts[0].path("d/e")).unwrap();
+        fs::set_permissions(fleet.hosts[0].path("d"), fs::Permissions::from_mode(0o710)).unwrap();
+        fleet.converge();
+        fs::remove_dir_all(fleet.hosts[0].path("d")).unwrap();
+        fleet.look(0);
+        fleet.pass(0, 5_000);
+        fleet.settle_others(1);
+        let [directory, entry] = ["d", "d/e"]
+            .map(|path| fleet.hosts[1].engine().resolve_local(&rel(path)).unwrap().unwrap());
+        let kept = evict(&mut fleet, 1, "d");
+        if has_new_file {
+            fs::write(kept.join("new"), "text").unwrap();
+        }
+        fleet.backlog(1);
+        fleet.hosts[1].engine().look_again(entry).unwrap();
+        fleet.hosts[1].engine().take_away(directory).unwrap();
+        assert!(!kept.exists());
+        fleet.converge();
+        fleet.assert_same();
+        let tree = fleet.hosts[0].tree();
+        assert_eq!(tree.len(), if has_new_file { 2 } else { 0 }, "{tree:?}");
+        assert!(tree.values().next().is_none_or(|top| top == "dir 710"), "{tree:?}");
+    }
+}
