@@ -1,6 +1,9 @@
 //! Brings mode, owner, times and extended attributes of a file to what the log says.
 
+use std::collections::BTreeMap;
+
 use crate::engine::disk::long_lists::with_long_lists;
+use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::sightings::attributes::AttributesUnknown;
@@ -10,7 +13,14 @@ use crate::name::Name;
 use crate::owner::Ids;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::record::{Attributes, Record};
+use crate::time::Time;
 use crate::xattr::{Xattr, Xattrs};
+
+/// Rows whose attributes may be partly set: their change time before that, and the attributes.
+pub(in crate::engine) type HalfSet = BTreeMap<LocalId, (Time, Attributes)>;
+
+/// The file in the state directory that holds [`HalfSet`].
+const HALF_SET_FILE: &str = "half-set";
 
 impl Engine {
     /// Sets the agreed attributes of a file.
@@ -151,14 +161,36 @@ impl Engine {
         error: FolderError,
     ) -> Placing<()> {
         let Some(row) = self.row(local)? else { return Ok(()) };
-        if let Some(row) = self.with_attributes_set(&row, wanted) {
+        if let Some(row) = self.with_attributes_set((local, &row), wanted) {
             self.set_row(local, Some(&row))?;
             self.settle(local)?;
-        } else if let Some(seen) = &row.seen {
-            // The file may be unreadable now, so the next look has to tell.
-            self.inbound.half_set.insert(local, (seen.stat.ctime, wanted.clone()));
         }
         self.examine_and_wait(error, row.parent, &row.name)
+    }
+
+    /// Reads which rows the last run left with partly set attributes.
+    pub(in crate::engine) fn load_half_set(&mut self) -> Result<(), Fatal> {
+        let stored = state_file::load(&self.disk.state.dir()?, HALF_SET_FILE)?;
+        self.inbound.half_set = stored.unwrap_or_default();
+        Ok(())
+    }
+
+    /// Drops those of them that the last run has looked at since.
+    pub(in crate::engine) fn drop_outdated_half_set(&mut self) -> Result<(), Fatal> {
+        for (id, (ctime, wanted)) in std::mem::take(&mut self.inbound.half_set) {
+            if self.seen_stat(id)?.is_some_and(|stat| stat.ctime == ctime) {
+                self.inbound.half_set.insert(id, (ctime, wanted));
+            }
+        }
+        Ok(())
+    }
+
+    fn save_half_set(&self) {
+        let save =
+            |dir| state_file::save(&dir, HALF_SET_FILE, &self.inbound.half_set, Survives::Kill);
+        if let Err(error) = self.disk.state.dir().map_err(Into::into).and_then(save) {
+            log::warn!("event=half_set_not_saved error=\"{error}\"");
+        }
     }
 
     /// Takes into the base of a row what its file shows of the attributes that an interrupted attempt was setting.
@@ -184,16 +216,23 @@ impl Engine {
     }
 
     /// The row of a file after an interrupted attempt to set `wanted`: the attributes that the disk shows of them are
-    /// common to disk and log. `None` if there are none.
+    /// common to disk and log. `None` if there are none, or if the next look has to tell.
     pub(in crate::engine) fn with_attributes_set(
         &mut self,
-        row: &Placed,
+        (local, row): (LocalId, &Placed),
         wanted: &Attributes,
     ) -> Option<Placed> {
         let (before, mut base) = (row.seen.as_ref()?, row.base.clone()?);
+        self.inbound.half_set.insert(local, (before.stat.ctime, wanted.clone()));
         let stat = self.dir(row.parent).and_then(|dir| dir.stat(&row.name)).ok();
-        let stat = stat.filter(|stat| stat.same_inode(&before.stat))?;
-        let read = self.read_attributes((row.parent, &row.name), &stat, Some(before)).ok()?;
+        let read = stat.filter(|stat| stat.same_inode(&before.stat)).and_then(|stat| {
+            Some((stat, self.read_attributes((row.parent, &row.name), &stat, Some(before)).ok()?))
+        });
+        let Some((stat, read)) = read else {
+            // That look may come only in the next run.
+            self.save_half_set();
+            return None;
+        };
         // A user may have written to a file meanwhile.
         let body = before.body.clone().filter(|_| stat.kind != Kind::File);
         let seen = self.seen(stat, body, Some(before)).with(Some(read.attached));
@@ -201,6 +240,7 @@ impl Engine {
         if common == base.view.attributes {
             return None;
         }
+        self.inbound.half_set.remove(&local);
         base.view.attributes = common;
         Some(Placed { seen: Some(seen), base: Some(base), ..row.clone() })
     }

@@ -58,8 +58,6 @@ use crate::engine::outbound::in_flight::Flight;
 use crate::name::Name;
 use crate::placed::{LocalId, Seen};
 use crate::reconcile::Base;
-use crate::record::Attributes;
-use crate::time::Time;
 
 /// Files on their way from the log to the folder.
 #[derive(Debug, Default)]
@@ -78,8 +76,7 @@ pub(super) struct Inbound {
     pub(super) unclaimed: BTreeSet<Name>,
     /// Displaced files in staging that could not be moved to quarantine yet.
     pub(super) stranded: BTreeMap<Name, (Seen, Option<Base>)>,
-    /// Rows whose attributes may be partly set: their change time before that, and the attributes.
-    pub(super) half_set: BTreeMap<LocalId, (Time, Attributes)>,
+    pub(super) half_set: attributes::HalfSet,
     /// The operations of this node's committed proposal, until its entry is applied.
     landed: Vec<Flight>,
     landed_rows: LandedRows,

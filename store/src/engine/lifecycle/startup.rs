@@ -120,6 +120,7 @@ impl Engine {
         self.detect_power_cut()?;
         self.require_current_protocol();
         let (mut before, mut noted) = (BTreeMap::new(), Vec::new());
+        self.load_half_set()?;
         for bytes in former {
             let replayed = replay(bytes);
             if replayed.valid_bytes < bytes.len() {
@@ -135,6 +136,7 @@ impl Engine {
             noted.extend(replayed.rows.keys().copied());
             self.replay_rows(replayed, &mut before)?;
         }
+        self.drop_outdated_half_set()?;
         if let Some(note) = &self.outbound.former {
             // If it was committed, its entry is among those that are applied next.
             for row in note.rows.iter().flatten() {
@@ -195,7 +197,7 @@ impl Engine {
             && (old.parent, &old.name, &old.seen) == (row.parent, &row.name, &row.seen)
         {
             // The intent was to set attributes.
-            if let Some(row) = self.with_attributes_set(&old, &base.view.attributes) {
+            if let Some(row) = self.with_attributes_set((id, &old), &base.view.attributes) {
                 self.tables()?.put(id, Some(&row))?;
             }
             return Ok(());

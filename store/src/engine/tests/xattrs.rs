@@ -308,3 +308,42 @@ fn attributes_that_follow_new_entries_of_a_directory_are_not_sent_back() {
     fleet.assert_silent();
     fleet.assert_attached("d", &[("state", "two")]);
 }
+
+/// An error interrupts the setting of attributes, they cannot be read then, and the node is killed before its next look.
+#[test]
+fn attributes_that_were_partly_set_before_a_kill_do_not_undo_newer_ones() {
+    let mut fleet = Fleet::of(2, crate::agreed::level::NEWEST);
+    let set = |path: &std::path::Path, value: &[u8]| {
+        setxattr(path, "user.a", value, XattrFlags::empty()).is_ok()
+    };
+    fs::create_dir(fleet.hosts[0].path("d")).unwrap();
+    fleet.converge();
+    let (first, second) = (fleet.hosts[0].path("d"), fleet.hosts[1].path("d"));
+    if !set(&first, b"old") {
+        return println!("skipped: no extended attributes here");
+    }
+    fleet.look(0);
+    fleet.settle_others(1);
+    let engine = fleet.hosts[0].engine();
+    let id = engine.resolve_local(&rel("d")).unwrap().unwrap();
+    let wanted = engine.row(id).unwrap().unwrap().base.unwrap().view.attributes;
+    let away = fleet.hosts[1].state().join("away");
+    assert!(set(&second, b"old"));
+    fs::rename(&second, &away).unwrap();
+    let engine = fleet.hosts[1].engine();
+    let id = engine.resolve_local(&rel("d")).unwrap().unwrap();
+    let row = engine.row(id).unwrap().unwrap();
+    assert_eq!(engine.with_attributes_set((id, &row), &wanted), None);
+    fs::rename(&away, &second).unwrap();
+    fleet.kill(1);
+    assert!(set(&first, b"new"));
+    fleet.look(0);
+    fleet.settle_others(1);
+    fleet.start(1);
+    fleet.converge();
+    for path in [first, second] {
+        let mut value = [0; 3];
+        getxattr(path, "user.a", &mut value).unwrap();
+        assert_eq!(&value, b"new");
+    }
+}
