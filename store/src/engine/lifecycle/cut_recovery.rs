@@ -10,6 +10,7 @@ use pickbox_raft::core::ids::{Incarnation, Index as LogIndex};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::whole_name;
+use crate::engine::lifecycle::adoption::was_there;
 use crate::engine::lifecycle::power_cut::PowerCut;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::row_view::Actual;
@@ -187,15 +188,19 @@ impl Engine {
         Ok(!is_at_hand)
     }
 
-    /// The file of the log at the place of a file whose row the power cut removed.
+    /// What the log has at the place of a file, symlink or directory whose row the power cut removed. A directory is
+    /// reported before its entries, so that a whole tree is recognised from the top.
     fn file_at_same_place(&self, row: &Placed) -> Result<Option<FileId>, Fatal> {
-        let is_file = row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::File);
-        if self.lifecycle.cut.is_none() || !is_file {
-            return Ok(None);
-        }
+        let (Some(cut), Some(seen)) = (&self.lifecycle.cut, &row.seen) else { return Ok(None) };
         let Some(parent) = self.file_of(row.parent)? else { return Ok(None) };
         let Some(file) = self.index.lookup(parent, &row.name)? else { return Ok(None) };
-        Ok(self.row_of(file)?.is_none().then_some(file))
+        let fits = match (seen.stat.kind, self.index.record(file)?.map(|record| record.body)) {
+            (Kind::File, _) => true,
+            (Kind::Directory, Some(Body::Directory))
+            | (Kind::Symlink, Some(Body::Symlink { .. })) => was_there(&seen.stat, cut.time),
+            _ => false,
+        };
+        Ok((fits && self.row_of(file)?.is_none()).then_some(file))
     }
 
     /// Whether the first scan is complete and no file is suspect any more.
@@ -229,8 +234,17 @@ impl Engine {
         row: Placed,
         file: FileId,
     ) -> Result<(), Fatal> {
-        self.lifecycle.recovered += 1;
-        self.place_anew(id, row, file)
+        // An intact file may have lost only its row.
+        let agreed = self.agreed(file)?.map(|agreed| agreed.view);
+        let is_intact = agreed.is_some() && self.actual(&row)?.known() == agreed;
+        self.lifecycle.recovered += u64::from(!is_intact);
+        let joins = row.base.is_none()
+            && row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Directory);
+        self.place_anew(id, row, file)?;
+        if joins {
+            self.directory_joined(id);
+        }
+        Ok(())
     }
 
     /// Has the agreed version of `file` placed over a damaged file, which goes to the history.

@@ -460,6 +460,51 @@ fn a_shortened_file_whose_row_was_lost_is_no_edit() {
     assert_recovered(fleet);
 }
 
+/// The rows of a whole new tree are lost, so no directory says which files of the log are in it.
+#[test]
+fn damage_in_a_directory_whose_row_was_lost_is_no_edit() {
+    let mut fleet = Fleet::new(2);
+    fleet.checkpoint(1);
+    let source = &fleet.hosts[0];
+    fs::create_dir_all(source.path("d/e")).unwrap();
+    source.write("d/e/secret", "unchanged bytes");
+    for (path, mode) in [("d/e", 0o700), ("d/e/secret", 0o600)] {
+        fs::set_permissions(source.path(path), fs::Permissions::from_mode(mode)).unwrap();
+    }
+    std::os::unix::fs::symlink("first", source.path("d/link")).unwrap();
+    share(&mut fleet, 0, "d/e/f", "the newer version");
+    let first_link = fleet.hosts[1].state().join("first-link");
+    fs::hard_link(fleet.hosts[1].path("d/link"), &first_link).unwrap();
+    fs::remove_file(fleet.hosts[0].path("d/link")).unwrap();
+    std::os::unix::fs::symlink("second", fleet.hosts[0].path("d/link")).unwrap();
+    fleet.look(0);
+    fleet.settle();
+    let expected = fleet.hosts[0].tree();
+
+    let engine = fleet.hosts[1].engine();
+    for path in ["d/e/f", "d/e/secret", "d/e", "d/link", "d"] {
+        let file = engine.index.resolve(&rel(path)).unwrap().unwrap();
+        let local = engine.row_of(file).unwrap().unwrap();
+        engine.set_row(local, None).unwrap();
+    }
+    engine.flush_journal().unwrap();
+    cut_power(&mut fleet, 1);
+    let damaged = &fleet.hosts[1];
+    for path in ["d/e", "d/e/secret"] {
+        fs::set_permissions(damaged.path(path), fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    fs::rename(first_link, damaged.path("d/link")).unwrap();
+    tear(damaged, "d/e/f", "");
+    fleet.start(1);
+    fleet.converge();
+    for host in &fleet.hosts {
+        assert_eq!(host.tree(), expected);
+        let mode = |path| host.path(path).metadata().unwrap().permissions().mode() & 0o777;
+        assert_eq!((mode("d/e"), mode("d/e/secret")), (0o700, 0o600));
+    }
+    assert_eq!(fleet.hosts[1].engine().store_status().unwrap().recovered, 4, "all but `d`");
+}
+
 /// Trap T25: a link, or a directory, that was placed and did not make it to the disk was deleted by nobody.
 /// It comes back also if another failure comes first.
 #[test]
