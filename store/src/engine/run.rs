@@ -14,7 +14,6 @@ use crate::engine::gates::Activity;
 use crate::engine::outbound::Outbound;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::ports::{Answer, Channels, Event, Outgoing, Reached, Taken};
-use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::sightings::owed_walk::Walk;
 use crate::engine::state::Engine;
 use crate::name::Name;
@@ -378,11 +377,7 @@ impl Engine {
                 names.sort_unstable();
                 self.listed(dir, ino, &names)
             }
-            Sighting::Unlisted { dir, errno } => {
-                log::warn!("event=unlisted path=\"{dir}\" error=\"{errno}\"");
-                self.sightings.left_out.insert(dir, LeftOut::of_list(errno));
-                Ok(())
-            }
+            Sighting::Unlisted { dir, errno } => self.unlisted(dir, errno),
             Sighting::EventsLost => {
                 self.sightings.after_loss = Walk::Asked;
                 Ok(())

@@ -215,9 +215,7 @@ impl Engine {
         if !self.sightings.left_out.is_empty()
             && let Some(directory) = self.path_of_row(parent)?
         {
-            let path = directory.join(name);
-            self.sightings.left_out.remove(&path);
-            self.sightings.left_out.moved(&path, None);
+            self.sightings.left_out.forget(&directory.join(name));
         }
         Ok(())
     }

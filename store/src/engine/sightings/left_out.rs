@@ -100,6 +100,12 @@ impl AllLeftOut {
         self.paths.remove(path);
     }
 
+    /// Removes a path and all below it.
+    pub(in crate::engine) fn forget(&mut self, path: &RelPath) {
+        self.remove(path);
+        self.moved(path, None);
+    }
+
     /// Removes a path that was looked at. If it is a directory that could not be listed, it stays until a list
     /// succeeds: the look may be an old one.
     pub(in crate::engine) fn looked_at(&mut self, path: &RelPath) {
@@ -140,8 +146,9 @@ impl AllLeftOut {
         due
     }
 
-    pub(in crate::engine) fn retain(&mut self, keeps: impl Fn(&RelPath) -> bool) {
-        self.paths.retain(|path, _| keeps(path));
+    /// Keeps the paths for which `keeps` holds. It is also told whether a path is known to be a directory.
+    pub(in crate::engine) fn retain(&mut self, keeps: impl Fn(&RelPath, bool) -> bool) {
+        self.paths.retain(|path, why| keeps(path, matches!(why, LeftOut::Unlisted(_))));
     }
 
     /// Moves the paths below a directory that was renamed, or removes them if it is gone. Returns the new paths.

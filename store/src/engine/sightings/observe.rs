@@ -1,5 +1,7 @@
 //! Takes in what the watcher reports: looks at single paths, walks, and lists of directories.
 
+use rustix::io::Errno;
+
 use crate::contents::live_file::is_damage;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
@@ -182,9 +184,8 @@ impl Engine {
         };
         if *seen == observation::Seen::Gone {
             if self.sightings.left_out.is_at_or_below(path) && self.is_absent(parent, &name) {
-                self.sightings.left_out.remove(path);
                 // A list that failed before the directory was renamed may be reported after the rename.
-                self.sightings.left_out.moved(path, None);
+                self.sightings.left_out.forget(path);
             }
             if hint.has(Hint::LONE) && self.awaits_successor(parent, &name)? {
                 return Ok(());
@@ -287,6 +288,35 @@ impl Engine {
         Ok(())
     }
 
+    /// Takes in that a directory could not be listed.
+    pub(in crate::engine) fn unlisted(&mut self, path: RelPath, errno: Errno) -> Result<(), Fatal> {
+        if self.ignored_here(&path, true)?.is_none() {
+            log::warn!("event=unlisted path=\"{path}\" error=\"{errno}\"");
+            self.sightings.left_out.insert(path, LeftOut::of_list(errno));
+        }
+        Ok(())
+    }
+
+    /// Forgets what was left out at or below a name that is ignored, and below one that is no directory. The disk
+    /// decides, because a sighting may be older than the report.
+    pub(in crate::engine) fn review_left_out(
+        &mut self,
+        (parent, name): (LocalId, &Name),
+        path: &RelPath,
+    ) -> Result<(), Fatal> {
+        if !self.sightings.left_out.is_at_or_below(path) {
+            return Ok(());
+        }
+        let Ok(stat) = self.dir(parent).and_then(|dir| dir.stat(name)) else { return Ok(()) };
+        let is_directory = stat.kind == Kind::Directory;
+        if self.ignored_here(path, is_directory)?.is_some() {
+            self.sightings.left_out.forget(path);
+        } else if !is_directory {
+            self.sightings.left_out.moved(path, None);
+        }
+        Ok(())
+    }
+
     /// Takes in the sorted names of all entries of a directory. Rows and left-out paths with other names are gone.
     pub(in crate::engine) fn listed(
         &mut self,
@@ -316,10 +346,11 @@ impl Engine {
             self.sightings.given_up.remove(&(seen.stat.ino, seen.stat.btime));
         }
         for name in self.sightings.left_out.names_in(path) {
-            if names.binary_search(&name).is_err() && self.is_absent(parent, &name) {
-                let path = path.join(&name);
-                self.sightings.left_out.remove(&path);
-                self.sightings.left_out.moved(&path, None);
+            let path = path.join(&name);
+            if names.binary_search(&name).is_ok() {
+                self.review_left_out((parent, &name), &path)?;
+            } else if self.is_absent(parent, &name) {
+                self.sightings.left_out.forget(&path);
             }
         }
         let mut after = None;

@@ -56,6 +56,40 @@ fn a_stale_look_does_not_make_up_for_a_list() {
     assert!(left_out(&mut fleet).is_empty());
 }
 
+/// The file is ignored, and the directory that had its name was not. Either the file is reported, or only its name.
+#[test]
+fn a_failed_list_is_forgotten_when_an_ignored_file_takes_a_name_above_it() {
+    for is_reported in [true, false] {
+        let mut fleet = Fleet::new(1);
+        share(&mut fleet, 0, ".pickboxignore", "/d\n!/d/\n");
+        fleet.hosts[0].write("d", "ignored");
+        cannot_be_listed(&mut fleet, "d/e");
+        let sighting = if is_reported {
+            fleet.see(0, &rel("d")).unwrap()
+        } else {
+            let names = rel(".pickboxignore/d").names().collect();
+            Sighting::Listed { dir: rel(""), ino: 0, names }
+        };
+        fleet.tell(0, sighting);
+        assert!(left_out(&mut fleet).is_empty(), "{is_reported}");
+    }
+}
+
+/// The watcher does not enter it again, so no list would end the report.
+#[test]
+fn a_rule_for_directories_ends_the_report_of_a_failed_list() {
+    let mut fleet = Fleet::new(1);
+    mkdir(&mut fleet, "d");
+    cannot_be_listed(&mut fleet, "d");
+    fleet.hosts[0].write(".pickboxignore", "d/\n");
+    let rules = fleet.see(0, &rel(".pickboxignore")).unwrap();
+    fleet.tell(0, rules);
+    fleet.settle();
+    assert!(left_out(&mut fleet).is_empty());
+    fleet.sight(0, Sighting::Unlisted { dir: rel("d"), errno: rustix::io::Errno::ACCESS });
+    assert!(left_out(&mut fleet).is_empty(), "the watcher had not heard of the rule yet");
+}
+
 /// What stands in the place of a directory that could not be listed needs no list.
 #[test]
 fn what_is_no_directory_any_more_is_not_waited_for() {

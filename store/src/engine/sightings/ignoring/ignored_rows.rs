@@ -126,6 +126,7 @@ impl Engine {
     pub(in crate::engine) fn saw_ignored(&mut self, path: &RelPath) -> Result<(), Fatal> {
         let Some((directory, name)) = path.split() else { return Ok(()) };
         let Some(parent) = self.resolve_local(&directory)? else { return Ok(()) };
+        self.review_left_out((parent, &name), path)?;
         self.try_kept(parent)?;
         let Some((id, row)) = self.row_at(parent, &name)? else { return Ok(()) };
         if !self.is_ignored_row(id, &row)? {

@@ -6,7 +6,6 @@ use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::ignore_state::{IgnoreState, is_directory};
 use crate::engine::sightings::ignoring::{FormerRules, RuleChange};
 use crate::engine::state::Engine;
-use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
 use crate::record::{Body, FileId};
 
@@ -63,9 +62,8 @@ impl Engine {
             }
         }
         let here = self.sightings.ignoring.pinned.here.clone();
-        let counts = |path: &RelPath| here.by(path, false).is_none();
-        self.sightings.left_out.retain(counts);
-        self.sightings.open_for_writing.retain(counts);
+        self.sightings.left_out.retain(|path, is_dir| here.by(path, is_dir).is_none());
+        self.sightings.open_for_writing.retain(|path| here.by(path, false).is_none());
         for id in self.sightings.ignoring.kept.clone() {
             self.try_kept(id)?;
         }
