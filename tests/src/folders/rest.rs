@@ -145,7 +145,8 @@ impl World {
         for round in 0..2 * CLEAN_UPS_MAX {
             self.delete_everywhere(IGNORE_FILE)?;
             // A file stays ignored when it loses its rule. A rule that is written and then edited away releases it.
-            let lines = self.lines_for_differences(round > 1);
+            let pinned = self.reported_pins()?;
+            let lines = self.lines_for_differences(&pinned, round > 1);
             if lines.is_empty() {
                 return Ok(());
             }
@@ -183,9 +184,21 @@ impl World {
         Err("a writer cannot be removed".to_owned())
     }
 
+    /// The paths that `status` names as still ignored without a rule. Comparing the hosts does not find all of them:
+    /// each may keep the same version, while a restore has put another one into the log.
+    fn reported_pins(&mut self) -> Result<BTreeSet<String>, String> {
+        let mut paths = BTreeSet::new();
+        for host in &mut self.hosts {
+            let lines = host.status(self.now_us)?.ignoring;
+            let pins = lines.iter().filter_map(|line| line.split_once(": stays on this host"));
+            paths.extend(pins.map(|(path, _)| path.to_owned()));
+        }
+        Ok(paths)
+    }
+
     /// An ignore line for each path that a rule may have covered, and that the hosts and the log do not agree on.
     /// A host may also ignore a directory above it that the others have replicated since.
-    fn lines_for_differences(&self, names_directories: bool) -> String {
+    fn lines_for_differences(&self, pinned: &BTreeSet<String>, names_directories: bool) -> String {
         let mut trees = vec![BTreeMap::new(); self.hosts.len()];
         self.hosts.iter().zip(&mut trees).for_each(|(host, found)| tree(&host.fs, "folder", found));
         let logged = self.log.newest_tree().keys().map(|path| format!("folder/{path}"));
@@ -193,7 +206,8 @@ impl World {
             trees.iter().flat_map(BTreeMap::keys).cloned().chain(logged).collect();
         let differing = paths.iter().filter_map(|full| {
             let path = full.strip_prefix("folder/")?;
-            let is_agreed = self.log.newest_tree().contains_key(path)
+            let is_agreed = !pinned.contains(path)
+                && self.log.newest_tree().contains_key(path)
                 && trees
                     .iter()
                     .all(|it| it.contains_key(full) && it.get(full) == trees[0].get(full));
