@@ -260,6 +260,12 @@ impl Placed {
         self
     }
 
+    /// Whether its file was last seen as a directory.
+    #[must_use]
+    pub fn is_seen_directory(&self) -> bool {
+        self.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Directory)
+    }
+
     /// Whether this is a former version in quarantine: it came out of the folder and does not wait to go back.
     #[must_use]
     pub fn is_displaced(&self) -> bool {

@@ -1,6 +1,6 @@
 //! The placed tables in the index. They share a transaction with the agreed tables, so both change together.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -233,8 +233,11 @@ impl<'t> Tables<'t> {
     /// # Errors
     /// When the database fails.
     pub fn put_all(&mut self, rows: &BTreeMap<LocalId, Option<Placed>>) -> Result<(), IndexError> {
+        let mut directories = BTreeSet::new();
         for (id, row) in rows {
-            self.put(*id, row.as_ref())?;
+            let former = self.put(*id, row.as_ref())?;
+            directories.extend(former.filter(Placed::is_seen_directory).map(|_| *id));
+            directories.extend(row.as_ref().map(|row| row.parent));
         }
         // A row may have come before the one that gave up its file or its name, and found them taken.
         for (id, row) in rows {
@@ -242,6 +245,22 @@ impl<'t> Tables<'t> {
             self.link_file(*id, row)?;
             if row.seen.is_none() && self.at(row.parent, &row.name)?.is_none() {
                 self.names.set((row.parent, row.name.clone()), Some(*id))?;
+            }
+        }
+        directories.into_iter().try_for_each(|directory| self.mark_orphans(directory))
+    }
+
+    /// Marks the rows of existing files as nameless if their directory is gone. The journal does not show that they lost
+    /// their names to rows that have moved on since, and no walk would come by to miss them.
+    fn mark_orphans(&mut self, directory: LocalId) -> Result<(), IndexError> {
+        if matches!(directory, LocalId::ROOT | LocalId::QUARANTINE)
+            || self.get(directory)?.is_some_and(|row| row.is_seen_directory())
+        {
+            return Ok(());
+        }
+        for (_, id) in self.children(directory, None, usize::MAX)? {
+            if self.shared(id)?.is_some_and(|row| row.seen.is_some()) {
+                self.nameless.set(id, Some(()))?;
             }
         }
         Ok(())

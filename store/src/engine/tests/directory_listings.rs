@@ -219,3 +219,36 @@ fn a_failed_look_that_is_reported_after_its_directory_went_is_forgotten() {
     fleet.tell(0, saw("d/file", Seen::Unreadable(rustix::io::Errno::ACCESS)));
     assert!(left_out(&mut fleet).is_empty());
 }
+
+/// A row lost its name to a directory that moved on, and was still missing when the directory above it was removed. Only
+/// the last version of each row is replayed, so the loss of the name is not.
+#[test]
+fn a_row_below_a_removed_directory_is_given_up_after_a_kill() {
+    for has_checkpoint in [true, false] {
+        let mut fleet = Fleet::new(2);
+        mkdir(&mut fleet, "d/c");
+        if has_checkpoint {
+            fleet.checkpoint(1);
+        }
+        fs::remove_dir_all(fleet.hosts[1].path("d")).unwrap();
+        let engine = fleet.hosts[1].engine();
+        let above = engine.resolve_local(&rel("d")).unwrap().unwrap();
+        let below = engine.resolve_local(&rel("d/c")).unwrap().unwrap();
+        let mut rival = engine.row(below).unwrap().unwrap();
+        rival.base = None;
+        rival.seen.as_mut().unwrap().stat.ino += 1;
+        let id = engine.rows.new_id();
+        for (id, row) in [(id, Some(&rival)), (id, None), (above, None)] {
+            engine.set_row(id, row).unwrap();
+        }
+        engine.flush_journal().unwrap();
+        fleet.kill(1);
+        fs::remove_dir_all(fleet.hosts[0].path("d")).unwrap();
+        fleet.look(0);
+        fleet.settle();
+        fleet.start(1);
+        fleet.converge();
+        fleet.assert_same();
+        assert_eq!(fleet.hosts[1].engine().row(below).unwrap(), None, "{has_checkpoint}");
+    }
+}

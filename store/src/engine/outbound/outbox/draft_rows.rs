@@ -16,7 +16,6 @@ use crate::engine::pending::reason::Blocker;
 use crate::engine::row_view::Actual;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
 use crate::name::{Name, PATH_BYTES_MAX};
 use crate::op::{Incoming, Keep, Location, Note, OPS_MAX, Op, Parent};
 use crate::placed::journal::{DiskFacts, OperationKind, ProposedRow};
@@ -275,10 +274,10 @@ impl Engine {
         if how == NewDirectory::Merged {
             return Ok(Drafted::Blocked(Blocker::OtherChange));
         }
-        if is_directory(row) && self.has_unreported_rules(id)? {
+        if row.is_seen_directory() && self.has_unreported_rules(id)? {
             return Ok(Drafted::Blocked(Blocker::Rules));
         }
-        if !is_directory(row)
+        if !row.is_seen_directory()
             && let Err(rate) = self.outbound.traffic.pace.check(&at.path, self.clock.now_ms)
         {
             return Ok(Drafted::Blocked(Blocker::RateLimit(rate)));
@@ -462,10 +461,6 @@ impl Engine {
         let holders = self.pending.offer(id)?.holders.as_ref()?;
         (holders.content == content && self.is_majority(&holders.nodes)).then_some(&holders.nodes)
     }
-}
-
-fn is_directory(row: &Placed) -> bool {
-    row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Directory)
 }
 
 fn flight(id: LocalId, what: OperationKind, row: &Placed) -> Flight {
