@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use crate::breaker::{Breaker, Verdict};
 use crate::engine::deletions::held_deletions::{HoldFacts, HoldKind, chosen};
 use crate::engine::deletions::losses::Fate;
-use crate::engine::deletions::rule_holds::is_seen_directory;
 use crate::engine::disk::state_dir::files_called;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::wall_ms;
@@ -271,7 +270,7 @@ impl Engine {
         for id in rows {
             self.pending.forget_deletion(id);
             match self.row(id)? {
-                Some(row) if is_seen_directory(&row) => self.reject_rename(id, row)?,
+                Some(row) if row.is_seen_directory() => self.reject_rename(id, row)?,
                 Some(row) if row.seen.is_some() => self.reject_overwrite(id, row)?,
                 Some(row) => deepest_first.push((std::cmp::Reverse(self.depth(&row)?), id)),
                 None => {}

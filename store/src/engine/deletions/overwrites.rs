@@ -18,7 +18,6 @@ use crate::engine::cluster::peer_status_cache::ANSWER_MS;
 use crate::engine::deletions::held_deletions::{HoldFacts, HoldKind};
 use crate::engine::deletions::losses::{DeletedKind, Deletion, Fate, Loss};
 use crate::engine::deletions::overwrite_count::{DraftCount, HistoryCost};
-use crate::engine::deletions::rule_holds::is_seen_directory;
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::deleted_id;
 use crate::engine::outbound::transfers::content_of;
@@ -388,7 +387,7 @@ impl Engine {
         };
         let displaces = match (decision, &row.base) {
             (Decision::Delete, _) | (Decision::Create, None) => true,
-            (Decision::Propose(parts), _) if is_seen_directory(row) => parts.place == Part::Change,
+            (Decision::Propose(parts), _) if row.is_seen_directory() => parts.place == Part::Change,
             (Decision::Propose(parts), Some(base)) => {
                 parts.content == Part::Change
                     && !self.is_sent_from_copy(id)

@@ -11,7 +11,6 @@ use crate::engine::deletions::held_deletions::HoldKind;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::wall_clock::wall_ms;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
 use crate::ignored::is_ignore_file;
 use crate::name::RelPath;
 use crate::placed::{Hold, LocalId, Placed};
@@ -28,14 +27,10 @@ pub(super) struct IgnoredLately {
     at_ms: u64,
 }
 
-pub(super) fn is_seen_directory(row: &Placed) -> bool {
-    row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Directory)
-}
-
 impl Engine {
     /// What a hold of this row is about: the content of a file, or the new path of a directory.
     pub(super) fn held_state(&self, id: LocalId, row: &Placed) -> Result<Option<ContentId>, Fatal> {
-        if !is_seen_directory(row) {
+        if !row.is_seen_directory() {
             return Ok(row.content());
         }
         let Some(base) = &row.base else { return Ok(None) };
@@ -51,7 +46,7 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let (rule, files) = (self.deletions.held.rule, self.folder_size().files);
         let may_hold = (is_ignore_file(&row.name)
-            || is_seen_directory(row) && !self.sightings.ignoring.is_empty())
+            || row.is_seen_directory() && !self.sightings.ignoring.is_empty())
             && row.hold.is_none()
             && self.pending.is_queued(id)
             && self.index.level() >= Level::UNTRACK
@@ -60,7 +55,7 @@ impl Engine {
             return Ok(false);
         }
         let Some(content) = self.held_state(id, row)? else { return Ok(false) };
-        if is_seen_directory(row) && self.takes_a_place(id)? {
+        if row.is_seen_directory() && self.takes_a_place(id)? {
             return Ok(false);
         }
         let count = u64::try_from(self.ignored_by_change(id)?.len()).unwrap_or(u64::MAX);
@@ -97,7 +92,7 @@ impl Engine {
     /// The files and symlinks that the change of a row would take out of the tree, without those of `hold=never`.
     pub(super) fn ignored_by_change(&mut self, id: LocalId) -> Result<Vec<RelPath>, Fatal> {
         let Some(row) = self.row(id)? else { return Ok(Vec::new()) };
-        let is_rename = is_seen_directory(&row);
+        let is_rename = row.is_seen_directory();
         let Some(directory) = self.file_of(if is_rename { id } else { row.parent })? else {
             return Ok(Vec::new());
         };

@@ -238,8 +238,7 @@ impl Engine {
         let agreed = self.agreed(file)?.map(|agreed| agreed.view);
         let is_intact = agreed.is_some() && self.actual(&row)?.known() == agreed;
         self.lifecycle.recovered += u64::from(!is_intact);
-        let joins = row.base.is_none()
-            && row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Directory);
+        let joins = row.base.is_none() && row.is_seen_directory();
         self.place_anew(id, row, file)?;
         if joins {
             self.directory_joined(id);
