@@ -72,13 +72,15 @@ const MISTAKES: &str =
 fn an_exact_restore_gives_the_former_tree_and_can_be_undone() {
     let cluster = Cluster::start(3);
     // A file that a client wrote has no owner in the log.
-    let answer = cluster.forward_write(0, "written", b"text");
-    assert!(answer.starts_with("OK"), "{answer}");
+    for path in ["written", "rewritten"] {
+        let answer = cluster.forward_write(0, path, b"text");
+        assert!(answer.starts_with("OK"), "{answer}");
+    }
     let at = shell(&cluster, 0, SITE);
     let (good, archive) = (tree(&cluster), export(&cluster));
     shell(&cluster, 1, MISTAKES);
     if rustix::process::geteuid().is_root() {
-        shell(&cluster, 1, "chown 65534:65534 written site/two site/moved");
+        shell(&cluster, 1, "echo 2 > rewritten; chown 65534:65534 *written site/two site/moved");
     }
     let key = cluster.path(1, "site/key");
     // Not every file system has them.

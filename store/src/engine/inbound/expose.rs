@@ -136,8 +136,9 @@ impl Engine {
                 self.out.push_front(Outgoing::Content(ContentCommand::Basis(basis)));
             }
         })?;
-        if old_seen.owner.is_some() && self.is_set_aside(&row)? {
-            // Its owner is part of the change that does not count, so the new version must not inherit it.
+        if old_seen.owner.is_some() {
+            // If the log has no owner, this one was restored away, set aside or found at an adoption. The new version
+            // must not inherit it: it belongs to the daemon's user, as on the other nodes.
             of.owner.get_or_insert(staged.stat.ids());
         }
         let at = (&*dir, &row.name);

@@ -4,7 +4,7 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, lchown, symlink};
 
-use super::fleet::{Fleet, rel, share};
+use super::fleet::{Fleet, Way, rel, share};
 use crate::engine::ports::{Answer, Query};
 use crate::folder::{Accounts, FakeNameService, ServiceHealth};
 use crate::owner::OwnerRule;
@@ -365,4 +365,18 @@ fn an_unreported_owner_that_a_new_version_inherits_is_sent() {
     fleet.converge();
     let record = fleet.hosts[0].engine().index.find(&rel("file")).unwrap().unwrap().record;
     assert_eq!(record.unwrap().attributes.owner.unwrap().group.id(), 51);
+}
+
+/// Without an owner in the log, a file belongs to the daemon on the others. Another owner would stay on this host only.
+#[test]
+fn an_owner_that_the_log_lacks_is_not_inherited_from_a_former_version() {
+    let Some(mut fleet) = fleet(&[Own, Keep, Keep]) else { return };
+    share(&mut fleet, 0, "file", "old");
+    fleet.stop(1);
+    chown(fleet.hosts[1].path("file"), None, Some(51)).unwrap();
+    share(&mut fleet, 0, "file", "newer");
+    fleet.readmit(1, Way::State);
+    fleet.converge();
+    fleet.assert_same();
+    assert_eq!(fleet.owners("file"), [(0, 0); 3]);
 }

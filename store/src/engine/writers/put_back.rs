@@ -128,13 +128,6 @@ impl Engine {
         self.settle(id).map(|()| true)
     }
 
-    /// Whether a row stands for a change that was taken back, and waits for the version of the log.
-    pub(in crate::engine) fn is_set_aside(&self, row: &Placed) -> Result<bool, Fatal> {
-        let has_no_version =
-            row.base.as_ref().is_some_and(|base| base.version == VersionVector::default());
-        Ok(has_no_version && self.fence_around(row)?.is_some())
-    }
-
     /// Whether a row is a database that cannot be kept yet, which is reported once. A kept journal would be out of date
     /// after the next commit, and a database with two names is never rolled back.
     fn is_busy_database(
