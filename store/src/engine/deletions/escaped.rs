@@ -55,7 +55,9 @@ impl Engine {
         for (_, loss) in passed.iter().filter(|(at_ms, loss)| may_be_apart(*at_ms, loss)) {
             directories.entry(loss.deletion.parent).or_default().now += 1;
         }
+        let mut emptied = BTreeSet::new();
         for (.., loss) in held.breaker.losses().filter(|it| matches!(it.2.fate, Fate::Held(_))) {
+            emptied.insert(loss.deletion.parent);
             directories.entry(loss.deletion.parent).and_modify(|it| it.earlier += 1);
         }
         let intact = self.intact_directories(&directories)?;
@@ -66,7 +68,8 @@ impl Engine {
             passed.iter().filter(|it| is_apart(it) && it.1.fate == Fate::Passed).count() <= FEW;
         passed.retain(|it| !is_apart(it) || !are_few && it.1.fate == Fate::Passed);
         let from_ms = passed.iter().map(|(at_ms, _)| *at_ms).fold(began_ms, u64::min);
-        let mut paths = BTreeSet::new();
+        // Files that had a copy did not count towards the hold, but are part of the same accident.
+        let mut paths = self.deletions.vacancies.take_copies(from_ms, &emptied);
         for path in self.deletions.vacancies.deleted_since(from_ms) {
             paths.extend(self.index.resolve(path)?.is_none().then(|| path.clone()));
         }

@@ -3,7 +3,7 @@
 //! The place of a file is its directory. If that was deleted too, it is everything below the path of the topmost deleted
 //! directory. Installers rename the old version before they delete it, so its former path is such a place as well.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
@@ -35,6 +35,9 @@ pub(super) struct Moment {
 #[derive(Debug, Default)]
 pub(super) struct Vacancies {
     deleted: BTreeMap<RelPath, Moment>,
+    /// Files whose deletion passed without counting, because another file had their content: the row of their
+    /// directory, and when.
+    copies: BTreeMap<RelPath, (LocalId, u64)>,
     /// Renamed directories by their new paths, each with its former one.
     renamed: BTreeMap<RelPath, (RelPath, Moment)>,
     /// When files began to arrive after a pause or a flush. Files that arrived together do not replace each other.
@@ -54,6 +57,7 @@ impl Vacancies {
         }
         let is_recent = |at_ms: u64| at_ms + WINDOW_MS >= now_ms;
         self.deleted.retain(|_, it| is_recent(it.at_ms));
+        self.copies.retain(|_, (_, at_ms)| is_recent(*at_ms));
         self.renamed.retain(|_, (_, it)| is_recent(it.at_ms));
         self.batches.retain(|it| is_recent(it.at_ms));
         self.spent.retain(|_, at_ms| is_recent(*at_ms));
@@ -63,6 +67,11 @@ impl Vacancies {
     pub(super) fn directory_deleted(&mut self, path: RelPath, now: Moment) {
         self.expire(now.at_ms);
         self.deleted.insert(path, now);
+    }
+
+    pub(super) fn copy_deleted(&mut self, path: RelPath, parent: LocalId, now_ms: u64) {
+        self.expire(now_ms);
+        self.copies.insert(path, (parent, now_ms));
     }
 
     pub(super) fn directory_renamed(&mut self, from: RelPath, to: RelPath, now: Moment) {
@@ -132,6 +141,18 @@ impl Vacancies {
     /// The directories that were deleted since a time.
     pub(super) fn deleted_since(&self, from_ms: u64) -> impl Iterator<Item = &RelPath> {
         self.deleted.iter().filter(move |(_, it)| it.at_ms >= from_ms).map(|(path, _)| path)
+    }
+
+    /// Takes the files that were deleted while another file had their content: since a time, or from these directories.
+    pub(super) fn take_copies(
+        &mut self,
+        from_ms: u64,
+        among: &BTreeSet<LocalId>,
+    ) -> BTreeSet<RelPath> {
+        let taken = self
+            .copies
+            .extract_if(.., |_, (parent, at_ms)| *at_ms >= from_ms || among.contains(parent));
+        taken.map(|(path, _)| path).collect()
     }
 }
 

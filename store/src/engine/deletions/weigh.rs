@@ -42,6 +42,7 @@ impl Engine {
         self.deletions.held.decided();
         let (size, rule) = (self.folder_size(), self.deletions.held.rule);
         let losses = self.losses_among(&fresh)?;
+        let lost: BTreeSet<_> = losses.iter().map(|(file, _)| *file).collect();
         self.deletions.held.breaker.count(size, losses);
         let too_large = self.exceeding_room(&fresh, size.newest)?;
         let mut replaced = Vec::new();
@@ -50,6 +51,11 @@ impl Engine {
         }
         let Some(newest) = too_large.max(self.deletions.held.breaker.mass(rule)) else {
             self.note_fates(&fresh, |_| Fate::Passed);
+            for it in fresh {
+                if it.kind != DeletedKind::Directory && !lost.contains(&it.file) {
+                    self.deletions.vacancies.copy_deleted(it.path, it.parent, self.clock.now_ms);
+                }
+            }
             self.pending.pass_deletions();
             return Ok(());
         };

@@ -682,6 +682,40 @@ fn the_file_that_escaped_a_hold_comes_back_with_it() {
     assert_eq!(fleet.hosts[0].tree(), before);
 }
 
+/// The first file did not count, because it had a copy then. A copy that was deleted on purpose before stays deleted.
+#[test]
+fn an_escaped_file_comes_back_although_it_had_a_copy() {
+    for (first, pause_ms) in [("d/copy", PAUSE_MS), ("e/copy", 0)] {
+        let mut fleet = fleet();
+        let remove = |fleet: &mut Fleet, path: &str| {
+            std::fs::remove_file(fleet.hosts[1].path(path)).unwrap();
+            let look = fleet.see(1, &rel(path)).unwrap();
+            fleet.sight(1, look);
+        };
+        std::fs::create_dir(fleet.hosts[1].path("e")).unwrap();
+        for path in [first, "spare"] {
+            share(&mut fleet, 1, path, "below 5");
+        }
+        remove(&mut fleet, "spare");
+        fleet.converge();
+        fleet.pass(1, PAUSE_MS);
+        let before = fleet.hosts[0].tree();
+        remove(&mut fleet, first);
+        fleet.calm(1);
+        fleet.commit(1);
+        while fleet.deliver(0) {}
+        assert!(!fleet.hosts[0].path(first).exists());
+        fleet.pass(1, pause_ms);
+        (0..6).for_each(|n| remove(&mut fleet, &format!("d/{n}")));
+        fleet.calm(1);
+        fleet.settle();
+        assert_eq!(decide(&mut fleet, Query::Reject(HoldChoice::All)), 7, "{first}");
+        fleet.converge();
+        fleet.assert_same();
+        assert_eq!(fleet.hosts[0].tree(), before);
+    }
+}
+
 /// Node2 holds 6 deletions, and 40 escaped: more than one restore takes. Also returns the tree before.
 fn hold_after_many_escaped() -> (Fleet, std::collections::BTreeMap<String, String>) {
     let mut fleet = fleet();
