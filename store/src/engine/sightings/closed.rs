@@ -16,6 +16,8 @@ use crate::time::Time;
 
 /// What the owner of a directory needs to change what is in it.
 const OWNER_CHANGES: u16 = 0o300;
+/// The right of the owner of a file to read it.
+const OWNER_READS: u16 = 0o400;
 
 impl Engine {
     /// Places a file again that a directory refused, with that directory open if this daemon may open it.
@@ -119,10 +121,18 @@ impl Engine {
         name: &Name,
     ) -> Result<(), Fatal> {
         let Some((id, mut row)) = self.row_at(parent, name)? else { return Ok(()) };
-        let Ok(now) = self.dir(parent).and_then(|dir| dir.stat(name)) else { return Ok(()) };
+        let now = self.dir(parent).and_then(|dir| dir.stat(name));
         let (Some(seen), Some(base)) = (&row.seen, &row.base) else { return Ok(()) };
         let body = &base.view.body;
         let Body::File { size, .. } = *body else { return Ok(()) };
+        let is_closed = now.as_ref().is_ok_and(|it| it.mode & OWNER_READS == 0 && it.size == size);
+        if self.lifecycle.suspects.contains(&base.id) && !is_closed {
+            // A power cut may have damaged it, so it is not in place until a read succeeds. If its own mode forbids
+            // that, none ever will, and its size has to do.
+            self.inbound.unplaced.insert(base.id);
+            return Ok(());
+        }
+        let Ok(now) = now else { return Ok(()) };
         if now.kind != Kind::File || !seen.stat.same_inode(&now) {
             return Ok(());
         }

@@ -10,6 +10,7 @@ use pickbox_raft::core::log::Content;
 use pickbox_raft::core::members::{Member, MemberRole};
 
 use super::fleet::{Fleet, Host, rel, share};
+use super::interactions::unreadable;
 use crate::content_id::ContentId;
 use crate::contents::{ContentCommand, FetchForm, OfferRequest};
 use crate::engine::clock::TICK_MS;
@@ -177,6 +178,20 @@ fn an_incomplete_scan_does_not_vouch_for_what_a_power_cut_may_have_torn() {
     fleet.look(1);
     fleet.settle();
     assert_eq!(fleet.hosts[1].read("f"), "the newer version");
+}
+
+#[test]
+fn a_failed_read_does_not_vouch_for_what_a_power_cut_may_have_torn() {
+    let mut fleet = cut_short();
+    fleet.commit(1);
+    while fleet.deliver(1) {}
+    unreadable(&mut fleet, 1, "f");
+    fleet.sight(1, crate::observation::Sighting::WalkDone { top: rel(""), complete: true });
+    let engine = fleet.hosts[1].engine();
+    let file = engine.index.resolve(&rel("f")).unwrap().unwrap();
+    assert!(engine.has_scanned() && engine.lacks_since(file).is_some());
+    fleet.look(1);
+    assert_recovered(fleet);
 }
 
 /// A fleet in which a power cut has undone the rename of `old` to `new` on host 1, which has not scanned yet.

@@ -23,7 +23,7 @@ fn make_pipe(path: &std::path::Path) {
     mknodat(CWD, path, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).unwrap();
 }
 
-fn unreadable(fleet: &mut Fleet, at: usize, path: &str) {
+pub(super) fn unreadable(fleet: &mut Fleet, at: usize, path: &str) {
     let seen = Seen::Unreadable(rustix::io::Errno::ACCESS);
     let look = Observation {
         place: Place::Folder,
