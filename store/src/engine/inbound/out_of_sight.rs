@@ -42,12 +42,20 @@ impl Engine {
         Ok(())
     }
 
-    /// Takes in the entries that a user removed before their directory left the folder. The directory's own place may be
-    /// below one of them.
+    /// Takes in the entries that a user removed before their directory left the folder, also if another file has the
+    /// name of a directory by now. The directory's own place may be below one of them.
     fn notice_gone_below(&mut self, directory: LocalId) -> Result<(), Fatal> {
         for (parent, name) in self.sightings.lookups.names() {
-            if self.rows().is_within(parent, directory)? && self.is_absent(parent, &name) {
+            if !self.rows().is_within(parent, directory)? {
+                continue;
+            }
+            if self.is_absent(parent, &name) {
                 self.gone_at(parent, &name)?;
+            } else if let Some((id, row)) = self.row_at(parent, &name)?
+                && row.is_seen_directory()
+                && self.has_stranger(&row)
+            {
+                self.vanished(id)?;
             }
         }
         Ok(())

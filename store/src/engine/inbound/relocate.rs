@@ -87,7 +87,7 @@ impl Engine {
     }
 
     /// Whether the name of a row has another inode than the row.
-    fn has_stranger(&mut self, row: &Placed) -> bool {
+    pub(super) fn has_stranger(&mut self, row: &Placed) -> bool {
         row.seen.as_ref().is_some_and(|seen| {
             let now = self.dir(row.parent).and_then(|dir| dir.stat(&row.name));
             now.is_ok_and(|now| !now.same_inode(&seen.stat))

@@ -317,3 +317,26 @@ fn a_deleted_directory_that_returns_for_a_look_stays_only_with_a_new_file() {
         assert!(tree.values().next().is_none_or(|top| top == "dir 710"), "{tree:?}");
     }
 }
+
+/// The place of `a` is below `b`, which a user replaced before `a` left the folder. The watcher never reports that.
+#[test]
+fn a_directory_leaves_quarantine_although_its_new_parent_was_replaced_in_it() {
+    let mut fleet = Fleet::new(2);
+    fs::create_dir_all(fleet.hosts[0].path("a/b")).unwrap();
+    fleet.converge();
+    for (from, to) in [("a/b", "c"), ("a", "c/a")] {
+        fs::rename(fleet.hosts[0].path(from), fleet.hosts[0].path(to)).unwrap();
+    }
+    fleet.hosts[0].write("a", "takes the name");
+    fleet.look(0);
+    fleet.settle_others(1);
+    fs::remove_dir(fleet.hosts[1].path("a/b")).unwrap();
+    fleet.hosts[1].write("a/b", "of the user");
+    while fleet.deliver(1) {}
+    assert_eq!(fleet.hosts[1].read("a"), "takes the name");
+    for _ in 0..3 {
+        fleet.converge();
+    }
+    fleet.assert_same();
+    assert!(fleet.hosts[0].tree().values().any(|text| text.contains("of the user")));
+}
