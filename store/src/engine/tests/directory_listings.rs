@@ -1,6 +1,9 @@
 //! What a directory holds is not known before it was listed where it is.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
+use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 
 use super::fleet::{Fleet, rel, share};
 use crate::engine::ports::WatchRequest;
@@ -251,4 +254,23 @@ fn a_row_below_a_removed_directory_is_given_up_after_a_kill() {
         fleet.assert_same();
         assert_eq!(fleet.hosts[1].engine().row(below).unwrap(), None, "{has_checkpoint}");
     }
+}
+
+/// The list was made before the file was placed, and the check of that fails.
+#[test]
+fn a_stale_list_deletes_nothing_when_its_check_fails() {
+    let mut fleet = Fleet::new(2);
+    mkdir(&mut fleet, "d");
+    share(&mut fleet, 1, "d/file", "text");
+    let (directory, all) = (fleet.hosts[0].path("d"), capabilities(None).unwrap());
+    let mode = directory.metadata().unwrap().permissions();
+    fs::set_permissions(&directory, PermissionsExt::from_mode(0o600)).unwrap();
+    // Without them, the mode binds this thread even if it is root.
+    set_capabilities(None, CapabilitySets { effective: CapabilitySet::empty(), ..all }).unwrap();
+    fleet.sight(0, Sighting::Listed { dir: rel("d"), ino: 0, names: Vec::new() });
+    set_capabilities(None, all).unwrap();
+    fs::set_permissions(&directory, mode).unwrap();
+    fleet.calm(0);
+    fleet.settle();
+    assert!(fleet.hosts[1].path("d/file").exists());
 }
