@@ -46,6 +46,11 @@ impl Session {
         )
     }
 
+    /// Where a path leads if a link at its end is followed too.
+    pub(crate) fn follow_all(&self, path: &RelPath, access: Access) -> Result<Followed, CliError> {
+        self.follow(&WrittenPath { path: path.clone(), has_slash: true }, access)
+    }
+
     /// The target of the link at a path, if one is there. It connects only if it must.
     fn target_at(
         &self,
@@ -91,8 +96,7 @@ impl Session {
 
     /// Says so if a command works on a link alone, and not on what that leads to in the folder.
     pub(crate) fn mention_link(&self, path: &RelPath, access: Access) {
-        let written = WrittenPath { path: path.clone(), has_slash: true };
-        if let Ok(Followed { path: target, link: Some(_) }) = self.follow(&written, access) {
+        if let Ok(Followed { path: target, link: Some(_) }) = self.follow_all(path, access) {
             let (link, target) = (self.name(path), self.name(&target));
             say(format_args!(
                 "pickbox: {link} is a symlink, and this concerns only the link. For {target}, end the path with a slash."

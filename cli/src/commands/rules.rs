@@ -4,15 +4,17 @@ use std::path::Path;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::client::Target;
+use pickbox_admin::node::Freshness;
 use pickbox_admin::rules;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::rules::{Assignment, RuleChange, RuleKey};
 use pickbox_store::why::RuleLine;
+use pickbox_trees::links::Followed;
 use serde::Serialize;
 
 use crate::client::ask::{Output, ask_ok, parse};
-use crate::client::{Session, SharedFlags};
+use crate::client::{Access, Session, SharedFlags};
 use crate::exit::{CliError, Exit};
 use crate::text::output::{show_json, show_text, table};
 
@@ -80,6 +82,9 @@ pub(crate) fn run(arguments: &RuleArguments, shared: &SharedFlags) -> Result<Exi
     let session = Session::open(shared, &[])?;
     if let (RuleChange::Set(pattern, _), Some(folder)) = (&change, session.folder()) {
         check_relative(pattern.as_str(), &folder)?;
+    }
+    if let RuleChange::Set(pattern, assignments) = &change {
+        check_writer(&session, pattern, assignments)?;
     }
     let answer = ask_ok(session.target(), &rules::line(&change))?;
     let index = answer.strip_prefix("index ").and_then(|index| index.parse().ok());
@@ -166,6 +171,36 @@ fn check_relative(pattern: &str, folder: &Path) -> Result<(), CliError> {
         shell_word(&meant),
         shell_word(pattern)
     )))
+}
+
+/// Refuses a writer for a path whose files are elsewhere, where other hosts could still change them. Rules follow no
+/// links.
+fn check_writer(
+    session: &Session,
+    pattern: &Pattern,
+    assignments: &[Assignment],
+) -> Result<(), CliError> {
+    let writer = assignments.iter().rev().find_map(|it| match it {
+        Assignment::Writer(writer) => Some(&writer.node),
+        _ => None,
+    });
+    let (Some(node), Some(path)) = (writer, pattern.path()) else { return Ok(()) };
+    let Followed { path: target, link: Some(link) } =
+        session.follow_all(&path, Access::Read(Freshness::Fresh))?
+    else {
+        return Ok(());
+    };
+    let is_covered = fetch_rules(session.target())?
+        .iter()
+        .filter(|rule| rule.key == RuleKey::Writer.name() && rule.value == *node)
+        .filter_map(|rule| Pattern::parse(&rule.pattern).ok()?.path())
+        .any(|directory| target.is_within(&directory));
+    is_covered.then_some(()).ok_or_else(|| {
+        CliError::Usage(format!(
+            "Nothing was changed, because {link} is a symlink, and other hosts could still change the files behind \
+             it. First set writer={node} for /{target}, or for a directory above that."
+        ))
+    })
 }
 
 /// The rules of a node's folder.

@@ -92,6 +92,25 @@ fn no_move_and_no_request_gets_around_the_writer() {
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
+fn a_link_gets_a_writer_only_if_its_target_has_the_same_one() {
+    let cluster = site(2);
+    fs::create_dir(cluster.path(0, "free")).unwrap();
+    symlink("free", cluster.path(0, "open")).unwrap();
+    symlink("apps/site/sub", cluster.path(0, "current")).unwrap();
+    cluster.await_converged();
+    for (pattern, writer, target) in [
+        ("/open", "writer=node1", "/free,"),
+        ("/open/data", "writer=node1", "/free/data,"),
+        ("/current", "writer=node2", "/apps/site/sub,"),
+    ] {
+        cluster.assert_prints(0, &["rule", "set", pattern, writer], 64, &["is a symlink", target]);
+    }
+    cluster.assert_prints(0, &["rule", "set", "/current", "writer=node1"], 0, &[]);
+    assert_eq!(cluster.status(0).unwrap().writers.len(), 2);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
 fn two_servers_change_the_writer_by_hand() {
     let mut cluster = site(2);
     cluster.assert_prints(0, &["rule", "set", "/apps/site", "writer=nobody"], 1, &["no member"]);
