@@ -118,6 +118,10 @@ pub(crate) fn refusal(reason: RuleRefusal) -> Refusal {
             Code::NoLock,
             "no lock on this directory has this token (it may have expired), so nothing was changed",
         ),
+        RuleRefusal::Unreplicated(why) => Refusal::new(
+            Code::Conflict,
+            format!("this directory cannot fail over with its service, because {why}"),
+        ),
         RuleRefusal::NeedsUpgrade => Refusal::new(
             Code::Blocked,
             "the cluster still uses the format of an earlier version, which does not have this rule: upgrade all nodes, then run \

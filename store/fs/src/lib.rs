@@ -41,6 +41,7 @@ mod kernel;
 pub mod lease;
 mod list;
 mod mark;
+mod mounts;
 mod name_service;
 mod patch;
 pub mod processes;

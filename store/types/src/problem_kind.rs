@@ -86,6 +86,8 @@ problem_kinds! {
     HistoryFilling = "history-filling",
     /// Changes below a directory of another writer were set aside on the node.
     SetAside = "set-aside",
+    /// The node is the writer of a service whose directory it does not replicate.
+    ServiceUnreplicated = "service-unreplicated",
     /// The writer of a directory is no member.
     WriterMissing = "writer-missing",
     /// No host runs a service of `pickbox own`.

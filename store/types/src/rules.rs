@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::level::Level;
 use crate::name::RelPath;
 use crate::pattern::Pattern;
-use crate::writers::Writer;
+use crate::writers::{Unreplicated, Writer};
 
 /// The most rules that a folder can have.
 pub const RULES_MAX: usize = 1_000;
@@ -347,6 +347,8 @@ pub enum RuleRefusal {
     Locked,
     /// The lock of a claim is not held.
     NoLock,
+    /// The node that claims a directory does not replicate it.
+    Unreplicated(Unreplicated),
 }
 
 /// All rules of a folder, in the order in which they were set.

@@ -1,6 +1,7 @@
 //! Directories that only one node may change: the rule `writer`, and the services of `pickbox own` that build on it.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use pickbox_raft::core::ids::Index;
 use serde::{Deserialize, Serialize};
@@ -78,6 +79,33 @@ impl Fences {
         self.0.iter().find(|fence| match reach {
             Reach::Entry => path.is_within(&fence.path),
             Reach::Tree => path.overlaps(&fence.path),
+        })
+    }
+}
+
+/// Why the data that a service writes to its directory would stay on one host. It is shown with what to do about it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unreplicated {
+    /// The directory is ignored.
+    Ignored,
+    /// Its path, or one above it, is a symlink or a file.
+    NoDirectory,
+    /// Another file system or a subvolume begins at it, above it or in it.
+    Mounted,
+}
+
+impl fmt::Display for Unreplicated {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Ignored => "it is ignored: remove the line that `pickbox why` shows from its .pickboxignore",
+            Self::NoDirectory => {
+                "it is a file or a symlink, or lies behind one: keep the data in a real directory of the folder, and \
+                 pass that one to `pickbox own`"
+            }
+            Self::Mounted => {
+                "a mount or subvolume holds it or a part of it: move the data to the folder's own file system, or add \
+                 a part that each host keeps for itself to .pickboxignore"
+            }
         })
     }
 }

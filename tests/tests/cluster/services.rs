@@ -188,6 +188,82 @@ fn two_voters_are_refused() {
     assert_eq!(cluster.read(0, "app/turns"), None);
 }
 
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_directory_that_is_not_replicated_is_refused() {
+    let cluster = Cluster::start(3);
+    let prepare = r#"mkdir outside "$F/real"; ln -s "$PWD/outside" "$F/out"; cd "$F"
+        ln -s real link; touch file; echo local/ >.pickboxignore; "$P" flush $A"#;
+    finish(start(&cluster, 0, prepare), 0, "");
+    for (paths, code, why) in [
+        (&["out", "link", "link/data", "file"][..], 1, "a file or a symlink"),
+        (&["local", "local/data"], 1, "it is ignored"),
+        (&["/misspelt/folder/app"], 64, "is not in"),
+    ] {
+        for path in paths {
+            let script = format!(r#"cd "$F"; "$P" own {path} -- echo started"#);
+            assert_eq!(finish(start(&cluster, 0, &script), code, why), "", "{path}");
+        }
+    }
+    assert_eq!(cluster.status(0).unwrap().writers, []);
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_mount_is_refused_unless_it_is_an_ignored_part() {
+    if !rustix::process::geteuid().is_root() {
+        println!("skipped: mounting needs root");
+        return;
+    }
+    for (path, is_part) in [("app", false), ("app/cache", true)] {
+        let cluster = Cluster::start(3);
+        fs::create_dir_all(cluster.path(0, path)).unwrap();
+        cluster.await_converged();
+        let _mount = SmallDisk::mounted(&cluster.path(0, path), "mount", &["-t", "tmpfs", "none"]);
+        finish(own(&cluster, 0, "", "true"), 1, "a mount or subvolume");
+        assert_eq!(cluster.read(0, "app/turns"), None, "{path}");
+        if is_part {
+            cluster.write(0, "app/.pickboxignore", "cache/\n");
+            finish(own(&cluster, 0, "", "true"), 0, "");
+            cluster.await_content("app/turns", "0\n");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn no_host_takes_over_while_the_directory_is_ignored() {
+    let cluster = Cluster::start(3);
+    let first = own(&cluster, 0, "", "sleep 600");
+    cluster.await_content("app/turns", "0\n");
+    let second = own(&cluster, 1, "", "sleep 600");
+    await_service(&cluster, "node1", &["node2"]);
+    cluster.write(2, ".pickboxignore", "app/\n");
+    await_status(&cluster, 1, "app is not replicated on node1");
+    await_service(&cluster, "node1", &[]);
+    cluster.write(0, "app/late", "only here");
+    cluster.assert_prints(0, &["flush"], 1, &["it is ignored"]);
+    cluster.assert_prints(2, &["flush"], 0, &[]);
+    kill_process(Pid::from_child(&first), Signal::TERM).unwrap();
+    finish(first, 1, "it is ignored");
+    await_status(&cluster, 1, "no host runs the service");
+    stop(second);
+    cluster.write(2, ".pickboxignore", "# app/\n");
+    cluster.await_content("app/late", "only here");
+    cluster.await_content("app/turns", "0\n");
+}
+
+/// `docker run` and `podman run` end like that.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_stop_succeeds_if_the_service_reports_the_signal_as_its_exit_code() {
+    let cluster = Cluster::start(3);
+    let owner = own(&cluster, 0, "", r#"trap "exit 143" TERM; touch runs; sleep 600 & wait"#);
+    await_file(&cluster, "runs");
+    stop(owner);
+    finish(own(&cluster, 0, "", "exit 143"), 143, "");
+}
+
 fn drill(journal_mode: &'static str) {
     if hosts::are_wanted() {
         let setting =

@@ -253,7 +253,10 @@ impl Engine {
         self.explain_row(id).map_or(FlushRule::Passes, |why| why.flush)
     }
 
-    fn flush_answer(&self, below: &RelPath, mut open: PathSample) -> Result<Answer, Fatal> {
+    fn flush_answer(&mut self, below: &RelPath, mut open: PathSample) -> Result<Answer, Fatal> {
+        if let Some(text) = self.unreplicated_service(below)? {
+            return Ok(Answer::Blocked(text));
+        }
         let mut unreadable = PathSample::default();
         for path in self.unreadable_at(below) {
             unreadable.add(path.clone(), NAMED_MAX);

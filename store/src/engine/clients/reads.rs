@@ -95,12 +95,12 @@ impl Engine {
     }
 
     /// Reads or changes one of the agreed lists.
-    fn answer_list_request(&mut self, request: Request) {
+    fn answer_list_request(&mut self, request: Request) -> Result<(), Fatal> {
         if matches!(request.query, Query::Mirrors(_)) {
             self.answer_mirror_read(request);
-        } else {
-            self.rules_request(request);
+            return Ok(());
         }
+        self.rules_request(request)
     }
 
     fn answer_file_read(&mut self, request: Request, query: FileQuery) -> Result<(), Fatal> {
@@ -147,8 +147,7 @@ impl Engine {
             Query::Resolve { .. } => return self.resolve(request),
             // A change waits for the read too, because another node may have raised the level a moment ago.
             Query::Rules | Query::ChangeRules(_) | Query::Mirrors(_) => {
-                self.answer_list_request(request);
-                return Ok(());
+                return self.answer_list_request(request);
             }
             Query::RaiseLevel | Query::CompareClocks => {
                 return self.request_cluster_status(request);

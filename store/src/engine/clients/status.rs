@@ -59,6 +59,7 @@ impl Engine {
         self.report_lost_refs(&mut alarms, &mut waiting)?;
         self.report_databases(&mut alarms, &mut waiting)?;
         alarms.extend(self.set_aside_alarm());
+        alarms.extend(self.unreplicated_alarm()?);
         // There can be many holds, and a report to another node is cut at its end.
         alarms.extend(holds.iter().map(hold_alarm));
         let (counts, history) = (self.index.counts(), self.disk.history.held());

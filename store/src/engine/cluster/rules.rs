@@ -6,19 +6,30 @@ use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::ports::{Answer, Outgoing, Query, Request, WatchRequest};
 use crate::engine::state::Engine;
 use crate::op::Op;
-use crate::rules::RuleRefusal;
+use crate::rules::{RuleChange, RuleRefusal};
 
 impl Engine {
     /// Lists the rules, or proposes a change of them.
-    pub(in crate::engine) fn rules_request(&mut self, request: Request) {
+    pub(in crate::engine) fn rules_request(&mut self, request: Request) -> Result<(), Fatal> {
         match request.query.clone() {
-            // The entry would stop every member that runs a former version.
-            Query::ChangeRules(change) if self.index.level() < change.level() => {
-                (request.reply)(Answer::RuleRefused(RuleRefusal::NeedsUpgrade));
-            }
-            Query::ChangeRules(change) => self.take_write(ApiWrite::new(request, Op::Rule(change))),
+            Query::ChangeRules(change) => match self.local_rule_refusal(&change)? {
+                Some(refusal) => (request.reply)(Answer::RuleRefused(refusal)),
+                None => self.take_write(ApiWrite::new(request, Op::Rule(change))),
+            },
             _ => (request.reply)(Answer::Rules(self.index.rules().all().to_vec())),
         }
+        Ok(())
+    }
+
+    /// Why this node does not propose a change. The log checks everything else.
+    fn local_rule_refusal(&mut self, change: &RuleChange) -> Result<Option<RuleRefusal>, Fatal> {
+        if self.index.level() < change.level() {
+            // The entry would stop every member that runs a former version.
+            return Ok(Some(RuleRefusal::NeedsUpgrade));
+        }
+        let RuleChange::Claim(pattern, _) = change else { return Ok(None) };
+        let Some(directory) = pattern.path() else { return Ok(None) };
+        Ok(self.why_unreplicated(&directory)?.map(RuleRefusal::Unreplicated))
     }
 
     /// Sends the rules to the watcher, which applies the key `open`.

@@ -2,8 +2,10 @@
 //!
 //! - In a directory of another writer, `put_back` takes local changes back, and `set_aside` keeps their bytes.
 //! - In a directory of this node, `commit_order` keeps databases and the files beside them in step.
+//! - In the directory of a service, `coverage` checks that its data is replicated at all.
 
 mod commit_order;
+mod coverage;
 mod put_back;
 mod set_aside;
 

@@ -85,6 +85,7 @@ pub(crate) fn run_owned(
     let ((mut command, kill), ttl) = (arguments.commands(words)?, checked_ttl(arguments.ttl)?);
     let session = Session::open(shared, &[&arguments.path])?;
     let path = session.path(&arguments.path, Access::Name)?;
+    session.refuse_stray(&arguments.path, &path)?;
     let pattern = Pattern::of_path(&path).ok_or_else(|| {
         CliError::Usage(
             "A service needs a directory of its own inside the folder, with a name in UTF-8 and without control \
@@ -126,7 +127,9 @@ pub(crate) fn run_owned(
              over, they are set aside on this one."
         ));
     })?;
-    let was_stopped = signals.has_seen_fatal() && matches!(ended.signal(), Some(1 | 2 | 15));
+    // Containers, shells and Java report the signal that ended them as an exit code.
+    let signal = ended.signal().or(ended.code().map(|code| code - 128));
+    let was_stopped = signals.has_seen_fatal() && matches!(signal, Some(1 | 2 | 15));
     Ok(if was_stopped { ExitCode::SUCCESS } else { exit_code(ended) })
 }
 

@@ -1,0 +1,68 @@
+//! Checks that the directory of a service is replicated at all.
+//!
+//! Links, mounts and ignored paths leave nothing pending, so a flush and a wait would pass them. A service there would
+//! seem to have standbys, and start on one of them without its data.
+
+use rustix::io::Errno;
+
+use crate::alarm::Alarm;
+use crate::engine::fatal::Fatal;
+use crate::engine::sightings::left_out::LeftOut;
+use crate::engine::state::Engine;
+use crate::folder::FolderError;
+use crate::name::RelPath;
+use crate::problem_kind::ProblemKind;
+use crate::writers::Unreplicated;
+
+impl Engine {
+    /// Why the other hosts would not get what is written to a directory here. It need not exist yet.
+    pub(in crate::engine) fn why_unreplicated(
+        &mut self,
+        directory: &RelPath,
+    ) -> Result<Option<Unreplicated>, Fatal> {
+        if self.ignored_here(directory, true)?.is_some() {
+            return Ok(Some(Unreplicated::Ignored));
+        }
+        match self.disk.folder.dir(directory) {
+            Err(FolderError::NotDirectory(_)) => return Ok(Some(Unreplicated::NoDirectory)),
+            Err(error) if error.errno() == Errno::XDEV => return Ok(Some(Unreplicated::Mounted)),
+            _ => {}
+        }
+        let mut mounts = self.disk.folder.mount_points();
+        // A subvolume is in no mount table.
+        let subvolumes = self.sightings.left_out.iter().filter(|(_, why)| **why == LeftOut::Beyond);
+        mounts.extend(subvolumes.map(|(path, _)| path.clone()));
+        for mount in mounts.into_iter().filter(|mount| mount.overlaps(directory)) {
+            if self.ignored_here(&mount, true)?.is_none() {
+                return Ok(Some(Unreplicated::Mounted));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The message about the first service that is not replicated from this host. A service counts if `below` is in its
+    /// directory, or if this node is its writer and `below` is above it.
+    pub(in crate::engine) fn unreplicated_service(
+        &mut self,
+        below: &RelPath,
+    ) -> Result<Option<String>, Fatal> {
+        let rules = self.index.rules().clone();
+        for (directory, _) in rules.writers().filter(|(_, writer)| writer.lock.is_some()) {
+            let counts = below.is_within(&directory)
+                || directory.is_within(below) && self.writers.own.contains(&directory);
+            if counts && let Some(why) = self.why_unreplicated(&directory)? {
+                let node = &self.name;
+                return Ok(Some(format!(
+                    "the service's directory {directory} is not replicated on {node}, because {why}"
+                )));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The alarm of a writer whose service is not replicated. Another host just stops being a standby.
+    pub(in crate::engine) fn unreplicated_alarm(&mut self) -> Result<Option<Alarm>, Fatal> {
+        let text = self.unreplicated_service(&RelPath::root())?;
+        Ok(text.map(|text| Alarm::new(ProblemKind::ServiceUnreplicated, text)))
+    }
+}
