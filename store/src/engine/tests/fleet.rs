@@ -583,7 +583,7 @@ impl Fleet {
                     if let Some(found) = search(&path, content) {
                         return Some(found);
                     }
-                } else if meta.is_file() {
+                } else if meta.is_file() && entry.file_name() != "index.redb" {
                     let Ok(bytes) = std::fs::read(&path) else { continue };
                     if ContentId::of(&bytes) == content {
                         return Some(bytes);

@@ -132,7 +132,7 @@ fn a_small_file_overtakes_a_large_one() {
     cluster.write_and_offer(1, "large", &large);
     cluster.run_until(|cluster| cluster.net().bytes > MIB);
     cluster.write_and_offer(1, "small", &small);
-    cluster.run_until(|cluster| cluster.staged(2, ContentId::of(&small)).is_some());
+    cluster.run_until_staged(2, &small);
     assert!(cluster.staged(2, ContentId::of(&large)).is_none());
 }
 

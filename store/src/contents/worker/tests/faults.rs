@@ -49,7 +49,7 @@ fn lost_damaged_repeated_and_reordered_chunks_make_the_right_file() {
             cluster.write(1, "new", &new);
             cluster.write(2, "new", &new);
             cluster.fetch(3, &new);
-            cluster.run_until(|cluster| cluster.staged(3, ContentId::of(&new)).is_some());
+            cluster.run_until_staged(3, &new);
             cluster.assert_staged(3, &new);
         }
     }
@@ -136,7 +136,7 @@ fn chunks_that_only_seem_equal_end_in_a_whole_transfer() {
         } else {
             cluster.write(1, "f", &wanted);
             cluster.fetch(2, &wanted);
-            cluster.run_until(|cluster| cluster.staged(2, ContentId::of(&wanted)).is_some());
+            cluster.run_until_staged(2, &wanted);
             cluster.assert_staged(2, &wanted);
         }
         assert_eq!(cluster.nodes[&2].worker.counts.reused, 40_000, "it was misled once");

@@ -302,6 +302,11 @@ impl Cluster {
         panic!("it does not happen");
     }
 
+    pub(super) fn run_until_staged(&mut self, id: u64, bytes: &[u8]) {
+        let content = ContentId::of(bytes);
+        self.run_until(|cluster| cluster.staged(id, content).is_some());
+    }
+
     pub(super) fn write_and_offer(&mut self, id: u64, file: &str, bytes: &[u8]) -> Ticket {
         self.tickets += 1;
         let stat = self.write(id, file, bytes);
