@@ -19,7 +19,7 @@ use crate::commands::{
 use crate::commands::{files, mirror, past};
 use crate::daemon::{accounts, start};
 use crate::exit::CliError;
-use crate::supervision::guard;
+use crate::supervision::{Reaper, guard};
 use crate::text::output;
 
 /// Runs `pickbox` with these arguments (without the program's name).
@@ -32,7 +32,8 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     if guard::is_asked_for(&words) {
         return guard::serve();
     }
-    run(&words).unwrap_or_else(|error| {
+    let result = Reaper::asked_for(&words).map_or_else(|| run(&words), |reaper| reaper.serve());
+    result.unwrap_or_else(|error| {
         output::say(format_args!("pickbox: {error}{}", where_to_look(&error)));
         error.exit().into()
     })

@@ -44,6 +44,11 @@ pub(crate) enum Leftovers<'a> {
     End(Option<&'a str>),
 }
 
+/// The time between SIGTERM and SIGKILL under a lock that lasts for `ttl`.
+pub(crate) fn grace_of(ttl: Duration) -> Duration {
+    (ttl / 10).min(GRACE_MAX)
+}
+
 /// Runs a command under a lock that lasts for `ttl` after each renewal. `signals` takes those for it, and for this process
 /// until it is dropped.
 pub(crate) fn run_while_held(
@@ -52,7 +57,7 @@ pub(crate) fn run_while_held(
     signals: &mut SignalInbox,
     leftovers: Leftovers<'_>,
 ) -> io::Result<LockedEnd> {
-    let grace = (ttl / 10).min(GRACE_MAX);
+    let grace = grace_of(ttl);
     let kill = if let Leftovers::End(kill) = leftovers { kill } else { None };
     let mut job = ForegroundJob {
         group: CommandGroup::with_kill(None, kill)?,
@@ -78,7 +83,14 @@ pub(crate) fn run_while_held(
         let killer = kill.map(|script| kill_command(script).spawn()).transpose();
         job.group.end(grace);
         // The lock must not be released before it is done.
-        killer?.map(|mut killer| killer.wait()).transpose()?;
+        let status = killer?.map(|mut killer| killer.wait()).transpose()?;
+        // These are the shell's own codes. Others are normal when there is nothing left to end.
+        if let Some(126 | 127) = status.and_then(|it| it.code()) {
+            say(format_args!(
+                "pickbox: the command of --kill was not found or cannot be executed, so parts of the service may \
+                 still run on this host. Stop them, and correct the flag."
+            ));
+        }
     }
     end
 }

@@ -8,11 +8,13 @@ mod lock_queue;
 mod marker;
 mod processes;
 mod queue_place;
+mod reaper;
 mod signals;
 mod terminal;
 
 pub(crate) use command_group::CommandGroup;
-pub(crate) use foreground::{Leftovers, LockedEnd, run_while_held};
+pub(crate) use foreground::{Leftovers, LockedEnd, grace_of, run_while_held};
 pub(crate) use held_lock::{HeldLock, LockName};
 pub(crate) use lock_queue::take_in_turn;
+pub(crate) use reaper::Reaper;
 pub(crate) use signals::{SignalInbox, start_without_signals};

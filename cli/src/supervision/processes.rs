@@ -5,12 +5,12 @@ use std::fs;
 use std::time::Duration;
 
 use pickbox_raft::clock;
-use rustix::process::{Pid, RawPid, Signal, kill_process_group};
+use rustix::process::{Pid, RawPid, Signal, kill_process, kill_process_group};
 
 /// The pause between two looks at processes that are ending.
-const PAUSE: Duration = Duration::from_millis(10);
+pub(super) const PAUSE: Duration = Duration::from_millis(10);
 /// How long a killed process may take to end. It takes longer only if it hangs in the kernel or belongs to another user.
-const KILLED_MAX: Duration = Duration::from_secs(10);
+pub(super) const KILLED_MAX: Duration = Duration::from_secs(10);
 /// The lowest group of a command. For kill(2), 0 means the caller's group and 1 all processes.
 const GROUP_MIN: RawPid = 2;
 
@@ -36,6 +36,23 @@ impl ProcessStat {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         pids.filter_map(Self::of).filter(|process| !process.is_zombie).collect()
+    }
+
+    /// The children of a process, their children, and so on.
+    pub(super) fn descendants_of(ancestor: Pid) -> Vec<Self> {
+        let (mut rest, mut found) = (Self::all(), Vec::new());
+        let mut parents = BTreeSet::from([ancestor.as_raw_pid()]);
+        while !parents.is_empty() {
+            let children: Vec<_> = rest.extract_if(.., |it| parents.contains(&it.parent)).collect();
+            parents = children.iter().map(|it| it.pid).collect();
+            found.extend(children);
+        }
+        found
+    }
+
+    /// Sends it a signal, unless it is gone.
+    pub(super) fn signal(&self, signal: Signal) {
+        let _ = Pid::from_raw(self.pid).map(|pid| kill_process(pid, signal));
     }
 
     fn parse(pid: RawPid, line: &str) -> Option<Self> {
@@ -88,11 +105,11 @@ impl ProcessGroups {
     pub(super) fn end(mut self, grace: Duration) -> bool {
         let start = clock::now();
         let passed = || clock::now().duration_since(start);
-        // A descendant is found only as long as its parent lives.
+        // A descendant is found only as long as its parent lives, or a reaper.
         self.find_members(&ProcessStat::all());
         self.signal(Signal::TERM);
         self.signal(Signal::CONT);
-        while passed() < grace && self.find_members(&ProcessStat::all()) {
+        while self.find_members(&ProcessStat::all()) && passed() < grace {
             std::thread::sleep(PAUSE.min(grace.saturating_sub(passed())));
         }
         loop {

@@ -180,6 +180,44 @@ fn what_a_killed_owner_has_started_elsewhere_ends_before_the_takeover() {
     detached.wait().unwrap();
 }
 
+/// Starts a daemon that holds the file `busy`, has no environment and ignores SIGTERM.
+const DETACH: &str =
+    r#"(trap "" TERM; env -i setsid flock busy sh -c ">held; exec sleep 60" >&- 2>&- &)"#;
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_detached_process_ends_before_the_takeover_whatever_happens_to_its_owner() {
+    let cluster = Cluster::start(3);
+    for signal in [Signal::TERM, Signal::KILL, Signal::STOP] {
+        let mut owner = own(&cluster, 0, "--ttl 5", &format!("{DETACH}; sleep 600"));
+        await_file(&cluster, "held");
+        kill_process(Pid::from_child(&owner), signal).unwrap();
+        let next = own(&cluster, 1, "", "rm held; flock -n busy true").wait().unwrap();
+        owner.kill().unwrap();
+        owner.wait().unwrap();
+        assert!(next.success(), "{signal:?}");
+    }
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_command_that_goes_into_the_background_is_stopped_and_told_why() {
+    let cluster = Cluster::start(3);
+    let service = format!("{DETACH}; until [ -e held ]; do sleep 0.1; done; exit 3");
+    finish(own(&cluster, 0, "", &service), 3, "must stay in the foreground");
+    finish(own(&cluster, 1, "", "flock -n busy true"), 0, "");
+    finish(own(&cluster, 1, "--kill misspelt", "exit 3"), 3, "--kill was not found");
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_stop_reaches_a_command_that_has_a_process_group_of_its_own() {
+    let cluster = Cluster::start(3);
+    let owner = own(&cluster, 0, "", r#"exec setsid sh -c ">runs; exec sleep 600""#);
+    await_file(&cluster, "runs");
+    stop(owner);
+}
+
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn two_voters_are_refused() {

@@ -23,7 +23,9 @@ use super::lock::{checked_ttl, exit_code};
 use crate::client::ask::fetch_status;
 use crate::client::{Access, Session, SharedFlags};
 use crate::exit::CliError;
-use crate::supervision::{HeldLock, Leftovers, LockedEnd, SignalInbox, run_while_held};
+use crate::supervision::{
+    HeldLock, Leftovers, LockedEnd, Reaper, SignalInbox, grace_of, run_while_held,
+};
 use crate::text::duration::seconds;
 use crate::text::output::say;
 
@@ -59,6 +61,11 @@ impl OwnArguments {
     /// The command of the service, and the shell command that ends its other parts.
     fn commands(&self, words: &[OsString]) -> Result<(Command, Option<String>), CliError> {
         match (&self.unit, words) {
+            (None, [program, arguments @ ..]) if self.kill.is_none() => {
+                let grace = grace_of(Duration::from_secs(self.ttl));
+                Ok((Reaper { grace, program, arguments }.command(), None))
+            }
+            // A container engine detaches helpers that other containers share, so only `--kill` knows what to end.
             (None, [program, words @ ..]) => {
                 let mut command = Command::new(program);
                 command.args(words);
@@ -116,7 +123,7 @@ pub(crate) fn run_owned(
     command.env(TOKENS, lock.token().to_string());
     let end =
         run_while_held(&mut command, (&lock, ttl), &mut signals, Leftovers::End(kill.as_deref()));
-    let name = command.get_program().display();
+    let name = words.first().map_or(command.get_program(), OsString::as_os_str).display();
     let LockedEnd::Exited(ended) = end.map_err(CliError::local(format!("Cannot run {name}")))?
     else {
         return Err(lost(lock, ttl));
