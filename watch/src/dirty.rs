@@ -20,7 +20,7 @@ use crate::transient::is_transient;
 use crate::tree::Key;
 
 /// Hints about the inode and not the name: they follow a file when it is renamed.
-const CHANGED: Hint = Hint::WROTE.with(Hint::ATTRIBUTES);
+const CHANGED: Hint = Hint::WROTE.with(Hint::ATTRIBUTES).with(Hint::PRECEDES_COPY);
 /// Most marks. One more counts as a queue overflow: the whole folder is walked instead.
 pub(crate) const MARKS_MAX: usize = 262_144;
 /// Deleted names wait until there was no other deletion for this long...
@@ -197,10 +197,10 @@ impl Mark {
         (self.busy_since, self.stays_open, self.probe_count) = (None, false, 0);
     }
 
-    /// Delays a file with a temporary name, unless the store asked for it.
+    /// Delays a file with a temporary name, unless the store needs it.
     fn delay_transient(&mut self) {
         if let Wait::Until(due, order) = self.wait
-            && !self.hint.has(Hint::ASKED)
+            && !self.hint.has(Hint::ASKED.with(Hint::PRECEDES_COPY))
             && is_transient(self.key.name.as_bytes())
         {
             self.wait = Wait::Until(due.max(self.first + TRANSIENT_WAIT), order);
@@ -299,6 +299,31 @@ impl Marks {
             mark.wait = Wait::Until(soon, order);
             self.due.remove(&(due, order, id));
             self.due.insert((soon, order, id));
+        }
+    }
+
+    /// The names that have gone, neither by a rename inside the folder nor to come back.
+    pub(crate) fn deleted(&self) -> impl Iterator<Item = &Key> {
+        let events = Hint::WENT.with(Hint::CREATED).with(Hint::MOVED_HERE).with(Hint::PAIRED);
+        self.by_id.values().filter(move |it| it.hint.only(events) == Hint::WENT).map(|it| &it.key)
+    }
+
+    /// Gives [`Hint::PRECEDES_COPY`] to the files that may be new and complete.
+    pub(crate) fn precede_copy(&mut self, now: Instant) {
+        let arrived = Hint::CREATED.with(Hint::MOVED_HERE).with(Hint::FRESH);
+        let mut delayed = Vec::new();
+        for mark in self.by_id.values_mut() {
+            let is_open = mark.unclosed.is_some() || mark.busy_since.is_some();
+            if mark.is_closed || mark.hint.has(arrived) && !is_open {
+                (mark.hint, mark.born) = (mark.hint.with(Hint::PRECEDES_COPY), false);
+                if is_transient(mark.key.name.as_bytes()) {
+                    delayed.push((mark.id, mark.key.clone()));
+                }
+            }
+        }
+        delayed.sort_unstable_by_key(|(id, _)| *id);
+        for (_, key) in delayed {
+            self.hurry(&key, now);
         }
     }
 
@@ -436,7 +461,7 @@ impl Marks {
         let Some(mut mark) = self.by_key.get(from).copied().and_then(|id| self.remove(id)) else {
             return;
         };
-        mark.hint = mark.hint.with(Hint::PAIRED);
+        mark.hint = mark.hint.with(Hint::PAIRED).without(Hint::PRECEDES_COPY);
         if matches!(mark.wait, Wait::Deletes(_)) && !is_transient(to.name.as_bytes()) {
             mark.wait = Wait::Until(now, self.next_id());
         }

@@ -40,6 +40,7 @@ impl Watcher {
             match self.source.read() {
                 Ok(events) => events.into_iter().for_each(|event| self.apply(event, now)),
                 Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
+                    self.note_empty_queue();
                     return Ok(Drained::Empty);
                 }
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
@@ -72,7 +73,7 @@ impl Watcher {
             return self.unwatched_by_kernel(event.wd);
         }
         let Some(dir) = self.wds.owner(event.wd) else { return };
-        let Some(name) = event.name else { return self.apply_to_self(dir, event.mask) };
+        let Some(name) = event.name else { return self.apply_to_self(dir, event.mask, now) };
         let key = Key { dir, name };
         if self.is_beside(dir) {
             return self.apply_beside(&key, event.mask, now);
@@ -92,8 +93,11 @@ impl Watcher {
         self.roots.iter().any(|root| root.dir == dir && root.place != Place::Folder)
     }
 
-    /// Only the folder's root has events about itself, but every watch reports an unmount.
-    fn apply_to_self(&mut self, dir: DirId, mask: EventMask) {
+    /// Only the events of a root about itself count: the parent reports those of other directories.
+    fn apply_to_self(&mut self, dir: DirId, mask: EventMask, now: Instant) {
+        if self.is_beside(dir) && mask.contains(EventMask::ATTRIB) {
+            return self.pass_copy_moment(now);
+        }
         if self.root() != Some(dir) {
             return;
         }
@@ -171,6 +175,7 @@ impl Watcher {
         } else if let Some(what) = plain(mask) {
             self.note(&key, what, now);
             if what == NameEvent::Created {
+                self.note_unwatched(&key);
                 self.dirty.hurry(&key, now);
             }
             let unwatched = known.and_then(|id| self.tree.get(id)?.wd).is_none();
@@ -214,6 +219,9 @@ impl Watcher {
                 }
             }
             self.release_half(&half);
+        }
+        if why == EnterReason::Appeared {
+            self.note_unwatched(&key);
         }
         self.push_fresh(key, why);
     }

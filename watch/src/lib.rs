@@ -32,6 +32,7 @@
 mod barriers;
 #[cfg(test)]
 mod chaos;
+mod copy_moment;
 mod databases;
 #[cfg(test)]
 mod deletion_tests;

@@ -172,6 +172,8 @@ pub(crate) struct Watcher {
     pub(crate) old_paths: OldPaths,
     /// New directories, to be watched and listed at once.
     pub(crate) fresh: Lane,
+    /// New directories whose watch is missing, or may be younger than an unread event.
+    pub(crate) newly_watched: Vec<RelPath>,
     pub(crate) walks: Walks,
     pub(crate) unwatched: BTreeSet<DirId>,
     /// Directories where a file may have been written through a name that disappeared before it was
@@ -225,6 +227,7 @@ impl Watcher {
             moves: Moves::default(),
             old_paths: OldPaths::default(),
             fresh: Lane::default(),
+            newly_watched: Vec::new(),
             walks: Walks::new(options.scan_every, now),
             unwatched: BTreeSet::new(),
             doubted: BTreeSet::new(),

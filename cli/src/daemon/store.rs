@@ -56,6 +56,7 @@ impl Store {
             node: me.node,
             incarnation: me.incarnation,
             folder: Arc::new(folder.reopen()?),
+            watched: Arc::new(state.child("quarantine")?),
             staging: staging_dir,
             recovered,
             history: history.clone(),

@@ -158,7 +158,12 @@ pub enum Reading {
     /// grows is a former state of it; that of another file may mix two states.
     SnapshotAsItIs,
     /// From a consistent private copy of the SQLite database at the path, with the committed part of its write-ahead log.
-    Database(CopyEffort),
+    Database {
+        /// How much it may disturb the programs.
+        effort: CopyEffort,
+        /// Whether the watcher is to report [its moment](crate::observation::Sighting::CopyMoment).
+        marks_moment: bool,
+    },
 }
 
 /// How much the copy of an SQLite database may disturb its programs.

@@ -16,8 +16,8 @@ use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::ports::{Answer, Channels, Event, Outgoing, Reached, Taken};
 use crate::engine::sightings::owed_walk::Walk;
 use crate::engine::state::Engine;
-use crate::name::Name;
-use crate::observation::{Seen, Sighting};
+use crate::name::{Name, RelPath};
+use crate::observation::{Hint, Seen, Sighting};
 
 /// Events of one channel that are taken before those of the others.
 const EVENTS_PER_TURN: usize = 64;
@@ -362,7 +362,11 @@ impl Engine {
                     self.deletions.held.gather();
                 }
                 let before = self.pending.queued().next_back();
-                self.observe(observation)?;
+                if observation.hint.has(Hint::PRECEDES_COPY) {
+                    self.observe_needed(observation)?;
+                } else {
+                    self.observe(observation)?;
+                }
                 self.follow_edit(before);
                 Ok(())
             }
@@ -378,7 +382,9 @@ impl Engine {
                 self.listed(dir, ino, &names)
             }
             Sighting::Unlisted { dir, errno } => self.unlisted(dir, errno),
+            Sighting::CopyMoment(moment) => self.copy_moment(&moment),
             Sighting::EventsLost => {
+                self.spoil_copies(&RelPath::root());
                 self.sightings.after_loss = Walk::Asked;
                 Ok(())
             }

@@ -7,6 +7,10 @@
 //! | with a rollback journal | no transaction was half written at either end, and header and times are the same |
 //! | in WAL mode, with a log | the log was neither deleted nor reset. Checkpoints may have torn pages of the copy, but all of those are in the log, whose committed pages are written over them |
 //! | in WAL mode, without one | its times are the same, and were old enough to show a write |
+//!
+//! A copy can also [mark a moment](DatabaseCopy::mark_moment_in) at which its last commit was the latest one.
+
+use std::sync::Arc;
 
 use pickbox_types::sqlite::wal::{CommittedPages, WAL_HEADER_BYTES, WalHeader, WalScan};
 use pickbox_types::sqlite::{DatabaseHeader, SHARED_LOCK, SideFile, WAL_READ_LOCKS};
@@ -26,6 +30,10 @@ const TRIES_MAX: u32 = 8 * TRIES_PER_STEP;
 const RESTARTS_MAX: u64 = 256;
 /// and how many bytes may be read in vain for that.
 const RESTARTED_BYTES_MAX: u64 = 256 << 20;
+/// Attempts to mark a moment between two commits of a log,
+const MOMENTS_MAX: u32 = 32;
+/// and how far the log may grow meanwhile.
+const FOLLOWED_BYTES_MAX: u64 = 64 << 20;
 /// Pieces in one step while writers wait for the copy.
 const URGENT_PIECES: u32 = 64;
 
@@ -80,6 +88,8 @@ pub(crate) struct DatabaseCopy {
     database: OpenDatabase,
     target: File,
     effort: CopyEffort,
+    /// The directory whose event marks the moment of the copy.
+    marker: Option<Arc<Dir>>,
     gate: Option<JournalGate>,
     /// The shared-memory file, once it is locked.
     locked_index: Option<File>,
@@ -109,6 +119,7 @@ impl DatabaseCopy {
             database,
             target,
             effort,
+            marker: None,
             gate,
             locked_index: None,
             tries: 0,
@@ -116,6 +127,16 @@ impl DatabaseCopy {
             beginning: None,
             phase,
         }
+    }
+
+    /// Has an event raised on a watched directory, after the last commit that the copy has and before the next one. There
+    /// may be more such events.
+    pub(crate) fn mark_moment_in(&mut self, directory: Arc<Dir>) {
+        self.marker = Some(directory);
+    }
+
+    fn mark_moment(&self) -> Result<(), CopyFailure> {
+        self.marker.as_deref().map_or(Ok(()), Dir::raise_event).map_err(unreadable)
     }
 
     /// Does a bounded part of the work; `buffer` must hold a frame of the largest page size. At the end, returns the
@@ -208,10 +229,16 @@ impl DatabaseCopy {
         self.locked_index.is_some()
     }
 
+    /// The log if there is one, and its header if that is valid.
+    fn open_wal(&self) -> Result<(Option<File>, Option<WalHeader>), CopyFailure> {
+        let wal = self.database.side_file(&self.dir, SideFile::Wal).map_err(unreadable)?;
+        let header = wal.as_ref().map(wal_header).transpose()?.flatten();
+        Ok((wal, header))
+    }
+
     /// The state of the database, if a copy can begin now.
     fn look(&self) -> Result<Option<Beginning>, CopyFailure> {
-        let wal = self.database.side_file(&self.dir, SideFile::Wal).map_err(unreadable)?;
-        let wal_header = wal.as_ref().map(wal_header).transpose()?.flatten();
+        let (wal, wal_header) = self.open_wal()?;
         // After the log: the pages that a checkpoint has added from an earlier log are only in the file.
         let stat = self.database.file.stat().map_err(unreadable)?;
         let header = self.database.file.database_header().ok_or(CHANGED)?;
@@ -222,6 +249,13 @@ impl DatabaseCopy {
             || header.is_complete(stat.size)
                 && !is_unsure
                 && !self.database.is_half_written(&self.dir);
+        if can_begin && header.uses_wal && wal.is_none() && self.marker.is_some() {
+            // The next commit leaves the file as it is, so the end of the copy would be too late.
+            self.mark_moment()?;
+            if self.open_wal()?.1 != wal_header {
+                return Ok(None);
+            }
+        }
         Ok(can_begin.then_some(Beginning { stat, header, wal }))
     }
 
@@ -259,7 +293,13 @@ impl DatabaseCopy {
         if read > 0 && copied < size {
             return Ok(CopyPhase::Pages { copied });
         }
-        let Some((wal, header)) = &beginning.wal else { return self.end_at(size) };
+        let Some((wal, header)) = &beginning.wal else {
+            if self.marker.is_some() && !beginning.header.uses_wal {
+                self.mark_moment()?;
+                self.check_pages(beginning)?;
+            }
+            return self.end_at(size);
+        };
         Ok(CopyPhase::Scan {
             scan: WalScan::new(*header),
             end: wal.stat().map_err(unreadable)?.size,
@@ -279,13 +319,46 @@ impl DatabaseCopy {
         if scan.take(piece.get(..read).unwrap_or_default()) {
             return Ok(CopyPhase::Scan { scan, end });
         }
-        let committed = scan.committed();
+        if self.marker.is_some() {
+            self.scan_to_moment(beginning, &mut scan, buffer)?;
+        }
+        let (committed, end) = (scan.committed(), end.max(scan.offset()));
         // Each new page is in the log, except the one with the locks. SQLite takes a larger size for corruption too.
         let size = self.database.file.stat().map_err(unreadable)?.size.max(beginning.stat.size);
         if committed.database_bytes > Some(size + end + u64::from(header.page_bytes)) {
             return Err(unreadable("the write-ahead log of this SQLite database is corrupt"));
         }
         Ok(CopyPhase::Fold(committed))
+    }
+
+    /// Follows the log until no commit has come since the moment was marked.
+    fn scan_to_moment(
+        &self,
+        beginning: &Beginning,
+        scan: &mut WalScan,
+        buffer: &mut [u8],
+    ) -> Result<(), CopyFailure> {
+        let (wal, header) = beginning.wal.as_ref().ok_or(CHANGED)?;
+        // Room for one frame: the sooner the end is found, the less likely is another commit.
+        let piece = slice_of(buffer, 2 * u64::from(header.page_bytes));
+        let limit = scan.offset() + FOLLOWED_BYTES_MAX;
+        let mut follow = || -> Result<u64, CopyFailure> {
+            while scan.offset() < limit {
+                let read = wal.read_at(piece, scan.offset()).map_err(unreadable)?;
+                if !scan.take(piece.get(..read).unwrap_or_default()) {
+                    return Ok(scan.rewind());
+                }
+            }
+            Err(CHANGED)
+        };
+        let mut committed = follow()?;
+        for _ in 0..MOMENTS_MAX {
+            self.mark_moment()?;
+            if std::mem::replace(&mut committed, follow()?) == committed {
+                return self.check_pages(beginning);
+            }
+        }
+        Err(CHANGED)
     }
 
     fn fold(
@@ -398,6 +471,29 @@ mod tests {
             last = commits.next().map_or(last, commit);
         }
         assert!(commits.is_empty() && fs::read(temporary.path().join("copy")).unwrap() == last);
+    }
+
+    /// The scan has passed a transaction that is rolled back then, and the next one overwrites its frames.
+    #[test]
+    fn a_marked_copy_has_the_commits_up_to_its_moment() {
+        let temporary = tempfile::tempdir().unwrap();
+        let log = |frames| fs::write(temporary.path().join("db-wal"), example_wal(1, frames));
+        fs::write(temporary.path().join("db"), example_database(&[1, 2, 3, 4])).unwrap();
+        log(&[(2, 7, 4), (3, 6, 0)]).unwrap();
+        let folder = Folder::open(temporary.path()).unwrap();
+        let (dir, name) = (folder.root(), |text: &str| Name::new(text).unwrap());
+        let source = (dir.reopen().unwrap(), OpenDatabase::open(dir, &name("db")).unwrap());
+        let target = dir.create_new(&name("copy")).unwrap();
+        let mut copy =
+            DatabaseCopy::new(source, target, CopyEffort::Unnoticed, (dir, name("spare")));
+        copy.mark_moment_in(Arc::new(dir.reopen().unwrap()));
+        while !matches!(&copy.phase, CopyPhase::Scan { scan, end } if scan.offset() == *end) {
+            assert_eq!(copy.step(&mut [0; 1_024]).unwrap(), None);
+        }
+        log(&[(2, 7, 4), (4, 8, 4), (2, 9, 4)]).unwrap();
+        while copy.step(&mut [0; 1_024]).unwrap().is_none() {}
+        let copied = fs::read(temporary.path().join("copy")).unwrap();
+        assert_eq!(copied, example_database(&[1, 9, 3, 8]));
     }
 
     #[test]

@@ -5,6 +5,7 @@
 
 use rustix::io::Errno;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::content_id::ContentId;
@@ -58,6 +59,8 @@ impl Hint {
     pub const WHOLE_ONLY: Self = Self(1 << 12);
     /// A file with several names has changed without an event for this name.
     pub const LINKED: Self = Self(1 << 13);
+    /// A new file that was complete, but not reported yet, at a [`Sighting::CopyMoment`]. It is reported even if it is gone.
+    pub const PRECEDES_COPY: Self = Self(1 << 14);
 
     /// Whether any of `reasons` is set.
     #[must_use]
@@ -107,6 +110,7 @@ impl std::fmt::Debug for Hint {
             (Self::INCOMPLETE, "incomplete"),
             (Self::WHOLE_ONLY, "whole-only"),
             (Self::LINKED, "linked"),
+            (Self::PRECEDES_COPY, "precedes-copy"),
         ];
         f.debug_set()
             .entries(names.iter().filter(|(hint, _)| self.has(*hint)).map(|(_, name)| *name))
@@ -209,6 +213,16 @@ pub struct Flushed {
     pub open: Vec<RelPath>,
 }
 
+/// The moment that the copy of a database shows. Each file that was complete then has been reported, or will be with
+/// [`Hint::PRECEDES_COPY`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CopyMoment {
+    /// The exceptions: new directories that may have had no watch yet.
+    pub unwatched: Vec<RelPath>,
+    /// The paths that were deleted before it, and are not reported as gone yet.
+    pub deleted: BTreeSet<RelPath>,
+}
+
 /// A message from the watcher to the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Sighting {
@@ -245,6 +259,8 @@ pub enum Sighting {
         /// The error.
         errno: Errno,
     },
+    /// The copy of a database shows this moment.
+    CopyMoment(CopyMoment),
     /// Events were lost. Until a later walk of the whole folder has ended, changes are reported in no order.
     EventsLost,
     /// A walk of this subtree begins, because events were lost or the store asked for it.

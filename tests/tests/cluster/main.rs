@@ -80,6 +80,7 @@ mod sandbox;
 mod scripts;
 mod secrets;
 mod services;
+mod short_lived;
 mod smoke;
 mod snapshots;
 mod standpoint;

@@ -90,8 +90,10 @@ impl ContentWorker {
         expect: Stat,
         reading: Reading,
     ) -> Option<Done> {
-        if let (OfferedFile::Live(path), Reading::Database(effort)) = (file, reading) {
-            return self.begin_database_copy(ticket, (path, expect.size), effort);
+        if let (OfferedFile::Live(path), Reading::Database { effort, marks_moment }) =
+            (file, reading)
+        {
+            return self.begin_database_copy(ticket, (path, expect.size), effort, marks_moment);
         }
         let opened = match file {
             OfferedFile::Live(path) if reading == Reading::SnapshotAsItIs => {

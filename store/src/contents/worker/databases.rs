@@ -20,6 +20,7 @@ impl ContentWorker {
         ticket: Ticket,
         (path, size): (&RelPath, u64),
         effort: CopyEffort,
+        marks_moment: bool,
     ) -> Option<Done> {
         let source = path.split().and_then(|(parent, name)| {
             let dir = self.parts.folder.dir(&parent).ok()?;
@@ -37,7 +38,10 @@ impl ContentWorker {
         };
         partial.remove(&self.parts.staging);
         let spare = (&self.parts.staging, Name::made(format!("t.own.{}.journal", ticket.0)));
-        let copy = DatabaseCopy::new(source, partial.into_file(), effort, spare);
+        let mut copy = DatabaseCopy::new(source, partial.into_file(), effort, spare);
+        if marks_moment {
+            copy.mark_moment_in(self.parts.watched.clone());
+        }
         self.database_copies.insert(ticket, copy);
         self.jobs.push(ReadJob::Database { ticket, size });
         None

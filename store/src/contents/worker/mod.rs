@@ -90,6 +90,8 @@ pub struct ContentParts {
     pub incarnation: Incarnation,
     /// The user's folder.
     pub folder: Arc<Folder>,
+    /// A directory beside it that the watcher watches too.
+    pub watched: Arc<Dir>,
     /// The staging directory.
     pub staging: Dir,
     /// The contents that [`super::staging::recover`] found there.

@@ -98,6 +98,9 @@ impl Engine {
             self.clients.barriers.flushes.ask_again(question.waiting);
             return Ok(());
         }
+        for flush in &question.waiting {
+            self.end_lingering(&self.scope_of(&flush.below)?)?;
+        }
         self.end_waits_for_watcher()?;
         if self.clients.barriers.flushes.looks_asked > question.looks_asked {
             let id = self.clients.barriers.flushes.question_for(question.waiting);
@@ -118,7 +121,7 @@ impl Engine {
         // They are looked up once, however many paths are flushed.
         let mut paths_of = Vec::new();
         for (below, waiting) in by_path(question.waiting) {
-            let below = if self.has_symlink(&below)? { RelPath::root() } else { below };
+            let below = self.scope_of(&below)?;
             let mut items: BTreeSet<PendingItem> = BTreeSet::new();
             if below.is_root() {
                 items.extend(&pending);
@@ -154,6 +157,11 @@ impl Engine {
             self.clients.barriers.flushes.landing.push(flush);
         }
         Ok(())
+    }
+
+    /// What a flush of a path waits for. A symlink may lead anywhere.
+    fn scope_of(&self, below: &RelPath) -> Result<RelPath, Fatal> {
+        Ok(if self.has_symlink(below)? { RelPath::root() } else { below.clone() })
     }
 
     /// Decides what was put off in case the watcher had more to report.

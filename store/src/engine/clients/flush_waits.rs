@@ -20,7 +20,7 @@ pub(in crate::engine) const NO_LEADER_MS: u64 = 3_000;
 pub(super) struct FlushRequest {
     request: Request,
     /// Only changes that concern this path count.
-    below: RelPath,
+    pub(super) below: RelPath,
     until_ms: u64,
 }
 

@@ -36,7 +36,7 @@ impl Engine {
         alarms: &mut Vec<Alarm>,
         waiting: &mut Vec<String>,
     ) -> Result<(), Fatal> {
-        alarms.extend(self.uncopied_alarm());
+        alarms.extend(self.uncopied_alarm().or(self.report_spoiled_copies(waiting)?));
         let losers = self.losers_in_use()?;
         if !losers.is_empty() {
             let text = format!(

@@ -55,6 +55,8 @@ struct DatabaseCopies {
     stamp: Option<DatabaseStamp>,
     /// The last copy, if it fits into a log entry. It cannot be read again from the file.
     small: Option<(ContentId, Vec<u8>)>,
+    /// When the last copy was ready to be proposed.
+    held_ms: Option<u64>,
 }
 
 impl Databases {
@@ -111,6 +113,11 @@ impl Databases {
     pub(super) fn small_copy(&self, id: LocalId, content: ContentId) -> Option<&[u8]> {
         let (found, bytes) = self.all.get(&id)?.small.as_ref()?;
         (*found == content).then_some(bytes)
+    }
+
+    /// When the last copy of a database was ready to be proposed.
+    pub(super) fn held_ms(&self, id: LocalId) -> Option<u64> {
+        self.all.get(&id)?.held_ms
     }
 
     /// The name under which a new row is proposed, if that is not its own. The log then lists it as a conflict.

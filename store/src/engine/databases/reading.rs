@@ -213,10 +213,12 @@ impl Engine {
             CopyPlan::Copy(effort) => {
                 copies.stamp = dir.ok().and_then(|dir| DatabaseStamp::of(&dir, &row.name));
                 let group = (self.peers(), self.quorum());
-                if self.offer_to(id, row, Reading::Database(effort), group)?.is_none() {
+                let directory = self.own_directory(id)?;
+                let reading = Reading::Database { effort, marks_moment: directory.is_some() };
+                if self.offer_to(id, row, reading, group)?.is_none() {
                     return Ok(false);
                 }
-                self.copy_begins(id)?;
+                self.copy_begins(id, directory);
                 let last_flush = self.clients.barriers.flushes.last_question();
                 self.contents.snapshots.begin_database(id, row, last_flush);
             }
@@ -233,6 +235,7 @@ impl Engine {
     ) {
         if let Some(copies) = self.databases.all.get_mut(&id) {
             copies.pace.succeeded(size, self.clock.now_ms);
+            copies.held_ms = Some(self.clock.now_ms);
             self.tidy_database(id, row);
         }
     }

@@ -38,7 +38,7 @@ impl Engine {
             self.mark_missing(id);
             return Ok(());
         }
-        self.vanished(id)
+        if self.lingers(id)? { Ok(()) } else { self.vanished(id) }
     }
 
     /// Another file has the place of this one. If two files swapped names, this one is found elsewhere, so it does not
@@ -66,6 +66,9 @@ impl Engine {
         name: &Name,
     ) -> Result<bool, Fatal> {
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(false) };
+        if self.is_needed(id) {
+            return Ok(false);
+        }
         let waits = row.seen.is_some_and(|Seen { stat, .. }| match stat.kind {
             Kind::Symlink => true,
             Kind::File => stat.size > INLINE_BYTES_MAX || self.pending.has_offers(),
@@ -172,7 +175,6 @@ impl Engine {
         self.pending.end_missing(id);
         self.outbound.data.remove(id);
         if row.base.is_none() && !self.pending.is_in_flight(id) {
-            self.gone_unsent(&row)?;
             return self.set_row(id, None);
         }
         self.lost_from_view(id, row)

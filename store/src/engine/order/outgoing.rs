@@ -141,7 +141,7 @@ impl Engine {
     }
 
     /// Whether changes are reported in the order in which they were made.
-    fn knows_order(&self) -> bool {
+    pub(in crate::engine) fn knows_order(&self) -> bool {
         self.has_scanned() && self.sightings.after_loss == Walk::Done
     }
 
@@ -195,6 +195,10 @@ impl Engine {
             return Ok(false);
         }
         let Some(queued_ms) = self.pending.queued_ms(id) else { return Ok(false) };
+        // Each commit queues a database anew, but its copy stays the same and keeps its turn.
+        let copied_ms =
+            self.databases.held_ms(id).filter(|_| self.contents.snapshots.is_on_offer(id));
+        let queued_ms = copied_ms.unwrap_or(queued_ms);
         if self.file_of(id)?.is_none() && !self.is_no_directory(id)? {
             // A new directory shows nothing.
             return Ok(false);

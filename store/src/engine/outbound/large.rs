@@ -127,6 +127,10 @@ impl Engine {
         }
         let body = Some(body);
         row.seen = Some(match &row.seen {
+            // It was deleted while it was read, so its attributes cannot be read again.
+            Some(before) if stat.nlink == 0 && self.is_needed(id) => {
+                Seen { body, ..before.clone() }
+            }
             Some(before) if before.stat.ctime != stat.ctime => {
                 self.seen_again((row.parent, &row.name), stat, body, before)?
             }

@@ -37,6 +37,7 @@ const WAITING_ROWS_MANY: usize = 128;
 impl Engine {
     /// Proposes what waits, if nothing is in flight.
     pub(in crate::engine) fn propose(&mut self) -> Result<(), Fatal> {
+        self.review_needed_files()?;
         self.compare_renamed()?;
         self.weigh_deletions()?;
         if !self.is_live() || self.outbound.in_flight.is_some() {

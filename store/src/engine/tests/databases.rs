@@ -39,7 +39,10 @@ fn a_replicated_log_is_removed_only_while_its_author_is_a_member() {
                 *at == host
                     && matches!(
                         told,
-                        ContentCommand::Offer(OfferRequest { reading: Reading::Database(_), .. })
+                        ContentCommand::Offer(OfferRequest {
+                            reading: Reading::Database { .. },
+                            ..
+                        })
                     )
             })
         };

@@ -38,6 +38,7 @@ mod locks;
 mod lookups;
 mod mirrors;
 mod mistaken_identity;
+mod needed_files;
 mod nowhere;
 mod offers;
 mod owners;

@@ -12,7 +12,7 @@ use crate::pattern::Pattern;
 use crate::rules::RuleChange;
 
 /// Two hosts with the file `app/f`, whose writer is the first one.
-fn app(text: &str) -> Fleet {
+pub(super) fn app(text: &str) -> Fleet {
     let mut fleet = Fleet::of(2, Level::UNTRACK);
     fleet.converge();
     fs::create_dir(fleet.hosts[0].path("app")).unwrap();

@@ -19,9 +19,6 @@ use crate::placed::{LocalId, Placed};
 
 /// The numbers of the rounds begin here, apart from those of other questions to the watcher.
 const FIRST_ROUND: u64 = 1 << 61;
-/// Copies of a database in a row that are given up for a file that came and went. A program may make such files all the
-/// time.
-const RECOPIES_MAX: u8 = 2;
 
 /// What a round waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,16 +37,6 @@ struct Round {
     precedes_draft: bool,
 }
 
-/// The last copy of a database.
-#[derive(Debug, Default)]
-struct LastCopy {
-    /// The number of rounds before it began.
-    rounds_before: u64,
-    /// Whether a file has gone since then that was never sent. The copy may have its row.
-    misses_file: bool,
-    recopies: u8,
-}
-
 /// The rounds, and who waits for them.
 #[derive(Debug, Default)]
 pub(super) struct CommitOrder {
@@ -59,7 +46,8 @@ pub(super) struct CommitOrder {
     asked: u64,
     /// For each waiting row its round, and the content that it had then.
     waiting: BTreeMap<LocalId, (u64, Option<ContentId>)>,
-    copies: BTreeMap<LocalId, LastCopy>,
+    /// For each database, the number of rounds before its last copy began.
+    copies: BTreeMap<LocalId, u64>,
 }
 
 impl Engine {
@@ -103,13 +91,18 @@ impl Engine {
             return Ok(true);
         };
         let Some(unsent) = &round.unsent else { return Ok(true) };
+        let is_database = round.kind == Awaited::Files;
         for other in unsent {
             let goes_along = is_drafted(*other) && self.is_read_after(*other, *number);
             if !goes_along && self.is_unsent(*other, round.kind)? {
                 return Ok(true);
             }
         }
-        self.copies_again(id)
+        let is_unsound = is_database && self.may_name_lost_file(id, &row);
+        if is_unsound {
+            self.copy_database_again(id)?;
+        }
+        Ok(is_unsound)
     }
 
     fn join_round(&mut self, directory: RelPath, kind: Awaited) -> u64 {
@@ -185,33 +178,25 @@ impl Engine {
         self.writers.order.rounds.remove(&question.wrapping_sub(FIRST_ROUND));
     }
 
-    /// The copy of a database begins.
-    pub(in crate::engine) fn copy_begins(&mut self, id: LocalId) -> Result<(), Fatal> {
-        if self.own_directory(id)?.is_some() {
-            let order = &mut self.writers.order;
-            let copy = order.copies.entry(id).or_default();
-            (copy.rounds_before, copy.misses_file) = (order.count, false);
-        }
-        Ok(())
+    /// The copy of a database begins. `directory` is that of this writer, if it is in one.
+    pub(in crate::engine) fn copy_begins(&mut self, id: LocalId, directory: Option<RelPath>) {
+        let order = &mut self.writers.order;
+        order.waiting.remove(&id);
+        order.copies.extend(directory.is_some().then_some((id, order.count)));
+        self.writers.needed.begin(id, directory);
     }
 
-    /// The file of a row has gone before the log had it.
-    pub(in crate::engine) fn gone_unsent(&mut self, row: &Placed) -> Result<(), Fatal> {
-        let may_matter = !self.writers.order.copies.is_empty() && row.seen.is_some();
-        if may_matter && self.own_directory(row.parent)?.is_some() {
-            self.writers.order.copies.values_mut().for_each(|copy| copy.misses_file = true);
+    /// Whether the new content of a database may have the row of a file that no host has.
+    fn may_name_lost_file(&mut self, id: LocalId, row: &Placed) -> bool {
+        let body = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
+        if body == row.base.as_ref().map(|base| &base.view.body) {
+            return false;
         }
-        Ok(())
-    }
-
-    /// Has a database copied again if its copy may name a file that no host has, and returns whether it does.
-    fn copies_again(&mut self, id: LocalId) -> Result<bool, Fatal> {
-        let copy = self.writers.order.copies.get_mut(&id);
-        let Some(copy) = copy.filter(|it| it.misses_file && it.recopies < RECOPIES_MAX) else {
-            return Ok(false);
-        };
-        (copy.misses_file, copy.recopies) = (false, copy.recopies + 1);
-        self.copy_database_again(id).map(|()| true)
+        if self.has_copy(id) {
+            return !self.writers.needed.is_sound(id);
+        }
+        // It was read at rest. Without a commit since then, it still has all its files.
+        self.needs_database_copy(row)
     }
 
     /// The log has the change of a row.
@@ -220,7 +205,7 @@ impl Engine {
         let satisfied: Vec<_> = rounds.filter(|round| self.is_read_after(id, *round)).collect();
         let order = &mut self.writers.order;
         order.waiting.remove(&id);
-        order.copies.entry(id).and_modify(|copy| copy.recopies = 0);
+        self.writers.needed.landed(id);
         for round in satisfied {
             order
                 .rounds
@@ -233,7 +218,7 @@ impl Engine {
     fn is_read_after(&self, id: LocalId, round: u64) -> bool {
         let order = &self.writers.order;
         match order.copies.get(&id).filter(|_| self.has_copy(id)) {
-            Some(copy) => round < copy.rounds_before,
+            Some(rounds_before) => round < *rounds_before,
             None => order.rounds.get(&round).is_some_and(|it| it.precedes_draft),
         }
     }

@@ -1,17 +1,20 @@
 //! The rule `writer` on this node. The log [enforces](crate::agreed) it, whatever a node knows.
 //!
 //! - In a directory of another writer, `put_back` takes local changes back, and `set_aside` keeps their bytes.
-//! - In a directory of this node, `commit_order` keeps databases and the files beside them in step.
+//! - In a directory of this node, `commit_order` keeps databases and the files beside them in step, and `needed_files`
+//!   deals with files that are deleted before they are sent.
 //! - In the directory of a service, `coverage` checks that its data is replicated at all.
 
 mod commit_order;
 mod coverage;
+mod needed_files;
 mod put_back;
 mod set_aside;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::commit_order::CommitOrder;
+use self::needed_files::NeededFiles;
 use self::set_aside::OpenSet;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
@@ -35,6 +38,7 @@ pub(super) struct Writers {
     busy_databases: BTreeSet<LocalId>,
     set: Option<OpenSet>,
     order: CommitOrder,
+    needed: NeededFiles,
 }
 
 impl Writers {

@@ -102,6 +102,8 @@ pub struct WalScan {
     header: WalHeader,
     checksum: [u32; 2],
     offset: u64,
+    /// The checksum and the offset behind the last commit.
+    last_commit: ([u32; 2], u64),
     /// The pages of a transaction whose end was not found yet.
     open: BTreeMap<u64, u64>,
     committed: CommittedPages,
@@ -116,6 +118,7 @@ impl WalScan {
             header,
             checksum: header.checksum,
             offset: length(WAL_HEADER_BYTES),
+            last_commit: (header.checksum, length(WAL_HEADER_BYTES)),
             open,
             committed,
         }
@@ -147,10 +150,18 @@ impl WalScan {
         self.open.insert(place, self.offset + length(FRAME_HEADER_BYTES));
         (self.checksum, self.offset) = (sum, self.offset + length(frame.len()));
         if page_count > 0 {
+            self.last_commit = (self.checksum, self.offset);
             self.committed.pages.extend(std::mem::take(&mut self.open));
             self.committed.database_bytes = Some(u64::from(page_count) * page_bytes);
         }
         Some(())
+    }
+
+    /// Goes back to the end of the last commit, and returns its offset. After a rollback, other frames follow there.
+    pub fn rewind(&mut self) -> u64 {
+        self.open.clear();
+        (self.checksum, self.offset) = self.last_commit;
+        self.offset
     }
 
     /// What the frames so far have committed.

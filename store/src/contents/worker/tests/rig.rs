@@ -222,6 +222,7 @@ impl Cluster {
             node: node(id),
             incarnation: Incarnation::new(self.runs),
             folder: Arc::clone(&folder),
+            watched: Arc::new(staging.reopen().unwrap()),
             staging,
             recovered,
             history: Arc::new(HistoryStore::open(history).unwrap().unlimited()),

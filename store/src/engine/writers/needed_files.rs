@@ -1,0 +1,254 @@
+//! The files that the copy of a database may name, and that are deleted before the log has them.
+//!
+//! A copy *needs* the unsent files that existed at [its moment](CopyMoment). If one of them
+//! is deleted while its bytes are in memory or open for an offer, it *lingers*: the deletion is taken in only when the
+//! file is in the log, as if the watcher were late. Otherwise the copy is *spoiled*, and is never proposed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::alarm::Alarm;
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::name::RelPath;
+use crate::observation::{CopyMoment, Observation, Seen};
+use crate::placed::LocalId;
+use crate::problem_kind::ProblemKind;
+
+/// How long a file lingers before a new copy seems quicker. The time for which copies were spoiled is added.
+const LINGER_MS: u64 = 10_000;
+/// How long copies are spoiled before that is a problem.
+const OVERDUE_MS: u64 = 30_000;
+
+/// What the last copy of one database needs.
+#[derive(Debug, Default)]
+struct Needs {
+    /// The directory of the writer.
+    directory: RelPath,
+    files: BTreeSet<LocalId>,
+    is_spoiled: bool,
+    streak: Option<SpoiledStreak>,
+}
+
+/// The spoiled copies since the last version.
+#[derive(Debug)]
+struct SpoiledStreak {
+    first_ms: u64,
+    last_ms: u64,
+    last_cause: RelPath,
+}
+
+impl Needs {
+    fn spoil(&mut self, cause: &RelPath, now_ms: u64) {
+        let first_ms = self.streak.as_ref().map_or(now_ms, |streak| streak.first_ms);
+        self.streak = Some(SpoiledStreak { first_ms, last_ms: now_ms, last_cause: cause.clone() });
+        (self.is_spoiled, self.files) = (true, BTreeSet::new());
+    }
+
+    fn spoiled_for_ms(&self) -> u64 {
+        self.streak.as_ref().map_or(0, |streak| streak.last_ms - streak.first_ms)
+    }
+}
+
+/// The needs of all copies that are on their way.
+#[derive(Debug, Default)]
+pub(super) struct NeededFiles {
+    by_database: BTreeMap<LocalId, Needs>,
+    /// The deleted files and directories whose rows stay, and since when.
+    lingering: BTreeMap<LocalId, u64>,
+}
+
+impl NeededFiles {
+    /// A database is copied anew. `directory` is that of this writer, if it is in one.
+    pub(super) fn begin(&mut self, database: LocalId, directory: Option<RelPath>) {
+        let streak = self.by_database.remove(&database).and_then(|needs| needs.streak);
+        if let Some(directory) = directory {
+            self.by_database.insert(database, Needs { directory, streak, ..Needs::default() });
+        }
+    }
+
+    /// Whether the needs of the last copy of a database are known, and none of those files is lost.
+    pub(super) fn is_sound(&self, database: LocalId) -> bool {
+        self.by_database.get(&database).is_some_and(|needs| !needs.is_spoiled)
+    }
+
+    /// The log has the change of a file or a database.
+    pub(super) fn landed(&mut self, id: LocalId) {
+        self.by_database.remove(&id);
+        self.by_database.values_mut().for_each(|needs| _ = needs.files.remove(&id));
+    }
+
+    /// The sound copies that a path concerns.
+    fn at(&mut self, path: &RelPath) -> impl Iterator<Item = &mut Needs> {
+        self.by_database.values_mut().filter(|it| !it.is_spoiled && it.directory.overlaps(path))
+    }
+}
+
+impl Engine {
+    /// The moment of a copy has passed. It does not say of which one, so it counts for all.
+    pub(in crate::engine) fn copy_moment(&mut self, moment: &CopyMoment) -> Result<(), Fatal> {
+        if !self.knows_order() {
+            self.spoil_copies(&RelPath::root());
+        }
+        moment.unwatched.iter().try_for_each(|path| self.miss(path))?;
+        let existed = |path: &RelPath| !moment.deleted.contains(path);
+        // These were seen, but had changed or gone before they could get a row.
+        for (parent, name) in self.sightings.lookups.names() {
+            if self.row_at(parent, &name)?.is_none()
+                && self.is_standing(parent)?
+                && let Some(path) =
+                    self.path_of_row(parent)?.map(|it| it.join(&name)).filter(existed)
+            {
+                self.miss(&path)?;
+                self.ask_while_waiting(parent, &name)?;
+            }
+        }
+        for id in self.pending.ids().collect::<Vec<_>>() {
+            if let Some(path) = self.path_of_row(id)?.filter(existed) {
+                self.need(id, &path)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// As [`Self::observe`], for a file that existed at the moment of a copy and was not reported by then.
+    pub(in crate::engine) fn observe_needed(&mut self, look: Observation) -> Result<(), Fatal> {
+        let path = look.path.clone();
+        let is_left_out =
+            matches!(look.seen, Seen::Busy(_) | Seen::Special(_) | Seen::Unreadable(_));
+        self.observe(look)?;
+        match self.resolve_local(&path)? {
+            Some(id) => self.need(id, &path),
+            None if is_left_out => Ok(()),
+            None => self.miss(&path),
+        }
+    }
+
+    /// The file of a row existed at the moment.
+    fn need(&mut self, id: LocalId, path: &RelPath) -> Result<(), Fatal> {
+        let is_new =
+            self.row(id)?.is_some_and(|row| row.base.is_none() && !row.is_seen_directory());
+        if is_new && !self.databases.has(id) {
+            self.writers.needed.at(path).for_each(|needs| _ = needs.files.insert(id));
+        }
+        Ok(())
+    }
+
+    /// A file or directory existed at the moment, and no row stands for all of it.
+    fn miss(&mut self, path: &RelPath) -> Result<(), Fatal> {
+        // It may be too late to learn which of the two it was. The patterns for files match directories too.
+        if !self.is_side_file(path) && self.ignored_here(path, true)?.is_none() {
+            self.spoil_copies(path);
+        }
+        Ok(())
+    }
+
+    /// Whether a copy needs the file of a row.
+    pub(in crate::engine) fn is_needed(&self, id: LocalId) -> bool {
+        self.writers.needed.by_database.values().any(|needs| needs.files.contains(&id))
+    }
+
+    /// Files at or below a path may have gone unseen.
+    pub(in crate::engine) fn spoil_copies(&mut self, path: &RelPath) {
+        self.writers.needed.at(path).for_each(|needs| needs.spoil(path, self.clock.now_ms));
+    }
+
+    /// A row is about to be removed.
+    pub(in crate::engine) fn lose_needed(&mut self, id: LocalId) -> Result<(), Fatal> {
+        if self.is_needed(id) {
+            let path = self.path_of_row(id)?.unwrap_or_default();
+            let all = self.writers.needed.by_database.values_mut();
+            all.filter(|it| it.files.contains(&id))
+                .for_each(|it| it.spoil(&path, self.clock.now_ms));
+        }
+        Ok(())
+    }
+
+    /// Keeps the row of a deleted file or directory if that can save a copy, and returns whether it does.
+    pub(in crate::engine) fn lingers(&mut self, id: LocalId) -> Result<bool, Fatal> {
+        let since_ms = self.writers.needed.lingering.get(&id).copied().unwrap_or(self.clock.now_ms);
+        let lingers = self.can_save_copy(id, since_ms)?;
+        if lingers {
+            self.writers.needed.lingering.insert(id, since_ms);
+            self.pending.end_look(id);
+        }
+        Ok(lingers)
+    }
+
+    /// Whether a row is or contains a needed file whose bytes are still at hand.
+    fn can_save_copy(&self, id: LocalId, since_ms: u64) -> Result<bool, Fatal> {
+        let now_ms = self.clock.now_ms;
+        let all = self.writers.needed.by_database.values();
+        for needs in all.filter(|it| now_ms < since_ms + LINGER_MS + it.spoiled_for_ms()) {
+            let files = if self.is_no_directory(id)? {
+                needs.files.range(id..=id)
+            } else {
+                needs.files.range(..)
+            };
+            for &file in files {
+                // A small file leaves the queue if its bytes are not in memory.
+                let is_at_hand = self.pending.is_queued(file) || self.pending.is_offered(file);
+                if is_at_hand && (file == id || self.rows().is_within(file, id)?) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Forgets the needs of databases that are settled, and takes in the deletions that have lingered long enough.
+    pub(in crate::engine) fn review_needed_files(&mut self) -> Result<(), Fatal> {
+        let pending = &self.pending;
+        self.writers.needed.by_database.retain(|id, _| pending.reason(*id).is_some());
+        for (id, since_ms) in self.writers.needed.lingering.clone() {
+            if !self.can_save_copy(id, since_ms)? {
+                if let Some(row) = self.row(id)? {
+                    self.gone_at(row.parent, &row.name)?;
+                }
+                self.writers.needed.lingering.remove(&id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes in the deletions at or below a path now, because a flush has to wait for them.
+    pub(in crate::engine) fn end_lingering(&mut self, below: &RelPath) -> Result<(), Fatal> {
+        for id in self.writers.needed.lingering.clone().into_keys() {
+            if let Some(path) = self.path_of_row(id)?.filter(|path| path.overlaps(below)) {
+                self.spoil_copies(&path);
+            }
+        }
+        self.review_needed_files()
+    }
+
+    /// The problem of databases whose copies keep being spoiled. A line for one of them goes to the waiting files.
+    pub(in crate::engine) fn report_spoiled_copies(
+        &self,
+        waiting: &mut Vec<String>,
+    ) -> Result<Option<Alarm>, Fatal> {
+        let mut all = self.writers.needed.by_database.iter();
+        let overdue = all.find(|(_, needs)| needs.spoiled_for_ms() >= OVERDUE_MS);
+        let Some((id, Needs { streak: Some(SpoiledStreak { last_cause, .. }), .. })) = overdue
+        else {
+            return Ok(None);
+        };
+        let database = self.path_of_row(*id)?.unwrap_or_default();
+        let cause = if last_cause.is_root() {
+            "files whose events were lost".to_owned()
+        } else {
+            last_cause.to_string()
+        };
+        waiting.insert(
+            0,
+            format!(
+                "{database}: its last copy may refer to {cause}, which could not be sent in time"
+            ),
+        );
+        let text = format!(
+            "a SQLite database on {} was not sent for over 30 s, because files in its writer's directory keep being \
+             deleted before they can be sent; `pickbox status` there names one. If the database does not refer to \
+             such files, add them to .pickboxignore",
+            self.name
+        );
+        Ok(Some(Alarm::new(ProblemKind::StaleDatabase, text)))
+    }
+}

@@ -1,0 +1,117 @@
+//! A writer's program deletes its files before they can be sent. Its database keeps arriving, and never with a row
+//! whose file is missing.
+
+use std::collections::VecDeque;
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use pickbox_tests::bank::SqliteShell;
+use pickbox_tests::cluster::{Cluster, env_number};
+
+use crate::files::noise;
+
+/// How a program treats its files.
+#[derive(Clone, Copy, Debug)]
+struct Habit {
+    journal_mode: &'static str,
+    bytes: usize,
+    /// The files that it keeps between two requests.
+    kept: usize,
+    pause: Duration,
+}
+
+/// Adds a file and its row, and deletes the oldest row and its file, until it is told to stop.
+fn serve(top: &Path, mut database: SqliteShell, habit: Habit, stops: &AtomicBool) {
+    let mut names = VecDeque::new();
+    let mut commit = |statement: String| assert_eq!(database.run(&statement), "");
+    let endings = ["", ".tmp", "", "/upload"].iter().cycle();
+    for (number, ending) in (1..).zip(endings).take_while(|_| !stops.load(Ordering::Relaxed)) {
+        let name = format!("{number}{ending}");
+        fs::create_dir_all(top.join(&name).parent().unwrap()).unwrap();
+        fs::write(top.join(&name), noise(number, habit.bytes)).unwrap();
+        commit(format!("insert into files values('{name}', {number});"));
+        names.push_back(name);
+        for name in names.drain(..names.len().saturating_sub(habit.kept)) {
+            commit(format!("delete from files where name = '{name}';"));
+            fs::remove_file(top.join(&name)).unwrap();
+            if let Some((directory, _)) = name.split_once('/') {
+                fs::remove_dir(top.join(directory)).unwrap();
+            }
+        }
+        std::thread::sleep(habit.pause);
+    }
+}
+
+/// The moments at which the log got a version of the database, as `@INDEX`.
+fn versions(cluster: &Cluster) -> Vec<String> {
+    let (log, _) = cluster.pickbox(1, &["log", "app/db"]);
+    log.split_whitespace()
+        .filter_map(|word| word.strip_prefix("app/db"))
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Stops the program also if the test fails.
+struct Stop<'a>(&'a AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+fn check(habit: Habit) {
+    let cluster = Cluster::start_with(3, &["--bulk-rate=2M"]);
+    fs::create_dir(cluster.path(0, "app")).unwrap();
+    cluster.assert_prints(0, &["rule", "set", "/app", "writer=node1", "hold=never"], 0, &[]);
+    let mut database = SqliteShell::open(&cluster.path(0, "app/db"));
+    database.run(&format!(
+        ".timeout 20000\npragma synchronous=off; pragma journal_mode={}; create table files(name, seed);",
+        habit.journal_mode
+    ));
+    cluster.assert_prints(0, &["flush"], 0, &[]);
+    let (before, stops, top) =
+        (versions(&cluster).len(), AtomicBool::new(false), cluster.path(0, "app"));
+    std::thread::scope(|scope| {
+        let _stop = Stop(&stops);
+        scope.spawn(|| serve(&top, database, habit, &stops));
+        for count in 0..env_number("VERSIONS", 4) {
+            cluster.await_that("the next version", |it| versions(it).len() > before + count);
+        }
+    });
+    cluster.assert_prints(0, &["sync"], 0, &[]);
+    assert_eq!(fs::read_dir(cluster.path(1, "app")).unwrap().count(), 1 + habit.kept);
+    for at in versions(&cluster).iter().rev().skip(before) {
+        let to = cluster.root().join(at);
+        cluster.assert_prints(
+            1,
+            &["export", "app", "--at", at, "--to", to.to_str().unwrap()],
+            0,
+            &[],
+        );
+        for row in SqliteShell::open(&to.join("db")).run("select * from files;").split_whitespace()
+        {
+            let (name, seed) = row.split_once('|').expect(row);
+            let expected = noise(seed.parse().unwrap(), habit.bytes);
+            assert!(fs::read(to.join(name)).ok() == Some(expected), "{name} is missing at {at}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn uploads_that_go_faster_than_the_link_are_there_for_their_rows() {
+    for journal_mode in ["wal", "delete"] {
+        check(Habit { journal_mode, bytes: 500_000, kept: 2, pause: Duration::from_millis(100) });
+    }
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn files_that_go_at_once_do_not_keep_the_database_from_being_sent() {
+    for journal_mode in ["wal", "delete"] {
+        check(Habit { journal_mode, bytes: 100, kept: 0, pause: Duration::from_millis(10) });
+    }
+}
