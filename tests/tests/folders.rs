@@ -16,8 +16,8 @@ mod tests {
 
     /// The seeds of a short run.
     const SEEDS: u64 = 16;
-    /// In so many seeds everything that can be drawn happens.
-    const SEEDS_FOR_ALL: u64 = 200;
+    /// In so many seeds everything that can be drawn happens. The rarest kinds come about once in 70.
+    const SEEDS_FOR_ALL: u64 = 1_000;
     /// Of the seeds, one in so many is run twice.
     const TWICE_EVERY: u64 = 20;
 

@@ -250,8 +250,13 @@ impl Drawer<'_> {
         known.filter(|_| self.chance(700)).map_or(HoldChoice::All, HoldChoice::One)
     }
 
-    pub(super) fn held_files(&mut self) -> Option<Query> {
-        Some(Query::HeldFiles { hold: self.one_of(self.world.admin.holds.clone())?, skip: 0 })
+    /// The files of a known hold, or of the first one that a host may have.
+    pub(super) fn held_files(&mut self) -> Query {
+        let hold = self.one_of(self.world.admin.holds.clone()).unwrap_or_else(|| {
+            let host = self.world.random.below(self.world.hosts.len());
+            format!("{}-1", self.world.hosts[host].name())
+        });
+        Query::HeldFiles { hold, skip: 0 }
     }
 
     pub(super) fn change_rules(&mut self) -> Option<Query> {
@@ -267,7 +272,7 @@ impl Drawer<'_> {
     }
 
     pub(super) fn change_writer(&mut self) -> Option<RuleChange> {
-        if self.chance(200)
+        if self.chance(600)
             && let Some((path, token)) = self.held_lock()
             && NAMES.iter().any(|name| path.as_bytes() == name.as_bytes())
         {

@@ -71,7 +71,7 @@ requests! {
     Query::File(FileQuery::Once(_)), "once" => Drawn(Locks, 4, |it| Some(it.once()));
     Query::SetPause(..), "pause or resume" => Drawn(Pause, 10, |it| Some(it.pause()));
     Query::Held, "held" => Drawn(Holds, 2, |_| Some(Query::Held));
-    Query::HeldFiles { .. }, "held files" => Drawn(Holds, 2, |it| it.held_files());
+    Query::HeldFiles { .. }, "held files" => Drawn(Holds, 2, |it| Some(it.held_files()));
     Query::IgnoredFiles { .. }, "ignored files" => Drawn(Reports, 1, |_| Some(Query::IgnoredFiles { skip: 0 }));
     Query::Approve(_), "approve" => Drawn(Holds, 4, |it| Some(Query::Approve(it.hold())));
     Query::Reject(_), "reject" => Drawn(Holds, 4, |it| Some(Query::Reject(it.hold())));
