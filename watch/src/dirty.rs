@@ -302,19 +302,27 @@ impl Marks {
         }
     }
 
-    /// The names that have gone, neither by a rename inside the folder nor to come back.
+    /// The names whose file was deleted.
     pub(crate) fn deleted(&self) -> impl Iterator<Item = &Key> {
-        let events = Hint::WENT.with(Hint::CREATED).with(Hint::MOVED_HERE).with(Hint::PAIRED);
-        self.by_id.values().filter(move |it| it.hint.only(events) == Hint::WENT).map(|it| &it.key)
+        self.by_id.values().filter(|it| it.hint.shows_deletion()).map(|it| &it.key)
     }
 
-    /// Gives [`Hint::PRECEDES_COPY`] to the files that may be new and complete.
-    pub(crate) fn precede_copy(&mut self, now: Instant) {
+    /// Takes [`Hint::PRECEDES_COPY`] from a name, and returns whether it had that.
+    pub(crate) fn take_precedence(&mut self, key: &Key) -> bool {
+        self.by_key.get(key).and_then(|id| self.by_id.get_mut(id)).is_some_and(|mark| {
+            let before = mark.hint;
+            mark.hint = before.without(Hint::PRECEDES_COPY);
+            mark.hint != before
+        })
+    }
+
+    /// Gives [`Hint::PRECEDES_COPY`] to the files that may be new and complete, among those that count.
+    pub(crate) fn precede_copy(&mut self, counts: impl Fn(&Key) -> bool, now: Instant) {
         let arrived = Hint::CREATED.with(Hint::MOVED_HERE).with(Hint::FRESH);
         let mut delayed = Vec::new();
         for mark in self.by_id.values_mut() {
             let is_open = mark.unclosed.is_some() || mark.busy_since.is_some();
-            if mark.is_closed || mark.hint.has(arrived) && !is_open {
+            if (mark.is_closed || mark.hint.has(arrived) && !is_open) && counts(&mark.key) {
                 (mark.hint, mark.born) = (mark.hint.with(Hint::PRECEDES_COPY), false);
                 if is_transient(mark.key.name.as_bytes()) {
                     delayed.push((mark.id, mark.key.clone()));
@@ -421,7 +429,7 @@ impl Marks {
                 self.went_count += 1;
                 // In an exchange the name is back at once.
                 mark.hint = Hint::WENT.with(mark.hint.only(Hint::ASKED.with(CHANGED)));
-                (mark.created, mark.handed) = (None, None);
+                (mark.created, mark.unclosed, mark.handed) = (None, None, None);
                 mark.forget_writer();
                 mark.wait = Wait::Deletes(order);
                 // A mark that is being examined is not in the set: it may be put back unchanged.

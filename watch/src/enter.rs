@@ -31,7 +31,7 @@ fn mask(place: Place, at: Option<&Key>) -> WatchMask {
     let names = WatchMask::CREATE | WatchMask::DELETE | WatchMask::MOVE | WatchMask::ATTRIB;
     let always = written | WatchMask::ONLYDIR | WatchMask::EXCL_UNLINK;
     match (place, at) {
-        (Place::Beside(_), _) => always | WatchMask::ATTRIB,
+        (Place::Beside(_), _) => always,
         (Place::Folder, Some(_)) => always | names,
         (Place::Folder, None) => always | names | WatchMask::MOVE_SELF | WatchMask::DELETE_SELF,
     }

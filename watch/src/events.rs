@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use inotify::EventMask;
+use pickbox_types::moment_scope::is_marker;
 use pickbox_types::observation::{Hint, Place};
 
 use crate::dirty::NameEvent;
@@ -50,15 +51,15 @@ impl Watcher {
         Ok(Drained::More)
     }
 
-    /// Whether a write to this name has happened since the last [`Self::drain`], which will apply it.
-    pub(crate) fn has_unread_write(&mut self, key: &Key) -> bool {
+    /// Whether this name has had such an event since the last [`Self::drain`], which will apply it.
+    pub(crate) fn has_unread(&mut self, key: &Key, mask: EventMask) -> bool {
         while self.read_ahead.len() < READ_AHEAD_MAX
             && let Ok(events) = self.source.read()
         {
             self.read_ahead.extend(events);
         }
         self.read_ahead.iter().any(|event| {
-            event.mask.contains(EventMask::MODIFY)
+            event.mask.contains(mask)
                 && event.name.as_ref() == Some(&key.name)
                 && self.wds.owner(event.wd) == Some(key.dir)
         })
@@ -73,7 +74,7 @@ impl Watcher {
             return self.unwatched_by_kernel(event.wd);
         }
         let Some(dir) = self.wds.owner(event.wd) else { return };
-        let Some(name) = event.name else { return self.apply_to_self(dir, event.mask, now) };
+        let Some(name) = event.name else { return self.apply_to_self(dir, event.mask) };
         let key = Key { dir, name };
         if self.is_beside(dir) {
             return self.apply_beside(&key, event.mask, now);
@@ -94,10 +95,7 @@ impl Watcher {
     }
 
     /// Only the events of a root about itself count: the parent reports those of other directories.
-    fn apply_to_self(&mut self, dir: DirId, mask: EventMask, now: Instant) {
-        if self.is_beside(dir) && mask.contains(EventMask::ATTRIB) {
-            return self.pass_copy_moment(now);
-        }
+    fn apply_to_self(&mut self, dir: DirId, mask: EventMask) {
         if self.root() != Some(dir) {
             return;
         }
@@ -122,9 +120,13 @@ impl Watcher {
         }
     }
 
-    /// In quarantine only late writes matter; names are changed only by the daemon.
+    /// In quarantine only markers and late writes matter; names are changed only by the daemon.
     fn apply_beside(&mut self, key: &Key, mask: EventMask, now: Instant) {
-        if mask.contains(EventMask::CLOSE_WRITE) {
+        if is_marker(&key.name) {
+            if mask.contains(EventMask::MODIFY) {
+                self.pass_copy_moment(&key.name, now);
+            }
+        } else if mask.contains(EventMask::CLOSE_WRITE) {
             self.note(key, NameEvent::Closed, now);
         } else if mask.contains(EventMask::MODIFY) {
             self.note(key, NameEvent::Modified, now);
@@ -134,6 +136,9 @@ impl Watcher {
     fn apply_to_file(&mut self, key: Key, mask: EventMask, cookie: u32, now: Instant) {
         if mask.intersects(EventMask::MOVED_TO | EventMask::DELETE) {
             self.doubt_others(&key);
+        }
+        if mask.contains(EventMask::DELETE) {
+            self.report_if_unseen(&key);
         }
         if mask.contains(EventMask::MOVED_FROM) {
             let hint = self.dirty.hint(&key);

@@ -95,6 +95,11 @@ impl HotRules {
         self.shared = rules;
     }
 
+    /// The rules of the cluster.
+    pub(crate) fn shared(&self) -> &RuleSet {
+        &self.shared
+    }
+
     /// The policy for the file at this path.
     #[must_use]
     pub fn policy(&self, path: &RelPath) -> HotPolicy {

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
+use inotify::EventMask;
 use pickbox_fs::{Dir, FolderError, Kind, Stat};
 use pickbox_types::ignored::is_ignore_file;
 use pickbox_types::name::{Name, RelPath};
@@ -165,6 +166,10 @@ impl Watcher {
             hint => hint,
         };
         let seen = self.examine_closed(&mark, (place, dir), hint, now);
+        if place == Place::Folder && self.is_ahead_of_deletion(&mark.key, dir.path(), &seen) {
+            let Some(tried_often) = self.dirty.puzzle(mark, now) else { return };
+            mark = tried_often;
+        }
         if let Some(stat) = seen.stat().filter(|stat| stat.kind != Kind::Directory) {
             self.tell_found(stat.ctime, now);
             if stat.kind == Kind::Symlink && self.is_early_link(&mark, stat.ctime, now) {
@@ -237,7 +242,7 @@ impl Watcher {
                 if evidence != Evidence::Lacking
                     && !is_writing
                     && pickbox_fs::writers::has_failed()
-                    && self.has_unread_write(&mark.key) =>
+                    && self.has_unread(&mark.key, EventMask::MODIFY) =>
             {
                 Seen::Busy(stat)
             }

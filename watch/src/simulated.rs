@@ -85,6 +85,7 @@ impl Steps {
         let Watcher { source, dirty, outbox, walks, fresh, .. } = &self.watcher;
         dirty.len() + outbox.len() + walks.count() + fresh.len() == 0
             && source.unread_bytes() == 0
+            && self.watcher.read_ahead.is_empty()
             && self.barriers.is_empty()
     }
 

@@ -71,14 +71,6 @@ impl Dir {
         set.map_err(|errno| FolderError::from_errno(self.path().clone(), errno))
     }
 
-    /// Gives the watchers of this directory an `IN_ATTRIB` event, by setting the mode that it has.
-    ///
-    /// # Errors
-    /// `Blocked` without ownership.
-    pub fn raise_event(&self) -> Result<()> {
-        self.set_own_mode(self.stat_self()?.mode).map(drop)
-    }
-
     /// Sets only the mode of this directory; an access list stays as it is, except for its mask.
     ///
     /// # Errors

@@ -49,6 +49,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use pickbox_raft::core::ids::{Incarnation, Index, NodeId};
+use pickbox_types::moment_scope::MomentScope;
 use serde::{Deserialize, Serialize};
 
 use self::message::{OfferId, OfferRefusal};
@@ -161,8 +162,8 @@ pub enum Reading {
     Database {
         /// How much it may disturb the programs.
         effort: CopyEffort,
-        /// Whether the watcher is to report [its moment](crate::observation::Sighting::CopyMoment).
-        marks_moment: bool,
+        /// For which directory the watcher is to report [its moment](crate::observation::Sighting::CopyMoment).
+        moment: Option<MomentScope>,
     },
 }
 

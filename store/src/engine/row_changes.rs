@@ -164,7 +164,7 @@ impl Engine {
             let Some(old) = self.row(id)? else { return Ok(()) };
             // The removal of a name must be synced like a new name.
             self.lifecycle.unsynced.insert(old.parent);
-            self.lose_needed(id)?;
+            self.row_loses_file(id)?;
             self.forget_local(id);
             if !self.tables()?.children(id, None, 1)?.is_empty() {
                 let gone = Placed { seen: None, base: None, hold: None, ..old.clone() };

@@ -383,6 +383,7 @@ impl Engine {
             }
             Sighting::Unlisted { dir, errno } => self.unlisted(dir, errno),
             Sighting::CopyMoment(moment) => self.copy_moment(&moment),
+            Sighting::DeletedUnseen(path) => self.miss(&path),
             Sighting::EventsLost => {
                 self.spoil_copies(&RelPath::root());
                 self.sightings.after_loss = Walk::Asked;

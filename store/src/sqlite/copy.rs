@@ -10,13 +10,12 @@
 //!
 //! A copy can also [mark a moment](DatabaseCopy::mark_moment_in) at which its last commit was the latest one.
 
-use std::sync::Arc;
-
 use pickbox_types::sqlite::wal::{CommittedPages, WAL_HEADER_BYTES, WalHeader, WalScan};
 use pickbox_types::sqlite::{DatabaseHeader, SHARED_LOCK, SideFile, WAL_READ_LOCKS};
 
 use super::files::{OpenDatabase, may_hide_writes};
 use super::journal_gate::JournalGate;
+use super::marker::Marker;
 use crate::contents::CopyEffort;
 use crate::contents::live_file::{ReadError, read_exact, slice_of};
 use crate::folder::{Dir, File, Stat};
@@ -88,8 +87,7 @@ pub(crate) struct DatabaseCopy {
     database: OpenDatabase,
     target: File,
     effort: CopyEffort,
-    /// The directory whose event marks the moment of the copy.
-    marker: Option<Arc<Dir>>,
+    marker: Option<Marker>,
     gate: Option<JournalGate>,
     /// The shared-memory file, once it is locked.
     locked_index: Option<File>,
@@ -129,14 +127,14 @@ impl DatabaseCopy {
         }
     }
 
-    /// Has an event raised on a watched directory, after the last commit that the copy has and before the next one. There
+    /// Has an event raised on a marker, after the last commit that the copy has and before the next one. There
     /// may be more such events.
-    pub(crate) fn mark_moment_in(&mut self, directory: Arc<Dir>) {
-        self.marker = Some(directory);
+    pub(crate) fn mark_moment_in(&mut self, marker: Marker) {
+        self.marker = Some(marker);
     }
 
     fn mark_moment(&self) -> Result<(), CopyFailure> {
-        self.marker.as_deref().map_or(Ok(()), Dir::raise_event).map_err(unreadable)
+        self.marker.as_ref().map_or(Ok(()), Marker::mark).map_err(CopyFailure::Target)
     }
 
     /// Does a bounded part of the work; `buffer` must hold a frame of the largest page size. At the end, returns the
@@ -486,7 +484,7 @@ mod tests {
         let target = dir.create_new(&name("copy")).unwrap();
         let mut copy =
             DatabaseCopy::new(source, target, CopyEffort::Unnoticed, (dir, name("spare")));
-        copy.mark_moment_in(Arc::new(dir.reopen().unwrap()));
+        copy.mark_moment_in(Marker::create(dir.reopen().unwrap().into(), name("marker")).unwrap());
         while !matches!(&copy.phase, CopyPhase::Scan { scan, end } if scan.offset() == *end) {
             assert_eq!(copy.step(&mut [0; 1_024]).unwrap(), None);
         }
@@ -494,6 +492,9 @@ mod tests {
         while copy.step(&mut [0; 1_024]).unwrap().is_none() {}
         let copied = fs::read(temporary.path().join("copy")).unwrap();
         assert_eq!(copied, example_database(&[1, 9, 3, 8]));
+        assert!(dir.stat(&name("marker")).unwrap().size > 0);
+        copy.into_files().unwrap();
+        assert!(!temporary.path().join("marker").exists());
     }
 
     #[test]

@@ -12,6 +12,7 @@ pub mod files;
 pub mod held;
 mod journal;
 pub(crate) mod journal_gate;
+pub(crate) mod marker;
 pub mod placing;
 
 pub use pickbox_types::sqlite::{DatabaseHeader, HEADER_BYTES, SideFile};

@@ -54,6 +54,7 @@ pub mod locks;
 pub mod mirror_contact;
 pub mod mirror_status;
 pub mod mirrors;
+pub mod moment_scope;
 pub mod name;
 pub mod node_status;
 pub mod observation;

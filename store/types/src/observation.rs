@@ -59,7 +59,7 @@ impl Hint {
     pub const WHOLE_ONLY: Self = Self(1 << 12);
     /// A file with several names has changed without an event for this name.
     pub const LINKED: Self = Self(1 << 13);
-    /// A new file that was complete, but not reported yet, at a [`Sighting::CopyMoment`]. It is reported even if it is gone.
+    /// A new file that was complete, but not reported yet, at a [`Sighting::CopyMoment`].
     pub const PRECEDES_COPY: Self = Self(1 << 14);
 
     /// Whether any of `reasons` is set.
@@ -84,6 +84,13 @@ impl Hint {
     #[must_use]
     pub const fn only(self, those: Self) -> Self {
         Self(self.0 & those.0)
+    }
+
+    /// Whether the file that had the name was deleted or has left the folder. Another one may have the name by now.
+    #[must_use]
+    pub const fn shows_deletion(self) -> bool {
+        // After a rename to this name, the pair is that of the new file.
+        self.has(Self::WENT) && (!self.has(Self::PAIRED) || self.has(Self::MOVED_HERE))
     }
 
     /// Whether the content must be read rather than guessed from `statx(2)`.
@@ -214,13 +221,26 @@ pub struct Flushed {
 }
 
 /// The moment that the copy of a database shows. Each file that was complete then has been reported, or will be with
-/// [`Hint::PRECEDES_COPY`].
+/// [`Hint::PRECEDES_COPY`] or as [`Sighting::DeletedUnseen`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopyMoment {
+    /// The writer's directory that has the database. The moment says nothing about other files.
+    pub directory: RelPath,
     /// The exceptions: new directories that may have had no watch yet.
     pub unwatched: Vec<RelPath>,
-    /// The paths that were deleted before it, and are not reported as gone yet.
+    /// The paths that were deleted before it, and not reported since.
     pub deleted: BTreeSet<RelPath>,
+}
+
+impl CopyMoment {
+    /// Whether what was last reported at a path is in the directory, and still existed.
+    #[must_use]
+    pub fn had(&self, path: &RelPath) -> bool {
+        let parent = |path: &RelPath| path.split().map(|(parent, _)| parent);
+        path.is_within(&self.directory)
+            && !std::iter::successors(Some(path.clone()), parent)
+                .any(|it| self.deleted.contains(&it))
+    }
 }
 
 /// A message from the watcher to the store.
@@ -261,6 +281,8 @@ pub enum Sighting {
     },
     /// The copy of a database shows this moment.
     CopyMoment(CopyMoment),
+    /// A file of that moment was deleted before it could be examined.
+    DeletedUnseen(RelPath),
     /// Events were lost. Until a later walk of the whole folder has ended, changes are reported in no order.
     EventsLost,
     /// A walk of this subtree begins, because events were lost or the store asked for it.

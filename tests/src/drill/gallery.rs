@@ -24,9 +24,15 @@ fn picture(name: &str) -> Vec<u8> {
     name.repeat(size / name.len()).into_bytes()
 }
 
+/// The name of a picture's upload: its own, or that of a deleted one, after a `+`.
+fn file_name(name: &str) -> &str {
+    name.split_once('+').map_or(name, |(_, reused)| reused)
+}
+
 /// Whether the gallery in a directory has the whole upload of a picture.
 pub(super) fn has_upload(directory: &Path, name: &str) -> bool {
-    fs::read(directory.join(UPLOADS).join(name)).is_ok_and(|bytes| bytes == picture(name))
+    fs::read(directory.join(UPLOADS).join(file_name(name)))
+        .is_ok_and(|bytes| bytes == picture(name))
 }
 
 pub(super) fn rows(shell: &mut SqliteShell) -> BTreeSet<String> {
@@ -50,6 +56,7 @@ pub fn serve(host: usize, directory: &Path, shared: &Path, journal_mode: &str) {
     let mut damage: Vec<_> = lacking.map(|name| format!("{name} lacks its upload")).collect();
     damage.extend((checked != format!("{journal_mode} ok")).then_some(checked));
     events::append(shared, host, Happening::Started { rows: all.clone(), damage, is_alone });
+    let mut vacant = None;
     for number in 1_u64.. {
         std::thread::sleep(PAUSE);
         // The newest picture may go before any other host has had it.
@@ -62,10 +69,12 @@ pub fn serve(host: usize, directory: &Path, shared: &Path, journal_mode: &str) {
         if let Some(name) = doomed {
             events::append(shared, host, Happening::Removing(name.clone()));
             commit(&mut shell, &format!("delete from pictures where name = '{name}'"));
-            fs::remove_file(uploads.join(name)).expect("an upload");
+            fs::remove_file(uploads.join(file_name(&name))).expect("an upload");
+            vacant = (number % 8 == 0).then(|| format!("+{}", file_name(&name)));
         } else {
-            let name = format!("{:016}-{host}", events::now().as_micros());
-            let mut file = File::create_new(uploads.join(&name)).expect("a new file");
+            let reused = vacant.take().unwrap_or_default();
+            let name = format!("{:016}-{host}{reused}", events::now().as_micros());
+            let mut file = File::create_new(uploads.join(file_name(&name))).expect("a new file");
             file.write_all(&picture(&name)).and_then(|()| file.sync_all()).expect("a disk");
             drop(file);
             commit(&mut shell, &format!("insert into pictures values('{name}')"));

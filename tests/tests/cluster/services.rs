@@ -12,12 +12,12 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::locks::{await_file, finish, start};
 
 /// A service that adds the name of its node to `app/turns`, and then runs `rest`.
-fn own(cluster: &Cluster, node: usize, flags: &str, rest: &str) -> Child {
+pub(crate) fn own(cluster: &Cluster, node: usize, flags: &str, rest: &str) -> Child {
     let service = format!(r#"mkdir -p "$F/app"; echo {node} >>"$F/app/turns"; {rest}"#);
     start(cluster, node, &format!(r#"exec "$P" own $A "$F/app" {flags} -- sh -c '{service}'"#))
 }
 
-fn stop(owner: Child) {
+pub(crate) fn stop(owner: Child) {
     kill_process(Pid::from_child(&owner), Signal::TERM).unwrap();
     finish(owner, 0, "");
 }

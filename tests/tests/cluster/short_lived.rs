@@ -1,7 +1,7 @@
 //! A writer's program deletes its files before they can be sent. Its database keeps arriving, and never with a row
-//! whose file is missing.
+//! whose file is missing or is another one.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,6 +11,7 @@ use pickbox_tests::bank::SqliteShell;
 use pickbox_tests::cluster::{Cluster, env_number};
 
 use crate::files::noise;
+use crate::services::{own, stop};
 
 /// How a program treats its files.
 #[derive(Clone, Copy, Debug)]
@@ -20,6 +21,8 @@ struct Habit {
     /// The files that it keeps between two requests.
     kept: usize,
     pause: Duration,
+    /// After how many files it uses a name again. Such a program runs as a service.
+    names: Option<u64>,
 }
 
 /// Adds a file and its row, and deletes the oldest row and its file, until it is told to stop.
@@ -28,7 +31,7 @@ fn serve(top: &Path, mut database: SqliteShell, habit: Habit, stops: &AtomicBool
     let mut commit = |statement: String| assert_eq!(database.run(&statement), "");
     let endings = ["", ".tmp", "", "/upload"].iter().cycle();
     for (number, ending) in (1..).zip(endings).take_while(|_| !stops.load(Ordering::Relaxed)) {
-        let name = format!("{number}{ending}");
+        let name = format!("{}{ending}", habit.names.map_or(number, |names| number % names));
         fs::create_dir_all(top.join(&name).parent().unwrap()).unwrap();
         fs::write(top.join(&name), noise(number, habit.bytes)).unwrap();
         commit(format!("insert into files values('{name}', {number});"));
@@ -44,12 +47,12 @@ fn serve(top: &Path, mut database: SqliteShell, habit: Habit, stops: &AtomicBool
     }
 }
 
-/// The moments at which the log got a version of the database, as `@INDEX`.
-fn versions(cluster: &Cluster) -> Vec<String> {
+/// The entries in which the log got a version of the database.
+fn versions(cluster: &Cluster) -> Vec<u64> {
     let (log, _) = cluster.pickbox(1, &["log", "app/db"]);
     log.split_whitespace()
-        .filter_map(|word| word.strip_prefix("app/db"))
-        .map(str::to_owned)
+        .filter_map(|word| word.strip_prefix("app/db@"))
+        .map(|index| index.parse().unwrap())
         .collect()
 }
 
@@ -66,6 +69,12 @@ fn check(habit: Habit) {
     let cluster = Cluster::start_with(3, &["--bulk-rate=2M"]);
     fs::create_dir(cluster.path(0, "app")).unwrap();
     cluster.assert_prints(0, &["rule", "set", "/app", "writer=node1", "hold=never"], 0, &[]);
+    let service = habit.names.map(|_| {
+        let service = own(&cluster, 0, "--ttl 60", "exec sleep 600");
+        cluster.await_content("app/turns", "0\n");
+        fs::remove_file(cluster.path(0, "app/turns")).unwrap();
+        service
+    });
     let mut database = SqliteShell::open(&cluster.path(0, "app/db"));
     database.run(&format!(
         ".timeout 20000\npragma synchronous=off; pragma journal_mode={}; create table files(name, seed);",
@@ -83,7 +92,11 @@ fn check(habit: Habit) {
     });
     cluster.assert_prints(0, &["sync"], 0, &[]);
     assert_eq!(fs::read_dir(cluster.path(1, "app")).unwrap().count(), 1 + habit.kept);
-    for at in versions(&cluster).iter().rev().skip(before) {
+    service.into_iter().for_each(stop);
+    // The last entry before each version has all that could overtake it.
+    let entries = versions(&cluster).into_iter().rev().skip(before).flat_map(|it| [it - 1, it]);
+    for index in entries.collect::<BTreeSet<_>>() {
+        let at = &format!("@{index}");
         let to = cluster.root().join(at);
         cluster.assert_prints(
             1,
@@ -95,7 +108,10 @@ fn check(habit: Habit) {
         {
             let (name, seed) = row.split_once('|').expect(row);
             let expected = noise(seed.parse().unwrap(), habit.bytes);
-            assert!(fs::read(to.join(name)).ok() == Some(expected), "{name} is missing at {at}");
+            assert!(
+                fs::read(to.join(name)).ok() == Some(expected),
+                "{name} is missing or differs at {at}"
+            );
         }
     }
 }
@@ -104,7 +120,13 @@ fn check(habit: Habit) {
 #[ignore = "needs built daemons: make test-cluster"]
 fn uploads_that_go_faster_than_the_link_are_there_for_their_rows() {
     for journal_mode in ["wal", "delete"] {
-        check(Habit { journal_mode, bytes: 500_000, kept: 2, pause: Duration::from_millis(100) });
+        check(Habit {
+            journal_mode,
+            bytes: 500_000,
+            kept: 2,
+            pause: Duration::from_millis(100),
+            names: None,
+        });
     }
 }
 
@@ -112,6 +134,21 @@ fn uploads_that_go_faster_than_the_link_are_there_for_their_rows() {
 #[ignore = "needs built daemons: make test-cluster"]
 fn files_that_go_at_once_do_not_keep_the_database_from_being_sent() {
     for journal_mode in ["wal", "delete"] {
-        check(Habit { journal_mode, bytes: 100, kept: 0, pause: Duration::from_millis(10) });
+        check(Habit {
+            journal_mode,
+            bytes: 100,
+            kept: 0,
+            pause: Duration::from_millis(10),
+            names: None,
+        });
+    }
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn each_row_has_its_own_file_although_the_names_are_used_again() {
+    for (journal_mode, bytes, pause_ms) in [("wal", 100, 20), ("delete", 500_000, 100)] {
+        let pause = Duration::from_millis(pause_ms);
+        check(Habit { journal_mode, bytes, kept: 2, pause, names: Some(4) });
     }
 }

@@ -90,10 +90,8 @@ impl ContentWorker {
         expect: Stat,
         reading: Reading,
     ) -> Option<Done> {
-        if let (OfferedFile::Live(path), Reading::Database { effort, marks_moment }) =
-            (file, reading)
-        {
-            return self.begin_database_copy(ticket, (path, expect.size), effort, marks_moment);
+        if let (OfferedFile::Live(path), Reading::Database { effort, moment }) = (file, reading) {
+            return self.begin_database_copy(ticket, (path, expect.size), effort, moment);
         }
         let opened = match file {
             OfferedFile::Live(path) if reading == Reading::SnapshotAsItIs => {

@@ -1,5 +1,7 @@
 //! Snapshots of SQLite databases. Like other [snapshots](super::snapshots), they are files in staging without a name.
 
+use pickbox_types::moment_scope::MomentScope;
+
 use super::ContentWorker;
 use super::content_file::offer_over;
 use super::jobs::ReadJob;
@@ -12,6 +14,7 @@ use crate::folder::Stat;
 use crate::name::{Name, RelPath};
 use crate::sqlite::copy::{CopyFailure, DatabaseCopy};
 use crate::sqlite::files::OpenDatabase;
+use crate::sqlite::marker::Marker;
 
 impl ContentWorker {
     /// Begins the snapshot for an offer. Returns the result if there is one at once.
@@ -20,7 +23,7 @@ impl ContentWorker {
         ticket: Ticket,
         (path, size): (&RelPath, u64),
         effort: CopyEffort,
-        marks_moment: bool,
+        moment: Option<MomentScope>,
     ) -> Option<Done> {
         let source = path.split().and_then(|(parent, name)| {
             let dir = self.parts.folder.dir(&parent).ok()?;
@@ -39,8 +42,13 @@ impl ContentWorker {
         partial.remove(&self.parts.staging);
         let spare = (&self.parts.staging, Name::made(format!("t.own.{}.journal", ticket.0)));
         let mut copy = DatabaseCopy::new(source, partial.into_file(), effort, spare);
-        if marks_moment {
-            copy.mark_moment_in(self.parts.watched.clone());
+        if let Some(scope) = moment {
+            match Marker::create(self.parts.watched.clone(), scope.marker(ticket.0)) {
+                Ok(marker) => copy.mark_moment_in(marker),
+                Err(error) => {
+                    return Some(offer_over(ticket, ReadError::Unreadable(error.to_string())));
+                }
+            }
         }
         self.database_copies.insert(ticket, copy);
         self.jobs.push(ReadJob::Database { ticket, size });

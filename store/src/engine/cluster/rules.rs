@@ -32,7 +32,7 @@ impl Engine {
         Ok(self.why_unreplicated(&directory)?.map(RuleRefusal::Unreplicated))
     }
 
-    /// Sends the rules to the watcher, which applies the key `open`.
+    /// Sends the rules to the watcher, which needs the keys `open` and `writer`.
     pub(in crate::engine) fn tell_watcher_rules(&mut self) {
         if self.index.level() >= Level::RULES {
             self.out.push_back(Outgoing::Watch(WatchRequest::Rules(self.index.rules().clone())));

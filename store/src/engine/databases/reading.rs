@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use pickbox_raft::core::ids::NodeId;
+use pickbox_types::moment_scope::MomentScope;
 use pickbox_types::sqlite::DatabaseHeader;
 
 use super::pace::CopyPlan;
@@ -214,7 +215,8 @@ impl Engine {
                 copies.stamp = dir.ok().and_then(|dir| DatabaseStamp::of(&dir, &row.name));
                 let group = (self.peers(), self.quorum());
                 let directory = self.own_directory(id)?;
-                let reading = Reading::Database { effort, marks_moment: directory.is_some() };
+                let reading =
+                    Reading::Database { effort, moment: directory.as_ref().map(MomentScope::of) };
                 if self.offer_to(id, row, reading, group)?.is_none() {
                     return Ok(false);
                 }

@@ -26,7 +26,9 @@ impl Engine {
         }
         // The sighting may be older than a file that was placed there since. A check that fails does not rule that out.
         match self.dir(parent).and_then(|dir| dir.stat(name)) {
-            Ok(_) if self.stands_as_seen(parent, name)? => return Ok(()),
+            Ok(_) if self.is_lingering_file(id) || self.stands_as_seen(parent, name)? => {
+                return Ok(());
+            }
             Ok(_) => return self.look_again(id),
             Err(FolderError::Blocked { .. } | FolderError::Other { .. }) if row.seen.is_some() => {
                 return self.look_again(id);
@@ -184,6 +186,7 @@ impl Engine {
     fn lost_from_view(&mut self, id: LocalId, mut row: Placed) -> Result<(), Fatal> {
         self.remember_gone(id, &row);
         if row.seen.take().is_some() {
+            self.row_loses_file(id)?;
             self.note_rule_deletion(id, &row);
             self.note_vacancy(&row)?;
         }
@@ -192,6 +195,15 @@ impl Engine {
     }
 
     pub(in crate::engine) fn children_vanish(&mut self, id: LocalId) -> Result<(), Fatal> {
+        self.children_vanish_unless(id, |_, _| Ok(false))
+    }
+
+    /// As [`Self::children_vanish`], except for the rows that stay, with all below them.
+    pub(in crate::engine) fn children_vanish_unless(
+        &mut self,
+        id: LocalId,
+        stays: impl Fn(&mut Self, LocalId) -> Result<bool, Fatal>,
+    ) -> Result<(), Fatal> {
         // An explicit stack, because users determine the depth.
         let mut stack = vec![id];
         let mut found = Vec::new();
@@ -199,8 +211,10 @@ impl Engine {
             let mut after = None;
             while let Some(page) = self.next_children(directory, &mut after)? {
                 for (_, child) in page {
-                    stack.push(child);
-                    found.push(child);
+                    if !stays(self, child)? {
+                        stack.push(child);
+                        found.push(child);
+                    }
                 }
             }
         }

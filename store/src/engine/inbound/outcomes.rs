@@ -298,6 +298,7 @@ impl Engine {
             self.set_row(successor, Some(&row))?;
         }
         self.inherit_rule_deletion(successor, gone);
+        self.succeed(successor)?;
         self.take_over(gone, successor)?;
         if !self.is_no_directory(successor)? {
             self.directory_proposed(successor);

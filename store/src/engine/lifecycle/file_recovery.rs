@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use pickbox_types::moment_scope::is_marker;
+
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::staging::hash_file;
 use crate::engine::databases::late_writes::parse_kept_wal;
@@ -134,6 +136,11 @@ impl Engine {
     pub(super) fn recover_quarantine(&mut self) -> Result<(), Fatal> {
         for name in names_in(&self.disk.quarantine)? {
             if parse_kept_wal(&name).is_some() {
+                continue;
+            }
+            if is_marker(&name) {
+                // One that stays does no harm.
+                drop(self.disk.quarantine.unlink(&name));
                 continue;
             }
             let known = self.row_at(LocalId::QUARANTINE, &name)?;

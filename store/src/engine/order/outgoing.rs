@@ -219,6 +219,12 @@ impl Engine {
         Ok(waits && self.is_strict_row(id)?)
     }
 
+    /// Whether a row that waits leaves enough of the outbox, and of the slots for offers, to later files.
+    pub(in crate::engine) fn has_room_to_wait(&self, id: LocalId) -> bool {
+        let has_slots = || self.pending.queued_with_majority().count() <= WAITING_LARGE_MAX;
+        self.takes_sightings() && (!self.pending.is_offered(id) || has_slots())
+    }
+
     /// The number of large files that a majority has, and that were written after the one of this row.
     fn later_offers(&self, id: LocalId) -> usize {
         let Some(own) = self.rank(id) else { return 0 };
@@ -267,7 +273,10 @@ impl Engine {
     }
 
     /// The topmost git repository above a row.
-    pub(super) fn repository_of_row(&self, id: LocalId) -> Result<Option<LocalId>, Fatal> {
+    pub(in crate::engine) fn repository_of_row(
+        &self,
+        id: LocalId,
+    ) -> Result<Option<LocalId>, Fatal> {
         let mut found = None;
         for at in self.rows_above(id)? {
             let is_named_so = self.row(at)?.is_some_and(|row| is_git(&row.name));

@@ -114,7 +114,7 @@ impl Engine {
             } else if self.deletes_link_target(id)? {
                 Drafted::Blocked(Blocker::Link)
             } else {
-                self.draft_in_order(id, is_large, draft)?
+                self.draft_with_successors(id, is_large, draft)?
             };
             match drafted {
                 Drafted::Full => break,
@@ -132,6 +132,36 @@ impl Engine {
             self.outbound.next_draft_ms = self.clock.now_ms + TICK_MS / 2;
         }
         Ok(())
+    }
+
+    /// Puts a row into a draft. A database comes after the successors that it takes along, so those that do not fit into
+    /// its change go just before it.
+    fn draft_with_successors(
+        &mut self,
+        id: LocalId,
+        is_large: bool,
+        draft: &mut Draft,
+    ) -> Result<Drafted, Fatal> {
+        let successors = self.successors_for(id)?;
+        if successors.is_empty() {
+            return self.draft_in_order(id, is_large, draft);
+        }
+        let before = draft.savepoint();
+        for row in successors.into_iter().chain([id]) {
+            match self.draft_in_order(row, true, draft)? {
+                Drafted::Taken => draft.ring_is_closed(),
+                Drafted::Blocked(blocker) => {
+                    draft.return_to(before);
+                    return Ok(Drafted::Blocked(if row == id {
+                        blocker
+                    } else {
+                        Blocker::Commits
+                    }));
+                }
+                Drafted::Full => return Ok(Drafted::Full),
+            }
+        }
+        Ok(Drafted::Taken)
     }
 
     /// Whether a row is a regular file. A batch ends only before one, so that the steps of a swap stay together.

@@ -1,5 +1,7 @@
 //! Scrubs that an admin orders, and what `fsck` checks of the engine's own state.
 
+use pickbox_types::moment_scope::is_marker;
+
 use super::Scrubs;
 use super::folder_check::FolderCheck;
 use crate::contents::ContentCommand;
@@ -104,6 +106,7 @@ impl Engine {
             if self.row_at(LocalId::QUARANTINE, &name)?.is_none()
                 && !self.inbound.unclaimed.contains(&name)
                 && parse_kept_wal(&name).is_none()
+                && !is_marker(&name)
             {
                 report.add_orphan("quarantine", &name);
             }

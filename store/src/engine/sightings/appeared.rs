@@ -46,6 +46,9 @@ impl Engine {
             return Ok(());
         }
         let occupant = self.row_at(parent, name)?;
+        if occupant.as_ref().is_some_and(|(id, _)| self.defers_successor(*id, found.stat.kind)) {
+            return Ok(());
+        }
         let known = occupant.as_ref().and_then(|(_, row)| row.seen.as_ref());
         if self.is_stale(parent, name, &found.stat, known.map(|seen| seen.stat)) {
             self.look_is_discarded(occupant.as_ref(), &found.stat, hint)?;
@@ -74,6 +77,10 @@ impl Engine {
             }
             found.attached = Some(read.attached);
         }
+        let hint = match &occupant {
+            Some((id, row)) => self.note_successor((*id, row), is_as_known, hint)?,
+            None => hint,
+        };
         let kept = self.keep_content(&mut found, occupant.as_ref(), hint)?;
         match occupant {
             Some((id, row))
@@ -396,6 +403,7 @@ impl Engine {
         found: ObservedEntry,
     ) -> Result<(), Fatal> {
         self.vacate_name(&row);
+        self.writers.moved(id);
         self.directory_edited(row.parent);
         let before = row.seen.take();
         let known = before.as_ref().filter(|seen| found.is_only_renamed(seen));
@@ -432,7 +440,8 @@ impl Engine {
         self.set_row(id, Some(&row))?;
         if was_directory {
             // The contents of the old directory went with it, unless the new one has them too.
-            self.children_vanish(id)?;
+            let is_directory = row.is_seen_directory();
+            self.children_vanish_unless(id, |it, child| Ok(is_directory && it.lingers(child)?))?;
         }
         self.found_again(id, &found.stat)?;
         self.settle(id)

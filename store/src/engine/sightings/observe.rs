@@ -46,6 +46,7 @@ impl Engine {
         self.saw_index(&path);
         if let Some(known) = known.filter(|_| seen != observation::Seen::ParentGone) {
             self.sightings.lookups.remove(known, &name);
+            self.note_deletion((known, &name), hint)?;
         }
         if let Some(known) = known
             && self.saw_side_file(known, &name, hint)?

@@ -27,7 +27,7 @@ impl Fleet {
         self.file(at, FileQuery::Lock { path: rel(path), ttl_ms: TTL_MS, renew })
     }
 
-    fn locked(&mut self, at: usize, path: &str) -> Index {
+    pub(super) fn locked(&mut self, at: usize, path: &str) -> Index {
         match self.lock(at, path, None) {
             FileAnswer::Locked { token } => token,
             other => panic!("{other:?}"),

@@ -55,6 +55,7 @@ mod readmission;
 mod reads;
 mod replication;
 mod restore;
+mod reused_names;
 mod roots;
 mod rot;
 mod silent_changes;

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use pickbox_types::moment_scope::MomentScope;
 use pickbox_types::sqlite::example_database;
 
 use super::fleet::{Fleet, rel};
@@ -14,7 +15,10 @@ use crate::problem_kind::ProblemKind;
 
 /// A writer that has begun to copy `app/db`.
 fn copying() -> Fleet {
-    let mut fleet = app("");
+    begin_copy(app(""))
+}
+
+pub(super) fn begin_copy(mut fleet: Fleet) -> Fleet {
     fleet.has_slow_offers = true;
     fs::write(fleet.hosts[0].path("app/db"), example_database(&[1, 2])).unwrap();
     // With a log, it is never at rest.
@@ -23,17 +27,17 @@ fn copying() -> Fleet {
     fleet
 }
 
-fn report(fleet: &mut Fleet, path: &str) {
+pub(super) fn report(fleet: &mut Fleet, path: &str) {
     let look = fleet.see(0, &rel(path)).unwrap();
     fleet.sight(0, look);
 }
 
-fn pass_moment(fleet: &mut Fleet) {
+pub(super) fn pass_moment(fleet: &mut Fleet) {
     fleet.sight(0, Sighting::CopyMoment(CopyMoment::default()));
 }
 
 /// Completes the last copy, and returns whether the other host gets it. If not, the next one has begun.
-fn copy_arrives(fleet: &mut Fleet) -> bool {
+pub(super) fn copy_arrives(fleet: &mut Fleet) -> bool {
     let offer = fleet.told.iter().rev().find_map(|(_, told)| match told {
         ContentCommand::Offer(it) if matches!(it.reading, Reading::Database { .. }) => Some(it),
         _ => None,
@@ -126,4 +130,28 @@ fn a_deleted_file_lingers_until_a_flush_of_it_or_until_its_time_is_over() {
         }
         assert!(!lingers(&mut fleet) && !copy_arrives(&mut fleet));
     }
+}
+
+#[test]
+fn a_file_that_was_sent_under_another_name_is_needed_until_its_rename_is_sent() {
+    let mut fleet = copying();
+    fs::rename(fleet.hosts[0].path("app/f"), fleet.hosts[0].path("app/upload")).unwrap();
+    report(&mut fleet, "app/upload");
+    pass_moment(&mut fleet);
+    let id = fleet.hosts[0].engine().resolve_local(&rel("app/upload")).unwrap().unwrap();
+    assert!(fleet.hosts[0].engine().is_needed(id));
+    fleet.settle();
+    assert!(!fleet.hosts[0].engine().is_needed(id));
+}
+
+#[test]
+fn a_start_removes_the_marker_of_an_interrupted_copy() {
+    let mut fleet = app("");
+    let (before, name) = (fleet.hosts[0].tree(), MomentScope::of(&rel("app")).marker(1));
+    let marker = fleet.hosts[0].state().join(format!("quarantine/{name}"));
+    fleet.kill(0);
+    fs::write(&marker, "\n").unwrap();
+    fleet.start(0);
+    fleet.converge();
+    assert_eq!((marker.exists(), fleet.hosts[0].tree()), (false, before));
 }

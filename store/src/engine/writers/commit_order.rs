@@ -3,7 +3,8 @@
 //!
 //! A program writes a file and then its row, or deletes a row and then its file. So a version of a database waits for the
 //! files that were closed before it was copied, and a deletion waits for a version of each changed database that was
-//! copied after it. Other files wait for neither, so these waits form no cycle.
+//! copied after it. Other files wait for neither, so these waits form no cycle. The exception is a file that
+//! [replaces a deleted one](super::reused_names): it waits like the deletion, and the version that needs it takes it along.
 //!
 //! Each wait is a *round*: the watcher reports all that has happened so far, and what is unsent then is awaited.
 
@@ -50,6 +51,18 @@ pub(super) struct CommitOrder {
     copies: BTreeMap<LocalId, u64>,
 }
 
+impl CommitOrder {
+    /// Whether this node has copied a database as its writer.
+    pub(super) fn has_databases(&self) -> bool {
+        !self.copies.is_empty()
+    }
+
+    /// A row has changed so that its round began too early.
+    pub(super) fn leave_round(&mut self, id: LocalId) {
+        self.waiting.remove(&id);
+    }
+}
+
 impl Engine {
     /// The directory of this writer that has a row.
     pub(in crate::engine) fn own_directory(&self, id: LocalId) -> Result<Option<RelPath>, Fatal> {
@@ -66,6 +79,7 @@ impl Engine {
         order.rounds.retain(|round, _| used.contains(round));
         order.rounds.values_mut().for_each(|round| round.precedes_draft = round.unsent.is_some());
         order.copies.retain(|id, _| self.databases.has(*id));
+        self.writers.reused.begin_draft();
     }
 
     /// Whether a queued row has to wait: a database for files, or a deletion for databases. `is_drafted` says which rows
@@ -77,13 +91,20 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let Some(directory) = self.own_directory(id)? else { return Ok(false) };
         let Some(row) = self.row(id)? else { return Ok(false) };
-        let (order, content) = (&self.writers.order, row.content());
+        let is_successor = self.goes_with_databases(id)?;
+        if is_successor {
+            // The database and its other files must not wait for it.
+            self.order.content_is_sent(id);
+        }
+        // As for a deletion, the content does not matter then.
+        let (order, content) = (&self.writers.order, row.content().filter(|_| !is_successor));
         let known = order.waiting.get(&id).filter(|(_, then)| *then == content);
         let Some((number, round)) = known.and_then(|(round, _)| order.rounds.get_key_value(round))
         else {
             let kind = match row.seen {
                 None => Awaited::Databases,
                 Some(_) if self.is_database(Some(id))? => Awaited::Files,
+                Some(_) if is_successor => Awaited::Databases,
                 Some(_) => return Ok(false),
             };
             let round = self.join_round(directory, kind);
@@ -93,6 +114,12 @@ impl Engine {
         let Some(unsent) = &round.unsent else { return Ok(true) };
         let is_database = round.kind == Awaited::Files;
         for other in unsent {
+            if is_database
+                && self.goes_with_databases(*other)?
+                && (self.pending.is_queued(*other) || !self.may_name(id, *other))
+            {
+                continue;
+            }
             let goes_along = is_drafted(*other) && self.is_read_after(*other, *number);
             if !goes_along && self.is_unsent(*other, round.kind)? {
                 return Ok(true);
@@ -103,6 +130,28 @@ impl Engine {
             self.copy_database_again(id)?;
         }
         Ok(is_unsound)
+    }
+
+    /// The successors that a row takes along, if it is a database that waits no longer.
+    pub(in crate::engine) fn successors_for(&self, id: LocalId) -> Result<Vec<LocalId>, Fatal> {
+        let (order, mut all) = (&self.writers.order, Vec::new());
+        let round = order.waiting.get(&id).and_then(|(round, _)| order.rounds.get(round));
+        let files = round.filter(|it| it.kind == Awaited::Files).and_then(|it| it.unsent.as_ref());
+        for &file in files.into_iter().flatten() {
+            if self.pending.is_queued(file)
+                && self.flush_rule(file) == FlushRule::Waits
+                && self.may_name(id, file)
+                && self.goes_with_databases(file)?
+            {
+                all.push(file);
+            }
+        }
+        Ok(all)
+    }
+
+    /// Whether the new version of a database may name the file of a row. One that was read at rest is still current.
+    fn may_name(&self, database: LocalId, file: LocalId) -> bool {
+        !self.has_copy(database) || self.writers.needed.needs(database, file)
     }
 
     fn join_round(&mut self, directory: RelPath, kind: Awaited) -> u64 {
@@ -205,7 +254,9 @@ impl Engine {
         let satisfied: Vec<_> = rounds.filter(|round| self.is_read_after(id, *round)).collect();
         let order = &mut self.writers.order;
         order.waiting.remove(&id);
-        self.writers.needed.landed(id);
+        if self.writers.reused.landed(id) {
+            self.writers.needed.landed(id);
+        }
         for round in satisfied {
             order
                 .rounds

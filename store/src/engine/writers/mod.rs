@@ -1,20 +1,22 @@
 //! The rule `writer` on this node. The log [enforces](crate::agreed) it, whatever a node knows.
 //!
 //! - In a directory of another writer, `put_back` takes local changes back, and `set_aside` keeps their bytes.
-//! - In a directory of this node, `commit_order` keeps databases and the files beside them in step, and `needed_files`
-//!   deals with files that are deleted before they are sent.
+//! - In a directory of this node, `commit_order` keeps databases and the files beside them in step. `needed_files` deals
+//!   with files that are deleted before they are sent, and `reused_names` with those that take their names.
 //! - In the directory of a service, `coverage` checks that its data is replicated at all.
 
 mod commit_order;
 mod coverage;
 mod needed_files;
 mod put_back;
+mod reused_names;
 mod set_aside;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::commit_order::CommitOrder;
 use self::needed_files::NeededFiles;
+use self::reused_names::ReusedNames;
 use self::set_aside::OpenSet;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
@@ -39,6 +41,7 @@ pub(super) struct Writers {
     set: Option<OpenSet>,
     order: CommitOrder,
     needed: NeededFiles,
+    reused: ReusedNames,
 }
 
 impl Writers {
@@ -52,6 +55,17 @@ impl Writers {
         self.refused.clear();
     }
 
+    /// Whether a row has inherited a deleted file in this draft, too late to be ordered with the databases.
+    pub(super) fn awaits_next_draft(&self, id: LocalId) -> bool {
+        self.reused.is_undrafted(id)
+    }
+
+    /// The file of a row was found at another name, so it was not deleted.
+    pub(super) fn moved(&mut self, id: LocalId) {
+        self.reused.update(id);
+        self.needed.stop_lingering(id);
+    }
+
     /// The directory of another writer that a change at a path would cross.
     pub(super) fn fence_at(&self, path: &RelPath, reach: Reach) -> Option<&Fence> {
         self.fences.crossed_at(path, reach)
@@ -59,6 +73,14 @@ impl Writers {
 }
 
 impl Engine {
+    /// A row is about to show another file, or none.
+    pub(super) fn row_loses_file(&mut self, id: LocalId) -> Result<(), Fatal> {
+        self.writers.order.leave_round(id);
+        self.writers.reused.forget(id);
+        self.writers.needed.stop_lingering(id);
+        self.lose_needed(id)
+    }
+
     /// Takes up the writers that the rules name now.
     pub(super) fn writers_changed(&mut self) -> Result<(), Fatal> {
         let (rules, members) = (self.index.rules(), &self.index.members().members);

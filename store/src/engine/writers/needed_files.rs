@@ -6,12 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::reused_names::AtName;
 use crate::alarm::Alarm;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
 use crate::observation::{CopyMoment, Observation, Seen};
-use crate::placed::LocalId;
+use crate::placed::{LocalId, Placed};
 use crate::problem_kind::ProblemKind;
 
 /// How long a file lingers before a new copy seems quicker. The time for which copies were spoiled is added.
@@ -77,6 +78,15 @@ impl NeededFiles {
         self.by_database.values_mut().for_each(|needs| _ = needs.files.remove(&id));
     }
 
+    /// Whether the last copy of a database needs the file of a row.
+    pub(super) fn needs(&self, database: LocalId, id: LocalId) -> bool {
+        self.by_database.get(&database).is_some_and(|needs| needs.files.contains(&id))
+    }
+
+    pub(super) fn stop_lingering(&mut self, id: LocalId) {
+        self.lingering.remove(&id);
+    }
+
     /// The sound copies that a path concerns.
     fn at(&mut self, path: &RelPath) -> impl Iterator<Item = &mut Needs> {
         self.by_database.values_mut().filter(|it| !it.is_spoiled && it.directory.overlaps(path))
@@ -84,16 +94,17 @@ impl NeededFiles {
 }
 
 impl Engine {
-    /// The moment of a copy has passed. It does not say of which one, so it counts for all.
+    /// The moment of a copy has passed. It counts for all copies in its directory.
     pub(in crate::engine) fn copy_moment(&mut self, moment: &CopyMoment) -> Result<(), Fatal> {
         if !self.knows_order() {
             self.spoil_copies(&RelPath::root());
         }
-        moment.unwatched.iter().try_for_each(|path| self.miss(path))?;
-        let existed = |path: &RelPath| !moment.deleted.contains(path);
+        let mut unwatched = moment.unwatched.iter().filter(|it| it.overlaps(&moment.directory));
+        unwatched.try_for_each(|path| self.miss(path))?;
+        let existed = |path: &RelPath| moment.had(path);
         // These were seen, but had changed or gone before they could get a row.
         for (parent, name) in self.sightings.lookups.names() {
-            if self.row_at(parent, &name)?.is_none()
+            if self.row_at(parent, &name)?.is_none_or(|(id, row)| self.lacks_file(id, &row))
                 && self.is_standing(parent)?
                 && let Some(path) =
                     self.path_of_row(parent)?.map(|it| it.join(&name)).filter(existed)
@@ -103,8 +114,11 @@ impl Engine {
             }
         }
         for id in self.pending.ids().collect::<Vec<_>>() {
-            if let Some(path) = self.path_of_row(id)?.filter(existed) {
-                self.need(id, &path)?;
+            let Some(path) = self.path_of_row(id)?.filter(existed) else { continue };
+            match self.writers.reused.outdated(id) {
+                None => self.need(id, &path)?,
+                Some(AtName::Successor) => self.miss(&path)?,
+                Some(AtName::NothingComplete) => {}
             }
         }
         Ok(())
@@ -116,17 +130,27 @@ impl Engine {
         let is_left_out =
             matches!(look.seen, Seen::Busy(_) | Seen::Special(_) | Seen::Unreadable(_));
         self.observe(look)?;
-        match self.resolve_local(&path)? {
-            Some(id) => self.need(id, &path),
-            None if is_left_out => Ok(()),
-            None => self.miss(&path),
+        if let Some(id) = self.resolve_local(&path)?
+            && self.row(id)?.is_some_and(|row| !self.lacks_file(id, &row))
+        {
+            return self.need(id, &path);
         }
+        if is_left_out { Ok(()) } else { self.miss(&path) }
+    }
+
+    /// Whether a row shows no file, or a deleted one.
+    fn lacks_file(&self, id: LocalId, row: &Placed) -> bool {
+        row.seen.is_none() || self.writers.reused.outdated(id).is_some()
     }
 
     /// The file of a row existed at the moment.
     fn need(&mut self, id: LocalId, path: &RelPath) -> Result<(), Fatal> {
-        let is_new =
-            self.row(id)?.is_some_and(|row| row.base.is_none() && !row.is_seen_directory());
+        let is_file = |row: &Placed| row.seen.is_some() && !row.is_seen_directory();
+        let Some(row) = self.row(id)?.filter(is_file) else { return Ok(()) };
+        // An upload may have been sent under a temporary name.
+        let place = self.place_of(&row)?;
+        let is_new = row.base.is_none_or(|base| base.view.place != place)
+            || self.writers.reused.is_successor(id);
         if is_new && !self.databases.has(id) {
             self.writers.needed.at(path).for_each(|needs| _ = needs.files.insert(id));
         }
@@ -134,7 +158,7 @@ impl Engine {
     }
 
     /// A file or directory existed at the moment, and no row stands for all of it.
-    fn miss(&mut self, path: &RelPath) -> Result<(), Fatal> {
+    pub(in crate::engine) fn miss(&mut self, path: &RelPath) -> Result<(), Fatal> {
         // It may be too late to learn which of the two it was. The patterns for files match directories too.
         if !self.is_side_file(path) && self.ignored_here(path, true)?.is_none() {
             self.spoil_copies(path);
@@ -152,8 +176,8 @@ impl Engine {
         self.writers.needed.at(path).for_each(|needs| needs.spoil(path, self.clock.now_ms));
     }
 
-    /// A row is about to be removed.
-    pub(in crate::engine) fn lose_needed(&mut self, id: LocalId) -> Result<(), Fatal> {
+    /// The file of a row can no longer be sent.
+    pub(super) fn lose_needed(&mut self, id: LocalId) -> Result<(), Fatal> {
         if self.is_needed(id) {
             let path = self.path_of_row(id)?.unwrap_or_default();
             let all = self.writers.needed.by_database.values_mut();
@@ -170,8 +194,14 @@ impl Engine {
         if lingers {
             self.writers.needed.lingering.insert(id, since_ms);
             self.pending.end_look(id);
+            self.writers.reused.outdate(id);
         }
         Ok(lingers)
+    }
+
+    /// Whether a row shows a deleted file that a copy needs.
+    pub(in crate::engine) fn is_lingering_file(&self, id: LocalId) -> bool {
+        self.writers.needed.lingering.contains_key(&id) && self.is_needed(id)
     }
 
     /// Whether a row is or contains a needed file whose bytes are still at hand.
@@ -186,7 +216,9 @@ impl Engine {
             };
             for &file in files {
                 // A small file leaves the queue if its bytes are not in memory.
-                let is_at_hand = self.pending.is_queued(file) || self.pending.is_offered(file);
+                let is_at_hand = self.pending.is_queued(file)
+                    || self.pending.is_offered(file)
+                    || self.pending.is_in_flight(file);
                 if is_at_hand && (file == id || self.rows().is_within(file, id)?) {
                     return Ok(true);
                 }
@@ -201,10 +233,11 @@ impl Engine {
         self.writers.needed.by_database.retain(|id, _| pending.reason(*id).is_some());
         for (id, since_ms) in self.writers.needed.lingering.clone() {
             if !self.can_save_copy(id, since_ms)? {
+                self.lose_needed(id)?;
                 if let Some(row) = self.row(id)? {
                     self.gone_at(row.parent, &row.name)?;
                 }
-                self.writers.needed.lingering.remove(&id);
+                self.writers.needed.stop_lingering(id);
             }
         }
         Ok(())

@@ -24,8 +24,8 @@ pub(super) struct Draft {
     pub(super) ops: Vec<Op>,
     flights: Vec<Flight>,
     rows: Rows,
-    /// The number of operations and the rows before the first thing stepped aside for another.
-    before_ring: Option<(usize, Rows)>,
+    /// The state before the first thing stepped aside for another.
+    before_ring: Option<Savepoint>,
     /// Ignore rules that the log does not have yet.
     pub(super) rules: Ignored,
     /// Whether the row that is being drafted, with all that it needs, is a file of such rules.
@@ -54,6 +54,13 @@ struct Rows {
     are_existing: bool,
     /// The nodes that hold all large contents of the draft.
     holders: Option<BTreeSet<NodeId>>,
+}
+
+/// An earlier state of a draft.
+#[derive(Debug)]
+pub(super) struct Savepoint {
+    op_count: usize,
+    rows: Rows,
 }
 
 impl Draft {
@@ -160,7 +167,7 @@ impl Draft {
         bytes: usize,
     ) {
         if self.before_ring.is_none() {
-            self.before_ring = Some((self.ops.len(), self.rows.clone()));
+            self.before_ring = Some(self.savepoint());
         }
         self.push(Op::Move { id: file, to }, Flight::Forgotten, bytes);
         self.rows.aside.insert(id, home);
@@ -173,11 +180,19 @@ impl Draft {
 
     /// Takes back everything since the first thing stepped aside.
     pub(super) fn take_back(&mut self) {
-        if let Some((count, rows)) = self.before_ring.take() {
-            self.ops.truncate(count);
-            self.flights.truncate(count);
-            self.rows = rows;
+        if let Some(savepoint) = self.before_ring.take() {
+            self.return_to(savepoint);
         }
+    }
+
+    pub(super) fn savepoint(&self) -> Savepoint {
+        Savepoint { op_count: self.ops.len(), rows: self.rows.clone() }
+    }
+
+    pub(super) fn return_to(&mut self, Savepoint { op_count, rows }: Savepoint) {
+        self.ops.truncate(op_count);
+        self.flights.truncate(op_count);
+        self.rows = rows;
     }
 
     /// All things that stepped aside have their places, so nothing has to be taken back.

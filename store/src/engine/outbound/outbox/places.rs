@@ -136,6 +136,9 @@ impl Places for Drafting<'_> {
         if !is_large && engine.waits_strictly(id)? {
             return Ok(PlannedChange::Waits(Blocker::StrictOrder));
         }
+        if engine.writers.awaits_next_draft(id) {
+            return Ok(PlannedChange::Waits(Blocker::Commits));
+        }
         let now = row.seen.as_ref().map(|seen| seen.stat.kind);
         match (now, &row.base, &agreed) {
             (None, Some(base), Some(agreed)) => {
