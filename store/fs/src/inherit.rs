@@ -10,7 +10,7 @@ use rustix::io::Errno;
 
 use super::access_list::{ACCESS, DEFAULT, own_mode, set_mode};
 use super::properties::set_owner_if_allowed;
-use super::xattrs::is_in;
+use super::xattrs::{is_in, list};
 use super::{Dir, FileHandle, FolderError, Properties, Result, Stat};
 use pickbox_types::name::Name;
 use pickbox_types::owner::Ids;
@@ -81,10 +81,8 @@ impl Dir {
     /// # Errors
     /// `Absent`; `Blocked` for a mount.
     pub fn dropped_attributes(&self, name: &Name) -> Result<Vec<Vec<u8>>> {
-        let names = match self.pin(name).and_then(|entry| entry.attributes()) {
-            Err(Errno::OPNOTSUPP) => Vec::new(),
-            other => other.map_err(|errno| self.error(name, errno))?,
-        };
+        let names = self.pin(name).and_then(|entry| list(&entry));
+        let names = names.map_err(|errno| self.error(name, errno))?;
         let dropped = names.split(|byte| *byte == 0).filter(|name| is_dropped(name));
         Ok(dropped.map(<[u8]>::to_vec).collect())
     }

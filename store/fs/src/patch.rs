@@ -3,7 +3,6 @@
 use std::io;
 
 use pickbox_types::name::Name;
-use rustix::io::Errno;
 
 use super::file::PAGE_BYTES;
 use super::inherit::is_made_by_kernel;
@@ -30,10 +29,7 @@ impl Dir {
         let (file, owner) = (self.open_unshared(name)?, self.stat_self().ok()?.ids());
         let own = Properties { owner: Some(owner), ..Properties::OURS };
         file.set_properties(file.stat().ok()?, own).ok()?;
-        let listed = match file.handle.attributes() {
-            Err(Errno::OPNOTSUPP) => Vec::new(),
-            other => other.ok()?,
-        };
+        let listed = super::xattrs::list(&file.handle).ok()?;
         let names = listed.split(|byte| *byte == 0);
         for attribute in names.filter(|it| !it.is_empty() && !is_made_by_kernel(it)) {
             file.handle.remove_attribute(attribute).ok()?;

@@ -4,6 +4,7 @@ use rustix::io::Errno;
 
 use super::access_list::set_rights;
 use super::kernel::Rename;
+use super::properties::set_owner_if_allowed;
 use super::{Dir, File, FolderError, Kind, OpenMode, Result, Stat};
 use pickbox_types::access_list::Lists;
 use pickbox_types::name::Name;
@@ -105,6 +106,29 @@ impl Dir {
             .map_err(|errno| self.error(&half, errno))
             .inspect_err(|_| drop(self.unlink(&half)))?;
         Ok((half, stat))
+    }
+
+    /// Takes the owner, the mode and the attributes of users from a staged file that was finished before, so that it can
+    /// be finished like a new one. It may use the name [`UNFINISHED_FILE`].
+    ///
+    /// # Errors
+    /// `NoSpace`, and errors of the disk.
+    pub fn reset_file(&self, name: &Name, file: &File) -> Result<()> {
+        let failed = |errno| self.error(name, errno);
+        let stat = file.stat().map_err(failed)?;
+        if stat.ids() != self.stat_self()?.ids() {
+            // The directory may be the one that has changed its owner.
+            let half = Name::made(UNFINISHED_FILE.to_owned());
+            let new = self.create_anew(&half)?.stat();
+            self.unlink(&half)?;
+            new.and_then(|new| set_owner_if_allowed(&file.handle, stat.ids(), new.ids()))
+                .map_err(failed)?;
+        }
+        // Only root can change attributes without write permission.
+        if stat.mode != Properties::OURS.mode {
+            file.handle.set_mode(Properties::OURS.mode).map_err(failed)?;
+        }
+        super::xattrs::clear(&file.handle).map_err(failed)
     }
 
     /// Sets owner, extended attributes, mode and time of a staged file, and returns its metadata.
@@ -221,7 +245,7 @@ fn finish(
 ) -> std::result::Result<Stat, Errno> {
     let Properties { mode, mtime, owner, lists } = properties;
     if let Some(ids) = owner {
-        super::properties::set_owner_if_allowed(&file.handle, file.stat()?.ids(), ids)?;
+        set_owner_if_allowed(&file.handle, file.stat()?.ids(), ids)?;
     }
     // Before the mode: only root can set attributes of a file without write permission.
     super::xattrs::change(&file.handle, Xattrs::NONE, xattrs)?;

@@ -94,12 +94,27 @@ impl Dir {
     }
 }
 
+/// The names of all attributes of an inode, each followed by a zero byte. A file system without attributes has none.
+pub(super) fn list(entry: &FileHandle) -> std::result::Result<Vec<u8>, Errno> {
+    match entry.attributes() {
+        Err(Errno::OPNOTSUPP) => Ok(Vec::new()),
+        other => other,
+    }
+}
+
+/// Removes all attributes of users, as far as possible.
+pub(super) fn clear(entry: &FileHandle) -> std::result::Result<(), Errno> {
+    let listed = list(entry)?;
+    let mut names = listed.split(|byte| *byte == 0).filter(|name| name.starts_with(XATTR_PREFIX));
+    names.try_for_each(|name| match entry.remove_attribute(name) {
+        Err(errno) if is_unsupported(errno) => Ok(()),
+        other => other,
+    })
+}
+
 /// Reads the attributes of an inode. Takes a single call if there are none.
 fn read(entry: &FileHandle) -> std::result::Result<UserAttributes, Errno> {
-    let listed = match entry.attributes() {
-        Err(Errno::OPNOTSUPP) => Vec::new(),
-        other => other?,
-    };
+    let listed = list(entry)?;
     let mut found = UserAttributes::default();
     if listed.split(|byte| *byte == 0).any(|name| name == ACCESS || name == DEFAULT) {
         (found.lists, found.kept.group) = lists_of(entry)?;

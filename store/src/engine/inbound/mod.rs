@@ -33,7 +33,7 @@ mod quarantine;
 mod relocate;
 mod returning;
 mod spool;
-mod stage;
+pub(super) mod stage;
 pub(super) mod staged;
 pub(super) mod stuck;
 pub(super) mod swaps;

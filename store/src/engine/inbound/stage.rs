@@ -378,11 +378,8 @@ impl Engine {
     pub(in crate::engine) fn unstage(&mut self, staged: &Staged) {
         let removed = match (staged.stat.kind, staged.taken) {
             (Kind::Directory, _) => self.disk.staging.rmdir(&staged.name),
-            (_, Some(content)) => {
-                // It came over the network: the next attempt finds it here.
-                let staging = &self.disk.staging;
-                staging.rename_no_replace(&staged.name, staging, &whole_name(content))
-            }
+            // It came over the network: the next attempt finds it here.
+            (_, Some(content)) => return_whole(&self.disk.staging, &staged.name, content),
             _ => self.disk.staging.unlink(&staged.name),
         };
         if let Err(error) = removed {
@@ -423,7 +420,21 @@ fn take_whole(
     // Opened by its new name, which only this thread uses. The content worker may put an equal file at the old name at
     // any moment, and that one would get the mode and the time.
     let file = staging.open_read(name)?;
+    // An attempt to place it may have failed, or was killed. That can have been for another version or another file.
+    staging.reset_file(name, &file)?;
     staging.finish_file(name, &file, properties, xattrs)
+}
+
+/// Gives a staged file back to the content worker, or removes it if that has the content again.
+pub(in crate::engine) fn return_whole(
+    staging: &Dir,
+    name: &Name,
+    content: ContentId,
+) -> Result<(), FolderError> {
+    match staging.rename_no_replace(name, staging, &whole_name(content)) {
+        Err(FolderError::Exists(_)) => staging.unlink(name),
+        other => other,
+    }
 }
 
 #[cfg(test)]
@@ -451,5 +462,35 @@ mod tests {
         let wanted = Properties { mode: 0o640, ..Properties::OURS };
         take_whole(staging.root(), &whole, &name, (wanted, Xattrs::NONE)).unwrap();
         assert_eq!(fs.stat("staging/placed").unwrap().mode, 0o640);
+    }
+
+    #[test]
+    fn a_content_that_came_again_during_an_attempt_is_kept_once() {
+        let (fs, content) = (FileSystem::new(), ContentId::of(b"text"));
+        let whole = format!("staging/{}", whole_name(content));
+        fs.make_dir("staging").unwrap();
+        fs.write("staging/placed", b"text").unwrap();
+        fs.write(&whole, b"text").unwrap();
+        let staging = fs.folder("staging").unwrap();
+        return_whole(staging.root(), &Name::new("placed").unwrap(), content).unwrap();
+        assert!(fs.stat(&whole).is_ok() && fs.stat("staging/placed").is_err());
+    }
+
+    #[test]
+    fn a_content_keeps_nothing_of_an_earlier_attempt() {
+        let fs = FileSystem::new();
+        fs.make_dir("staging").unwrap();
+        fs.set_group("staging", 11).unwrap();
+        fs.write("staging/c.whole", b"text").unwrap();
+        let new = fs.stat("staging/c.whole").unwrap();
+        fs.set_attribute("staging/c.whole", "user.note", b"earlier").unwrap();
+        fs.set_group("staging/c.whole", 12).unwrap();
+        fs.set_mode("staging/c.whole", 0o444).unwrap();
+        let staging = fs.folder("staging").unwrap();
+        let [whole, name] = ["c.whole", "placed"].map(|name| Name::new(name).unwrap());
+        let wanted = (Properties::OURS, Xattrs::NONE);
+        let stat = take_whole(staging.root(), &whole, &name, wanted).unwrap();
+        assert_eq!(stat.ids(), new.ids());
+        assert!(staging.root().user_attributes(&name, &stat).unwrap().0.kept.xattrs.is_empty());
     }
 }

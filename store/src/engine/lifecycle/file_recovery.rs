@@ -13,9 +13,10 @@ use crate::engine::databases::late_writes::parse_kept_wal;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::Written;
-use crate::engine::inbound::staged::{content_of_whole, file_of_staged, whole_name};
+use crate::engine::inbound::stage::return_whole;
+use crate::engine::inbound::staged::{content_of_whole, file_of_staged};
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind, Stat, UNFINISHED_FILE};
+use crate::folder::{Kind, Stat, UNFINISHED_FILE};
 use crate::name::Name;
 use crate::placed::{LocalId, Placed};
 use crate::record::{Body, FileId};
@@ -116,14 +117,7 @@ impl Engine {
     fn remove_staged(&mut self, name: &Name, content: ContentId, size: u64) -> Result<(), Fatal> {
         if size > INLINE_BYTES_MAX {
             self.contents.staging_gc.found(content);
-            match self.disk.staging.rename_no_replace(
-                name,
-                &self.disk.staging,
-                &whole_name(content),
-            ) {
-                Err(FolderError::Exists(_)) => {}
-                other => return Ok(other?),
-            }
+            return Ok(return_whole(&self.disk.staging, name, content)?);
         }
         Ok(self.disk.staging.unlink(name)?)
     }

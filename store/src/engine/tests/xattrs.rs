@@ -6,7 +6,8 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use rustix::fs::{
-    CWD, RenameFlags, XattrFlags, getxattr, listxattr, removexattr, renameat_with, setxattr,
+    CWD, FileType, Mode, RenameFlags, XattrFlags, getxattr, listxattr, mknodat, removexattr,
+    renameat_with, setxattr,
 };
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
@@ -345,5 +346,27 @@ fn attributes_that_were_partly_set_before_a_kill_do_not_undo_newer_ones() {
         let mut value = [0; 3];
         getxattr(path, "user.a", &mut value).unwrap();
         assert_eq!(&value, b"new");
+    }
+}
+
+/// A large content waits in staging while its name is taken, and gets its attributes at each attempt.
+#[test]
+fn an_attribute_that_was_removed_while_its_file_waited_does_not_arrive() {
+    for restarts in [false, true] {
+        let mut fleet = Fleet::new(2);
+        mknodat(CWD, fleet.hosts[1].path("f"), FileType::Fifo, Mode::RWXU, 0).unwrap();
+        fleet.hosts[0].write("f", &"x".repeat(40_000));
+        fleet.attach(0, "f", "removed", b"1");
+        fleet.attach(0, "f", "kept", b"2");
+        removexattr(fleet.hosts[0].path("f"), "user.removed").unwrap();
+        fleet.look(0);
+        fleet.settle();
+        if restarts {
+            fleet.kill(1);
+            fleet.start(1);
+        }
+        fs::remove_file(fleet.hosts[1].path("f")).unwrap();
+        fleet.assert_silent();
+        fleet.assert_attached("f", &[("kept", "2")]);
     }
 }
