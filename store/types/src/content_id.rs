@@ -3,7 +3,8 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
+
+use crate::hasher::Hasher;
 
 /// Content up to this many bytes travels inside the log entry.
 pub const INLINE_BYTES_MAX: u64 = 32 * 1024;
@@ -16,7 +17,9 @@ impl ContentId {
     /// The id of these bytes.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
-        Self(Sha256::digest(bytes).into())
+        let mut hasher = Hasher::default();
+        hasher.update(bytes);
+        hasher.finish()
     }
 
     /// Reads 64 hexadecimal digits.

@@ -44,6 +44,8 @@ impl Hasher {
 
 #[cfg(test)]
 mod tests {
+    use sha2::{Digest, Sha256};
+
     use super::*;
 
     #[test]
@@ -51,6 +53,6 @@ mod tests {
         let bytes: Vec<u8> = (0..70_000u32).map(|n| n.to_le_bytes()[0]).collect();
         let mut hasher = Hasher::default();
         bytes.chunks(1000).for_each(|piece| hasher.update(piece));
-        assert_eq!(hasher.finish(), ContentId::of(&bytes));
+        assert_eq!(hasher.finish(), ContentId(Sha256::digest(&bytes).into()));
     }
 }

@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use sha2::{Digest, Sha256};
+use pickbox_store::hasher::Hasher;
 
 use crate::attributes::in_words;
 
@@ -116,8 +116,8 @@ fn read_entry(path: &Path) -> io::Result<Entry> {
 }
 
 fn read_file(path: &Path, metadata: &Metadata) -> io::Result<Kind> {
-    let (mut file, mut hash) = (File::open(path)?, Sha256::new());
-    let mut chunk = vec![0; 256 * 1024];
+    let (mut file, mut hash) = (File::open(path)?, Hasher::default());
+    let mut chunk = [0; 16 * 1024];
     loop {
         let count = file.read(&mut chunk)?;
         if count == 0 {
@@ -125,7 +125,7 @@ fn read_file(path: &Path, metadata: &Metadata) -> io::Result<Kind> {
         }
         hash.update(&chunk[..count]);
     }
-    Ok(Kind::File { size: metadata.len(), sha256: hash.finalize().into() })
+    Ok(Kind::File { size: metadata.len(), sha256: hash.finish().0 })
 }
 
 /// The first differences of two trees, in words.

@@ -1,7 +1,7 @@
 //! What the writers write: lines that say who wrote them and where they belong, so that a mix of
 //! two writings can be told from either.
 
-use sha2::{Digest, Sha256};
+use pickbox_store::content_id::ContentId;
 
 /// SHA-256 of a content.
 pub(super) type Hash = [u8; 32];
@@ -28,7 +28,7 @@ pub(super) fn made(mark: Mark, offset: usize, length: usize) -> Vec<u8> {
         let head = format!("n{}.w{}.{:08} at {at:010} ", mark.node + 1, mark.writer, mark.count);
         bytes.extend_from_slice(head.as_bytes());
         let filler = LINE.saturating_sub(head.len() + 1);
-        bytes.extend(std::iter::repeat_n(b'.', filler));
+        bytes.extend_from_slice(&[b'.'; LINE][..filler]);
         bytes.push(b'\n');
     }
     bytes.truncate(length);
@@ -37,7 +37,7 @@ pub(super) fn made(mark: Mark, offset: usize, length: usize) -> Vec<u8> {
 
 /// The hash of a content.
 pub(super) fn hash(bytes: &[u8]) -> Hash {
-    Sha256::digest(bytes).into()
+    ContentId::of(bytes).0
 }
 
 /// In hex, as `sha256sum` prints it.
