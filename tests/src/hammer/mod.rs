@@ -108,7 +108,8 @@ pub fn run(options: Options) {
     book.flush();
     report::end(&options, &pages, &faults, &settled, &verdict);
     let failures = report::failures(&pages, &settled, &verdict);
-    assert!(failures.is_empty(), "{}\n{}", failures.join("\n"), cluster.describe());
+    // The failures come last, because the end of a long output may be all that is kept.
+    assert!(failures.is_empty(), "{}\n{}", cluster.describe(), failures.join("\n"));
 }
 
 /// Sequences of a lone writer.
