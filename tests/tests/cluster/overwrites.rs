@@ -40,6 +40,7 @@ fn small_cluster(history_size: &str) -> Option<(Cluster, Vec<SmallDisk>)> {
         cluster.daemon_mut(node).entry.push(format!("--history-size={history_size}"));
         cluster.move_to(node, &disks[node]);
     }
+    cluster.await_converged();
     fs::create_dir(cluster.path(0, "docs")).unwrap();
     (0..FILES).for_each(|number| cluster.write(0, &name(number), content(number, 1)));
     settle(&cluster, 0);
