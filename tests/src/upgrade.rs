@@ -12,7 +12,7 @@ mod client;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use pickbox_raft::clock;
@@ -32,6 +32,9 @@ const CLIENT_PAUSE: Duration = Duration::from_millis(20);
 const SAVE_PAUSE: Duration = Duration::from_millis(5);
 /// Files that each node saves again and again.
 const NAMES: usize = 400;
+/// The most saves of one node in a step. Without a bound, a slow step would leave more work for the next one, and a
+/// former version on a busy machine would never catch up.
+const SAVES_PER_STEP_MAX: usize = 2 * NAMES;
 
 /// Where the cluster starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,21 +89,22 @@ pub fn run(options: &Options) -> Report {
         behaviour::is_as_released(&cluster, levels(&cluster).level);
         restart_all(&mut cluster, former);
     }
-    let over = AtomicBool::new(false);
+    let progress = Progress::default();
     let folders: Vec<PathBuf> = (0..*nodes).map(|node| cluster.folder(node).to_owned()).collect();
     let mut load = Load::start(&cluster.doors(), 2, CLIENT_PAUSE);
     let mut has_new_level = false;
     let saved: BTreeMap<_, _> = std::thread::scope(|scope| {
         // Also when something fails: else the scope would wait for them for ever.
-        let end = Ends(&over);
-        let writers = (0..).zip(&folders).map(|(node, folder)| (node, folder, &over));
-        let writers =
-            writers.map(|(node, folder, over)| scope.spawn(move || save(node, folder, over)));
+        let end = Ends(&progress.is_over);
+        let writers = (0..).zip(&folders).map(|(node, folder)| (node, folder, &progress));
+        let writers = writers
+            .map(|(node, folder, progress)| scope.spawn(move || save(node, folder, progress)));
         let writers: Vec<_> = writers.collect();
         for program in [next, former, next] {
             for (node, number) in (0..*nodes).zip(*seed..) {
                 // One of three is killed in place of being stopped.
                 step(&mut cluster, &mut load, node, program, number.is_multiple_of(3));
+                progress.steps.fetch_add(1, Ordering::Relaxed);
             }
         }
         has_new_level = finish(&cluster);
@@ -185,6 +189,13 @@ fn refuse(cluster: &mut Cluster, former: &Path) {
     cluster.await_agreement();
 }
 
+/// What the writers know of the run.
+#[derive(Default)]
+struct Progress {
+    steps: AtomicUsize,
+    is_over: AtomicBool,
+}
+
 /// Tells the writers that it is over.
 struct Ends<'a>(&'a AtomicBool);
 
@@ -195,11 +206,17 @@ impl Drop for Ends<'_> {
 }
 
 /// Saves files as editors do, beside and then by rename, until the end is called; what each holds at last.
-fn save(node: usize, folder: &Path, over: &AtomicBool) -> BTreeMap<String, String> {
+fn save(node: usize, folder: &Path, progress: &Progress) -> BTreeMap<String, String> {
     let mut saved = BTreeMap::new();
-    for number in 0_usize.. {
-        if over.load(Ordering::Relaxed) {
-            break;
+    let (mut number, mut step, mut limit) = (0, 0, SAVES_PER_STEP_MAX);
+    while !progress.is_over.load(Ordering::Relaxed) {
+        std::thread::sleep(SAVE_PAUSE);
+        let current = progress.steps.load(Ordering::Relaxed);
+        if current != step {
+            (step, limit) = (current, number + SAVES_PER_STEP_MAX);
+        }
+        if number == limit {
+            continue;
         }
         let (path, text) =
             (format!("saved{node}-{}", number % NAMES), format!("{number} of node{node}"));
@@ -207,7 +224,7 @@ fn save(node: usize, folder: &Path, over: &AtomicBool) -> BTreeMap<String, Strin
         fs::write(&beside, &text).expect("a file");
         fs::rename(&beside, folder.join(&path)).expect("a rename");
         saved.insert(path, text);
-        std::thread::sleep(SAVE_PAUSE);
+        number += 1;
     }
     saved
 }
