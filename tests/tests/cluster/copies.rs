@@ -98,13 +98,15 @@ fn a_copy_that_is_used_again_shares_nothing_with_the_others() {
     change(&cluster, 0, "mkdir site; echo 1 >site/page; echo same >site/same");
     let _runner = start_copying(&cluster, "site", "echo checked >>{}/same");
     let live = cluster.root().join("live");
-    for release in 2..6 {
+    // One change at a time: two may cause two runs, and the second would use the former copy again.
+    let scripts = |n| [(n, format!("echo {n} >site/page")), (n, format!("chmod 60{n} site/same"))];
+    for (release, script) in (2..6).flat_map(scripts) {
         deploy(&cluster, "true");
         let former = live.canonicalize().unwrap();
         fs::write(former.join("cache"), "of the service").unwrap();
         let (tree, changed) =
             (read_whole_tree(&former), former.join("same").metadata().unwrap().ctime_nsec());
-        deploy(&cluster, &format!("echo {release} >site/page; chmod 60{release} site/same"));
+        deploy(&cluster, &script);
         assert_eq!(
             (read_whole_tree(&former), former.join("same").metadata().unwrap().ctime_nsec()),
             (tree, changed)
