@@ -102,22 +102,23 @@ impl Index {
             .transpose()
     }
 
-    /// The first `limit` states that have ended under a name of a directory after an entry, one for each entry.
+    /// The first `limit` states that have ended under a name of a directory after an entry, one for each entry, with their files.
     ///
     /// # Errors
     /// When the database fails.
     pub fn ended_under(
         &self,
-        (directory, name): (FileId, &Name),
+        directory: FileId,
+        name: &Name,
         mut after: LogIndex,
         limit: usize,
-    ) -> Result<Vec<FileState>, IndexError> {
+    ) -> Result<Vec<(FileId, FileState)>, IndexError> {
         let (prefix, mut states) = (place_prefix(directory, name), Vec::new());
         while states.len() < limit
             && let Some(row) = self.first_ended(&prefix, after)?
         {
             after = row.head.key.index;
-            states.extend(row.before);
+            states.extend(row.before.map(|state| (row.file, state)));
         }
         Ok(states)
     }

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use pickbox_raft::core::ids::{Incarnation, Serial};
+use pickbox_raft::core::ids::{Incarnation, Index as LogIndex, Serial};
 
 use super::{LocalId, Placed};
 use crate::name::Name;
@@ -40,6 +40,8 @@ pub struct ProposalNote {
     pub payload_crc: u32,
     /// The row of each operation, in order; `None` for operations of clients.
     pub rows: Vec<Option<ProposedRow>>,
+    /// The last entry that was applied when it was made. Versions before 0.5.0 neither write nor read it.
+    pub after: Option<LogIndex>,
 }
 
 /// The row that one operation is about.
@@ -126,7 +128,9 @@ fn decode_one(bytes: &[u8]) -> Option<(Note, &[u8])> {
     if crc32fast::hash(body) != u32::from_le_bytes(*sum) {
         return None;
     }
-    Some((postcard::from_bytes(body).ok()?, rest))
+    // The zero stands for a missing `ProposalNote::after`.
+    let note = postcard::from_bytes(body).or_else(|_| postcard::from_bytes(&[body, &[0]].concat()));
+    Some((note.ok()?, rest))
 }
 
 /// The content of a journal.
@@ -215,6 +219,17 @@ mod tests {
             let open = replay(&bytes).intent;
             assert!(open.is_none_or(|(id, _)| id == LocalId(20)));
         }
+    }
+
+    #[test]
+    fn a_flight_of_a_former_release_is_read() {
+        let body = [2, 1, 7, 3, 9, 1, 0];
+        let bytes =
+            [&7_u32.to_le_bytes()[..], &crc32fast::hash(&body).to_le_bytes(), &body].concat();
+        let (incarnation, serial) = (Incarnation::new(7), Serial::new(3));
+        let note =
+            ProposalNote { incarnation, serial, payload_crc: 9, rows: vec![None], after: None };
+        assert_eq!(replay(&bytes).flight, Some(Some(note)));
     }
 
     /// Fault 61: a flipped bit ends the journal there, and never gives another row.

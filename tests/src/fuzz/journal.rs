@@ -85,6 +85,7 @@ fn notes() -> Option<Vec<Note>> {
     let base = Base { id: FileId::ROOT, view, version: VersionVector::default() };
     let facts = DiskFacts { body: Some(body), attributes, parent, name: name.clone() };
     let flight = ProposalNote {
+        after: Some(pickbox_raft::core::ids::Index::new(9)),
         incarnation: Incarnation::new(9),
         serial: Serial::new(3),
         payload_crc: 7,

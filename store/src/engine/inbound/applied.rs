@@ -66,10 +66,12 @@ impl Engine {
                 self.count_overwrites(origin, &change, &touched)?;
                 let mine = self.takes_outcome(origin, entry);
                 if mine {
+                    self.outbound.refused.clear();
                     self.link_outcomes(position, &outcomes)?;
                     self.note_flight(None);
                     self.find_carried_edits(&change, &outcomes, &touched)?;
                 } else if origin == self.me {
+                    self.link_refused()?;
                     self.note_own_writes(position.index, (&change, &outcomes));
                 }
                 self.carried_touched(&touched);

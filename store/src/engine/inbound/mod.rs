@@ -1,7 +1,7 @@
 //! Inbound: from committed log entries to files in the folder.
 //!
 //! - `applied` applies entries to the agreed tree, `outcomes` links rows of this disk to what the log made of their
-//!   changes. Files that changed are queued in [`unplaced`].
+//!   changes, and `own_proposal` does so without the entry. Files that changed are queued in [`unplaced`].
 //! - `place` takes them from there, in log order. `stage` makes the new file beside the folder; `expose`, `relocate`
 //!   and `attributes` bring the folder to it.
 //! - A file that cannot be placed yet waits in [`stuck`], with its [`wait_reason`]. One that a change of this disk
@@ -28,6 +28,7 @@ mod opening;
 pub(super) mod out_of_sight;
 mod outcomes;
 mod outdated;
+mod own_proposal;
 mod place;
 mod quarantine;
 mod relocate;

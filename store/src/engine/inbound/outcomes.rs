@@ -30,30 +30,36 @@ impl Engine {
         outcomes: &[Outcome],
     ) -> Result<(), Fatal> {
         let landed = std::mem::take(&mut self.inbound.landed);
-        let (mut rows, mut names) = (Vec::new(), Vec::new());
         for (flight, outcome) in landed.into_iter().zip(outcomes) {
-            match flight {
-                Flight::Api(write) => write.answer(api_answer(at.index, outcome)),
-                Flight::Row(ProposedRow { id, what, facts }) => {
-                    self.pending.land(id);
-                    // The log has it, but the file that a program wrote may not be on the disk yet.
-                    self.lifecycle.unsynced.insert(id);
-                    self.link(id, what, &facts, outcome)?;
-                    // A row with several operations has them one after another.
-                    if rows.last().is_none_or(|(last, _)| *last != id) {
-                        rows.push((id, facts));
-                    }
-                }
-                Flight::Name(ProposedRow { id, what, facts }) => {
-                    self.pending.land(id);
-                    self.link(id, what, &facts, outcome)?;
-                    names.push(id);
-                }
-                Flight::Forgotten => {}
+            if let Flight::Api(write) = flight {
+                write.answer(api_answer(at.index, outcome));
+            } else if let Some(ProposedRow { id, what, facts }) = flight.row() {
+                self.land(&flight);
+                self.link(*id, *what, facts, outcome)?;
             }
         }
-        self.inbound.landed_rows = LandedRows { whole: rows, names };
         Ok(())
+    }
+
+    /// Notes that the log has the operation of a row, which [`Self::settle_landed`] compares again.
+    pub(super) fn land(&mut self, flight: &Flight) {
+        let LandedRows { whole, names } = &mut self.inbound.landed_rows;
+        match flight {
+            Flight::Row(ProposedRow { id, facts, .. }) => {
+                self.pending.land(*id);
+                // The log has it, but the file that a program wrote may not be on the disk yet.
+                self.lifecycle.unsynced.insert(*id);
+                // A row with several operations has them one after another.
+                if whole.last().is_none_or(|(last, _)| last != id) {
+                    whole.push((*id, facts.clone()));
+                }
+            }
+            Flight::Name(ProposedRow { id, .. }) => {
+                self.pending.land(*id);
+                names.push(*id);
+            }
+            Flight::Api(_) | Flight::Forgotten => {}
+        }
     }
 
     /// Compares the rows again that the last change was about.
@@ -83,7 +89,7 @@ impl Engine {
     }
 
     /// Writes the outcome of an operation to the base of its row: the version that disk and log have in common.
-    fn link(
+    pub(super) fn link(
         &mut self,
         id: LocalId,
         what: OperationKind,
@@ -159,7 +165,7 @@ impl Engine {
         Ok(())
     }
 
-    fn place_of_facts(&self, facts: &DiskFacts) -> Result<Place, Fatal> {
+    pub(super) fn place_of_facts(&self, facts: &DiskFacts) -> Result<Place, Fatal> {
         Ok(Place { parent: self.file_of(facts.parent)?, name: facts.name.clone() })
     }
 

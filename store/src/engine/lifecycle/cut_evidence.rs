@@ -120,9 +120,9 @@ impl Engine {
         let Some(link @ Body::Symlink { .. }) = &seen.body else { return Ok(false) };
         let Some(directory) = self.file_of(row.parent)? else { return Ok(false) };
         let since = self.lifecycle.cut.as_ref().and_then(|cut| cut.since).unwrap_or_default();
-        let states = self.index.ended_under((directory, &row.name), since, VERSIONS_MAX)?;
+        let states = self.index.ended_under(directory, &row.name, since, VERSIONS_MAX)?;
         let mtime = seen.attributes().mtime;
-        Ok(states.iter().any(|it| it.body == *link && it.attributes.mtime == mtime))
+        Ok(states.iter().any(|(_, it)| it.body == *link && it.attributes.mtime == mtime))
     }
 
     fn placement(&self, row: &Placed, agreed: Option<&Agreed>) -> Result<Placement, Fatal> {

@@ -30,6 +30,19 @@ impl Engine {
         }
     }
 
+    /// The same for the entries after `before`, which came as a whole state.
+    pub(super) fn note_own_writes_of_state(&mut self, before: LogIndex) -> Result<(), Fatal> {
+        let mut after = None;
+        while self.lifecycle.cut.is_some() {
+            let page = self.index.records(after, 1024)?;
+            let Some((last, _)) = page.last() else { break };
+            after = Some(*last);
+            let own = page.iter().filter(|(_, it)| it.author == self.me && it.made() > before);
+            self.lifecycle.own_writes.extend(own.map(|(file, record)| (*file, record.made())));
+        }
+        Ok(())
+    }
+
     /// Bases the row of a database, or of a file of which this node is the only writer, on such a version.
     pub(in crate::engine) fn adopt_own_write(
         &mut self,

@@ -245,7 +245,8 @@ impl Engine {
     pub(in crate::engine) fn go_live(&mut self) -> Result<(), Fatal> {
         self.lifecycle.phase = StartPhase::Scanning;
         if let Some(former) = self.outbound.former.take() {
-            // The proposal of the former run was not committed: its rows are compared like all others.
+            // No entry had the proposal of the former run, but a state may have.
+            self.link_unseen(&former)?;
             former.rows.iter().flatten().for_each(|row| self.pending.land(row.id));
             self.note_flight(None);
         }

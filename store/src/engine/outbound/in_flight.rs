@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use pickbox_raft::core::ids::Index as LogIndex;
 use pickbox_raft::core::log::{Payload, Proposal};
 
 use crate::engine::outbound::api_write::ApiWrite;
@@ -16,20 +17,19 @@ pub(in crate::engine) struct InFlight {
     pub(in crate::engine) since_us: Vec<u64>,
     /// When it was proposed.
     pub(in crate::engine) sent_us: u64,
+    /// The last entry that was applied then.
+    pub(in crate::engine) after: LogIndex,
 }
 
 impl InFlight {
     /// The note in the journal from which the next run recognises this proposal.
-    pub(super) fn note(&self) -> ProposalNote {
-        let row = |flight: &Flight| match flight {
-            Flight::Row(row) | Flight::Name(row) => Some(row.clone()),
-            Flight::Api(_) | Flight::Forgotten => None,
-        };
+    pub(in crate::engine) fn note(&self) -> ProposalNote {
         ProposalNote {
             incarnation: self.proposal.incarnation,
             serial: self.proposal.serial,
             payload_crc: payload_crc(&self.proposal),
-            rows: self.flights.iter().map(row).collect(),
+            rows: self.flights.iter().map(|flight| flight.row().cloned()).collect(),
+            after: Some(self.after),
         }
     }
 }
@@ -45,6 +45,16 @@ pub(in crate::engine) enum Flight {
     Api(ApiWrite),
     /// A client's write of the previous run, or housekeeping. No client waits for the answer.
     Forgotten,
+}
+
+impl Flight {
+    /// The row that the operation is about, if any.
+    pub(in crate::engine) fn row(&self) -> Option<&ProposedRow> {
+        match self {
+            Self::Row(row) | Self::Name(row) => Some(row),
+            Self::Api(_) | Self::Forgotten => None,
+        }
+    }
 }
 
 /// The checksum that distinguishes two proposals with the same serial.

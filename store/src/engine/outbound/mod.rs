@@ -54,6 +54,8 @@ pub(super) struct Outbound {
     pub(super) pace: BulkPace,
     /// The proposal that was in flight when the previous run ended, until this run is open.
     pub(super) former: Option<ProposalNote>,
+    /// The forms of the next proposal that a leader has refused.
+    pub(super) refused: Vec<ProposalNote>,
     pub(super) last_serial: Serial,
     /// The bytes of small files that were read and wait for a proposal.
     pub(super) data: SmallData,

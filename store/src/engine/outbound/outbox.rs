@@ -28,11 +28,12 @@ use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::op::{Change, OPS_MAX, Op, Parent};
 use crate::placed::LocalId;
-use crate::placed::journal::ProposedRow;
 
 /// If so many rows wait while large files travel, the next draft waits a moment. Each draft looks at all of them again,
 /// and every file that arrives would cause one.
 const WAITING_ROWS_MANY: usize = 128;
+/// Refused forms of one proposal that are remembered. Only one that went to two leaders can still be committed.
+const REFUSED_MAX: usize = 4;
 
 impl Engine {
     /// Proposes what waits, if nothing is in flight.
@@ -205,15 +206,11 @@ impl Engine {
             payload: Payload::Data(payload),
         });
         let mut since_us = Vec::new();
-        for flight in &flights {
-            if let Flight::Row(ProposedRow { id, .. }) | Flight::Name(ProposedRow { id, .. }) =
-                flight
-            {
-                since_us.extend(self.pending.send(*id));
-            }
+        for row in flights.iter().filter_map(Flight::row) {
+            since_us.extend(self.pending.send(row.id));
         }
-        let in_flight =
-            InFlight { proposal: proposal.clone(), flights, since_us, sent_us: self.clock.now_us };
+        let (sent_us, after) = (self.clock.now_us, self.index.position().index);
+        let in_flight = InFlight { proposal: proposal.clone(), flights, since_us, sent_us, after };
         self.note_flight(Some(&in_flight));
         self.outbound.in_flight = Some(in_flight);
         self.outbound.sent_ms = self.clock.now_ms;
@@ -270,6 +267,9 @@ impl Engine {
             return Ok(());
         }
         let Some(in_flight) = self.outbound.in_flight.take() else { return Ok(()) };
+        if self.outbound.refused.len() < REFUSED_MAX {
+            self.outbound.refused.push(in_flight.note());
+        }
         self.give_back(in_flight)
     }
 

@@ -117,16 +117,18 @@ impl Engine {
             note_installed(&self.index, position)?;
         }
         self.drop_stored_rules()?;
+        let before = self.index.position().index;
         match self.index.import_install(importer) {
             Ok(()) => {}
             Err(ImportError::Index(error)) => return Err(error.into()),
             Err(error) => return self.refuse_state(&error),
         }
         self.lifecycle.catchup.receiver = None;
-        self.installed()
+        self.installed(before)
     }
 
-    fn installed(&mut self) -> Result<(), Fatal> {
+    /// Takes up a state that has replaced the one of entry `before`.
+    fn installed(&mut self, before: LogIndex) -> Result<(), Fatal> {
         let had_rules = !self.sightings.ignoring.is_empty();
         self.find_rules()?;
         self.rules_changed()?;
@@ -148,22 +150,9 @@ impl Engine {
         self.out.push_back(Outgoing::Log(Command::StateInstalled { at, members, runs }));
         self.forget_changes()?;
         self.require_current_protocol();
-        if let Some(mut in_flight) = self.outbound.in_flight.take() {
-            // The state does not tell which rows the proposal changed, so each row is compared again. The log repeats
-            // the proposal until it is committed or settled, and recognises a duplicate by its serial.
-            let known = self.index.sessions().get(self.me).map(|session| session.last);
-            if known.is_some_and(|last| last >= in_flight.proposal.serial) {
-                self.outbound.last_serial = in_flight.proposal.serial;
-                self.out.push_back(Outgoing::Log(Command::Settled(self.outbound.last_serial)));
-                // Its writes are done and must not be repeated.
-                in_flight.forget_clients();
-                self.give_back(in_flight)?;
-                self.settle_undecided_offers();
-            } else {
-                self.outbound.in_flight = Some(in_flight);
-            }
-        }
+        self.note_own_writes_of_state(before)?;
         if self.is_live() {
+            self.land_in_state()?;
             if had_rules {
                 // Changes were not reported where a rule applied that the new state may lack.
                 self.ask_rescan(LocalId::ROOT)?;

@@ -1,0 +1,238 @@
+//! Finds out what became of a proposal of this node whose entry it has not applied.
+//!
+//! A whole state has the effects of entries, but not their outcomes. Without one, a row keeps its former base, and its
+//! next edit conflicts with the version that this node sent itself. So each operation is looked for in what the log has
+//! made since the proposal: in the tree, the exact past and the list of old versions. An operation that is found gives
+//! its row the base that its outcome would have given. Any other one is proposed again.
+//!
+//! This needs no knowledge of whether the proposal was committed, which a state does not have for a former run.
+
+use std::collections::BTreeSet;
+
+use pickbox_raft::api::Command;
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use crate::engine::fatal::Fatal;
+use crate::engine::lifecycle::adoption::VERSIONS_MAX;
+use crate::engine::outbound::in_flight::Flight;
+use crate::engine::ports::Outgoing;
+use crate::engine::state::Engine;
+use crate::history_rows::{HistoryFilter, HistoryRow, Reason};
+use crate::op::Outcome;
+use crate::past::FileState;
+use crate::placed::journal::{DiskFacts, OperationKind, ProposalNote, ProposedRow};
+use crate::placed::{LocalId, Placed};
+use crate::reconcile::{Base, View, merged_attributes};
+use crate::record::{Attributes, Body, FileId, VersionVector};
+
+/// One operation that is looked for.
+#[derive(Debug)]
+struct Sought<'a> {
+    id: LocalId,
+    row: Placed,
+    facts: &'a DiskFacts,
+    /// Its entry would come after this one.
+    after: LogIndex,
+}
+
+/// What became of an operation.
+#[derive(Debug)]
+enum Fate {
+    /// It can be linked as if its entry had just been applied.
+    Outcome(Outcome),
+    /// It made this version of a file, which has been replaced or deleted since.
+    Displaced { file: FileId, version: VersionVector },
+}
+
+/// Whether the log has all that a disk had changed in the attributes of its base.
+fn has_attributes(logged: &Attributes, base: &Attributes, sent: &Attributes) -> bool {
+    let merged = merged_attributes(logged, base, sent.clone());
+    *logged == Attributes { owner: merged.owner.or_else(|| logged.owner.clone()), ..merged }
+}
+
+impl Engine {
+    /// Ends the proposal of this run if a state that was just installed includes it. Otherwise the log goes on sending it.
+    pub(in crate::engine) fn land_in_state(&mut self) -> Result<(), Fatal> {
+        let Some(serial) = self.index.sessions().get(self.me).map(|session| session.last) else {
+            return Ok(());
+        };
+        if serial <= self.outbound.last_serial {
+            return Ok(());
+        }
+        self.outbound.last_serial = serial;
+        self.out.push_back(Outgoing::Log(Command::Settled(serial)));
+        self.link_refused()?;
+        if let Some(mut in_flight) = self.outbound.in_flight.take() {
+            let missed = self.link_unseen(&in_flight.note())?;
+            // Its writes are done and must not be repeated.
+            in_flight.forget_clients();
+            let is_found =
+                |flight: &mut Flight| flight.row().is_some_and(|row| !missed.contains(&row.id));
+            for flight in in_flight.flights.extract_if(.., is_found) {
+                self.land(&flight);
+            }
+            self.give_back(in_flight)?;
+            self.settle_landed()?;
+        }
+        self.settle_undecided_offers();
+        Ok(())
+    }
+
+    /// Links the refused forms of the proposal whose serial is used now. One leader may commit what the next refuses.
+    pub(super) fn link_refused(&mut self) -> Result<(), Fatal> {
+        for note in std::mem::take(&mut self.outbound.refused) {
+            self.link_unseen(&note)?;
+            for row in note.rows.iter().flatten() {
+                self.settle(row.id)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Links the rows of a proposal that is either committed or never will be. Returns the rows of the operations
+    /// that the log shows no sign of.
+    pub(in crate::engine) fn link_unseen(
+        &mut self,
+        note: &ProposalNote,
+    ) -> Result<BTreeSet<LocalId>, Fatal> {
+        let mut missed = BTreeSet::new();
+        for ProposedRow { id, what, facts } in note.rows.iter().flatten() {
+            let (Some(row), Some(after)) = (self.row(*id)?, note.after) else { continue };
+            let sought = Sought { id: *id, row, facts, after };
+            match self.fate_of(&sought, *what)? {
+                Some(Fate::Outcome(outcome)) => self.link(*id, *what, facts, &outcome)?,
+                Some(Fate::Displaced { file, version }) => {
+                    self.link_displaced(sought, file, version)?;
+                }
+                None => {
+                    missed.insert(*id);
+                }
+            }
+        }
+        Ok(missed)
+    }
+
+    fn fate_of(&self, sought: &Sought<'_>, what: OperationKind) -> Result<Option<Fate>, Fatal> {
+        let (is_done, file) = match (what, &sought.row.base) {
+            (OperationKind::Content, _) => return self.fate_of_content(sought),
+            (_, None) => return Ok(None),
+            (OperationKind::Delete, Some(base)) => (self.index.record(base.id)?.is_none(), base.id),
+            (OperationKind::Move, Some(base)) => {
+                (self.occupants(sought)?.iter().any(|(file, _)| *file == base.id), base.id)
+            }
+            (OperationKind::Attributes, Some(base)) => {
+                let mut states = self.occupants(sought)?;
+                states.extend(self.index.record(base.id)?.map(|record| (base.id, record.into())));
+                let (known, sent) = (&base.view.attributes, &sought.facts.attributes);
+                states.retain(|(file, _)| *file == base.id);
+                (states.iter().any(|(_, it)| has_attributes(&it.attributes, known, sent)), base.id)
+            }
+        };
+        Ok(is_done.then_some(Fate::Outcome(Outcome::Done(file))))
+    }
+
+    /// The files that have been at the place of an operation since it was proposed, the present one first.
+    fn occupants(&self, sought: &Sought<'_>) -> Result<Vec<(FileId, FileState)>, Fatal> {
+        let DiskFacts { parent, name, .. } = sought.facts;
+        let Some(directory) = self.file_of(*parent)? else { return Ok(Vec::new()) };
+        let mut states = Vec::new();
+        if let Some(file) = self.index.lookup(directory, name)? {
+            states.extend(self.index.record(file)?.map(|record| (file, record.into())));
+        }
+        states.extend(self.index.ended_under(directory, name, sought.after, VERSIONS_MAX)?);
+        Ok(states)
+    }
+
+    fn fate_of_content(&self, sought: &Sought<'_>) -> Result<Option<Fate>, Fatal> {
+        let files = self.candidates(sought)?;
+        for file in files.iter().copied() {
+            let Some(record) = self.index.record(file)? else { continue };
+            let is_own = record.author == self.me && record.made() > sought.after;
+            // Equal contents are merged, which leaves only the time as a sign.
+            let is_merged = record.body != Body::Directory
+                && record.attributes.mtime == sought.facts.attributes.mtime;
+            if Some(&record.body) == sought.facts.body.as_ref()
+                && (is_own || is_merged)
+                && self.is_free_for(sought, file)?
+            {
+                return Ok(Some(Fate::Outcome(Outcome::Done(file))));
+            }
+        }
+        if let Some(HistoryRow { file, version, reason, .. }) = self.old_version(sought, &files)? {
+            return Ok(Some(match reason {
+                Reason::Lost => Fate::Outcome(Outcome::History { winner: file }),
+                Reason::Replaced | Reason::Deleted => Fate::Displaced { file, version },
+            }));
+        }
+        // The version may have left the list, but all that build on it still count it.
+        let Some(base) = &sought.row.base else { return Ok(None) };
+        let later = self.index.record(base.id)?.filter(|record| record.author != self.me);
+        let made = later.map(|record| record.version.get(self.me)).filter(|it| *it > sought.after);
+        Ok(made.map(|made| Fate::Displaced {
+            file: base.id,
+            version: base.version.bumped(self.me, made),
+        }))
+    }
+
+    /// The files that may have got a content: that of the row, those at its place, and their conflict copies.
+    fn candidates(&self, sought: &Sought<'_>) -> Result<Vec<FileId>, Fatal> {
+        let mut files: Vec<_> = sought.row.base.iter().map(|base| base.id).collect();
+        files.extend(self.occupants(sought)?.into_iter().map(|(file, _)| file));
+        files.dedup();
+        for file in files.clone() {
+            let lines = self.index.record(file)?.map(|record| record.losing).unwrap_or_default();
+            files.extend(lines.into_iter().map(|line| line.copy));
+        }
+        Ok(files)
+    }
+
+    /// The old version that an operation has made. The search ends with its content, since a resolved conflict copy has
+    /// no tie to the place any more.
+    fn old_version(
+        &self,
+        sought: &Sought<'_>,
+        files: &[FileId],
+    ) -> Result<Option<HistoryRow>, Fatal> {
+        let DiskFacts { body, parent, name, .. } = sought.facts;
+        let path = self.path_of_row(*parent)?.map(|above| above.join(name));
+        let mut filters: Vec<_> = files.iter().copied().map(HistoryFilter::File).collect();
+        filters.extend(path.as_ref().map(HistoryFilter::Path));
+        if let Some(Body::File { content, size: 1.. }) = body {
+            filters.push(HistoryFilter::Content(*content));
+        }
+        for filter in filters {
+            for old in self.index.newest_history(&filter, VERSIONS_MAX)? {
+                if old.author == self.me
+                    && old.made > sought.after
+                    && Some(&old.body) == body.as_ref()
+                    && (old.reason == Reason::Lost || self.is_free_for(sought, old.file)?)
+                {
+                    return Ok(Some(old));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether a row can be based on a file without taking it from another row. A displaced one stands for no file.
+    fn is_free_for(&self, sought: &Sought<'_>, file: FileId) -> Result<bool, Fatal> {
+        Ok(sought.row.is_displaced() || self.row_of(file)?.is_none_or(|id| id == sought.id))
+    }
+
+    fn link_displaced(
+        &mut self,
+        sought: Sought<'_>,
+        file: FileId,
+        version: VersionVector,
+    ) -> Result<(), Fatal> {
+        let Sought { id, mut row, facts, .. } = sought;
+        let Some(body) = facts.body.clone() else { return Ok(()) };
+        let place = match &row.base {
+            Some(base) if row.is_displaced() => base.view.place.clone(),
+            _ => self.place_of_facts(facts)?,
+        };
+        let view = View { body, attributes: facts.attributes.clone(), place };
+        row.base = Some(Base { id: file, view, version });
+        self.set_row(id, Some(&row))
+    }
+}
