@@ -36,8 +36,8 @@ pub enum Command {
         /// Highest index up to which all changes are in the folder.
         placed: Index,
     },
-    /// The state machine has stored its state up to this position: the log up to it may be dropped.
-    Checkpoint(LogPosition),
+    /// The state machine has stored its state durably, so the log may drop entries.
+    Checkpoint(Release),
     /// Remove the bytes of the entries up to `through` from the disk. That takes a [`Command::Checkpoint`] of all
     /// entries that the log has now. Repeat the command until the answer is `true`.
     Erase {
@@ -80,6 +80,25 @@ pub enum Command {
     Pulse(Sender<()>),
     /// Hand over leadership if this node leads, then stop.
     Shutdown,
+}
+
+/// The entries that a log may drop.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Release {
+    /// This node needs none up to here.
+    pub through: Index,
+    /// Another member may lack those after this one.
+    pub lacked_after: Index,
+    /// The newest of those are kept up to this size, unless the disk is full.
+    pub kept_bytes_max: u64,
+}
+
+impl Release {
+    /// Keeps nothing for other members.
+    #[must_use]
+    pub const fn all(through: Index) -> Self {
+        Self { through, lacked_after: through, kept_bytes_max: 0 }
+    }
 }
 
 /// A message from the log to the state machine.

@@ -214,6 +214,17 @@ impl LogView {
         self.weights.range(start..end.max(start)).map(|weight| u64::from(*weight)).sum()
     }
 
+    /// The lowest index after which the entries up to `through` take at most `bytes`.
+    pub(crate) fn reach_back(&self, through: Index, mut bytes: u64) -> Index {
+        let end = usize::try_from(self.base.index.distance_to(through)).unwrap_or(usize::MAX);
+        let mut start = through.min(self.last().index);
+        for weight in self.weights.iter().take(end).rev() {
+            let Some(left) = bytes.checked_sub(u64::from(*weight)) else { break };
+            (bytes, start) = (left, start.previous());
+        }
+        start
+    }
+
     /// The entries from `from` to `through`, if all of them are in memory.
     pub(crate) fn recent(&self, from: Index, through: Index) -> Option<Vec<Arc<Entry>>> {
         let first = self.recent.front()?.index;

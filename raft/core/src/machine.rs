@@ -240,6 +240,13 @@ impl Core {
         self.log.last()
     }
 
+    /// The lowest index after which the log's entries up to `through` take at most `bytes`. A
+    /// compaction through it keeps as many of them as fit.
+    #[must_use]
+    pub fn reach_back(&self, through: Index, bytes: u64) -> Index {
+        self.log.reach_back(through, bytes)
+    }
+
     /// The term of the entry at `index`; `None` outside of what the log still has.
     #[must_use]
     pub fn term_at(&self, index: Index) -> Option<Term> {

@@ -24,7 +24,7 @@ use pickbox_raft_core::message::Message;
 use pickbox_raft_core::time::Time;
 use pickbox_raft_core::{Core, CoreEvent, Output};
 
-use crate::api::{Command, Counters, Delivery, MemberStatus, RoleChange, Status};
+use crate::api::{Command, Counters, Delivery, MemberStatus, Release, RoleChange, Status};
 use crate::clock;
 use crate::log_writer::{Failure, Job, LogEvent};
 use crate::net::backoff::LogLimiter;
@@ -111,6 +111,8 @@ pub struct Consensus {
     awaits_progress: Arc<AtomicBool>,
     /// The last entry that went to the state machine.
     delivered: Index,
+    /// The state machine needs no entry up to this one.
+    released: Index,
     log: LogPort,
     apply_channel: ApplyChannel,
     /// The origin of the times in a trace.
@@ -159,6 +161,7 @@ impl Consensus {
             commands: parts.commands,
             awaits_progress: parts.awaits_progress,
             delivered: parts.applied,
+            released: Index::ZERO,
             log: parts.log,
             apply_channel,
             origin: parts.origin,
@@ -365,6 +368,8 @@ impl Consensus {
                     self.metrics.log_full += 1;
                     self.metrics.is_log_full = true;
                     log::warn!("no space for the replicated log: error=\"{text}\"");
+                    // A quota can refuse a write while the file system reports free space.
+                    self.release(Release::all(self.released));
                 }
                 LogEvent::Failed { cause: Failure::Rotten, text } => return Err(self.lost(text)),
                 LogEvent::Failed { cause: Failure::Disk, text } => return Err(Stop::Disk(text)),
@@ -393,7 +398,7 @@ impl Consensus {
                 (self.applied, self.placed) = (applied, placed);
                 self.step(CoreEvent::Applied { applied, placed });
             }
-            Command::Checkpoint(at) => self.step(CoreEvent::Compact { through: at.index }),
+            Command::Checkpoint(release) => self.release(release),
             Command::StateInstalled { at, members, runs } => {
                 for (node, run) in runs {
                     self.transport.set_run(node, run);
@@ -426,6 +431,14 @@ impl Consensus {
                 }
             }
         }
+    }
+
+    /// Drops the entries that this node does not need, except for those that are kept for others.
+    fn release(&mut self, release: Release) {
+        self.released = release.through;
+        let room = if self.metrics.is_log_full { 0 } else { release.kept_bytes_max };
+        let through = self.core.reach_back(release.through, room).max(release.lacked_after);
+        self.step(CoreEvent::Compact { through: through.min(release.through) });
     }
 
     /// Sends the outstanding proposal to the leader, when it is due.

@@ -135,6 +135,7 @@ impl Engine {
         let is_full = self.is_short_of_space();
         self.ending_turn()?;
         if is_full {
+            self.release_log();
             self.refuse_writes_without_space();
             self.give_up_reads(&Answer::NoSpace);
             self.give_up_flushes(&Answer::NoSpace);

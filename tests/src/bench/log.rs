@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicBool;
 use std::thread::JoinHandle;
 
 use crossbeam_channel::{Receiver, Sender, bounded, select, unbounded};
-use pickbox_raft::api::{Command, Delivery};
+use pickbox_raft::api::{Command, Delivery, Release};
 use pickbox_raft::core::ids::{ClusterId, LogPosition, Serial};
 use pickbox_raft::core::log::{Content, Payload, Proposal};
 use pickbox_raft::disk::RealDisk;
@@ -228,7 +228,7 @@ impl Room {
     fn progress(&self, at: LogPosition) {
         let _ = self.handle.send(Command::Progress { applied: at.index, placed: at.index });
         if at.index.get().is_multiple_of(CHECKPOINT_EVERY) {
-            let _ = self.handle.send(Command::Checkpoint(at));
+            let _ = self.handle.send(Command::Checkpoint(Release::all(at.index)));
         }
     }
 

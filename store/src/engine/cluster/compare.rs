@@ -92,6 +92,7 @@ impl Engine {
         if !self.peers().contains(&from) {
             return Ok(());
         }
+        self.peer_has_applied(from, state.position.index);
         if let Some(mine) = self.state_digest_at(state.position.index) {
             self.cluster.comparison.hear(from, state);
             return self.compare_at(mine);

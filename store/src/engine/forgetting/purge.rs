@@ -74,6 +74,11 @@ impl Engine {
         self.set_meta(DONE_ROW, &postcard::to_allocvec(&through).map_err(|_| Fatal::Encode)?)
     }
 
+    /// Whether the log may still have forgotten contents. It is kept for no other member then.
+    pub(in crate::engine) fn is_erasing_log(&self) -> bool {
+        self.forgetting.purge.as_ref().is_some_and(|purge| !purge.log.is_done)
+    }
+
     /// Has the log continue in a new file, and makes checkpoints until it has deleted the old ones.
     fn erase_log(&mut self, purge: &mut Purge) {
         let log = &mut purge.log;

@@ -46,6 +46,7 @@ impl Engine {
                 self.note_displaced(touch);
             }
         }
+        self.note_missed(change, touched)?;
         self.note_pruned(pruned)
     }
 

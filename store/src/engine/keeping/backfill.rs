@@ -2,12 +2,15 @@
 //!
 //! A node keeps the versions that it displaces, and the small contents that come through the log. So a new node lacks
 //! all older versions, and they would be lost when the last old host is replaced. It fetches them, the newest first, as
-//! far as its history has room. And a small file that came with a state, or before there were packs, has no second copy,
-//! which a snapshot needs if the file is overwritten on all hosts. It is packed from the folder.
+//! far as its history has room. A node that was away does the same for the versions that came and went meanwhile.
+//!
+//! A small file that came with a state, or before there were packs, has no second copy, which a snapshot needs if the
+//! file is overwritten on all hosts. It is packed from the folder.
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
 use super::wanted::{Lack, WantedContent, WantedContents};
+use crate::agreed::Touched;
 use crate::alarm::Alarm;
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::FetchFailure;
@@ -15,12 +18,14 @@ use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::engine_tables::set_meta_of;
 use crate::engine::ports::FolderCondition;
 use crate::engine::state::Engine;
-use crate::history_rows::HistoryKey;
+use crate::history_rows::{HistoryKey, HistoryRow};
 use crate::index::Index;
+use crate::op::Change;
 use crate::problem_kind::ProblemKind;
-use crate::record::{Body, FileId};
+use crate::reconcile::Base;
+use crate::record::{Body, FileId, Record};
 
-/// The row of the engine's table that exists until the old versions are fetched.
+/// The row of the engine's table that exists until the old versions are fetched, with [`Backfill::missed_after`].
 const VERSIONS_ROW: &str = "lacks_versions";
 /// The row that exists once the small files are packed.
 const PACKED_ROW: &str = "packed";
@@ -28,6 +33,8 @@ const PACKED_ROW: &str = "packed";
 const PER_TICK: usize = 512;
 /// The search for versions waits while so many are queued.
 const QUEUED_MAX: usize = 4_096;
+/// A node that applies a change so long after it was made was away. One that is less late skips versions to keep up.
+const AWAY_MS: u64 = 30_000;
 
 /// How far a pass over a table is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,6 +52,8 @@ enum Pass<Key> {
 #[derive(Debug, Default)]
 pub(super) struct Backfill {
     versions: Pass<HistoryKey>,
+    /// It has seen the versions go that were displaced up to this entry; zero on a new node.
+    missed_after: LogIndex,
     wanted: WantedContents,
     small_files: Pass<FileId>,
     /// The folder must show this entry before its files are read.
@@ -68,21 +77,58 @@ pub(in crate::engine) fn note(index: &Index) -> Result<(), Fatal> {
 
 impl Engine {
     pub(in crate::engine) fn load_backfill(&mut self) -> Result<(), Fatal> {
-        let versions =
-            if self.meta(VERSIONS_ROW)?.is_some() { Pass::After(None) } else { Pass::Done };
+        let row = self.meta(VERSIONS_ROW)?;
+        let versions = if row.is_some() { Pass::After(None) } else { Pass::Done };
+        let missed_after = row.and_then(|it| postcard::from_bytes(&it).ok()).unwrap_or_default();
         let small_files =
             if self.meta(PACKED_ROW)?.is_none() { Pass::After(None) } else { Pass::Done };
         let from = self.index.position().index;
-        self.keeping.backfill = Backfill { versions, small_files, from, ..Backfill::default() };
+        self.keeping.backfill =
+            Backfill { versions, missed_after, small_files, from, ..Backfill::default() };
         // From now on the status tells whether versions are missing. Else it could be OK for a tick before it does.
         self.find_lacking_versions()
     }
 
-    /// This node has taken over the state of another one, or has lost its history.
-    pub(in crate::engine) fn begin_backfill(&mut self) -> Result<(), Fatal> {
-        note(&self.index)?;
+    /// This node has got the entries after this one as a whole state, or has lost its history.
+    pub(in crate::engine) fn begin_backfill(&mut self, after: LogIndex) -> Result<(), Fatal> {
+        self.search_versions_after(after)?;
         self.drop_meta(PACKED_ROW)?;
         self.load_backfill()
+    }
+
+    /// Has the large versions fetched that an entry displaces, if this node was away for all their life. Small ones are
+    /// in the log.
+    pub(super) fn note_missed(
+        &mut self,
+        change: &Change,
+        touched: &[Touched],
+    ) -> Result<(), Fatal> {
+        for touch in touched {
+            if let Some(before @ Record { body: Body::File { size, .. }, .. }) = &touch.before
+                && *size > INLINE_BYTES_MAX
+                && touch.after.as_ref().is_none_or(|after| after.body != before.body)
+                && self.wall_now_ms().saturating_sub(change.wall_ms) > AWAY_MS
+                && self.base_of(touch.id)?.is_none_or(|base| !base.version.covers(&before.version))
+            {
+                return self.search_versions_after(self.index.position().index.previous());
+            }
+        }
+        Ok(())
+    }
+
+    fn base_of(&self, file: FileId) -> Result<Option<Base>, Fatal> {
+        let Some(id) = self.row_of(file)? else { return Ok(None) };
+        Ok(self.row(id)?.and_then(|row| row.base))
+    }
+
+    fn search_versions_after(&mut self, after: LogIndex) -> Result<(), Fatal> {
+        let backfill = &mut self.keeping.backfill;
+        if backfill.versions == Pass::Done || after < backfill.missed_after {
+            backfill.missed_after = after;
+        }
+        (backfill.versions, backfill.from) = (Pass::After(None), self.index.position().index);
+        let row = postcard::to_allocvec(&backfill.missed_after).map_err(|_| Fatal::Encode)?;
+        self.set_meta(VERSIONS_ROW, &row)
     }
 
     pub(super) fn backfill_tick(&mut self) -> Result<(), Fatal> {
@@ -108,12 +154,15 @@ impl Engine {
         if wanted.queued() >= QUEUED_MAX {
             return Ok(());
         }
-        let rows = self.index.history_before(*before, PER_TICK)?;
+        let missed_after = self.keeping.backfill.missed_after;
+        let mut rows = self.index.history_before(*before, PER_TICK)?;
+        rows.retain(|row| row.key.index > missed_after);
         self.keeping.backfill.versions =
             rows.get(PER_TICK - 1).map_or(Pass::Through, |last| Pass::After(Some(last.key)));
         for row in rows {
             if let Body::File { content, size: size @ 1.. } = row.body
                 && self.lacks_old(content, size)?
+                && (missed_after == LogIndex::ZERO || self.has_missed(&row)?)
             {
                 let wanted =
                     WantedContent { size, lack: Lack::Missing, spans: Vec::new(), failed: None };
@@ -121,6 +170,12 @@ impl Engine {
             }
         }
         Ok(())
+    }
+
+    /// Whether a returning node has missed a version. One that is still in its folder goes to the history from there.
+    fn has_missed(&self, old: &HistoryRow) -> Result<bool, Fatal> {
+        let is_here = self.base_of(old.file)?.is_some_and(|base| base.view.body == old.body);
+        Ok(old.displaced_by != self.me && !is_here)
     }
 
     /// Whether an old content is worth fetching.
@@ -210,8 +265,10 @@ impl Engine {
 
     /// Until this is gone, the next host must not be replaced.
     pub(super) fn backfill_alarm(&self) -> Option<Alarm> {
-        let Backfill { versions, wanted, .. } = &self.keeping.backfill;
-        let is_at_work = matches!(versions, Pass::After(Some(_))) || wanted.due_ms().is_some();
+        let Backfill { versions, missed_after, wanted, .. } = &self.keeping.backfill;
+        let is_new = *missed_after == LogIndex::ZERO;
+        let is_at_work =
+            is_new && matches!(versions, Pass::After(Some(_))) || wanted.due_ms().is_some();
         is_at_work.then(|| {
             let text = format!(
                 "{} is fetching the old versions of files from the other nodes: wait for that before you \

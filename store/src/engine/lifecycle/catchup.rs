@@ -14,7 +14,9 @@ pub(in crate::engine) mod sender;
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::{LogPosition, NodeId};
+#[cfg(test)]
+use pickbox_raft::core::ids::LogPosition;
+use pickbox_raft::core::ids::{Index as LogIndex, NodeId};
 
 use self::receiver::StateReceiver;
 use self::sender::{
@@ -35,10 +37,6 @@ pub(in crate::engine) struct StateTransfer {
     sent_pages: usize,
     /// Bytes of all entries that were applied since the start.
     applied_bytes: u64,
-    /// The last position up to which the log was allowed to drop entries.
-    released: LogPosition,
-    /// The position of the last checkpoint.
-    durable: LogPosition,
 }
 
 impl Default for StateTransfer {
@@ -50,8 +48,6 @@ impl Default for StateTransfer {
             last_served: None,
             sent_pages: 0,
             applied_bytes: 0,
-            released: LogPosition::default(),
-            durable: LogPosition::default(),
         }
     }
 }
@@ -103,23 +99,11 @@ impl StateTransfer {
         self.applied_bytes.saturating_sub(begun_bytes) <= HELD_LOG_BYTES_MAX
     }
 
-    /// The position up to which the log may now drop entries, if that changed. All up to `durable` is on the disk, but
-    /// peers that receive a state need the log from its position on. Otherwise the state would not connect to the log,
+    /// The entry after which peers that receive a state need the log. Without it the state would not connect to the log,
     /// and a cluster that writes faster than it sends would have to send another one, again and again.
-    fn release_log(&mut self, durable: LogPosition) -> Option<LogPosition> {
-        self.durable = durable;
-        let held = self.senders.values().filter_map(|sender| {
-            sender.position().filter(|_| self.holds_log_for(sender.begun_bytes))
-        });
-        let until = match held.min_by_key(|position| position.index) {
-            Some(least) if least.index < durable.index => least,
-            _ => durable,
-        };
-        if until.index <= self.released.index {
-            return None;
-        }
-        self.released = until;
-        Some(until)
+    pub(super) fn held_after(&self) -> Option<LogIndex> {
+        let holding = self.senders.values().filter(|sender| self.holds_log_for(sender.begun_bytes));
+        holding.filter_map(StateSender::position).map(|position| position.index).min()
     }
 
     /// The position of the state that is sent to a peer.

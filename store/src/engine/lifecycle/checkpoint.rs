@@ -4,7 +4,7 @@
 //!    of this node that were committed, because the log may be the only durable copy of them. Files that come
 //!    meanwhile are synced next, the last few on this thread.
 //! 2. The index is committed durably and a new journal begins.
-//! 3. The log may drop the entries before.
+//! 3. The log may drop the entries before, unless it keeps them for others (see `kept_log`).
 //!
 //! Files that are placed later are perhaps not on the disk, so they are checked after a power cut (see `cut_recovery`).
 //! That check goes by the entry that changed a file, so a large version from before the checkpoint is synced before it is
@@ -174,7 +174,8 @@ impl Engine {
             self.lifecycle.bytes_since_checkpoint = self.lifecycle.bytes_since_checkpoint.max(1);
             return Ok(());
         }
-        self.release_log(position);
+        self.lifecycle.kept_log.checkpointed(position.index);
+        self.release_log();
         log::debug!("event=checkpoint index={}", position.index);
         Ok(())
     }

@@ -4,7 +4,7 @@
 //!   folder, `file_recovery`, `cut_recovery` and `own_writes` repair what the last run left behind.
 //! - `adopt` and `existing_files` compare the files of a folder that is new to this node; `filling` knows when
 //!   it has had all files.
-//! - `checkpoint` makes the index and the files durable.
+//! - `checkpoint` makes the index and the files durable, and `kept_log` decides which entries the log may drop then.
 //! - [`catchup`] transfers the whole tree to a node that was away for too long.
 
 mod adopt;
@@ -20,6 +20,7 @@ mod existing_files;
 mod file_recovery;
 mod filling;
 mod first_files;
+mod kept_log;
 pub(super) mod lost;
 pub(super) mod open_index;
 pub(super) mod options;
@@ -38,6 +39,7 @@ use pickbox_raft::core::ids::Index as LogIndex;
 use self::adoption::Adoption;
 use self::catchup::StateTransfer;
 use self::checkpoint_state::{CheckpointState, Unsynced};
+use self::kept_log::KeptLog;
 use self::power_cut::PowerCut;
 use self::racy_files::{ExplainedChanges, RacyFiles};
 use crate::contents::Ticket;
@@ -99,6 +101,7 @@ pub(super) struct Lifecycle {
     /// Whether there are changes that readers of the index do not see yet.
     pub(super) index_changed: bool,
     pub(super) checkpoint: CheckpointState,
+    kept_log: KeptLog,
     pub(super) catchup: StateTransfer,
 }
 

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use pickbox_raft::api::Command;
-use pickbox_raft::core::ids::Serial;
+use pickbox_raft::core::ids::{Index as LogIndex, Serial};
 use pickbox_raft::core::log::{Payload, Proposal};
 
 use crate::engine::clients::Clients;
@@ -118,6 +118,7 @@ impl Engine {
 
     fn recover_rows(mut self, former: &[Vec<u8>]) -> Result<Self, Fatal> {
         self.detect_power_cut()?;
+        self.lifecycle.kept_log.checkpointed(self.lifecycle.checkpoint.floor.index);
         self.require_current_protocol();
         let (mut before, mut noted) = (BTreeMap::new(), Vec::new());
         self.load_half_set()?;
@@ -155,7 +156,7 @@ impl Engine {
             log::warn!(
                 "event=history_lost action=\"fetching the old versions from the other nodes\""
             );
-            self.begin_backfill()?;
+            self.begin_backfill(LogIndex::ZERO)?;
         } else {
             self.load_backfill()?;
         }

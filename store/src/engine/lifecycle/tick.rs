@@ -7,6 +7,7 @@ use crate::engine::state::Engine;
 impl Engine {
     pub(in crate::engine) fn lifecycle_tick(&mut self) -> Result<(), Fatal> {
         self.senders_tick();
+        self.release_log();
         self.receiver_tick()?;
         self.checkpoint_tick()
     }

@@ -322,7 +322,7 @@ fn the_log_is_kept_up_to_a_bound() {
 /// Up to where host 0 let its log be dropped.
 fn let_go(fleet: &Fleet) -> u64 {
     let told = fleet.commands.iter().filter_map(|(at, command)| match command {
-        Command::Checkpoint(until) if *at == 0 => Some(until.index.get()),
+        Command::Checkpoint(until) if *at == 0 => Some(until.through.get()),
         _ => None,
     });
     told.max().unwrap_or_default()

@@ -133,7 +133,9 @@ impl Engine {
         self.find_rules()?;
         self.rules_changed()?;
         self.keeping.start_over();
-        self.begin_backfill()?;
+        // Its files need a checkpoint, also if no entry follows.
+        self.lifecycle.bytes_since_checkpoint += 1;
+        self.begin_backfill(before)?;
         self.snapshots_changed();
         self.mirrors_changed();
         let (at, members) = (self.index.position(), self.index.members().clone());

@@ -1,12 +1,10 @@
 //! Sends the state to other nodes.
 
-use pickbox_raft::api::Command;
 use pickbox_raft::core::ids::{LogPosition, NodeId};
 
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::catchup::sender::{PAGES_PER_TURN_MAX, PageRequest, StateSender};
 use crate::engine::peer_message::PeerMessage;
-use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::index::Cursor;
 
@@ -87,7 +85,6 @@ impl Engine {
     pub(in crate::engine) fn senders_tick(&mut self) {
         self.lifecycle.catchup.sent_pages = 0;
         self.lifecycle.catchup.end_idle_senders(self.clock.now_ms);
-        self.release_log(self.lifecycle.catchup.durable);
     }
 
     /// Stops keeping the log for peers that have their last page. One that still lacks later entries fetches a new state.
@@ -102,17 +99,5 @@ impl Engine {
     pub(in crate::engine) fn count_applied(&mut self, bytes: u64) {
         self.lifecycle.catchup.applied_bytes =
             self.lifecycle.catchup.applied_bytes.saturating_add(bytes);
-    }
-
-    /// Repeats the last release, which the log ignores while its own copy of those entries is not durable.
-    pub(in crate::engine) fn release_log_again(&mut self) {
-        self.out.push_back(Outgoing::Log(Command::Checkpoint(self.lifecycle.catchup.released)));
-    }
-
-    /// Lets the log drop the entries up to `durable`, except those that receivers of a state need.
-    pub(in crate::engine) fn release_log(&mut self, durable: LogPosition) {
-        if let Some(until) = self.lifecycle.catchup.release_log(durable) {
-            self.out.push_back(Outgoing::Log(Command::Checkpoint(until)));
-        }
     }
 }

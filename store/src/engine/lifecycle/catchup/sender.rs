@@ -14,8 +14,8 @@ pub(in crate::engine) const PAGES_PER_TICK_MAX: usize = 4;
 pub(super) const SERVED_MAX: usize = 4;
 /// A snapshot is dropped when no page was requested for so long.
 pub(in crate::engine) const SNAPSHOT_IDLE_MS: u64 = 30_000;
-/// The log is kept for a snapshot until so many bytes of entries follow it. A slower transfer may have to be followed
-/// by another.
+/// The log is kept for a snapshot, or for a member that is away, until so many bytes of entries follow. A slower transfer
+/// may have to be followed by another.
 pub(in crate::engine) const HELD_LOG_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 const _: () = assert!(PAGES_PER_TURN_MAX <= PAGES_PER_TICK_MAX);
