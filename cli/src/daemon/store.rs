@@ -101,8 +101,8 @@ fn store_error(error: Fatal, folder: &Path) -> AnyError {
         Fatal::FolderMismatch(why) => format!(
             "the folder {} is refused: {why}. Nothing was changed.{} If the folder is on a separate file \
              system, mount it; if it was moved, move it back. To use it as it is, start once with \
-             --accept-folder: missing files are fetched again, files that differ are kept as conflict \
-             copies, and nothing is treated as deleted.",
+             --accept-folder: missing and outdated files are fetched again, contents that the cluster \
+             does not know are kept, and nothing is deleted on other nodes.",
             folder.display(),
             if why == FolderMismatch::Copied {
                 " If the node that it was copied from is still running, delete this copy of the state and \

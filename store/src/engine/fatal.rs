@@ -25,6 +25,8 @@ pub enum Fatal {
     FolderMismatch(FolderMismatch),
     /// The mark of the folder cannot be read, so it is unknown which folder this is; nothing was changed.
     MarkUnreadable(Errno),
+    /// The folder's file system was rolled back during this run.
+    FolderWentBack,
 }
 
 /// Why a folder is not the one of the last run.
@@ -80,6 +82,10 @@ impl fmt::Display for Fatal {
             Self::Encode => f.write_str("a change cannot be encoded"),
             Self::Worker(why) => write!(f, "a worker thread stopped: {why}"),
             Self::FolderMismatch(why) => write!(f, "wrong folder: {why}"),
+            Self::FolderWentBack => f.write_str(
+                "the folder's file system was rolled back to a snapshot. Start pickboxd again, and it \
+                 brings the folder up to date from the other nodes",
+            ),
             Self::MarkUnreadable(errno) => write!(
                 f,
                 "cannot read the extended attribute user.pickbox, which identifies the folder: {errno}. Nothing was \
@@ -95,9 +101,11 @@ impl std::error::Error for Fatal {
             Self::Index(error) => Some(error),
             Self::Folder(error) => Some(error),
             Self::Journal(error) => Some(error),
-            Self::Encode | Self::Worker(_) | Self::FolderMismatch(_) | Self::MarkUnreadable(_) => {
-                None
-            }
+            Self::Encode
+            | Self::FolderWentBack
+            | Self::Worker(_)
+            | Self::FolderMismatch(_)
+            | Self::MarkUnreadable(_) => None,
         }
     }
 }

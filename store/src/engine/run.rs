@@ -392,6 +392,7 @@ impl Engine {
             }
             Sighting::WalkStarted(top) => {
                 if top.is_root() {
+                    self.check_stamp()?;
                     self.sightings.after_loss.started();
                     self.sightings.ignoring.walk.started();
                     self.sightings.review.walk_started(wall_time(&self.disk.folder));

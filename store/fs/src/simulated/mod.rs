@@ -13,6 +13,7 @@
 
 mod events;
 mod handle;
+mod image;
 mod names;
 mod permissions;
 mod power_cut;
@@ -25,6 +26,7 @@ use std::time::Duration;
 
 pub use events::{Event, Mask};
 pub(super) use handle::{SimulatedEntries, SimulatedHandle};
+pub use image::Image;
 use rustix::io::Errno;
 use volume::{Id, Link, Volume};
 

@@ -4,12 +4,15 @@
 //! on all nodes. Therefore the root directory has a mark, an extended attribute with cluster and node, and the index
 //! stores the inode of the root. Both are checked at each start. The device number is not: it changes over reboots.
 //!
-//! Another folder is refused, unless the operator accepts it with `--accept-folder`. Then the rows of placed are
-//! dropped, existing files are adopted by hash as at a join, and missing files are placed again, never deleted.
+//! Another folder is refused, unless the operator accepts it with `--accept-folder`. An older state of the same folder
+//! (see [`super::stamp`]) needs no flag. Both are adopted as a former folder of this node: the rows of placed are
+//! dropped, versions that the cluster knows are brought up to date, and missing files are placed again, never deleted.
 
 use pickbox_raft::core::ids::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 
+use crate::engine::disk::stamp;
+use crate::engine::disk::state_dir::StateDir;
 use crate::engine::fatal::{Fatal, FolderMismatch};
 use crate::engine::lifecycle::adoption::{self, Claim, ExistingFilesPolicy};
 use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
@@ -73,7 +76,7 @@ pub(in crate::engine) enum Standing {
     Known,
     /// This is the first run on it.
     First,
-    /// It is another folder, accepted by the operator: the rows of placed were dropped.
+    /// It went back in time, or is another folder that the operator has accepted: the rows of placed were dropped.
     Anew,
     /// It disappeared during this run.
     Gone,
@@ -127,6 +130,7 @@ impl FolderOwner {
 pub(in crate::engine) fn check(
     index: &Index,
     folder: &Folder,
+    state: &StateDir,
     owner: FolderOwner,
     options: FolderOptions,
 ) -> Result<(Standing, Option<String>), Fatal> {
@@ -139,11 +143,16 @@ pub(in crate::engine) fn check(
     let mark = found.map_or(RootMark::None, |text| owner.classify(text, known.is_none()));
     let standing = match (judge(known, &mark, stat), options.folder) {
         (Ok(()), _) if known.is_none() => Standing::First,
+        (Ok(()), _) if stamp::has_gone_back(index, state)? => {
+            log::warn!(
+                "event=folder_went_back action=\"the folder is brought up to date from the other nodes\""
+            );
+            Standing::Anew
+        }
         (Ok(()), _) => Standing::Known,
         (Err(strange), FolderRule::Marked) => return Err(Fatal::FolderMismatch(strange)),
         (Err(strange), FolderRule::Accept) => {
             log::warn!("event=folder_accepted reason=\"{strange}\"");
-            forget_placed(index)?;
             Standing::Anew
         }
     };
@@ -159,14 +168,10 @@ pub(in crate::engine) fn check(
         Standing::First => {
             adoption::note(index, Claim::ExistingFiles, options.existing_files, wall_time(folder))?;
         }
-        // By `--accept-folder` the operator has decided already.
         Standing::Anew => {
-            adoption::note(
-                index,
-                Claim::ExistingFiles,
-                ExistingFilesPolicy::Merge,
-                wall_time(folder),
-            )?;
+            forget_placed(index)?;
+            let claim = if known.is_some() { Claim::Former } else { Claim::ExistingFiles };
+            adoption::note(index, claim, ExistingFilesPolicy::Merge, wall_time(folder))?;
         }
         Standing::Known | Standing::Gone => adoption::decide(index, options.existing_files)?,
     }

@@ -1,7 +1,8 @@
 //! The folder and the state directory on this host's disk.
 //!
-//! [`folder_identity`] checks at the start that the folder is the one of the last run. [`space`] has the limits of free
-//! space, [`state_dir`] the directories of the store, [`owners`] and `access_lists` the accounts of this host.
+//! [`folder_identity`] checks at the start that the folder is the one of the last run, and [`stamp`] that it is no older.
+//! [`space`] has the limits of free space, [`state_dir`] the directories of the store, [`owners`] and `access_lists`
+//! the accounts of this host.
 
 pub(super) mod access_list_scan;
 mod access_lists;
@@ -19,6 +20,7 @@ mod owners;
 mod root;
 mod shortage;
 mod space;
+pub(super) mod stamp;
 pub(super) mod state_dir;
 pub(super) mod state_file;
 pub(super) mod swapped;

@@ -154,6 +154,11 @@ impl StateDir {
         self.near.as_ref().map(|(near, path)| (near, path.as_path()))
     }
 
+    /// The directory that has its part on the folder's file system.
+    pub(in crate::engine) fn work_dir(&self) -> Result<Dir, FolderError> {
+        self.near.as_ref().map_or_else(|| self.dir(), |(near, _)| near.reopen())
+    }
+
     /// Whether all of it is known to be on one file system with the folder.
     pub(in crate::engine) fn shares_file_system(&self) -> bool {
         self.near.is_none()

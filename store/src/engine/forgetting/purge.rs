@@ -33,6 +33,11 @@ impl Engine {
         Ok(())
     }
 
+    /// Has this start remove all forgotten contents again, since an older history may be back.
+    pub(in crate::engine) fn repeat_forgetting(&mut self) -> Result<(), Fatal> {
+        self.drop_meta(DONE_ROW)
+    }
+
     pub(in crate::engine) fn forgetting_deadline(&self) -> Option<u64> {
         self.next_tick(self.forgetting.done < self.index.last_forget())
     }

@@ -1,5 +1,5 @@
-//! Adopts existing files of a folder without rows: at a join, after `--accept-folder`, and when a node is admitted
-//! anew.
+//! Adopts existing files of a folder without rows: at a join, after `--accept-folder`, when the folder's disk went
+//! back in time, and when a node is admitted anew.
 //!
 //! An existing file that equals the agreed version is adopted in place, without a proposal or a transfer; only its mode
 //! and time may change. In a *former* folder, a file that equals an old version, or one that was renamed since, was
@@ -134,9 +134,17 @@ impl Engine {
 
     /// The versions in the history of the path of a row, and of the file that the log has there.
     fn versions_known(&self, row: &Placed, file: Option<FileId>) -> Result<Vec<HistoryRow>, Fatal> {
-        let mut known = Vec::new();
-        if let Some(path) = self.own_path(row)? {
-            known = self.index.newest_history(&HistoryFilter::Path(&path), VERSIONS_MAX)?;
+        let (mut known, path) = (Vec::new(), self.own_path(row)?);
+        if let Some(path) = &path {
+            known = self.index.newest_history(&HistoryFilter::Path(path), VERSIONS_MAX)?;
+        }
+        if let Some(content) = row.content()
+            && known.len() == VERSIONS_MAX
+        {
+            // A busy file may have had many more versions since.
+            let equal =
+                self.index.newest_history(&HistoryFilter::Content(content), VERSIONS_MAX)?;
+            known.extend(equal.into_iter().filter(|old| Some(&old.path) == path.as_ref()));
         }
         if let Some(file) = file {
             known.extend(self.index.newest_history(&HistoryFilter::File(file), VERSIONS_MAX)?);

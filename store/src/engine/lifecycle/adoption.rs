@@ -34,7 +34,7 @@ pub enum ExistingFilesPolicy {
 pub(in crate::engine) enum Claim {
     /// A user, or unknown: each difference from the log is an edit.
     ExistingFiles,
-    /// This member, before it was admitted anew.
+    /// This member: before it was admitted anew, or before the folder was restored or copied.
     Former,
 }
 
@@ -99,7 +99,7 @@ impl Adoption {
         self.note.rule = rule;
     }
 
-    /// Whether the folder was this node's own before it was admitted anew.
+    /// Whether the folder was this node's own before.
     pub(super) fn is_former(&self) -> bool {
         self.note.claim == Claim::Former
     }

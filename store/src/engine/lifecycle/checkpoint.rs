@@ -186,6 +186,7 @@ impl Engine {
         if self.is_short_of_space() {
             return Ok(false);
         }
+        self.check_stamp()?;
         match self.rows.rotate_journal(&state) {
             Err(FolderError::NoSpace(_)) => return Ok(false),
             other => other?,
@@ -220,6 +221,7 @@ impl Engine {
         self.save_changes()?;
         self.save_overwrites()?;
         self.disk.history.sync_packs();
+        self.advance_stamp()?;
         self.index.checkpoint()?;
         self.rows.remove_older_journals(&state)?;
         Ok(true)

@@ -59,6 +59,12 @@ impl Engine {
         self.set_meta("mark", now.as_bytes())
     }
 
+    /// The folder is adopted, which covers any damage of a power cut. No checkpoint vouches for its files.
+    pub(super) fn forget_power_cuts(&mut self) -> Result<(), Fatal> {
+        self.lifecycle.unsynced.insert_all();
+        ["mark", "cut", "floor"].into_iter().try_for_each(|row| self.drop_meta(row))
+    }
+
     /// The log opened a run of this node. If that run detected the power cut, or is the present one, later entries did
     /// not exist at the time of the cut.
     pub(in crate::engine) fn note_end_of_cut(

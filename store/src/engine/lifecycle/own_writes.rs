@@ -57,6 +57,10 @@ impl Engine {
         let file = match &row.base {
             Some(base) if base.view.body == body => None,
             Some(base) => Some(base.id),
+            // A file of an adopted folder may be much older than that version.
+            None if self.adopts_former() && row.seen.as_ref().is_some_and(|it| self.is_old(it)) => {
+                None
+            }
             None => self.rowless_file_at(id)?,
         };
         let Some(file) = file else { return Ok(()) };

@@ -57,14 +57,19 @@ impl Engine {
         let owner = FolderOwner { cluster: *cluster, node: *me, former: was_set_aside(state)? };
         let rules =
             FolderOptions { folder: options.folder_rule, existing_files: options.existing_files };
-        let (standing, mark) = folder_identity::check(&index, &options.folder, owner, rules)?;
+        let (standing, mark) =
+            folder_identity::check(&index, &options.folder, state, owner, rules)?;
         if matches!(standing, Standing::First | Standing::Anew) {
             filling::note(&index)?;
             backfill::note(&index)?;
         }
-        let (journal, former) = JournalFile::open(&state.dir()?)?;
-        // The former journals describe the former folder.
-        let former = if standing == Standing::Anew { Vec::new() } else { former };
+        let (journal, mut former) = JournalFile::open(&state.dir()?)?;
+        if standing == Standing::Anew {
+            // These journals describe the former folder. No later start may find them beside the new rows.
+            former.clear();
+            journal.remove_older(&state.dir()?)?;
+            state.dir()?.sync()?;
+        }
         // A folder that founds the cluster, or is merged with it, has the mode that its admin gave it.
         let is_new = standing == Standing::First
             && !owner.former
@@ -73,7 +78,19 @@ impl Engine {
         if is_new {
             engine.await_folder_mode()?;
         }
+        if standing == Standing::Anew {
+            engine.forget_former_disk()?;
+        }
         engine.recover_rows(&former)
+    }
+
+    /// Drops what the index says about the disk of the last run. The history may have gone back with the folder.
+    fn forget_former_disk(&mut self) -> Result<(), Fatal> {
+        self.forget_power_cuts()?;
+        self.repeat_forgetting()?;
+        self.begin_backfill(LogIndex::ZERO)?;
+        // Once the stamp has advanced, only the index says that the folder is to be adopted.
+        Ok(self.index.checkpoint()?)
     }
 
     fn new(
@@ -181,6 +198,7 @@ impl Engine {
         self.close_left_open(&noted)?;
         self.begin_racy()?;
         self.load_rotten()?;
+        self.advance_stamp()?;
         self.index.checkpoint()?;
         let state = self.disk.state.dir()?;
         self.rows.remove_older_journals(&state)?;

@@ -192,7 +192,8 @@ fn a_folder_that_is_back_is_gone_on_with() {
 #[test]
 fn a_mark_that_cannot_be_read_does_not_make_it_another_folder() {
     let state = tempfile::TempDir::new().unwrap();
-    let (index, _) = open_index(&StateDir::open(state.path().to_owned()).unwrap()).unwrap();
+    let state = StateDir::open(state.path().to_owned()).unwrap();
+    let (index, _) = open_index(&state).unwrap();
     let disk = FileSystem::new();
     disk.make_dir("folder").unwrap();
     let folder = disk.folder("folder").unwrap();
@@ -200,7 +201,8 @@ fn a_mark_that_cannot_be_read_does_not_make_it_another_folder() {
         let owner =
             FolderOwner { cluster: ClusterId([7; 16]), node: NodeId::new(1), former: false };
         let options = FolderOptions { folder: rule, existing_files: ExistingFilesPolicy::Merge };
-        folder_identity::check(&index, &folder, owner, options).map(|(standing, _)| standing)
+        folder_identity::check(&index, &folder, &state, owner, options)
+            .map(|(standing, _)| standing)
     };
     assert_eq!(check(FolderRule::Marked).unwrap(), Standing::First);
     disk.set_hook(Some(Box::new(

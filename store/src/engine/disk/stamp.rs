@@ -1,0 +1,190 @@
+//! Notices that the folder's file system went back in time while the state did not.
+//!
+//! A snapshot keeps the folder's mark, inode and birth time. So an empty file on the same file system, `stamp.NUMBER`,
+//! gets a higher number at each start, checkpoint and stop, and the index stores that number. The rename is synced
+//! before the index is, so no power cut leaves the file behind the index.
+//!
+//! A tool that restores a backup into the folder may bring an old stamp too, or delete the present one. That is an
+//! admin's change of the same folder. It differs from a snapshot in what no tool can set: inodes and change times.
+
+use serde::{Deserialize, Serialize};
+
+use crate::engine::disk::state_dir::{StateDir, files_called};
+use crate::engine::fatal::Fatal;
+use crate::engine::lifecycle::engine_tables::meta_of;
+use crate::engine::state::Engine;
+use crate::folder::{Dir, FolderError, Stat};
+use crate::index::Index;
+use crate::name::Name;
+use crate::time::Time;
+
+/// The row of the engine's table with the last [`StampNote`].
+const STAMP_ROW: &str = "stamp";
+const PREFIX: &str = "stamp.";
+
+/// A stamp on the disk.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Stamp {
+    number: u64,
+    file: Stat,
+}
+
+/// The last stamp that is known to be durable, and its directory just after that.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct StampNote {
+    stamp: Stamp,
+    directory: Stat,
+}
+
+impl StampNote {
+    fn load(index: &Index) -> Result<Option<Self>, Fatal> {
+        Ok(meta_of(index, STAMP_ROW)?.and_then(|bytes| postcard::from_bytes(&bytes).ok()))
+    }
+
+    /// Whether a directory with these stamps is from before this note.
+    fn is_later_than(&self, directory: &Stat, found: &[Stamp]) -> bool {
+        if found.iter().any(|stamp| stamp.number >= self.stamp.number) {
+            return false;
+        }
+        // Without a birth time, a new file may look like the one whose inode number it got.
+        let has_former_name = self.stamp.file.btime != Time::default()
+            && found.iter().any(|stamp| stamp.file.same_inode(&self.stamp.file));
+        // This also covers a snapshot from before the file was made.
+        has_former_name
+            || directory.same_inode(&self.directory) && directory.ctime < self.directory.ctime
+    }
+}
+
+fn name_of(number: u64) -> Name {
+    Name::made(format!("{PREFIX}{number}"))
+}
+
+fn number_of(name: &Name) -> Option<u64> {
+    let number = str::from_utf8(name.as_bytes()).ok()?.strip_prefix(PREFIX)?.parse().ok()?;
+    (name_of(number) == *name).then_some(number)
+}
+
+/// The stamps in a directory, the highest last.
+fn stamps_in(dir: &Dir) -> Result<Vec<Stamp>, FolderError> {
+    let mut numbers: Vec<_> = files_called(dir, PREFIX)?.iter().filter_map(number_of).collect();
+    numbers.sort_unstable();
+    let stamp = |number| Ok(Stamp { number, file: dir.stat(&name_of(number))? });
+    numbers.into_iter().map(stamp).collect()
+}
+
+/// Leaves one durable stamp in a directory, with at least this number and a higher one than any before.
+fn advance(dir: &Dir, at_least: u64) -> Result<StampNote, FolderError> {
+    let mut found = stamps_in(dir)?;
+    let last = found.pop();
+    let number = last.map_or(at_least, |last| at_least.max(last.number.saturating_add(1)));
+    match last {
+        Some(last) => dir.rename_no_replace(&name_of(last.number), dir, &name_of(number))?,
+        None => drop(dir.create_new(&name_of(number))?),
+    }
+    found.iter().try_for_each(|other| dir.unlink(&name_of(other.number)))?;
+    dir.sync()?;
+    let stamp = Stamp { number, file: dir.stat(&name_of(number))? };
+    Ok(StampNote { stamp, directory: dir.stat_self()? })
+}
+
+/// Whether the folder's file system is older than the index, and other members can bring it up to date. The only member
+/// of a cluster has lost the newer files with the disk, so its folder is what counts.
+pub(in crate::engine) fn has_gone_back(index: &Index, state: &StateDir) -> Result<bool, Fatal> {
+    let Some(note) = StampNote::load(index)? else { return Ok(false) };
+    let dir = state.work_dir()?;
+    Ok(index.members().members.len() > 1
+        && note.is_later_than(&dir.stat_self()?, &stamps_in(&dir)?))
+}
+
+impl Engine {
+    /// Ends this run if the file system was rolled back under it, as ZFS can do. The next start adopts the folder.
+    pub(in crate::engine) fn check_stamp(&self) -> Result<(), Fatal> {
+        match has_gone_back(&self.index, &self.disk.state) {
+            Ok(true) => Err(Fatal::FolderWentBack),
+            // A disk that is gone is reported as such, and checked again when it is back.
+            Ok(false) | Err(Fatal::Folder(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Sets the present state of the file system apart from all earlier ones; durable with the next checkpoint.
+    pub(in crate::engine) fn advance_stamp(&mut self) -> Result<(), Fatal> {
+        let next = StampNote::load(&self.index)?.map_or(0, |it| it.stamp.number.saturating_add(1));
+        // The clock only keeps a new state from using the numbers of a former one again.
+        let at_least = next.max(self.wall_now_ms());
+        match self.disk.state.work_dir().and_then(|dir| advance(&dir, at_least)) {
+            Ok(note) => {
+                self.set_meta(STAMP_ROW, &postcard::to_allocvec(&note).map_err(|_| Fatal::Encode)?)
+            }
+            Err(error) => {
+                log::warn!("event=stamp_failed error=\"{error}\"");
+                Ok(())
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::folder::simulated::FileSystem;
+
+    fn work(disk: &FileSystem) -> Dir {
+        disk.folder("work").unwrap().root().reopen().unwrap()
+    }
+
+    fn is_older(disk: &FileSystem, note: &StampNote) -> bool {
+        let dir = work(disk);
+        note.is_later_than(&dir.stat_self().unwrap(), &stamps_in(&dir).unwrap())
+    }
+
+    proptest! {
+        #[test]
+        fn every_older_snapshot_is_noticed_but_no_power_cut_and_no_tool(
+            steps in prop::collection::vec(0..5_u8, 1..24),
+            dice: u64,
+        ) {
+            let disk = FileSystem::new();
+            disk.make_dir("work").unwrap();
+            let mut images = vec![disk.image()];
+            let mut note = advance(&work(&disk), 1).unwrap();
+            for step in steps {
+                match step {
+                    0 => disk.cut_power(&mut |sides| dice % sides),
+                    // The run ends before the index has the note.
+                    1 => drop(advance(&work(&disk), note.stamp.number + 1)),
+                    // A tool restores a backup that has an old stamp.
+                    2 => {
+                        for name in disk.names("work").unwrap() {
+                            disk.unlink(&format!("work/{name}")).unwrap();
+                        }
+                        disk.write("work/stamp.1", b"").unwrap();
+                    }
+                    _ => {
+                        images.push(disk.image());
+                        note = advance(&work(&disk), note.stamp.number + 100).unwrap();
+                    }
+                }
+                prop_assert!(!is_older(&disk, &note));
+            }
+            for image in &images {
+                disk.roll_back(image);
+                prop_assert!(is_older(&disk, &note));
+            }
+        }
+    }
+
+    #[test]
+    fn a_snapshot_is_noticed_after_its_permissions_were_changed() {
+        let disk = FileSystem::new();
+        disk.make_dir("work").unwrap();
+        advance(&work(&disk), 1).unwrap();
+        let image = disk.image();
+        let note = advance(&work(&disk), 2).unwrap();
+        disk.roll_back(&image);
+        disk.set_mode("work", 0o700).unwrap();
+        assert!(is_older(&disk, &note));
+    }
+}
