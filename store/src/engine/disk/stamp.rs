@@ -92,7 +92,7 @@ fn advance(dir: &Dir, at_least: u64) -> Result<StampNote, FolderError> {
 pub(in crate::engine) fn has_gone_back(index: &Index, state: &StateDir) -> Result<bool, Fatal> {
     let Some(note) = StampNote::load(index)? else { return Ok(false) };
     let dir = state.work_dir()?;
-    Ok(index.members().members.len() > 1
+    Ok(index.members().members.len() != 1
         && note.is_later_than(&dir.stat_self()?, &stamps_in(&dir)?))
 }
 

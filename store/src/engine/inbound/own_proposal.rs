@@ -81,6 +81,18 @@ impl Engine {
     /// Links the refused forms of the proposal whose serial is used now. One leader may commit what the next refuses.
     pub(super) fn link_refused(&mut self) -> Result<(), Fatal> {
         for note in std::mem::take(&mut self.outbound.refused) {
+            // A new file that was deleted since has lost its row, but its deletion may have to be sent now.
+            for ProposedRow { id, facts, .. } in note.rows.iter().flatten() {
+                let (parent, name) = (facts.parent, facts.name.clone());
+                if self.row(*id)?.is_none()
+                    && self.file_of(parent)?.is_some()
+                    && self.row_at(parent, &name)?.is_none()
+                    && self.is_absent(parent, &name)
+                {
+                    let gone = Placed { parent, name, seen: None, base: None, hold: None };
+                    self.set_row(*id, Some(&gone))?;
+                }
+            }
             self.link_unseen(&note)?;
             for row in note.rows.iter().flatten() {
                 self.settle(row.id)?;

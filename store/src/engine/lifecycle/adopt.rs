@@ -12,6 +12,7 @@ use crate::contents::{Quorum, Reading, Ticket};
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::{Adoption, VERSIONS_MAX, deleted_id};
 use crate::engine::state::Engine;
+use crate::folder::Stat;
 use crate::history_rows::{HistoryFilter, HistoryRow};
 use crate::name::RelPath;
 use crate::placed::{LocalId, Placed, Seen};
@@ -124,7 +125,12 @@ impl Engine {
 
     /// Whether a file was in the folder before its adoption began.
     pub(in crate::engine) fn is_old(&self, seen: &Seen) -> bool {
-        self.lifecycle.adoption.as_ref().is_some_and(|adoption| adoption.is_old(seen))
+        self.precedes_adoption(&seen.stat)
+    }
+
+    /// The same for a file without a row.
+    pub(in crate::engine) fn precedes_adoption(&self, stat: &Stat) -> bool {
+        self.lifecycle.adoption.as_ref().is_some_and(|adoption| adoption.is_old(stat))
     }
 
     fn own_path(&self, row: &Placed) -> Result<Option<RelPath>, Fatal> {

@@ -8,7 +8,7 @@ use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
 use crate::engine::lifecycle::first_files;
 use crate::folder::Stat;
 use crate::index::Index;
-use crate::placed::{LocalId, Seen};
+use crate::placed::LocalId;
 use crate::record::FileId;
 use crate::time::Time;
 
@@ -105,8 +105,8 @@ impl Adoption {
     }
 
     /// Whether a file is older than the adoption.
-    pub(super) fn is_old(&self, seen: &Seen) -> bool {
-        seen.stat.ctime < self.note.since
+    pub(super) fn is_old(&self, stat: &Stat) -> bool {
+        stat.ctime < self.note.since
     }
 
     /// Whether a file was there before the adoption, which may have set its mode and time since.

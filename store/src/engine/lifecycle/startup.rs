@@ -43,8 +43,8 @@ use crate::engine::sightings::Sightings;
 use crate::engine::state::Engine;
 use crate::index::Index;
 use crate::name::RelPath;
-use crate::placed::Placed;
 use crate::placed::journal::{Replay, replay};
+use crate::placed::{LocalId, Placed};
 use crate::record::FileId;
 
 impl Engine {
@@ -277,6 +277,7 @@ impl Engine {
                 self.find_suspects(since)?;
             }
         }
+        self.keep_former_rules(LocalId::ROOT)?;
         // The watcher walks the folder at its start. Its sightings waited until now.
         self.compare_all()
     }

@@ -383,7 +383,8 @@ impl Engine {
         let row = Placed { parent, name: name.clone(), seen, base: None, hold: None };
         self.set_row(id, Some(&row))?;
         self.found_again(id, &found.stat)?;
-        self.settle(id)
+        self.settle(id)?;
+        if row.is_seen_directory() { self.keep_former_rules(id) } else { Ok(()) }
     }
 
     /// Has a directory walked whose rows were given up. For the watcher it was only renamed, so it would not report the

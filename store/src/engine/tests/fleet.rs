@@ -42,7 +42,7 @@ pub(super) struct Host {
     invariants: InvariantCheck,
     runs: u64,
     /// The next entry of the log that it gets.
-    next: usize,
+    pub(super) next: usize,
     /// Looks asked for and not yet made.
     asks: Vec<WatchRequest>,
     /// What its watcher was told to leave alone.
@@ -89,7 +89,7 @@ enum Reads {
 
 pub(super) struct Fleet {
     pub(super) hosts: Vec<Host>,
-    log: Vec<Entry>,
+    pub(super) log: Vec<Entry>,
     contents: HashMap<ContentId, Vec<u8>>,
     /// What engines said to their content workers: which host, what.
     pub(super) told: Vec<(usize, ContentCommand)>,

@@ -32,11 +32,13 @@ pub(super) enum Pinning {
     All,
     /// Those with `unignore=never`.
     ByRule,
+    /// As [`Self::All`], except at paths that the log has: the line is outdated for those.
+    Unlogged,
 }
 
 impl Pinning {
     fn covers(self, unignore: Unignoring) -> bool {
-        unignore == Unignoring::Never || self == Self::All && unignore == Unignoring::Edit
+        unignore == Unignoring::Never || self != Self::ByRule && unignore == Unignoring::Edit
     }
 }
 
@@ -202,7 +204,10 @@ impl Engine {
             });
             let path = search.to.as_ref().map(|to| joined(to, &below));
             let unignore = path.as_ref().map(|path| self.unignoring(path, is_directory));
-            let is_covered = search.pinning.covers(unignore.unwrap_or_default());
+            let mut is_covered = search.pinning.covers(unignore.unwrap_or_default());
+            if let (Pinning::Unlogged, Some(path), Some(_)) = (search.pinning, &path, &ignored) {
+                is_covered &= self.index.resolve(path)?.is_none();
+            }
             let has_line = ignored.is_some()
                 && path.is_some_and(|path| {
                     self.sightings.ignoring.here.certainly_by(&path, is_directory).is_some()

@@ -15,7 +15,8 @@ use crate::engine::sightings::ignoring::departures::Pinning;
 use crate::engine::sightings::ignoring::pins::RuleEdit;
 use crate::engine::state::Engine;
 use crate::history_rows::HistoryFilter;
-use crate::ignored::{Ignored, is_ignore_file};
+use crate::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, is_ignore_file};
+use crate::name::Name;
 use crate::op::{Change, Op};
 use crate::placed::{LocalId, Placed};
 use crate::record::{Body, FileId};
@@ -63,6 +64,25 @@ impl Engine {
     pub(super) fn is_former_version(&self, content: ContentId) -> Result<bool, Fatal> {
         let rows = self.index.newest_history(&HistoryFilter::Content(content), 1)?;
         Ok(rows.iter().any(|row| row.path.split().is_some_and(|(_, name)| is_ignore_file(&name))))
+    }
+
+    /// Pins what the ignore file in a directory of a former folder ignores. The log may have replaced, moved or deleted
+    /// that file since. Call it before the entries of the directory are taken in.
+    pub(in crate::engine) fn keep_former_rules(&mut self, id: LocalId) -> Result<(), Fatal> {
+        if !self.adopts_former() || !self.protects_ignored() {
+            return Ok(());
+        }
+        let name = Name::made(IGNORE_FILE.to_owned());
+        let read = self.dir(id).and_then(|dir| dir.read_small(&name, IGNORE_BYTES_MAX));
+        let (Ok((stat, Some(text))), Some(path)) = (read, self.path_of_row(id)?) else {
+            return Ok(());
+        };
+        if !self.precedes_adoption(&stat) {
+            return Ok(());
+        }
+        self.refresh_rules()?;
+        let rules = self.sightings.ignoring.here.with_file(path, Arc::new(Rules::parse(&text)));
+        self.rules_lost_in(id, &Arc::new(rules), Pinning::Unlogged)
     }
 
     /// Pins or releases files after the log changed these ignore files. `before` are the former rules of this disk.

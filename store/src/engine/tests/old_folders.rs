@@ -1,0 +1,149 @@
+//! A folder that is older than the state of its node.
+
+use std::fs;
+use std::path::PathBuf;
+
+use super::fleet::{Fleet, rel};
+use super::tools::copy_tree;
+use crate::agreed::level::Level;
+use crate::engine::fatal::Fatal;
+use crate::engine::{Event, FolderRule};
+use crate::observation::Sighting;
+
+fn stamp(fleet: &Fleet) -> PathBuf {
+    let mut entries = fs::read_dir(fleet.hosts[0].state()).unwrap().flatten();
+    entries.find(|it| it.file_name().to_string_lossy().starts_with("stamp.")).unwrap().path()
+}
+
+/// A backup of the first host.
+struct Backup {
+    folder: PathBuf,
+    stamp: PathBuf,
+}
+
+impl Backup {
+    /// Makes one, changes all files, and stops the host.
+    fn outdated(fleet: &mut Fleet) -> Self {
+        fleet.settle();
+        for name in ["deleted", "edited", "renamed"] {
+            fleet.hosts[0].write(name, name);
+        }
+        fleet.converge();
+        let host = &fleet.hosts[0];
+        let backup = Self { folder: host.state().with_file_name("backup"), stamp: stamp(fleet) };
+        copy_tree(&host.path(""), &backup.folder);
+        fs::write(backup.folder.join("unknown"), "unknown").unwrap();
+        fs::remove_file(host.path("deleted")).unwrap();
+        fs::rename(host.path("renamed"), host.path("moved")).unwrap();
+        host.write("edited", "new");
+        host.write("upload", "upload");
+        fleet.converge();
+        fleet.stop(0);
+        backup
+    }
+
+    fn restore_files(&self, fleet: &Fleet) {
+        let host = &fleet.hosts[0];
+        host.tree().keys().for_each(|path| fs::remove_file(host.path(path)).unwrap());
+        for entry in fs::read_dir(&self.folder).unwrap().flatten() {
+            fs::rename(entry.path(), host.path("").join(entry.file_name())).unwrap();
+        }
+    }
+
+    fn restore_disk(&self, fleet: &Fleet) {
+        self.restore_files(fleet);
+        fs::rename(stamp(fleet), &self.stamp).unwrap();
+    }
+}
+
+const CURRENT: &str = "new: edited moved unknown upload";
+const ROLLED_BACK: &str = "edited: deleted edited renamed unknown";
+
+fn outcome(fleet: &mut Fleet, rule: FolderRule) -> String {
+    fleet.try_start(0, rule).unwrap();
+    fleet.settle();
+    fleet.converge();
+    fleet.assert_same();
+    let names: Vec<_> = fleet.hosts[0].tree().into_keys().collect();
+    format!("{}: {}", fleet.hosts[0].read("edited"), names.join(" "))
+}
+
+#[test]
+fn a_restored_disk_is_brought_up_to_date_also_after_a_kill() {
+    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    Backup::outdated(&mut fleet).restore_disk(&fleet);
+    fleet.start(0);
+    fleet.kill(0);
+    assert_eq!(outcome(&mut fleet, FolderRule::Marked), CURRENT);
+}
+
+#[test]
+fn an_accepted_old_copy_is_brought_up_to_date() {
+    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let backup = Backup::outdated(&mut fleet);
+    fs::remove_dir_all(fleet.hosts[0].path("")).unwrap();
+    fs::rename(backup.folder, fleet.hosts[0].path("")).unwrap();
+    assert_eq!(outcome(&mut fleet, FolderRule::Accept), CURRENT);
+}
+
+#[test]
+fn what_the_ignore_files_of_an_old_copy_cover_stays_on_its_host() {
+    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    fleet.settle();
+    fs::create_dir_all(fleet.hosts[0].path("release/config")).unwrap();
+    fleet.hosts[0].write(".pickboxignore", "/key\n/page");
+    fleet.hosts[0].write("release/.pickboxignore", ".env");
+    fleet.converge();
+    let (folder, copy) = (fleet.hosts[0].path(""), fleet.hosts[0].state().with_file_name("copy"));
+    copy_tree(&folder, &copy);
+    for path in ["key", "page", "release/config/.env"] {
+        fs::write(copy.join(path), path).unwrap();
+    }
+    fs::remove_dir_all(fleet.hosts[1].path("release")).unwrap();
+    fleet.hosts[1].write(".pickboxignore", "# nothing");
+    for text in ["page", "new page"] {
+        fleet.hosts[1].write("page", text);
+        fleet.converge();
+    }
+    let before = fleet.hosts[1].tree();
+    fleet.stop(0);
+    fs::remove_dir_all(&folder).unwrap();
+    fs::rename(copy, folder).unwrap();
+    fleet.try_start(0, FolderRule::Accept).unwrap();
+    fleet.settle();
+    fleet.converge();
+    assert_eq!(fleet.hosts[1].tree(), before);
+    let texts = ["key", "page", "release/config/.env"].map(|path| fleet.hosts[0].read(path));
+    assert_eq!(texts, ["key", "new page", "release/config/.env"]);
+}
+
+#[test]
+fn a_rollback_inside_the_folder_is_replicated() {
+    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let backup = Backup::outdated(&mut fleet);
+    backup.restore_files(&fleet);
+    let present = stamp(&fleet);
+    fs::write(backup.stamp, "").unwrap();
+    fs::remove_file(present).unwrap();
+    assert_eq!(outcome(&mut fleet, FolderRule::Marked), ROLLED_BACK);
+}
+
+#[test]
+fn the_only_member_goes_on_with_its_restored_disk() {
+    let mut fleet = Fleet::of(1, Level::UNTRACK);
+    Backup::outdated(&mut fleet).restore_disk(&fleet);
+    assert_eq!(outcome(&mut fleet, FolderRule::Marked), ROLLED_BACK);
+}
+
+#[test]
+fn a_disk_that_goes_back_during_a_run_is_not_scanned() {
+    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let backup = Backup::outdated(&mut fleet);
+    fleet.start(0);
+    fleet.settle();
+    backup.restore_disk(&fleet);
+    let scan = fleet.hosts[0].engine().event(Event::Sighting(Sighting::WalkStarted(rel(""))));
+    assert!(matches!(scan, Err(Fatal::FolderWentBack)), "{scan:?}");
+    fleet.kill(0);
+    assert_eq!(outcome(&mut fleet, FolderRule::Marked), CURRENT);
+}
