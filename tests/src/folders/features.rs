@@ -57,10 +57,24 @@ pub(super) enum Feature {
     Owners,
     /// Directories get a writer, which changes.
     Writers,
+    /// A host is cut off or down for minutes, and its users go on.
+    Outages,
+    /// The folder of a host goes back to a snapshot, or is replaced by a copy of one.
+    OldDisks,
+    /// Daemons are stopped and killed.
+    Kills,
+    /// The same, and hosts lose their power.
+    PowerCuts,
+    /// System calls fail.
+    Refusals,
+    /// Messages between engines are lost.
+    LostMessages,
+    /// Inotify watches only some directories.
+    FewWatches,
 }
 
-/// Each feature, and in how many of a thousand seeds it is on.
-const CHANCES: [(Feature, u64); 26] = [
+/// Each feature that is no fault, and in how many of a thousand seeds it is on.
+const CHANCES: [(Feature, u64); 21] = [
     (Feature::Barriers, 700),
     (Feature::Reports, 400),
     (Feature::FileApi, 300),
@@ -72,10 +86,6 @@ const CHANCES: [(Feature, u64); 26] = [
     (Feature::Forget, 200),
     (Feature::Conflicts, 250),
     (Feature::Joining, 300),
-    (Feature::Rejoining, 150),
-    (Feature::Recovery, 100),
-    (Feature::StateTransfer, 200),
-    (Feature::LostFolder, 200),
     (Feature::IgnoreFiles, 200),
     (Feature::Secrets, 200),
     (Feature::Private, 400),
@@ -84,10 +94,30 @@ const CHANCES: [(Feature, u64); 26] = [
     (Feature::Reader, 300),
     (Feature::Duels, 200),
     (Feature::Jobs, 250),
-    (Feature::FullDisk, 150),
     (Feature::Owners, 300),
     (Feature::Writers, 200),
 ];
+
+/// The same for faults, in the seeds that may have many.
+const FAULTS: [(Feature, u64); 12] = [
+    (Feature::Outages, 600),
+    (Feature::OldDisks, 250),
+    (Feature::Kills, 600),
+    (Feature::PowerCuts, 200),
+    (Feature::Refusals, 330),
+    (Feature::LostMessages, 330),
+    (Feature::FewWatches, 250),
+    (Feature::Rejoining, 200),
+    (Feature::Recovery, 100),
+    (Feature::StateTransfer, 200),
+    (Feature::LostFolder, 200),
+    (Feature::FullDisk, 150),
+];
+
+/// Of a thousand seeds, so many keep only [`FEW_FAULTS`] kinds of their faults, as in a real cluster. Each further one
+/// brings its excuses.
+const ORDINARY: u64 = 700;
+const FEW_FAULTS: usize = 2;
 
 /// The features of one seed.
 #[derive(Clone, Debug, Default)]
@@ -95,8 +125,16 @@ pub(super) struct Features(BTreeSet<Feature>);
 
 impl Features {
     pub(super) fn draw(random: &mut Random) -> Self {
-        let on = CHANCES.into_iter().filter(|(_, chance)| random.per_mille(*chance));
-        Self(on.map(|(feature, _)| feature).collect())
+        let [features, mut faults] = [CHANCES.as_slice(), &FAULTS].map(|all| {
+            let on = all.iter().filter(|(_, chance)| random.per_mille(*chance));
+            on.map(|(feature, _)| *feature).collect::<Vec<_>>()
+        });
+        if random.per_mille(ORDINARY) {
+            while faults.len() > FEW_FAULTS {
+                faults.swap_remove(random.below(faults.len()));
+            }
+        }
+        Self(features.into_iter().chain(faults).collect())
     }
 
     pub(super) fn has(&self, feature: Feature) -> bool {

@@ -31,6 +31,7 @@ use pickbox_watch::simulated::Steps;
 
 use self::worker::Worker;
 use super::between::Between;
+use super::old_disks::DiskSnapshot;
 use super::people::{People, Shared, Written, lock};
 use super::said;
 
@@ -76,7 +77,14 @@ pub(super) struct Host {
     pub(super) existing_files: ExistingFilesPolicy,
     /// Whether neither the log nor other nodes reach it.
     pub(super) is_cut_off: bool,
-    pub(super) past: Past,
+    /// Whether its first run creates the cluster, and so raises the level.
+    pub(super) is_founder: bool,
+    /// Which folder its next start accepts.
+    pub(super) folder_rule: FolderRule,
+    /// The last snapshot of its data disk.
+    pub(super) snapshot: Option<DiskSnapshot>,
+    /// When it last started on a folder that it had to adopt. It is in the future until that start.
+    pub(super) adopted_us: Option<u64>,
     /// The contents that power cuts took out of its folder. Users may have changed what was left.
     pub(super) damaged: BTreeSet<ContentId>,
     /// While its folder is being filled: the length of the log when it joined.
@@ -89,16 +97,6 @@ pub(super) struct Host {
     pub(super) next: usize,
     runs: u64,
     overflows: u64,
-}
-
-/// The worst that has happened to a host. Each weakens the promises about its folder (P9).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Past {
-    Plain,
-    /// What was deleted or renamed shortly before may be back.
-    PowerCut,
-    /// It was admitted anew, so what it had may count as its own edits.
-    LostState,
 }
 
 fn in_words(error: &dyn std::error::Error) -> String {
@@ -123,7 +121,10 @@ impl Host {
             owners: OwnerRule::Own,
             existing_files: ExistingFilesPolicy::Merge,
             is_cut_off: false,
-            past: Past::Plain,
+            is_founder: at == 0,
+            folder_rule: FolderRule::Marked,
+            snapshot: None,
+            adopted_us: None,
             damaged: BTreeSet::new(),
             joined_at: None,
             fs,
@@ -160,7 +161,11 @@ impl Host {
         match self.open(epoch, now_us, life) {
             _ if self.fs.life() != life => Ok(false),
             Ok(up) => {
-                self.up = Some(up);
+                (self.up, self.folder_rule) = (Some(up), FolderRule::Marked);
+                self.adopted_us = self.adopted_us.map(|at_us| at_us.min(now_us));
+                if let Some(snapshot) = &mut self.snapshot {
+                    snapshot.precedes_start = true;
+                }
                 Ok(true)
             }
             Err(why) => Err(format!("{} does not start: {why}", self.name())),
@@ -172,7 +177,7 @@ impl Host {
         let fatal = |error: Fatal| in_words(&error);
         let state =
             StateDir::simulated(self.fs.folder("state").map_err(failed)?).map_err(failed)?;
-        if (self.id.get(), self.runs) == (1, 1) {
+        if self.is_founder && self.runs == 1 {
             pickbox_store::engine::mark_founding(&state, level::NEWEST).map_err(failed)?;
         }
         self.verify_staged();
@@ -188,7 +193,7 @@ impl Host {
             state,
             history: Arc::new(history),
             cluster: ClusterId([7; 16]),
-            folder_rule: FolderRule::Marked,
+            folder_rule: self.folder_rule,
             holds: self.holds,
             brake: pickbox_store::brake::BrakeRule::default(),
             existing_files: self.existing_files,
@@ -258,7 +263,7 @@ impl Host {
         self.fs.set_hook(None);
         let state = self.fs.folder("state").and_then(StateDir::simulated);
         state.and_then(|state| set_aside(&state)).map_err(|error| error.to_string())?;
-        (self.id, self.past, self.next) = (id, Past::LostState, 0);
+        (self.id, self.snapshot, self.next) = (id, None, 0);
         Ok(())
     }
 
@@ -287,7 +292,6 @@ impl Host {
         let name = self.name();
         let Some(up) = &mut self.up else { return Ok(()) };
         up.engine.set_time((now_us - up.started_us) / 1000);
-        let differed = lock(&self.people).lone.differs.clone();
         let acted = act(up);
         let at = self.at;
         lock(&self.people).story.extend(said::take().iter().map(|line| format!("host {at}{line}")));
@@ -299,10 +303,6 @@ impl Host {
         up.invariants.after_turn(&up.engine).map_err(|broken| format!("{name}: {broken}"))?;
         if let Some(next) = up.take_outgoing() {
             self.next = next;
-            // The outcome of its last change is not known to it (P9), which may have shown in this very step.
-            let lone = &mut lock(&self.people).lone;
-            lone.differs = differed;
-            lone.begin_elsewhere();
         }
         let mut between = lock(&self.between);
         up.invariants.take_reasons().into_iter().for_each(|reason| between.tally.note(reason));

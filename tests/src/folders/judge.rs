@@ -11,7 +11,7 @@ use pickbox_store::record::Body;
 
 use super::disk::bodies;
 use super::features::Feature;
-use super::host::{Host, Past};
+use super::host::Host;
 use super::people::{Area, Presence, SECRET, contents, lock};
 use super::replicated_log::{content_of, length_at};
 use super::world::World;
@@ -68,7 +68,7 @@ impl World {
     fn is_left_alone(host: &Host, path: &str) -> bool {
         let is_own = path.starts_with(&format!("alone{}-", host.at));
         let is_shared = area_of(path).is_some() && !lock(&host.people).is_reader;
-        !is_own && !is_shared && host.past < Past::LostState
+        !is_own && !is_shared
     }
 
     /// Fails unless the folder of a host shows so many entries of the log below a path.
@@ -96,7 +96,8 @@ impl World {
             {
                 continue;
             }
-            let is_wrong = if Self::is_left_alone(host, path) && host.past == Past::Plain {
+            let is_exact = !self.lost_power.contains(&at) && !self.strays.concern(path);
+            let is_wrong = if Self::is_left_alone(host, path) && is_exact {
                 true
             } else if path.starts_with(&format!("alone{at}-")) {
                 false

@@ -1,15 +1,15 @@
 //! Who works alone: all that he does in his directory of the folder is done to a plain directory at the
 //! same moment, and that is the judge (promise P9).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::Kind;
 use pickbox_store::folder::simulated::FileSystem;
 use rustix::io::Errno;
 
+use super::adoption::original_of;
 use super::disk::tree;
-use super::host::Past;
 use super::people::{Shared, Written, lock};
 use crate::lone::{Call, Habits};
 
@@ -32,7 +32,7 @@ pub(super) struct Lone {
     /// Whether he wrote to a file through one of several names. If that was gone again before the watcher
     /// looked, only a full scan finds it, which comes every hour.
     pub(super) needs_scan: bool,
-    /// Whether the level of the log has access lists.
+    /// Whether the level of the log has access lists entry for entry.
     pub(super) uses_lists: bool,
     has_stopped: bool,
 }
@@ -110,7 +110,12 @@ impl Lone {
 
     /// Where he works in the folder.
     pub(super) fn top(&self) -> String {
-        format!("folder/alone{}-{}", self.host, self.count)
+        format!("folder/{}", self.name())
+    }
+
+    /// The same from the top of the folder.
+    pub(super) fn name(&self) -> String {
+        format!("alone{}-{}", self.host, self.count)
     }
 
     /// Nobody can say what is left of his work, as after a power cut. So he goes on in another directory.
@@ -185,9 +190,14 @@ impl Lone {
         told
     }
 
-    /// Whether a folder shows what he did, and nothing else. `past` is the worst of all hosts: one that has lost rows
-    /// may send old files again (P9).
-    pub(super) fn judge(&self, fs: &FileSystem, at: &str, past: Past) -> Result<(), String> {
+    /// Fails unless a folder shows what he did, and nothing else. At paths where `may_be_old` holds, another host may have
+    /// sent old entries, so only his files have to be there, if only as conflict copies. Returns how many differ there.
+    pub(super) fn judge(
+        &self,
+        fs: &FileSystem,
+        at: &str,
+        may_be_old: impl Fn(&str) -> bool,
+    ) -> Result<u64, String> {
         if let Some(differs) = &self.differs {
             return Err(differs.clone());
         }
@@ -199,27 +209,26 @@ impl Lone {
             };
             found.into_iter().filter_map(below).collect::<BTreeMap<_, _>>()
         };
-        let (mut is, mut must) = (all(fs, &self.top()), all(&self.plain, PLAIN));
-        if past != Past::Plain {
-            // A host that has lost rows may send old files as new ones, and a later file then becomes a conflict copy.
-            let has_copy = |path: &str, what: &String| {
-                let copy = format!("{path}.conflict-");
-                is.iter().any(|(path, found)| path.starts_with(&copy) && found == what)
-            };
-            must.retain(|path, what| what.starts_with("file") && !has_copy(path, what));
-            is.retain(|path, _| must.contains_key(path));
+        let (is, must) = (all(fs, &self.top()), all(&self.plain, PLAIN));
+        let survives = |path: &str, what: &String| {
+            !what.starts_with("file")
+                || is.iter().any(|(copy, found)| found == what && original_of(copy) == path)
+        };
+        let (mut differing, mut excused) = (Vec::new(), 0);
+        let paths: BTreeSet<_> = is.keys().chain(must.keys()).collect();
+        for path in paths.into_iter().filter(|path| is.get(*path) != must.get(*path)) {
+            let (is, must) = (is.get(path), must.get(path));
+            if may_be_old(&format!("{}{path}", self.name()))
+                && must.is_none_or(|it| survives(path, it))
+            {
+                excused += 1;
+            } else {
+                differing.push(format!("{path}: must be {must:?}, is {is:?}"));
+            }
         }
-        if is == must {
-            return Ok(());
+        if differing.is_empty() {
+            return Ok(excused);
         }
-        let mut paths: Vec<_> = is.keys().chain(must.keys()).collect();
-        paths.sort_unstable();
-        paths.dedup();
-        let differing: Vec<_> = paths
-            .into_iter()
-            .filter(|path| is.get(*path) != must.get(*path))
-            .map(|path| format!("{path}: must be {:?}, is {:?}", must.get(path), is.get(path)))
-            .collect();
         Err(format!(
             "host {} worked alone, and on {at} it is otherwise: {}",
             self.host,

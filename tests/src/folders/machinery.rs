@@ -5,7 +5,7 @@ use pickbox_store::content_id::ContentId;
 use pickbox_store::engine::Event;
 use pickbox_store::op::Op;
 
-use super::host::Past;
+use super::adoption;
 use super::people::lock;
 use super::replicated_log::{change_of, content_of};
 use super::world::World;
@@ -132,7 +132,7 @@ impl World {
         Ok(true)
     }
 
-    fn commit(&mut self, at: usize) -> Result<bool, String> {
+    pub(super) fn commit(&mut self, at: usize) -> Result<bool, String> {
         let Some(proposal) = self.hosts[at].up.as_mut().and_then(|up| up.proposed.take()) else {
             return Ok(false);
         };
@@ -156,11 +156,14 @@ impl World {
                 return Err(format!("host {at} commits an ignored file as {path}: {}", text()));
             }
             // A node that adopts its folder takes large files as they are, open or not.
-            let is_adopted = self.hosts[at].past == Past::LostState
-                && new.inline.is_none()
-                && written.passed.contains_key(&content);
+            let times = written.passed.get(&content).zip(self.hosts[at].adopted_us);
+            let is_adopted = new.inline.is_none()
+                && times.is_some_and(|(opened_us, adopted_us)| *opened_us <= adopted_us);
             let is_restored = self.committed.contains_key(&content);
-            if !is_adopted && !is_restored && !written.may_commit(content, self.now_us) {
+            let is_unfinished = !is_restored && !written.may_commit(content, self.now_us);
+            if is_unfinished && is_adopted {
+                self.report.tally.note(adoption::OPEN_FILE);
+            } else if is_unfinished {
                 let open_us = written.passed.get(&content).map(|since_us| self.now_us - since_us);
                 return Err(format!(
                     "host {at} commits what nobody finished as {path}, open for {open_us:?} us: {}",

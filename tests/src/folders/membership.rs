@@ -96,10 +96,7 @@ impl World {
         self.hosts[at].lose_state(self.log.members().next_id)?;
         self.hosts[at].joined_at = None;
         lock(&self.hosts[at].between).is_paused = false;
-        // What was deleted only on this host comes back, also in the directories of the others.
-        for host in &self.hosts {
-            lock(&host.people).lone.begin_elsewhere();
-        }
+        self.note_adoption(at);
         self.admit(at)
     }
 
@@ -131,12 +128,12 @@ impl World {
         (0..self.hosts.len()).filter(|at| *at != survivor).try_for_each(|at| self.readmit(at))
     }
 
-    fn is_live(&mut self, at: usize) -> Result<bool, String> {
+    pub(super) fn is_live(&mut self, at: usize) -> Result<bool, String> {
         Ok(self.hosts[at].status_if_up(self.now_us)?.is_some_and(|status| status.live))
     }
 
     /// The log no longer has the entries that a host lacks, if another host is ahead of it.
-    fn need_state(&mut self, at: usize) -> Result<(), String> {
+    pub(super) fn need_state(&mut self, at: usize) -> Result<(), String> {
         if self.giver_for(at).is_none() {
             return Ok(());
         }

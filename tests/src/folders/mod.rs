@@ -18,6 +18,7 @@
 //! as a plain one to which the same was done.
 
 mod admin;
+mod adoption;
 mod between;
 mod conditions;
 mod disk;
@@ -28,6 +29,8 @@ mod kills;
 mod lone;
 mod machinery;
 mod membership;
+mod old_disks;
+mod outages;
 mod people;
 mod races;
 mod replicated_log;

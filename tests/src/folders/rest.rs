@@ -17,7 +17,7 @@ use pickbox_store::scrub::ScrubKind;
 
 use super::disk::{bodies, hash, tree};
 use super::features::Feature;
-use super::host::{Host, Past};
+use super::host::Host;
 use super::people::{SECRET, contents, lock};
 use super::replicated_log::content_of;
 use super::world::World;
@@ -402,12 +402,7 @@ impl World {
                 return Err(format!("the digests differ: {digest} and {}", status.digest));
             }
         }
-        let past = self.hosts.iter().fold(Past::Plain, |worst, host| worst.max(host.past));
-        for writer in &self.hosts {
-            for host in &self.hosts {
-                lock(&writer.people).lone.judge(&host.fs, &host.name(), past)?;
-            }
-        }
+        self.check_lone_writers()?;
         self.check_folders_at_rest()?;
         self.check_forgotten()?;
         self.check_nothing_is_lost()

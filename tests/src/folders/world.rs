@@ -14,10 +14,11 @@ use pickbox_store::op::{Change, Op};
 use pickbox_store::record::Body;
 
 use super::admin::Admin;
-use super::conditions::Conditions;
+use super::adoption::Strays;
+use super::conditions::{self, Conditions};
 use super::disk::bodies;
 use super::features::{Feature, Features};
-use super::host::{Host, Past};
+use super::host::Host;
 use super::judge::SET_ASIDE;
 use super::machinery::Part;
 use super::membership::founders;
@@ -47,6 +48,7 @@ pub(super) struct World {
     pub(super) committed: BTreeMap<ContentId, Option<usize>>,
     /// The hosts that had a power cut.
     pub(super) lost_power: Vec<usize>,
+    pub(super) strays: Strays,
     pub(super) written: Shared<Written>,
     pub(super) epoch: Instant,
     pub(super) now_us: u64,
@@ -85,7 +87,8 @@ impl World {
         let count = random.pick(&[1, 2, 2, 3, 3, 3]).unwrap_or(3);
         let mut hosts: Vec<_> =
             (0..count).map(|at| Host::new(at, random.next(), written.clone())).collect();
-        let (conditions, features) = (Conditions::draw(&mut random), Features::draw(&mut random));
+        let features = Features::draw(&mut random);
+        let conditions = Conditions::draw(&mut random, &features);
         for host in &mut hosts {
             conditions.apply(host, &features);
         }
@@ -95,9 +98,7 @@ impl World {
         lock(&hosts[0].people).prepare_areas();
         let mut world = Self { random, features, conditions, ..Self::of(hosts, written)? };
         world.report.hash = seed;
-        if conditions.is_upgraded {
-            world.begin_at_newest_level()?;
-        }
+        world.begin_at(conditions.level)?;
         world.tell(format!("{count} hosts, {conditions:?}, {:?}", world.features));
         Ok(world)
     }
@@ -121,6 +122,7 @@ impl World {
             held: HashMap::new(),
             committed: BTreeMap::new(),
             lost_power: Vec::new(),
+            strays: Strays::default(),
             written,
             epoch: pickbox_raft::clock::now(),
             now_us: 0,
@@ -128,9 +130,15 @@ impl World {
         })
     }
 
-    /// Puts a former run of the first node into the log, which raised the level: access lists are replicated then.
-    fn begin_at_newest_level(&mut self) -> Result<(), String> {
-        let raise = Change { wall_ms: 0, ops: vec![Op::Raise(level::NEWEST)] };
+    /// Puts a former run of the first node into the log, which raised the level.
+    fn begin_at(&mut self, level: Level) -> Result<(), String> {
+        let mut kinds = level::EDITIONS.iter().zip(conditions::KINDS);
+        let (_, kind) = kinds.find(|(it, _)| it.level == level).ok_or("a level has no kind")?;
+        self.report.tally.note(kind);
+        if level == Level::FIRST {
+            return Ok(());
+        }
+        let raise = Change { wall_ms: 0, ops: vec![Op::Raise(level)] };
         let raise = payload::encode(&raise, Level::FIRST).map_err(|error| error.to_string())?;
         self.append_from(0, 1, Payload::Open { name: self.hosts[0].name() })?;
         self.append_from(0, 2, Payload::Data(raise))
@@ -273,6 +281,8 @@ impl World {
                 self.set_full(at, is_full)?;
             }
             491..=510 if self.features.has(Feature::Writers) => self.change_writer(at)?,
+            511..=520 if self.features.has(Feature::Outages) => self.outage(at)?,
+            521..=540 if self.features.has(Feature::OldDisks) => self.use_snapshot(at)?,
             chance if chance >= 1000 - self.conditions.rounds => self.catch_up()?,
             _ => {
                 let part = self.random.pick(&Part::ALL).unwrap_or(Part::Turn);
@@ -325,7 +335,7 @@ impl World {
         }
     }
 
-    fn act(&mut self, at: usize) {
+    pub(super) fn act(&mut self, at: usize) {
         lock(&self.hosts[at].people).act();
         self.tell(String::new());
     }
@@ -374,7 +384,7 @@ impl World {
     }
 
     /// One daemon works for a second.
-    fn work_alone(&mut self, at: usize) -> Result<(), String> {
+    pub(super) fn work_alone(&mut self, at: usize) -> Result<(), String> {
         for _ in 0..LOOKS {
             self.round(at, None)?;
             self.pass(300_000);
@@ -396,7 +406,7 @@ impl World {
             return self.hosts[at].stop();
         }
         self.hosts[at].kill();
-        if self.conditions.has_power_cuts && self.random.per_mille(500) {
+        if self.features.has(Feature::PowerCuts) && self.random.per_mille(500) {
             self.cut_power(at);
         } else {
             self.tell(format!("host {at}: killed"));
@@ -421,7 +431,6 @@ impl World {
             .after_cut(|content| committed.get(&content).is_some_and(Option::is_some));
         let after = shown(host);
         host.damaged.extend(before.difference(&after));
-        host.past = host.past.max(Past::PowerCut);
         self.lost_power.push(at);
         self.report.tally.note("a power cut");
     }
