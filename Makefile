@@ -152,8 +152,9 @@ bank: $(BUILT) ## transfer money in SQLite databases, with readers, moves, resto
 drill: $(BUILT) ## root: crash, cut off and freeze the host of a service; check its data and time each takeover (ROUNDS=200 TTL=3 SEED=1)
 	$(TESTED) ROUNDS=$(or $(ROUNDS),200) TTL=$(or $(TTL),3) SEED=$(or $(SEED),1) cargo run -q -p pickbox-tests --bin drill
 
-lone: $(BUILT) ## compare one writer's changes with the same changes in a plain directory (CASES=2000 SEED=1 KILLS=1 NODES=3)
+lone: $(BUILT) ## compare one writer's changes with the same changes in a plain directory (CASES=2000 SEED=1 KILLS=1 NODES=3); as root also under partitions
 	$(TESTED) CASES=$(CASES) KILLS=$(KILLS) \
+	  HOSTS=$(or $(HOSTS),$(if $(filter 0,$(shell id -u)),netns)) \
 	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) cargo run -q $(OPTIMISED) -p pickbox-tests --bin lone
 
 recorder: $(BUILT) ## compare exports of the past on four nodes with a plain directory (CALLS=10000 INDICES=1000 SEED=1)

@@ -1,4 +1,5 @@
-//! A node joins, and comes back after every file changed. The log does not have the files any more.
+//! A node joins, and comes back after every file changed. It joins by the whole state, and comes back by the kept log if
+//! the changes fit into that.
 //!
 //! | figure | begins | ends |
 //! |---|---|---|
@@ -19,6 +20,8 @@ use crate::cluster::{Cluster, Place};
 
 /// How long a node may take before the measuring is given up.
 const CATCH_UP_MAX: Duration = Duration::from_hours(1);
+/// A node is away for longer than the time between two checkpoints.
+const AWAY: Duration = Duration::from_secs(65);
 /// Pause between two questions, so that asking is no load.
 const ASK_EVERY: Duration = Duration::from_millis(50);
 
@@ -46,7 +49,9 @@ pub fn catch_up(directory: &Path, file_counts: &[usize], mut say: impl FnMut(&st
             "-",
         ));
         cluster.terminate(node);
-        write_beyond_the_log(&cluster, count, FILE_BYTES - 1);
+        write_burst(cluster.folder(0), count, FILE_BYTES - 1);
+        await_rest(&cluster);
+        std::thread::sleep(AWAY);
         rows.extend(measure(&mut cluster, node, count, "coming back"));
     }
     rows
@@ -54,14 +59,12 @@ pub fn catch_up(directory: &Path, file_counts: &[usize], mut say: impl FnMut(&st
 
 /// Writes all files, and waits until checkpoints have dropped the first of their entries.
 fn write_beyond_the_log(cluster: &Cluster, count: usize, size: usize) {
-    let counter =
-        |node, key: &str| cluster.status(node).and_then(|it| it.counters.get(key).copied());
-    let first = counter(0, "log_last").expect("a status") + 1;
+    let first = cluster.counter(0, "log_last").expect("a status") + 1;
     write_burst(cluster.folder(0), count, size);
     await_rest(cluster);
     cluster.await_that("the log is cut", |cluster| {
         std::thread::sleep(ASK_EVERY);
-        cluster.running().into_iter().all(|node| counter(node, "log_first") > Some(first))
+        cluster.running().into_iter().all(|node| cluster.counter(node, "log_first") > Some(first))
     });
 }
 

@@ -1,8 +1,8 @@
 //! `make lone`: sequences of one writer, judged by a plain directory; see [`pickbox_tests::lone`].
 #![expect(clippy::print_stdout, reason = "that is what it is for")]
 
-use pickbox_tests::cluster::env_number;
-use pickbox_tests::lone::{Faults, Options, run};
+use pickbox_tests::cluster::{env_number, hosts};
+use pickbox_tests::lone::{Faults, Options, Outage, run};
 
 fn main() {
     let seed = u64::try_from(env_number("SEED", 1)).unwrap_or(1);
@@ -15,6 +15,10 @@ fn main() {
     let failures = std::thread::scope(|scope| {
         let other_user = scope.spawn(|| pickbox_tests::other_user::run(seed));
         let mut failures = run(&options);
+        // The others must be a majority.
+        if options.nodes >= 3 && hosts::are_wanted() {
+            failures.extend(run(&Options { faults: Faults::Partitions(Outage::ALL), ..options }));
+        }
         failures.extend(
             other_user
                 .join()

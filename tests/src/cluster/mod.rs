@@ -12,6 +12,7 @@ mod door;
 mod hosted;
 pub mod hosts;
 pub mod http;
+mod kept_log;
 mod load;
 mod mirror;
 pub mod name_server;

@@ -59,6 +59,19 @@ impl PowerDisk {
         self.power_on();
     }
 
+    /// Takes a snapshot of the mounted disk.
+    pub fn take_snapshot(&self) {
+        run("fsfreeze", &["--freeze", &self.path("disk")]);
+        run("cp", &["--sparse=always", &self.path("image"), &self.path("snapshot")]);
+        run("fsfreeze", &["--unfreeze", &self.path("disk")]);
+    }
+
+    /// Mounts the snapshot in place of the disk. The programs that used it must have ended.
+    pub fn restore_snapshot(&mut self) {
+        fs::rename(self.path("snapshot"), self.path("image")).expect("a snapshot");
+        self.boot_again();
+    }
+
     /// The place for daemons on it.
     #[must_use]
     pub fn place(&self) -> Place {

@@ -6,10 +6,11 @@
 //! Some sequences begin with a call that is made on all nodes at once. In the end nothing is pending, and `fsck` finds
 //! nothing. On the writer's node the very inodes have
 //! to be his: it touches nothing that no other node changed. Daemons may be killed meanwhile, so that he
-//! works while none runs.
+//! works while none runs, or hosts may be cut off.
 
 mod calls;
 mod disk;
+mod partitions;
 mod recorder;
 
 use std::fs;
@@ -21,6 +22,7 @@ use pickbox_raft::clock;
 
 pub use self::calls::{Call, Habits};
 use self::disk::Twins;
+pub use self::partitions::Outage;
 pub use self::recorder::{Recording, record};
 use crate::cluster::{Cluster, differences, read_whole_tree};
 use crate::sim::Random;
@@ -58,6 +60,8 @@ pub enum Faults {
     None,
     /// They are killed and started again, one after the other.
     Kills,
+    /// Their hosts are cut off, one after the other, twice in each of these ways. It needs root.
+    Partitions(&'static [Outage]),
 }
 
 /// Runs all sequences, and tells of them; what ended otherwise than in a plain directory, if any did.
@@ -71,9 +75,9 @@ pub fn run(options: &Options) -> Vec<String> {
     for first in (0..options.cases).step_by(PIECE) {
         let cases = PIECE.min(options.cases - first);
         let begun = clock::now();
-        let (kills, mut found) = piece(options, first, cases);
+        let (faults, mut found) = piece(options, first, cases);
         println!(
-            "sequences {first} to {} of seed {}: {} differ, {kills} daemons killed, {:.0?}",
+            "sequences {first} to {} of seed {}: {} differ, {faults} kills or outages, {:.0?}",
             first + cases - 1,
             options.seed,
             found.len(),
@@ -88,7 +92,10 @@ pub fn run(options: &Options) -> Vec<String> {
 }
 
 fn piece(options: &Options, first: usize, cases: usize) -> (u64, Vec<String>) {
-    let mut cluster = Cluster::start(options.nodes);
+    let mut cluster = match options.faults {
+        Faults::Partitions(_) => Cluster::start_on_hosts(options.nodes),
+        Faults::None | Faults::Kills => Cluster::start(options.nodes),
+    };
     let plain = cluster.root().join("plain");
     let mut all: Vec<Case> = (first..first + cases)
         .map(|number| {
@@ -102,32 +109,42 @@ fn piece(options: &Options, first: usize, cases: usize) -> (u64, Vec<String>) {
     }
     cluster.await_flushed();
     begin_together(&cluster, &mut all, &mut habits);
-    let (next, over) = (AtomicUsize::new(0), AtomicBool::new(false));
-    let (told, kills) = std::thread::scope(|scope| {
-        let work = || {
-            let mut told = Vec::new();
-            while let Some(case) = all.get(next.fetch_add(1, Ordering::Relaxed)) {
-                told.push(case.work());
+    let (writers, seed) = (WRITERS * options.nodes, options.seed ^ 0xdead);
+    let (told, faults) = match options.faults {
+        Faults::None => (work_on(&all, writers), 0),
+        Faults::Kills => std::thread::scope(|scope| {
+            let work = scope.spawn(|| work_on(&all, writers));
+            let kills = kill(&mut cluster, seed, || work.is_finished());
+            (work.join().expect("the writers"), kills)
+        }),
+        Faults::Partitions(kinds) => {
+            let (mut random, mut left) = (Random::new(seed), kinds.repeat(2));
+            let (mut told, mut outages) = (Vec::new(), 0);
+            for part in all.chunks(cases.div_ceil(left.len())) {
+                let outage = left.swap_remove(random.below(left.len()));
+                told.extend(outage.during(&cluster, &mut random, || work_on(part, writers)));
+                outages += 1;
             }
-            told
-        };
-        let writers: Vec<_> = (0..WRITERS * options.nodes).map(|_| scope.spawn(work)).collect();
-        let watch = scope.spawn(|| {
-            let told: Vec<_> =
-                writers.into_iter().flat_map(|writer| writer.join().expect("a writer")).collect();
-            over.store(true, Ordering::Relaxed);
-            told
-        });
-        let kills = match options.faults {
-            Faults::None => 0,
-            Faults::Kills => kill(&mut cluster, options.seed ^ 0xdead, &over),
-        };
-        (watch.join().expect("the writers"), kills)
-    });
+            (told, outages)
+        }
+    };
     cluster.await_flushed();
     let mut failures: Vec<_> = told.into_iter().filter_map(|done| done.judge(&cluster)).collect();
     failures.extend(cluster.fsck());
-    (kills, failures)
+    (faults, failures)
+}
+
+/// Does all sequences, so many at a time.
+fn work_on(cases: &[Case], writers: usize) -> Vec<Done> {
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let mine = std::iter::from_fn(|| cases.get(next.fetch_add(1, Ordering::Relaxed)));
+        mine.map(Case::work).collect::<Vec<_>>()
+    };
+    std::thread::scope(|scope| {
+        let writers: Vec<_> = (0..writers).map(|_| scope.spawn(work)).collect();
+        writers.into_iter().flat_map(|writer| writer.join().expect("a writer")).collect()
+    })
 }
 
 /// Makes the same call on all nodes at once for some sequences, and waits until the nodes agree.
@@ -150,9 +167,9 @@ fn begin_together(cluster: &Cluster, cases: &mut [Case], habits: &mut Habits) {
 }
 
 /// Ends one daemon after the other without warning, and starts it again.
-fn kill(cluster: &mut Cluster, seed: u64, over: &AtomicBool) -> u64 {
+fn kill(cluster: &mut Cluster, seed: u64, is_over: impl Fn() -> bool) -> u64 {
     let (mut random, mut kills) = (Random::new(seed), 0);
-    while !over.load(Ordering::Relaxed) {
+    while !is_over() {
         std::thread::sleep(Duration::from_millis(random.between(KILL_EVERY_MS.0, KILL_EVERY_MS.1)));
         let node = random.below(cluster.count());
         cluster.kill(node);

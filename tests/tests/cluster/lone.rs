@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::Command;
 
-use pickbox_tests::cluster::{Cluster, env_number};
-use pickbox_tests::lone::{Faults, Options, run};
+use pickbox_tests::cluster::{Cluster, env_number, hosts};
+use pickbox_tests::lone::{Faults, Options, Outage, run};
 
 /// As many sequences as `make lone` does many more of.
 const CASES: usize = 1_000;
@@ -24,6 +24,18 @@ fn a_tree_never_changes_under_its_only_writer() {
 fn a_tree_never_changes_under_its_only_writer_though_daemons_die() {
     let nodes = env_number("NODES", 3);
     let failures = run(&Options { seed: 16, nodes, cases: CASES, faults: Faults::Kills });
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// P9, while hosts are cut off, and return by the log or by the whole state.
+#[test]
+#[ignore = "needs root: make test-cluster HOSTS=netns"]
+fn a_tree_never_changes_under_its_only_writer_though_hosts_are_cut_off() {
+    if !hosts::are_wanted() {
+        return;
+    }
+    let faults = Faults::Partitions(&[Outage::Seconds, Outage::ErasedLog]);
+    let failures = run(&Options { seed: 17, nodes: 3, cases: 300, faults });
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 

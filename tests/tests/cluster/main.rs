@@ -72,6 +72,7 @@ mod recipes;
 mod recovery;
 mod released;
 mod restore;
+mod returning;
 mod rights;
 mod rot;
 mod rotation;
