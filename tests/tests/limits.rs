@@ -7,7 +7,7 @@ mod tests {
     use std::path::Path;
 
     /// The first cell of a row, with the constants or fields whose values the row names.
-    const LIMITS: [(&str, &[(&str, &str)]); 46] = [
+    const LIMITS: [(&str, &[(&str, &str)]); 47] = [
         (
             "file name, path below the folder",
             &[
@@ -192,6 +192,10 @@ mod tests {
                 ("store/src/engine/disk/space.rs", "bytes"),
                 ("store/src/engine/disk/space.rs", "files"),
             ],
+        ),
+        (
+            "log kept for a member that is offline",
+            &[("store/src/engine/lifecycle/catchup/sender.rs", "HELD_LOG_BYTES_MAX")],
         ),
         (
             "log between checkpoints",
