@@ -27,6 +27,7 @@ pub(super) const CODES: &[(Code, &str)] = &[
     (Code::NotAFile, "not-a-file"),
     (Code::NotAVoter, "not-a-voter"),
     (Code::NotFound, "not-found"),
+    (Code::NotWriter, "not-writer"),
     (Code::Partial, "partial"),
     (Code::Several, "several"),
     (Code::Starting, "starting"),

@@ -7,12 +7,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use pickbox_admin::client::{Address, Target};
-use pickbox_admin::files::client::{Client, FileError, Opened, TreeWalk, Watch};
+use pickbox_admin::files::client::{ChangeWalk, Client, FileError, Opened, TreeWalk, Watch};
 use pickbox_admin::files::past::SnapshotList;
 use pickbox_admin::files::{
-    EntryAnswer, EntryReport, HistoryPage, Listing, Mode, NamedEntry, Terms, WatchedChange,
+    EntryAnswer, EntryReport, HistoryPage, Listing, LockReport, Mode, NamedEntry, Terms, WatchedChange,
 };
-use pickbox_admin::node::Freshness;
+use pickbox_admin::node::{Freshness, Scope};
+use pickbox_admin::{Code, StatusReport};
 use pickbox_store::content_id::ContentId;
 use pickbox_store::files::{Check, Expect, Index, Source, Step, Transaction};
 use pickbox_store::name::{Name, RelPath};
@@ -57,16 +58,21 @@ variants! {
 
 const _: fn(SocketAddr) -> Address = Address::Tcp;
 const _: fn(PathBuf) -> Address = Address::Unix;
+const _: fn(ChangeQuery, Freshness) -> ChangeWalk = ChangeWalk::new;
+const _: fn(&mut ChangeWalk, &mut Client) -> Answer<Option<ChangePage>> = ChangeWalk::next_page;
 const _: fn(&mut Client, SnapshotChange) -> Answer<Index> = Client::change_snapshots;
 const _: fn(&mut Client, &ChangeQuery, Freshness) -> Answer<ChangePage> = Client::changes;
 const _: fn(&mut Client) -> Answer<()> = Client::connect;
 const _: fn(&mut Client, u64, ContentId, Out) -> Answer<()> = Client::content;
 const _: fn(&mut Client, &RelPath, Terms) -> Answer<Index> = Client::delete;
 const _: fn(&mut Client, &RelPath, Index) -> Answer<Option<PastEntry>> = Client::entry_at;
+const _: fn(&Client, &RelPath, Duration) -> Answer<Index> = Client::flush;
 const _: fn(&mut Client, &RelPath, Freshness, Out, ToldOf) -> Answer<Opened> = Client::get;
 const _: fn(&mut Client, &RelPath, Key, Freshness) -> Answer<HistoryPage> = Client::history;
+const _: fn(&mut Client, ContentId) -> Answer<bool> = Client::is_forgotten;
 const _: fn(&mut Client, &RelPath, Option<Name>, Freshness) -> Answer<Listing> = Client::list;
 const _: fn(&mut Client, &RelPath, Duration, Option<Index>) -> Answer<Index> = Client::lock;
+const _: fn(&mut Client) -> Answer<Vec<LockReport>> = Client::locks;
 const _: fn(&mut Client, &RelPath, Terms) -> Answer<Index> = Client::make_directory;
 const _: fn(&mut Client, &At, Freshness) -> Answer<Moment> = Client::moment;
 const _: fn(Vec<Target>) -> Client = Client::new;
@@ -78,8 +84,10 @@ const _: fn(&mut Client, u64, u64, usize) -> Answer<Vec<u8>> = Client::read;
 const _: fn(&mut Client, &RelPath, &RelPath, Terms) -> Answer<Index> = Client::rename;
 const _: fn(&mut Client, Freshness) -> Answer<SnapshotList> = Client::snapshots;
 const _: fn(&mut Client, &RelPath, Freshness) -> Answer<EntryAnswer> = Client::stat;
+const _: fn(&mut Client, Duration) -> Answer<StatusReport> = Client::status;
 const _: fn(&mut Client, Transaction) -> Answer<Index> = Client::transact;
 const _: fn(&mut Client, &RelPath, Index) -> Answer<Index> = Client::unlock;
+const _: fn(&Client, Option<Index>, Scope, &RelPath, Duration) -> Answer<Index> = Client::wait;
 const _: fn(Client, RelPath, Option<Index>) -> Watch = Client::watch;
 const _: Expect = Expect::Absent;
 const _: fn(Index) -> Expect = Expect::Version;
@@ -88,6 +96,8 @@ const _: fn(String) -> FileError = FileError::Damaged;
 const _: fn(Error) -> FileError = FileError::Local;
 const _: fn(Error) -> FileError = FileError::Unknown;
 const _: fn(Error) -> FileError = FileError::Unreachable;
+const _: fn(&FileError) -> Option<Code> = FileError::code;
+const _: fn(&FileError, Code) -> bool = FileError::has;
 const _: fn(&FileError, &str) -> bool = FileError::is;
 const _: fn(&FileError) -> bool = FileError::is_unknown;
 const _: Freshness = Freshness::Fresh;

@@ -12,18 +12,18 @@ const CREATE_SNAPSHOT: [&str; 3] = ["snapshot", "create", "upgraded"];
 
 /// All nodes run this version, but the cluster has the level of a release.
 pub(super) fn is_as_released(cluster: &Cluster, level: Level) {
-    cluster.assert_prints(0, &EXEMPT, 1, &["pickbox finish-upgrade"]);
     fs::create_dir(cluster.path(0, "logs")).expect("a directory");
     cluster.write(0, "logs/old.log", "replicated");
     cluster.await_content("logs/old.log", "replicated");
     cluster.write(0, "logs/.pickboxignore", "*.log\n");
     cluster.await_content("logs/.pickboxignore", "*.log\n");
-    cluster.assert_prints(
-        0,
-        &["finish-upgrade", "--dry-run"],
-        0,
-        &["logs/old.log\n", "Nothing was changed"],
-    );
+    if level >= Level::UNTRACK {
+        cluster.assert_prints(0, &EXEMPT, 0, &[]);
+    } else {
+        cluster.assert_prints(0, &EXEMPT, 1, &["pickbox finish-upgrade"]);
+        let listed = ["logs/old.log\n", "Nothing was changed"];
+        cluster.assert_prints(0, &["finish-upgrade", "--dry-run"], 0, &listed);
+    }
     if level >= Level::RULES {
         cluster.assert_prints(0, &["rule", "set", "/ordered", "order=strict"], 0, &[]);
         cluster.assert_prints(0, &["snapshot", "create", "released"], 0, &[]);

@@ -72,4 +72,9 @@ pub(super) fn use_everyday_commands(cluster: &Cluster) {
         run("get {addr} --at @everyday everyday/a", "first");
         run("wait {addr} --all --hooks --mirrors everyday", "");
     }
+    // These came with 0.4.0.
+    if cluster.ask(0, "LOCKS").expect("an answer").starts_with("OK") {
+        run("sync {addr} everyday", "");
+        run("rule set {addr} /everyday hold=never", "");
+    }
 }

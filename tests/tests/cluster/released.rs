@@ -21,7 +21,7 @@ const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/released");
 const FIRST_DIGEST: &str = "9eec0bffbc61ffe0abaddae674a3e7a94e0e084a27d47b4a50c6993cb16e4825";
 /// What the nodes of ab6a817 agreed on.
 const SECOND_DIGEST: &str = "5031b80abf41a2e9efd32fdb8439048bc96a08937bf6047e323934dfd8892704";
-/// The names by which two members of 030526e are known. They had other addresses then.
+/// The names by which two members of the samples since 030526e are known. They had other addresses then.
 const HOSTS: &str = "127.0.0.1 localhost\n127.0.2.1 web1.test\n127.0.2.2 web2.test\n";
 /// Runs a program with the sample at `/mnt`, where it was made: hooks and mirrors store absolute paths.
 const IN_PLACE: &str = r#"mount --bind "$0" bin && mount --bind hosts /etc/hosts && mount --rbind . /mnt &&
@@ -89,6 +89,19 @@ impl Sample {
         self.root.join(format!("data/node{number}"))
     }
 
+    fn manifest(&self) -> Value {
+        serde_json::from_slice(&fs::read(self.root.join("MANIFEST.json")).unwrap()).unwrap()
+    }
+
+    /// Removes a file, and keeps the time of its directory.
+    fn remove_unnoticed(&self, path: &str) {
+        let path = self.root.join(path);
+        let directory = File::open(path.parent().unwrap()).unwrap();
+        let modified = directory.metadata().unwrap().modified().unwrap();
+        fs::remove_file(path).unwrap();
+        directory.set_modified(modified).unwrap();
+    }
+
     /// Starts all. The files have other inode numbers than they had: that has to be accepted.
     fn start(&mut self) {
         for number in 1..=3 {
@@ -98,6 +111,11 @@ impl Sample {
             command.arg(format!("--node-id=node{number}")).arg(format!("--port={}", 8000 + number));
             command.arg("--dashboard-port=0").arg(format!("--data-dir=/mnt/data/node{number}"));
             command.args((number <= self.named).then(|| format!("--host=web{number}.test")));
+            for kind in ["state", "work"] {
+                if self.root.join(format!("data/{kind}{number}")).exists() {
+                    command.arg(format!("--{kind}-dir=/mnt/data/{kind}{number}"));
+                }
+            }
             command.stderr(log.try_clone().unwrap()).stdout(log);
             self.daemons.push(command.spawn().unwrap());
         }
@@ -281,15 +299,49 @@ fn what_the_third_release_stored_opens_whole() {
     }
     let mut network = Network::new();
     let mut sample = Sample::new(network.add_host(), "030526e.tar.xz");
+    // No rule matches this ignored file any more. With another inode it would count as a new file.
+    sample.remove_unnoticed("data/node2/app-moved/.env");
+    opens_as_in_its_manifest(&mut sample);
+    sample.end();
+    let _ = fs::remove_dir_all(&sample.root);
+}
+
+/// This sample adds the rules of level 9, a stopped service, changes that were set aside, and separate state and work
+/// directories on node2 and on a mirror, which was killed with a spare file.
+#[test]
+#[ignore = "make test-cluster"]
+fn what_the_fourth_release_stored_opens_whole() {
+    if !are_wanted() {
+        return;
+    }
+    let mut network = Network::new();
+    let mut sample = Sample::new(network.add_host(), "5a7a675.tar.xz");
     let root = sample.root.clone();
     let tree = |path: &str| read_whole_tree(&root.join(path));
-    let manifest: Value =
-        serde_json::from_slice(&fs::read(root.join("MANIFEST.json")).unwrap()).unwrap();
-    // No rule matches this ignored file any more. With another inode it would count as a new file.
-    let directory = File::open(root.join("data/node2/app-moved")).unwrap();
-    let modified = directory.metadata().unwrap().modified().unwrap();
-    fs::remove_file(root.join("data/node2/app-moved/.env")).unwrap();
-    directory.set_modified(modified).unwrap();
+    // This ignore file is held, and `--accept-folder` would end the hold.
+    sample.remove_unnoticed("data/node1/doomed/.pickboxignore");
+    let set_aside = tree("data/work2/discarded/writer");
+    opens_as_in_its_manifest(&mut sample);
+
+    let writers = &sample.json(1, "STATUS json")["writers"];
+    assert!(includes(writers, &sample.manifest()["writers"]), "{writers}");
+    assert!(sample.ask(2, "MKDIR fenced/new").unwrap().starts_with("ERROR not-writer"));
+    assert_eq!(tree("data/work2/discarded/writer"), set_aside);
+    for ignored in ["logs/app.log", "app-moved/.env", "lost/secret"] {
+        assert!(sample.folder(2).join(ignored).exists(), "{ignored}");
+        assert!(sample.json(1, &format!("STAT {ignored}"))["entry"].is_null(), "{ignored}");
+    }
+    let places = "--state-dir /mnt/edge/state --work-dir /mnt/edge/work";
+    sample.run(&format!("mirror /mnt/edge/busy {places} --once"), 0);
+    assert_eq!(tree("edge/busy"), tree("data/node1/busy"));
+    sample.end();
+    let _ = fs::remove_dir_all(&root);
+}
+
+/// Starts a sample of 0.3.0 or later with its mirror and hooks, checks them, and resumes node3.
+fn opens_as_in_its_manifest(sample: &mut Sample) {
+    let (root, manifest) = (sample.root.clone(), sample.manifest());
+    let tree = |path: &str| read_whole_tree(&root.join(path));
     let before = ["data/node1", "data/node3"].map(tree);
     sample.named = 2;
     sample.start();
@@ -303,7 +355,7 @@ fn what_the_third_release_stored_opens_whole() {
     assert_eq!(sample.json(1, "SNAPSHOT LIST")["schedule"], manifest["snapshots"]["schedule"]);
     sample.run("export . --at @first --to first", 0);
     assert_eq!(tree("first/app"), tree("data/node1/app-moved"));
-    sample.run("cat keys/env@28", 1);
+    sample.run(&format!("cat keys/env@{}", manifest["forgotten"][0][1]), 1);
 
     let site = tree("data/node1/site");
     sample.run("mirror /mnt/edge/www --once", 0);
@@ -318,6 +370,4 @@ fn what_the_third_release_stored_opens_whole() {
     sample.await_all(|number, report| {
         report.pending == 0 && sample.folder(number).join("unsent.log").exists()
     });
-    sample.end();
-    let _ = fs::remove_dir_all(&root);
 }

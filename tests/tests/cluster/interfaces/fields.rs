@@ -77,7 +77,12 @@ pub(super) fn in_trouble(report: &Value) -> Value {
     report["ignoring"] = json!(["a sentence"]);
     report["waiting"] = json!(["a sentence"]);
     report["notices"] = json!(["a sentence"]);
-    report["reasons"] = json!([{ "node_id": "node1", "text": "a sentence", "detail": "a file" }]);
+    report["reasons"] = json!([{
+        "node_id": "node1", "text": "a sentence", "detail": "a file", "hook": "a", "hold": "a", "directory": "a",
+    }]);
+    report["writers"] = json!([{ "standbys": ["node1"] }]);
+    report["nodes"][0]["typed_alarms"] =
+        json!([{ "kind": "held", "member": "node1", "hold": "a", "text": "a sentence" }]);
     report["members"][0]["replaces"] = json!(1);
     report["nodes"][0]["waits"] = json!("a file");
     report["nodes"][0]["late"] = json!({ "for_ms": 1, "what": "placing", "detail": "a file" });

@@ -168,7 +168,7 @@ fn words_taken(words: &List, report: &Value) -> BTreeSet<String> {
     words.names().into_iter().filter(is_taken).map(str::to_owned).collect()
 }
 
-/// Three nodes with files, a snapshot, a rule, a hook, a conflict, and deletions that the first one holds.
+/// Three nodes with files, a snapshot, a rule, a lock, a hook, a conflict, and deletions that the first one holds.
 fn eventful_cluster(dashboard: u16) -> Cluster {
     let dashboard = format!("--dashboard-port={dashboard}");
     let cluster = Cluster::start_with(3, &[&dashboard, "--hold-deletes=5,10"]);
@@ -178,7 +178,7 @@ fn eventful_cluster(dashboard: u16) -> Cluster {
         fs::write(path, "held").unwrap();
     }
     symlink("note", cluster.path(0, "link")).unwrap();
-    for change in ["MKDIR former", "RENAME former directory", "TOKEN CREATE"] {
+    for change in ["MKDIR former", "RENAME former directory", "TOKEN CREATE", "LOCK listed 1h"] {
         assert!(cluster.ask(0, change).unwrap().starts_with("OK "), "{change}");
     }
     // A later version has more fields than a first one, and a quarrel alone may leave either.
