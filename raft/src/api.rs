@@ -216,6 +216,8 @@ pub struct MemberStatus {
     pub connected: bool,
     /// The version of its program. `None` while it is not connected, or if it speaks protocol 3.
     pub version: Option<String>,
+    /// The address of a clone of it that has contacted this node lately.
+    pub clone_at: Option<String>,
     /// Highest index known to be in its log (leader only, else zero).
     pub matched: Index,
     /// The applied index that it last reported with [`Command::Progress`]; known on the leader, and

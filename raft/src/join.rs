@@ -48,6 +48,9 @@ const ADMIN_PORT_ABOVE: u16 = 1000;
 const MONITOR_PORT_BELOW: u16 = 2000;
 /// Attempts at a member that refuses the token: it may learn of the token soon.
 const REFUSALS_MAX: u32 = 5;
+/// The end of the leader's answer if the member of that name is connected. Released versions send no
+/// code for this case, so the words must stay.
+pub(crate) const STOP_IT_FIRST: &str = "stop that node first, or choose another name";
 
 /// The settings for joining a cluster.
 #[derive(Clone, Debug)]
@@ -122,6 +125,14 @@ pub enum JoinError {
     NobodyToAsk,
     /// The caller cancelled it.
     Cancelled,
+}
+
+impl JoinError {
+    /// Whether the leader hears from a member with the name of this node.
+    #[must_use]
+    pub fn is_name_connected(&self) -> bool {
+        matches!(self, Self::Taken(text) if text.ends_with(STOP_IT_FIRST))
+    }
 }
 
 impl std::fmt::Display for JoinError {
@@ -266,6 +277,50 @@ pub fn join(options: &JoinOptions, cancelled: &AtomicBool) -> Result<Joined, Joi
             target.clone_from(next);
         }
     }
+}
+
+/// Shows the members again and again that this clone still runs, so that they report it. Returns when
+/// `cancelled` is true.
+pub fn announce_clone(options: &JoinOptions, cancelled: &AtomicBool) {
+    loop {
+        for seed in &options.seeds {
+            if let Err(failure) = send_clone_notice(seed, options, cancelled) {
+                log::debug!(
+                    "event=clone_notice_failed address={} reason={failure:?}",
+                    seed.address
+                );
+            }
+        }
+        if pause(WAIT_MAX, cancelled).is_err() {
+            return;
+        }
+    }
+}
+
+fn send_clone_notice(
+    seed: &Seed,
+    options: &JoinOptions,
+    cancelled: &AtomicBool,
+) -> Result<(), Failure> {
+    let Some(key) = seed.key else { return Ok(()) };
+    let security = (&options.keys, Pin::OneOf(vec![key]), tls::of_members());
+    let mut connection = BlockingConnection::dial(&seed.address, security, cancelled)?;
+    let protocol = connection.secured.agreed().ok_or_else(malformed)?;
+    // The key shows whose clone this is.
+    let hello = Hello {
+        protocol: protocol.number(),
+        cluster: options.cluster,
+        epoch: Epoch::ZERO,
+        from: NodeId::default(),
+        name: options.name.clone(),
+        address: options.address.clone(),
+        to: NodeId::default(),
+        lineage: Lineage::default(),
+        purpose: Purpose::CloneNotice,
+    };
+    connection.send(hello::encode_greeting(FrameKind::Hello, &hello, protocol))?;
+    connection.receive(clock::now() + HANDSHAKE_MAX)?;
+    Ok(())
 }
 
 /// Asks a member for its status, on behalf of the stopped node `me`.

@@ -223,6 +223,24 @@ impl KeyRing {
         if let Some(keys) = Self::load(disk)? {
             return Ok(keys);
         }
+        Self::create(disk)
+    }
+
+    /// Creates a key durably, in place of all that the node has.
+    ///
+    /// # Errors
+    /// When the disk is full or failed.
+    pub fn replace<D: Disk>(disk: &D) -> Result<Self, KeyError> {
+        for path in [FORMER, NEXT] {
+            match disk.remove(path) {
+                Err(error) if !error.is_not_found() => return Err(error.into()),
+                Ok(()) | Err(_) => {}
+            }
+        }
+        Self::create(disk)
+    }
+
+    fn create<D: Disk>(disk: &D) -> Result<Self, KeyError> {
         let current = NodeKey::create(disk, PATH)?;
         log::info!("new key: fingerprint={}", current.fingerprint);
         Ok(Self::of(Keys { current, next: None, former: None }))

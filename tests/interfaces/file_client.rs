@@ -10,7 +10,8 @@ use pickbox_admin::client::{Address, Target};
 use pickbox_admin::files::client::{ChangeWalk, Client, FileError, Opened, TreeWalk, Watch};
 use pickbox_admin::files::past::SnapshotList;
 use pickbox_admin::files::{
-    EntryAnswer, EntryReport, HistoryPage, Listing, LockReport, Mode, NamedEntry, Terms, WatchedChange,
+    EntryAnswer, EntryReport, HistoryPage, Listing, LockReport, Mode, NamedEntry, Terms,
+    WatchedChange,
 };
 use pickbox_admin::node::{Freshness, Scope};
 use pickbox_admin::{Code, StatusReport};

@@ -374,7 +374,17 @@ pub(crate) fn alarms(log: &Status) -> Vec<Alarm> {
     let refused = log.alarms.iter().map(|text| Alarm::new(ProblemKind::Excluded, text));
     let text = "the disk has no space for the replicated log: this node stores no changes until you free some space";
     let full = log.is_log_full.then(|| Alarm::new(ProblemKind::DiskFull, text));
-    refused.chain(full).chain(lost).collect()
+    refused.chain(full).chain(lost).chain(log.members.iter().filter_map(cloned)).collect()
+}
+
+/// The alarm for a member whose clone is running.
+fn cloned(known: &MemberStatus) -> Option<Alarm> {
+    let (name, address) = (&known.member.name, known.clone_at.as_ref()?);
+    let text = format!(
+        "a clone of {name} is running at {address}, and is refused: stop pickboxd there, or add that host under \
+         another name (see docs/hosts.md#cloning-a-host)"
+    );
+    Some(Alarm { member: Some(name.clone()), ..Alarm::new(ProblemKind::Cloned, text) })
 }
 
 /// The alarm for a member that came back without its state. Its former self was removed at once, so it replaces
@@ -411,6 +421,7 @@ mod tests {
             member,
             connected: true,
             version: None,
+            clone_at: None,
             matched: Index::new(5),
             applied: Index::new(4),
             placed: Index::new(3),

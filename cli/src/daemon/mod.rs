@@ -56,7 +56,7 @@ use self::state_loss::{StateLoss, index_error, log_error};
 use self::status_report::FixedFacts;
 use self::store::Store;
 use crate::daemon::notify::Notifier;
-use crate::daemon::readmission::Readmission;
+use crate::daemon::readmission::{MarkedAsClone, Readmission};
 use crate::daemon::startup_admin::StartupAdmin;
 use crate::daemon::threads::{Ended, ThreadGroup};
 use crate::daemon::token_admin::KeyAdmin;
@@ -108,11 +108,20 @@ pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyErr
     let startup_admin = StartupAdmin::open(
         &mut threads,
         admin,
-        doing,
+        doing.clone(),
         opened.folder.reopen()?,
         opened.groups.clone(),
     )?;
     let stopper = startup_admin.stopper.clone();
+    if let Some(mark) = opened.barred_clone(options) {
+        log::error!("event=cloned text=\"{doing}\"");
+        // The boot of the host would wait for this service for ever.
+        notifier.ready(&doing);
+        mark.stay_out(options, &opened.keys, &cancelled);
+        stopper.stop();
+        wait_for(threads.endings(), "admin");
+        return Ok(ExitCode::SUCCESS);
+    }
     let begun = start((options, *used), opened, startup_admin, &mut threads, (&cancelled, &lost));
     if begun.is_err() {
         stopper.stop();
@@ -120,7 +129,9 @@ pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyErr
     }
     let (running, guard) = match begun {
         Err(_) if cancelled.load(Ordering::Acquire) => return Ok(ExitCode::SUCCESS),
-        Err(error) if lost.load(Ordering::Acquire) => return Err(restart_process(&error, again)),
+        Err(error) if lost.load(Ordering::Acquire) || error.is::<MarkedAsClone>() => {
+            return Err(restart_process(&error, again));
+        }
         other => other?,
     };
     notifier.ready(&format!("{} serves {}", options.node_id, options.data_dir.display()));

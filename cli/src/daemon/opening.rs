@@ -24,7 +24,7 @@ use crate::daemon::http_endpoints;
 use crate::daemon::joining::{self, KnownClusters};
 use crate::daemon::kernel::KernelSupport;
 use crate::daemon::notify::Notifier;
-use crate::daemon::readmission::{self, Found, Readmission};
+use crate::daemon::readmission::{self, Found, IS_CLONE, Readmission};
 use crate::daemon::sandbox::{self, Policy};
 use crate::daemon::state_guard;
 use crate::exit::{AnyError, CliError};
@@ -214,10 +214,20 @@ pub(super) struct Opened {
 }
 
 impl Opened {
+    /// The mark of a clone that was not told to rejoin.
+    pub(super) fn barred_clone(&self, options: &DaemonOptions) -> Option<&Readmission> {
+        self.under_way.as_ref().filter(|mark| mark.needs_token() && !options.rejoin)
+    }
+
     /// What the node does until it takes part.
     pub(super) fn doing(&self, options: &DaemonOptions) -> String {
         let name = &options.node_id;
         match (&self.start, &options.start_mode) {
+            _ if self.barred_clone(options).is_some() => format!(
+                "{IS_CLONE}, so its folder is not replicated. To add this host, give it a node-id of its own, and \
+                 run `pickbox setup FOLDER --token-file FILE` with a token from a member. Without a service, start \
+                 it once with --rejoin --token-file FILE (docs/hosts.md#cloning-a-host)"
+            ),
             _ if self.under_way.is_some() => format!("{name} is waiting to rejoin the cluster"),
             (Start::Join { .. }, StartMode::Join(Some(address))) => {
                 format!("{name} is waiting for {address} to let it join")
@@ -236,7 +246,12 @@ pub(super) fn open(
     let (disk, start) = prepare(options, state)?;
     let under_way = readmission::under_way(options, &disk)?;
     let has_state = matches!(start, Start::Existing);
-    let keys = joining::keys(&disk, has_state, options.rejoin)?;
+    let keys = if options.rejoin && under_way.as_ref().is_some_and(Readmission::needs_token) {
+        // The key of its original would admit a clone without a valid token.
+        KeyRing::replace(&disk)?
+    } else {
+        joining::keys(&disk, has_state, options.rejoin)?
+    };
     let listener = listen(options)?;
     let (names, groups) = accounts::service(options);
     let admin = admin_options(&options.admin, http_endpoints::of(options, &disk), groups.clone())?;

@@ -6,6 +6,9 @@
 //! state aside and begins without any. Contents that it still has are found by their hash.
 //!
 //! A mark in the state directory says that this is in progress. It outlasts a crash at any step.
+//!
+//! The key of a node is enough for that, unless the node is a clone. A clone waits for `--rejoin`, and then asks with
+//! a new key, which only a token admits.
 
 use std::io::IoSlice;
 use std::sync::atomic::AtomicBool;
@@ -14,7 +17,7 @@ use pickbox_raft::core::ids::{ClusterId, NodeId};
 use pickbox_raft::core::members::{Member, Members};
 use pickbox_raft::disk::{Disk, DiskError, DiskFile, RealDisk};
 use pickbox_raft::identity::{Identity, IdentityError};
-use pickbox_raft::join::{JoinOptions, Joined, Seed, join};
+use pickbox_raft::join::{JoinOptions, Joined, Seed, announce_clone, join};
 use pickbox_raft::keys::KeyRing;
 use pickbox_raft::lost;
 use pickbox_raft::token::Token;
@@ -26,10 +29,16 @@ use crate::daemon::joining::{self, KnownClusters};
 use crate::exit::AnyError;
 use crate::settings::options::DaemonOptions;
 
-const MARK: &str = "readmission";
+/// What is wrong with the state of a clone.
+pub(super) const IS_CLONE: &str = "this node is a clone of a member that was running beside it";
+/// The file of the mark in the state directory.
+pub(crate) const MARK: &str = "readmission";
 const UNFINISHED: &str = "readmission.tmp";
 /// The longest mark.
 const MARK_BYTES_MAX: usize = 256 * 1024;
+/// A node that rejoins by itself is a clone if the leader says this often that the member is connected. Each answer
+/// takes seconds. The first may still be about this node's own former run.
+const REFUSALS_OF_A_CLONE: usize = 2;
 
 /// The mark: a node joins again, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +53,22 @@ pub(crate) struct Readmission {
     seeds: Vec<Seed>,
     /// Its new membership. The node has not sent anything under that number yet, so it can be used as it is.
     joined: Option<Joined>,
+    /// Whether it was refused beside the living member whose state it has.
+    #[serde(default)]
+    is_clone: bool,
 }
+
+/// The node has found out at its start that it is a clone, and has marked its state so.
+#[derive(Debug)]
+pub(super) struct MarkedAsClone;
+
+impl std::fmt::Display for MarkedAsClone {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(IS_CLONE)
+    }
+}
+
+impl std::error::Error for MarkedAsClone {}
 
 impl Readmission {
     pub(crate) fn new(identity: Option<&Identity>, why: String, members: &Members) -> Self {
@@ -52,7 +76,30 @@ impl Readmission {
         let cluster = identity.map(|identity| identity.cluster).unwrap_or_default();
         let others = members.peers().filter(|member| member.id != number);
         let seeds = others.filter_map(seed).collect();
-        Self { number, cluster, why, seeds, joined: None }
+        Self { number, cluster, why, seeds, joined: None, is_clone: false }
+    }
+
+    /// The same mark for a clone.
+    pub(super) fn into_clone(self) -> Self {
+        Self { why: IS_CLONE.to_owned(), is_clone: true, ..self }
+    }
+
+    /// Whether the node is a clone that no member has admitted yet.
+    pub(crate) fn needs_token(&self) -> bool {
+        self.is_clone && self.joined.is_none()
+    }
+
+    /// Keeps a clone out of the cluster and in the members' reports, until `cancelled` is true.
+    pub(super) fn stay_out(&self, options: &DaemonOptions, keys: &KeyRing, cancelled: &AtomicBool) {
+        let notice = JoinOptions {
+            seeds: self.seeds.clone(),
+            cluster: self.cluster,
+            keys: keys.clone(),
+            token: None,
+            name: options.node_id.as_str().to_owned(),
+            address: options.peer_address.to_string(),
+        };
+        announce_clone(&notice, cancelled);
     }
 
     /// Whether there are other members to ask.
@@ -164,7 +211,7 @@ pub(crate) fn take_part_anew(
     log::error!("event=readmission name={} number={number} why=\"{why}\"", options.node_id);
     let joined = match readmission.joined.clone() {
         Some(joined) => joined,
-        None => ask(options, (state, folder), &readmission, (keys, cancelled))?,
+        None => ask(options, disk, (state, folder), &readmission, (keys, cancelled))?,
     };
     readmission.joined = Some(joined.clone());
     readmission.mark(disk)?;
@@ -177,6 +224,7 @@ pub(crate) fn take_part_anew(
 
 fn ask(
     options: &DaemonOptions,
+    disk: &RealDisk,
     (state, folder): (&StateDir, &Folder),
     readmission: &Readmission,
     (keys, cancelled): (&KeyRing, &AtomicBool),
@@ -205,7 +253,16 @@ fn ask(
         name: options.node_id.as_str().to_owned(),
         address: options.peer_address.to_string(),
     };
-    Ok(join(&asked, cancelled)?)
+    for _ in 0..REFUSALS_OF_A_CLONE {
+        match join(&asked, cancelled) {
+            Err(error) if error.is_name_connected() && !options.rejoin => {
+                log::warn!("event=readmission_refused reason=\"{error}\"");
+            }
+            answer => return Ok(answer?),
+        }
+    }
+    Readmission { seeds: asked.seeds, ..readmission.clone() }.into_clone().mark(disk)?;
+    Err(MarkedAsClone.into())
 }
 
 /// The members to ask, with their keys as far as known, and the join token.
@@ -278,6 +335,18 @@ mod tests {
         Readmission::unmark(&disk).unwrap();
         disk.restart(Keep::Nothing);
         assert_eq!(Readmission::load(&disk).unwrap(), None);
+    }
+
+    /// 0.4.0 wrote no `is_clone`.
+    #[test]
+    fn only_the_mark_of_a_clone_asks_for_a_token() {
+        let mut released = serde_json::to_value(readmission()).unwrap();
+        released.as_object_mut().unwrap().remove("is_clone").unwrap();
+        assert!(!serde_json::from_value::<Readmission>(released).unwrap().needs_token());
+        let disk = SimDisk::new();
+        readmission().into_clone().mark(&disk).unwrap();
+        disk.restart(Keep::Nothing);
+        assert!(Readmission::load(&disk).unwrap().unwrap().needs_token());
     }
 
     /// A power cut while it is left leaves all of it or nothing.

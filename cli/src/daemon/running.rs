@@ -23,6 +23,7 @@ use crate::daemon::member_admin::{MemberRequest, serve_requests};
 use crate::daemon::mirrors::list::MirrorList;
 use crate::daemon::mirrors::service::MirrorService;
 use crate::daemon::node::DaemonNode;
+use crate::daemon::readmission::IS_CLONE;
 use crate::daemon::startup_admin::StartupAdmin;
 use crate::daemon::state_guard::StateAlarm;
 use crate::daemon::status_report;
@@ -128,6 +129,10 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
         pickbox_raft::Stop::Lost { why, members } => {
             state_loss.mark(why.clone(), &members);
             Some(why)
+        }
+        pickbox_raft::Stop::Cloned { members } => {
+            state_loss.mark_clone(&members);
+            Some(IS_CLONE.to_owned())
         }
         other => Some(other.to_string()),
     })?;

@@ -30,6 +30,15 @@ impl StateLoss {
         if !readmission.knows_others() && !self.may_ask {
             return;
         }
+        self.store(&readmission);
+    }
+
+    /// Notes that this node is a clone, so that it needs a token from now on.
+    pub(super) fn mark_clone(&self, members: &Members) {
+        self.store(&Readmission::new(self.identity.as_ref(), String::new(), members).into_clone());
+    }
+
+    fn store(&self, readmission: &Readmission) {
         match readmission.mark(&self.disk) {
             Ok(()) => self.lost.store(true, Ordering::Release),
             Err(error) => log::error!("event=mark_failed error=\"{error}\""),

@@ -64,7 +64,7 @@ fn an_old_image_is_found_out() {
     wait_until("the others go on", || other.data().contains(&b"on".to_vec()));
 }
 
-/// Fault 67: a node that runs on a copy of a state directory is refused, with the reason, while the
+/// Fault 67: a node that runs on a copy of a state directory stops, with the reason, while the
 /// original is connected.
 #[test]
 fn a_copy_beside_the_original_is_refused() {
@@ -75,7 +75,7 @@ fn a_copy_beside_the_original_is_refused() {
     // A copy of a running log may end in the middle of a record, as after a crash.
     copy(&place.of(&name), &place.of("copy"));
     let twin = TestNode::start(&place.of("copy"), &name, Start::Existing, 0);
-    wait_until("the copy is told", || has_alarm(&twin, "another process with the state"));
+    wait_until("the copy is told", || twin.stopped().is_some_and(|why| why.contains("clone")));
     lead.propose(b"on");
     wait_until("the original takes part", || nodes[0].data().contains(&b"on".to_vec()));
     assert!(!twin.data().contains(&b"on".to_vec()));

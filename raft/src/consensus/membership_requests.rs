@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::Sender;
 use pickbox_raft_core::event::{Change, ChangeId, ChangeRefusal, TransferFailure};
-use pickbox_raft_core::ids::NodeId;
+use pickbox_raft_core::ids::{Incarnation, NodeId};
 use pickbox_raft_core::members::Member;
 use serde::{Deserialize, Serialize};
 
@@ -110,6 +110,15 @@ pub(crate) enum ForwardedRequest {
     Idle,
     /// The sender has work.
     Busy,
+    /// Asks whether the receiver lives beside this other run of its node.
+    AskAlive(Incarnation),
+    /// Answers [`ForwardedRequest::AskAlive`].
+    Alive {
+        /// The sender's run.
+        run: Incarnation,
+        /// The run in the question.
+        beside: Incarnation,
+    },
 }
 
 /// A pending request.

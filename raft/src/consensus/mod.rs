@@ -30,6 +30,7 @@ use crate::log_writer::{Failure, Job, LogEvent};
 use crate::net::backoff::LogLimiter;
 use crate::net::frame::{CONTROL_BYTES_MAX, FrameKind};
 use crate::net::hello::{self, JoinReply};
+use crate::net::link::PermanentRejection;
 use crate::net::transport::{Transport, TransportEvent};
 use crate::net::trust::Logged;
 use crate::trace::{Before, Tracer};
@@ -51,7 +52,9 @@ use apply_channel::ApplyChannel;
 use audit::Audit;
 pub use handle::{Closed, Handle};
 use idle_clock::IdleClock;
-use membership_requests::{MembershipRequests, Outcome, RequestedAction, Requester};
+use membership_requests::{
+    ForwardedRequest, MembershipRequests, Outcome, RequestedAction, Requester,
+};
 use metrics::Metrics;
 use moves::Moves;
 use outstanding::{Attempt, Outstanding};
@@ -84,6 +87,11 @@ pub enum Stop {
         /// The members known from this state, to ask for admission.
         members: Box<Members>,
     },
+    /// This node is a clone of a member that is running. It must not take part again without a token.
+    Cloned {
+        /// The members known from this state.
+        members: Box<Members>,
+    },
     /// Polling the sockets failed.
     Poll(io::Error),
 }
@@ -95,6 +103,7 @@ impl std::fmt::Display for Stop {
             Self::Disk(text) => f.write_str(text),
             Self::Fatal(text) => write!(f, "the replicated log cannot continue: {text}"),
             Self::Lost { why, .. } => write!(f, "this node's state cannot be trusted: {why}"),
+            Self::Cloned { .. } => f.write_str("this node is a clone of a running member"),
             Self::Poll(error) => write!(f, "cannot poll: {error}"),
         }
     }
@@ -308,9 +317,17 @@ impl Consensus {
             TransportEvent::Up(id) => {
                 self.step(CoreEvent::RoundTrip(self.transport.round_trip()));
                 self.clock.peer_is_busy(id, clock::now());
-                self.tell_idleness(id, &membership_requests::ForwardedRequest::Busy);
+                self.tell_idleness(id, &ForwardedRequest::Busy);
                 self.rejections.clear(id);
                 self.ask_peers(id);
+            }
+            TransportEvent::Twin { member, run } => {
+                if self.transport.knows_signs_of_life(member) {
+                    self.send_forwarded(member, &ForwardedRequest::AskAlive(run));
+                }
+            }
+            TransportEvent::Refused(_, PermanentRejection::Cloned) if !self.is_chosen_run() => {
+                return Err(Stop::Cloned { members: Box::new(self.core.members().clone()) });
             }
             TransportEvent::Refused(by, why) => {
                 let (me, follows) = (self.transport.me(), self.core.leader().is_some());
@@ -334,6 +351,13 @@ impl Consensus {
             }
         }
         Ok(())
+    }
+
+    /// Whether other voters have agreed to open this run. A member that calls it a clone is then behind.
+    fn is_chosen_run(&self) -> bool {
+        let me = self.core.id();
+        self.transport.opened_run(me) == Some(self.incarnation)
+            && self.core.members().voters().any(|voter| voter != me)
     }
 
     fn lost(&self, why: String) -> Stop {
@@ -600,6 +624,7 @@ impl Consensus {
                 member: member_for_status(member, committed),
                 connected: own || self.transport.is_connected(member.id),
                 version: self.transport.version(member.id),
+                clone_at: self.transport.clone_of(member.id).map(str::to_owned),
                 matched: peer.map(|peer| peer.matched).unwrap_or_default(),
                 applied: if own {
                     self.applied

@@ -36,6 +36,10 @@ pub(crate) struct RejectionContext<'a> {
 }
 
 impl Rejection {
+    fn is_for_twin(&self) -> bool {
+        matches!(self.why, PermanentRejection::Twin | PermanentRejection::Cloned)
+    }
+
     /// The text for operators, if it is time to report it.
     fn in_words(&self, RejectionContext { me, follows, now }: RejectionContext) -> Option<String> {
         // A node with a leader is a member, so a peer that does not know its key is only behind.
@@ -79,7 +83,8 @@ impl Rejections {
     /// Whether a member refuses this node for a reason that only a rejoin ends.
     pub(crate) fn report_exclusion(&self, context: RejectionContext) -> bool {
         self.0.values().any(|rejection| {
-            !matches!(rejection.why, PermanentRejection::Twin | PermanentRejection::OldState)
+            !rejection.is_for_twin()
+                && rejection.why != PermanentRejection::OldState
                 && rejection.in_words(context).is_some()
         })
     }
@@ -91,7 +96,7 @@ impl Rejections {
 
     /// Whether a member is connected to another run of this node.
     pub(crate) fn has_twin(&self) -> bool {
-        self.0.values().any(|rejection| rejection.why == PermanentRejection::Twin)
+        self.0.values().any(Rejection::is_for_twin)
     }
 
     /// Whether enough members say that this node's state is an old one: a majority, or all others
@@ -135,7 +140,7 @@ fn in_words(why: PermanentRejection, me: &LocalNode) -> Option<String> {
              that member is on another host)",
             me.epoch
         )),
-        PermanentRejection::Twin => Some(format!(
+        PermanentRejection::Twin | PermanentRejection::Cloned => Some(format!(
             "another process with the state of {} is already connected to the cluster, so \
              this one stays disconnected: stop one of the two",
             me.name

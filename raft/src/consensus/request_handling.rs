@@ -13,6 +13,7 @@ use pickbox_raft_core::members::Member;
 use super::Consensus;
 use super::membership_requests::{ForwardedRequest, Outcome, RequestedAction, Requester, unknown};
 use crate::identity::check_name;
+use crate::join::STOP_IT_FIRST;
 use crate::net::Vouched;
 use crate::net::frame::FrameKind;
 use crate::net::hello::{self, HandshakeRefusal, JoinReply, LogStatus};
@@ -99,6 +100,19 @@ impl Consensus {
             }
             Some(ForwardedRequest::Idle) => self.clock.peer_is_idle(from),
             Some(ForwardedRequest::Busy) => self.clock.peer_is_busy(from, clock::now()),
+            Some(ForwardedRequest::AskAlive(beside)) => {
+                // After a restart the question reaches the refused run itself, or a later one.
+                if !self.transport.me().lineage.descends_from(beside) {
+                    let run = self.incarnation;
+                    self.send_forwarded(from, &ForwardedRequest::Alive { run, beside });
+                }
+            }
+            Some(ForwardedRequest::Alive { run, beside }) => {
+                // Two copies that start together must not shut each other out: the log chooses one.
+                if self.transport.opened_run(from) == Some(run) {
+                    self.transport.confirm_clone(from, beside);
+                }
+            }
             None => log::warn!("event=errand_dropped peer={from} reason=malformed"),
         }
     }
@@ -262,8 +276,7 @@ impl Consensus {
                 member.name, member.address
             )),
             Err(ChangeRefusal::Connected(member)) => JoinReply::Taken(format!(
-                "a member named {} is connected from {}: stop that node first, or \
-                 choose another name",
+                "a member named {} is connected from {}: {STOP_IT_FIRST}",
                 member.name, member.address
             )),
             Err(ChangeRefusal::TokenForOther(name)) => JoinReply::Taken(format!(

@@ -61,6 +61,8 @@ pub(crate) enum Purpose {
     Bulk,
     /// One request for the node's status.
     Survey,
+    /// Nothing but the greeting: a clone that waits for a token shows that it still runs.
+    CloneNotice,
 }
 
 /// The dialer's first frame.
@@ -153,6 +155,8 @@ pub(crate) enum HandshakeRefusal {
     /// The node may not join. It has no join token that is valid here, not the key of the member
     /// with its name, and does not run as this host's user.
     NotAdmitted,
+    /// The dialer has run beside the living member whose state it has. It needs a token from now on.
+    Cloned,
 }
 
 impl HandshakeRefusal {
@@ -171,6 +175,7 @@ impl HandshakeRefusal {
             Self::Twin => 9,
             Self::UnknownKey => 10,
             Self::NotAdmitted => 11,
+            Self::Cloned => 12,
         }
     }
 }
@@ -205,6 +210,7 @@ impl std::fmt::Display for HandshakeRefusal {
                 )
             }
             Self::Twin => write!(f, "another process is already connected as the same node"),
+            Self::Cloned => write!(f, "the connecting node is a clone of a member"),
             Self::NotAdmitted => write!(
                 f,
                 "no valid join token: it was already used, was revoked, has expired, or \
@@ -263,6 +269,9 @@ impl Hello {
         if self.purpose == Purpose::Survey {
             // Any node with a member's key may ask for the status.
             return Ok(());
+        }
+        if self.purpose == Purpose::CloneNotice {
+            return Err(HandshakeRefusal::Cloned);
         }
         if self.epoch != me.epoch {
             return Err(HandshakeRefusal::OtherEpoch { ours: me.epoch });

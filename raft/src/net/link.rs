@@ -86,6 +86,8 @@ pub(crate) enum PermanentRejection {
     OldState,
     /// See [`HandshakeRefusal::Twin`].
     Twin,
+    /// See [`HandshakeRefusal::Cloned`].
+    Cloned,
 }
 
 impl HandshakeRefusal {
@@ -100,6 +102,7 @@ impl HandshakeRefusal {
             Self::OtherEpoch { ours } => Some(PermanentRejection::OtherEpoch(*ours)),
             Self::OldState => Some(PermanentRejection::OldState),
             Self::Twin => Some(PermanentRejection::Twin),
+            Self::Cloned => Some(PermanentRejection::Cloned),
             _ => None,
         }
     }
@@ -551,7 +554,7 @@ pub(crate) struct LinkOptions {
 
 const fn patience_ms(purpose: Purpose) -> u32 {
     match purpose {
-        Purpose::Consensus | Purpose::Survey => PATIENCE_CONSENSUS_MS,
+        Purpose::Consensus | Purpose::Survey | Purpose::CloneNotice => PATIENCE_CONSENSUS_MS,
         Purpose::Bulk => PATIENCE_BULK_MS,
     }
 }

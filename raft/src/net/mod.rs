@@ -31,6 +31,7 @@ pub(crate) mod stream;
 pub(crate) mod tls;
 pub(crate) mod transport;
 pub(crate) mod trust;
+pub(crate) mod twins;
 pub(crate) mod waker;
 
 pub use hello::{ADDRESS_BYTES_MAX, LocalNode, LogStatus, NAME_BYTES_MAX, Runs};

@@ -69,6 +69,12 @@ impl ProgramVersion {
     pub(crate) fn own() -> Self {
         Self(env!("CARGO_PKG_VERSION").to_owned())
     }
+
+    /// Whether it knows the messages about clones and slow transfers, which came with 0.5.0.
+    pub(crate) fn knows_signs_of_life(&self) -> bool {
+        let numbers = self.0.split('.').map_while(|part| part.parse::<u32>().ok());
+        numbers.ge([0, 5])
+    }
 }
 
 impl TryFrom<String> for ProgramVersion {
@@ -106,6 +112,13 @@ mod tests {
         assert!(Protocol::SUPPORTED.is_sorted_by(|newer, older| newer > older));
         assert_eq!(Protocol::named(b"pickbox/3"), Some(Protocol::V3), "as it was released");
         assert_eq!(Protocol::named(b"pickbox/2"), None);
+    }
+
+    #[test]
+    fn versions_are_compared_by_their_numbers() {
+        let knows = |text: &str| ProgramVersion(text.to_owned()).knows_signs_of_life();
+        assert_eq!(["0.4.9", "other"].map(knows), [false; 2]);
+        assert_eq!(["0.5.0-rc1", "0.10.0", "1.0.0"].map(knows), [true; 3]);
     }
 
     #[test]

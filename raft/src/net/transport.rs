@@ -22,6 +22,7 @@ use super::links::Links;
 use super::protocol::{ProgramVersion, Protocol};
 use super::stream::Stream;
 use super::trust::{Logged, Trust, Vouched};
+use super::twins::{KnownRuns, Standing, Twin, Twins};
 use super::waker::Waker;
 use crate::clock;
 use crate::keys::KeyRing;
@@ -59,6 +60,8 @@ pub(crate) enum TransportEvent {
     Survey(ConnectionId),
     /// A node with an unknown key was turned away. It may be a new member.
     Unknown,
+    /// This run of a member was refused, because another one is connected.
+    Twin { member: NodeId, run: Incarnation },
     /// Messages can be sent to this member.
     Up(NodeId),
     /// The connection to this member broke. Messages may be lost.
@@ -108,6 +111,7 @@ pub(crate) struct Transport {
     keys: KeyRing,
     trust: Arc<Trust>,
     runs: Runs,
+    twins: Twins,
     /// The oldest protocol that is accepted.
     oldest: Protocol,
     acceptor: AcceptorHandle,
@@ -139,6 +143,7 @@ impl Transport {
             keys,
             trust: Arc::default(),
             runs,
+            twins: Twins::default(),
             oldest: Protocol::OLDEST,
             acceptor,
             links: Links::new(Purpose::Consensus, QUEUE_BYTES_MAX),
@@ -275,6 +280,33 @@ impl Transport {
         self.readers.retain(|_, reader| reader.from != node || reader.lineage.descends_from(run));
     }
 
+    /// The newest run of this member that the log has opened.
+    pub(crate) fn opened_run(&self, member: NodeId) -> Option<Incarnation> {
+        self.runs.get(&member).copied()
+    }
+
+    /// See [`Twins::confirm`].
+    pub(crate) fn confirm_clone(&mut self, member: NodeId, suspect: Incarnation) {
+        self.twins.confirm(member, suspect);
+    }
+
+    /// A clone of the member with this key runs at this address.
+    fn note_clone(&mut self, key: Fingerprint, address: &str) {
+        let Some(member) = self.trust.member_with(key) else { return };
+        let twin = Twin { member: member.id, run: Incarnation::ZERO, address: address.to_owned() };
+        self.twins.note_clone(twin, clock::now());
+    }
+
+    /// The address of a running clone of this member.
+    pub(crate) fn clone_of(&self, member: NodeId) -> Option<&str> {
+        self.twins.clone_of(member, clock::now())
+    }
+
+    /// Whether this member is connected, and [knows these messages](ProgramVersion::knows_signs_of_life).
+    pub(crate) fn knows_signs_of_life(&self, member: NodeId) -> bool {
+        self.links.version(member).is_some_and(ProgramVersion::knows_signs_of_life)
+    }
+
     /// Queues a message. It is lost if the peer is not connected or its queue is full.
     pub(crate) fn send(&mut self, to: NodeId, kind: FrameKind, payload: Vec<u8>) {
         let taken = match Frame::new(kind, payload) {
@@ -394,8 +426,16 @@ impl Transport {
         if greeted.protocol < self.oldest && hello.purpose != Purpose::Survey {
             return Err(HandshakeRefusal::Version { ours: self.oldest.number() });
         }
-        hello.check(&self.me, (&self.trust, &self.runs), greeted.key)?;
-        self.check_twin(hello, incoming)
+        let checked = hello.check(&self.me, (&self.trust, &self.runs), greeted.key);
+        match checked {
+            Err(HandshakeRefusal::Cloned) => self.note_clone(greeted.key, &hello.address),
+            // A node that hears of its old state rejoins by itself, which a clone must not do.
+            Ok(()) | Err(HandshakeRefusal::OldState) if hello.purpose != Purpose::Survey => {
+                self.check_twin(greeted, incoming)?;
+            }
+            _ => {}
+        }
+        checked
     }
 
     /// Refuses a second run of a node that is connected: two runs at a time are two nodes with one
@@ -403,23 +443,30 @@ impl Transport {
     /// that it is dead.
     fn check_twin(
         &mut self,
-        hello: &Hello,
+        greeted: &Greeted,
         incoming: &mut Vec<TransportEvent>,
     ) -> Result<(), HandshakeRefusal> {
-        let other = |reader: &PeerReader| {
-            reader.from == hello.from && reader.lineage.run() != hello.lineage.run()
-        };
-        let twins = self.readers.iter().filter(|(_, reader)| other(reader));
-        let twins: Vec<Token> = twins.map(|(token, _)| *token).collect();
-        for token in &twins {
+        let (member, run) = (greeted.hello.from, greeted.hello.lineage.run());
+        let is_other = |reader: &PeerReader| reader.from == member && reader.lineage.run() != run;
+        if let Some((&token, _)) = self.readers.iter().find(|(_, reader)| is_other(reader)) {
             // Its end may have arrived already.
-            self.read(*token, incoming);
+            self.read(token, incoming);
         }
-        let is_there = twins.iter().any(|token| self.readers.contains_key(token));
-        if is_there && hello.purpose != Purpose::Survey {
-            Err(HandshakeRefusal::Twin)
-        } else {
-            Ok(())
+        let reader = self.readers.values().find(|reader| reader.from == member);
+        let runs = KnownRuns {
+            opened: self.opened_run(member),
+            connected: reader.map(|reader| reader.lineage.run()),
+        };
+        let dialer = Twin { member, run, address: greeted.hello.address.clone() };
+        let understands = greeted.version.as_ref().is_some_and(ProgramVersion::knows_signs_of_life);
+        match self.twins.judge(dialer, runs, clock::now()) {
+            Standing::Free => Ok(()),
+            Standing::Suspect => {
+                incoming.push(TransportEvent::Twin { member, run });
+                Err(HandshakeRefusal::Twin)
+            }
+            Standing::Cloned if understands => Err(HandshakeRefusal::Cloned),
+            Standing::Cloned => Err(HandshakeRefusal::Twin),
         }
     }
 
@@ -443,6 +490,7 @@ impl Transport {
                 parser.enter(Phase::Bulk);
                 self.bulk.adopt(IncomingBulk { hello, key, stream, parser });
             }
+            Purpose::CloneNotice => {}
             Purpose::Survey => {
                 if let Some(connection) = self.await_answer(stream) {
                     incoming.push(TransportEvent::Survey(connection));

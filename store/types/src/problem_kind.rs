@@ -34,6 +34,8 @@ problem_kinds! {
     Unreachable = "unreachable",
     /// The node was removed, or other members refuse it.
     Excluded = "excluded",
+    /// A clone of the node is running, and is refused.
+    Cloned = "cloned",
     /// The node came back without its state, and does not vote yet.
     Rejoining = "rejoining",
     /// The folder was removed, moved or unmounted.

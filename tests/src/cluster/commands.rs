@@ -15,6 +15,22 @@ impl Cluster {
         command
     }
 
+    /// The sorted identities of the problems that a node reports; `None` if it does not answer.
+    #[must_use]
+    pub fn problems(&self, number: usize) -> Option<Vec<String>> {
+        let reasons = self.status(number)?.reasons;
+        let mut ids: Vec<_> = reasons.iter().map(|problem| problem.id().to_string()).collect();
+        ids.sort();
+        Some(ids)
+    }
+
+    /// Waits until each of these nodes reports exactly these [problems](Self::problems).
+    pub fn await_problems(&self, nodes: &[usize], ids: &[&str]) {
+        self.await_that(&format!("the problems are {ids:?}"), |cluster| {
+            nodes.iter().all(|&node| cluster.problems(node).is_some_and(|found| found == ids))
+        });
+    }
+
     /// Runs `pickbox` against a node. Returns all that it prints, and its exit code.
     ///
     /// # Panics

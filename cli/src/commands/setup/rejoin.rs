@@ -15,10 +15,11 @@ use super::serving::{self, StartOutcome};
 use super::steps::{self, SetupStep};
 use crate::client::ask::fetch_status;
 use crate::daemon::one_start::REJOIN_TOKEN;
+use crate::daemon::readmission::{MARK, Readmission};
 use crate::exit::CliError;
 
 /// The steps of a rejoin that is certain before the node is asked: it was requested, the node has settings but no
-/// state, or an earlier attempt has not succeeded. Otherwise none.
+/// state, it is a clone, or an earlier attempt has not succeeded. Otherwise none.
 ///
 /// # Errors
 /// If `--rejoin` does not fit the other arguments.
@@ -31,6 +32,7 @@ pub(super) fn planned(
     let known = found.nodes.iter().find(|node| node.instance == request.instance);
     let is_certain = request.rejoin
         || known.is_some_and(|node| !node.has_state)
+        || is_clone(host, plan)
         || host.has(&plan.node.state_dir.join(REJOIN_TOKEN));
     let text = match (request.token(), plan.kind) {
         (Some(_), PlanKind::Known) if request.rejoin && is_half_of_majority(plan) => {
@@ -51,6 +53,11 @@ pub(super) fn planned(
         _ => return Ok(Vec::new()),
     };
     Err(CliError::Usage(text.to_owned()))
+}
+
+fn is_clone(host: &Host<'_>, plan: &Plan) -> bool {
+    let mark = host.text(&plan.node.state_dir.join(MARK).to_string_lossy());
+    serde_json::from_str::<Readmission>(&mark).is_ok_and(|mark| mark.needs_token())
 }
 
 fn is_restart(step: &SetupStep) -> bool {

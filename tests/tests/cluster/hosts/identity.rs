@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::net::Ipv4Addr;
-use std::process::Command;
 use std::time::Duration;
 
 use pickbox_tests::cluster::hosts::{Host, are_wanted};
@@ -138,48 +137,5 @@ fn a_node_of_another_cluster_is_no_member() {
     cluster.restart(away);
     cluster.await_members();
     assert_eq!(cluster.await_converged(), tree);
-    fs::remove_dir_all(place.root).unwrap();
-}
-
-/// fault 67: two processes with one state, on two hosts: the one that comes later is refused by
-/// all, says where the other one is and ends; the members note it, and the original goes on.
-#[test]
-#[ignore = "needs built daemons and root: make test-cluster HOSTS=netns"]
-fn a_clone_of_a_node_on_another_host_is_found_out() {
-    if !are_wanted() {
-        return;
-    }
-    let mut cluster = Cluster::start_on_hosts(3);
-    cluster.write(0, "before", "before");
-    cluster.await_converged();
-    let original = (cluster.leader() + 1) % 3;
-    cluster.terminate(original);
-    let place = Place::new();
-    let mut clone = Daemon::new(&place, original, 8001, 9001);
-    clone.host = Some(cluster.add_host());
-    for (from, to) in [("state", &clone.state), ("folder", &clone.folder)] {
-        let daemon = cluster.daemon(original);
-        let from = if from == "state" { &daemon.state } else { &daemon.folder };
-        let copied = Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap();
-        assert!(copied.success());
-    }
-    clone.entry = vec!["--accept-folder".to_owned()];
-    cluster.restart(original);
-    cluster.await_members();
-    fs::write(clone.folder.join("of the clone"), "x").unwrap();
-    clone.start();
-    let status = clone.await_exit().unwrap();
-    let (said, address) = (clone.log_text(), cluster.daemon(original).peer_address());
-    let words = format!("is connected from {address}: stop that node first");
-    assert!(!status.success() && said.contains(&words), "{said}");
-    let log = cluster.daemon(cluster.leader()).log_text();
-    assert!(log.contains("event=peer_refused") && log.contains("a copy or an old image"), "{log}");
-    for node in 0..3 {
-        let path = format!("later{node}");
-        cluster.write(node, &path, "later");
-        cluster.await_content(&path, "later");
-    }
-    assert_eq!(cluster.await_converged().len(), 4, "nothing of the clone");
-    assert_eq!(cluster.status(0).unwrap().members.len(), 3);
     fs::remove_dir_all(place.root).unwrap();
 }

@@ -3,6 +3,7 @@
 //! Namespaces need root. Where these tests cannot run they say so and pass; the continuous
 //! integration runs them.
 
+mod clones;
 mod identity;
 mod names;
 mod partitions;
