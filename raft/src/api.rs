@@ -5,6 +5,7 @@
 //! entries, but goes on replicating.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crossbeam_channel::Sender;
 pub use pickbox_raft_core::event::{Aim, Change, ChangeRefusal, TransferFailure};
@@ -225,6 +226,28 @@ pub struct MemberStatus {
     pub applied: Index,
     /// The placed index, likewise.
     pub placed: Index,
+    /// Set on the leader if the member lacks entries and gets no further.
+    pub stall: Option<Stall>,
+}
+
+/// A member has lacked entries for a while, and has made no progress.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stall {
+    /// For how long.
+    pub lasted: Duration,
+    /// What the leader sees of the cause.
+    pub cause: StallCause,
+}
+
+/// The leader's connection to a stalled member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StallCause {
+    /// There is none.
+    NoConnection,
+    /// It can be made, but has broken during the stall.
+    BrokenConnections,
+    /// It is up, and the member acknowledges no entry.
+    NoAcknowledgement,
 }
 
 /// Counts since start.

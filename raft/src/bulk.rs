@@ -597,7 +597,10 @@ impl Bulk {
             }
             match reader.parser.fill(|buffer| reader.stream.read_into(buffer)) {
                 Ok(0) => return Err("closed by the peer".to_owned()),
-                Ok(bytes) => total += bytes,
+                Ok(bytes) => {
+                    total += bytes;
+                    self.queues.count_received(bytes);
+                }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     return Ok(BulkReadOutcome::Drained);
                 }

@@ -132,6 +132,21 @@ mod tests {
     }
 
     #[test]
+    fn a_stall_that_the_leader_sees_is_one_problem_unless_another_explains_it() {
+        let mut report = healthy();
+        let stall =
+            Alarm { member: Some("node3".to_owned()), ..Alarm::new(ProblemKind::Late, "stalled") };
+        report.nodes[0].vitals.as_mut().unwrap().typed_alarms.push(stall);
+        let own = OverdueWork { for_ms: 1, what: WorkKind::Proposing, detail: None };
+        for late in [None, Some(own)] {
+            report.nodes[2].vitals.as_mut().unwrap().late = late;
+            assert_eq!(judge(&report).1, [Problem::new(ProblemKind::Late, "node3", "stalled")]);
+        }
+        report.nodes[2].reached = Reached::No;
+        assert_eq!(ids(&report.judged()), ["unreachable,member=node3"]);
+    }
+
+    #[test]
     fn trouble_of_any_node_is_everybodys() {
         let (verdict, why) = with_third(|third| third.alarms.push("look at the fan".to_owned()));
         assert_eq!((verdict, why.as_str()), (ClusterVerdict::Degraded, "node3: look at the fan"));

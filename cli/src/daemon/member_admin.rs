@@ -12,7 +12,8 @@ use pickbox_admin::status::{MemberReport, MemberRole};
 use pickbox_admin::{Code, Refusal, Reply, Ticket};
 use pickbox_raft::Handle;
 use pickbox_raft::api::{
-    Aim, Change, ChangeRefusal, Command, MemberStatus, Role, Status, TransferFailure,
+    Aim, Change, ChangeRefusal, Command, MemberStatus, Role, Stall, StallCause, Status,
+    TransferFailure,
 };
 use pickbox_raft::clock;
 use pickbox_raft::core::ids::NodeId;
@@ -377,6 +378,27 @@ pub(crate) fn alarms(log: &Status) -> Vec<Alarm> {
     refused.chain(full).chain(lost).chain(log.members.iter().filter_map(cloned)).collect()
 }
 
+/// The leader's alarm for a member that gets no further. It is short, so that it passes a link that drops large packets.
+pub(crate) fn stalled(known: &MemberStatus) -> Option<Alarm> {
+    let Stall { lasted, cause } = known.stall?;
+    let advice = match cause {
+        StallCause::NoConnection => {
+            "the leader cannot connect to it. Check the network and the firewalls between the two"
+        }
+        StallCause::BrokenConnections => {
+            "the leader's connections to it break. Check the network between the two for a wrong MTU or packet \
+             loss, and its daemon's log for restarts"
+        }
+        StallCause::NoAcknowledgement => {
+            "it is connected, but confirms nothing to the leader. Check its disk, its daemon's log, and the MTU \
+             of the network"
+        }
+    };
+    let text =
+        format!("it is behind and has made no progress for {} s: {advice}", lasted.as_secs());
+    Some(Alarm { member: Some(known.member.name.clone()), ..Alarm::new(ProblemKind::Late, text) })
+}
+
 /// The alarm for a member whose clone is running.
 fn cloned(known: &MemberStatus) -> Option<Alarm> {
     let (name, address) = (&known.member.name, known.clone_at.as_ref()?);
@@ -425,6 +447,7 @@ mod tests {
             matched: Index::new(5),
             applied: Index::new(4),
             placed: Index::new(3),
+            stall: None,
         };
         let leader = Some(NodeId::new(1));
         Status {

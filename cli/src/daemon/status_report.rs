@@ -23,7 +23,7 @@ use pickbox_store::name::RelPath;
 use pickbox_store::node_status::{NodeStatus, Watcher};
 use pickbox_watch::{Ask, Counts, HotPolicy};
 
-use crate::daemon::member_admin::{alarms, member_report};
+use crate::daemon::member_admin::{alarms, member_report, stalled};
 use crate::daemon::process_usage;
 use crate::daemon::state_guard::StateAlarm;
 use crate::settings::options::DaemonOptions;
@@ -78,7 +78,7 @@ pub(crate) fn of(
     };
     let alarms = all_alarms((store, &alarm), Some(&log), watch.as_ref());
     let report = report(own, (store, &alarms), &log, watch.as_ref());
-    let vitals = || own_node_status(store, Some(&log), watch.as_ref()).with_alarms(alarms);
+    let vitals = || own_node_status(store, Some(&log), watch.as_ref(), alarms);
     let mut nodes = others.map(|others| nodes(&report, &log, vitals(), others)).unwrap_or_default();
     let mut mirrors =
         mirror_status::merged(store.mirrors.clone(), take_mirrors(&mut nodes), log.commit);
@@ -122,7 +122,7 @@ pub(crate) fn vitals(
 ) -> NodeStatus {
     let (log, watch) = neighbours(log, watch);
     let (log, watch) = (log.as_ref(), watch.as_ref());
-    own_node_status(store, log, watch).with_alarms(all_alarms((store, alarm), log, watch))
+    own_node_status(store, log, watch, all_alarms((store, alarm), log, watch))
 }
 
 /// What the log or the watcher answers, unless it takes too long.
@@ -224,7 +224,10 @@ fn own_node_status(
     store: &StoreStatus,
     log: Option<&Status>,
     watch: Option<&WatcherState>,
+    alarms: Vec<Alarm>,
 ) -> NodeStatus {
+    // These are not among this node's own alarms: an offline member has one too, which the list of problems drops.
+    let stalls = log.iter().flat_map(|log| &log.members).filter_map(stalled);
     let parts = pending(store, watch);
     NodeStatus {
         version: VERSION.to_owned(),
@@ -240,6 +243,7 @@ fn own_node_status(
         },
         ..NodeStatus::of(store)
     }
+    .with_alarms(stalls.chain(alarms).collect())
 }
 
 /// All members side by side.

@@ -119,6 +119,8 @@ pub(crate) enum ForwardedRequest {
         /// The run in the question.
         beside: Incarnation,
     },
+    /// The sender is making progress with a long entry or with a state.
+    Receiving,
 }
 
 /// A pending request.

@@ -7,7 +7,7 @@
 //! The thread never waits for another one. What does not fit into a full channel stays in a queue
 //! here, which the core keeps bounded.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -45,8 +45,10 @@ mod metrics;
 mod moves;
 mod outstanding;
 pub(crate) mod port;
+mod progress;
 mod rejections;
 mod request_handling;
+mod stalls;
 
 use apply_channel::ApplyChannel;
 use audit::Audit;
@@ -60,6 +62,7 @@ use moves::Moves;
 use outstanding::{Attempt, Outstanding};
 use port::LogPort;
 use rejections::{RejectionContext, Rejections};
+use stalls::{Lag, Reception};
 
 /// Commands handled in one turn, before the sockets are served again.
 const COMMANDS_PER_TURN: usize = 256;
@@ -133,6 +136,9 @@ pub struct Consensus {
     requests: MembershipRequests,
     rejections: Rejections,
     moves: Moves,
+    /// The members that lack entries, while this node leads.
+    lags: BTreeMap<NodeId, Lag>,
+    reception: Reception,
     tracer: Option<Tracer>,
     applied: Index,
     placed: Index,
@@ -181,6 +187,8 @@ impl Consensus {
             requests: MembershipRequests::default(),
             rejections: Rejections::default(),
             moves: Moves::default(),
+            lags: BTreeMap::new(),
+            reception: Reception::default(),
             tracer: parts.tracer,
             applied: parts.applied,
             placed: parts.applied,
@@ -233,6 +241,7 @@ impl Consensus {
         self.poll_requests();
         self.carry_out_output()?;
         self.measure_latency();
+        self.follow_progress();
         self.follow_idleness();
         // Peers first: they are further away than the state machine.
         self.transport.flush(&mut self.incoming);
@@ -294,6 +303,9 @@ impl Consensus {
     }
 
     fn on_transport_event(&mut self, incoming: TransportEvent) -> Result<(), Stop> {
+        if let TransportEvent::Frame { from, .. } = incoming {
+            self.reception.frame_arrived(from);
+        }
         match incoming {
             // An earlier item may have closed this connection.
             TransportEvent::Frame { from, .. } if !self.transport.hears(from) => {}
@@ -311,7 +323,7 @@ impl Consensus {
             TransportEvent::Unknown => self.ask_for_peers(),
             TransportEvent::Part(from) => {
                 if self.transport.hears(from) {
-                    self.step(CoreEvent::Arriving(from));
+                    self.on_part(from);
                 }
             }
             TransportEvent::Up(id) => {
@@ -427,6 +439,7 @@ impl Consensus {
                 for (node, run) in runs {
                     self.transport.set_run(node, run);
                 }
+                self.reception.end_state();
                 self.audit = Audit::new(&members);
                 self.step(CoreEvent::StateInstalled { at, members });
             }
@@ -526,6 +539,10 @@ impl Consensus {
             self.update_own_address();
         }
         self.delivered = output.committed.last().map_or(self.delivered, |entry| entry.index);
+        if !output.committed.is_empty() {
+            // Another leader may have had the entries that the former one lacked.
+            self.reception.end_state();
+        }
         self.apply_channel.push_entries(output.committed);
         for ReadAnswer { id, index } in output.reads {
             self.apply_channel.push(Delivery::Read { id, index });
@@ -540,6 +557,7 @@ impl Consensus {
             self.on_outcome(request, Outcome::Changed(result));
         }
         if let Some(need) = output.need_state {
+            self.reception.await_state(self.transport.bulk_bytes_received(), clock::now());
             self.apply_channel
                 .push(Delivery::NeedState { from: need.from, at_least: need.at_least });
         }
@@ -632,6 +650,7 @@ impl Consensus {
                     peer.map(|p| p.applied).unwrap_or_default()
                 },
                 placed: if own { self.placed } else { peer.map(|p| p.placed).unwrap_or_default() },
+                stall: self.stall_of(member.id),
             }
         });
         Status {

@@ -113,6 +113,9 @@ impl Consensus {
                     self.transport.confirm_clone(from, beside);
                 }
             }
+            Some(ForwardedRequest::Receiving) => {
+                self.lags.remove(&from);
+            }
             None => log::warn!("event=errand_dropped peer={from} reason=malformed"),
         }
     }

@@ -65,6 +65,7 @@ impl BulkQueues {
 pub(crate) struct SharedBulkQueues {
     queues: Arc<Mutex<BulkQueues>>,
     bytes_sent: Arc<AtomicU64>,
+    bytes_received: Arc<AtomicU64>,
 }
 
 impl SharedBulkQueues {
@@ -75,6 +76,10 @@ impl SharedBulkQueues {
 
     pub(crate) fn count_sent(&self, bytes: usize) {
         self.bytes_sent.fetch_add(u64::try_from(bytes).unwrap_or_default(), Ordering::Relaxed);
+    }
+
+    pub(crate) fn count_received(&self, bytes: usize) {
+        self.bytes_received.fetch_add(u64::try_from(bytes).unwrap_or_default(), Ordering::Relaxed);
     }
 
     pub(crate) fn bytes_sent(&self) -> u64 {
@@ -117,6 +122,10 @@ impl BulkControl {
 
     pub(crate) fn bytes_sent(&self) -> u64 {
         self.queues.bytes_sent()
+    }
+
+    pub(crate) fn bytes_received(&self) -> u64 {
+        self.queues.bytes_received.load(Ordering::Relaxed)
     }
 }
 

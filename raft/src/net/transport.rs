@@ -175,6 +175,11 @@ impl Transport {
         Traffic { bytes_sent, refused, ..self.traffic }
     }
 
+    /// The bytes that have arrived on content connections since the start.
+    pub(crate) fn bulk_bytes_received(&self) -> u64 {
+        self.bulk.bytes_received()
+    }
+
     /// Whether messages can be sent to this member now.
     pub(crate) fn is_connected(&self, to: NodeId) -> bool {
         self.links.is_up(to)

@@ -138,6 +138,11 @@ impl Network {
         self.break_by(&from.iter().map(rule).collect::<Vec<String>>());
     }
 
+    /// Drops the large packets for this host, as a tunnel with a wrong MTU does.
+    pub fn drop_large_packets(&self, to: &Host) {
+        self.break_by(&[format!("oifname {:?} meta length > 1400 drop", to.port)]);
+    }
+
     /// Drops so many of a hundred packets of everybody, at random; less than all of them.
     pub fn lose(&self, percent: u8) {
         self.break_by(&[format!("numgen random mod 100 < {percent} drop")]);

@@ -25,7 +25,29 @@ pub(in crate::report) fn of_members(report: &StatusReport) -> Vec<Problem> {
             all.extend(reported(name, vitals).into_iter().filter(|it| !known.contains(&it.id())));
         }
     }
+    for stall in stalls(report) {
+        if !all.iter().any(|it| it.node_id == stall.node_id && explains_stall(it.kind)) {
+            // The member's own late work follows from the stall.
+            all.retain(|it| it.id() != stall.id());
+            all.push(stall);
+        }
+    }
     all
+}
+
+/// The members that get no further, as a leader reports them now.
+fn stalls(report: &StatusReport) -> impl Iterator<Item = Problem> {
+    let answering = report.nodes.iter().filter(|node| node.reached == Reached::Yes);
+    let alarms = answering.filter_map(|node| node.vitals.as_ref()).flat_map(NodeStatus::alarms);
+    alarms.filter(is_stall).filter_map(|it| Some(Problem::new(it.kind, &it.member?, it.text)))
+}
+
+fn is_stall(alarm: &Alarm) -> bool {
+    alarm.kind == ProblemKind::Late && alarm.member.is_some()
+}
+
+fn explains_stall(kind: ProblemKind) -> bool {
+    matches!(kind, ProblemKind::Unreachable | ProblemKind::DiskFull | ProblemKind::OldVersion)
 }
 
 fn no_quorum(report: &StatusReport) -> Option<Problem> {
@@ -76,8 +98,8 @@ fn unreached(node: &NodeReport, report: &StatusReport) -> Option<String> {
             ))
         }
         Reached::Silent => Some(
-            "is connected but does not answer: its daemon is overloaded or hung. Check the \
-             daemon's log on that host"
+            "is connected but does not answer: its daemon is overloaded or hung, or the network \
+             drops large packets. Check the daemon's log on that host, and the MTU"
                 .to_owned(),
         ),
     }
@@ -89,7 +111,8 @@ fn reported(name: &str, vitals: &NodeStatus) -> Vec<Problem> {
         hold,
         ..Problem::new(kind, member.as_deref().unwrap_or(name), text)
     };
-    let mut all: Vec<_> = vitals.alarms().into_iter().map(of_alarm).collect();
+    let mut all: Vec<_> =
+        vitals.alarms().into_iter().filter(|it| !is_stall(it)).map(of_alarm).collect();
     if vitals.blocked > 0 {
         let changes = if vitals.blocked == 1 { "change" } else { "changes" };
         let text = format!(

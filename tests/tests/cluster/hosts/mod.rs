@@ -7,6 +7,7 @@ mod clones;
 mod identity;
 mod names;
 mod partitions;
+mod stalls;
 
 use std::fs;
 use std::io::ErrorKind;
