@@ -279,10 +279,11 @@ pub fn join(options: &JoinOptions, cancelled: &AtomicBool) -> Result<Joined, Joi
     }
 }
 
-/// Shows the members again and again that this clone still runs, so that they report it. Returns when
-/// `cancelled` is true.
-pub fn announce_clone(options: &JoinOptions, cancelled: &AtomicBool) {
+/// Shows the members again and again that this clone still runs, so that they report it. Calls `on_round`
+/// each time, and returns when `cancelled` is true.
+pub fn announce_clone(options: &JoinOptions, cancelled: &AtomicBool, on_round: impl Fn()) {
     loop {
+        on_round();
         for seed in &options.seeds {
             if let Err(failure) = send_clone_notice(seed, options, cancelled) {
                 log::debug!(

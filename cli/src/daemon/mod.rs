@@ -99,25 +99,12 @@ pub fn run(options: &DaemonOptions, again: &[String]) -> Result<ExitCode, AnyErr
     let lost = Arc::new(AtomicBool::new(false));
     let doing = opened.doing(options);
     notifier.status(&doing);
-    log::info!(
-        "event=listening address={} admin={} monitor={}",
-        options.peer_address,
-        listed(admin.local_addresses()),
-        listed(&admin.site_addresses(http_endpoints::MONITOR))
-    );
-    let startup_admin = StartupAdmin::open(
-        &mut threads,
-        admin,
-        doing.clone(),
-        opened.folder.reopen()?,
-        opened.groups.clone(),
-    )?;
+    log_listening(&admin, options);
+    let (folder, groups) = (opened.folder.reopen()?, opened.groups.clone());
+    let startup_admin = StartupAdmin::open(&mut threads, admin, doing, folder, groups)?;
     let stopper = startup_admin.stopper.clone();
     if let Some(mark) = opened.barred_clone(options) {
-        log::error!("event=cloned text=\"{doing}\"");
-        // The boot of the host would wait for this service for ever.
-        notifier.ready(&doing);
-        mark.stay_out(options, &opened.keys, &cancelled);
+        mark.stay_out(options, &opened.keys, &notifier, &cancelled);
         stopper.stop();
         wait_for(threads.endings(), "admin");
         return Ok(ExitCode::SUCCESS);
@@ -299,6 +286,15 @@ fn start(
         owners: options.owners(),
     };
     Ok((spawn(threads, daemon)?, guard))
+}
+
+fn log_listening(admin: &pickbox_admin::Admin, options: &DaemonOptions) {
+    log::info!(
+        "event=listening address={} admin={} monitor={}",
+        options.peer_address,
+        listed(admin.local_addresses()),
+        listed(&admin.site_addresses(http_endpoints::MONITOR))
+    );
 }
 
 fn log_start(parts: &pickbox_raft::Parts<RealDisk>, options: &DaemonOptions) {

@@ -24,7 +24,7 @@ use crate::daemon::http_endpoints;
 use crate::daemon::joining::{self, KnownClusters};
 use crate::daemon::kernel::KernelSupport;
 use crate::daemon::notify::Notifier;
-use crate::daemon::readmission::{self, Found, IS_CLONE, Readmission};
+use crate::daemon::readmission::{self, CLONE_ADVICE, Found, IS_CLONE, Readmission};
 use crate::daemon::sandbox::{self, Policy};
 use crate::daemon::state_guard;
 use crate::exit::{AnyError, CliError};
@@ -223,11 +223,7 @@ impl Opened {
     pub(super) fn doing(&self, options: &DaemonOptions) -> String {
         let name = &options.node_id;
         match (&self.start, &options.start_mode) {
-            _ if self.barred_clone(options).is_some() => format!(
-                "{IS_CLONE}, so its folder is not replicated. To add this host, give it a node-id of its own, and \
-                 run `pickbox setup FOLDER --token-file FILE` with a token from a member. Without a service, start \
-                 it once with --rejoin --token-file FILE (docs/hosts.md#cloning-a-host)"
-            ),
+            _ if self.barred_clone(options).is_some() => format!("{IS_CLONE}. {CLONE_ADVICE}"),
             _ if self.under_way.is_some() => format!("{name} is waiting to rejoin the cluster"),
             (Start::Join { .. }, StartMode::Join(Some(address))) => {
                 format!("{name} is waiting for {address} to let it join")

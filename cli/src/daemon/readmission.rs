@@ -26,11 +26,16 @@ use pickbox_store::folder::Folder;
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::joining::{self, KnownClusters};
+use crate::daemon::notify::Notifier;
 use crate::exit::AnyError;
 use crate::settings::options::DaemonOptions;
 
 /// What is wrong with the state of a clone.
 pub(super) const IS_CLONE: &str = "this node is a clone of a member that was running beside it";
+/// What follows from that, and what to do.
+pub(super) const CLONE_ADVICE: &str = "Its folder is not replicated. To add this host, give it a node-id of its own, \
+    and run `pickbox setup FOLDER --token-file FILE` with a token from a member. Without a service, start it once \
+    with --rejoin --token-file FILE (docs/hosts.md#cloning-a-host)";
 /// The file of the mark in the state directory.
 pub(crate) const MARK: &str = "readmission";
 const UNFINISHED: &str = "readmission.tmp";
@@ -90,7 +95,16 @@ impl Readmission {
     }
 
     /// Keeps a clone out of the cluster and in the members' reports, until `cancelled` is true.
-    pub(super) fn stay_out(&self, options: &DaemonOptions, keys: &KeyRing, cancelled: &AtomicBool) {
+    pub(super) fn stay_out(
+        &self,
+        options: &DaemonOptions,
+        keys: &KeyRing,
+        notifier: &Notifier,
+        cancelled: &AtomicBool,
+    ) {
+        log::error!("event=cloned text=\"{IS_CLONE}. {CLONE_ADVICE}\"");
+        // Otherwise the boot of the host would wait for this service for ever.
+        notifier.ready(IS_CLONE);
         let notice = JoinOptions {
             seeds: self.seeds.clone(),
             cluster: self.cluster,
@@ -99,7 +113,7 @@ impl Readmission {
             name: options.node_id.as_str().to_owned(),
             address: options.peer_address.to_string(),
         };
-        announce_clone(&notice, cancelled);
+        announce_clone(&notice, cancelled, || notifier.alive());
     }
 
     /// Whether there are other members to ask.

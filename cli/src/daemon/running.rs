@@ -124,18 +124,7 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
     let mirrors = spawn_mirrors(threads, &parts, &requests, owners)?;
     let Parts { consensus, log_writer, gate, bulk, .. } = parts;
     let again = Arc::clone(&state_loss.lost);
-    threads.start("consensus", move || match consensus.run() {
-        pickbox_raft::Stop::Asked => None,
-        pickbox_raft::Stop::Lost { why, members } => {
-            state_loss.mark(why.clone(), &members);
-            Some(why)
-        }
-        pickbox_raft::Stop::Cloned { members } => {
-            state_loss.mark_clone(&members);
-            Some(IS_CLONE.to_owned())
-        }
-        other => Some(other.to_string()),
-    })?;
+    threads.start("consensus", move || log_failure(consensus.run(), &state_loss))?;
     threads.start("log-writer", move || {
         log_writer.run_on_disk();
         None
@@ -163,6 +152,22 @@ pub(super) fn spawn(threads: &mut ThreadGroup, daemon: DaemonParts) -> Result<Ru
         facts,
     });
     Ok(running)
+}
+
+/// Why the log has stopped, unless it was asked to. Marks a state that must not be used again.
+fn log_failure(stop: pickbox_raft::Stop, state_loss: &StateLoss) -> Option<String> {
+    match stop {
+        pickbox_raft::Stop::Asked => None,
+        pickbox_raft::Stop::Lost { why, members } => {
+            state_loss.mark(why.clone(), &members);
+            Some(why)
+        }
+        pickbox_raft::Stop::Cloned { members } => {
+            state_loss.mark_clone(&members);
+            Some(IS_CLONE.to_owned())
+        }
+        other => Some(other.to_string()),
+    }
 }
 
 struct StoreChannels {
