@@ -99,7 +99,7 @@ fn unreached(node: &NodeReport, report: &StatusReport) -> Option<String> {
         }
         Reached::Silent => Some(
             "is connected but does not answer: its daemon is overloaded or hung, or the network \
-             drops large packets. Check the daemon's log on that host, and the MTU"
+             is saturated or drops large packets. Check the daemon's log on that host, and the MTU"
                 .to_owned(),
         ),
     }
