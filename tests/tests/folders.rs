@@ -2,7 +2,7 @@
 //!
 //! `FOLDER_SEEDS` seeds (from `FOLDER_FIRST`) of `FOLDER_STEPS` steps each; or one `FOLDER_SEED`, told
 //! step by step, and with `FOLDER_ROWS=1` row by row. With `FOLDER_MINUTES` it goes on with further seeds for so long,
-//! also after a failure. The output counts how often each request and each reason to wait was reached.
+//! also after a failure. The output counts how often each request, excuse and reason to wait was reached.
 
 #[cfg(test)]
 mod tests {
@@ -11,13 +11,15 @@ mod tests {
     use pickbox_raft::clock;
     use pickbox_tests::folders::{
         Failure, LocalFile, Options, Report, UserChange, act_at_each_call,
-        act_at_each_call_of_placing, kill_at_each_call, kinds, run,
+        act_at_each_call_of_placing, kill_at_each_call, run,
     };
 
     /// The seeds of a short run.
     const SEEDS: u64 = 16;
     /// In so many seeds everything that can be drawn happens. The rarest kinds come about once in 70.
     const SEEDS_FOR_ALL: u64 = 1_000;
+    /// A search of this length goes on until it has run [`SEEDS_FOR_ALL`], however slow the machine is.
+    const FULL_SEARCH_MINUTES: u64 = 60;
     /// Of the seeds, one in so many is run twice.
     const TWICE_EVERY: u64 = 20;
 
@@ -42,8 +44,10 @@ mod tests {
             println!("{report:?}");
             return;
         }
-        let (first, seeds) = (number("FOLDER_FIRST", 0), number("FOLDER_SEEDS", SEEDS));
-        let until = clock::now() + Duration::from_secs(60 * number("FOLDER_MINUTES", 0));
+        let (first, minutes) = (number("FOLDER_FIRST", 0), number("FOLDER_MINUTES", 0));
+        let least = if minutes >= FULL_SEARCH_MINUTES { SEEDS_FOR_ALL } else { SEEDS };
+        let seeds = number("FOLDER_SEEDS", least);
+        let until = clock::now() + Duration::from_secs(60 * minutes);
         let (mut sum, mut failed, mut next) = (Report::default(), Vec::new(), first);
         while next < first + seeds || clock::now() < until {
             let seed = next;
@@ -56,7 +60,7 @@ mod tests {
                         failure.reason.replace('\n', " ")
                     );
                     failed.push(seed);
-                    assert!(clock::now() < until, "these seeds fail: {failed:?}");
+                    assert!(minutes > 0, "these seeds fail: {failed:?}");
                     continue;
                 }
             };
@@ -80,8 +84,11 @@ mod tests {
         assert_eq!(failed, [0; 0], "these seeds fail");
         assert_eq!(sum.tally.unlisted(), [""; 0]);
         assert!(sum.in_between > 0, "no user ever acted in the middle of a step");
-        let never: Vec<_> = kinds().filter(|kind| sum.tally.of(kind) == 0).collect();
-        assert!(never.is_empty() || next - first < SEEDS_FOR_ALL, "never drawn: {never:?}");
+        if next - first >= SEEDS_FOR_ALL {
+            assert_eq!(sum.tally.never_drawn(), [""; 0], "these were never drawn");
+        } else {
+            println!("the check of what was never drawn needs {SEEDS_FOR_ALL} seeds");
+        }
     }
 
     /// Promise P2: the file that came out of the folder is looked at, also by the next run.

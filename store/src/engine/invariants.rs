@@ -13,7 +13,9 @@ use crate::engine::pending::explanation::{Explanation, FlushRule, NextStep};
 use crate::engine::pending::reason::{Blocker, Wait};
 use crate::engine::reason_names;
 use crate::engine::row_view::Actual;
+use crate::engine::sightings::ignoring::exemption::Exemption;
 use crate::engine::state::Engine;
+use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
 use crate::reconcile::{Decision, reconcile};
 use crate::record::FileId;
@@ -129,27 +131,36 @@ impl InvariantCheck {
 
 impl Engine {
     /// Checks that work is pending for each row that differs from the log. Tests that write rows by hand break this
-    /// for a moment.
+    /// for a moment. Returns the paths that are exempt because the engine takes them for ignored.
     ///
     /// # Errors
     /// A row without such work.
-    pub fn check_nothing_is_forgotten(&self) -> Result<(), String> {
-        let forgotten = self.row_with_forgotten_work().map_err(|error| error.to_string())?;
-        forgotten.map_or(Ok(()), Err)
+    pub fn check_nothing_is_forgotten(&self) -> Result<Vec<RelPath>, String> {
+        let mut ignored = Vec::new();
+        let forgotten =
+            self.row_with_forgotten_work(&mut ignored).map_err(|error| error.to_string())?;
+        forgotten.map_or(Ok(ignored), Err)
     }
 
-    fn row_with_forgotten_work(&self) -> Result<Option<String>, Fatal> {
-        let rows = self.tables()?.page(None, CHECKED_MAX)?;
-        for (id, _) in rows.into_iter().filter(|_| self.has_scanned()) {
+    fn row_with_forgotten_work(&self, ignored: &mut Vec<RelPath>) -> Result<Option<String>, Fatal> {
+        if !self.has_scanned() {
+            return Ok(None);
+        }
+        for (id, _) in self.tables()?.page(None, CHECKED_MAX)? {
             let Some(row) = self.row(id)? else { continue };
             if let Some(lost) = self.abandoned_by(&row)?.filter(|_| row.seen.is_some()) {
                 return Ok(Some(format!("{id:?} is on the disk, but {lost:?} above it is gone")));
             }
-            if let Some(decision) = self.forgotten_work(id, &row)? {
-                return Ok(Some(format!(
-                    "{id:?} ({}) needs {decision}, and nothing is pending",
-                    self.shown_path(id)?
-                )));
+            let Some(decision) = self.forgotten_work(id, &row)? else { continue };
+            match self.exemption_of(id, &row)? {
+                Some(Exemption::Ignored(path)) => ignored.push(path),
+                Some(Exemption::RulesPending) => {}
+                None => {
+                    let path = self.shown_path(id)?;
+                    return Ok(Some(format!(
+                        "{id:?} ({path}) needs {decision}, and nothing is pending"
+                    )));
+                }
             }
         }
         Ok(None)
@@ -224,8 +235,8 @@ impl Engine {
         if row.parent == LocalId::QUARANTINE && !is_unplaced && self.pending.reason(id).is_none() {
             return Ok(Some("to leave quarantine".to_owned()));
         }
-        // Ignored rows stay as they are, and rows in a directory with a new identity are compared by the next draft.
-        let is_exempt = !self.sightings.ignoring.is_empty() || !self.sightings.renamed.is_empty();
+        // Rows in a directory with a new identity are compared by the next draft.
+        let is_exempt = !self.sightings.renamed.is_empty();
         // The first scan may have failed to reach it, and the status says so.
         // What is below a directory in quarantine is listed when that returns.
         let is_unreached = !self.sightings.left_out.is_empty() || self.path_of_row(id)?.is_none();

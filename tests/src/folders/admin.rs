@@ -26,7 +26,6 @@ use super::world::World;
 
 /// What the administrator remembers.
 #[derive(Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "independent facts about earlier requests")]
 pub(super) struct Admin {
     /// The requests that have no answer yet, by number.
     open: BTreeMap<u64, OpenRequest>,
@@ -43,12 +42,6 @@ pub(super) struct Admin {
     keys: BTreeMap<[u8; 12], u64>,
     /// Whether it has told all nodes to resume.
     has_resumed_all: bool,
-    /// Whether it has asked a node to forget something.
-    has_forgotten: bool,
-    /// Whether it has allowed ignored files to go with their directories.
-    pub(super) has_disposables: bool,
-    /// Whether it has rejected a hold, which moves held edits to the history.
-    pub(super) has_rejected: bool,
     /// The number of times that the log has lost entries.
     recoveries: u64,
     /// Whether it is waiting for a restore, an undo or an export.
@@ -87,22 +80,14 @@ impl Admin {
     /// Forgets all that it knew of the log, which has lost entries.
     pub(super) fn forget_log(&mut self) {
         let answers = self.answers.clone();
-        let Self { last_number, has_forgotten, has_disposables, has_rejected, is_in_job, .. } =
-            *self;
+        let Self { last_number, is_in_job, .. } = *self;
         *self = Self {
             last_number,
             answers,
-            has_forgotten,
-            has_disposables,
-            has_rejected,
             is_in_job,
             recoveries: self.recoveries + 1,
             ..Self::default()
         };
-    }
-
-    pub(super) fn may_have_forgotten(&self) -> bool {
-        self.has_forgotten
     }
 
     /// The requests that wait for an answer, in words.

@@ -101,6 +101,7 @@ impl Between {
             people.story.push(format!("  in between, before {} {}:", call.what, call.path));
             people.act();
         }
+        lock(&self.people).observe(call);
         let may_fail = call.path.starts_with("folder/")
             && matches!(call.what, "openat2" | "exchange" | "rename" | "unlinkat" | "fchmod");
         if may_fail && self.random.per_mille(self.refusals) {

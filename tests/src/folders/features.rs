@@ -140,4 +140,8 @@ impl Features {
     pub(super) fn has(&self, feature: Feature) -> bool {
         self.0.contains(&feature)
     }
+
+    pub(super) fn has_ignore_rules(&self) -> bool {
+        self.has(Feature::IgnoreFiles) || self.has(Feature::Secrets)
+    }
 }

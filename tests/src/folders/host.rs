@@ -469,11 +469,10 @@ impl Host {
         let reply = Box::new(move |answer| drop(send.send(answer)));
         let request = Request { query: Query::Status, freshness: Freshness::Local, reply };
         self.give(now_us, Event::Request(request))?;
-        if let Some(Err(broken)) = self
-            .up
-            .as_ref()
-            .filter(|_| self.has_seen_all())
-            .map(|up| up.engine.check_nothing_is_forgotten())
+        if let Some(Err(broken)) =
+            self.up.as_ref().filter(|_| self.has_seen_all()).map(|up| {
+                up.engine.check_nothing_is_forgotten().and_then(|it| self.check_dormant(&it))
+            })
         {
             return Err(format!("{}: {broken}", self.name()));
         }

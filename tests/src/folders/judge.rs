@@ -10,9 +10,8 @@ use pickbox_store::engine::ports::{FolderCondition, Partial, StoreStatus};
 use pickbox_store::record::Body;
 
 use super::disk::bodies;
-use super::features::Feature;
 use super::host::Host;
-use super::people::{Area, Presence, SECRET, contents, lock};
+use super::people::{Area, Presence, contents, lock};
 use super::replicated_log::{content_of, length_at};
 use super::world::World;
 
@@ -55,15 +54,6 @@ fn area_of(path: &str) -> Option<Area> {
 }
 
 impl World {
-    /// Whether no ignore rule can apply to a path. A directory stays on a host for the ignored files in it.
-    pub(super) fn is_replicated(&self, path: &str, body: Option<&Body>) -> bool {
-        match area_of(path) {
-            Some(Area::Common) => !self.features.has(Feature::IgnoreFiles),
-            Some(Area::Secrets) => !path.contains(SECRET) && body != Some(&Body::Directory),
-            Some(Area::Private) | None => true,
-        }
-    }
-
     /// Whether the users of a host never change a path.
     fn is_left_alone(host: &Host, path: &str) -> bool {
         let is_own = path.starts_with(&format!("alone{}-", host.at));
@@ -90,10 +80,7 @@ impl World {
         let paths: BTreeSet<_> = tree.keys().chain(disk.keys()).collect();
         for path in paths.into_iter().filter(|path| is_within(path, below)) {
             let (agreed, actual) = (tree.get(path).map(|(_, body)| body), disk.get(path));
-            if agreed == actual
-                || !self.is_replicated(path, actual)
-                || !self.log.is_unchanged(path, length, host.next)
-            {
+            if agreed == actual || !self.log.is_unchanged(path, length, host.next) {
                 continue;
             }
             let is_exact = !self.lost_power.contains(&at) && !self.strays.concern(path);
@@ -111,7 +98,7 @@ impl World {
                 };
                 agreed.and_then(content_of).is_some_and(|it| !shown.contains(&it) && !is_ended(it))
             };
-            if is_wrong {
+            if is_wrong && !host.may_differ(path, agreed, actual) {
                 return Err(format!(
                     "{path} is {actual:?} on host {at}, and {agreed:?} in the log"
                 ));
@@ -133,7 +120,6 @@ impl World {
         let saved = files.filter(|(path, content)| {
             people.saved.contains(content)
                 && !set_aside.contains(content)
-                && self.is_replicated(path, None)
                 && !fs.is_open(&format!("{folder}/{path}"))
         });
         let (saved, deeds) = (saved.collect(), people.deeds);
@@ -164,7 +150,7 @@ impl World {
             let is_ended = lock(&self.written).ended.contains(&(at, *content));
             // What depends on a held deletion waits with it.
             let is_excused = answer.held.count > 0 || excused.iter().any(|it| is_within(path, it));
-            if !(is_sent || is_ended || is_excused) {
+            if !(is_sent || is_ended || is_excused || host.may_withhold(*content)) {
                 return Err(format!("{path} ({content}) is not in the log"));
             }
         }

@@ -139,6 +139,7 @@ impl World {
         let content = Content::Proposal((*proposal).clone());
         self.check_proposal(at, &content)?;
         self.log.append(content)?;
+        self.note_last_entry()?;
         self.check_areas()?;
         Ok(true)
     }

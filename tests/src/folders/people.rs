@@ -5,6 +5,7 @@ mod contests;
 mod deeds;
 mod deployments;
 mod ignoring;
+mod observing;
 mod open;
 mod other_user;
 mod saves;
@@ -22,6 +23,7 @@ use pickbox_store::folder::simulated::user::Open;
 
 use super::disk::hash;
 use super::features::Features;
+use super::ignored_paths::IgnoredPaths;
 use super::lone::Lone;
 use super::tally::Tally;
 use crate::sim::Random;
@@ -94,6 +96,12 @@ pub(super) struct Written {
     pub(super) private: BTreeSet<ContentId>,
     /// What was written to ignored files, and on which host.
     pub(super) secrets: BTreeMap<ContentId, usize>,
+    /// What ignore rules have covered.
+    pub(super) ignored: IgnoredPaths,
+    /// What daemons removed from their histories.
+    pub(super) purged: BTreeSet<ContentId>,
+    /// What power cuts left on the disks. The repair may take it for damage.
+    pub(super) at_power_cut: BTreeSet<ContentId>,
     count: u64,
 }
 
@@ -147,6 +155,8 @@ pub(super) struct People {
     pub(super) saved: BTreeSet<ContentId>,
     /// How often they moved the folder.
     pub(super) folder_moves: u64,
+    /// `None` if the folder may have changed without a deed.
+    searched: Option<observing::Searched>,
     holding: Vec<Holding>,
     /// The files that were closed a moment ago, and when they were open.
     closed: Vec<(Stat, Range<u64>)>,
@@ -177,6 +187,7 @@ impl People {
             area: Area::Common,
             saved: BTreeSet::new(),
             folder_moves: 0,
+            searched: None,
             holding: Vec::new(),
             closed: Vec::new(),
             steps: VecDeque::new(),
@@ -319,6 +330,7 @@ impl People {
         self.holding.clear();
         self.steps.clear();
         self.saved.clear();
+        self.searched = None;
         self.lone.begin_elsewhere();
         let mut found = Vec::new();
         contents(&self.fs, "", &mut found);
@@ -326,6 +338,7 @@ impl People {
         // An empty file is what a cut leaves of many.
         written.finished.insert(ContentId::of(b""));
         written.finished.extend(found.iter().copied());
+        written.at_power_cut.extend(found.iter().copied());
         // The cut has undone the renames that gave such a file a name in the folder.
         let nameless = self.fs.read("state/staging/w.half").ok().map(|bytes| hash(&bytes));
         let found: BTreeSet<_> = found.into_iter().filter(|it| Some(*it) != nameless).collect();

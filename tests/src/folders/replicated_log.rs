@@ -26,6 +26,8 @@ pub(super) struct ReplicatedLog {
     applied: Index,
     /// Its records.
     records: BTreeMap<FileId, Record>,
+    /// Each state that a record has had after an entry.
+    past_records: Vec<(FileId, Record)>,
     /// The tree after each number of entries, beginning with none.
     trees: Vec<Arc<Tree>>,
     /// The entries that bring each content.
@@ -74,6 +76,7 @@ impl ReplicatedLog {
             entries: Vec::new(),
             applied,
             records: BTreeMap::new(),
+            past_records: Vec::new(),
             trees,
             brought: BTreeMap::new(),
         })
@@ -97,6 +100,8 @@ impl ReplicatedLog {
             }
         }
         let records = self.applied.records(None, usize::MAX).map_err(failed)?;
+        let changed = records.iter().filter(|(id, record)| self.records.get(id) != Some(record));
+        self.past_records.extend(changed.cloned());
         let records = records.into_iter().collect();
         self.trees.push(Arc::new(tree_of(&records)));
         let former = std::mem::replace(&mut self.records, records);
@@ -159,6 +164,15 @@ impl ReplicatedLog {
 
     pub(super) fn newest_tree(&self) -> &Tree {
         self.tree(self.len())
+    }
+
+    pub(super) fn past_records(&self) -> &[(FileId, Record)] {
+        &self.past_records
+    }
+
+    /// Whether a file had a content after some entry.
+    pub(super) fn has_had(&self, content: ContentId) -> bool {
+        self.past_records.iter().any(|(_, record)| content_of(&record.body) == Some(content))
     }
 
     /// The entries that bring a content, in order.

@@ -18,6 +18,8 @@ use pickbox_store::scrub::ScrubKind;
 use super::disk::{bodies, hash, tree};
 use super::features::Feature;
 use super::host::Host;
+use super::ignore_excuses::RELEASED;
+use super::ignored_paths::down_to;
 use super::people::{SECRET, contents, lock};
 use super::replicated_log::content_of;
 use super::world::World;
@@ -131,7 +133,7 @@ impl World {
 
     /// Users delete their ignored files, and then all rules. Only then can the folders be equal.
     pub(super) fn end_ignoring(&mut self) -> Result<(), String> {
-        if !self.features.has(Feature::Secrets) && !self.features.has(Feature::IgnoreFiles) {
+        if !self.features.has_ignore_rules() {
             return Ok(());
         }
         self.check_secrets()?;
@@ -150,6 +152,7 @@ impl World {
             if lines.is_empty() {
                 return Ok(());
             }
+            lines.lines().for_each(|_| self.report.tally.note(RELEASED));
             self.free_name_of_rules(round)?;
             for rules in [&lines, &format!("# no rules in round {round}\n")] {
                 lock(&self.hosts[0].people).write_rules(&format!("folder/{IGNORE_FILE}"), rules);
@@ -196,8 +199,8 @@ impl World {
         Ok(paths)
     }
 
-    /// An ignore line for each path that a rule may have covered, and that the hosts and the log do not agree on.
-    /// A host may also ignore a directory above it that the others have replicated since.
+    /// An ignore line for each path that a rule has covered, and that the hosts and the log do not agree on.
+    /// A host may also ignore a covered directory above it that the others have replicated since.
     fn lines_for_differences(&self, pinned: &BTreeSet<String>, names_directories: bool) -> String {
         let mut trees = vec![BTreeMap::new(); self.hosts.len()];
         self.hosts.iter().zip(&mut trees).for_each(|(host, found)| tree(&host.fs, "folder", found));
@@ -211,13 +214,17 @@ impl World {
                 && trees
                     .iter()
                     .all(|it| it.contains_key(full) && it.get(full) == trees[0].get(full));
-            (!is_agreed && !self.is_replicated(path, None)).then_some(path)
+            (!is_agreed).then_some(path)
         });
         let mut named = BTreeSet::new();
         for path in differing {
-            let above = path.match_indices('/').map(|(end, _)| &path[..end]);
-            named.extend(above.filter(|_| names_directories).chain([path]));
+            if names_directories {
+                named.extend(down_to(path));
+            } else {
+                named.insert(path);
+            }
         }
+        named.retain(|path| lock(&self.written).ignored.covers(path));
         let lines = named.into_iter().filter_map(|path| line_for(&RelPath::new(path).ok()?));
         // What does not fit into one ignore file is left for the next round.
         let mut room = IGNORE_BYTES_MAX;
@@ -315,7 +322,7 @@ impl World {
         }
     }
 
-    /// An ignored file may be in the way. So where ignore rules apply, a user deletes what only this host has, and what
+    /// An ignored file may be in the way. So among the covered paths, a user deletes what only this host has, and what
     /// the lines of the status name as being in the way.
     fn remove_ignored_obstacles(&self, at: usize, waiting: &[String]) {
         let (host, tree) = (&self.hosts[at], self.log.newest_tree());
@@ -329,7 +336,7 @@ impl World {
                 tree.get(&path).is_none_or(|(_, agreed)| *agreed != body) || lacks_all_entries();
             let named = format!("because of an error at {path}: File exists");
             let is_named = waiting.iter().any(|line| line.contains(&named));
-            if (is_local || is_named) && !self.is_replicated(&path, Some(&body)) {
+            if (is_local || is_named) && host.may_be_obstacle(&path, &body) {
                 let mut people = lock(&host.people);
                 people.deeds += 1;
                 people.delete(&format!("folder/{path}"));
@@ -406,47 +413,5 @@ impl World {
         self.check_folders_at_rest()?;
         self.check_forgotten()?;
         self.check_nothing_is_lost()
-    }
-
-    /// Whether a small content is among others in a file of some history.
-    fn is_packed(&self, content: ContentId) -> bool {
-        let Some(bytes) = self.held.get(&content) else { return false };
-        self.hosts.iter().any(|host| {
-            let paths = bodies(&host.fs, "state/history").into_keys();
-            let mut packs =
-                paths.filter_map(|path| host.fs.read(&format!("state/history/{path}")).ok());
-            packs.any(|pack| pack.windows(bytes.len().max(1)).any(|part| part == bytes))
-        })
-    }
-
-    fn check_nothing_is_lost(&self) -> Result<(), String> {
-        let (mut found, mut shown) = (Vec::new(), Vec::new());
-        for host in &self.hosts {
-            contents(&host.fs, "", &mut found);
-            contents(&host.fs, "folder", &mut shown);
-            contents(&host.fs, super::judge::SET_ASIDE, &mut shown);
-        }
-        let written = lock(&self.written);
-        // No command lists a content that the log never had, so a copy in a history does not count. Only the repair
-        // after a power cut (P2) and `reject` may put one there.
-        let lost = written.kept.iter().find(|(content, (host, _))| {
-            let may_be_hidden = self.committed.contains_key(content)
-                || self.lost_power.contains(host)
-                || self.admin.has_rejected;
-            let may_be_ignored =
-                written.secrets.contains_key(content) || self.features.has(Feature::IgnoreFiles);
-            if may_be_ignored && self.admin.has_disposables {
-                return false;
-            }
-            !if may_be_hidden { &found } else { &shown }.contains(content)
-                && !(may_be_hidden
-                    && (self.admin.may_have_forgotten() || self.is_packed(**content)))
-        });
-        match lost {
-            Some((content, (host, begin))) => {
-                Err(format!("a content that host {host} wrote is gone: {content} {begin:?}"))
-            }
-            None => Ok(()),
-        }
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use pickbox_store::engine::reasons_to_wait;
 
-use super::{admin, judge, membership, people, trials};
+use super::{admin, ignore_excuses, judge, losses, membership, people, trials};
 
 /// What befalls hosts, beside what users do there.
 pub(super) const FAULTS: &[&str] = &[
@@ -27,7 +27,7 @@ pub(super) const FAULTS: &[&str] = &[
     "the kernel writes back",
 ];
 
-/// Everything that is drawn or judged. Two hundred seeds reach all of it.
+/// Everything that is drawn, judged or excused.
 pub fn kinds() -> impl Iterator<Item = &'static str> {
     let lists = [
         people::KINDS,
@@ -39,6 +39,8 @@ pub fn kinds() -> impl Iterator<Item = &'static str> {
         super::old_disks::KINDS,
         super::adoption::KINDS,
         judge::KINDS,
+        ignore_excuses::KINDS,
+        losses::KINDS,
         trials::KINDS,
         super::admin::JOB_KINDS,
         super::admin::MIRROR_KINDS,
@@ -71,6 +73,12 @@ impl Tally {
     #[must_use]
     pub fn of(&self, kind: &str) -> u64 {
         self.0.get(kind).copied().unwrap_or(0)
+    }
+
+    /// The kinds that never happened. An excuse need not be used.
+    #[must_use]
+    pub fn never_drawn(&self) -> Vec<&'static str> {
+        kinds().filter(|kind| self.of(kind) == 0 && !kind.starts_with("excused: ")).collect()
     }
 
     /// What was counted although it is none of [`kinds`], and no reason to wait.

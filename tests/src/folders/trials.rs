@@ -5,7 +5,7 @@ use pickbox_store::content_id::ContentId;
 use pickbox_store::engine::ports::{HoldChoice, Query};
 use pickbox_store::ignored::IGNORE_FILE;
 use pickbox_store::pattern::Pattern;
-use pickbox_store::rules::{Assignment, RuleChange, SendOrder, Unignoring};
+use pickbox_store::rules::{Assignment, IgnoredFiles, RuleChange, SendOrder, Unignoring};
 
 use super::disk::bodies;
 use super::features::Feature;
@@ -19,6 +19,7 @@ pub(super) const KINDS: &[&str] = &[
     "trial: strict order",
     "trial: a swapped file",
     "trial: a restored ignore file",
+    "trial: disposable files",
 ];
 /// The files of a site that is deleted.
 const SITE_FILES: usize = 40;
@@ -40,6 +41,7 @@ impl World {
         }
         if self.features.has(Feature::Secrets) {
             self.restore_ignore_file(at)?;
+            self.dispose_of_ignored(at)?;
         }
         if self.features.has(Feature::Deployments) {
             self.swap_file(at)?;
@@ -81,6 +83,30 @@ impl World {
         self.settle(1)?;
         self.check_secrets()?;
         self.report.tally.note("trial: a restored ignore file");
+        self.delete_everywhere(SECRET)?;
+        self.delete_everywhere(IGNORE_FILE)
+    }
+
+    /// Two directories are deleted in which another host has ignored files. Only the disposable file may go.
+    fn dispose_of_ignored(&mut self, at: usize) -> Result<(), String> {
+        self.tell("--- trial: disposable files".to_owned());
+        self.set_rule(at, "/app/cache", Assignment::Ignored(IgnoredFiles::Disposable))?;
+        let directories = ["folder/app/cache", "folder/app/data"];
+        for directory in directories {
+            self.user_writes(at, &format!("{directory}/index"), false)?;
+        }
+        lock(&self.hosts[at].people).write_rules(&format!("folder/app/{IGNORE_FILE}"), SECRET);
+        self.settle(1)?;
+        let other = (at + 1) % self.hosts.len();
+        for directory in directories {
+            let path = format!("{directory}/{SECRET}");
+            let text = self.user_writes(other, &path, false)?;
+            lock(&self.written).kept.insert(ContentId::of(&text), (other, path));
+            lock(&self.hosts[at].people).delete(directory);
+        }
+        self.settle(1)?;
+        self.report.tally.note("trial: disposable files");
+        // A file that is gone by now stays among those that must not be lost.
         self.delete_everywhere(SECRET)?;
         self.delete_everywhere(IGNORE_FILE)
     }

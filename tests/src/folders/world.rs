@@ -20,6 +20,7 @@ use super::disk::bodies;
 use super::features::{Feature, Features};
 use super::host::Host;
 use super::judge::SET_ASIDE;
+use super::losses::Removable;
 use super::machinery::Part;
 use super::membership::founders;
 use super::people::{Presence, Shared, Written, lock};
@@ -49,6 +50,7 @@ pub(super) struct World {
     /// The hosts that had a power cut.
     pub(super) lost_power: Vec<usize>,
     pub(super) strays: Strays,
+    pub(super) removable: Removable,
     pub(super) written: Shared<Written>,
     pub(super) epoch: Instant,
     pub(super) now_us: u64,
@@ -123,6 +125,7 @@ impl World {
             committed: BTreeMap::new(),
             lost_power: Vec::new(),
             strays: Strays::default(),
+            removable: Removable::default(),
             written,
             epoch: pickbox_raft::clock::now(),
             now_us: 0,

@@ -36,6 +36,8 @@ mod copies;
 mod departed;
 mod departures;
 mod edited;
+#[cfg(any(test, feature = "simulated"))]
+pub(in crate::engine) mod exemption;
 mod following;
 mod homecoming;
 mod ignore_state;

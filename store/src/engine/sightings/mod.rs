@@ -12,7 +12,7 @@ pub(super) mod attribute_review;
 pub(super) mod attributes;
 mod closed;
 mod former_paths;
-mod ignoring;
+pub(super) mod ignoring;
 mod kept_content;
 pub(super) mod left_out;
 mod lookups;

@@ -885,7 +885,7 @@ impl Fleet {
                 panic!("node{} has something to do: {known}", host.id);
             }
             let engine = host.engine();
-            assert_eq!(engine.check_nothing_is_forgotten(), Ok(()));
+            assert_eq!(engine.check_nothing_is_forgotten().err(), None);
             let waited_for =
                 engine.pending.ids().find(|id| engine.flush_rule(*id) == FlushRule::Waits);
             assert_eq!(waited_for, None, "a flush waits for ever");

@@ -162,5 +162,5 @@ fn nothing_stays_below_a_directory_that_the_log_has_made_a_file() {
     fleet.settle_others(1);
     while fleet.deliver(1) {}
     assert_eq!(fleet.hosts[1].read("d"), "a file by now");
-    assert_eq!(fleet.hosts[1].engine().check_nothing_is_forgotten(), Ok(()));
+    assert_eq!(fleet.hosts[1].engine().check_nothing_is_forgotten().err(), None);
 }

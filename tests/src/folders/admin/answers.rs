@@ -6,11 +6,9 @@ use pickbox_raft::core::ids::Index;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::engine::ports::{Answer, Partial, Piece, Query, Scope};
 use pickbox_store::files::{FileAnswer, FileQuery, Source, Step, Transaction};
-use pickbox_store::forget::ForgetMode;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{PastAnswer, PastQuery, TreePage};
 use pickbox_store::record::Body;
-use pickbox_store::rules::{Assignment, IgnoredFiles, RuleChange};
 
 use super::draws::Drawer;
 use super::{HeldLock, OpenRequest};
@@ -32,14 +30,8 @@ impl World {
                 self.hosts.iter().for_each(|host| lock(&host.between).is_paused = false);
             }
             Query::Reject(_) => {
-                self.admin.has_rejected = true;
                 self.hosts.iter().for_each(|host| lock(&host.people).lone.begin_elsewhere());
             }
-            Query::ChangeRules(RuleChange::Set(_, values)) => {
-                self.admin.has_disposables |=
-                    values.contains(&Assignment::Ignored(IgnoredFiles::Disposable));
-            }
-            Query::Forget(_, ForgetMode::Remove) => self.admin.has_forgotten = true,
             Query::File(FileQuery::Unlock { token, .. }) => {
                 self.admin.locks.retain(|lock| lock.token != *token);
             }
@@ -308,10 +300,11 @@ impl World {
         let found: BTreeMap<_, _> =
             entries.map(|(path, it)| (path.to_string(), (it.id, it.body.clone()))).collect();
         let tree = self.log.tree(length);
-        // Old versions that were forgotten may be missing.
-        let is_whole = page.next.is_none() && !self.admin.has_forgotten;
-        let mut paths = found.keys().chain(tree.keys().filter(|_| is_whole));
-        match paths.find(|path| found.get(*path) != tree.get(*path)) {
+        let mut paths: Vec<_> = found.keys().collect();
+        if page.next.is_none() {
+            paths.extend(tree.keys());
+        }
+        match paths.into_iter().find(|path| found.get(*path) != tree.get(*path)) {
             Some(path) => Err(format!("the log had {:?} at {path}", tree.get(path))),
             None => Ok(()),
         }

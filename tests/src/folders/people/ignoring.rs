@@ -22,6 +22,7 @@ impl People {
     /// Writes rules. Those of different hosts and times may be equal, so no host has to keep them.
     pub(in crate::folders) fn write_rules(&mut self, path: &str, rules: &str) -> Option<()> {
         self.end(path);
+        self.searched = None;
         lock(&self.written).finished.insert(ContentId::of(rules.as_bytes()));
         self.story.push(format!("  {path}: {rules:?}"));
         self.fs.write(path, rules.as_bytes()).ok()
