@@ -47,6 +47,13 @@ jobs:
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
       - run: make sim model fuzz
+  new-seeds:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    steps:
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      # It also fails if some request, fault or trial was never drawn.
+      - run: make sim-hour
   demo:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
