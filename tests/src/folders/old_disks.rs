@@ -120,11 +120,13 @@ impl World {
         self.hosts.iter().for_each(|host| contents(&host.fs, "", &mut left));
         left.extend(self.log.newest_tree().values().filter_map(|(_, body)| content_of(body)));
         for content in before.iter().filter(|content| !left.contains(content)) {
-            if lock(&self.written).kept.remove(content).is_some() {
+            let mut written = lock(&self.written);
+            let was_purged = written.purged.remove(content);
+            if written.kept.remove(content).is_some() || was_purged {
                 self.report.tally.note(DESTROYED);
             }
         }
-        lock(&self.hosts[at].people).after_cut(|_| true);
+        lock(&self.hosts[at].people).after_rollback();
         self.pass(1_000_000);
         Ok(())
     }

@@ -325,8 +325,8 @@ impl People {
         self.remove_pipes("folder");
     }
 
-    /// The power was cut: what is on the disk now is what there is.
-    pub(super) fn after_cut(&mut self, committed: impl Fn(ContentId) -> bool) {
+    /// The disk went back in time, and all programs have ended. Returns its contents, which count as finished.
+    pub(super) fn after_rollback(&mut self) -> Vec<ContentId> {
         self.holding.clear();
         self.steps.clear();
         self.saved.clear();
@@ -334,10 +334,16 @@ impl People {
         self.lone.begin_elsewhere();
         let mut found = Vec::new();
         contents(&self.fs, "", &mut found);
+        lock(&self.written).finished.extend(found.iter().copied());
+        found
+    }
+
+    /// The power was cut: what is on the disk now is what there is.
+    pub(super) fn after_cut(&mut self, committed: impl Fn(ContentId) -> bool) {
+        let found = self.after_rollback();
         let mut written = lock(&self.written);
         // An empty file is what a cut leaves of many.
         written.finished.insert(ContentId::of(b""));
-        written.finished.extend(found.iter().copied());
         written.at_power_cut.extend(found.iter().copied());
         // The cut has undone the renames that gave such a file a name in the folder.
         let nameless = self.fs.read("state/staging/w.half").ok().map(|bytes| hash(&bytes));
