@@ -257,6 +257,11 @@ fn check(cluster: &Cluster, nodes: usize) {
     }
     cluster.await_agreement();
     for node in 0..nodes {
+        // A node that has received the whole state at a restart then looks for old versions.
+        cluster.await_that("the history is filled", |cluster| {
+            let is_filling = |id: &String| id.starts_with("history-filling");
+            cluster.problems(node).is_some_and(|ids| !ids.iter().any(is_filling))
+        });
         let report = cluster.status(node).expect("a status");
         assert!(report.alarms.is_empty() && report.waiting.is_empty(), "{}", cluster.describe());
     }
