@@ -181,6 +181,15 @@ impl Lone {
         format!("{told} {plain:?}")
     }
 
+    /// Saves one and the same file again, as a service does all day.
+    pub(super) fn save_again(&mut self) -> String {
+        if !self.has_stopped {
+            let text = lock(&self.written).unique_text(self.host, false);
+            self.calls.push_front(Call::Write("orders".to_owned(), text));
+        }
+        self.act()
+    }
+
     /// Ends what he began.
     pub(super) fn finish(&mut self) -> Vec<String> {
         let mut told = Vec::new();

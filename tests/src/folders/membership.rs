@@ -88,6 +88,11 @@ impl World {
         self.hosts[at].kill();
         self.readmit(at)?;
         self.start(at)?;
+        if self.random.per_mille(300) {
+            self.pass(10_000);
+            lock(&self.hosts[at].people).begin_upload();
+            self.work_alone(at)?;
+        }
         let transfers = self.features.has(Feature::StateTransfer) && self.random.per_mille(500);
         if transfers { self.need_state(at) } else { Ok(()) }
     }

@@ -1,6 +1,7 @@
 //! A host is away for longer than the time between two checkpoints, while its users and the other hosts go on.
 
 use super::machinery::Part;
+use super::people::{Presence, lock};
 use super::world::World;
 
 const WITHIN_LOG: &str = "an outage within the kept log";
@@ -23,6 +24,11 @@ impl World {
         }
         self.tell(format!("host {at}: an outage begins"));
         self.set_cut_off(at, false)?;
+        if self.random.per_mille(500) {
+            // The file is known then, and its next version is the first change of the outage.
+            self.save_again(at);
+            self.work_alone(at)?;
+        }
         self.work_alone(at)?;
         self.set_cut_off(at, true)?;
         self.write_for_a_while(at)?;
@@ -49,7 +55,20 @@ impl World {
         self.need_state(at)
     }
 
+    fn save_again(&mut self, at: usize) {
+        let mut people = lock(&self.hosts[at].people);
+        if people.presence == Presence::AtWork {
+            people.deeds += 1;
+            let told = people.lone.save_again();
+            people.story.push(told);
+        }
+    }
+
     fn write_for_a_while(&mut self, at: usize) -> Result<(), String> {
+        if self.random.per_mille(700) {
+            self.save_again(at);
+            self.work_alone(at)?;
+        }
         (0..DEEDS).for_each(|_| self.act(at));
         self.work_alone(at)
     }

@@ -177,6 +177,13 @@ impl World {
             self.step()?;
             self.note();
         }
+        if self.features.has(Feature::Outages) {
+            // No later fault excuses what these ones do.
+            for at in 0..self.hosts.len() {
+                self.settle(1)?;
+                self.outage(at)?;
+            }
+        }
         if has_duels {
             (0..steps / STEPS_PER_DUEL).try_for_each(|_| self.duel())?;
         }

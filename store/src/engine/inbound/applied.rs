@@ -66,7 +66,6 @@ impl Engine {
                 self.count_overwrites(origin, &change, &touched)?;
                 let mine = self.takes_outcome(origin, entry);
                 if mine {
-                    self.outbound.refused.clear();
                     self.link_outcomes(position, &outcomes)?;
                     self.note_flight(None);
                     self.find_carried_edits(&change, &outcomes, &touched)?;
@@ -199,6 +198,7 @@ impl Engine {
                 .record(Duration::from_micros(self.clock.now_us.saturating_sub(since)));
         }
         if in_flight.proposal.payload == proposal.payload {
+            self.outbound.refused.clear();
             return true;
         }
         log::warn!("event=proposal_superseded serial={}", proposal.serial);

@@ -11,6 +11,7 @@
 use crate::contents::{Quorum, Reading, Ticket};
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::{Adoption, VERSIONS_MAX, deleted_id};
+use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
 use crate::folder::Stat;
 use crate::history_rows::{HistoryFilter, HistoryRow};
@@ -30,6 +31,39 @@ impl Engine {
         is_looked_at && !reading && !self.misses_rules() && !self.sightings.ignoring.is_walk_owed()
     }
 
+    /// Whether the checkpoint that begins now ends the adoption. That of a former folder goes on for the paths of the
+    /// cluster that could not be read, since they may be outdated too.
+    pub(super) fn conclude_adoption(&mut self) -> Result<bool, Fatal> {
+        if self.lifecycle.adoption.is_none()
+            || !self.has_adopted()
+            || self.awaits_adoption_decision()
+        {
+            return Ok(false);
+        }
+        if !self.adopts_former() {
+            return Ok(true);
+        }
+        let mut unread = Vec::new();
+        for (path, why) in self.sightings.left_out.iter() {
+            if matches!(why, LeftOut::Unreadable(_) | LeftOut::Attributes(_) | LeftOut::Unlisted(_))
+                && !self.index.ever_at(path)?.is_empty()
+            {
+                unread.push(path.clone());
+            }
+        }
+        // A walk may be on its way through a directory that has just become readable.
+        Ok(!self.deletions.held.is_walking()
+            && self.lifecycle.adoption.as_mut().is_some_and(|adoption| !adoption.narrow_to(unread)))
+    }
+
+    /// Whether the adoption is over for the path of a row, and goes on only for others.
+    fn is_past_adoption(&self, row: &Placed) -> Result<bool, Fatal> {
+        let Some(adoption) = self.lifecycle.adoption.as_ref().filter(|it| it.is_narrowed()) else {
+            return Ok(false);
+        };
+        Ok(self.own_path(row)?.is_none_or(|path| !adoption.covers(&path)))
+    }
+
     /// Whether the adopted folder was this node's own before.
     pub(in crate::engine) fn adopts_former(&self) -> bool {
         self.lifecycle.adoption.as_ref().is_some_and(Adoption::is_former)
@@ -43,7 +77,7 @@ impl Engine {
     ) -> Result<Option<Base>, Fatal> {
         let (None, Some(seen)) = (&row.base, &row.seen) else { return Ok(None) };
         let Some(body) = seen.body.clone().filter(|_| self.is_old(seen)) else { return Ok(None) };
-        if row.parent == LocalId::QUARANTINE {
+        if row.parent == LocalId::QUARANTINE || self.is_past_adoption(row)? {
             return Ok(None);
         }
         let place = Place { parent: self.file_of(row.parent)?, name: row.name.clone() };

@@ -8,6 +8,7 @@ use crate::engine::lifecycle::engine_tables::{meta_of, set_meta_of};
 use crate::engine::lifecycle::first_files;
 use crate::folder::Stat;
 use crate::index::Index;
+use crate::name::RelPath;
 use crate::placed::LocalId;
 use crate::record::FileId;
 use crate::time::Time;
@@ -52,6 +53,8 @@ struct AdoptionNote {
 #[derive(Debug)]
 pub(in crate::engine) struct Adoption {
     note: AdoptionNote,
+    /// Once all else is adopted: the paths that could not be read, for which it goes on.
+    unread: Option<Vec<RelPath>>,
 }
 
 /// Stores that the existing files are to be adopted; durable with the next checkpoint.
@@ -70,7 +73,9 @@ pub(in crate::engine) fn note(
 /// Stores the decision about an adoption that waits for one.
 pub(in crate::engine) fn decide(index: &Index, rule: ExistingFilesPolicy) -> Result<(), Fatal> {
     match under_way(index)? {
-        Some(Adoption { note }) if note.rule == ExistingFilesPolicy::Ask && note.rule != rule => {
+        Some(Adoption { note, .. })
+            if note.rule == ExistingFilesPolicy::Ask && note.rule != rule =>
+        {
             write_note(index, AdoptionNote { rule, ..note })
         }
         _ => Ok(()),
@@ -86,7 +91,7 @@ fn write_note(index: &Index, note: AdoptionNote) -> Result<(), Fatal> {
 pub(super) fn under_way(index: &Index) -> Result<Option<Adoption>, Fatal> {
     let bytes = meta_of(index, ADOPTING_ROW)?;
     let note = bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok());
-    Ok(note.map(|note| Adoption { note }))
+    Ok(note.map(|note| Adoption { note, unread: None }))
 }
 
 impl Adoption {
@@ -102,6 +107,21 @@ impl Adoption {
     /// Whether the folder was this node's own before.
     pub(super) fn is_former(&self) -> bool {
         self.note.claim == Claim::Former
+    }
+
+    /// Ends it for all but these paths, and returns whether any are left.
+    pub(super) fn narrow_to(&mut self, mut unread: Vec<RelPath>) -> bool {
+        unread.retain(|path| self.covers(path));
+        !self.unread.insert(unread).is_empty()
+    }
+
+    pub(super) fn is_narrowed(&self) -> bool {
+        self.unread.is_some()
+    }
+
+    /// Whether it still applies to a path.
+    pub(super) fn covers(&self, path: &RelPath) -> bool {
+        self.unread.as_ref().is_none_or(|unread| unread.iter().any(|top| path.is_within(top)))
     }
 
     /// Whether a file is older than the adoption.

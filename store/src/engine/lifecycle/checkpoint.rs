@@ -105,9 +105,7 @@ impl Engine {
         self.lifecycle.checkpoint.placed = self.placed_before();
         self.lifecycle.checkpoint.settles_cut =
             self.lifecycle.cut.is_some() && self.is_cut_settled()?;
-        self.lifecycle.checkpoint.ends_adoption = self.lifecycle.adoption.is_some()
-            && self.has_adopted()
-            && !self.awaits_adoption_decision();
+        self.lifecycle.checkpoint.ends_adoption = self.conclude_adoption()?;
         self.lifecycle.bytes_since_checkpoint = 0;
         // A sync that did not end does not count. This happens when the node stops.
         let under_way = std::mem::take(&mut self.lifecycle.checkpoint.syncing);

@@ -3,12 +3,14 @@
 use std::fs;
 use std::path::PathBuf;
 
+use rustix::io::Errno;
+
 use super::fleet::{Fleet, rel};
 use super::tools::copy_tree;
 use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
 use crate::engine::{Event, FolderRule};
-use crate::observation::Sighting;
+use crate::observation::{Observation, Seen, Sighting};
 
 fn stamp(fleet: &Fleet) -> PathBuf {
     let mut entries = fs::read_dir(fleet.hosts[0].state()).unwrap().flatten();
@@ -75,6 +77,28 @@ fn a_restored_disk_is_brought_up_to_date_also_after_a_kill() {
     fleet.start(0);
     fleet.kill(0);
     assert_eq!(outcome(&mut fleet, FolderRule::Marked), CURRENT);
+}
+
+#[test]
+fn a_file_that_is_read_only_after_a_checkpoint_is_adopted_too() {
+    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    Backup::outdated(&mut fleet).restore_disk(&fleet);
+    fleet.start(0);
+    while fleet.deliver(0) {}
+    let Some(Sighting::Saw(look)) = fleet.see(0, &rel("deleted")) else { panic!("no look") };
+    fleet.sight(0, Sighting::WalkStarted(rel("")));
+    fleet.sight(0, Sighting::Saw(Observation { seen: Seen::Unreadable(Errno::ACCESS), ..look }));
+    for name in ["edited", "renamed", "unknown"] {
+        let look = fleet.see(0, &rel(name)).unwrap();
+        fleet.sight(0, look);
+    }
+    fleet.sight(0, Sighting::WalkDone { top: rel(""), complete: true });
+    assert!(fleet.hosts[0].engine().has_adopted());
+    fleet.checkpoint(0);
+    fleet.converge();
+    assert!(!fleet.hosts[1].path("deleted").exists());
+    fleet.checkpoint(0);
+    assert!(!fleet.hosts[0].engine().adopts_former());
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use pickbox_store::content_id::ContentId;
 
-use super::{HOT_US, Holding, OPEN_MAX, People, lock};
+use super::{HOT_US, Holding, OPEN_MAX, People, Presence, lock};
 
 /// A file that is closed is taken at once, however long it was open.
 const LONG_US: u64 = HOT_US + 10_000_000;
@@ -46,6 +46,20 @@ impl People {
     pub(super) fn grow_open(&mut self) -> Option<&'static str> {
         let text = self.large_text();
         self.work_on_open(&text, APPEND).map(|_| "grow a large file that stays open")
+    }
+
+    /// A program begins a large file, and keeps it open.
+    pub(in crate::folders) fn begin_upload(&mut self) {
+        if self.presence != Presence::AtWork || self.is_reader {
+            return;
+        }
+        self.deeds += 1;
+        self.enter_area();
+        let path = format!("{}/upload", self.area.top());
+        if self.open(&path).and_then(|_| self.grow_open()).is_some() {
+            self.story
+                .push(format!("host {} user: opens {path}, and grows an open file", self.host));
+        }
     }
 
     fn work_on_open(&mut self, text: &[u8], what: usize) -> Option<&'static str> {

@@ -5,6 +5,7 @@ use crate::engine::sightings::ignoring::ignore_state::is_directory;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
+use crate::record::Body;
 
 /// Why a row may differ from the log while no work is pending for it.
 #[derive(Debug)]
@@ -33,12 +34,16 @@ impl Engine {
         if ignoring.kept.contains(&id) && !ignoring.has_unknown() {
             return Ok(Some(Exemption::Ignored(here)));
         }
-        let in_log = row.base.as_ref().map_or(Ok(None), |base| self.index.path_of(base.id))?;
-        for (rules, path) in
-            [(&*ignoring.pinned.here, Some(here)), (&ignoring.pinned.agreed, in_log)]
+        let mut sides = vec![(&*ignoring.pinned.here, here, is_directory(row))];
+        if let Some(base) = &row.base
+            && let Some((path, record)) =
+                self.index.path_of(base.id)?.zip(self.index.record(base.id)?)
         {
-            let Some(path) = path else { continue };
-            match rules.by(&path, is_directory(row)) {
+            // The log may have another kind by now, which other rules match.
+            sides.push((&ignoring.pinned.agreed, path, record.body == Body::Directory));
+        }
+        for (rules, path, is_directory) in sides {
+            match rules.by(&path, is_directory) {
                 Some(rule) if rule.is_known() => return Ok(Some(Exemption::Ignored(path))),
                 Some(_) => return Ok(Some(Exemption::RulesPending)),
                 None => {}
