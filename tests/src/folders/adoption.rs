@@ -14,10 +14,9 @@ const KNOWN: &str = "judged: an outdated entry of an adopted folder";
 const OWN_DIRECTORY: &str = "excused: the lone directory of a host that lost its rows";
 const STRAY: &str = "excused: a path that an adopted folder had, and the past has not";
 const POWER_CUT: &str = "excused: a path of a lone writer after any power cut";
-pub(super) const OPEN_FILE: &str = "excused: a large file that was open at an adoption";
 
 /// What a run counts of this.
-pub(super) const KINDS: &[&str] = &[KNOWN, OWN_DIRECTORY, STRAY, POWER_CUT, OPEN_FILE];
+pub(super) const KINDS: &[&str] = &[KNOWN, OWN_DIRECTORY, STRAY, POWER_CUT];
 
 /// The paths at which an adopted folder had something that the exact past never had there.
 #[derive(Debug, Default)]
@@ -43,7 +42,7 @@ pub(super) fn original_of(path: &str) -> String {
 impl World {
     /// A host has lost the rows of its folder, and adopts it at its next start.
     pub(super) fn note_adoption(&mut self, at: usize) {
-        self.hosts[at].adopted_us = Some(u64::MAX);
+        self.hosts[at].has_adopted = true;
         let mut people = lock(&self.hosts[at].people);
         // His unsent deletions are undone, and his unsent edits become conflict copies.
         people.lone.begin_elsewhere();

@@ -83,8 +83,8 @@ pub(super) struct Host {
     pub(super) folder_rule: FolderRule,
     /// The last snapshot of its data disk.
     pub(super) snapshot: Option<DiskSnapshot>,
-    /// When it last started on a folder that it had to adopt. It is in the future until that start.
-    pub(super) adopted_us: Option<u64>,
+    /// Whether it has ever had to adopt its folder.
+    pub(super) has_adopted: bool,
     /// The contents that power cuts took out of its folder. Users may have changed what was left.
     pub(super) damaged: BTreeSet<ContentId>,
     /// While its folder is being filled: the length of the log when it joined.
@@ -124,7 +124,7 @@ impl Host {
             is_founder: at == 0,
             folder_rule: FolderRule::Marked,
             snapshot: None,
-            adopted_us: None,
+            has_adopted: false,
             damaged: BTreeSet::new(),
             joined_at: None,
             fs,
@@ -162,7 +162,6 @@ impl Host {
             _ if self.fs.life() != life => Ok(false),
             Ok(up) => {
                 (self.up, self.folder_rule) = (Some(up), FolderRule::Marked);
-                self.adopted_us = self.adopted_us.map(|at_us| at_us.min(now_us));
                 if let Some(snapshot) = &mut self.snapshot {
                     snapshot.precedes_start = true;
                 }

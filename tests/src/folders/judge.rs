@@ -83,7 +83,7 @@ impl World {
             if agreed == actual || !self.log.is_unchanged(path, length, host.next) {
                 continue;
             }
-            let may_be_stray = host.adopted_us.is_some() && self.strays.concern(path);
+            let may_be_stray = host.has_adopted && self.strays.concern(path);
             let is_exact = !self.lost_power.contains(&at) && !may_be_stray;
             let is_wrong = if Self::is_left_alone(host, path) && is_exact {
                 true

@@ -5,7 +5,6 @@ use pickbox_store::content_id::ContentId;
 use pickbox_store::engine::Event;
 use pickbox_store::op::Op;
 
-use super::adoption;
 use super::people::lock;
 use super::replicated_log::{change_of, content_of};
 use super::world::World;
@@ -156,15 +155,8 @@ impl World {
             if written.secrets.contains_key(&content) {
                 return Err(format!("host {at} commits an ignored file as {path}: {}", text()));
             }
-            // A node that adopts its folder takes large files as they are, open or not.
-            let times = written.passed.get(&content).zip(self.hosts[at].adopted_us);
-            let is_adopted = new.inline.is_none()
-                && times.is_some_and(|(opened_us, adopted_us)| *opened_us <= adopted_us);
             let is_restored = self.committed.contains_key(&content);
-            let is_unfinished = !is_restored && !written.may_commit(content, self.now_us);
-            if is_unfinished && is_adopted {
-                self.report.tally.note(adoption::OPEN_FILE);
-            } else if is_unfinished {
+            if !is_restored && !written.may_commit(content, self.now_us) {
                 let open_us = written.passed.get(&content).map(|since_us| self.now_us - since_us);
                 return Err(format!(
                     "host {at} commits what nobody finished as {path}, open for {open_us:?} us: {}",
