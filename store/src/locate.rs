@@ -9,6 +9,7 @@ use crate::content_id::ContentId;
 use crate::folder::Stat;
 use crate::history_rows::HistoryKey;
 use crate::index::{IndexError, Reader};
+use crate::interim::InterimVersion;
 use crate::name::RelPath;
 use crate::placed::{LocalId, Placed, ReadTables};
 use crate::record::Body;
@@ -42,8 +43,8 @@ pub trait Catalog {
     /// Whether a file of the log has a content.
     fn is_current(&self, content: ContentId) -> Result<bool, IndexError>;
 
-    /// The path of an [interim](crate::interim) version that nothing else needs. `None` for any other content.
-    fn interim_path(&self, content: ContentId) -> Result<Option<RelPath>, IndexError>;
+    /// The interim version with this content, if it is one.
+    fn interim(&self, content: ContentId) -> Result<Option<InterimVersion>, IndexError>;
 
     /// The files among the first few of these rows. Those rows are taken off the range.
     fn next_files(&self, rows: &mut Range<u64>) -> Result<Vec<LocalFile>, IndexError>;
@@ -85,8 +86,8 @@ impl Catalog for Reader {
         Ok(!self.holders_of_content(content, 1)?.is_empty())
     }
 
-    fn interim_path(&self, content: ContentId) -> Result<Option<RelPath>, IndexError> {
-        self.claims()?.interim_path(content)
+    fn interim(&self, content: ContentId) -> Result<Option<InterimVersion>, IndexError> {
+        self.claims()?.interim(content)
     }
 
     fn next_files(&self, rows: &mut Range<u64>) -> Result<Vec<LocalFile>, IndexError> {

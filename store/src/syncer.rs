@@ -11,6 +11,7 @@ use crate::folder::{Dir, Folder, FolderError};
 use crate::history_rows::HISTORY_KEPT_MS;
 use crate::index::Reader;
 use crate::name::RelPath;
+use crate::thinning::YOUNG_MS;
 use crate::time::Time;
 
 /// Above this many files one `syncfs(2)` is cheaper than a sync each.
@@ -20,8 +21,6 @@ pub const FILES_MAX: usize = 1_000;
 pub const TRIM_EVERY: Duration = Duration::from_mins(1);
 /// The same while it has borrowed space.
 const TRIM_BORROWED_EVERY: Duration = Duration::from_secs(1);
-/// How long a version may stay in borrowed space.
-const BORROWED_FOR: Duration = Duration::from_hours(24);
 /// How often the history is searched for objects that are too old.
 pub const TRIM_AGE_EVERY: Duration = Duration::from_hours(1);
 /// How often the packs are searched for contents that have left the list of versions. The first time is after an hour.
@@ -69,6 +68,7 @@ pub fn run(
             recv(history.trim_requests()) -> _ => trimmer.share = None,
             default(sleep) => {}
         }
+        history.sync_if_requested();
         let begun = clock::now();
         if begun >= rest_ends {
             trimmer.run_due((history, index), begun, clock::wall());
@@ -108,7 +108,10 @@ impl Trimmer {
         }
         if is_due(self.share, trim_every(history)) {
             self.share = Some(now);
-            log_evicted("share", history.trim(index, earlier(wall, BORROWED_FOR)));
+            log_evicted(
+                "share",
+                history.trim(index, earlier(wall, Duration::from_millis(YOUNG_MS))),
+            );
         }
     }
 }

@@ -337,6 +337,11 @@ mod tests {
                 ("raft/src/names.rs", "one for each look-up of a host name, which may hang"),
                 ("store/src/engine/uneven_rows.rs", "they only read, and end within the call"),
                 ("store/src/contents/worker/syncs.rs", "they only sync, and end within the call"),
+                (
+                    "store/src/engine/databases/background.rs",
+                    "one for each open database that is being written",
+                ),
+                ("store/src/sqlite/exclusive.rs", "takes a lock in time, and ends within the call"),
                 ("cli/src/daemon/founding.rs", "answers while it asks, and ends within the call"),
             ],
         },

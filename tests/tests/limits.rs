@@ -174,7 +174,7 @@ mod tests {
         (
             "files open for `pickbox cat`",
             &[
-                ("store/src/engine/clients/content_reads.rs", "OPEN_MAX"),
+                ("store/src/engine/clients/content_reads.rs", "FINISHED_MAX"),
                 ("store/src/engine/clients/content_reads.rs", "OPEN_MS"),
             ],
         ),

@@ -32,6 +32,7 @@
 mod barriers;
 #[cfg(test)]
 mod chaos;
+mod closes;
 mod copy_moment;
 mod databases;
 #[cfg(test)]
@@ -73,6 +74,7 @@ mod walk;
 mod watcher;
 mod wds;
 
+pub use closes::CloseWatch;
 pub use hot::{BadHotRule, HotPolicy, HotRules};
 pub use limits::{Setting, WatchBudget, budget, instances_max};
 pub use run::{Ask, Handle, NotTaken, Watch};

@@ -31,6 +31,8 @@ const FOUND_MAX: usize = 256;
 /// The pause between two looks at a link that waits for the listing of new directories.
 const LINK_PAUSE: Duration = Duration::from_millis(1);
 
+/// A file that is replaced faster than it can be examined is reported after this time.
+const REPLACED_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Most open files that the answer to a flush names. A flush of one path has to count the others as its own.
 const OPEN_NAMED_MAX: usize = 16 * 1024;
 
@@ -171,6 +173,9 @@ impl Watcher {
             mark = tried_often;
         }
         if let Some(stat) = seen.stat().filter(|stat| stat.kind != Kind::Directory) {
+            if self.is_replaced_again(&mark, now) {
+                return self.dirty.put_back(mark, Some(now + LINK_PAUSE));
+            }
             self.tell_found(stat.ctime, now);
             if stat.kind == Kind::Symlink && self.is_early_link(&mark, stat.ctime, now) {
                 // New directories are listed between the looks, and other marks need not wait for that.
@@ -308,6 +313,15 @@ impl Watcher {
             }
         }
         self.tells_found = false;
+    }
+
+    /// Whether a file that is saved by rename was saved again since the events were read. The look may have found that
+    /// version, which must come after the changes before it (P10).
+    fn is_replaced_again(&mut self, mark: &Mark, now: Instant) -> bool {
+        self.turn_of == Some(mark.id)
+            && mark.hint.has(Hint::PAIRED)
+            && now < mark.first + REPLACED_WAIT_MAX
+            && self.has_unread(&mark.key, EventMask::MOVED_TO)
     }
 
     /// Whether a user has made or switched a link at this time, and new directories may have older files that are not

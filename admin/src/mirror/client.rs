@@ -13,7 +13,7 @@ use super::message::{
     Chunk, FeedRefusal, FeedRequest, FilePart, Hello, ListQuery, ListedEntry, PAGE_CHUNKS_MAX,
     Page, READ_BYTES_MAX, READ_PARTS_MAX, Response, Step, TopState,
 };
-use super::order::{OrderPage, OrderQuery};
+use super::order::{OrderPage, OrderQuery, UntrackedPage};
 
 /// The encoded size of a part without its path, rounded up. The rest of a request is no larger.
 const PART_BYTES: usize = 20;
@@ -77,6 +77,25 @@ impl<S: Read + Write> Client<S> {
     pub fn introduce(&mut self, run: u64) -> Result<bool, Error> {
         match self.ask(&FeedRequest::Introduce { run })? {
             Response::Introduction { owners_by_number } => Ok(owners_by_number),
+            _ => Err(Error::Unexpected),
+        }
+    }
+
+    /// Says that the mirror ends as planned, so that its absence is no problem.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn sign_off(&mut self) -> Result<(), Error> {
+        self.ask(&FeedRequest::SignOff).map(drop)
+    }
+
+    /// One page of the files that became ignored between two trees.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn untracked(&mut self, query: OrderQuery) -> Result<UntrackedPage, Error> {
+        match self.ask(&FeedRequest::Untracked(query))? {
+            Response::Untracked(page) if page.next.is_none() || page.next > query.after => Ok(page),
             _ => Err(Error::Unexpected),
         }
     }

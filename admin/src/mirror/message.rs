@@ -10,7 +10,7 @@ use pickbox_types::past::Depth;
 use pickbox_types::record::{Attributes, Body};
 use serde::{Deserialize, Serialize};
 
-use super::order::{OrderPage, OrderQuery};
+use super::order::{OrderPage, OrderQuery, UntrackedPage};
 
 /// The longest time for which a node keeps back its answer to [`FeedRequest::Next`].
 pub const NEXT_WAIT: Duration = Duration::from_secs(1);
@@ -75,6 +75,10 @@ pub enum FeedRequest {
         /// The tree.
         index: Index,
     },
+    /// Says that the mirror runs only from time to time. A node of 0.4.0 refuses this and the next as invalid.
+    SignOff,
+    /// Asks for one page of the files that have left the tree because they are ignored.
+    Untracked(OrderQuery),
 }
 
 /// What a node answers.
@@ -103,7 +107,7 @@ pub enum Response {
     Changes(OrderPage),
     /// To [`FeedRequest::Top`].
     Top(TopState),
-    /// To [`FeedRequest::Confirm`].
+    /// To [`FeedRequest::Confirm`] and [`FeedRequest::SignOff`].
     Confirmed,
     /// To [`FeedRequest::Strict`]: one answer for each path.
     Strict(Vec<bool>),
@@ -116,6 +120,8 @@ pub enum Response {
     },
     /// To [`FeedRequest::IsForgotten`].
     IsForgotten(bool),
+    /// To [`FeedRequest::Untracked`].
+    Untracked(UntrackedPage),
 }
 
 /// The values of the setting `owners`.
@@ -303,6 +309,8 @@ impl FeedRequest {
             | Self::Strict(_)
             | Self::Preview
             | Self::IsForgotten { .. }
+            | Self::SignOff
+            | Self::Untracked(_)
             | Self::Confirm => true,
         }
     }

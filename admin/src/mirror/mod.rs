@@ -15,5 +15,5 @@ pub use message::{
     ListQuery, ListedEntry, NEXT_WAIT, NodeAddress, PAGE_CHUNKS_MAX, Page, READ_BYTES_MAX,
     READ_PARTS_MAX, Response, Step, TopState,
 };
-pub use order::{OrderPage, OrderQuery, OrderedChange};
+pub use order::{OrderPage, OrderQuery, OrderedChange, UntrackedFile, UntrackedPage};
 pub use pickbox_types::past::Depth;

@@ -1,6 +1,7 @@
 //! The changes of a directory in their order. They tell a copy what was renamed, and what must appear first.
 
 use pickbox_raft::core::ids::Index;
+use pickbox_types::content_id::ContentId;
 use pickbox_types::history_rows::HistoryKey;
 use pickbox_types::name::RelPath;
 use pickbox_types::past::PastChange;
@@ -57,4 +58,35 @@ impl OrderedChange {
         let (index, from, to) = (change.key.index, end(from), end(&change.path));
         Vec::from_iter((from.is_some() || to.is_some()).then_some(Self::Move { index, from, to }))
     }
+}
+
+/// A file or symlink that has left the tree because it is ignored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UntrackedFile {
+    /// Its last path, from the top of the directory.
+    pub path: RelPath,
+    /// Its last content, if it is a file.
+    pub content: Option<ContentId>,
+}
+
+impl UntrackedFile {
+    /// The file that a change has ended, as it is seen from within a directory.
+    #[must_use]
+    pub fn within(directory: &RelPath, change: &PastChange) -> Option<Self> {
+        let content = match change.before.as_ref()?.body {
+            Body::Directory => return None,
+            Body::File { content, .. } => Some(content),
+            Body::Symlink { .. } => None,
+        };
+        Some(Self { path: change.path.rebased(directory, &RelPath::root())?, content })
+    }
+}
+
+/// Some of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UntrackedPage {
+    /// The files. There may be none though more follow.
+    pub files: Vec<UntrackedFile>,
+    /// The `after` of the next page; `None` on the last one.
+    pub next: Option<HistoryKey>,
 }

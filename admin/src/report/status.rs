@@ -7,6 +7,7 @@ use pickbox_types::mirror_status::MirrorStatus;
 use pickbox_types::name::RelPath;
 use pickbox_types::owner::AccountMapping;
 use pickbox_types::scrub::ScrubReport;
+use pickbox_types::status::Hindered;
 use pickbox_types::terminal::{escaped, shell_word};
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +63,9 @@ pub struct StatusReport {
     /// Notes about the rules of `.pickboxignore`, a sentence each.
     #[serde(default)]
     pub ignoring: Vec<String>,
+    /// How far the folder is, if holds or databases keep it behind.
+    #[serde(default)]
+    pub hindered: Option<Hindered>,
     /// The five paths for which the most bytes were replicated in the last hour.
     #[serde(default)]
     pub busiest: Vec<BusyPath>,
@@ -221,6 +225,9 @@ pub struct Pending {
     /// SQLite databases in use that lack a committed change. The other parts count them too.
     #[serde(default)]
     pub stale_databases: u64,
+    /// Those of them that wait until a connection is closed.
+    #[serde(default)]
+    pub databases_awaiting_close: u64,
 }
 
 impl Pending {
@@ -340,6 +347,9 @@ impl StatusReport {
             }
         }
         self.ignoring.clear();
+        if let Some(hindered) = &mut self.hindered {
+            hindered.databases = vec![".".to_owned()];
+        }
         self.busiest.clear();
         self.transfers.iter_mut().for_each(|transfer| transfer.path = None);
         self.scrub = None;
@@ -350,6 +360,7 @@ impl StatusReport {
         (self.data_dir, self.state_dir) = (None, None);
         for vitals in self.nodes.iter_mut().filter_map(|node| node.vitals.as_mut()) {
             vitals.waits = None;
+            vitals.unreleased.clear();
             vitals.transfers.iter_mut().for_each(|transfer| transfer.path = None);
             for hook in &mut vitals.hooks {
                 hook.path = None;
@@ -585,6 +596,7 @@ pub(crate) mod tests {
             pending_parts: Pending::default(),
             waiting: Vec::new(),
             ignoring: Vec::new(),
+            hindered: None,
             busiest: Vec::new(),
             alarms: Vec::new(),
             notices: Vec::new(),
@@ -721,6 +733,7 @@ pub(crate) mod tests {
             dirty: 2,
             undecided: 3,
             stale_databases: 1,
+            databases_awaiting_close: 1,
             unplaced: 4,
             held: 5,
             blocked: 6,

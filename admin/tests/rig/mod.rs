@@ -129,6 +129,7 @@ pub(crate) fn report() -> StatusReport {
         pending_parts: Pending::default(),
         upgrade: None,
         ignoring: Vec::new(),
+        hindered: None,
         busiest: Vec::new(),
         waiting: vec!["secret-name: no space left".to_owned()],
         alarms: Vec::new(),

@@ -78,12 +78,8 @@ impl WaitingDatabases {
             let patience =
                 if why == DatabaseWait::Moment { COMPARISON_PATIENCE } else { pass_patience };
             if clock::now() >= began + patience {
-                let user = user_of(dir, name)
-                    .map(|user| format!("; {user} is using it"))
-                    .unwrap_or_default();
-                let text = format!("the SQLite database '{path}' {why}{user}: {}", why.remedy());
                 self.placers.insert(path, placer);
-                return Err(CopyFailure::Host(text));
+                return Err(hindered(dir, name, &why));
             }
             std::thread::sleep(RETRY);
         }
@@ -100,6 +96,13 @@ impl WaitingDatabases {
             _ => None,
         })
     }
+}
+
+/// The failure for a database that cannot be changed now.
+pub(crate) fn hindered(dir: &Dir, name: &Name, why: &DatabaseWait) -> CopyFailure {
+    let user = user_of(dir, name).map(|user| format!("; {user} is using it")).unwrap_or_default();
+    let path = dir.path().join(name);
+    CopyFailure::Host(format!("the SQLite database '{path}' {why}{user}: {}", why.remedy()))
 }
 
 /// Removes the side files of a held database. A log that could not be written into it goes to `keep`.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use pickbox_admin::mirror::OrderedChange;
+use pickbox_admin::mirror::{OrderedChange, UntrackedFile};
 use pickbox_admin::table::bytes_words;
 use pickbox_store::folder::{Dir, Folder, FolderError, Space};
 use pickbox_store::ignored::OWN;
@@ -28,6 +28,7 @@ use crate::spares::{SPARES, Spares};
 use crate::stage::{ReadyEntries, Stager};
 use crate::survey::Surveyor;
 use crate::tree::{ListedPart, Suspects, WantedTree, merge, upwards, within};
+use crate::untracked;
 use crate::work_area::{INSIDE, OWNER_READS, Shelf, WorkArea, is_apart};
 
 /// The file of the state directory that exists until the first tree after a forced recovery is in place.
@@ -84,6 +85,8 @@ pub struct KeptDirectory {
     databases: WaitingDatabases,
     replaced: ReplacedFiles,
     spares: Spares,
+    /// The files that the next pass keeps before it removes them.
+    untracked: Vec<UntrackedFile>,
     aside_sizes: BTreeMap<Name, u64>,
     is_recovering: bool,
     /// The room with which the wanted tree did not fit.
@@ -132,6 +135,7 @@ impl KeptDirectory {
             databases: WaitingDatabases::new(),
             replaced: ReplacedFiles::default(),
             spares: Spares::default(),
+            untracked: Vec::new(),
             aside_sizes: BTreeMap::new(),
             shortage: None,
             placing: Arc::default(),
@@ -172,6 +176,27 @@ impl KeptDirectory {
     #[must_use]
     pub fn replaced(&self) -> &ReplacedFiles {
         &self.replaced
+    }
+
+    /// These files leave the tree because they are ignored, so they are kept in the state directory.
+    pub fn keep_aside(&mut self, untracked: Vec<UntrackedFile>) {
+        self.untracked.extend(untracked);
+    }
+
+    /// The usual work area will not do, since it may be inside the directory.
+    fn keep_untracked(&mut self) -> Result<(), CopyFailure> {
+        if self.untracked.is_empty() {
+            return Ok(());
+        }
+        let state = (&self.state, self.state_path.as_path());
+        let mut area = WorkArea::open(state, state, (self.rights.user(), Shelf::Ignored))?;
+        let paths = untracked::leaving(&self.untracked, &self.ledger, &self.wanted);
+        let kept = paths.iter().try_for_each(|path| untracked::keep(&self.folder, path, &mut area));
+        // The next attempt begins a set of its own.
+        kept.inspect_err(|_| drop(area.drop_set()))?;
+        self.state.root().sync_file_system()?;
+        self.untracked.clear();
+        Ok(())
     }
 
     /// Keeps replaced files of at least this size as spares. The caller removes them in time, by [`Self::spares`].
@@ -322,6 +347,7 @@ impl KeptDirectory {
             self.state.root().create_new(&recovering)?;
             self.state.root().sync()?;
         }
+        self.keep_untracked()?;
         while self.round(supplier)? == Round::Again {}
         if !self.is_taken_over() {
             self.ledger.note(&RelPath::root(), &Body::Directory, self.folder.root().stat_self()?);

@@ -29,6 +29,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod untracked;
 mod work_area;
 mod writer;
 

@@ -6,12 +6,13 @@ use pickbox_store::folder::{Dir, Folder, FolderError, Kind, Stat};
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::record::Body;
 use pickbox_store::sqlite::held::HeldDatabase;
-use pickbox_store::sqlite::placing::{Cleared, StagedVersion, WrittenDatabase};
+use pickbox_store::sqlite::placing::{Cleared, StagedVersion};
+use pickbox_store::sqlite::writing::WrittenDatabase;
 use pickbox_store::time::Time;
 
 pub(crate) use self::whole::{Wholes, forget_staged_trees};
 use crate::attributes::HostRights;
-use crate::databases::{WaitingDatabases, take_side_files};
+use crate::databases::{WaitingDatabases, hindered, take_side_files};
 use crate::failure::CopyFailure;
 use crate::fetch::Supplier;
 use crate::ledger::WrittenFiles;
@@ -246,7 +247,8 @@ impl<'a> Placer<'a> {
             _ => None,
         };
         match self.databases.prepare(&dir, &name, version)? {
-            Some(Cleared::Written(written)) => {
+            Some(Cleared::Locked(locked)) => {
+                let written = locked.write().map_err(|why| hindered(&dir, &name, &why))?;
                 return self.written_in_place((&dir, &name), written, (&staged, &entry));
             }
             Some(Cleared::Alone(held)) => self.exchange_database((&dir, &name), &held, &staged)?,
@@ -340,9 +342,12 @@ impl<'a> Placer<'a> {
 
     /// Takes a file as a spare if the wanted tree has a file at its path, and returns whether it did.
     fn keep_as_spare(&mut self, (path, stat): (&RelPath, &Stat), at: (&Dir, &Name)) -> bool {
+        let Some(WantedEntry { body: Body::File { .. }, attributes }) = self.wanted.get(path)
+        else {
+            return false;
+        };
         stat.kind == Kind::File
-            && self.wanted.get(path).is_some_and(|it| matches!(it.body, Body::File { .. }))
-            && self.spares.keep((path, stat), at, || self.area.spares()).is_some()
+            && self.spares.keep((path, stat), at, attributes, || self.area.spares()).is_some()
     }
 
     fn adjust(&mut self, path: &RelPath) -> PlaceResult {

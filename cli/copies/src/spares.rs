@@ -1,12 +1,14 @@
-//! Keeps the file that a pass has replaced as a *spare*. The next version at its path is patched into it, so a busy file
-//! costs only the pages that differ.
+//! Keeps the file that a pass has replaced as a *spare*. The next version at its path is patched into it, so a database or
+//! a growing file costs only the pages that differ.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pickbox_store::folder::{Dir, File, Folder, Stat, free_bytes};
 use pickbox_store::name::{Name, RelPath};
+use pickbox_store::record::Attributes;
 
+use crate::fetch::WantedFile;
 use crate::ledger::TreePosition;
 
 /// Their directory, beside the staging directory.
@@ -20,6 +22,8 @@ const FREE_FACTOR: u64 = 2;
 #[derive(Debug)]
 struct Spare {
     name: Name,
+    /// Those of the version that replaced it.
+    attributes: Attributes,
     /// A tree that had it.
     tree: TreePosition,
     /// The time of day when it was replaced.
@@ -53,6 +57,7 @@ impl Spares {
         &mut self,
         (path, stat): (&RelPath, &Stat),
         (from, name): (&Dir, &Name),
+        attributes: &Attributes,
         own: impl FnOnce() -> Option<Dir>,
     ) -> Option<()> {
         let (tree, bytes_min) = self.tree.zip(self.bytes_min)?;
@@ -65,21 +70,38 @@ impl Spares {
         self.names_used += 1;
         let (dir, kept) = (self.dir.insert(own()?), Name::made(self.names_used.to_string()));
         from.rename_no_replace(name, dir, &kept).ok()?;
-        self.by_path.insert(path.clone(), Spare { name: kept, tree, since: dir.wall() });
+        self.by_path.insert(
+            path.clone(),
+            Spare { name: kept, attributes: attributes.clone(), tree, since: dir.wall() },
+        );
         Some(())
     }
 
-    /// Moves the spare of a path to `name` in staging and opens it, unless a program can still see it.
+    /// Moves the spare of a path to `name` in staging and opens it, unless a program can still see it, or the
+    /// permissions have changed since.
     pub(crate) fn take(
         &mut self,
-        (folder, path): (&Folder, &RelPath),
+        folder: &Folder,
+        WantedFile { path, size, .. }: WantedFile<'_>,
+        attributes: &Attributes,
         (staging, name): (&Dir, &Name),
     ) -> Option<File> {
         let (dir, spare) = self.dir.as_ref().zip(self.by_path.remove(path))?;
         let take = || {
+            let (parent, current) = path.split()?;
+            let parent = folder.dir(&parent).ok()?;
+            let rights = |dir: &Dir, name| {
+                let (found, stat) = dir.user_attributes(name, &dir.stat(name).ok()?).ok()?;
+                Some((stat.ids(), stat.mode, found.lists))
+            };
+            if !attributes.has_rights_of(&spare.attributes)
+                || rights(dir, &spare.name)? != rights(&parent, &current)?
+            {
+                return None;
+            }
             // A power cut must not bring the file back to its path once its bytes are changed.
-            folder.dir(&path.split()?.0).ok()?.sync().ok()?;
-            let file = dir.open_to_patch(&spare.name)?;
+            parent.sync().ok()?;
+            let file = dir.open_to_patch(&spare.name, size)?;
             dir.rename_no_replace(&spare.name, staging, name).ok().map(|()| file)
         };
         take().or_else(|| dir.unlink(&spare.name).ok().and(None))

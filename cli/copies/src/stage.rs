@@ -229,7 +229,7 @@ impl Stager<'_> {
                 continue;
             }
             self.write(needed, |supplier, to| {
-                Ok(source.is_some_and(|from| copy(&from, to, file))
+                Ok(source.as_ref().is_some_and(|from| copy(from, to, file))
                     || supplier.write(file, former.as_ref(), to)?)
             })?;
         }
@@ -283,20 +283,38 @@ impl Stager<'_> {
         self.staging.open_ours(&name).ok().map(|file| (name, file))
     }
 
+    /// Makes a file from the spare of its path. `None` if there is none that can become this version.
+    fn patch_spare(
+        &mut self,
+        (wanted, entry): NeededFile<'_>,
+        write: impl Fn(&mut dyn Supplier, &File) -> Result<bool, CopyFailure>,
+    ) -> Result<Option<(Name, File)>, CopyFailure> {
+        // Without a content in its name, no later pass goes on with it as if it were a new file.
+        let name = self.new_name(None);
+        let spare = self.spares.take(self.folder, wanted, &entry.attributes, (self.staging, &name));
+        let Some(file) = spare else { return Ok(None) };
+        match write(self.supplier, &file) {
+            Ok(true) => Ok(Some((name, file))),
+            Err(broken @ CopyFailure::Node(_)) => Err(broken),
+            _ => Ok(self.staging.unlink(&name).map(|()| None)?),
+        }
+    }
+
     /// Stages a file, which `write` fills and verifies.
     fn write(
         &mut self,
-        (WantedFile { path, size, content }, entry): NeededFile<'_>,
-        write: impl FnOnce(&mut dyn Supplier, &File) -> Result<bool, CopyFailure>,
+        (wanted @ WantedFile { path, size, content }, entry): NeededFile<'_>,
+        write: impl Fn(&mut dyn Supplier, &File) -> Result<bool, CopyFailure>,
     ) -> Result<(), CopyFailure> {
         let (name, file, is_whole) = if let Some((name, file)) = self.take_begun(content) {
             let is_whole =
                 file.stat().is_ok_and(|it| it.size == size) && hash(&file, size) == Some(content);
             (name, file, is_whole)
+        } else if let Some((name, file)) = self.patch_spare((wanted, entry), &write)? {
+            (name, file, true)
         } else {
             let name = self.new_name(Some(content));
-            let spare = self.spares.take((self.folder, path), (self.staging, &name));
-            let file = spare.map_or_else(|| self.staging.create_new(&name), Ok)?;
+            let file = self.staging.create_new(&name)?;
             (name, file, false)
         };
         match if is_whole { Ok(true) } else { write(self.supplier, &file) } {

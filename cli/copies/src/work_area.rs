@@ -36,6 +36,8 @@ pub(crate) enum Shelf {
     Recovered,
     /// It is a local change.
     Changed,
+    /// It has left the tree because it is ignored. It is never deleted.
+    Ignored,
 }
 
 impl Shelf {
@@ -44,6 +46,7 @@ impl Shelf {
             Self::Original => "original",
             Self::Recovered => "recovered",
             Self::Changed => "aside",
+            Self::Ignored => "ignored",
         }
     }
 }
@@ -82,15 +85,25 @@ impl WorkArea {
         name: &Name,
         path: &RelPath,
     ) -> Result<(), FolderError> {
-        let Some((parent, last)) = path.split() else { return Ok(()) };
+        let Some((_, last)) = path.split() else { return Ok(()) };
         // Moving a directory changes its entry `..`.
         self.user.grant(from, name, from.stat(name)?, OWNER_WRITES)?;
+        self.shelve(path, |into| from.rename_no_replace(name, into, &last))
+    }
+
+    /// Calls `put` with the directory of this pass's set in which the last name of `path` belongs, and is free.
+    pub(crate) fn shelve<E: From<FolderError>>(
+        &mut self,
+        path: &RelPath,
+        put: impl FnOnce(&Dir) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let Some((parent, last)) = path.split() else { return Ok(()) };
         let (mut set, mut into) = self.directory_for(&parent)?;
         if into.stat(&last).is_ok() {
             self.set = None;
             (set, into) = self.directory_for(&parent)?;
         }
-        from.rename_no_replace(name, &into, &last)?;
+        put(&into)?;
         let shelf_path = self.shown.join(self.shelf.name());
         log::warn!(
             "event=moved_aside path=\"{path}\" to=\"{}/{set}/{path}\"",
@@ -126,6 +139,13 @@ impl WorkArea {
 
     pub(crate) fn empty_staging(&self) -> Result<(), FolderError> {
         names(&self.staging)?.iter().try_for_each(|name| self.user.remove_tree(&self.staging, name))
+    }
+
+    /// Deletes what this pass has put on the shelf.
+    pub(crate) fn drop_set(&self) -> Result<(), FolderError> {
+        self.set
+            .as_ref()
+            .map_or(Ok(()), |(name, _)| self.user.remove_tree(&self.shelf_directory()?, name))
     }
 
     /// Deletes all local changes.

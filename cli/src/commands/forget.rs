@@ -135,7 +135,7 @@ fn copies_outside(status: &StatusReport, path: &RelPath) -> Vec<String> {
     let mirrors = status.mirrors.iter().filter(has_path);
     hooks
         .chain(mirrors.map(|it| {
-            format!("the mirror {} until it is current, and the copies of its hooks", it.name)
+            format!("the mirror {} until it is current, the copies of its hooks, and what it has set aside in ignored/ in its state directory", it.name)
         }))
         .collect()
 }

@@ -8,11 +8,13 @@ use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::path_text;
 use pickbox_admin::{Code, StatusReport};
 use pickbox_store::ignored::line_for;
+use pickbox_store::name::RelPath;
 use pickbox_store::node_status::{HeldOverwrites, Hold};
 use serde::Serialize;
 
 use crate::client::ask::{Output, ask, ask_ok, parse};
 use crate::client::{Session, SharedFlags};
+use crate::commands::{hold_rules, why};
 use crate::exit::{CliError, Exit};
 use crate::text::output::{say, show_json, show_text, table};
 use pickbox_raft::terminal::shell_word;
@@ -110,7 +112,7 @@ impl HoldList {
         }
     }
 
-    fn text(&self) -> String {
+    fn text(&self, exemption: impl Fn(&HoldReport) -> String) -> String {
         let mut text = if self.holds.is_empty() {
             let nodes = if self.gaps.is_empty() { "any node" } else { "the nodes that answered" };
             format!(
@@ -186,13 +188,19 @@ fn advice(hold: &HoldReport) -> String {
 }
 
 /// How to list the files of a hold, and the rule that lets such changes pass.
-fn exemption(hold: &HoldReport) -> String {
-    let pattern =
-        line_for(&hold.directory()).map_or_else(|| "PATTERN".to_owned(), |line| shell_word(&line));
+fn exemption(session: &Session, hold: &HoldReport) -> String {
+    let is_gone = |path: &RelPath| why::is_absent_on(session.target(), &hold.node_id, path);
+    let mut patterns = hold_rules::patterns(&held_files(session, hold), is_gone);
+    if patterns.is_empty() {
+        patterns.push(line_for(&hold.directory()).unwrap_or_else(|| "PATTERN".to_owned()));
+    }
+    let rules =
+        patterns.iter().map(|it| format!("  pickbox rule set {} hold=never\n", shell_word(it)));
     format!(
         "\nTo list all files of {0}:\n  pickbox held --files {0}\nIf such changes are routine there, as in a cache, \
-         a spool or a directory of dumps:\n  pickbox rule set {pattern} hold=never\n",
-        hold.hold_id
+         a spool or a directory of dumps:\n{1}",
+        hold.hold_id,
+        rules.collect::<Vec<_>>().concat()
     )
 }
 
@@ -214,7 +222,13 @@ pub(super) fn path_lines(paths: &[ReportedPath]) -> String {
     paths.iter().map(|path| path.0.to_string() + "\n").collect()
 }
 
-fn own_holds(session: &Session) -> Result<Vec<HoldReport>, CliError> {
+/// All files of a hold; none if its node does not tell.
+pub(crate) fn held_files(session: &Session, hold: &HoldReport) -> Vec<RelPath> {
+    let paths = all_paths(session, &format!("HELD FILES {}", hold.hold_id)).unwrap_or_default();
+    paths.into_iter().map(|path| path.0).collect()
+}
+
+pub(crate) fn own_holds(session: &Session) -> Result<Vec<HoldReport>, CliError> {
     parse(&ask(session.target(), "HELD json")?)
 }
 
@@ -242,7 +256,7 @@ pub(crate) fn held(arguments: &HeldArguments, shared: &SharedFlags) -> Result<Ex
             list.gaps.iter().for_each(say);
             show_json(&list.holds)?;
         }
-        Output::People => show_text(&list.text())?,
+        Output::People => show_text(&list.text(|hold| exemption(&session, hold)))?,
     }
     let is_clear = if arguments.all { list == HoldList::default() } else { is_clear_here };
     Ok(if is_clear { Exit::Ok } else { Exit::Failed })
@@ -416,14 +430,16 @@ mod tests {
     fn nodes_whose_holds_are_not_all_known_are_named() {
         let mut list = HoldList::default();
         list.add(&node("web2", Reached::No, 301));
-        assert!(list.text().starts_with("No deletions are held on the nodes that answered,"));
+        assert!(
+            list.text(summary).starts_with("No deletions are held on the nodes that answered,")
+        );
         list.add(&node("web3", Reached::Silent, 301));
         list.add(&node("web4", Reached::Yes, 301));
         list.add(&node("web5", Reached::Yes, 500));
         let ids: Vec<_> = list.holds.iter().map(|hold| hold.hold_id.as_str()).collect();
         assert_eq!((ids, list.gaps.len()), (vec!["web4-1", "web5-1"], 3));
         for gap in ["web2 is offline", "web3 does not answer", "web5 holds more"] {
-            assert!(list.text().contains(gap), "{}", list.text());
+            assert!(list.text(summary).contains(gap), "{}", list.text(summary));
         }
     }
 

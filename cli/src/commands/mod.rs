@@ -6,6 +6,7 @@ pub(crate) mod conflicts;
 pub(crate) mod doctor;
 pub(crate) mod files;
 pub(crate) mod forget;
+mod hold_rules;
 pub(crate) mod holds;
 mod hook_waits;
 pub(crate) mod hooks;

@@ -3,9 +3,10 @@
 //!
 //! The tool does this, since the daemon is confined to its folder and can see no process but its own.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use pickbox_store::why::{Program, REASONS_MAX};
 
@@ -29,6 +30,37 @@ pub(crate) fn writers(dev: u64, ino: u64) -> (Vec<Program>, bool) {
         }
     }
     (by, hidden)
+}
+
+/// The files below a directory that are open for writing, each with its processes.
+pub(crate) fn written_below(directory: &Path) -> BTreeMap<PathBuf, BTreeSet<u32>> {
+    let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten();
+    let mut files = BTreeMap::<_, BTreeSet<_>>::new();
+    for process in entries(Path::new("/proc")) {
+        let Some(pid) = process.file_name().to_str().and_then(|it| it.parse().ok()) else {
+            continue;
+        };
+        for descriptor in entries(&process.path().join("fd")) {
+            if let Ok(path) = fs::read_link(descriptor.path())
+                && path.starts_with(directory)
+                && let Ok(info) =
+                    fs::read_to_string(process.path().join("fdinfo").join(descriptor.file_name()))
+                && is_for_writing(&info)
+            {
+                files.entry(path).or_default().insert(pid);
+            }
+        }
+    }
+    files
+}
+
+/// A process, its parent and so on. The first process is left out, since it adopts every orphan.
+pub(crate) fn lineage(pid: u32) -> impl Iterator<Item = u32> {
+    std::iter::successors(Some(pid), |pid| {
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+        let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
+        parent.trim().parse().ok().filter(|parent| *parent > 1)
+    })
 }
 
 /// Whether a process writes to the file; `None` if its descriptors may not be seen. A process that has ended

@@ -25,8 +25,7 @@ pub(crate) struct WhyArguments {
 
 /// The ignore file that keeps a path from being replicated. `None` also if the node does not tell this user.
 pub(super) fn ignored_by(target: &Target, path: &RelPath) -> Option<String> {
-    let answer = ask_ok(target, &format!("WHY +json {}", path_argument(path))).ok()?;
-    parse::<WhyReport>(&answer).ok()?.here.reasons.into_iter().find_map(|reason| match reason {
+    report_of(target, path)?.here.reasons.into_iter().find_map(|reason| match reason {
         Reason::Ignored { file, .. } => Some(file),
         _ => None,
     })
@@ -60,4 +59,15 @@ fn name_writers(report: &mut WhyReport) {
             (*by, *hidden) = open_files::writers(dev, ino);
         }
     }
+}
+
+/// Whether a node says that its folder has nothing at a path.
+pub(super) fn is_absent_on(target: &Target, node: &str, path: &RelPath) -> bool {
+    let Some(report) = report_of(target, path) else { return false };
+    let mut all = report.others.into_iter().chain([(report.node, Some(report.here))]);
+    all.any(|(name, facts)| name == node && facts.is_some_and(|it| it.disk == Disk::Nothing))
+}
+
+fn report_of(target: &Target, path: &RelPath) -> Option<WhyReport> {
+    parse(&ask_ok(target, &format!("WHY +json {}", path_argument(path))).ok()?).ok()
 }

@@ -170,6 +170,7 @@ fn report(
         pending_parts: parts,
         waiting: waiting(store, watch),
         ignoring: store.ignoring.clone(),
+        hindered: store.hindered.clone(),
         busiest: store.busiest.iter().map(|(path, bytes)| busy_path(path, *bytes)).collect(),
         alarms: alarm::messages(alarms),
         notices: [watched(|counts| &counts.notices), store.notices.clone()].concat(),
@@ -304,8 +305,10 @@ fn take_mirrors(nodes: &mut [NodeReport]) -> Vec<MirrorStatus> {
 fn take_contacts(nodes: &mut [NodeReport]) -> Vec<MirrorContact> {
     let mut all = Vec::new();
     for NodeReport { vitals, heard_ms_ago, .. } in nodes {
-        for mut contact in vitals.iter_mut().flat_map(|it| std::mem::take(&mut it.mirror_contacts))
-        {
+        let Some(vitals) = vitals else { continue };
+        let mut sign_offs = std::mem::take(&mut vitals.mirror_sign_offs).into_iter();
+        for mut contact in std::mem::take(&mut vitals.mirror_contacts) {
+            contact.has_signed_off = sign_offs.next().unwrap_or(false);
             contact.age_by(heard_ms_ago.unwrap_or_default());
             all.push(contact);
         }
@@ -350,6 +353,7 @@ fn pending(store: &StoreStatus, watch: Option<&WatcherState>) -> Pending {
     let mut parts = Pending {
         undecided: store.undecided,
         stale_databases: store.stale_databases,
+        databases_awaiting_close: store.databases_awaiting_close,
         unplaced: store.unplaced - store.blocked.min(store.unplaced),
         blocked: store.blocked,
         held: store.held,

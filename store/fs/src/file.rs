@@ -13,9 +13,15 @@ use pickbox_types::time::Time;
 #[derive(Debug)]
 pub struct File {
     pub(super) handle: FileHandle,
+    /// The bytes at its beginning that [`Self::patch_at`] must not change.
+    pub(super) fixed_bytes: u64,
 }
 
 impl File {
+    pub(super) fn new(handle: FileHandle) -> Self {
+        Self { handle, fixed_bytes: 0 }
+    }
+
     /// Its metadata.
     ///
     /// # Errors

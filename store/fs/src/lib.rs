@@ -118,6 +118,15 @@ pub enum Whereabouts {
 }
 
 impl Folder {
+    /// Whether it is on a simulated volume.
+    #[must_use]
+    pub fn is_simulated(&self) -> bool {
+        #[cfg(any(test, feature = "simulated"))]
+        return self.simulated().is_some();
+        #[cfg(not(any(test, feature = "simulated")))]
+        false
+    }
+
     /// Opens the directory at `path`. Symlinks in this path are allowed: the operator chose them.
     ///
     /// # Errors

@@ -1,4 +1,7 @@
 //! Turns a former version of a file into a later one, by writing only the pages that differ.
+//!
+//! After sendfile(2) or splice(2), a socket or pipe holds pages of a file that nothing has open, and no call shows that.
+//! So a file that was in the folder only grows. The exception is an SQLite database, which is written in place anyway.
 
 use std::io;
 
@@ -8,8 +11,12 @@ use super::file::PAGE_BYTES;
 use super::inherit::is_made_by_kernel;
 use super::{Dir, File, Properties};
 
+/// The mode of a file that was in the folder and is being patched. It differs from that of a new file, so that no later
+/// run uses such a file for another content.
+const PATCHED_MODE: u16 = 0o700;
+
 impl Dir {
-    /// Whether no program can notice a change of this file: it has no other name, and nothing has it open or mapped.
+    /// Whether this file has no other name, and nothing has it open or mapped.
     /// False if the kernel cannot tell. Only for the daemon's own directories, where no program can open it later.
     #[must_use]
     pub fn is_unshared(&self, name: &Name) -> bool {
@@ -22,19 +29,24 @@ impl Dir {
         (file.stat().ok()?.nlink == 1 && file.handle.is_open_only_here()).then_some(file)
     }
 
-    /// Opens an [unshared](Self::is_unshared) file for writing. It gets the owner and the mode of a new file, and loses
-    /// its extended attributes.
+    /// Opens an [unshared](Self::is_unshared) file to [patch](File::patch_at) it into a version of this size. It becomes
+    /// private to the daemon, and loses its extended attributes.
     #[must_use]
-    pub fn open_to_patch(&self, name: &Name) -> Option<File> {
+    pub fn open_to_patch(&self, name: &Name, size: u64) -> Option<File> {
         let (file, owner) = (self.open_unshared(name)?, self.stat_self().ok()?.ids());
-        let own = Properties { owner: Some(owner), ..Properties::OURS };
+        let fixed_bytes = if file.database_header().is_some() { 0 } else { file.stat().ok()?.size };
+        if size <= fixed_bytes {
+            return None;
+        }
+        let own = Properties { owner: Some(owner), mode: PATCHED_MODE, ..Properties::OURS };
         file.set_properties(file.stat().ok()?, own).ok()?;
         let listed = super::xattrs::list(&file.handle).ok()?;
         let names = listed.split(|byte| *byte == 0);
         for attribute in names.filter(|it| !it.is_empty() && !is_made_by_kernel(it)) {
             file.handle.remove_attribute(attribute).ok()?;
         }
-        self.open_ours(name).ok().filter(|it| it.stat().is_ok_and(|stat| stat.uid == owner.uid))
+        let file = File { fixed_bytes, ..self.open_ours(name).ok()? };
+        (file.stat().ok()?.uid == owner.uid).then_some(file)
     }
 }
 
@@ -42,13 +54,20 @@ impl File {
     /// As [`Self::write_sparse_at`], but leaves the pages alone that have these bytes already.
     ///
     /// # Errors
-    /// As [`Self::write_all_at`].
+    /// As [`Self::write_all_at`]; `PermissionDenied` if that would change bytes that a reader may hold.
     pub fn patch_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut present = vec![0; bytes.len()];
         // What cannot be read is written.
         let known = self.read_some_at(&mut present, offset).unwrap_or(0);
         present.truncate(known);
+        let fixed = usize::try_from(self.fixed_bytes.saturating_sub(offset))
+            .unwrap_or(usize::MAX)
+            .min(bytes.len());
+        if present.get(..fixed) != bytes.get(..fixed) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
         for run in differing_runs(&present, bytes, offset) {
+            let run = run.start.max(fixed)..run.end;
             let at = offset + u64::try_from(run.start).unwrap_or_default();
             self.write_sparse_at(bytes.get(run).unwrap_or_default(), at)?;
         }
@@ -112,14 +131,17 @@ mod tests {
         fs::write(&path, "old").unwrap();
         setxattr(&path, "user.note", b"old", XattrFlags::empty()).unwrap();
         let reader = fs::File::open(&path).unwrap();
-        assert!(folder.root().open_to_patch(&name).is_none(), "it is open");
+        assert!(folder.root().open_to_patch(&name, 5).is_none(), "it is open");
         drop(reader);
         fs::hard_link(&path, &backup).unwrap();
-        assert!(folder.root().open_to_patch(&name).is_none(), "it has a second name");
+        assert!(folder.root().open_to_patch(&name, 5).is_none(), "it has a second name");
         fs::remove_file(backup).unwrap();
-        folder.root().open_to_patch(&name).unwrap().patch_at(b"newer", 0).unwrap();
-        assert_eq!(fs::read(&path).unwrap(), b"newer");
-        assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o600);
+        assert!(folder.root().open_to_patch(&name, 3).is_none(), "it would not grow");
+        let file = folder.root().open_to_patch(&name, 5).unwrap();
+        assert!(file.patch_at(b"newer", 0).is_err() && file.patch_at(b"xer", 2).is_err());
+        file.patch_at(b"lder", 1).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"older");
+        assert_eq!(fs::metadata(&path).unwrap().mode() & 0o077, 0);
         assert_eq!(listxattr(&path, &mut [0_u8; 256]), Ok(0));
     }
 }

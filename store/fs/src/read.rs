@@ -25,7 +25,7 @@ impl Dir {
         })?;
         let stat = handle.stat().map_err(|errno| self.error(name, errno))?;
         match stat.kind {
-            Kind::File => Ok(File { handle }),
+            Kind::File => Ok(File::new(handle)),
             _ => Err(FolderError::WrongKind(self.path.join(name))),
         }
     }

@@ -53,7 +53,7 @@ impl Dir {
     /// `Exists`, `NoSpace`, `Blocked`.
     pub fn create_new(&self, name: &Name) -> Result<File> {
         let opened = self.handle.open_beneath(self.entry(name)?, OpenMode::Create);
-        opened.map(|handle| File { handle }).map_err(|errno| self.error(name, errno))
+        opened.map(File::new).map_err(|errno| self.error(name, errno))
     }
 
     /// As [`Self::create_new`] for a name of the daemon's own: a file that a crash left there is deleted.
@@ -73,7 +73,7 @@ impl Dir {
     /// `Absent`, `Blocked`.
     pub fn open_ours(&self, name: &Name) -> Result<File> {
         let opened = self.handle.open_beneath(self.entry(name)?, OpenMode::Update);
-        opened.map(|handle| File { handle }).map_err(|errno| self.error(name, errno))
+        opened.map(File::new).map_err(|errno| self.error(name, errno))
     }
 
     /// Creates a whole new file: content, owner, extended attributes, rights and time, in this

@@ -4,7 +4,7 @@
 //! displaced file becomes an object by one rename, unless it is on another mount (`copying`). It keeps its mtime.
 //! Small contents are also in `packs`, because a program may overwrite the file.
 //!
-//! Contents that a snapshot pins stay. The rest is bounded (`room`), and shrinks before anything else is refused for
+//! Contents that a snapshot pins stay. The rest is bounded (`room`, `quota`), and shrinks before anything else is refused for
 //! lack of bytes or inodes (`trimming` for objects, `recycling` for packs). Most versions of a busy file stay only until
 //! their file is needed for a later one (`spares`).
 //!
@@ -12,8 +12,10 @@
 //! until the engine has committed the entry that displaced it (`HistoryStore::settle`).
 
 mod copying;
+mod durability;
 mod pack_format;
 mod packs;
+mod quota;
 mod recycling;
 mod room;
 mod spares;
@@ -26,6 +28,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use crossbeam_channel::{Receiver, Sender, bounded};
 use rustix::io::Errno;
 
+use self::durability::Syncs;
 use self::packs::{PACKS_MAX, Packs};
 use self::room::Removable;
 use super::staging::hash_file;
@@ -37,6 +40,7 @@ use crate::owner::Ids;
 use crate::snapshots::NamedSnapshot;
 use crate::time::Time;
 
+pub(crate) use self::durability::SyncRequest;
 pub use self::pack_format::reread_pack;
 pub use self::room::Allowance;
 pub(crate) use self::room::KEPT_FREE;
@@ -88,6 +92,11 @@ struct Usage {
     borrowed: HistorySize,
     /// Free bytes needed by a file that was refused.
     wanted: u64,
+    /// The same if the reason may have been a quota.
+    refused: u64,
+    /// What a quota leaves to unpinned versions and packs.
+    quota: HistorySize,
+    syncs: Syncs,
     /// Counts the additions and removals of objects.
     changes: u64,
     /// Counts the removals, of packs too.
@@ -121,7 +130,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub enum Stored {
     /// It is a new object.
     New,
-    /// An object with the same bytes existed. The file replaced it.
+    /// An object with the same bytes existed. One of the two files is left.
     Known,
 }
 
@@ -171,6 +180,9 @@ impl HistoryStore {
             size: None,
             borrowed: HistorySize::default(),
             wanted: 0,
+            refused: 0,
+            quota: HistorySize::ALL,
+            syncs: Syncs::default(),
             changes: 0,
             removals: 0,
             #[cfg(test)]
@@ -250,7 +262,7 @@ impl HistoryStore {
         let packed_bytes = self.packed_bytes();
         let removable = Removable { versions: self.usage().unpinned(), packed_bytes };
         let size = self.usage().size;
-        Ok(Allowance::of(&space, removable, wanted, size))
+        Ok(Allowance::of(&space, removable, wanted, size).under(self.usage().quota, packed_bytes))
     }
 
     /// A number that changes whenever contents are removed.
@@ -386,9 +398,7 @@ impl HistoryStore {
         let (stored, replaced) = match from.rename_no_replace(name, &dir, &object) {
             Ok(()) => (Stored::New, HistorySize::default()),
             Err(FolderError::Exists(_)) => {
-                // The version counts as displaced now, not when the same bytes first were. So it is kept for the full
-                // time.
-                from.exchange(name, &dir, &object)?;
+                self.renew(from, name, stat, content)?;
                 let old = HistorySize::one(bytes_on_disk(from, name, &from.stat(name)?));
                 from.unlink(name)?;
                 (Stored::Known, old)

@@ -172,9 +172,9 @@ pub enum Message {
     About {
         /// The offer.
         id: OfferId,
-        /// The file. It is only shown to people.
+        /// The file.
         path: RelPath,
-        /// The former content of the file, which probably has most of its chunks.
+        /// The former content of the file, which probably has most of its chunks. None if its permissions have changed.
         basis: Option<ContentId>,
     },
     /// How much of an offer this node has.

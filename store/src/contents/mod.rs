@@ -59,6 +59,7 @@ use crate::locate::LocalFile;
 use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
 use crate::scrub::{ScrubKind, ScrubReport};
+use crate::time::Time;
 use crate::transfers::{Direction, TransferCounts};
 
 /// Bytes of one piece, at most.
@@ -188,7 +189,7 @@ pub struct OfferRequest {
     pub expect: Stat,
     /// How it is read.
     pub reading: Reading,
-    /// The former content of the file.
+    /// The former content of the file, if it has the same permissions still. Only then do peers patch a spare.
     pub basis: Option<ContentId>,
     /// All other members, including learners.
     pub peers: Vec<NodeId>,
@@ -270,6 +271,8 @@ pub enum ContentCommand {
     /// Read the files that hold a content. [`ContentEvent::Corrupt`] or [`ContentEvent::Rotten`] follows for those
     /// that have other bytes.
     Verify(ContentId),
+    /// The same for the old versions that a power cut may have damaged. It was noticed at this time.
+    VerifyAfterCut(Time),
     /// Read one file. Answered by [`ContentEvent::Sound`] or [`ContentEvent::Rotten`], unless the file is changing.
     Check(Box<LocalFile>),
     /// A later version of this content is about to be fetched: its chunks should be in the index.

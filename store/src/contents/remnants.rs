@@ -39,11 +39,13 @@ pub(super) fn has_some(file: &File, chunks: &[Chunk], buffer: &mut [u8]) -> bool
     })
 }
 
-/// Renames a partial file to a remnant, or removes it if it is small.
+/// Renames a partial file to a remnant, or removes it if it is small. So it does with a former spare, which has
+/// another mode than a new file: a remnant may become any content.
 pub(super) fn set_aside(dir: &Dir, partial: &Name) -> Result<Option<(Name, u64)>, FolderError> {
-    let Stat { ino, size, .. } = dir.stat(partial)?;
+    let Stat { ino, size, mode, .. } = dir.stat(partial)?;
     let name = Name::made(format!("{PREFIX}{ino}"));
     if size >= REMNANT_BYTES_MIN
+        && mode & 0o100 == 0
         && (name == *partial || dir.rename_no_replace(partial, dir, &name).is_ok())
     {
         return Ok(Some((name, size)));

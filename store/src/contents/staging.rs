@@ -12,6 +12,7 @@ use std::ops::Range;
 use rustix::io::Errno;
 
 use super::hasher::Hasher;
+use super::live_file::copy;
 use super::machine::{PullFailure, PullKey};
 use super::{PIECE_BYTES, page_cache, remnants};
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
@@ -158,8 +159,8 @@ pub(crate) struct Partial {
     file: File,
     size: u64,
     reservation: Reservation,
-    /// Whether the file had bytes before, most of which are right.
-    is_patched: bool,
+    /// Its directory, if the file had bytes before, most of which are right.
+    patched_in: Option<Dir>,
     written: u64,
     flushed: u64,
     hasher: Hasher,
@@ -196,7 +197,7 @@ impl Partial {
             file,
             size,
             reservation,
-            is_patched: false,
+            patched_in: None,
             written: 0,
             flushed: 0,
             hasher: Hasher::default(),
@@ -259,28 +260,29 @@ impl Partial {
             file,
             size,
             reservation,
-            is_patched: false,
+            patched_in: None,
             written: 0,
             flushed: 0,
             hasher: Hasher::default(),
         })
     }
 
-    /// Replaces this file with a remnant of any size, and reserves the space that it lacks.
-    pub(crate) fn resume(
-        &self,
-        dir: &Dir,
-        key: PullKey,
-        remnant: &Name,
-    ) -> Result<Self, PullFailure> {
-        let Self { size, reservation, .. } = *self;
+    /// Replaces this empty file with a remnant or spare of any size, and reserves the space that it lacks.
+    pub(crate) fn resume(&mut self, dir: &Dir, name: &Name, file: File) -> Result<(), PullFailure> {
         self.remove(dir);
-        let partial =
-            Self { reservation, is_patched: true, ..Self::take(dir, key, remnant, size)? };
-        let sized =
-            partial.file.resize(size).map_err(errno_failure).and_then(|()| partial.reserve());
-        sized.inspect_err(|_| partial.remove(dir))?;
-        Ok(partial)
+        dir.rename_no_replace(name, dir, &self.name).map_err(failure)?;
+        (self.file, self.patched_in) = (file, Some(dir.reopen().map_err(failure)?));
+        self.file.resize(self.size).map_err(errno_failure)?;
+        self.reserve()
+    }
+
+    /// Goes on in a copy, because the content turns out not to begin with the bytes of its spare.
+    fn leave_spare(&mut self) -> Result<(), PullFailure> {
+        let dir = self.patched_in.as_ref().ok_or(PullFailure::Disk)?;
+        let file = dir.create_anew(&self.name).map_err(failure)?;
+        copy(&self.file, &file, self.size).map_err(|error| io_failure(&error))?;
+        self.file = file;
+        Ok(())
     }
 
     /// Bytes written and hashed, from the start.
@@ -295,7 +297,7 @@ impl Partial {
 
     /// Whether it had other bytes before. Then a power cut could leave a mixture that looks like an edit.
     pub(crate) fn is_patched(&self) -> bool {
-        self.is_patched
+        self.patched_in.is_some()
     }
 
     /// Makes it share the blocks of `source`, if the file system can.
@@ -321,12 +323,18 @@ impl Partial {
     }
 
     /// Writes bytes without counting them. Blocks of zeros give their reserved space back, so a sparse file stays sparse.
-    pub(crate) fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), PullFailure> {
+    pub(crate) fn write_at(&mut self, bytes: &[u8], offset: u64) -> Result<(), PullFailure> {
         let written = if self.size <= INLINE_BYTES_MAX {
             // Its size is not set ahead, so a hole at its end would be missing.
             self.file.write_all_at(bytes, offset)
-        } else if self.is_patched {
-            self.file.patch_at(bytes, offset)
+        } else if self.is_patched() {
+            match self.file.patch_at(bytes, offset) {
+                Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+                    self.leave_spare()?;
+                    self.file.patch_at(bytes, offset)
+                }
+                patched => patched,
+            }
         } else {
             self.file.write_sparse_at(bytes, offset)
         };
@@ -340,7 +348,7 @@ impl Partial {
         self.hasher.update(bytes);
         self.written += u64::try_from(bytes.len()).unwrap_or_default();
         // The next version of a patched file reads all of it again.
-        if !self.is_patched && self.written - self.flushed >= page_cache::STEP_BYTES {
+        if !self.is_patched() && self.written - self.flushed >= page_cache::STEP_BYTES {
             page_cache::drop_behind(&self.file, self.flushed..self.written);
             self.write_behind();
         }
@@ -354,7 +362,7 @@ impl Partial {
 
     /// Has the kernel begin what [`Self::sync`] waits for.
     pub(crate) fn start_sync(&self) {
-        if !self.is_patched {
+        if !self.is_patched() {
             self.file.write_behind(self.flushed, self.written - self.flushed);
         }
     }

@@ -18,6 +18,11 @@ impl Engine {
         let Some(row) = row else { return self.remove_row(id) };
         let kept = row.hold.map(|_| row.clone().without_idle_hold());
         let row = kept.as_ref().unwrap_or(row);
+        if self.pending.is_ahead(id)
+            && self.tables()?.shared(id)?.is_some_and(|old| is_edited(&old, row))
+        {
+            self.pending.changed_again(id);
+        }
         let file = row.base.as_ref().map(|base| base.id);
         let was = self.write_row(id, Some(row))?;
         self.unplace(was.filter(|was| Some(*was) != file));
@@ -225,4 +230,10 @@ pub(super) fn in_short(row: &Placed) -> String {
         .as_ref()
         .map(|it| (it.id, rights(&it.view.attributes), &it.view.body, &it.view.place, &it.version));
     format!("in {} {name} seen {seen:?} base {base:?}", parent.get())
+}
+
+/// Whether a later state of a row is another change than the earlier one.
+fn is_edited(old: &Placed, new: &Placed) -> bool {
+    let shown = |row: &Placed| row.seen.as_ref().map(|seen| (seen.body.clone(), seen.attributes()));
+    (old.parent, &old.name) != (new.parent, &new.name) || shown(old) != shown(new)
 }

@@ -36,7 +36,9 @@ impl Engine {
     /// # Errors
     /// When the index, the journal or the state directory fails: the node must stop.
     pub fn run(mut self, channels: &Channels) -> Result<(), Fatal> {
-        if let Err(error) = self.run_until_stop(channels).and_then(|()| self.save_doubts()) {
+        let ended =
+            self.run_until_stop(channels).and_then(|()| self.end_database_writes(Duration::MAX));
+        if let Err(error) = ended.and_then(|()| self.save_doubts()) {
             self.index.abandon();
             return Err(error);
         }
@@ -63,7 +65,7 @@ impl Engine {
             }
             self.turn_sending(|engine| engine.send_outgoing(channels))?;
             self.send_outgoing(channels)?;
-            if self.waits_for_space() {
+            if self.waits_for_space() && !self.has_readers_to_serve() {
                 Self::rest(channels);
             } else if !(taken || self.has_work() || deliveries.has_rest()) {
                 // The engine's clock stands at the beginning of the turn.
@@ -85,7 +87,8 @@ impl Engine {
         let has_to_place = !self.inbound.unplaced.is_empty() && self.may(Activity::Place);
         has_to_place
             || self.has_pages_to_send()
-            || self.clients.drafts.has_to_copy()
+            || self.has_drafts_to_fill()
+            || self.has_readers_to_serve()
             || self.has_restore_work()
             || self.has_versions_to_copy()
             || self.has_folder_to_check()
@@ -134,6 +137,8 @@ impl Engine {
     ) -> Result<(), Fatal> {
         let is_full = self.is_short_of_space();
         self.ending_turn()?;
+        self.readers_turn()?;
+        self.end_database_writes(Duration::ZERO)?;
         if is_full {
             self.release_log();
             self.refuse_writes_without_space();
@@ -164,7 +169,7 @@ impl Engine {
         self.tick()?;
         self.bring_ignored_home()?;
         self.send_pages()?;
-        self.fill_drafts();
+        self.fill_drafts()?;
         self.restores_turn()?;
         self.copy_last_versions()?;
         self.folder_check_turn()?;

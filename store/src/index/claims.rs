@@ -14,10 +14,10 @@ use super::tables::{self, LIVE, STATE};
 use super::{Reader, STATE_ROW};
 use crate::content_id::ContentId;
 use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow, Reason};
-use crate::interim;
+use crate::interim::{self, InterimVersion};
 use crate::name::RelPath;
 use crate::past::PinnedContent;
-use crate::record::Body;
+use crate::record::{Body, FileId, Record};
 use crate::snapshots::{NamedSnapshot, SnapshotSet};
 
 /// Current files, pins and rows that are looked at for one content.
@@ -156,13 +156,13 @@ impl Claims {
         }
     }
 
-    /// The path of an [interim](crate::interim) version that nothing else needs. `None` for any other content.
-    pub(crate) fn interim_path(&self, content: ContentId) -> Result<Option<RelPath>, IndexError> {
+    /// The interim version with this content, if it is one.
+    pub(crate) fn interim(&self, content: ContentId) -> Result<Option<InterimVersion>, IndexError> {
         let Some(tables) = &self.0 else { return Ok(None) };
         let [key] = tables.newest_keys(&HistoryFilter::Content(content), 2)?[..] else {
             return Ok(None);
         };
-        let Some(HistoryRow { path, body: Body::File { size, .. }, .. }) =
+        let Some(HistoryRow { path, file, attributes, body: Body::File { size, .. }, .. }) =
             tables::history_row(&tables.history, key)?
         else {
             return Ok(None);
@@ -178,7 +178,14 @@ impl Claims {
         let is_free = interim::is_interim(size, &replaced_ms)
             && !self.is_current(&content.0)?
             && !self.is_pinned(content)?;
-        Ok(is_free.then_some(path))
+        Ok(match tables::record(&tables.records, file)? {
+            Some(Record { body: Body::File { content: current, .. }, attributes: now, .. })
+                if is_free && now.has_rights_of(&attributes) && tables.is_at(file, &path)? =>
+            {
+                Some(InterimVersion { path, current })
+            }
+            _ => None,
+        })
     }
 
     /// Whether a path has several old versions in the list.
@@ -189,6 +196,16 @@ impl Claims {
 }
 
 impl ClaimTables {
+    fn is_at(&self, mut file: FileId, path: &RelPath) -> Result<bool, IndexError> {
+        for name in path.as_bytes().rsplit(|byte| *byte == b'/') {
+            match tables::record(&self.records, file)? {
+                Some(record) if record.name.as_bytes() == name => file = record.parent,
+                _ => return Ok(false),
+            }
+        }
+        Ok(file == FileId::ROOT)
+    }
+
     fn pins(&self, content: ContentId, limit: usize) -> Result<Vec<PinnedContent>, IndexError> {
         pins((&self.changes, &self.change_keys), &self.snapshots, PinRange::Of(content), limit)
     }
@@ -198,7 +215,7 @@ impl ClaimTables {
         let mut made = Vec::new();
         for row in self.contents.range((&content.0, 0)..=(&content.0, u128::MAX))?.take(HOLDERS_MAX)
         {
-            let id = crate::record::FileId::from_number(row?.0.value().1);
+            let id = FileId::from_number(row?.0.value().1);
             made.extend(tables::record(&self.records, id)?.map(|record| record.made()));
         }
         Ok(made.into_iter().min())

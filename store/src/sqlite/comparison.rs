@@ -34,7 +34,7 @@ pub(super) fn committed_pages(wal: &File, page_bytes: u32) -> io::Result<Committ
 }
 
 /// The result of a comparison.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Difference {
     /// The numbers of the pages to write, in order.
     pub(super) changed: Vec<u32>,

@@ -9,6 +9,7 @@
 use std::io;
 use std::time::Duration;
 
+use crossbeam_channel::{RecvTimeoutError, bounded};
 use pickbox_raft::clock;
 use pickbox_types::sqlite::wal::{WAL_HEADER_BYTES, WalHeader, WalWriter};
 use pickbox_types::sqlite::wal_index::{
@@ -16,7 +17,7 @@ use pickbox_types::sqlite::wal_index::{
 };
 use pickbox_types::sqlite::{
     PENDING_LOCK, RESERVED_LOCK, SHARED_LOCK, SideFile, WAL_ALL_READ_LOCKS, WAL_CHANGE_LOCKS,
-    WAL_USE_LOCK, page_offset,
+    WAL_RECOVERY_LOCK, WAL_USE_LOCK, page_offset,
 };
 
 use super::comparison::committed_pages;
@@ -28,6 +29,10 @@ use crate::name::Name;
 
 /// The pause between two attempts to get a lock.
 const POLL: Duration = Duration::from_micros(500);
+
+/// For ten seconds, SQLite retries by itself while the header of the log's index is invalid, and then fails whatever its
+/// busy timeout is. Up to one of them is spent on the locks.
+const RETRIED_FOR: Duration = Duration::from_secs(7);
 
 /// Why a database was not written.
 #[derive(Debug)]
@@ -87,6 +92,8 @@ impl Drop for SharedLog {
 pub(super) struct Exclusive {
     /// It is released before the lock on the database.
     shared: Option<SharedLog>,
+    /// The shared-memory file once more, with the locks that keep readers out. They are released sooner.
+    readers: Option<File>,
     database: OpenDatabase,
     /// The next number that no salt of this database has had.
     salt: u64,
@@ -132,7 +139,7 @@ impl Exclusive {
         let file = open_for_writing(dir, Some(name.clone()))?.ok_or(NotWritten::Changed)?;
         let salt = u64::try_from(dir.wall().as_nanos()).unwrap_or_default();
         let database = OpenDatabase { name: name.clone(), file, header };
-        let mut exclusive = Self { shared: None, database, salt };
+        let mut exclusive = Self { shared: None, readers: None, database, salt };
         if header.uses_wal && exclusive.database.has_connections() {
             exclusive.stop_log_readers(dir, stamp, patience)?;
         } else {
@@ -185,6 +192,7 @@ impl Exclusive {
         if !is_locked {
             return Err(NotWritten::Busy);
         }
+        let readers = side(SideFile::SharedMemory)?.ok_or(NotWritten::Busy)?;
         self.check(dir, stamp)?;
         let start = wal.read_up_to(WAL_HEADER_BYTES + 1)?;
         let empties_log = start.len() <= WAL_HEADER_BYTES || WalHeader::parse(&start).is_none();
@@ -198,9 +206,33 @@ impl Exclusive {
         }
         // New readers now wait and try again, for ten seconds, without an error.
         shared.index.write_all_at(&[0; INDEX_HEADERS_BYTES], 0)?;
-        await_moment(patience, || Ok(shared.index.try_write_lock(WAL_ALL_READ_LOCKS)))?;
-        self.shared = Some(shared);
+        await_moment(patience, || Ok(readers.try_write_lock(WAL_ALL_READ_LOCKS)))?;
+        (self.shared, self.readers) = (Some(shared), Some(readers));
         Ok(())
+    }
+
+    /// Does work that may outlast SQLite's own retries. Before they end, readers are told that the database is busy. Doing
+    /// that at once would fail those without a busy timeout in every short write.
+    pub(super) fn for_any_time<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
+        let Some(readers) = self.readers.take() else { return work(self) };
+        let (working, ended) = bounded::<()>(0);
+        let take_lock = || {
+            let mut pause = RETRIED_FOR;
+            while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout)
+                && !readers.try_write_lock(WAL_RECOVERY_LOCK)
+            {
+                pause = POLL;
+            }
+        };
+        let result = std::thread::scope(|scope| {
+            let _working = working;
+            if std::thread::Builder::new().spawn_scoped(scope, take_lock).is_err() {
+                let _ = readers.try_write_lock(WAL_RECOVERY_LOCK);
+            }
+            work(self)
+        });
+        self.readers = Some(readers);
+        result
     }
 
     fn new_salt(&mut self) -> [u32; 2] {
@@ -328,6 +360,8 @@ impl Exclusive {
         index.write_all_at(&empty_marks(), MARKS_OFFSET)?;
         index.write_all_at(&[0; 4], ATTEMPTED_OFFSET)?;
         index.write_all_at(&empty_headers(self.salt), 0)?;
+        // With a valid header, these locks would make them fail after ten seconds. They do not look into an empty log.
+        self.readers = None;
         empty(wal)
     }
 }

@@ -14,5 +14,6 @@ mod journal;
 pub(crate) mod journal_gate;
 pub(crate) mod marker;
 pub mod placing;
+pub mod writing;
 
 pub use pickbox_types::sqlite::{DatabaseHeader, HEADER_BYTES, SideFile};

@@ -14,9 +14,9 @@ use super::comparison::Comparison;
 use super::exclusive::{Exclusive, NotWritten, await_moment};
 use super::files::{DatabaseStamp, OpenDatabase, create_journal, is_empty};
 use super::held::HeldDatabase;
-use super::journal::roll_back;
+use super::writing::LockedDatabase;
 use crate::content_id::ContentId;
-use crate::folder::{Dir, File, Properties, Stat};
+use crate::folder::{Dir, File, Stat};
 use crate::lease::Lease;
 use crate::name::Name;
 
@@ -28,7 +28,7 @@ const LINGER: Duration = Duration::from_millis(5);
 const PATIENCE_MS: [u64; 2] = [50, 1_000];
 /// After that has failed, readers are left alone for so many times as long.
 const REST_FACTOR: u64 = 20;
-/// The journal while it is written. A start removes files with such names from staging.
+/// How the name of a journal begins while it is written. A start removes files with such names from staging.
 const JOURNAL: &str = "t.draft.journal";
 
 /// Why a database cannot be changed now.
@@ -36,6 +36,8 @@ const JOURNAL: &str = "t.draft.journal";
 pub enum DatabaseWait {
     /// It takes another moment.
     Moment,
+    /// A version is being written into it.
+    Writing,
     /// It has commits that the caller does not know.
     Edited,
     /// Its state does not allow it.
@@ -49,6 +51,7 @@ impl DatabaseWait {
     #[must_use]
     pub fn remedy(&self) -> &'static str {
         match self {
+            Self::Writing => "wait until that is done",
             Self::Moment | Self::Edited => "write to it on one host only",
             Self::Hindered(Hindrance::Transaction) => {
                 "make the program end its transaction or close the database"
@@ -66,6 +69,7 @@ impl DatabaseWait {
 impl fmt::Display for DatabaseWait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
+            Self::Writing => "is still being written",
             Self::Moment | Self::Edited => "is being compared with its new version",
             Self::Hindered(Hindrance::Transaction) => "has an open transaction",
             Self::Hindered(Hindrance::Connection) => {
@@ -130,40 +134,8 @@ pub enum Cleared {
     Alone(HeldDatabase),
     /// Its log was written into it. Its content and time are as before, and this is its metadata now.
     Checkpointed(Stat),
-    /// It has the new version.
-    Written(WrittenDatabase),
-}
-
-/// A database that was given a new version in place. Its connections wait until this is dropped.
-#[derive(Debug)]
-pub struct WrittenDatabase {
-    exclusive: Exclusive,
-    journal: File,
-    /// The content that it had.
-    pub former: ContentId,
-}
-
-impl WrittenDatabase {
-    /// Its metadata.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn stat(&self) -> io::Result<Stat> {
-        Ok(self.exclusive.file().stat()?)
-    }
-
-    /// Releases the database, and turns the staged file into the version that it had. That writes only the pages that
-    /// differ.
-    ///
-    /// # Errors
-    /// When the disk refuses. The staged file is of no use then.
-    pub fn keep_former(self, staging: &Dir, staged: &Name) -> io::Result<()> {
-        drop(self.exclusive);
-        let writable = Properties { mode: 0o600, ..Properties::OURS };
-        let opened =
-            staging.set_properties_ours(staged, writable).and_then(|_| staging.open_ours(staged));
-        roll_back(&self.journal, &opened.map_err(|error| error.errno())?)
-    }
+    /// The caller has the version written into it.
+    Locked(Box<LockedDatabase>),
 }
 
 /// The attempts to change one database, from the first until one succeeds.
@@ -219,8 +191,8 @@ impl DatabasePlacer {
             });
             if step == PlacingStep::WriteInPlace {
                 return self
-                    .write(attempt, &database, (version, &next))
-                    .map(|it| Some(Cleared::Written(it)));
+                    .prepare_write(attempt, &database, version, next)
+                    .map(|it| Some(Cleared::Locked(Box::new(it))));
             }
         }
         match step {
@@ -292,38 +264,42 @@ impl DatabasePlacer {
         Ok(Cleared::Checkpointed(stat.map_err(io::Error::from)?))
     }
 
-    fn write(
+    fn prepare_write(
         &mut self,
         attempt: &Attempt<'_>,
         database: &OpenDatabase,
-        (version, next): (StagedVersion<'_>, &File),
-    ) -> Result<WrittenDatabase, DatabaseWait> {
-        let ((dir, name), spare) = (attempt.at, Name::made(JOURNAL.to_owned()));
-        let mut exclusive = self.lock(attempt, database)?;
+        version: StagedVersion<'_>,
+        next: File,
+    ) -> Result<LockedDatabase, DatabaseWait> {
+        let (dir, name) = attempt.at;
+        let spare = Name::made(format!("{JOURNAL}.{}", attempt.stamp.database.ino));
+        let own = |dir: &Dir| dir.reopen().map_err(NotWritten::from);
+        let (dir, staging) = (own(dir)?, own(version.staging)?);
+        let exclusive = self.lock(attempt, database)?;
         let comparison = self.comparison.as_mut().ok_or(DatabaseWait::Moment)?;
-        let difference = comparison.step((dir, database), next)?.ok_or(DatabaseWait::Moment)?;
+        let difference =
+            comparison.step((&dir, database), &next)?.cloned().ok_or(DatabaseWait::Moment)?;
         if exclusive.has_log_readers() && !difference.is_successor {
             return Err(DatabaseWait::Moment);
         }
         let journal = if exclusive.has_log_readers() {
             version.staging.create_anew(&spare).ok()
         } else {
-            create_journal(version.staging, &spare, dir, name)
+            create_journal(version.staging, &spare, &dir, name)
         };
-        let written =
-            journal.ok_or(DatabaseWait::Hindered(Hindrance::NotWritable)).and_then(|journal| {
-                exclusive.checkpoint(dir)?;
-                exclusive.write(
-                    dir,
-                    (next, &difference.changed),
-                    (version.staging, &spare, &journal),
-                )?;
-                exclusive.finish()?;
-                Ok(journal)
-            });
-        // It is gone already if it served as the journal.
-        let _ = version.staging.unlink(&spare);
-        Ok(WrittenDatabase { exclusive, journal: written?, former: difference.former })
+        let Some(journal) = journal else {
+            let _ = staging.unlink(&spare);
+            return Err(DatabaseWait::Hindered(Hindrance::NotWritable));
+        };
+        Ok(LockedDatabase {
+            exclusive,
+            dir,
+            next,
+            difference,
+            journal,
+            journal_name: spare,
+            staging,
+        })
     }
 }
 

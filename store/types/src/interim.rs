@@ -3,10 +3,13 @@
 //! To keep a version, a disk without reflinks has to write the next one whole. For a database that commits each second,
 //! that would be terabytes a day. The rule uses only the list of versions, so all nodes keep the same ones.
 
+use crate::content_id::ContentId;
+use crate::name::RelPath;
+
 /// A smaller file is always written whole.
 pub const PATCHED_BYTES_MIN: u64 = 256 * 1024;
 /// A version that is replaced sooner than this is brief.
-const BRIEF_MS: u64 = 60_000;
+pub const BRIEF_MS: u64 = 60_000;
 /// Of a series of brief versions, the first one in each such period of the clock is kept.
 const PERIOD_MS: u64 = 600_000;
 /// So are those at its beginning, up to so many bytes and versions. A person's saves rarely reach that.
@@ -15,6 +18,15 @@ const FIRST_VERSIONS_MAX: usize = 32;
 
 /// The most times that [`is_interim`] looks at.
 pub const TIMES_MAX: usize = FIRST_VERSIONS_MAX + 2;
+
+/// An interim version that nothing else needs, and whose file still has the same path and permissions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InterimVersion {
+    /// That path.
+    pub path: RelPath,
+    /// The content that the file has now.
+    pub current: ContentId,
+}
 
 /// Whether the history does without a version of this size. `replaced_ms` says when it was replaced, and then when each
 /// version before it was.

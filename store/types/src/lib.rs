@@ -81,6 +81,7 @@ pub mod status;
 pub mod thinning;
 pub mod time;
 pub mod transfers;
+pub mod unreleased;
 pub mod why;
 pub mod writers;
 pub mod xattr;

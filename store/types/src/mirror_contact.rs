@@ -46,6 +46,9 @@ pub struct MirrorContact {
     pub failing_hooks: Vec<HookStatus>,
     /// Its latest runs.
     pub runs: Vec<MirrorRun>,
+    /// Whether it has said since that it runs only from time to time. A status has this in a field of its own.
+    #[serde(skip)]
+    pub has_signed_off: bool,
 }
 
 impl MirrorContact {

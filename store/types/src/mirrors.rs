@@ -132,6 +132,8 @@ pub enum MirrorQuery {
     Change(MirrorChange),
     /// Keep the report of the mirror with this key; `None`: its connection has ended. The number is that of its run.
     Report(Fingerprint, Option<Box<MirrorReport>>, Option<u64>),
+    /// The mirror with this name has ended a run with `--once`.
+    SignOff(String),
 }
 
 /// Why the mirrors were not changed.

@@ -168,6 +168,20 @@ impl fmt::Debug for Name {
 pub struct RelPath(Vec<u8>);
 
 impl RelPath {
+    /// The longest path that all of these are at or below.
+    pub fn common_to<'a>(paths: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut paths = paths.into_iter();
+        let mut common = paths.next().cloned().unwrap_or_default();
+        for path in paths {
+            while !path.is_within(&common)
+                && let Some((above, _)) = common.split()
+            {
+                common = above;
+            }
+        }
+        common
+    }
+
     /// The folder itself.
     #[must_use]
     pub const fn root() -> Self {

@@ -12,6 +12,7 @@ use crate::mirror_status::{self, MirrorStatus};
 use crate::problem_kind::ProblemKind;
 use crate::status::{HoldLine, StoreStatus};
 use crate::transfers::TransferLine;
+use crate::unreleased::{self, UnreleasedFiles};
 use crate::why::cut_to;
 
 /// Most alarms in one report. There is room for one of each kind, and for several holds.
@@ -98,6 +99,12 @@ pub struct NodeStatus {
     /// Its latest contact with each mirror. Not reported up to 0.3.0. A status report turns them into problems.
     #[serde(default)]
     pub mirror_contacts: Vec<MirrorContact>,
+    /// [`MirrorContact::has_signed_off`] for each of them. Not reported up to 0.4.0.
+    #[serde(default)]
+    pub mirror_sign_offs: Vec<bool>,
+    /// The files that it ignores although their rule is gone. Not reported up to 0.4.0.
+    #[serde(default)]
+    pub unreleased: Vec<UnreleasedFiles>,
 }
 
 /// The levels that a node uses and supports.
@@ -291,6 +298,8 @@ impl NodeStatus {
             mirrors,
             transfers: bounded_transfers(&store.transfers),
             mirror_contacts: store.mirror_contacts.clone(),
+            mirror_sign_offs: store.mirror_contacts.iter().map(|it| it.has_signed_off).collect(),
+            unreleased: store.unreleased.clone(),
             ..Self::default()
         }
         .with_alarms(store.alarms.clone())
@@ -301,6 +310,8 @@ impl NodeStatus {
         self.alarms.truncate(ALARMS_MAX);
         self.typed_alarms.truncate(ALARMS_MAX);
         mirror_contact::bound(&mut self.mirror_contacts);
+        self.mirror_sign_offs.truncate(self.mirror_contacts.len());
+        self.unreleased.truncate(unreleased::GROUPS_MAX);
         self.transfers = bounded_transfers(&self.transfers);
         hook_status::bound(&mut self.hooks);
         mirror_status::bound(&mut self.mirrors);

@@ -86,6 +86,8 @@ problem_kinds! {
     SnapshotIncomplete = "snapshot-incomplete",
     /// A new node is still fetching the old versions.
     HistoryFilling = "history-filling",
+    /// Files stay ignored on the node, although their rule is gone.
+    StillIgnored = "still-ignored",
     /// Changes below a directory of another writer were set aside on the node.
     SetAside = "set-aside",
     /// The node is the writer of a service whose directory it does not replicate.

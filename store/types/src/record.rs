@@ -112,6 +112,14 @@ pub struct Attributes {
 }
 
 impl Attributes {
+    /// Whether mode, owner and ACLs are the same.
+    #[must_use]
+    pub fn has_rights_of(&self, other: &Self) -> bool {
+        self.mode == other.mode
+            && self.owner == other.owner
+            && self.xattrs.lists() == other.xattrs.lists()
+    }
+
     /// Whether these attributes may give a user access that `before` did not give.
     #[must_use]
     pub fn may_open(&self, before: &Self) -> bool {

@@ -36,6 +36,8 @@ pub const WAL_WRITE_LOCK: Range<u32> = 120..121;
 pub const WAL_READ_LOCKS: Range<u32> = 123..125;
 /// In the shared-memory file: the locks of a writer and of a checkpoint.
 pub const WAL_CHANGE_LOCKS: Range<u32> = 120..122;
+/// In the shared-memory file: write-locked while that is rebuilt. Readers then wait as long as their busy timeout says.
+pub const WAL_RECOVERY_LOCK: Range<u32> = 122..123;
 /// In the shared-memory file: the locks of all readers.
 pub const WAL_ALL_READ_LOCKS: Range<u32> = 123..128;
 /// In the shared-memory file: read-locked by each connection. One that finds it free discards the file's contents.

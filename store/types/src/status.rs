@@ -1,6 +1,7 @@
 //! The status of the store.
 
 use pickbox_raft::core::ids::Index;
+use serde::{Deserialize, Serialize};
 
 use crate::alarm::Alarm;
 use crate::counters::Counters;
@@ -13,6 +14,7 @@ use crate::name::RelPath;
 use crate::node_status::{DiskSpace, HeldOverwrites, OverdueWork, ReplicationLatency, Rules};
 use crate::scrub::ScrubReport;
 use crate::transfers::{TransferCounts, TransferLine};
+use crate::unreleased::UnreleasedFiles;
 
 /// Deletions and overwrites that are held together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +70,8 @@ pub struct StoreStatus {
     pub unplaced: u64,
     /// Number of SQLite databases in this folder that lack a change of the log.
     pub stale_databases: u64,
+    /// Those of them that wait until a connection is closed.
+    pub databases_awaiting_close: u64,
     /// Number of these that cannot be placed before somebody acts.
     pub blocked: u64,
     /// Some files that wait or are left out, each with its path and reason.
@@ -127,6 +131,19 @@ pub struct StoreStatus {
     pub mirrors: Vec<MirrorStatus>,
     /// Its latest contact with each of them.
     pub mirror_contacts: Vec<MirrorContact>,
+    /// The files that are ignored although their rule is gone.
+    pub unreleased: Vec<UnreleasedFiles>,
+    /// How far the folder is, if holds or databases keep it behind.
+    pub hindered: Option<Hindered>,
     /// The directories that have a writer.
     pub writers: Vec<crate::writers::WriterStatus>,
+}
+
+/// A folder that lacks changes because of a hold, or because programs use its databases.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hindered {
+    /// It shows all other changes up to this entry.
+    pub shown_index: u64,
+    /// The paths of those databases, as text.
+    pub databases: Vec<String>,
 }

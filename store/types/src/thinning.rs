@@ -1,30 +1,34 @@
 //! Which old versions go when the history is too large. The same order serves for their bytes on each node, and for
 //! the list of versions.
 //!
-//! Versions are kept in this order, each if it still fits:
+//! 1. A version that exceeds the limit by itself is removed, and nothing is removed for it.
+//! 2. Contents that the list of versions does not name go next.
+//! 3. The rest is shared from the top down (`shares`): the subtree that takes the most loses first, and within a
+//!    directory the file.
 //!
-//! 1. One old version of each file, the most recently displaced first. It is the newest, or the one from before a burst
-//!    of changes: a program that overwrites all files twice must not leave only its own first version.
-//! 2. Such versions that are bulky: larger than half of the limit, or than a tenth if the file is busy.
-//! 3. Further versions, with equal room for each file: the file that takes the most loses one first. A file keeps its
-//!    newest and its oldest version longest, then those that were current for a long time compared with their age.
-//! 4. Contents that the list of versions does not name.
+//! A file keeps its *best* version longest. That is the newest, or the one from before a burst of changes: a program
+//! that overwrites all files twice must not leave only its own first version. Then come the newest and the oldest, then
+//! those that were current for a long time compared with their age.
 //!
-//! Young versions may stay beside all that, in space that is borrowed ([`to_remove_borrowing`]).
-//!
-//! A version that exceeds the limit by itself is removed, and nothing is removed for it.
+//! Young versions may stay beside all that, in space that is borrowed ([`to_remove_borrowing`]). Without such space, the
+//! best versions of a recent mass deletion or overwrite stay if they fit at all, and a bulky one if it fits beside
+//! the best of all other files.
 //!
 //! Versions belong to one file if their files ended at the same path. So a log that is rotated, and a document that is
 //! saved by renaming a new file over it, each count as one file.
 
-use std::cmp::Reverse;
+mod selection;
+mod shares;
+
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
+use self::selection::Selection;
+pub use self::shares::{Directories, DirectoryNumber};
 use crate::history_rows::{HistoryRow, Reason};
 
-/// Versions of a file that were displaced within this time of its newest belong to one burst.
-const BURST_MS: u64 = crate::brake::PAUSE_MS;
+/// A version is young for so long after it was displaced.
+pub const YOUNG_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// Of the young versions of one file, so many of the oldest and of the newest may borrow space. A file that is rewritten
 /// all day must not fill the disk.
@@ -85,18 +89,26 @@ impl HistorySize {
     }
 }
 
+/// Where and when a version was current.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Displacement {
+    /// A hash of the file's id.
+    file: u64,
+    /// A hash of the path at which it was displaced.
+    path: u64,
+    directory: DirectoryNumber,
+    /// The entries that made it and displaced it.
+    made: u64,
+    displaced: u64,
+    /// When it was displaced, in milliseconds since 1970.
+    wall_ms: u64,
+}
+
 /// What the list of versions says about a content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lineage {
     /// It is an old version of a file.
-    Version {
-        /// A hash of the file's id.
-        file: u64,
-        /// A hash of the path at which it was displaced.
-        path: u64,
-        /// When it was displaced, in milliseconds since 1970.
-        wall_ms: u64,
-    },
+    Version(Displacement),
     /// It is a spare copy of a current file.
     Spare,
     /// The list does not name it.
@@ -106,12 +118,19 @@ pub enum Lineage {
 impl Lineage {
     /// The lineage of a row. The loser of a conflict never was a version of the file that won, so it stands alone.
     #[must_use]
-    pub fn of(row: &HistoryRow) -> Self {
+    pub fn of(row: &HistoryRow, directories: &mut Directories) -> Self {
         let (file, path) = match row.reason {
             Reason::Lost => (hash(&row.key), hash(&row.key)),
             Reason::Replaced | Reason::Deleted => (hash(&row.file), hash(&row.path.as_bytes())),
         };
-        Self::Version { file, path, wall_ms: row.wall_ms }
+        Self::Version(Displacement {
+            file,
+            path,
+            directory: directories.above(&row.path),
+            made: row.made.get(),
+            displaced: row.key.index.get(),
+            wall_ms: row.wall_ms,
+        })
     }
 }
 
@@ -128,52 +147,25 @@ pub struct OldVersion {
     pub bytes: u64,
     /// Whether its file changes often, even if no other version of it is left.
     pub is_busy: bool,
+    /// Whether it was displaced less than [`YOUNG_MS`] ago.
+    pub is_young: bool,
 }
 
-/// The claim of a version to stay; the least one is served first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Priority {
-    Best,
-    Bulky,
-    /// With the weight that its file has if it stays.
-    Further(u64),
-    Unlisted,
+impl OldVersion {
+    fn size(&self) -> HistorySize {
+        HistorySize::one(self.bytes)
+    }
 }
-
-/// A version, and its position in the caller's list.
-type Numbered<'a> = (usize, &'a OldVersion);
 
 /// The positions of the versions to remove, so that the rest is within `limit`. `versions` are in the order in which
 /// they were displaced.
 #[must_use]
-pub fn to_remove(versions: &[OldVersion], limit: HistorySize) -> Vec<usize> {
-    let size = |version: &OldVersion| HistorySize::one(version.bytes);
-    let (fitting, oversized): (Vec<Numbered<'_>>, Vec<_>) =
-        versions.iter().enumerate().rev().partition(|(_, it)| size(it).is_within(limit));
-    let mut removed: Vec<usize> = oversized.into_iter().map(|(at, _)| at).collect();
-    let total = fitting.iter().fold(HistorySize::default(), |sum, (_, it)| sum.plus(size(it)));
-    if total.is_within(limit) {
-        return removed;
-    }
-    let mut queue = prioritise(fitting, limit);
-    queue.sort_unstable_by_key(|(priority, (at, _))| (*priority, Reverse(*at)));
-    let best = queue.iter().take_while(|(priority, _)| *priority == Priority::Best);
-    let best = best.fold(HistorySize::default(), |sum, (_, (_, it))| sum.plus(size(it)));
-    let mut kept = HistorySize::default();
-    for (priority, (at, version)) in queue {
-        // The last version of a file never goes only to leave some slack.
-        let room = match priority {
-            Priority::Best if best.is_within(limit) => limit,
-            Priority::Bulky => limit,
-            _ => limit.with_slack(),
-        };
-        if kept.plus(size(version)).is_within(room) {
-            kept = kept.plus(size(version));
-        } else {
-            removed.push(at);
-        }
-    }
-    removed
+pub fn to_remove(
+    versions: &[OldVersion],
+    directories: &Directories,
+    limit: HistorySize,
+) -> Vec<usize> {
+    Selection::new(versions, limit).choose(directories)
 }
 
 /// As [`to_remove`], but the young versions do not count towards `share` as long as all stays within `ceiling`. Also
@@ -181,14 +173,15 @@ pub fn to_remove(versions: &[OldVersion], limit: HistorySize) -> Vec<usize> {
 #[must_use]
 pub fn to_remove_borrowing(
     versions: &[OldVersion],
-    is_young: impl Fn(usize) -> bool,
-    (share, ceiling): (HistorySize, HistorySize),
+    directories: &Directories,
+    share: HistorySize,
+    ceiling: HistorySize,
 ) -> (Vec<usize>, HistorySize) {
     let (mut young, mut last_paths) = (Vec::new(), HashMap::new());
     for (at, version) in versions.iter().enumerate().rev() {
-        if let Lineage::Version { file, path, .. } = version.lineage {
+        if let Lineage::Version(Displacement { file, path, .. }) = version.lineage {
             let path = *last_paths.entry(file).or_insert(path);
-            young.extend(is_young(at).then_some((path, at, version.bytes)));
+            young.extend(version.is_young.then_some((path, at, version.bytes)));
         }
     }
     young.sort_unstable();
@@ -202,61 +195,16 @@ pub fn to_remove_borrowing(
         }
     }
     if share == ceiling || !borrowed.is_within(ceiling) {
-        return (to_remove(versions, ceiling), ceiling.minus(share));
+        return (to_remove(versions, directories, ceiling), ceiling.minus(share));
     }
-    let others = versions.iter().copied().enumerate().filter(|(at, _)| !borrowers.contains(at));
+    let others = versions
+        .iter()
+        .map(|it| OldVersion { is_young: false, ..*it })
+        .enumerate()
+        .filter(|(at, _)| !borrowers.contains(at));
     let (positions, others): (Vec<_>, Vec<_>) = others.unzip();
-    let removed = to_remove(&others, share.at_most(ceiling.minus(borrowed)));
+    let removed = to_remove(&others, directories, share.at_most(ceiling.minus(borrowed)));
     (removed.into_iter().filter_map(|at| positions.get(at).copied()).collect(), borrowed)
-}
-
-/// Gives each version its priority. They come newest first.
-fn prioritise(versions: Vec<Numbered<'_>>, limit: HistorySize) -> Vec<(Priority, Numbered<'_>)> {
-    // A small version weighs as much as its inode.
-    let least = limit.bytes.checked_div(limit.objects).unwrap_or_default().max(1);
-    let weight = |version: &OldVersion| version.bytes.max(least);
-    let (mut queue, mut listed, mut last_paths) = (Vec::new(), Vec::new(), HashMap::new());
-    for numbered @ (_, version) in versions {
-        match version.lineage {
-            Lineage::Version { file, path, wall_ms } => {
-                listed.push((*last_paths.entry(file).or_insert(path), wall_ms, numbered));
-            }
-            Lineage::Spare => queue.push((Priority::Further(weight(version)), numbered)),
-            Lineage::Unlisted => queue.push((Priority::Unlisted, numbered)),
-        }
-    }
-    listed.sort_by_key(|(path, ..)| *path);
-    for file in listed.chunk_by(|one, other| one.0 == other.0) {
-        let Some(&(_, now_ms, _)) = file.first() else { continue };
-        let began = file.iter().skip(1).map(|(_, wall_ms, _)| Some(*wall_ms)).chain([None]);
-        let mut ranked: Vec<_> = file.iter().zip(began).collect();
-        let before_burst = file.iter().rposition(|(_, ended_ms, (_, version))| {
-            ended_ms.abs_diff(now_ms) < BURST_MS && version.bytes <= limit.bytes / 10
-        });
-        let ((_, _, best), _) = ranked.remove(before_burst.unwrap_or_default());
-        let is_busy = best.1.is_busy || !ranked.is_empty();
-        let is_bulky = best.1.bytes > limit.bytes / if is_busy { 10 } else { 2 };
-        queue.push((if is_bulky { Priority::Bulky } else { Priority::Best }, *best));
-        // The newest version comes next, if it is not the best.
-        let skipped = usize::from(before_burst > Some(0));
-        if let Some(rest) = ranked.get_mut(skipped..) {
-            rest.sort_by_key(|((_, ended_ms, _), began)| Reverse(worth(*began, *ended_ms, now_ms)));
-        }
-        let mut sum = weight(best.1);
-        for ((_, _, numbered), _) in ranked {
-            sum = sum.saturating_add(weight(numbered.1));
-            queue.push((Priority::Further(sum), *numbered));
-        }
-    }
-    queue
-}
-
-/// The time for which a version stands, relative to its age. A version inherits the time of those that were removed
-/// before it, so the gaps between the remaining ones grow with their age.
-fn worth(began_ms: Option<u64>, ended_ms: u64, now_ms: u64) -> u64 {
-    let age_secs = now_ms.saturating_sub(ended_ms) / 1_000 + 1;
-    began_ms
-        .map_or(u64::MAX, |began| ended_ms.saturating_sub(began).saturating_mul(1_000) / age_secs)
 }
 
 #[cfg(test)]
@@ -266,16 +214,47 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::name::RelPath;
+
+    const PLACES: [&str; 5] = ["", "a/", "a/x/", "a/y/", "b/"];
 
     const LIMIT: HistorySize = HistorySize { objects: 30, bytes: 1_000 };
 
     fn version(file: u64, path: u64, secs: u64, bytes: u64) -> OldVersion {
-        let lineage = Lineage::Version { file, path, wall_ms: secs * 1_000 };
-        OldVersion { lineage, bytes, is_busy: false }
+        let row = Displacement {
+            file,
+            path,
+            displaced: secs + 1,
+            wall_ms: secs * 1_000,
+            ..Displacement::default()
+        };
+        OldVersion { lineage: Lineage::Version(row), bytes, is_busy: false, is_young: true }
+    }
+
+    /// The directories of the tests, and the one of a path among them.
+    fn directories(path: &str) -> (Directories, DirectoryNumber) {
+        let mut all = Directories::default();
+        let [.., number] =
+            ["a/x/f", "a/y/f", "b/f", path].map(|it| all.above(&RelPath::new(it).unwrap()));
+        (all, number)
+    }
+
+    /// A version that was at a path for these days.
+    fn lived(path: &str, days: std::ops::Range<u64>, bytes: u64) -> OldVersion {
+        let row = Displacement {
+            file: hash(&path),
+            path: hash(&path),
+            directory: directories(path).1,
+            made: days.start,
+            displaced: days.end,
+            wall_ms: days.end * YOUNG_MS,
+        };
+        OldVersion { lineage: Lineage::Version(row), bytes, is_busy: false, is_young: false }
     }
 
     fn kept(versions: &[OldVersion]) -> Vec<OldVersion> {
-        let removed: BTreeSet<_> = to_remove(versions, LIMIT).into_iter().collect();
+        let removed: BTreeSet<_> =
+            to_remove(versions, &directories("f").0, LIMIT).into_iter().collect();
         let kept = versions.iter().enumerate().filter(|(at, _)| !removed.contains(at));
         kept.map(|(_, version)| *version).collect()
     }
@@ -287,14 +266,22 @@ mod tests {
 
     fn any_versions() -> impl Strategy<Value = Vec<OldVersion>> {
         let lineage = prop_oneof![
-            8 => (0..12_u64, 0..12_u64, any::<u64>())
-                .prop_map(|(file, path, wall_ms)| Lineage::Version { file, path, wall_ms }),
+            8 => (0..12_u64, 0..12_usize, any::<[u64; 3]>()).prop_map(|(file, path, [made, displaced, wall_ms])| {
+                let (_, directory) = directories(&format!("{}f", PLACES[path % PLACES.len()]));
+                Lineage::Version(Displacement { file, path: hash(&path), directory, made, displaced, wall_ms })
+            }),
             1 => Just(Lineage::Spare),
             1 => Just(Lineage::Unlisted),
         ];
         let bytes = prop_oneof![6 => 0..60_u64, 1 => 0..1_200_u64];
-        let one = (lineage, bytes, any::<bool>())
-            .prop_map(|(lineage, bytes, is_busy)| OldVersion { lineage, bytes, is_busy });
+        let one = (lineage, bytes, any::<[bool; 2]>()).prop_map(
+            |(lineage, bytes, [is_busy, is_young])| OldVersion {
+                lineage,
+                bytes,
+                is_busy,
+                is_young,
+            },
+        );
         prop::collection::vec(one, 0..80)
     }
 
@@ -315,6 +302,19 @@ mod tests {
         ) {
             let huge = version(file, file, 0, LIMIT.bytes + 1);
             prop_assert_eq!(kept(&[versions.clone(), vec![huge]].concat()), kept(&versions));
+        }
+
+        /// Large ones use up the bytes, small ones the inodes.
+        #[test]
+        fn files_that_come_and_go_leave_other_directories_their_share(
+            places in prop::sample::subsequence(PLACES.to_vec(), 2).prop_shuffle(),
+            bytes in 1..150_u64,
+            is_young: bool,
+        ) {
+            let daily: Vec<_> = (0..10).map(|day| lived(&format!("{}f", places[0]), day..day + 1, 20)).collect();
+            let rotated = (10..200).map(|day| lived(&format!("{}{day}", places[1]), day..day + 3, bytes));
+            let held = after(&daily, rotated.map(|it| OldVersion { is_young, ..it }));
+            prop_assert!(held.starts_with(&daily));
         }
 
         /// The busy file is written in place, saved by rename (a new id each time), or renamed each time.
@@ -348,7 +348,7 @@ mod tests {
     fn a_busy_file_keeps_its_first_and_last_version_and_some_between() {
         let held = after(&[], (0..10_000).map(|secs| version(1, 1, secs, 40)));
         let ages = held.iter().map(|version| match version.lineage {
-            Lineage::Version { wall_ms, .. } => 9_999 - wall_ms / 1_000,
+            Lineage::Version(Displacement { wall_ms, .. }) => 9_999 - wall_ms / 1_000,
             _ => unreachable!(),
         });
         let ages: Vec<_> = ages.collect();
@@ -369,6 +369,27 @@ mod tests {
         let pass = |secs: u64| (0..20).map(move |n| version(n, n, secs + n, 40));
         let good: Vec<_> = pass(0).collect();
         assert!(after(&good, pass(60).chain(pass(120))).starts_with(&good));
+    }
+
+    #[test]
+    fn within_a_directory_the_oldest_of_the_largest_files_goes() {
+        let daily: Vec<_> = (0..10).map(|day| lived("b/f", day..day + 1, 5)).collect();
+        let dump = |day: u64| lived(&format!("b/{day}"), day..day + 1, 130 + day);
+        assert_eq!(
+            after(&daily, (10..50).map(dump)),
+            [daily, (46..50).map(dump).collect()].concat()
+        );
+    }
+
+    #[test]
+    fn a_mass_deletion_outweighs_fairness_while_it_is_young() {
+        for is_young in [true, false] {
+            let deleted =
+                (0..20).map(|n| OldVersion { is_young, ..lived(&format!("a/{n}"), 0..1, 40) });
+            let deleted: Vec<_> = deleted.collect();
+            let busy = (1..99).map(|day| lived("b/f", day..day + 1, 40));
+            assert_eq!(after(&deleted, busy).starts_with(&deleted), is_young);
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@
 use pickbox_admin::mirror::{
     Changed, Chunk, Depth, FeedRefusal, FeedRequest, FilePart, Hello, ListQuery, ListedEntry,
     NodeAddress, OrderPage, OrderQuery, OrderedChange, Page, READ_BYTES_MAX, READ_PARTS_MAX,
-    Response, Step, TopState, frame,
+    Response, Step, TopState, UntrackedFile, UntrackedPage, frame,
 };
 use pickbox_raft::core::ids::{ClusterId, Fingerprint, Index};
 use pickbox_store::content_id::ContentId;
@@ -44,6 +44,8 @@ fn check_request(request: FeedRequest) {
         | FeedRequest::Top(_)
         | FeedRequest::Preview
         | FeedRequest::IsForgotten { .. }
+        | FeedRequest::SignOff
+        | FeedRequest::Untracked(_)
         | FeedRequest::Confirm => {}
         FeedRequest::Strict(paths) => paths.iter().for_each(check_path),
         FeedRequest::Changes(query) => assert!(query.since <= query.until),
@@ -103,6 +105,8 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         FeedRequest::Top(index),
         FeedRequest::Confirm,
         FeedRequest::IsForgotten { path: path.clone(), index },
+        FeedRequest::SignOff,
+        FeedRequest::Untracked(OrderQuery { since: index, until: index, after: None }),
         FeedRequest::Preview,
         FeedRequest::Strict(vec![path.clone(); 2]),
         FeedRequest::Next { have: Some(index), report },
@@ -128,6 +132,10 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         Response::Top(TopState::Renamed),
         Response::Confirmed,
         Response::IsForgotten(true),
+        Response::Untracked(UntrackedPage {
+            files: vec![UntrackedFile { path: RelPath::root(), content: None }],
+            next: None,
+        }),
         Response::Preview { index, owners: pickbox_admin::mirror::ClusterOwners::Kept },
         Response::Strict(vec![true, false]),
         Response::Hello(Hello { cluster, epoch: 1, name: "edge".into(), directory, nodes }),

@@ -32,7 +32,7 @@ use crate::protocol::refusal::Code;
 use crate::server::access::AUTHENTICATED;
 
 pub use error::FileError;
-pub use node::request;
+pub use node::{PartialFlush, request};
 pub use past::{ChangeWalk, NoPast, TreeWalk};
 pub use watching::Watch;
 

@@ -106,3 +106,29 @@ impl Client {
         self.retry(Repetition::Harmless, |client| request(client.target()?, line, timeout))
     }
 }
+
+/// What a flush has left out, as its refusal with the code `partial` says.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartialFlush {
+    /// The number of files that are open for writing.
+    pub open: usize,
+    /// Some of them. An unusual name may be missing or cut short.
+    pub named_open: Vec<RelPath>,
+    /// The number of held and unreadable files.
+    pub others: usize,
+}
+
+impl PartialFlush {
+    /// Reads the text of such a refusal.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (open, rest) = text.split_once(" open, ")?;
+        let (held, rest) = rest.split_once(" held, ")?;
+        let (unreadable, rest) = rest.split_once(" unreadable; ")?;
+        let named =
+            rest.split("; ").filter_map(|part| RelPath::new(part.strip_prefix("open: ")?).ok());
+        let others = held.parse::<usize>().ok()?.checked_add(unreadable.parse().ok()?)?;
+        Some(Self { open: open.parse().ok()?, named_open: named.collect(), others })
+    }
+}

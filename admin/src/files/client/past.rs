@@ -112,6 +112,9 @@ impl NoPast {
     }
 }
 
+/// Requests for one piece, each of which a node ends after 30 s.
+const PIECE_TRIES: usize = 40;
+
 impl Client {
     fn ask_past(&mut self, query: PastQuery, freshness: Freshness) -> Result<String, FileError> {
         match self.ask(&FileCommand::Past { query, freshness }, &[]) {
@@ -122,6 +125,17 @@ impl Client {
             }
             answer => answer,
         }
+    }
+
+    /// A node may have to fetch the whole content first, which goes on after a request has timed out.
+    fn ask_for_piece(&mut self, query: &PastQuery) -> Result<String, FileError> {
+        for _ in 1..PIECE_TRIES {
+            match self.ask_past(query.clone(), Freshness::Local) {
+                Err(error) if error.has(Code::Unknown) => {}
+                answer => return answer,
+            }
+        }
+        self.ask_past(query.clone(), Freshness::Local)
     }
 
     /// Finds a moment of the exact past.
@@ -216,8 +230,7 @@ impl Client {
     ) -> Result<(), FileError> {
         let (mut offset, mut hasher) = (0_u64, Hasher::default());
         while offset < size {
-            let answer =
-                self.ask_past(PastQuery::Content { content, size, offset }, Freshness::Local)?;
+            let answer = self.ask_for_piece(&PastQuery::Content { content, size, offset })?;
             let data = self.bytes_after(&answer, CONTENT_PIECE_BYTES)?;
             if data.is_empty() {
                 let text = format!("the data ended after {offset} of {size} bytes");

@@ -107,8 +107,11 @@ fn unreached(node: &NodeReport, report: &StatusReport) -> Option<String> {
 
 /// The problems in the report of one node.
 fn reported(name: &str, vitals: &NodeStatus) -> Vec<Problem> {
+    let unreleased: Vec<_> = vitals.unreleased.iter().map(|it| it.sentence(name)).collect();
     let of_alarm = |Alarm { kind, member, hold, text }| Problem {
         hold,
+        detail: (kind == ProblemKind::StillIgnored && !unreleased.is_empty())
+            .then(|| unreleased.join(". ")),
         ..Problem::new(kind, member.as_deref().unwrap_or(name), text)
     };
     let mut all: Vec<_> =

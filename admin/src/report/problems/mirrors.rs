@@ -38,7 +38,11 @@ fn of_mirror(
         // If no node has seen it, the one that has known of it longest counts.
         let away_ms = seen_ms.or_else(|| contacts.iter().map(|it| it.ms_ago).max());
         let away = Duration::from_millis(away_ms.unwrap_or_default());
-        if timeout.is_some_and(|timeout| away >= timeout) {
+        // A mirror that runs again tells only the node that serves it.
+        let latest = reports().min_by_key(|it| it.ms_ago);
+        let has_signed_off = latest
+            .map_or_else(|| contacts.iter().any(|it| it.has_signed_off), |it| it.has_signed_off);
+        if !has_signed_off && timeout.is_some_and(|timeout| away >= timeout) {
             return vec![offline(name, away)];
         }
         if seen_ms != mirror.heard_ms_ago {

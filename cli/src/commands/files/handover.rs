@@ -2,7 +2,8 @@
 //!
 //! The locked path is often only a name, so both steps cover the whole folder. Trouble at or below the path is an error.
 //! Trouble elsewhere is a warning, and is waited for only while the node makes progress. An outdated SQLite database
-//! is an error anywhere: a commit to it would be a conflict.
+//! is an error anywhere: a commit to it would be a conflict. That is not so if it waits for a connection to be closed,
+//! which may take days and would stop every lock of the host.
 
 use std::time::{Duration, Instant};
 
@@ -14,6 +15,7 @@ use pickbox_store::agreed::level::Version;
 use pickbox_store::name::RelPath;
 
 use super::barrier::{Barrier, PAUSE, TIMEOUT_MIN};
+use super::bystanders::Bystanders;
 use crate::client::ask::fetch_status;
 use crate::client::is_older;
 use crate::exit::CliError;
@@ -35,12 +37,14 @@ pub(super) struct Handover {
     /// The path at which trouble is an error.
     pub(super) locked: RelPath,
     pub(super) until: Instant,
+    /// The open files below it that are only a warning.
+    pub(super) bystanders: Option<Bystanders>,
 }
 
 impl Handover {
     /// Carries out the step, and returns the trouble with other files, if there is any. It returns in time even if the
     /// daemon hangs.
-    pub(super) fn run(self) -> Outcome {
+    pub(super) fn run(mut self) -> Outcome {
         let (until, address) = (self.until + ANSWER, self.target.address.to_string());
         let (sender, answers) = bounded(1);
         start_without_signals("handover", move || {
@@ -53,7 +57,7 @@ impl Handover {
     }
 
     /// `so_far` gets the outcome that counts if the time ends before this returns.
-    fn ask_all(&self, so_far: &dyn Fn(Outcome)) -> Outcome {
+    fn ask_all(&mut self, so_far: &dyn Fn(Outcome)) -> Outcome {
         self.ask_locked()?;
         let trouble = self.ask_whole(so_far)?;
         if trouble.is_some() && self.step != Barrier::Flush {
@@ -63,9 +67,14 @@ impl Handover {
         Ok(trouble)
     }
 
-    fn ask_locked(&self) -> Result<(), CliError> {
+    fn ask_locked(&mut self) -> Result<(), CliError> {
         match self.step.pass(&self.target, &self.locked, self.until) {
             Err(CliError::Refused { code, .. }) if is_about_files(code) && self.is_old() => Ok(()),
+            Err(error @ CliError::Refused { code: Code::Partial, .. }) => {
+                let is_excused =
+                    |it: &mut Bystanders| it.are_all_that_is_left(&self.target, &self.locked);
+                if self.bystanders.as_mut().is_some_and(is_excused) { Ok(()) } else { Err(error) }
+            }
             other => other,
         }
     }
@@ -97,8 +106,9 @@ impl Handover {
             so_far(outcome(has_stale_database));
             let mut is_over = self.until <= clock::now() + PAUSE * 10;
             if let Ok(report) = fetch_status(&self.target) {
-                has_stale_database =
-                    self.step != Barrier::Flush && report.pending_parts.stale_databases > 0;
+                let parts = &report.pending_parts;
+                has_stale_database = self.step != Barrier::Flush
+                    && parts.stale_databases > parts.databases_awaiting_close;
                 let left = self.work_left(&report);
                 if left.is_none() || left != progress.0 || !report.transfers.is_empty() {
                     progress = (left, clock::now());
@@ -133,6 +143,6 @@ impl Handover {
 }
 
 /// Whether an error code says that some files are not done.
-fn is_about_files(code: Code) -> bool {
+pub(super) fn is_about_files(code: Code) -> bool {
     matches!(code, Code::Partial | Code::Blocked | Code::TimedOut)
 }

@@ -14,6 +14,7 @@ use pickbox_store::name::RelPath;
 
 use super::TOKENS;
 use super::barrier::Barrier;
+use super::bystanders::Bystanders;
 use super::handover::Handover;
 use crate::client::{Access, Session, SharedFlags};
 use crate::exit::CliError;
@@ -70,6 +71,7 @@ pub(crate) fn run_locked(
     };
     let turn = LockTurn { session, path, ttl, lock };
     turn.wait()?;
+    let bystanders = Bystanders::below(&turn.session, &turn.path);
     let held = std::env::var(TOKENS).unwrap_or_default();
     let tokens = format!("{held} {}", turn.lock.token());
     let mut command = Command::new(program);
@@ -84,7 +86,7 @@ pub(crate) fn run_locked(
         }
         LockedEnd::NotStarted => return Err(turn.lost("The command was not run")),
     };
-    match turn.flush() {
+    match turn.flush(bystanders) {
         Err(error) if status.success() => return Err(error),
         Err(error) => say(format_args!("pickbox: {error}")),
         Ok(()) => {}
@@ -113,7 +115,7 @@ impl LockTurn {
     /// Waits for the last holder's changes. They were committed before the entry that granted this lock.
     fn wait(&self) -> Result<(), CliError> {
         let step = Barrier::Wait(Some(self.lock.token()));
-        let trouble = self.hand_over(step).inspect_err(|_| {
+        let trouble = self.hand_over(step, None).inspect_err(|_| {
             say("pickbox: the command was not run, because this host's folder is not up to date.");
         })?;
         if let Some(trouble) = trouble {
@@ -123,8 +125,8 @@ impl LockTurn {
     }
 
     /// Sends the command's changes to the cluster.
-    fn flush(&self) -> Result<(), CliError> {
-        let trouble = self.hand_over(Barrier::Flush).inspect_err(|_| {
+    fn flush(&self, bystanders: Option<Bystanders>) -> Result<(), CliError> {
+        let trouble = self.hand_over(Barrier::Flush, bystanders).inspect_err(|_| {
             say(format_args!(
                 "pickbox: the command has ended, but the next holder of the lock may not see its changes of {}. \
                  `pickbox status` shows what to do.", self.path));
@@ -142,9 +144,13 @@ impl LockTurn {
         Ok(())
     }
 
-    fn hand_over(&self, step: Barrier) -> Result<Option<String>, CliError> {
+    fn hand_over(
+        &self,
+        step: Barrier,
+        bystanders: Option<Bystanders>,
+    ) -> Result<Option<String>, CliError> {
         let (target, until) = (self.session.target().clone(), clock::now() + self.ttl);
-        Handover { target, step, locked: self.path.clone(), until }.run()
+        Handover { target, step, locked: self.path.clone(), until, bystanders }.run()
     }
 
     /// The error for a lock that was not renewed in time.

@@ -7,6 +7,7 @@
 //! something.
 
 mod barrier;
+mod bystanders;
 mod change;
 mod directory_log;
 mod handover;

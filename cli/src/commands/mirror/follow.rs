@@ -151,6 +151,7 @@ impl MirrorLoop {
                 && self.failures >= ONCE_FAILURES_MAX * self.uplink.node_count()
             {
                 say(format_args!("pickbox: The directory is not up to date: {text}."));
+                self.uplink.sign_off();
                 return Ok(exit);
             }
             self.set_problem(Some(text));
@@ -188,6 +189,7 @@ impl MirrorLoop {
             None => Exit::Ok,
         };
         self.uplink.report(&self.report());
+        self.uplink.sign_off();
         Some(exit)
     }
 
@@ -254,6 +256,11 @@ impl MirrorLoop {
         }
         if self.absence.is_none() {
             let changes = self.changes(position, &parts)?;
+            let may_remove =
+                parts.iter().any(|it| it.depth != Depth::Zero || it.entries.is_empty());
+            if may_remove && let Some(from) = self.tree_before(position) {
+                self.site.directory.keep_aside(self.uplink.untracked(from, position.index)?);
+            }
             self.site.directory.want(position, parts, &changes);
             self.wanted = Some(position);
         }
@@ -279,14 +286,14 @@ impl MirrorLoop {
                 .map(|part| OrderedChange::Edit(part.path.clone()))
                 .collect());
         }
-        let from = self
-            .wanted
-            .or(self.site.directory.position())
-            .filter(|_| self.site.directory.is_taken_over());
-        match from.filter(|from| from.epoch == to.epoch && from.is_before(to)) {
-            Some(from) => self.uplink.changes(from.index, to.index),
-            None => Ok(Vec::new()),
-        }
+        self.tree_before(to).map_or(Ok(Vec::new()), |from| self.uplink.changes(from, to.index))
+    }
+
+    /// The tree from which changes of the log lead to this one.
+    fn tree_before(&self, to: TreePosition) -> Option<Index> {
+        let from = self.wanted.or(self.site.directory.position())?;
+        (self.site.directory.is_taken_over() && from.epoch == to.epoch && from.is_before(to))
+            .then_some(from.index)
     }
 
     fn place(&mut self) -> Result<(), MirrorFailure> {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use pickbox_admin::mirror::{
     Changed, Chunk, Client, Error, FeedRefusal, FilePart, Hello, ListedEntry, NodeAddress,
-    OrderQuery, OrderedChange, TopState,
+    OrderQuery, OrderedChange, TopState, UntrackedFile,
 };
 use pickbox_copies::{CopyFailure, Feed, ListedPart, Supplier, TreePosition, WantedEntry};
 use pickbox_raft::core::ids::Fingerprint;
@@ -41,6 +41,17 @@ struct NodeConnection {
     greeted: Instant,
     /// Whether the node knows the requests that came after 0.3.0.
     is_introduced: bool,
+}
+
+impl NodeConnection {
+    /// An older node closes the connection after a request that it does not know.
+    fn redial(&mut self, key: &GuestKey) -> Result<(), MirrorFailure> {
+        let address = &self.address;
+        let failed =
+            |error| MirrorFailure::of_node(format!("cannot connect to {address}: {error}"));
+        self.client = Client::new(dial(address, key, &self.keys, None).map_err(failed)?);
+        Ok(())
+    }
 }
 
 #[derive(Debug)]
@@ -210,6 +221,39 @@ impl Uplink {
         }
     }
 
+    /// Tells the node that this mirror is not meant to stay.
+    pub(super) fn sign_off(&mut self) {
+        if let Some(client) = self.introduced() {
+            let _ = client.sign_off();
+        }
+    }
+
+    /// The files that became ignored between two trees. A node up to 0.4.0 names none.
+    pub(super) fn untracked(
+        &mut self,
+        since: Index,
+        until: Index,
+    ) -> Result<Vec<UntrackedFile>, MirrorFailure> {
+        let (mut all, mut query) = (Vec::new(), OrderQuery { since, until, after: None });
+        while let Some(connection) = self.connection.as_mut().filter(|it| it.is_introduced) {
+            let page = match connection.client.untracked(query) {
+                Err(Error::Refused(FeedRefusal::Invalid)) => {
+                    connection.redial(&self.key)?;
+                    connection.client.introduce(self.run)?;
+                    break;
+                }
+                Err(Error::Refused(FeedRefusal::TooEarly)) => break,
+                page => page?,
+            };
+            all.extend(page.files);
+            query.after = page.next;
+            if query.after.is_none() {
+                break;
+            }
+        }
+        Ok(all)
+    }
+
     /// The contents of the tree of `index`.
     pub(super) fn supplier(&mut self, index: Index) -> impl Supplier + use<'_> {
         let is_introduced = self.introduced().is_some();
@@ -268,11 +312,7 @@ impl Uplink {
     fn introduce(&self, connection: &mut NodeConnection) -> Result<Option<bool>, MirrorFailure> {
         match connection.client.introduce(self.run) {
             Err(Error::Refused(FeedRefusal::Invalid)) => {
-                let NodeConnection { address, keys, .. } = &*connection;
-                let failed =
-                    |error| MirrorFailure::of_node(format!("cannot connect to {address}: {error}"));
-                connection.client =
-                    Client::new(dial(address, &self.key, keys, None).map_err(failed)?);
+                connection.redial(&self.key)?;
                 Ok(None)
             }
             answer => {

@@ -134,6 +134,17 @@ impl Feed {
                     .content(&path, index, pulse)
                     .and_then(|(it, _)| source::is_forgotten(&*self.source, it, || pulse.beat()))
                     .map(Response::IsForgotten),
+                FeedRequest::Untracked(query) => {
+                    session.untracked(query, pulse).map(Response::Untracked)
+                }
+                FeedRequest::SignOff => hello()
+                    .ok_or(FeedRefusal::Busy)
+                    .and_then(|it| {
+                        source::answer_to(&*self.source, Question::SignOff(it.name), || {
+                            pulse.beat()
+                        })
+                    })
+                    .map(|_| Response::Confirmed),
                 FeedRequest::Preview => Err(FeedRefusal::Invalid),
                 FeedRequest::Confirm => {
                     let answer =

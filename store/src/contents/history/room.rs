@@ -56,6 +56,17 @@ impl Allowance {
         self.versions.plus(half.minus(self.versions))
     }
 
+    /// These limits within what a quota leaves to the versions and the packs together.
+    pub(super) fn under(self, quota: HistorySize, packed_bytes: u64) -> Self {
+        if quota == HistorySize::ALL {
+            return self;
+        }
+        let packs = self.packed_bytes.min(quota.bytes / PACKS_TIGHT_DIVISOR);
+        let left = HistorySize { bytes: quota.bytes - packs.min(packed_bytes), ..quota };
+        let (versions, ceiling) = (self.versions.at_most(left), self.ceiling.at_most(left));
+        Self { versions, ceiling, packed_bytes: packs, ..self }
+    }
+
     /// The limits that leave enough of the disk free, and `wanted` bytes if that is possible at all. `size` is
     /// what the admin has set.
     pub(super) fn of(space: &Space, removable: Removable, wanted: u64, size: Option<u64>) -> Self {

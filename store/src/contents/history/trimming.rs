@@ -7,7 +7,7 @@ use crate::content_id::ContentId;
 use crate::folder::FolderError;
 use crate::history_rows::HistoryKey;
 use crate::index::{Claims, IndexError, Reader};
-use crate::thinning::{self, Lineage, OldVersion};
+use crate::thinning::{self, Directories, Lineage, OldVersion};
 use crate::time::Time;
 
 /// Why the history could not be trimmed.
@@ -62,11 +62,13 @@ impl HistoryStore {
             self.survey(index, |_, _| Ok(()))?;
             self.usage().spared = None;
         }
+        let reviewed = self.review_quota();
         let limit = self.allowance_for(wanted)?;
         self.usage().limit = limit;
         // The objects are trimmed even if the packs cannot be, as on a full disk.
         let recycled = self.shrink_packs(index, limit.packed_bytes);
         let evicted = self.thin(index, (limit.versions, limit.ceiling), young)?;
+        reviewed?;
         recycled.map(|()| evicted)
     }
 
@@ -92,10 +94,11 @@ impl HistoryStore {
         if fits || !is_caught_up && !self.is_disk_short() {
             return Ok(Evicted::default());
         }
-        let mut objects = Vec::new();
+        let (mut objects, mut directories) = (Vec::new(), Directories::default());
         self.survey(index, |claims, object| {
             let is_current = claims.is_current(&object.content.0)?;
-            let described = describe(claims, object, limits.0, is_current)?;
+            let mut described = describe(claims, object, limits.0, is_current, &mut directories)?;
+            described.version.is_young = object.since >= young;
             let is_displaced = described.order.0.is_some() && !is_current;
             if is_caught_up || is_displaced || claims.predates_snapshots() {
                 objects.push(described);
@@ -104,8 +107,8 @@ impl HistoryStore {
         })?;
         objects.sort_unstable_by_key(|object| (object.order, object.content));
         let versions: Vec<_> = objects.iter().map(|object| object.version).collect();
-        let is_young = |at| objects.get(at).is_some_and(|it: &Unpinned| it.order.1 >= young);
-        let (removed, borrowed) = thinning::to_remove_borrowing(&versions, is_young, limits);
+        let (removed, borrowed) =
+            thinning::to_remove_borrowing(&versions, &directories, limits.0, limits.1);
         self.usage().borrowed = borrowed;
         self.remove_all(index, removed.iter().filter_map(|at| Some(objects.get(*at)?.content)))
     }
@@ -194,6 +197,7 @@ fn describe(
     object: &ListedObject,
     limit: HistorySize,
     is_current: bool,
+    directories: &mut Directories,
 ) -> Result<Unpinned, IndexError> {
     let ListedObject { content, bytes, since } = *object;
     let row = claims.row_of(content)?;
@@ -201,10 +205,12 @@ fn describe(
         // Otherwise a restore of many files could push out the versions that it has yet to bring back.
         Some(row) if claims.was_reverted_to_smaller(row)? => (Lineage::Spare, false),
         // It matters only for large versions.
-        Some(row) => (Lineage::of(row), bytes > limit.bytes / 10 && claims.is_busy(&row.path)?),
+        Some(row) => {
+            (Lineage::of(row, directories), bytes > limit.bytes / 10 && claims.is_busy(&row.path)?)
+        }
         None if is_current => (Lineage::Spare, false),
         None => (Lineage::Unlisted, false),
     };
-    let version = OldVersion { lineage, bytes, is_busy };
+    let version = OldVersion { lineage, bytes, is_busy, is_young: false };
     Ok(Unpinned { order: (row.map(|row| row.key), since), content, version })
 }

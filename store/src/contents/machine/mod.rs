@@ -159,6 +159,7 @@ impl Machine {
             ContentCommand::Scrub(_)
             | ContentCommand::DropRemnants
             | ContentCommand::Check(_)
+            | ContentCommand::VerifyAfterCut(_)
             | ContentCommand::Stop => {}
         }
     }

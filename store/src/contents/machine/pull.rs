@@ -29,6 +29,8 @@ pub(super) struct Pull {
     pub(super) sealed: Option<ContentId>,
     /// The file, according to the offering node.
     pub(super) path: Option<RelPath>,
+    /// The former content of that file, if it had the same permissions.
+    pub(super) basis: Option<ContentId>,
     /// The bytes before this offset are listed, or are wanted without a list.
     pub(super) listed: u64,
     /// When the next page of the list was requested.
@@ -77,6 +79,7 @@ impl Pull {
             stage: PullStage::Queued,
             sealed,
             path: None,
+            basis: None,
             listed: 0,
             list_asked_at: Duration::ZERO,
             is_chunked: false,

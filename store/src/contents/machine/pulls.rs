@@ -144,8 +144,14 @@ impl Machine {
         basis: Option<ContentId>,
     ) {
         let Some(pull) = self.pulls.all.get_mut(&PullKey::Offer { origin, id }) else { return };
-        pull.path = Some(path);
+        (pull.path, pull.basis) = (Some(path), basis);
         self.actions.extend(basis.map(Action::Index));
+    }
+
+    /// The path of an offered file, if that had a version before, with the same permissions.
+    pub(crate) fn edited_path(&self, pull: PullKey) -> Option<&RelPath> {
+        let pull = self.pulls.all.get(&pull)?;
+        pull.basis.and(pull.path.as_ref())
     }
 
     pub(super) fn finish_if_whole(&mut self, key: PullKey) {

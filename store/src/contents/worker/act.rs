@@ -264,7 +264,9 @@ impl ContentWorker {
         let pull = PullKey::Content(content);
         let bytes = bytes.unwrap_or_default();
         let size = u64::try_from(bytes.len()).unwrap_or_default();
-        match store_small(&self.parts.staging, content, bytes) {
+        match store_small(&self.parts.staging, content, bytes)
+            .inspect_err(|reason| self.write_failed(size, *reason))
+        {
             Ok(()) => Done::Stored { pull, content, size },
             Err(reason) => Done::PullFailed { pull, reason },
         }

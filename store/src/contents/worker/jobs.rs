@@ -153,6 +153,9 @@ impl ContentWorker {
                         if let (Some(content), CopyError::Read(error)) = (expect, &error) {
                             self.read_failed(content, error);
                         }
+                        if let CopyError::Write(reason) = error {
+                            self.write_failed(source.size(), reason);
+                        }
                         self.input(Input::Done(copy_failed(key, error)), &[]);
                     }
                 }

@@ -319,6 +319,7 @@ impl ContentWorker {
                 Ok(ContentCommand::DropRemnants) => {
                     self.remnants.expire(&self.parts.staging, Duration::MAX);
                 }
+                Ok(ContentCommand::VerifyAfterCut(noticed)) => self.verify_after_cut(noticed),
                 Ok(ContentCommand::Check(file)) => self.check(file),
                 Ok(
                     command @ (ContentCommand::Adopted { content, .. }

@@ -14,7 +14,7 @@ use crate::contents::chunks::{Chunk, PAGE_CHUNKS_MAX};
 use crate::contents::live_file::slice_of;
 use crate::contents::machine::{Done, Durability, Input, PullFailure, PullKey};
 use crate::contents::remnants::{RESUME_WAIT, SUCCESSOR_WAIT};
-use crate::contents::staging::{Partial, staged_name};
+use crate::contents::staging::{Partial, failure, staged_name};
 
 /// A search waits for the list of a content that is at most so many times larger: that may be its former version.
 const BASIS_FACTOR_MAX: u64 = 4;
@@ -53,7 +53,9 @@ impl ContentWorker {
         let reserved = self.reserve_unlisted(pull, offset);
         let assembly = self.assemblies.get_mut(&pull)?;
         let reason = reserved.and_then(|()| assembly.write(offset, bytes, Some(from))).err()?;
+        let size = assembly.partial.size();
         self.abandon(pull);
+        self.write_failed(size, reason);
         Some(Done::PullFailed { pull, reason })
     }
 
@@ -98,8 +100,14 @@ impl ContentWorker {
     ) -> Result<(), PullFailure> {
         let (size, chunks) = (assembly.partial.size(), &assembly.chunks);
         let remnant = self.remnants.take_with(&self.parts.staging, size, chunks, buffer);
-        if let Some(name) = remnant.or_else(|| self.take_spare(size, chunks, buffer)) {
-            assembly.partial = assembly.partial.resume(&self.parts.staging, pull, &name)?;
+        let begun = match remnant {
+            Some(name) => Some(
+                self.parts.staging.open_ours(&name).map(|file| (name, file)).map_err(failure)?,
+            ),
+            None => self.take_spare(pull, size, chunks, buffer),
+        };
+        if let Some((name, file)) = begun {
+            assembly.partial.resume(&self.parts.staging, &name, file)?;
             assembly.search.prefill = Prefill::Remnant;
         }
         Ok(())
@@ -188,7 +196,13 @@ impl ContentWorker {
             Ok([searched, copied, damaged])
         });
         match (&results, assembly.finish) {
-            (Err(_), _) => assembly.partial.remove(&self.parts.staging),
+            (Err(reason), _) => {
+                let size = assembly.partial.size();
+                assembly.partial.remove(&self.parts.staging);
+                // Its blocks must be free before the history measures what is left.
+                drop(assembly);
+                self.write_failed(size, *reason);
+            }
             (Ok(_), Some((expect, durability))) if assembly.rest() == 0 => {
                 let Assembly { partial, chunks, .. } = assembly;
                 let origin = FinishSource::Peers;

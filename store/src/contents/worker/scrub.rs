@@ -19,6 +19,7 @@ use crate::lease::Lease;
 use crate::locate::LocalFile;
 use crate::scrub::{ScrubKind, ScrubReport};
 use crate::sqlite::files::is_database_with_wal;
+use crate::time::Time;
 
 /// The pace of the scrub in the background, in bytes a second.
 const BACKGROUND_BYTES: u64 = 2 * 1024 * 1024;
@@ -34,6 +35,17 @@ impl ContentWorker {
         for subject in [Subject::Version(content)].into_iter().chain(files) {
             pass.add(subject);
         }
+    }
+
+    /// Reads the old versions that may not have been on the disk at a power cut.
+    pub(super) fn verify_after_cut(&mut self, noticed: Time) {
+        let steps = match self.parts.history.at_risk_in_cut(noticed) {
+            Ok(contents) => {
+                contents.into_iter().map(Subject::Version).map(ScrubStep::Read).collect()
+            }
+            Err(_) => (0..=u8::MAX).map(ScrubStep::Group).collect(),
+        };
+        self.scrubber.after_cut = Some(ScrubPass { steps, ..ScrubPass::default() });
     }
 
     /// Reads one file for the engine, from its start: a reading that has begun may be past a write.
@@ -69,6 +81,8 @@ impl ContentWorker {
             self.scrubber.doubted = self.step_pass(&mut pass).then_some(pass);
         } else if let Some(mut pass) = self.scrubber.checked.take() {
             self.scrubber.checked = self.step_pass(&mut pass).then_some(pass);
+        } else if let Some(mut pass) = self.scrubber.after_cut.take() {
+            self.scrubber.after_cut = self.step_pass(&mut pass).then_some(pass);
         } else if let Some(mut pass) = self.scrubber.ordered.take() {
             pass.report.done = !self.step_pass(&mut pass);
             if pass.report.done || now >= self.scrubber.reported_at + TICK {

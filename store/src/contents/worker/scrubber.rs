@@ -23,6 +23,7 @@ const DOUBTED_MAX: usize = 1_024;
 pub(super) struct Scrubber {
     pub(super) doubted: Option<ScrubPass>,
     pub(super) checked: Option<ScrubPass>,
+    pub(super) after_cut: Option<ScrubPass>,
     pub(super) ordered: Option<ScrubPass>,
     pub(super) reported_at: Duration,
     pub(super) background: Option<ScrubPass>,

@@ -36,9 +36,17 @@ impl ContentWorker {
             result = attempt(self);
         }
         if let Err(PullFailure::NoSpace) = result {
+            self.parts.history.note_refusal(bytes);
             self.parts.history.make_room(bytes.saturating_add(LEFT_BYTES));
         }
         result
+    }
+
+    /// Tells the history if a write has failed in the middle of a content of this size.
+    pub(super) fn write_failed(&self, size: u64, reason: PullFailure) {
+        if reason == PullFailure::NoSpace {
+            self.parts.history.note_refusal(size);
+        }
     }
 
     fn require_space(&mut self, bytes: u64) -> Result<(), PullFailure> {

@@ -1,41 +1,83 @@
-//! Clients that read old versions, and the files that stay open for them between two pieces.
+//! Clients that read versions, and what stays open for them between two pieces.
 
-use super::read_checks::ReadChecks;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use super::draft_files::DRAFTS_MAX;
+use super::version_check::VersionCheck;
 use crate::content_id::ContentId;
-use crate::contents::live_file::read_exact;
 use crate::engine::ports::{Answer, Piece, Request};
-use crate::folder::File;
+use crate::folder::{File, Stat};
+use crate::record::FileId;
 
 /// Most bytes of one piece.
 pub const CAT_PIECE_BYTES: u64 = 256 * 1024;
 /// Requests that may wait for a content.
 const WAITING_MAX: usize = 64;
-/// Contents that stay open between pieces. A content fetched for a reader is stored nowhere else, and the
-/// history may evict its copy meanwhile.
-const OPEN_MAX: usize = 8;
-/// A content is closed so long after its last piece: the time that a client may be silent.
+/// Contents that are being read. One that was fetched for a reader is stored nowhere else, and the history may evict
+/// its copy meanwhile.
+const OPEN_MAX: usize = DRAFTS_MAX + WAITING_MAX;
+/// Contents that stay open after their last piece, for a reader that needs them twice.
+const FINISHED_MAX: usize = 8;
+/// A content is closed so long after its last use: the time that a client may be silent.
 const OPEN_MS: u64 = 60_000;
 
-/// Readers, and the files that are open for them.
+/// Readers, and the versions that are open for them.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct ContentReads {
-    open: Vec<OpenContent>,
-    waiting: Vec<WaitingReader>,
-    pub(super) checks: ReadChecks,
+    /// The one that was used last comes first.
+    open: VecDeque<OpenVersion>,
+    waiting: VecDeque<WaitingReader>,
 }
 
+/// Where a file is that should have a content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Folder(FileId),
+    Staging,
+    History,
+}
+
+/// A file that should have a content.
 #[derive(Debug)]
-struct OpenContent {
-    content: ContentId,
-    file: File,
-    used_ms: u64,
+pub(super) struct VersionFile {
+    pub(super) origin: Origin,
+    pub(super) file: Arc<File>,
+    pub(super) stat: Stat,
 }
 
-/// A reader whose content is being fetched.
+impl VersionFile {
+    pub(super) fn new(origin: Origin, file: Arc<File>) -> Option<Self> {
+        Some(Self { origin, stat: file.stat().ok()?, file })
+    }
+}
+
+/// A content that is being read.
+#[derive(Debug)]
+pub(super) struct OpenVersion {
+    /// The range that was asked for last.
+    range: ContentRange,
+    used_ms: u64,
+    pub(super) check: VersionCheck,
+    pub(super) source: Option<VersionFile>,
+    /// The files that turned out to have other bytes.
+    pub(super) rejected: Vec<Stat>,
+    /// How often it was fetched since a piece of it could be read.
+    pub(super) fetches: u8,
+}
+
+impl OpenVersion {
+    fn is_finished(&self) -> bool {
+        self.check.is_proven() && self.fetches == 0 && self.range.is_last()
+    }
+}
+
+/// A reader whose content is being checked or fetched.
 #[derive(Debug)]
 pub(super) struct WaitingReader {
     pub(super) range: ContentRange,
     pub(super) request: Request,
+    pub(super) since_ms: u64,
 }
 
 /// The piece of a content that begins at an offset.
@@ -52,19 +94,19 @@ impl ContentRange {
         usize::try_from(rest.min(CAT_PIECE_BYTES)).unwrap_or_default()
     }
 
-    pub(super) fn is_whole(&self) -> bool {
-        self.offset == 0 && self.size <= CAT_PIECE_BYTES
+    pub(super) fn is_last(&self) -> bool {
+        self.size.saturating_sub(self.offset) <= CAT_PIECE_BYTES
     }
 
-    /// Whether these bytes may be right. Only the reader can verify a part of a larger content.
-    fn accepts(&self, data: &[u8]) -> bool {
-        !self.is_whole() || ContentId::of(data) == self.content
-    }
-
+    /// Whatever a file has there.
     pub(super) fn read(&self, file: &File) -> Option<Vec<u8>> {
         let mut data = vec![0; self.len()];
-        read_exact(file, &mut data, self.offset).ok()?;
-        self.accepts(&data).then_some(data)
+        file.read_exact_at(&mut data, self.offset).ok().map(|()| data)
+    }
+
+    /// That part of a content in memory.
+    pub(super) fn of(&self, whole: &[u8]) -> Option<Vec<u8>> {
+        whole.get(usize::try_from(self.offset).ok()?..)?.get(..self.len()).map(<[u8]>::to_vec)
     }
 
     pub(super) fn answer(&self, data: Vec<u8>) -> Answer {
@@ -74,42 +116,55 @@ impl ContentRange {
 }
 
 impl ContentReads {
-    /// Whether files are open, which are closed after some time.
+    /// Whether versions are open, which are closed after some time.
     pub(in crate::engine) fn is_active(&self) -> bool {
         !self.open.is_empty()
     }
 
-    /// Keeps a file open. If there are too many, the one with the oldest last use is closed.
-    pub(super) fn keep(&mut self, content: ContentId, file: File, used_ms: u64) {
-        self.open.retain(|open| open.content != content);
-        if self.open.len() >= OPEN_MAX
-            && let Some((at, _)) = self.open.iter().enumerate().min_by_key(|(_, open)| open.used_ms)
-        {
-            self.open.remove(at);
+    /// Takes out what is known of a content, to read this range. The size counts too, since a client may name any.
+    pub(super) fn take(&mut self, range: ContentRange, used_ms: u64) -> OpenVersion {
+        match self.position(range).and_then(|at| self.open.remove(at)) {
+            Some(known) => OpenVersion { range, used_ms, ..known },
+            None => OpenVersion {
+                range,
+                used_ms,
+                check: VersionCheck::default(),
+                source: None,
+                rejected: Vec::new(),
+                fetches: 0,
+            },
         }
-        self.open.push(OpenContent { content, file, used_ms });
     }
 
-    /// Reads from the file that is open for a content. A file that lacks these bytes is closed.
-    pub(super) fn read_open(&mut self, range: ContentRange, now_ms: u64) -> Option<Vec<u8>> {
-        let open = self.open.iter_mut().find(|open| open.content == range.content)?;
-        open.used_ms = now_ms;
-        let data = range.read(&open.file);
-        if data.is_none() {
-            self.close(range.content);
-        }
-        data
+    fn position(&self, ContentRange { content, size, .. }: ContentRange) -> Option<usize> {
+        self.open.iter().position(|it| it.range.content == content && it.range.size == size)
+    }
+
+    /// Puts it back. If too many are open, those with the oldest last use are closed.
+    pub(super) fn keep(&mut self, version: OpenVersion) {
+        self.open.truncate(OPEN_MAX - 1);
+        self.open.push_front(version);
+        let mut finished = 0;
+        self.open.retain(|open| {
+            finished += usize::from(open.is_finished());
+            !open.is_finished() || finished <= FINISHED_MAX
+        });
+    }
+
+    /// The file that is open for a content.
+    pub(super) fn file_of(&self, range: ContentRange) -> Option<&File> {
+        Some(&self.open.get(self.position(range)?)?.source.as_ref()?.file)
     }
 
     pub(super) fn close(&mut self, content: ContentId) {
-        self.open.retain(|open| open.content != content);
+        self.open.retain(|open| open.range.content != content);
     }
 
     pub(in crate::engine) fn close_all(&mut self) {
         self.open.clear();
     }
 
-    /// Closes the files that were not used for a while.
+    /// Closes the versions that were not used for a while.
     pub(super) fn close_unused(&mut self, now_ms: u64) {
         self.open.retain(|open| now_ms.saturating_sub(open.used_ms) < OPEN_MS);
     }
@@ -119,17 +174,28 @@ impl ContentReads {
         self.waiting.len() >= WAITING_MAX
     }
 
-    pub(super) fn wait(&mut self, range: ContentRange, request: Request) {
-        self.waiting.push(WaitingReader { range, request });
+    pub(super) fn wait(&mut self, reader: WaitingReader) {
+        self.waiting.push_back(reader);
     }
 
     /// Whether a client waits for a piece of a content.
     pub(in crate::engine) fn wait_for(&self, content: ContentId) -> bool {
-        self.waiting.iter().any(|waiting| waiting.range.content == content)
+        self.ranges().any(|range| range.content == content)
     }
 
-    pub(super) fn take_waiting(&mut self, content: ContentId) -> Vec<WaitingReader> {
-        self.waiting.extract_if(.., |waiting| waiting.range.content == content).collect()
+    /// What the waiting readers have asked for, in their order.
+    pub(super) fn ranges(&self) -> impl Iterator<Item = ContentRange> + '_ {
+        self.waiting.iter().map(|reader| reader.range)
+    }
+
+    pub(super) fn take_reader(&mut self, position: usize) -> Option<WaitingReader> {
+        self.waiting.remove(position)
+    }
+
+    pub(super) fn take_waiting(&mut self, content: ContentId) -> VecDeque<WaitingReader> {
+        let (taken, others) = self.waiting.drain(..).partition(|it| it.range.content == content);
+        self.waiting = others;
+        taken
     }
 
     /// Refuses all readers that wait.

@@ -1,17 +1,15 @@
 //! The files of drafts in staging.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use crate::content_id::ContentId;
 use crate::contents::staging::fits;
-use crate::contents::{PIECE_BYTES, PIECE_BYTES_U64};
+use crate::engine::clients::content_reads::ContentRange;
 use crate::engine::clients::pending_restores::PendingRestore;
 use crate::engine::clients::pending_transactions::{PendingTransaction, StagedFile};
 use crate::engine::ports::{Answer, Request};
 use crate::files::{DRAFT_PIECE_BYTES_MAX, DraftId, FileAnswer, FileRefusal};
 use crate::folder::File;
-use crate::hasher::Hasher;
 use crate::name::Name;
 
 /// Drafts at a time; each has a file open.
@@ -35,7 +33,9 @@ pub(in crate::engine) struct Drafts {
 #[derive(Debug)]
 struct Draft {
     name: Name,
-    file: Arc<File>,
+    file: File,
+    /// Whether it began with the blocks of another file.
+    is_clone: bool,
     size: u64,
     /// Bytes written: an upper bound for the disk space that it takes.
     written: u64,
@@ -46,35 +46,12 @@ struct Draft {
 #[derive(Debug)]
 pub(super) struct DraftFill {
     pub(super) draft: DraftId,
-    pub(super) content: ContentId,
-    pub(super) size: u64,
-    /// The file to copy; `None` while the content is being fetched.
-    source: Option<Arc<File>>,
-    at: u64,
-    hasher: Hasher,
-    request: Request,
+    /// The next piece.
+    pub(super) range: ContentRange,
+    pub(super) request: Request,
 }
 
 impl DraftFill {
-    pub(super) fn new(
-        draft: DraftId,
-        (content, size): (ContentId, u64),
-        source: Option<Arc<File>>,
-        request: Request,
-    ) -> Self {
-        Self { draft, content, size, source, at: 0, hasher: Hasher::default(), request }
-    }
-
-    /// Begins again, with a source that is still to come.
-    pub(super) fn restart(&mut self) {
-        (self.source, self.at, self.hasher) = (None, 0, Hasher::default());
-    }
-
-    /// Whether the copied bytes are those of the version.
-    pub(super) fn is_verified(&self) -> bool {
-        self.hasher.clone().finish() == self.content
-    }
-
     pub(super) fn answer(self, answer: Answer) {
         (self.request.reply)(answer);
     }
@@ -88,9 +65,9 @@ pub(super) enum DraftContent {
 }
 
 impl Drafts {
-    /// Whether a draft waits for a content that is being fetched.
+    /// Whether a draft waits for a content.
     pub(in crate::engine) fn wait_for(&self, content: ContentId) -> bool {
-        self.filling.iter().any(|fill| fill.content == content && fill.source.is_none())
+        self.ranges().any(|range| range.content == content)
     }
 
     /// Whether transactions wait until a majority has their large contents.
@@ -128,7 +105,7 @@ impl Drafts {
 
     /// Adds an empty draft.
     pub(super) fn insert(&mut self, id: DraftId, name: Name, file: File, now_ms: u64) {
-        let draft = Draft { name, file: Arc::new(file), size: 0, written: 0, used_ms: now_ms };
+        let draft = Draft { name, file, is_clone: false, size: 0, written: 0, used_ms: now_ms };
         self.all.insert(id, draft);
     }
 
@@ -149,13 +126,10 @@ impl Drafts {
     }
 
     /// Lets a draft share the blocks of a file, where the file system can.
-    pub(super) fn share(&mut self, draft: DraftId, source: &File) -> bool {
-        let Some(draft) = self.all.get_mut(&draft) else { return false };
-        if !draft.file.as_ref().clone_from(source) {
-            return false;
+    pub(super) fn share(&mut self, draft: DraftId, source: &File) {
+        if let Some(draft) = self.all.get_mut(&draft) {
+            draft.is_clone = draft.file.clone_from(source);
         }
-        draft.size = draft.file.stat().map_or(0, |stat| stat.size);
-        true
     }
 
     /// Writes into a draft; its new size.
@@ -206,45 +180,47 @@ impl Drafts {
         }
     }
 
-    /// Whether the next turn copies a piece.
-    pub(in crate::engine) fn has_to_copy(&self) -> bool {
-        self.filling.iter().any(|fill| fill.source.is_some())
+    /// What the drafts that are being filled need next, in their order.
+    pub(super) fn ranges(&self) -> impl Iterator<Item = ContentRange> + '_ {
+        self.filling.iter().map(|fill| fill.range)
     }
 
     pub(super) fn push_fill(&mut self, fill: DraftFill) {
         self.filling.push(fill);
     }
 
-    /// Takes the first draft that can be copied to.
-    pub(super) fn next_to_copy(&mut self) -> Option<DraftFill> {
-        let at = self.filling.iter().position(|fill| fill.source.is_some())?;
-        Some(self.filling.remove(at))
+    /// Takes out the one at a position of [`Self::ranges`].
+    pub(super) fn take_fill(&mut self, position: usize) -> DraftFill {
+        self.filling.remove(position)
     }
 
-    /// Copies one piece; whether more follow.
-    pub(super) fn copy_piece(&mut self, fill: &mut DraftFill, now_ms: u64) -> Result<bool, Answer> {
-        let Some(source) = &fill.source else { return Ok(false) };
-        let length = (fill.size - fill.at).min(PIECE_BYTES_U64);
-        let mut piece = vec![0; usize::try_from(length).unwrap_or(PIECE_BYTES)];
-        if source.read_exact_at(&mut piece, fill.at).is_err() {
-            // The file became shorter, so the hash will not match.
-            return Ok(false);
+    /// Gives a draft the next piece of its version.
+    pub(super) fn add_piece(
+        &mut self,
+        fill: &mut DraftFill,
+        piece: &[u8],
+        now_ms: u64,
+    ) -> Result<(), Answer> {
+        let Some(draft) = self.all.get_mut(&fill.draft) else {
+            return Err(Answer::File(FileAnswer::Not(FileRefusal::NoDraft)));
+        };
+        let mut written = draft.file.patch_at(piece, fill.range.offset);
+        if fill.range.is_last() {
+            written = written.and_then(|()| Ok(draft.file.resize(fill.range.size)?));
         }
-        self.write(fill.draft, fill.at, &piece, now_ms)?;
-        fill.hasher.update(&piece);
-        fill.at += length;
-        Ok(fill.at < fill.size)
+        if let Err(error) = written {
+            log::warn!("event=draft_failed error=\"{error}\"");
+            return Err(Answer::NoSpace);
+        }
+        fill.range.offset += length_of(piece);
+        (draft.size, draft.used_ms) = (fill.range.offset, now_ms);
+        draft.written = if draft.is_clone { 0 } else { draft.size };
+        Ok(())
     }
 
-    /// A content was fetched: the drafts that wait for it can copy this file.
-    pub(super) fn set_source(&mut self, content: ContentId, file: Option<&Arc<File>>) {
-        let waits = |fill: &&mut DraftFill| fill.content == content && fill.source.is_none();
-        self.filling.iter_mut().filter(waits).for_each(|fill| fill.source = file.cloned());
-    }
-
-    /// Takes the drafts that wait for a content that is being fetched.
+    /// Takes the drafts that wait for a content.
     pub(super) fn take_waiting(&mut self, content: ContentId) -> Vec<DraftFill> {
-        let waits = |fill: &mut DraftFill| fill.content == content && fill.source.is_none();
+        let waits = |fill: &mut DraftFill| fill.range.content == content;
         self.filling.extract_if(.., waits).collect()
     }
 

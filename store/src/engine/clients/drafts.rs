@@ -1,39 +1,23 @@
 //! Drafts: files that clients write in staging before a transaction uses them.
 //!
 //! A draft has a temporary name, so the next start removes it. The log does not know it until a transaction
-//! takes it, which ends the draft. A draft that begins with a version shares the blocks of that version where
-//! the file system can. Else the bytes are copied, one piece a turn, so that no other work waits long.
-
-use std::sync::Arc;
+//! takes it, which ends the draft. A draft that begins with a version [reads](super::version_reads) it like any client, one
+//! piece a turn. Where the file system can, it first shares the blocks of a file, and then writes only what differs.
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
 use crate::content_id::ContentId;
 use crate::contents::staging::LEFT_BYTES;
+use crate::engine::clients::content_reads::ContentRange;
 use crate::engine::clients::draft_files::{DraftContent, DraftFill, length_of};
+use crate::engine::clients::version_reads::VersionRead;
 use crate::engine::fatal::Fatal;
-use crate::engine::inbound::staged::whole_name;
 use crate::engine::ports::{Answer, Request};
 use crate::engine::state::Engine;
 use crate::files::{DRAFT_PIECE_BYTES_MAX, DraftId, FileAnswer, FileRefusal};
-use crate::folder::File;
 use crate::name::{Name, RelPath};
 use crate::op::Refusal;
 use crate::record::Body;
-
-/// Files that are checked for a content.
-const HOLDERS_MAX: usize = 8;
-
-/// How a draft gets the bytes of a version.
-#[derive(Debug)]
-enum VersionSource {
-    /// The draft has them already.
-    Shared,
-    /// From this file, piece by piece.
-    Copy(Arc<File>),
-    /// From another node.
-    Remote,
-}
 
 impl Engine {
     /// Begins an empty draft, or one with the bytes of a version.
@@ -77,7 +61,10 @@ impl Engine {
         };
         match version.filter(|(_, size)| *size > 0) {
             None => (request.reply)(Answer::File(FileAnswer::Draft(draft))),
-            Some(version) => self.fill(request, draft, version)?,
+            Some((content, size)) => {
+                let range = ContentRange { content, size, offset: 0 };
+                self.fill(DraftFill { draft, range, request })?;
+            }
         }
         Ok(())
     }
@@ -94,6 +81,7 @@ impl Engine {
         let name = Name::made(format!("t.draft.{}", id.0));
         let file = self.disk.staging.create_new(&name).map_err(|error| {
             log::warn!("event=draft_failed error=\"{error}\"");
+            self.disk.history.note_refusal(size);
             Answer::NoSpace
         })?;
         self.clients.drafts.insert(id, name, file, self.clock.now_ms);
@@ -104,101 +92,50 @@ impl Engine {
         self.clients.drafts.has_room_for(more, self.free_bytes())
     }
 
-    /// Brings the bytes of a version into a draft: at once, by copying, or from another node.
-    fn fill(
-        &mut self,
-        request: Request,
-        draft: DraftId,
-        (content, size): (ContentId, u64),
-    ) -> Result<(), Fatal> {
-        if let Some(gone) = self.refuse_forgotten(content)? {
-            self.drop_draft(draft);
-            (request.reply)(gone);
-            return Ok(());
-        }
-        let source = match self.version_source(draft, content)? {
-            VersionSource::Shared => {
-                (request.reply)(Answer::File(FileAnswer::Draft(draft)));
-                return Ok(());
-            }
-            VersionSource::Copy(file) => Some(file),
-            VersionSource::Remote => {
-                self.fetch_for_client(content, size);
-                None
+    /// Copies the next piece of a version into a draft, which then goes to the end of the queue.
+    fn fill(&mut self, mut fill: DraftFill) -> Result<(), Fatal> {
+        let DraftFill { draft, range, .. } = fill;
+        let filled = match self.read_version(range)? {
+            VersionRead::Later => Ok(()),
+            VersionRead::Refused(answer) => Err(answer),
+            VersionRead::Piece(piece) => {
+                if range.offset == 0
+                    && let Some(source) = self.version_file(range, &[])?
+                {
+                    self.clients.drafts.share(draft, &source.file);
+                }
+                let written = self.clients.drafts.add_piece(&mut fill, &piece, self.clock.now_ms);
+                written.inspect_err(|_| self.disk.history.note_refusal(range.size))
             }
         };
-        self.clients.drafts.push_fill(DraftFill::new(draft, (content, size), source, request));
+        let answer = match filled {
+            Ok(()) if fill.range.offset < range.size => {
+                self.clients.drafts.push_fill(fill);
+                return Ok(());
+            }
+            Ok(()) => Answer::File(FileAnswer::Draft(draft)),
+            Err(answer) => {
+                self.drop_draft(draft);
+                answer
+            }
+        };
+        fill.answer(answer);
+        if !self.is_wanted_in_staging(range.content) {
+            // An open file keeps its blocks, which the next drafts may need.
+            self.forget_open(range.content);
+        }
         Ok(())
     }
 
-    /// Lets a draft share the blocks of a file with this content, or finds a file to copy.
-    fn version_source(
-        &mut self,
-        draft: DraftId,
-        content: ContentId,
-    ) -> Result<VersionSource, Fatal> {
-        for id in self.index.holders_of_content(content, HOLDERS_MAX)? {
-            if let Some(bytes) = self.inbound.incoming.get(id, content) {
-                let written = self.clients.drafts.write(draft, 0, &bytes, self.clock.now_ms);
-                return Ok(match written {
-                    Ok(_) => VersionSource::Shared,
-                    Err(_) => VersionSource::Remote,
-                });
-            }
-            if let Some(live) = self.live_file(id, content)? {
-                let is_shared =
-                    self.clients.drafts.share(draft, live.file()) && live.look().is_ok();
-                return Ok(if is_shared {
-                    VersionSource::Shared
-                } else {
-                    VersionSource::Copy(live.file().clone())
-                });
-            }
-        }
-        let staged = self.disk.staging.open_read(&whole_name(content)).ok();
-        let stored = staged.or_else(|| self.disk.history.open_object(content));
-        let Some(file) = stored.or_else(|| self.disk.history.open_packed(content)) else {
-            return Ok(VersionSource::Remote);
-        };
-        Ok(if self.clients.drafts.share(draft, &file) {
-            VersionSource::Shared
-        } else {
-            VersionSource::Copy(Arc::new(file))
-        })
+    /// Does one step for one draft.
+    pub(in crate::engine) fn fill_drafts(&mut self) -> Result<(), Fatal> {
+        let next = self.clients.drafts.ranges().position(|range| self.can_read(range));
+        next.map(|at| self.clients.drafts.take_fill(at)).map_or(Ok(()), |fill| self.fill(fill))
     }
 
-    /// Copies one piece for one draft.
-    pub(in crate::engine) fn fill_drafts(&mut self) {
-        let Some(mut fill) = self.clients.drafts.next_to_copy() else { return };
-        match self.clients.drafts.copy_piece(&mut fill, self.clock.now_ms) {
-            // At the end of the queue: the next turn copies for another draft.
-            Ok(true) => self.clients.drafts.push_fill(fill),
-            Ok(false) if fill.is_verified() => {
-                let draft = fill.draft;
-                fill.answer(Answer::File(FileAnswer::Draft(draft)));
-            }
-            Ok(false) => {
-                // A program wrote to the file meanwhile, so the content has to come from another node.
-                fill.restart();
-                self.fetch_from(fill.content, fill.size, Vec::new());
-                self.clients.drafts.push_fill(fill);
-            }
-            Err(answer) => {
-                self.drop_draft(fill.draft);
-                fill.answer(answer);
-            }
-        }
-    }
-
-    /// A content has arrived in staging.
-    pub(in crate::engine) fn draft_content_came(&mut self, content: ContentId) {
-        if !self.clients.drafts.wait_for(content) {
-            return;
-        }
-        let file = self.disk.staging.open_read(&whole_name(content)).ok().map(Arc::new);
-        self.clients.drafts.set_source(content, file.as_ref());
-        // The file stays open without its name.
-        self.release_fetched(content);
+    /// Whether [`Self::fill_drafts`] has work.
+    pub(in crate::engine) fn has_drafts_to_fill(&self) -> bool {
+        self.clients.drafts.ranges().any(|range| self.can_read(range))
     }
 
     /// A content could not be fetched: refuses the clients that wait for it.
@@ -229,7 +166,10 @@ impl Engine {
         }
         match self.clients.drafts.write(id, offset, data, self.clock.now_ms) {
             Ok(size) => Answer::File(FileAnswer::Written(size)),
-            Err(answer) => answer,
+            Err(answer) => {
+                self.disk.history.note_refusal(size.saturating_add(more));
+                answer
+            }
         }
     }
 

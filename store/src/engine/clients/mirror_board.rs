@@ -1,6 +1,6 @@
 //! The latest report of each mirror that this node has served, and how long each has been away. Times are milliseconds of this run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pickbox_raft::core::ids::Index as LogIndex;
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,7 @@ const SAVE_AFTER_MS: u64 = 1_000;
 
 /// The entry that admitted a mirror, and its name.
 type MirrorId = (LogIndex, String);
+pub(super) type SignOffs = BTreeSet<MirrorId>;
 
 #[derive(Debug)]
 struct Heard {
@@ -77,6 +78,8 @@ pub(super) struct StoredContact {
 #[derive(Debug, Default)]
 pub(super) struct MirrorBoard {
     known: BTreeMap<MirrorId, KnownMirror>,
+    /// Those that have signed off, and have not reported to this node since.
+    signed_off: SignOffs,
     save_at_ms: Option<u64>,
 }
 
@@ -101,7 +104,7 @@ pub(super) fn advanced(
 
 impl MirrorBoard {
     /// The board at the start of a run.
-    pub(super) fn of(stored: Vec<StoredContact>, wall_ms: u64) -> Self {
+    pub(super) fn of(stored: Vec<StoredContact>, signed_off: SignOffs, wall_ms: u64) -> Self {
         let known = |StoredContact { id, has_reported, away_since_ms }| {
             let earlier_ms = away_since_ms.map_or(0, |since_ms| wall_ms.saturating_sub(since_ms));
             (id, KnownMirror { has_reported, earlier_ms, ..KnownMirror::default() })
@@ -109,13 +112,14 @@ impl MirrorBoard {
         // The mirrors that were connected are away from now on.
         let save_at_ms =
             stored.iter().any(|it| it.away_since_ms.is_none()).then_some(SAVE_AFTER_MS);
-        Self { known: stored.into_iter().map(known).collect(), save_at_ms }
+        Self { known: stored.into_iter().map(known).collect(), signed_off, save_at_ms }
     }
 
     /// Takes a report; `None` says that the connection has ended.
     pub(super) fn note(&mut self, mirror: &Mirror, report: Option<MirrorReport>, now_ms: u64) {
         let known = self.known.entry(id_of(mirror)).or_default();
-        if known.is_connected() != report.is_some() {
+        let is_back = report.is_some() && self.signed_off.remove(&id_of(mirror));
+        if is_back || known.is_connected() != report.is_some() {
             self.save_at_ms.get_or_insert(now_ms + SAVE_AFTER_MS);
         }
         if let Some(MirrorReport { placed_index: placed, problem, hooks }) = report {
@@ -134,6 +138,16 @@ impl MirrorBoard {
         }
     }
 
+    /// Notes that the absence of a mirror is intended.
+    pub(super) fn sign_off(&mut self, mirror: &Mirror, now_ms: u64) {
+        self.signed_off.insert(id_of(mirror));
+        self.save_at_ms = Some(now_ms);
+    }
+
+    pub(super) fn sign_offs(&self) -> &SignOffs {
+        &self.signed_off
+    }
+
     /// Notes that this process of a mirror has reported.
     pub(super) fn note_run(&mut self, mirror: &Mirror, id: u64, now_ms: u64) {
         let runs = &mut self.known.entry(id_of(mirror)).or_default().runs;
@@ -149,6 +163,7 @@ impl MirrorBoard {
         self.known.retain(|(enrolled, name), _| {
             *enrolled > applied || set.named(name).is_some_and(|it| it.enrolled == *enrolled)
         });
+        self.signed_off.retain(|id| self.known.contains_key(id));
         for mirror in set.all() {
             self.known.entry(id_of(mirror)).or_insert_with(|| {
                 self.save_at_ms.get_or_insert(now_ms + SAVE_AFTER_MS);
@@ -181,7 +196,8 @@ impl MirrorBoard {
             first_ms_ago: now_ms.saturating_sub(run.first_ms),
             last_ms_ago: now_ms.saturating_sub(run.certain_ms),
         };
-        let contact = |((_, name), known): (&MirrorId, &KnownMirror)| MirrorContact {
+        let contact = |(id @ (_, name), known): (&MirrorId, &KnownMirror)| MirrorContact {
+            has_signed_off: self.signed_off.contains(id),
             name: name.clone(),
             runs: known.runs.iter().map(run).collect(),
             has_reported: known.has_reported,

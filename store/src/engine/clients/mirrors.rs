@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::agreed::level::Level;
 use crate::engine::clients::mirror_board::MirrorBoard;
+use crate::engine::cluster::peer_requests::PeerRequest;
 use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::api_write::ApiWrite;
@@ -15,12 +16,17 @@ use crate::op::Op;
 
 /// The file of the state directory that says since when each mirror is away. Without it, they count from the start.
 const CONTACTS_FILE: &str = "mirror-contacts";
+/// The one with the mirrors that have signed off, which 0.4.0 does not know.
+const SIGN_OFFS_FILE: &str = "mirror-sign-offs";
 
 impl Engine {
     /// Reads the contacts of the former run.
     pub(in crate::engine) fn load_mirror_contacts(&mut self) -> Result<(), Fatal> {
         let stored = state_file::load(&self.disk.state.dir()?, CONTACTS_FILE)?;
-        self.clients.mirrors = MirrorBoard::of(stored.unwrap_or_default(), self.wall_now_ms());
+        let sign_offs =
+            state_file::load(&self.disk.state.dir()?, SIGN_OFFS_FILE)?.unwrap_or_default();
+        self.clients.mirrors =
+            MirrorBoard::of(stored.unwrap_or_default(), sign_offs, self.wall_now_ms());
         self.mirrors_changed();
         Ok(())
     }
@@ -32,7 +38,10 @@ impl Engine {
         }
         let wall_ms = self.wall_now_ms();
         let contacts = self.clients.mirrors.take_unsaved(self.clock.now_ms, wall_ms);
-        let save = |dir| state_file::save(&dir, CONTACTS_FILE, &contacts, Survives::Kill);
+        let save = |dir| {
+            state_file::save(&dir, CONTACTS_FILE, &contacts, Survives::Kill)?;
+            state_file::save(&dir, SIGN_OFFS_FILE, self.clients.mirrors.sign_offs(), Survives::Kill)
+        };
         if let Err(error) = self.disk.state.dir().map_err(Into::into).and_then(save)
             && self.may_log()
         {
@@ -52,6 +61,14 @@ impl Engine {
                 self.clients.mirror_follower = Some(request);
             }
             MirrorQuery::Follow(_) => (request.reply)(self.mirror_list()),
+            MirrorQuery::SignOff(name) => {
+                self.mirror_signs_off(&name);
+                // Then it does not matter whether this node stays.
+                for peer in self.peers() {
+                    self.ask_peer(peer, 0, PeerRequest::MirrorSignsOff { name: name.clone() })?;
+                }
+                (request.reply)(self.mirror_list());
+            }
             MirrorQuery::Report(key, report, run) => {
                 if let Some(mirror) = self.index.mirrors().with_key(key) {
                     let report = report.map(|report| report.bounded());
@@ -64,6 +81,14 @@ impl Engine {
             }
         }
         Ok(())
+    }
+
+    /// A mirror has ended a run with `--once`.
+    pub(in crate::engine) fn mirror_signs_off(&mut self, name: &str) {
+        if let Some(mirror) = self.index.mirrors().named(name) {
+            self.clients.mirrors.sign_off(mirror, self.clock.now_ms);
+            self.mirrors_tick();
+        }
     }
 
     /// Lists the mirrors or proposes a change, once this node has applied what the cluster had committed.

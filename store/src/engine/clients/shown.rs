@@ -59,7 +59,7 @@ pub(in crate::engine) struct FolderProgress {
     /// The first entry that needs a person's help, and its file.
     blocked: Option<(LogIndex, FileId)>,
     /// Whether the rows can be trusted to describe the folder.
-    can_vouch: bool,
+    pub(super) can_vouch: bool,
     /// Whether the node does nothing until a person helps.
     is_halted: bool,
 }

@@ -42,22 +42,11 @@ impl Engine {
         let mut alarms = self.alarms();
         let history_status = self.history_status()?;
         alarms.extend(self.history_alarms(&history_status));
-        // Any user of the host may read alarms, so the names go with the waiting files.
-        let long_lists = self.long_list_paths()?;
-        if !long_lists.is_empty() {
-            let text = format!(
-                "some files on {} have an ACL that cannot be replicated; `pickbox status` \
-                 there lists them in its `waiting` lines. For each of them, {}",
-                self.name,
-                long_list_advice()
-            );
-            alarms.push(Alarm::new(ProblemKind::LongAcl, text));
-        }
-        waiting.extend(
-            long_lists.iter().map(|path| format!("{path}: its ACL is too long to be replicated")),
-        );
+        self.report_long_lists(&mut alarms, &mut waiting)?;
         self.report_lost_refs(&mut alarms, &mut waiting)?;
         self.report_databases(&mut alarms, &mut waiting)?;
+        let unreleased = self.unreleased()?;
+        alarms.extend((!unreleased.is_empty()).then(|| self.unreleased_alarm()));
         alarms.extend(self.set_aside_alarm());
         alarms.extend(self.unreplicated_alarm()?);
         // There can be many holds, and a report to another node is cut at its end.
@@ -73,6 +62,9 @@ impl Engine {
             conflicts: counts.conflicts,
             undecided: wide(self.undecided()),
             stale_databases: wide(self.stale_databases()?),
+            databases_awaiting_close: wide(self.databases.awaiting_close(self.clock.now_ms)),
+            hindered: self.hindered()?,
+            unreleased,
             unplaced: wide(self.inbound.unplaced.all().len() + trouble),
             blocked: wide(self.inbound.stuck.blocked().len() + trouble),
             waiting,
@@ -137,6 +129,37 @@ impl Engine {
         ];
         let others = others.into_iter().filter_map(|(kind, text)| Some(Alarm::new(kind, text?)));
         self.gates().halts().filter_map(of_halt).chain(others).collect()
+    }
+
+    fn report_long_lists(
+        &mut self,
+        alarms: &mut Vec<Alarm>,
+        waiting: &mut Vec<String>,
+    ) -> Result<(), Fatal> {
+        // Any user of the host may read alarms, so the names go with the waiting files.
+        let long_lists = self.long_list_paths()?;
+        if !long_lists.is_empty() {
+            let text = format!(
+                "some files on {} have an ACL that cannot be replicated; `pickbox status` \
+                 there lists them in its `waiting` lines. For each of them, {}",
+                self.name,
+                long_list_advice()
+            );
+            alarms.push(Alarm::new(ProblemKind::LongAcl, text));
+        }
+        waiting.extend(
+            long_lists.iter().map(|path| format!("{path}: its ACL is too long to be replicated")),
+        );
+        Ok(())
+    }
+
+    fn unreleased_alarm(&self) -> Alarm {
+        let text = format!(
+            "an ignore rule was removed, but its files on {} are still not replicated, because they may be secrets: \
+             release or keep them with the rule `unignore`",
+            self.name
+        );
+        Alarm::new(ProblemKind::StillIgnored, text)
     }
 
     /// The alarm about work that makes no progress. Any user of the host may read alarms, so it names no file.

@@ -71,6 +71,7 @@ pub fn examples() -> Vec<Vec<u8>> {
             why: Some("look".to_owned()),
         }),
         PeerRequest::FolderMode,
+        PeerRequest::MirrorSignsOff { name: "edge".to_owned() },
         PeerRequest::Approve { hold: "node2-1".to_owned() },
         PeerRequest::Reject { hold: "node2-1".to_owned() },
         PeerRequest::HeldFiles { hold: "node2-1".to_owned(), skip: 300 },

@@ -77,6 +77,10 @@ impl Engine {
                 self.snapshot_ends(name, *before);
                 return Ok(());
             }
+            PeerRequest::MirrorSignsOff { name } => {
+                self.mirror_signs_off(name);
+                return Ok(());
+            }
             PeerRequest::NodeStatus => {
                 self.looked_at();
                 let store = Box::new(self.store_status()?);

@@ -70,6 +70,11 @@ pub enum PeerRequest {
         /// A snapshot from this entry on is another one of that name.
         before: LogIndex,
     },
+    /// This mirror has ended a run with `--once`. There is no answer.
+    MirrorSignsOff {
+        /// Its name.
+        name: String,
+    },
 }
 
 /// A response of another node.

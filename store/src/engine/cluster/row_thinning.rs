@@ -3,7 +3,7 @@
 //! The leader reads the list a page at a time, and then proposes the chosen rows in several entries.
 
 use crate::history_rows::{HistoryKey, HistoryRow, PRUNE_ROWS_MAX};
-use crate::thinning::{HistorySize, Lineage, OldVersion, to_remove};
+use crate::thinning::{Directories, HistorySize, Lineage, OldVersion, YOUNG_MS, to_remove};
 
 /// Rows that are read in one step, some 2 us each.
 pub(super) const PAGE_ROWS: usize = 8_192;
@@ -14,6 +14,9 @@ pub(in crate::engine) struct RowThinning {
     /// The rows that were read so far, newest first.
     keys: Vec<HistoryKey>,
     versions: Vec<OldVersion>,
+    directories: Directories,
+    /// The time of the first of them.
+    newest_ms: Option<u64>,
     /// The rows that are still to be removed, the first at the end.
     chosen: Vec<HistoryKey>,
 }
@@ -26,16 +29,25 @@ impl RowThinning {
 
     /// Takes in the next page. After the last one, chooses rows so that at most `rows_max` are left.
     pub(super) fn read(&mut self, page: &[HistoryRow], rows_max: u64) {
-        let version = |row| OldVersion { lineage: Lineage::of(row), bytes: 0, is_busy: false };
+        let version = |row: &HistoryRow| OldVersion {
+            lineage: Lineage::of(row, &mut self.directories),
+            bytes: 0,
+            is_busy: false,
+            is_young: self.newest_ms.get_or_insert(row.wall_ms).abs_diff(row.wall_ms) < YOUNG_MS,
+        };
         self.keys.extend(page.iter().map(|row| row.key));
         self.versions.extend(page.iter().map(version));
         if page.len() == PAGE_ROWS {
             return;
         }
-        let Self { mut keys, mut versions, .. } = std::mem::take(self);
+        let Self { mut keys, mut versions, directories, .. } = std::mem::take(self);
         keys.reverse();
         versions.reverse();
-        let removed = to_remove(&versions, HistorySize { objects: rows_max, ..HistorySize::ALL });
+        let removed = to_remove(
+            &versions,
+            &directories,
+            HistorySize { objects: rows_max, ..HistorySize::ALL },
+        );
         self.chosen = removed.into_iter().filter_map(|at| keys.get(at).copied()).collect();
     }
 

@@ -13,6 +13,7 @@
 //! [`Level::RULES`]: crate::agreed::level::Level::RULES
 
 mod alarms;
+pub(super) mod background;
 mod fences;
 pub(super) mod late_writes;
 mod pace;
@@ -85,6 +86,16 @@ impl Databases {
     /// The rows that are read by copies, or that a change waits for.
     fn in_use(&self) -> BTreeSet<LocalId> {
         self.all.keys().chain(self.waiting.keys()).copied().collect()
+    }
+
+    /// Whether a change of the log waits until a connection to a database is closed.
+    pub(super) fn awaits_close(&self, id: LocalId, now_ms: u64) -> bool {
+        self.waiting.get(&id).is_some_and(|change| change.awaits_close(now_ms))
+    }
+
+    /// The number of such databases.
+    pub(super) fn awaiting_close(&self, now_ms: u64) -> usize {
+        self.waiting.values().filter(|change| change.awaits_close(now_ms)).count()
     }
 
     /// Whether the last attempts to copy it have all failed.

@@ -34,7 +34,7 @@ const VERSIONS_MAX: usize = 8;
 pub(super) struct WaitingChange {
     placer: DatabasePlacer,
     tried_ms: u64,
-    is_hindered: bool,
+    why: DatabaseWait,
     /// The process that was found to use it, and when it is looked for next.
     user: (Option<String>, u64),
 }
@@ -44,7 +44,7 @@ impl WaitingChange {
         Self {
             placer: DatabasePlacer::new(now_ms),
             tried_ms: now_ms,
-            is_hindered: false,
+            why: DatabaseWait::Moment,
             user: (None, now_ms),
         }
     }
@@ -54,7 +54,15 @@ impl WaitingChange {
     }
 
     pub(super) fn is_overdue(&self, now_ms: u64) -> bool {
-        self.is_hindered && self.placer.waited_ms(now_ms) >= ALARM_MS && !self.is_over(now_ms)
+        self.why != DatabaseWait::Moment
+            && self.placer.waited_ms(now_ms) >= ALARM_MS
+            && !self.is_over(now_ms)
+    }
+
+    /// Whether it waits for a connection to be closed, which an idle one may never be.
+    pub(super) fn awaits_close(&self, now_ms: u64) -> bool {
+        matches!(self.why, DatabaseWait::Hindered(Hindrance::Connection | Hindrance::NotWritable))
+            && !self.is_over(now_ms)
     }
 
     pub(super) fn user(&self) -> Option<&String> {
@@ -139,6 +147,11 @@ impl Engine {
                 )?;
                 DatabaseWait::Moment
             }
+            Ok(locked @ Some(Cleared::Locked(_))) => {
+                // If the write fails, the change has waited since its first attempt.
+                self.databases.waiting.insert(local, change);
+                return Ok(locked);
+            }
             Ok(cleared) => return Ok(cleared),
             Err(DatabaseWait::Edited) => {
                 self.databases.all.entry(local).or_default();
@@ -183,6 +196,19 @@ impl Engine {
         Err(self.keep_waiting((local, change), (&dir, &row.name), why).into())
     }
 
+    /// Notes that a version could not be written into a database, and returns why its file waits.
+    pub(in crate::engine) fn database_write_failed(
+        &mut self,
+        id: FileId,
+        why: DatabaseWait,
+    ) -> Result<WaitReason, Fatal> {
+        let change = self.row_of(id)?.and_then(|local| self.databases.waiting.get_mut(&local));
+        if let Some(change) = change {
+            (change.tried_ms, change.why) = (self.clock.now_ms, why.clone());
+        }
+        Ok(WaitReason::DatabaseInUse(why, None))
+    }
+
     fn take_waiting(&mut self, local: LocalId) -> WaitingChange {
         let now_ms = self.clock.now_ms;
         let known = self.databases.waiting.remove(&local).filter(|it| !it.is_over(now_ms));
@@ -196,8 +222,8 @@ impl Engine {
         why: DatabaseWait,
     ) -> WaitReason {
         let now_ms = self.clock.now_ms;
-        (change.tried_ms, change.is_hindered) = (now_ms, why != DatabaseWait::Moment);
-        if change.is_hindered && now_ms >= change.user.1 {
+        (change.tried_ms, change.why) = (now_ms, why.clone());
+        if why != DatabaseWait::Moment && now_ms >= change.user.1 {
             change.user = (user_of(dir, name).or(change.user.0), now_ms + ALARM_MS / 2);
         }
         let reason = WaitReason::DatabaseInUse(why, change.user.0.clone());

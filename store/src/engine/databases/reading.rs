@@ -94,6 +94,11 @@ impl Engine {
         seen: Seen,
         hint: Hint,
     ) -> Result<Seen, Fatal> {
+        if let Seen::Small { stat, .. } = seen
+            && self.inbound.database_writes.writes_to(&stat)
+        {
+            return Ok(Seen::Large(stat));
+        }
         if !seen.stat().is_some_and(may_be_database) || !self.knows_databases() {
             return Ok(seen);
         }

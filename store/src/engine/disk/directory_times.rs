@@ -13,7 +13,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::state::Engine;
-use crate::folder::{Kind, Stat};
+use crate::folder::{Dir, Kind, Stat};
 use crate::name::Name;
 use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
@@ -53,7 +53,27 @@ impl Engine {
 
     /// Notes that the daemon is about to change the names in a directory.
     pub(in crate::engine) fn directory_written(&mut self, id: LocalId) {
+        self.disk.former_times.take(id);
         self.note_write(id, Write::Names);
+    }
+
+    /// The same if it only removes one.
+    pub(in crate::engine) fn directory_loses_entry(&mut self, id: LocalId, dir: &Dir) {
+        if !self.sightings.ignoring.is_empty() {
+            self.disk
+                .former_times
+                .removing(id, self.clock.now_ms, || Some(dir.stat_self().ok()?.mtime));
+        }
+        self.note_write(id, Write::Names);
+    }
+
+    /// Gives a deleted directory that has to stay the time from before its entries were removed.
+    pub(in crate::engine) fn restore_former_time(&mut self, id: LocalId) {
+        if let Some(time) = self.disk.former_times.take(id)
+            && let Err(error) = self.dir(id).and_then(|dir| dir.set_own_mtime(time))
+        {
+            log::debug!("event=time_not_set error=\"{error}\"");
+        }
     }
 
     fn note_write(&mut self, id: LocalId, write: Write) {

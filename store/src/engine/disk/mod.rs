@@ -14,6 +14,7 @@ mod directory_times;
 pub(super) mod folder_identity;
 mod folder_mode;
 mod foreign_group;
+mod former_times;
 pub(super) mod long_lists;
 mod owners;
 
@@ -36,6 +37,7 @@ use self::access_list_scan::AccessListScan;
 use self::account_waits::UnnamedRows;
 use self::directory_notes::DirectoryNotes;
 use self::folder_identity::Standing;
+use self::former_times::FormerTimes;
 use self::owners::Owners;
 use self::space::Space;
 use self::state_dir::StateDir;
@@ -60,6 +62,7 @@ pub(super) struct DiskState {
     pub(super) dirs: HashMap<LocalId, Arc<Dir>>,
     pub(super) standing: Standing,
     pub(super) times: DirectoryNotes,
+    former_times: FormerTimes,
     /// The mark on the folder, if the file system keeps one.
     mark: Option<String>,
     pub(super) owners: Owners,
@@ -107,6 +110,7 @@ impl DiskState {
             history,
             dirs: HashMap::default(),
             times: DirectoryNotes::default(),
+            former_times: FormerTimes::default(),
             standing,
             mark,
             owners: Owners::new(rule, accounts),

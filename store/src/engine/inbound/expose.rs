@@ -4,6 +4,7 @@ use crate::contents::ContentCommand;
 use crate::engine::databases::placing::DetachedDatabase;
 use crate::engine::disk::long_lists::with_long_lists;
 use crate::engine::fatal::Fatal;
+use crate::engine::inbound::database_writes::WriteTarget;
 use crate::engine::inbound::staged::Staged;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::outbound::transfers::large_content;
@@ -160,8 +161,9 @@ impl Engine {
         }
         let cleared = self.clear_for_version((local, &row), (id, record), &staged.name);
         let held = match cleared.inspect_err(|_| self.unstage(&staged))? {
-            Some(Cleared::Written(written)) => {
-                return self.written_in_place((local, row), written, &staged, record);
+            Some(Cleared::Locked(locked)) => {
+                let target = WriteTarget { id, record: record.clone(), staged, row };
+                return self.write_in_place(*locked, target);
             }
             Some(Cleared::Alone(held)) => Some(held),
             Some(Cleared::Checkpointed(_)) | None => None,

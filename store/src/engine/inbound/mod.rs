@@ -15,6 +15,7 @@ mod attributes;
 mod backups;
 mod carried_edits;
 mod content_search;
+mod database_writes;
 pub(super) mod displaced;
 mod displaced_hashes;
 mod expose;
@@ -47,6 +48,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::carried_edits::CarriedEdits;
 use self::content_search::ContentSearch;
+use self::database_writes::DatabaseWrites;
 use self::displaced_hashes::DisplacedHashes;
 use self::home::DeletedDirectories;
 use self::incoming::Incoming;
@@ -87,6 +89,7 @@ pub(super) struct Inbound {
     unchecked_files: u64,
     pub(super) swaps: Swaps,
     content_search: ContentSearch,
+    pub(super) database_writes: DatabaseWrites,
 }
 
 impl Inbound {

@@ -84,6 +84,7 @@ impl Engine {
         for id in names {
             self.settle(id)?;
         }
+        self.pending.take_reserved_places();
         self.writers.end_entry();
         Ok(())
     }

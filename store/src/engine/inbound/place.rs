@@ -8,7 +8,7 @@
 //! One thread places files, in log order. A file that has to wait (its content is on its way, its path is blocked, an
 //! edit of this disk is undecided) is overtaken by the rest.
 
-use crate::content_id::ContentId;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
@@ -23,6 +23,7 @@ use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::{Decision, Part, Parts, View, reconcile};
 use crate::record::{Body, FileId, Record};
+use crate::sqlite::placing::DatabaseWait;
 
 /// Files placed before the engine looks at its other inputs again.
 const PLACED_PER_TURN_MAX: usize = 256;
@@ -144,7 +145,8 @@ impl Engine {
                 self.content_came(content)?;
             }
         }
-        for id in self.inbound.stuck.next(RETRIED_MAX) {
+        let together = self.inbound.stuck.next_together(RETRIED_MAX);
+        for id in together.into_iter().chain(self.inbound.stuck.next(RETRIED_MAX)) {
             if self.is_short_of_space() {
                 return Ok(());
             }
@@ -185,6 +187,9 @@ impl Engine {
                     && self.inbound.stuck.get(id) != Some(&why)
                 {
                     self.metrics.counters.blocked += 1;
+                    if let FolderError::NoSpace(_) = error {
+                        self.disk.history.note_refusal(INLINE_BYTES_MAX);
+                    }
                     if self.may_log() {
                         // The error may name a file in staging. Users need the path in the folder.
                         let path = self.path_of_item(PendingItem::File(id))?;
@@ -211,6 +216,9 @@ impl Engine {
     }
 
     pub(in crate::engine) fn place_file(&mut self, id: FileId) -> Placing<()> {
+        if self.inbound.database_writes.has(id) {
+            return Err(WaitReason::DatabaseInUse(DatabaseWait::Writing, None).into());
+        }
         let (record, local) = (self.index.record(id)?, self.row_of(id)?);
         if self.place_ignored(id, record.as_ref(), local)?
             || self.place_side_file(record.as_ref(), local)?
@@ -422,7 +430,7 @@ impl Engine {
         }
         let dir = self.dir_step(row.parent)?;
         self.await_look_after_cut(&dir, &row, &actual.body)?;
-        self.directory_written(row.parent);
+        self.directory_loses_entry(row.parent, &dir);
         if actual.body == Body::Directory {
             return match self.remove_directory(local, &dir, &row.name)? {
                 Ok(()) | Err(FolderError::Absent(_)) => {

@@ -24,14 +24,15 @@ pub(in crate::engine) struct Stuck {
     of_accounts: BTreeSet<FileId>,
     /// Files that wait for an earlier large file, in the order in which they came.
     later: BTreeMap<u64, FileId>,
+    /// That order, for all files. One keeps its place when its reason changes.
     places: HashMap<FileId, u64>,
-    /// Those of `others` that wait for a large file because they lead to it.
-    together: BTreeSet<FileId>,
+    /// Files that wait for a large file because they lead to it, in the same order.
+    together: BTreeMap<u64, FileId>,
     next: u64,
     /// The last one of `others` that was tried again.
     tried: Option<FileId>,
-    /// The last one of `together` that was tried again.
-    led: Option<FileId>,
+    /// The place in `together` that is tried next.
+    led: u64,
     /// The last content that [`Self::next_contents`] returned.
     asked: Option<ContentId>,
 }
@@ -39,8 +40,10 @@ pub(in crate::engine) struct Stuck {
 impl Stuck {
     /// Notes why a file waits. Returns the content for which no file waits any more, if there is one.
     pub(in crate::engine) fn insert(&mut self, id: FileId, why: WaitReason) -> Option<ContentId> {
-        let place = self.places.get(&id).copied();
+        let place = self.places.get(&id).copied().unwrap_or(self.next);
         let left = self.remove(id);
+        self.next = self.next.max(place + 1);
+        self.places.insert(id, place);
         match &why {
             WaitReason::Content(content) => {
                 self.of_content.entry(*content).or_default().insert(id);
@@ -50,14 +53,10 @@ impl Stuck {
                 self.others.insert(id);
             }
             WaitReason::BehindLargeFile => {
-                self.together.insert(id);
-                self.others.insert(id);
+                self.together.insert(place, id);
             }
             WaitReason::Later => {
-                let place = place.unwrap_or(self.next);
-                self.next = self.next.max(place + 1);
                 self.later.insert(place, id);
-                self.places.insert(id, place);
             }
             WaitReason::Account(_) => {
                 self.of_accounts.insert(id);
@@ -81,9 +80,12 @@ impl Stuck {
     /// Moves a file that changed while it waited for a large one to the end, after earlier changes.
     pub(in crate::engine) fn renew(&mut self, id: FileId) {
         if let Some(place) = self.places.get_mut(&id) {
-            self.later.remove(place);
+            for queue in [&mut self.later, &mut self.together] {
+                if queue.remove(place).is_some() {
+                    queue.insert(self.next, id);
+                }
+            }
             *place = self.next;
-            self.later.insert(self.next, id);
             self.next += 1;
         }
     }
@@ -94,9 +96,9 @@ impl Stuck {
         self.others.remove(&id);
         self.blocked.remove(&id);
         self.of_accounts.remove(&id);
-        self.together.remove(&id);
         if let Some(place) = self.places.remove(&id) {
             self.later.remove(&place);
+            self.together.remove(&place);
         }
         let WaitReason::Content(content) = why else { return None };
         let ids = self.of_content.get_mut(&content)?;
@@ -119,7 +121,10 @@ impl Stuck {
     /// All files, first those that the file system refuses, last those that wait for a content.
     pub(in crate::engine) fn iter(&self) -> impl Iterator<Item = (FileId, &WaitReason)> {
         let others = self.blocked.iter().chain(self.others.difference(&self.blocked));
-        let all = others.chain(self.later.values()).chain(self.of_content.values().flatten());
+        let all = others
+            .chain(self.together.values())
+            .chain(self.later.values())
+            .chain(self.of_content.values().flatten());
         all.filter_map(|id| Some((*id, self.whys.get(id)?)))
     }
 
@@ -165,7 +170,22 @@ impl Stuck {
 
     /// The next files that lead to a large file, in turn.
     pub(in crate::engine) fn next_together(&mut self, limit: usize) -> Vec<FileId> {
-        next_of(&self.together, &mut self.led, limit)
+        let mut rest = self.together.range(self.led..);
+        let next = rest.by_ref().take(limit).map(|(_, id)| *id).collect();
+        self.led = rest.next().map_or(0, |(place, _)| *place);
+        next
+    }
+
+    /// The last few files that came before this one, and wait for large files.
+    pub(in crate::engine) fn held_up_before(
+        &self,
+        id: FileId,
+        limit: usize,
+    ) -> impl Iterator<Item = FileId> + '_ {
+        let place = self.places.get(&id).copied().unwrap_or(self.next);
+        [&self.together, &self.later]
+            .into_iter()
+            .flat_map(move |queue| queue.range(..place).rev().take(limit).map(|(_, id)| *id))
     }
 
     /// The next files to try again, in turn.

@@ -17,7 +17,11 @@ impl Engine {
     /// When the next [`Self::inbound_tick`] is due, in milliseconds of this run.
     pub(in crate::engine) fn inbound_deadline(&self) -> Option<u64> {
         let later = self.inbound.carried.check_ms().into_iter().chain(self.databases.deadline());
-        self.next_tick(!self.inbound.stuck.is_empty() || self.inbound.rowless_count() > 0)
-            .or(later.min())
+        self.next_tick(
+            !self.inbound.stuck.is_empty()
+                || self.inbound.rowless_count() > 0
+                || !self.inbound.database_writes.is_empty(),
+        )
+        .or(later.min())
     }
 }

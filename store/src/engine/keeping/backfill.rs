@@ -164,12 +164,21 @@ impl Engine {
                 && self.lacks_old(content, size)?
                 && (missed_after == LogIndex::ZERO || self.has_missed(&row)?)
             {
-                let wanted =
-                    WantedContent { size, lack: Lack::Missing, spans: Vec::new(), failed: None };
-                self.keeping.backfill.wanted.note(content, wanted);
+                self.fetch_version_later(content, size);
             }
         }
         Ok(())
+    }
+
+    /// Queues an old content, which is fetched when other nodes can be reached.
+    pub(in crate::engine) fn fetch_version_later(&mut self, content: ContentId, size: u64) {
+        let backfill = &mut self.keeping.backfill;
+        let wanted = WantedContent { size, lack: Lack::Missing, spans: Vec::new(), failed: None };
+        backfill.wanted.note(content, wanted);
+        if backfill.versions == Pass::Done {
+            (backfill.versions, backfill.missed_after) =
+                (Pass::Through, self.index.position().index);
+        }
     }
 
     /// Whether a returning node has missed a version. One that is still in its folder goes to the history from there.

@@ -12,10 +12,14 @@ mod pinned;
 mod report;
 mod wanted;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use pickbox_raft::core::ids::Index as LogIndex;
 
 use self::backfill::Backfill;
 use self::wanted::WantedContents;
+use crate::content_id::ContentId;
+use crate::contents::history::SyncRequest;
 use crate::history_rows::HistoryKey;
 use crate::history_status::Horizon;
 use crate::past::PinnedContent;
@@ -30,6 +34,10 @@ pub(super) struct Keeping {
     has_new_pins: bool,
     completeness: Completeness,
     backfill: Backfill,
+    /// For each snapshot with `--copy` whose contents are all here, by its index: the sync that makes them durable.
+    copy_syncs: BTreeMap<u64, SyncRequest>,
+    /// The pinned contents whose objects this run has found corrupt.
+    corrupt: BTreeSet<ContentId>,
 }
 
 impl Keeping {

@@ -13,6 +13,7 @@ use crate::contents::FetchFailure;
 use crate::engine::clock::TICK_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
+use crate::history_rows::Reason;
 use crate::index::Claims;
 use crate::locate::Catalog;
 use crate::record::Body;
@@ -79,6 +80,18 @@ impl Engine {
         }
     }
 
+    /// An object of the history was removed because it was corrupt.
+    pub(in crate::engine) fn object_was_corrupt(
+        &mut self,
+        content: ContentId,
+    ) -> Result<(), Fatal> {
+        if self.disk.history.claims(&self.index.reader())?.is_pinned(content)? {
+            self.keeping.corrupt.insert(content);
+        }
+        self.keeping.audit_again();
+        Ok(())
+    }
+
     /// Does the next step of the pass over all contents of snapshots.
     fn audit_pins(&mut self, claims: &Claims) -> Result<(), Fatal> {
         if self.keeping.wanted.queued() >= QUEUED_MAX {
@@ -136,12 +149,19 @@ impl Engine {
             }
             Lack::Uncopied
         } else if self.index.reader().holders(content)?.is_empty() {
-            Lack::Missing
+            // A node keeps each file that it removes for another one. A snapshot can outlast the list of versions.
+            let was_deleted =
+                claims.row_of(content)?.is_none_or(|row| row.reason == Reason::Deleted);
+            if was_deleted && !self.keeping.corrupt.contains(&content) {
+                Lack::Deleted
+            } else {
+                Lack::Missing
+            }
         } else {
             Lack::Leaving
         };
         // Without other nodes there is no need for a second attempt.
-        let is_lost = lack == Lack::Missing && self.peers().is_empty();
+        let is_lost = matches!(lack, Lack::Missing | Lack::Deleted) && self.peers().is_empty();
         let failed = is_lost.then_some((FetchFailure::NobodyHasIt, 1));
         self.keeping.wanted.note(content, WantedContent { size, lack, spans, failed });
         Ok(Some(lack))
@@ -155,10 +175,10 @@ impl Engine {
             match self.look_for_pinned(claims, content, size)? {
                 None => self.keeping.wanted.remove(content),
                 Some(Lack::Leaving) => self.keeping.wanted.rest(content, None, now_ms),
-                Some(Lack::Missing) if is_alone => {
+                Some(Lack::Missing | Lack::Deleted) if is_alone => {
                     self.keeping.wanted.rest(content, Some(FetchFailure::NobodyHasIt), now_ms);
                 }
-                Some(Lack::Missing | Lack::Uncopied) => {
+                Some(Lack::Missing | Lack::Deleted | Lack::Uncopied) => {
                     self.keeping.wanted.begin_fetch(content, size);
                     self.fetch_from(content, size, Vec::new());
                 }

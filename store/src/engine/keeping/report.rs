@@ -6,6 +6,7 @@ use crate::engine::state::Engine;
 use crate::history_status::{HistoryStatus, Horizon, SnapshotGap};
 use crate::node_status::DiskSpace;
 use crate::problem_kind::ProblemKind;
+use crate::snapshots::{NamedSnapshot, SnapshotKind};
 
 /// Snapshots fill a disk when less than this part of it can still be pinned,
 const LEFT_DIVISOR: u64 = 20;
@@ -16,13 +17,9 @@ impl Engine {
     /// The room and the completeness of the history of this node.
     pub(in crate::engine) fn history_status(&mut self) -> Result<HistoryStatus, Fatal> {
         let bytes_since = self.bytes_since()?;
+        let gaps = self.snapshot_gaps();
         let history = &self.disk.history;
         let (allowance, pinned) = (history.allowance(), history.pinned());
-        let snapshots = self.index.snapshots().all().iter();
-        let gaps = snapshots.map(|it| self.keeping.wanted.gap(it.index, it.is_copied));
-        let mut gaps: Vec<_> = gaps.filter(|gap| gap.missing + gap.uncopied > 0).collect();
-        // Of two snapshots at one index, the one with `--copy` counts.
-        gaps.sort_by_key(|gap| (gap.index, std::cmp::Reverse(gap.uncopied)));
         Ok(HistoryStatus {
             room_bytes: allowance.promised().bytes,
             room_objects: allowance.promised().objects,
@@ -37,6 +34,35 @@ impl Engine {
             checked_index: self.checked_index(),
             gaps,
         })
+    }
+
+    /// What this node lacks of each snapshot. A copy counts once it is durable, for which this has the history synced.
+    fn snapshot_gaps(&mut self) -> Vec<SnapshotGap> {
+        let (history, checked) = (&self.disk.history, self.checked_index());
+        let (mut gaps, syncs) = (Vec::new(), std::mem::take(&mut self.keeping.copy_syncs));
+        for snapshot in self.index.snapshots().all() {
+            let mut gap = self.keeping.wanted.gap(snapshot.index, snapshot.is_copied);
+            let known = syncs.get(&gap.index).copied();
+            if snapshot.is_copied
+                && gap.missing + gap.uncopied == 0
+                && (known.is_some() || gap.index <= checked)
+            {
+                let sync = known.unwrap_or_else(|| history.request_sync());
+                self.keeping.copy_syncs.insert(gap.index, sync);
+                gap.uncopied = u64::from(!history.is_synced(sync));
+            }
+            gaps.extend((gap.missing + gap.uncopied > 0).then_some(gap));
+        }
+        // Of two snapshots at one index, the one with `--copy` counts.
+        gaps.sort_by_key(|gap| (gap.index, std::cmp::Reverse(gap.uncopied)));
+        gaps
+    }
+
+    /// Whether a snapshot needs a person. If all hosts run the same clean-up, each scheduled one would.
+    fn is_incomplete(&self, snapshot: &NamedSnapshot, history: &HistoryStatus) -> bool {
+        history.gaps.iter().any(|gap| gap.index == snapshot.index.get() && gap.lost > 0)
+            && (snapshot.kind == SnapshotKind::Manual
+                || !self.keeping.wanted.has_lost_only_deleted(snapshot.index))
     }
 
     fn names_since(&self) -> Option<Horizon> {
@@ -57,10 +83,10 @@ impl Engine {
 
     /// The alarms about the history. Any user of the host may read alarms, so they name no snapshot.
     pub(in crate::engine) fn history_alarms(&self, history: &HistoryStatus) -> Vec<Alarm> {
-        let count =
-            |of: fn(&SnapshotGap) -> u64| history.gaps.iter().filter(|gap| of(gap) > 0).count();
         let mut alarms = Vec::from_iter(self.backfill_alarm());
-        if count(|gap| gap.refused) > 0 || self.disk().is_some_and(|disk| fills(history, disk)) {
+        if history.gaps.iter().any(|gap| gap.refused > 0)
+            || self.disk().is_some_and(|disk| fills(history, disk))
+        {
             let text = format!(
                 "snapshots are filling the disk of {}: they keep {} MiB there, and are never removed \
                  automatically. Add space, or delete snapshots with `pickbox snapshot delete NAME`",
@@ -69,7 +95,8 @@ impl Engine {
             );
             alarms.push(Alarm::new(ProblemKind::SnapshotsFillDisk, text));
         }
-        let incomplete = match count(|gap| gap.lost) {
+        let snapshots = self.index.snapshots().all().iter();
+        let incomplete = match snapshots.filter(|it| self.is_incomplete(it, history)).count() {
             0 => return alarms,
             1 => "1 snapshot is".to_owned(),
             count => format!("{count} snapshots are"),

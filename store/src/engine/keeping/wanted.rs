@@ -22,6 +22,8 @@ const PAUSE_MS_EACH: u64 = 10;
 pub(super) enum Lack {
     /// Nowhere.
     Missing,
+    /// Nowhere, because a program on this host deleted the file.
+    Deleted,
     /// In a current file, of a snapshot that was made with `--copy`.
     Uncopied,
     /// In a file that is about to be displaced, and will come to the history by itself.
@@ -133,6 +135,15 @@ impl WantedContents {
         if is_idle { (!self.resting.is_empty()).then_some(self.rest_ends_ms) } else { Some(0) }
     }
 
+    /// Whether all that no node has of the snapshot at an index are files that were deleted here.
+    pub(super) fn has_lost_only_deleted(&self, index: LogIndex) -> bool {
+        !self.all.values().any(|it| {
+            it.lack == Lack::Missing
+                && matches!(it.failed, Some((FetchFailure::NobodyHasIt, 2..)))
+                && it.spans.iter().any(|span| span.contains(&index))
+        })
+    }
+
     /// What this node lacks of the snapshot at an index.
     pub(super) fn gap(&self, index: LogIndex, is_copied: bool) -> SnapshotGap {
         let mut gap = SnapshotGap { index: index.get(), ..SnapshotGap::default() };
@@ -140,14 +151,14 @@ impl WantedContents {
             self.all.values().filter(|it| it.spans.iter().any(|span| span.contains(&index)))
         {
             match wanted.lack {
-                Lack::Missing => gap.missing += 1,
+                Lack::Missing | Lack::Deleted => gap.missing += 1,
                 Lack::Uncopied if is_copied => gap.uncopied += 1,
                 Lack::Uncopied | Lack::Leaving => continue,
             }
             // A single failure proves little: the file may have been between two places on a peer, and a full disk
             // makes room.
             match wanted.failed {
-                Some((FetchFailure::NobodyHasIt, 2..)) if wanted.lack == Lack::Missing => {
+                Some((FetchFailure::NobodyHasIt, 2..)) if wanted.lack != Lack::Uncopied => {
                     gap.lost += 1;
                 }
                 Some((FetchFailure::NoSpace | FetchFailure::Disk, 2..)) => gap.refused += 1,

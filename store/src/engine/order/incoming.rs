@@ -16,6 +16,9 @@ use crate::name::DEPTH_MAX;
 use crate::placed::LocalId;
 use crate::record::{Body, FileId, Record};
 
+/// Waiting changes that are looked at for one that comes after them.
+const EARLIER_MAX: usize = 64;
+
 impl Engine {
     /// Notes the result of an attempt to place a file.
     pub(in crate::engine) fn note_content_wait(
@@ -65,7 +68,9 @@ impl Engine {
             return Ok(None);
         }
         // A file without its content asks for it at once; only the others wait.
-        if self.order.coming_in.is_idle() || self.is_aside(id)? || self.lacks_bytes(id)? {
+        let is_idle = self.order.coming_in.is_idle()
+            && self.inbound.stuck.held_up_before(id, 1).next().is_none();
+        if is_idle || self.is_aside(id)? || self.lacks_bytes(id)? {
             return Ok(None);
         }
         let now = self.clock.now_ms;
@@ -77,7 +82,21 @@ impl Engine {
                 return Ok(Some(WaitReason::BehindLargeFile));
             }
         }
-        Ok(None)
+        Ok(self.follows_held_up(id)?.then_some(WaitReason::BehindLargeFile))
+    }
+
+    /// Whether an earlier change of the same repository still waits. Changes that waited together are placed in order.
+    fn follows_held_up(&self, id: FileId) -> Result<bool, Fatal> {
+        let Some(repository) = self.repository_of_file(id)? else { return Ok(false) };
+        for earlier in self.inbound.stuck.held_up_before(id, EARLIER_MAX) {
+            // A deletion may be waiting for this very change, and nothing depends on it.
+            if self.index.record(earlier)?.is_some()
+                && self.repository_of_file(earlier)? == Some(repository)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Whether a file that was changed earlier still waits for its content, or for another such file.

@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | any | the large files before it | [`ORDER_MS`]; none under `order=strict` |
 //! | a link, the rename or mode of a directory, anything in a git repository (trap T9) | the large files that it leads to | [`WAIT_MS`] |
+//! | any (`renames`) | the renames before it | as for large files |
 //! | a link (`links`) | the rename that puts its target in place | that of the rename |
 //! | a deletion (`links`) | the change of a link that still leads there | [`WAIT_MS`] |
 //! | a rename or deletion (`vacated_names`) | the large files that take over its name | their transfer |
@@ -19,6 +20,7 @@ mod incoming;
 mod lane;
 mod links;
 mod outgoing;
+pub(super) mod renames;
 mod strict_queue;
 mod vacated_names;
 
@@ -54,6 +56,8 @@ pub(in crate::engine) struct Order {
     strict: StrictQueue,
     /// Since when files wait for earlier changes.
     held_up: BTreeMap<FileId, u64>,
+    /// Since when rows of the outbox wait for earlier renames.
+    behind_renames: BTreeMap<LocalId, u64>,
     /// Rows that were renamed: the entry that gave each its former name, and since when that is vacant.
     vacated: BTreeMap<LocalId, (LogIndex, u64)>,
     /// When the outdated ones of these are dropped next.
@@ -69,7 +73,7 @@ impl Order {
     }
 
     /// How long ago it was first asked for a row that has left the name which the entry `named` gave it. The time of
-    /// the row's entry into the outbox would not do: each look at the row renews that.
+    /// the row's entry into the outbox would not do: each change of the row renews that.
     fn vacated_for_ms(&mut self, id: LocalId, named: LogIndex, now_ms: u64) -> u64 {
         if now_ms >= self.sweep_ms {
             self.vacated.retain(|_, (_, since_ms)| now_ms < *since_ms + 2 * WAIT_MS);
@@ -94,6 +98,11 @@ impl Order {
     /// The log has the content of a row, or will not get it.
     pub(in crate::engine) fn content_is_sent(&mut self, id: LocalId) {
         self.going_out.arrived(id);
+    }
+
+    /// A row is proposed, or gone.
+    pub(in crate::engine) fn leaves_outbox(&mut self, id: LocalId) {
+        self.behind_renames.remove(&id);
     }
 
     /// A file does not wait for earlier changes any more.

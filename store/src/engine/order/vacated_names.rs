@@ -10,7 +10,7 @@ use crate::engine::deletions::MISSING_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::order::WAIT_MS;
 use crate::engine::state::Engine;
-use crate::folder::{Kind, Stat};
+use crate::folder::{FolderError, Kind, Stat};
 use crate::name::Name;
 use crate::placed::{LocalId, Placed};
 use crate::record::FileId;
@@ -102,6 +102,10 @@ impl Engine {
         else {
             return Ok(false);
         };
+        let directory = self.path_of_row(parent)?.unwrap_or_default();
+        if let Err(FolderError::Absent(_)) = self.disk.folder.dir(&directory) {
+            return Ok(false);
+        }
         let order = &mut self.order;
         let waited_ms = order.vacated_for_ms(id, record.named, self.clock.now_ms);
         let was_bulky = row.seen.as_ref().is_some_and(|seen| is_bulky(&seen.stat));
@@ -127,7 +131,7 @@ impl Engine {
                 && !self.pending.is_in_flight(heir)
                 && !self.comes_later(heir)
         });
-        let path = self.path_of_row(parent)?.unwrap_or_default().join(name);
+        let path = directory.join(name);
         // The watcher reports a file only once its writer has closed it.
         let most_ms = if stat.kind == Kind::Directory { MISSING_MS } else { WAIT_MS };
         Ok(is_slow

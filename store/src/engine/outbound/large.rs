@@ -45,9 +45,8 @@ impl Engine {
             ContentEvent::Fetched(content) => {
                 self.contents.transfers.fetching.remove(&content);
                 self.contents.transfers.fetch_over(content);
-                self.draft_content_came(content);
                 self.contents.staging_gc.fetched(content);
-                self.answer_content_reads(content)?;
+                self.read_content_came(content)?;
                 self.repair_version(content)?;
                 self.repair_with(content)?;
                 self.content_came(content)?;
@@ -69,7 +68,7 @@ impl Engine {
             ContentEvent::FetchFailed { content, reason } => self.fetch_failed(content, reason),
             ContentEvent::Corrupt(content) => {
                 log::warn!("event=rotten_history content={content}");
-                self.keeping.audit_again();
+                self.object_was_corrupt(content)?;
                 self.version_damaged(content)?;
             }
             ContentEvent::Unreadable(content) => self.version_damaged(content)?,
@@ -280,6 +279,7 @@ impl Engine {
         self.cancel_offer(id);
         self.pending.withdraw(id);
         self.order.content_is_sent(id);
+        self.order.leaves_outbox(id);
         self.contents.snapshots.remove(id);
         self.contents.changing.forget(id);
         self.databases.forget(id);

@@ -75,7 +75,9 @@ impl Engine {
         let ticket = self.contents.new_ticket();
         self.pending.begin_offer(id, ticket, seen.stat);
         self.goes_out(id)?;
-        let basis = row.base.as_ref().and_then(|base| large_content(&base.view.body));
+        let base =
+            row.base.as_ref().filter(|base| base.view.attributes.has_rights_of(&seen.attributes()));
+        let basis = base.and_then(|base| large_content(&base.view.body));
         let request = OfferRequest { ticket, file, expect, reading, basis, peers, quorum };
         self.out.push_back(Outgoing::Content(ContentCommand::Offer(request)));
         Ok(Some(ticket))

@@ -21,6 +21,7 @@ use crate::engine::clients::pending_restores::RIGHTS_BYTES;
 use crate::engine::clock::TICK_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
+use crate::engine::order::renames::WaitingRenames;
 use crate::engine::outbound::in_flight::{Flight, InFlight};
 use crate::engine::outbound::write_set::WriteSet;
 use crate::engine::pending::reason::Blocker;
@@ -96,6 +97,7 @@ impl Engine {
         ids.extend(self.pending.queued_with_majority().chain(self.pending.queued()).take(OPS_MAX));
         draft.rules = self.rules_to_come()?;
         let (mut waiting, ops_max) = (0, self.outbound.pace.ops_max(self.clock.now_ms));
+        let (mut renames, sees_all) = (WaitingRenames::default(), ids.len() < OPS_MAX);
         for id in ids.into_iter().take(OPS_MAX) {
             if draft.ops.len() >= ops_max && self.brings_file(id)? {
                 break;
@@ -108,17 +110,26 @@ impl Engine {
                 self.pending.note_blocker(id, Blocker::LargeFile);
                 continue;
             }
-            let drafted = if !is_urgent && self.is_behind_strictly(id, draft)? {
-                Drafted::Blocked(Blocker::StrictOrder)
-            } else if !is_urgent && self.waits_for_commits(id, |it| draft.is_done(it))? {
-                Drafted::Blocked(Blocker::Commits)
-            } else if self.deletes_link_target(id)? {
-                Drafted::Blocked(Blocker::Link)
-            } else {
-                self.draft_with_successors(id, is_large, draft)?
-            };
+            let drafted =
+                if !is_large && !draft.is_done(id) && self.waits_for_renames(id, &renames)? {
+                    Drafted::Blocked(Blocker::LargeFile)
+                } else if !is_urgent && self.is_behind_strictly(id, draft)? {
+                    Drafted::Blocked(Blocker::StrictOrder)
+                } else if !is_urgent && self.waits_for_commits(id, |it| draft.is_done(it))? {
+                    Drafted::Blocked(Blocker::Commits)
+                } else if self.deletes_link_target(id)? {
+                    Drafted::Blocked(Blocker::Link)
+                } else {
+                    self.draft_with_successors(id, is_large, draft)?
+                };
             match drafted {
                 Drafted::Full => break,
+                // It keeps its place, unless rows behind it would never get their turn.
+                Drafted::Blocked(Blocker::LargeFile) if sees_all => {
+                    self.pending.note_blocker(id, Blocker::LargeFile);
+                    self.note_waiting_rename(id, &mut renames)?;
+                    waiting += 1;
+                }
                 Drafted::Blocked(blocker) => {
                     self.pending.block(id, blocker);
                     if blocker == Blocker::Directory {
@@ -126,7 +137,10 @@ impl Engine {
                     }
                     waiting += 1;
                 }
-                Drafted::Taken => draft.ring_is_closed(),
+                Drafted::Taken => {
+                    self.order.leaves_outbox(id);
+                    draft.ring_is_closed();
+                }
             }
         }
         if waiting >= WAITING_ROWS_MANY && self.pending.has_offers() {

@@ -37,7 +37,7 @@ impl Engine {
     }
 
     /// Whether a repair or a client waits for a content. They read it from staging.
-    pub(super) fn is_wanted_in_staging(&self, content: ContentId) -> bool {
+    pub(in crate::engine) fn is_wanted_in_staging(&self, content: ContentId) -> bool {
         self.scrubs.wants(content)
             || self.clients.content_reads.wait_for(content)
             || self.clients.drafts.wait_for(content)

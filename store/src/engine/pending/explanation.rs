@@ -293,7 +293,9 @@ impl Explanation {
                 health: HealthRule::Patient,
                 ..queued("was renamed, and is waiting until the file is sent under its new name")
             },
-            Blocker::LargeFile => queued("is waiting for a large file that was saved earlier"),
+            Blocker::LargeFile => {
+                queued("is waiting for a large file that was saved earlier, or for a rename")
+            }
             Blocker::StrictOrder => Self { health: HealthRule::Patient, ..queued(STRICT_ORDER) },
             Blocker::Commits => queued(
                 "is waiting so that the SQLite databases of its directory name no missing file on the other hosts",
@@ -442,6 +444,9 @@ impl Explanation {
         let text = format!("was changed on another node, but the SQLite database here {why}{user}");
         if *why == DatabaseWait::Moment {
             return Self::new(Reason::Placing, text);
+        }
+        if *why == DatabaseWait::Writing {
+            return Self { health: HealthRule::Patient, ..Self::new(Reason::Placing, text) };
         }
         Self { health: HealthRule::Patient, ..Self::new(Reason::EditFirst, text) }
             .action(why.remedy())

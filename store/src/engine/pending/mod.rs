@@ -53,6 +53,8 @@ pub(super) struct Pending {
     tickets: BTreeMap<Ticket, LocalId>,
     /// The place in the outbox of the next row.
     next_turn: u64,
+    /// The places of the rows that changed again while they were in flight.
+    reserved: BTreeMap<LocalId, OutboxSlot>,
 }
 
 // Time.
@@ -195,8 +197,7 @@ impl Pending {
     /// Puts a row at the end of the outbox. A row that is in the outbox keeps its place.
     pub(super) fn queue(&mut self, id: LocalId) {
         if !self.is_ahead(id) {
-            let turn =
-                OutboxSlot { place: self.new_turn(), since_us: self.table.now_us(), blocker: None };
+            let turn = self.new_slot();
             self.table.update(id, |work| {
                 (work.stage, work.prerequisites) = (Stage::Queued(turn), None);
             });
@@ -216,15 +217,37 @@ impl Pending {
         }
     }
 
-    pub(super) fn place_in_outbox(&self, id: LocalId) -> Option<u64> {
+    fn new_slot(&mut self) -> OutboxSlot {
+        OutboxSlot { place: self.new_turn(), since_us: self.table.now_us(), blocker: None }
+    }
+
+    pub(super) fn place_in_outbox(&self, id: LocalId) -> Option<OutboxSlot> {
         let Stage::Queued(turn) = self.stage(id) else { return None };
-        Some(turn.place)
+        Some(turn)
     }
 
     /// Gives a row that was queued again the place that it had before.
-    pub(super) fn return_to_place(&mut self, id: LocalId, place: Option<u64>) {
-        if let (Stage::Queued(turn), Some(place)) = (self.stage(id), place) {
-            self.enter(id, Stage::Queued(OutboxSlot { place, ..turn }));
+    pub(super) fn return_to_place(&mut self, id: LocalId, former: Option<OutboxSlot>) {
+        if let (Stage::Queued(turn), Some(former)) = (self.stage(id), former) {
+            self.enter(id, Stage::Queued(OutboxSlot { blocker: turn.blocker, ..former }));
+        }
+    }
+
+    /// A row that is ahead has changed again, and goes to the end of the outbox. One in flight is queued only when it has
+    /// landed, but before the changes that come meanwhile.
+    pub(super) fn changed_again(&mut self, id: LocalId) {
+        let slot = self.new_slot();
+        if self.is_in_flight(id) {
+            self.reserved.insert(id, slot);
+        } else {
+            self.return_to_place(id, Some(slot));
+        }
+    }
+
+    /// The rows have landed and were compared again.
+    pub(super) fn take_reserved_places(&mut self) {
+        for (id, slot) in std::mem::take(&mut self.reserved) {
+            self.return_to_place(id, Some(slot));
         }
     }
 
@@ -240,6 +263,7 @@ impl Pending {
     /// A row is part of a proposal. Returns when it entered the outbox, in microseconds of this run.
     pub(super) fn send(&mut self, id: LocalId) -> Option<u64> {
         let since_us = self.queued_us(id);
+        self.reserved.remove(&id);
         self.table.update(id, |work| {
             (work.stage, work.prerequisites, work.is_exposed) = (Stage::InFlight, None, false);
         });

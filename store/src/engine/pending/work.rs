@@ -42,7 +42,7 @@ pub(super) enum Clearance {
 
 /// A row's place in the outbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct OutboxSlot {
+pub(in crate::engine) struct OutboxSlot {
     pub(super) place: u64,
     /// When it entered the outbox, in microseconds of this run.
     pub(super) since_us: u64,

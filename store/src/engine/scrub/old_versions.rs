@@ -2,22 +2,29 @@
 
 use super::ROTTEN_MAX;
 use crate::content_id::ContentId;
-use crate::contents::FetchFailure;
+use crate::contents::{ContentCommand, FetchFailure};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::staged::whole_name;
+use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::history_rows::HistoryFilter;
 use crate::record::Body;
+use crate::time::Time;
 
 impl Engine {
+    /// Has the objects read that a power cut may have damaged.
+    pub(in crate::engine) fn check_versions_after_cut(&mut self, noticed: Time) {
+        self.out.push_back(Outgoing::Content(ContentCommand::VerifyAfterCut(noticed)));
+    }
+
     /// An object of the history cannot be read, or was corrupt and is removed.
     pub(in crate::engine) fn version_damaged(&mut self, content: ContentId) -> Result<(), Fatal> {
-        self.forget_open(content);
-        if let Some(size) = self.size_of_version(content)?
-            && self.scrubs.versions.len() < ROTTEN_MAX
-        {
+        let Some(size) = self.size_of_version(content)? else { return Ok(()) };
+        if self.scrubs.versions.len() < ROTTEN_MAX {
             self.scrubs.versions.insert(content, size);
             self.fetch_from(content, size, Vec::new());
+        } else {
+            self.fetch_version_later(content, size);
         }
         Ok(())
     }
@@ -57,8 +64,12 @@ impl Engine {
     /// Gives up on an object of the history that cannot be fetched. An unreadable one stays, so the next scrub tries
     /// again.
     pub(in crate::engine) fn version_not_fetched(&mut self, content: ContentId, why: FetchFailure) {
-        if why == FetchFailure::Busy || self.scrubs.versions.remove(&content).is_none() {
+        if why == FetchFailure::Busy {
             return;
+        }
+        let Some(size) = self.scrubs.versions.remove(&content) else { return };
+        if why == FetchFailure::NobodyReachable {
+            self.fetch_version_later(content, size);
         }
         if self.disk.history.has(content) {
             self.scrubs.problems.add(format!(

@@ -98,7 +98,10 @@ impl Engine {
         for name in names_in(&self.disk.staging)? {
             let is_the_workers =
                 name.as_bytes().starts_with(b"t.") || content_of_whole(&name).is_some();
-            if !is_the_workers && !self.inbound.stranded.contains_key(&name) {
+            if !is_the_workers
+                && !self.inbound.database_writes.reads(&name)
+                && !self.inbound.stranded.contains_key(&name)
+            {
                 report.add_orphan("staging", &name);
             }
         }

@@ -357,10 +357,7 @@ impl Engine {
             let is_known = row.base.is_some() && old.body.is_some();
             let settled = is_known && self.is_settled(id);
             if !settled {
-                // It is the same edit as before, so later ones must not overtake it.
-                let place = self.pending.place_in_outbox(id);
                 self.settle(id)?;
-                self.pending.return_to_place(id, place);
             }
             return Ok(());
         }

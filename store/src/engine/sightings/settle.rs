@@ -18,6 +18,14 @@ use crate::record::Body;
 impl Engine {
     /// Compares the three pictures of one row. If they differ, queues the row to be proposed, or its file to be placed.
     pub(in crate::engine) fn settle(&mut self, id: LocalId) -> Result<(), Fatal> {
+        // Another look at the same change must not let later ones overtake it.
+        let place = self.pending.place_in_outbox(id);
+        self.settle_anew(id)?;
+        self.pending.return_to_place(id, place);
+        Ok(())
+    }
+
+    fn settle_anew(&mut self, id: LocalId) -> Result<(), Fatal> {
         self.pending.compare(id);
         if self.pending.is_in_flight(id) {
             return Ok(());
@@ -176,6 +184,9 @@ impl Engine {
             // The sweep reads it.
             self.pending.quarantine(id);
             return Ok(());
+        }
+        if self.inbound.database_writes.writes_to(&seen.stat) {
+            return self.await_look(id, row, self.clock.now_ms + LOOK_MS);
         }
         if self.examine_out_of_sight(id, row)? {
             return self.settle(id);

@@ -825,6 +825,14 @@ impl Fleet {
                 for (content, form) in wanted.into_iter().filter(|_| up) {
                     self.fetch(at, content, form);
                 }
+                // A daemon does not sleep between the steps of a read.
+                while self.hosts[at].is_up()
+                    && (self.hosts[at].engine().has_readers_to_serve()
+                        || self.hosts[at].engine().has_drafts_to_fill())
+                {
+                    self.pass(at, 1);
+                    any = true;
+                }
                 self.pass(at, 1_000);
             }
             if !any && round > 3 {

@@ -609,6 +609,8 @@ fn a_decision_is_not_sent_to_an_older_node() {
             status.transfers,
             status.typed_alarms,
             status.mirror_contacts,
+            status.mirror_sign_offs,
+            status.unreleased,
         );
         bytes.truncate(bytes.len() - postcard::to_allocvec(&later).unwrap().len());
     });

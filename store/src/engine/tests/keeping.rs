@@ -291,6 +291,8 @@ fn a_copied_snapshot_survives_an_overwrite_on_the_only_node() {
     let name = "s".parse().unwrap();
     let snapshot = fleet.change_snapshots(SnapshotChange::Create { name, is_copied: true });
     share(&mut fleet, 0, "later", &large(99));
+    assert_eq!(fleet.history(0).gap_of(snapshot).unwrap().uncopied, 1, "not durable yet");
+    fleet.hosts[0].engine().disk.history.sync_if_requested();
     assert_eq!(fleet.history(0).gap_of(snapshot).unwrap().uncopied, 0);
     fleet.trim(0);
     fleet.lose_contents();

@@ -512,7 +512,7 @@ fn a_damaged_old_version_is_fetched_again() {
 }
 
 #[test]
-fn a_repeated_read_of_a_rotten_file_gets_sound_bytes_and_the_file_is_repaired() {
+fn each_read_of_a_rotten_file_gets_sound_bytes_and_the_file_is_repaired() {
     let sound = "s".repeat(600_000);
     let mut fleet = fleet_with(&sound);
     rot(&mut fleet, &format!("r{}", &sound[1..]));
@@ -527,7 +527,7 @@ fn a_repeated_read_of_a_rotten_file_gets_sound_bytes_and_the_file_is_repaired() 
         }
         bytes == sound.as_bytes()
     };
-    assert_eq!([read(), read()], [false, true]);
+    assert_eq!([read(), read()], [true, true]);
     settle_with_checks(&mut fleet);
     assert!(all_have(&fleet, "f", &sound));
 }

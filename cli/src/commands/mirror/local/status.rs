@@ -49,6 +49,7 @@ pub(super) fn report(
         pending_parts: Pending::default(),
         waiting: Vec::new(),
         ignoring: Vec::new(),
+        hindered: None,
         busiest: Vec::new(),
         alarms: Vec::new(),
         notices: origin(facts).into_iter().chain(facts.gaps.clone()).collect(),

@@ -3,8 +3,8 @@
 //! One thread lists the tree, a second one reads and verifies contents, and the caller's thread writes. They pass
 //! on small batches through bounded channels, so memory does not grow with the tree.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::path::Path;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use pickbox_admin::Code;
@@ -12,6 +12,7 @@ use pickbox_admin::files::client::FileError;
 use pickbox_admin::node::Freshness;
 use pickbox_admin::table::bytes_words;
 use pickbox_store::content_id::ContentId;
+use pickbox_store::folder::File;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::PastEntry;
 use pickbox_store::record::Body;
@@ -67,6 +68,12 @@ enum Supply {
     Gone,
 }
 
+/// The files on this host that may have contents of the tree.
+struct LocalFiles {
+    busy: BTreeMap<ContentId, File>,
+    folder: Option<LocalCopies>,
+}
+
 type ListedPage = Result<Vec<(RelPath, PastEntry)>, CliError>;
 type SuppliedBatch = Result<Vec<(RelPath, SuppliedEntry, Supply)>, CliError>;
 
@@ -84,7 +91,8 @@ impl TreeCopy {
         sink: &mut dyn TreeSink,
         missing: &mut dyn FnMut(&RelPath),
     ) -> Result<CopyTally, CliError> {
-        let (lister, reader, node) = (session.client()?, session.client()?, session.client()?);
+        let (lister, mut reader, node) = (session.client()?, session.client()?, session.client()?);
+        let busy = super::busy_files::copies(&mut reader, &self.top);
         let folder = session.folder().filter(|_| session.is_local());
         let (progress, needs_holes) = (Progress::new("exporting".to_owned()), sink.needs_holes());
         let mut output = CopyOutput { sink, tally: CopyTally::default(), progress };
@@ -93,7 +101,8 @@ impl TreeCopy {
                 (bounded(BATCHES_AHEAD), bounded(BATCHES_AHEAD));
             scope.spawn(move || self.list(lister, &page_out));
             scope.spawn(move || {
-                supply(reader, (folder.as_deref(), needs_holes), &pages, &batch_out);
+                let folder = folder.as_deref().and_then(LocalCopies::open);
+                supply(reader, LocalFiles { busy, folder }, needs_holes, &pages, &batch_out);
             });
             self.write(node, &batches, &mut output, missing)
         })?;
@@ -143,11 +152,11 @@ impl TreeCopy {
 /// Finds the bytes for each entry, until the pages end or nobody takes the batches.
 fn supply(
     mut node: NodeClient,
-    (folder, needs_holes): (Option<&Path>, bool),
+    mut local: LocalFiles,
+    needs_holes: bool,
     pages: &Receiver<ListedPage>,
     batches: &Sender<SuppliedBatch>,
 ) {
-    let mut copies = folder.and_then(LocalCopies::open);
     let mut work = || -> Result<(), CliError> {
         for page in pages {
             let (mut batch, mut bytes) = (Vec::new(), 0_u64);
@@ -159,12 +168,7 @@ fn supply(
                         let mut holes =
                             (needs_holes && HoleFinder::is_needed(size)).then(HoleFinder::default);
                         (
-                            find(
-                                &mut node,
-                                copies.as_mut(),
-                                (&path, size, content),
-                                holes.as_mut(),
-                            )?,
+                            find(&mut node, &mut local, (&path, size, content), holes.as_mut())?,
                             holes,
                         )
                     }
@@ -197,13 +201,14 @@ fn supply(
 /// Finds a content, and gives all its bytes to `holes`. A large one from the daemon must be read twice for that.
 fn find(
     node: &mut NodeClient,
-    copies: Option<&mut LocalCopies>,
+    local: &mut LocalFiles,
     (path, size, content): (&RelPath, u64, ContentId),
     mut holes: Option<&mut HoleFinder>,
 ) -> Result<Supply, CliError> {
-    let fetched = if size > PIECE_BYTES {
-        if let Some(file) =
-            copies.and_then(|copies| copies.verify(path, size, content, holes.as_deref_mut()))
+    let (busy, copies) = (local.busy.remove(&content), local.folder.as_mut());
+    let fetched = if size > PIECE_BYTES || busy.is_some() {
+        if let Some(file) = busy.or_else(|| copies?.file(path))
+            && let Some(file) = VerifiedFile::new(file, size, content, holes.as_deref_mut())
         {
             return Ok(Supply::Local(file));
         }

@@ -51,30 +51,6 @@ impl LocalCopies {
         self.file(path)?.read_exact_at(&mut bytes, 0).ok()?;
         (ContentId::of(&bytes) == content).then_some(bytes)
     }
-
-    /// The file at this path, if it begins with this large content. `holes` gets its bytes.
-    pub(super) fn verify(
-        &mut self,
-        path: &RelPath,
-        size: u64,
-        content: ContentId,
-        mut holes: Option<&mut HoleFinder>,
-    ) -> Option<VerifiedFile> {
-        let file = self.file(path).filter(|file| file.stat().is_ok_and(|it| it.size >= size))?;
-        let seed = RandomState::new().hash_one(size);
-        let mut verified = VerifiedFile { file, size, seed, checksums: Vec::new() };
-        let (mut hasher, mut piece, mut offset) = (Hasher::default(), Vec::new(), 0);
-        while offset < size {
-            let checksum = verified.read_piece(offset, &mut piece)?;
-            verified.checksums.push(checksum);
-            hasher.update(&piece);
-            if let Some(holes) = &mut holes {
-                holes.update(&piece);
-            }
-            offset += PIECE_BYTES;
-        }
-        (hasher.finish() == content).then_some(verified)
-    }
 }
 
 /// A large file that had the wanted content. It must be read a second time to be copied, and may change before
@@ -87,6 +63,31 @@ pub(super) struct VerifiedFile {
 }
 
 impl VerifiedFile {
+    /// The file, if it begins with this large content. `holes` gets its bytes.
+    pub(super) fn new(
+        file: File,
+        size: u64,
+        content: ContentId,
+        mut holes: Option<&mut HoleFinder>,
+    ) -> Option<Self> {
+        if file.stat().ok()?.size < size {
+            return None;
+        }
+        let seed = RandomState::new().hash_one(size);
+        let mut verified = Self { file, size, seed, checksums: Vec::new() };
+        let (mut hasher, mut piece, mut offset) = (Hasher::default(), Vec::new(), 0);
+        while offset < size {
+            let checksum = verified.read_piece(offset, &mut piece)?;
+            verified.checksums.push(checksum);
+            hasher.update(&piece);
+            if let Some(holes) = &mut holes {
+                holes.update(&piece);
+            }
+            offset += PIECE_BYTES;
+        }
+        (hasher.finish() == content).then_some(verified)
+    }
+
     fn read_piece(&self, offset: u64, piece: &mut Vec<u8>) -> Option<u64> {
         piece.resize(usize::try_from(PIECE_BYTES.min(self.size - offset)).ok()?, 0);
         self.file.read_exact_at(piece, offset).ok()?;
@@ -126,8 +127,8 @@ mod tests {
         let [path, link] = ["f", "link"].map(|path| RelPath::new(path).unwrap());
         assert_eq!(copies.read(&path, 2, ContentId::of(&[7, 7])), Some(vec![7, 7]));
         assert_eq!(copies.read(&path, 2, ContentId::of(&[7, 8])), None);
-        assert!(copies.verify(&link, size, content, None).is_none());
-        let verified = copies.verify(&path, size, content, None).unwrap();
+        assert!(copies.file(&link).is_none());
+        let verified = VerifiedFile::new(copies.file(&path).unwrap(), size, content, None).unwrap();
         let copy_again = || {
             let mut out = Vec::new();
             verified.copy(|piece| out.write_all(piece)).unwrap();
@@ -137,6 +138,6 @@ mod tests {
         *bytes.last_mut().unwrap() = 8;
         fs::write(top.path().join("f"), &bytes).unwrap();
         assert_eq!(copy_again(), bytes[..bytes.len() - 5]);
-        assert!(copies.verify(&path, size, content, None).is_none());
+        assert!(VerifiedFile::new(copies.file(&path).unwrap(), size, content, None).is_none());
     }
 }

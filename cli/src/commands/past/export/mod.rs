@@ -2,6 +2,7 @@
 //!
 //! [`TreeCopy`] reads a tree, and gives it to an [`Archive`] or an [`ExportDirectory`].
 
+mod busy_files;
 mod copier;
 mod directory;
 mod local_copy;

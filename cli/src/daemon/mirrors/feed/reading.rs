@@ -8,7 +8,9 @@ use std::io::{self, Cursor, Read};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pickbox_admin::mirror::{Chunk, Depth, FeedRefusal, OrderPage, OrderQuery, OrderedChange};
+use pickbox_admin::mirror::{
+    Chunk, Depth, FeedRefusal, OrderPage, OrderQuery, OrderedChange, UntrackedFile,
+};
 use pickbox_raft::core::ids::Index;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::contents::list_chunks;
@@ -16,8 +18,8 @@ use pickbox_store::files::FileAnswer;
 use pickbox_store::hasher::Hasher;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{
-    CONTENT_PIECE_BYTES, ChangePage, ChangeQuery, ChangeScope, PastAnswer, PastEntry, TreePage,
-    TreeQuery,
+    CONTENT_PIECE_BYTES, ChangeNote, ChangePage, ChangeQuery, ChangeScope, NotedPage, PastAnswer,
+    PastEntry, TreePage, TreeQuery,
 };
 use pickbox_store::record::Body;
 
@@ -49,11 +51,20 @@ pub(super) struct Outline {
     pieces: Vec<ContentId>,
 }
 
+/// One page of the changes of a directory.
+#[derive(Debug)]
+pub(super) struct DirectoryChanges {
+    pub(super) order: OrderPage,
+    pub(super) untracked: Vec<UntrackedFile>,
+    /// Whether the exact past reaches back to the first of the two trees.
+    pub(super) is_exact: bool,
+}
+
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Caches {
     trees: Cache<(Index, RelPath, Depth, Option<RelPath>), TreePage>,
-    orders: Cache<(RelPath, OrderQuery), OrderPage>,
+    orders: Cache<(RelPath, OrderQuery), DirectoryChanges>,
     outlines: Cache<Content, Outline>,
     /// By their own hash.
     pieces: Cache<ContentId, Vec<u8>>,
@@ -121,13 +132,13 @@ impl<'a> FeedReader<'a> {
         changes(self.source, (query, ChangeScope::Files), || pulse.beat())
     }
 
-    /// One page of the changes of a directory, as they are seen from within.
+    /// One page of the changes of a directory, as they are seen from within, and the files among them that became ignored.
     pub(super) fn order(
         &self,
         directory: &RelPath,
         asked: OrderQuery,
         pulse: &mut Pulse<'_>,
-    ) -> Result<Arc<OrderPage>, FeedRefusal> {
+    ) -> Result<Arc<DirectoryChanges>, FeedRefusal> {
         self.caches.orders.get(&(directory.clone(), asked), pulse, |pulse| {
             let OrderQuery { since, until, after } = asked;
             let query = ChangeQuery {
@@ -137,16 +148,25 @@ impl<'a> FeedReader<'a> {
                 after,
                 ..ChangeQuery::default()
             };
-            let page = self.changes(&query, pulse)?;
-            if since < page.exact_since {
-                return Err(FeedRefusal::TooEarly);
-            }
+            let answer =
+                ask(self.source, Question::Changes(query, ChangeScope::Files), || pulse.beat())?;
+            let FileAnswer::Past(PastAnswer::NotedChanges(NotedPage { page, notes })) = answer
+            else {
+                return Err(FeedRefusal::Busy);
+            };
             let changes: Vec<_> =
                 page.changes.iter().flat_map(|it| OrderedChange::within(directory, it)).collect();
+            let noted =
+                page.changes.iter().zip(notes).filter(|(_, it)| *it == Some(ChangeNote::Untracked));
+            let untracked: Vec<_> =
+                noted.filter_map(|(it, _)| UntrackedFile::within(directory, it)).collect();
             let paths = page.changes.iter().flat_map(|it| it.from.iter().chain([&it.path]));
+            let paths = paths.chain(untracked.iter().map(|it| &it.path)).chain([directory]);
             let bytes = size_of_val(changes.as_slice())
-                + paths.chain([directory]).map(|it| it.as_bytes().len()).sum::<usize>();
-            Ok((OrderPage { changes, next: page.next }, bytes))
+                + size_of_val(untracked.as_slice())
+                + paths.map(|it| it.as_bytes().len()).sum::<usize>();
+            let order = OrderPage { changes, next: page.next };
+            Ok((DirectoryChanges { order, untracked, is_exact: since >= page.exact_since }, bytes))
         })
     }
 

@@ -1,10 +1,11 @@
 //! The answers to one mirror.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use pickbox_admin::mirror::{
     Changed, Chunk, Depth, FeedRefusal, FilePart, ListQuery, ListedEntry, NEXT_WAIT, OrderPage,
-    OrderQuery, PAGE_CHUNKS_MAX, Page, Step, TopState,
+    OrderQuery, PAGE_CHUNKS_MAX, Page, Step, TopState, UntrackedPage,
 };
 use pickbox_raft::clock;
 use pickbox_raft::core::ids::Index;
@@ -16,7 +17,7 @@ use pickbox_store::time::Time;
 
 use super::border::{self, Guest};
 use super::journal::Journal;
-use super::reading::{Content, FeedReader, position};
+use super::reading::{Content, DirectoryChanges, FeedReader, position};
 use super::source::{FeedSource, Pulse};
 
 /// A mirror hears of entries that leave its directory alone after this time. It has to hear of them, because
@@ -53,12 +54,32 @@ impl<'a> FeedSession<'a> {
         query: OrderQuery,
         pulse: &mut Pulse<'_>,
     ) -> Result<OrderPage, FeedRefusal> {
+        let page = self.changes_page(query, pulse)?;
+        page.is_exact.then(|| page.order.clone()).ok_or(FeedRefusal::TooEarly)
+    }
+
+    /// One page of the files that became ignored between two trees, as far as the past has them.
+    pub(super) fn untracked(
+        &self,
+        query: OrderQuery,
+        pulse: &mut Pulse<'_>,
+    ) -> Result<UntrackedPage, FeedRefusal> {
+        let since = query.since.max(self.guest.enrolled);
+        let page = self.changes_page(OrderQuery { since, ..query }, pulse)?;
+        Ok(UntrackedPage { files: page.untracked.clone(), next: page.order.next })
+    }
+
+    fn changes_page(
+        &self,
+        query: OrderQuery,
+        pulse: &mut Pulse<'_>,
+    ) -> Result<Arc<DirectoryChanges>, FeedRefusal> {
         if query.since < self.guest.enrolled {
             return Err(FeedRefusal::TooEarly);
         }
         // A node that lacks the later tree refuses this.
         self.entry(&RelPath::root(), query.until, pulse)?;
-        self.reader.order(self.guest.directory, query, pulse).map(|page| OrderPage::clone(&page))
+        self.reader.order(self.guest.directory, query, pulse)
     }
 
     /// For each file of the mirror, whether `order=strict` applies to it.

@@ -11,6 +11,7 @@ use pickbox_raft::core::ids::Index;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::engine::ports::{Answer, Freshness, Query, Request};
 use pickbox_store::files::{FileAnswer, FileQuery, FileRefusal};
+use pickbox_store::mirrors::MirrorQuery;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{
     ChangePage, ChangeQuery, ChangeScope, PastAnswer, PastQuery, PastRefusal, TreeQuery,
@@ -40,6 +41,8 @@ pub(super) enum Question {
         size: u64,
         offset: u64,
     },
+    /// Tells the node that the mirror with this name has ended as planned.
+    SignOff(String),
 }
 
 /// What answers the feed.
@@ -58,6 +61,7 @@ impl FeedSource for Sender<Request> {
             Question::Watch(at) => changes(Some(at)),
             Question::Changes(query, scope) => past(PastQuery::NotedChanges(query, scope)),
             Question::Tree(query) => past(PastQuery::Tree(query)),
+            Question::SignOff(name) => Query::Mirrors(MirrorQuery::SignOff(name)),
             Question::Rules => Query::Rules,
             Question::IsForgotten(content) => past(PastQuery::IsForgotten(content)),
             Question::Piece { content, size, offset } => {
@@ -104,7 +108,7 @@ pub(super) fn is_forgotten(
     }
 }
 
-fn answer_to(
+pub(super) fn answer_to(
     source: &dyn FeedSource,
     question: Question,
     mut beat: impl FnMut() -> Result<(), FeedRefusal>,

@@ -110,7 +110,7 @@ impl FeedSource for Fake {
                 let page = ChangePage { index, changes, ..ChangePage::default() };
                 FileAnswer::Past(PastAnswer::NotedChanges(NotedPage { page, notes: Vec::new() }))
             }
-            Question::Rules => {
+            Question::SignOff(_) | Question::Rules => {
                 let pattern = Pattern::parse("/sites/shop/repo").unwrap();
                 let rule = Rule { pattern, assignment: Assignment::Order(SendOrder::Strict) };
                 sender.send(Answer::Rules(vec![rule])).unwrap();

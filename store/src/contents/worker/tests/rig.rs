@@ -27,6 +27,7 @@ use crate::contents::{
 use crate::folder::{Folder, Stat};
 use crate::history_rows::HistoryKey;
 use crate::index::IndexError;
+use crate::interim::InterimVersion;
 use crate::locate::{Catalog, LocalFile};
 use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
@@ -113,7 +114,7 @@ impl Catalog for FolderCatalog {
         Ok(!self.holders(content)?.is_empty())
     }
 
-    fn interim_path(&self, _: ContentId) -> Result<Option<RelPath>, IndexError> {
+    fn interim(&self, _: ContentId) -> Result<Option<InterimVersion>, IndexError> {
         Ok(None)
     }
 

@@ -246,6 +246,7 @@ impl Engine {
     /// Notes that a directory is kept for the ignored files in it.
     pub(in crate::engine) fn keep_for_ignored(&mut self, id: LocalId) {
         self.sightings.ignoring.kept.insert(id);
+        self.restore_former_time(id);
     }
 
     /// Forgets a row that is gone.

@@ -1,0 +1,87 @@
+//! What a power cut leaves of the history. An object comes by a rename, and is synced only on request.
+
+use super::{HistoryStore, names};
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::contents::staging::hash_file;
+use crate::folder::{Dir, FolderError, Stat};
+use crate::name::Name;
+use crate::time::Time;
+
+/// An object that is so much older than the newest one is on the disk. By default, Linux writes back after 30 s.
+const WRITTEN_BACK_SECS: i64 = 3_600;
+
+/// A request to sync the history.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SyncRequest(u64);
+
+/// The last request, and the last one that was carried out.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Syncs {
+    requested: SyncRequest,
+    done: SyncRequest,
+}
+
+impl HistoryStore {
+    /// Asks for a call of [`Self::sync_if_requested`].
+    pub(crate) fn request_sync(&self) -> SyncRequest {
+        let mut usage = self.usage();
+        usage.syncs.requested.0 += 1;
+        self.request_trim();
+        usage.syncs.requested
+    }
+
+    /// Whether all contents are durable that were here at the time of a request.
+    pub(crate) fn is_synced(&self, request: SyncRequest) -> bool {
+        request <= self.usage().syncs.done
+    }
+
+    /// Makes all contents durable, if the engine waits for that. After a failure, the next call tries again.
+    pub fn sync_if_requested(&self) {
+        let Syncs { requested, done } = self.usage().syncs;
+        if requested == done {
+            return;
+        }
+        self.sync_packs();
+        match self.dir.sync_file_system() {
+            Ok(()) => self.usage().syncs.done = requested,
+            Err(error) => log::warn!("event=history_failed error=\"{error}\""),
+        }
+    }
+
+    /// The objects that may not have been on the disk at a power cut, which was noticed at this time.
+    pub(crate) fn at_risk_in_cut(&self, noticed: Time) -> Result<Vec<ContentId>, FolderError> {
+        let mut objects = Vec::new();
+        self.each_object(|object| {
+            objects.push((object.since, object.content));
+            Ok::<_, FolderError>(())
+        })?;
+        // The host may have been off for any time.
+        let last = objects.iter().map(|(since, _)| *since).filter(|since| *since < noticed).max();
+        let from = last.unwrap_or_default().secs.saturating_sub(WRITTEN_BACK_SECS);
+        Ok(objects.into_iter().filter(|(since, _)| since.secs >= from).map(|(_, it)| it).collect())
+    }
+
+    /// Leaves one of two files with the same content as its object, and the other at `name` in `from`. The version counts
+    /// as displaced now, and is at least as durable and intact as before.
+    pub(super) fn renew(
+        &self,
+        from: &Dir,
+        name: &Name,
+        stat: &Stat,
+        content: ContentId,
+    ) -> Result<(), FolderError> {
+        if stat.size <= INLINE_BYTES_MAX
+            && let Some(known) = self.open_object(content)
+            && hash_file(&known).is_ok_and(|(found, _)| found == content)
+            && known.set_mtime(stat.mtime).is_ok()
+        {
+            return Ok(());
+        }
+        if let Ok(file) = from.open_read(name) {
+            file.sync_data().map_err(|error| self.failure(&error))?;
+        }
+        let absent = || FolderError::Absent(self.dir.path().clone());
+        let (group, object) = names(content).ok_or_else(absent)?;
+        from.exchange(name, &self.dir.open_dir(&group)?, &object)
+    }
+}

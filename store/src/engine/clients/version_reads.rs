@@ -1,0 +1,260 @@
+//! The one way to read a version, for clients, mirrors and drafts.
+//!
+//! No file is trusted for its name or its row: bytes count once they are [proven](super::version_check). The sources are
+//! tried in turn: the folder, staging, the history, and then the other nodes. One that fails is handed to the scrubber,
+//! which repairs it.
+
+use std::sync::Arc;
+
+use super::content_reads::{CAT_PIECE_BYTES, ContentRange, OpenVersion, Origin, VersionFile};
+use super::version_check::Checked;
+use crate::content_id::ContentId;
+use crate::contents::live_file::LiveFile;
+use crate::contents::{ContentCommand, FetchFailure};
+use crate::engine::fatal::Fatal;
+use crate::engine::inbound::staged::whole_name;
+use crate::engine::ports::{Answer, Outgoing};
+use crate::engine::state::Engine;
+use crate::folder::Stat;
+use crate::record::FileId;
+use crate::sqlite::files::is_database_with_wal;
+
+/// Files of the folder that are tried for a content.
+const HOLDERS_MAX: usize = 8;
+/// Fetches in a row that may bring nothing readable. The first may only find a damaged file in staging.
+const FETCHES_MAX: u8 = 3;
+
+/// The result of an attempt to read.
+#[derive(Debug)]
+pub(super) enum VersionRead {
+    Piece(Vec<u8>),
+    /// It is being checked or fetched: try again if [`Engine::can_read`].
+    Later,
+    Refused(Answer),
+}
+
+impl Engine {
+    /// Reads a piece of a content, or does the next step towards that.
+    pub(super) fn read_version(&mut self, range: ContentRange) -> Result<VersionRead, Fatal> {
+        let refused = |why: &str| Ok(VersionRead::Refused(Answer::Unavailable(why.to_owned())));
+        if let Some(gone) = self.refuse_forgotten(range.content)? {
+            return Ok(VersionRead::Refused(gone));
+        }
+        let mut version = self.clients.content_reads.take(range, self.clock.now_ms);
+        let read = match self.read_here(&mut version, range)? {
+            Checked::Right(data) if range.size <= CAT_PIECE_BYTES && version.source.is_none() => {
+                return Ok(VersionRead::Piece(data));
+            }
+            Checked::Right(data) => {
+                version.fetches = 0;
+                VersionRead::Piece(data)
+            }
+            Checked::NotYet => VersionRead::Later,
+            Checked::Wrong if self.waits_for_space() => {
+                return refused(
+                    "this node lacks the content, and cannot fetch it because its disk is full: ask another \
+                     node with --addr",
+                );
+            }
+            Checked::Wrong if version.fetches >= FETCHES_MAX => {
+                return refused("the content does not match its checksum");
+            }
+            Checked::Wrong => {
+                self.fetch_for_client(range);
+                VersionRead::Later
+            }
+        };
+        self.clients.content_reads.keep(version);
+        Ok(read)
+    }
+
+    /// Whether another attempt gets further, without an event.
+    pub(super) fn can_read(&self, range: ContentRange) -> bool {
+        !self.contents.transfers.fetching.contains(&range.content)
+            || self.clients.content_reads.file_of(range).is_some()
+    }
+
+    /// A content that fits into one piece, if this node has it.
+    pub(in crate::engine) fn whole_piece(
+        &mut self,
+        content: ContentId,
+        size: u64,
+    ) -> Result<Option<Vec<u8>>, Fatal> {
+        let range = ContentRange { content, size, offset: 0 };
+        if !range.is_last() {
+            return Ok(None);
+        }
+        let mut version = self.clients.content_reads.take(range, self.clock.now_ms);
+        Ok(match self.read_here(&mut version, range)? {
+            Checked::Right(data) => Some(data),
+            Checked::Wrong | Checked::NotYet => None,
+        })
+    }
+
+    /// Tries the sources on this node.
+    fn read_here(
+        &mut self,
+        version: &mut OpenVersion,
+        range: ContentRange,
+    ) -> Result<Checked, Fatal> {
+        if range.len() == 0 {
+            return Ok(Checked::Right(Vec::new()));
+        }
+        loop {
+            if version.source.is_none() {
+                version.source = self.version_file(range, &version.rejected)?;
+            }
+            let Some(source) = version.source.take() else {
+                return Ok(self.piece_from_log(range)?.map_or(Checked::Wrong, Checked::Right));
+            };
+            match (version.check.read(&source.file, range), source.origin) {
+                (Checked::Wrong, _) => {
+                    version.rejected.push(source.stat);
+                    self.doubt(&source, range.content)?;
+                }
+                // While it is open, a user's file counts as being in use.
+                (read @ Checked::Right(_), Origin::Folder(_)) => return Ok(read),
+                (read, _) => {
+                    version.source = Some(source);
+                    return Ok(read);
+                }
+            }
+        }
+    }
+
+    /// Bytes of a content that came in a log entry, which has its own checksum.
+    fn piece_from_log(&self, range: ContentRange) -> Result<Option<Vec<u8>>, Fatal> {
+        for id in self.index.holders_of_content(range.content, HOLDERS_MAX)? {
+            if let Some(bytes) = self.inbound.incoming.get(id, range.content) {
+                return Ok(range.of(&bytes));
+            }
+        }
+        Ok(self.disk.history.read_packed(range.content).and_then(|bytes| range.of(&bytes)))
+    }
+
+    /// The next file that should have a content.
+    pub(super) fn version_file(
+        &self,
+        range: ContentRange,
+        rejected: &[Stat],
+    ) -> Result<Option<VersionFile>, Fatal> {
+        let is_new = |it: &VersionFile| !rejected.iter().any(|bad| bad.same_content_hint(&it.stat));
+        for id in self.index.holders_of_content(range.content, HOLDERS_MAX)? {
+            if let Some(live) = self.live_file(id, range)?.filter(is_new) {
+                return Ok(Some(live));
+            }
+        }
+        let old = || {
+            let file = self.disk.history.open_object(range.content)?;
+            VersionFile::new(Origin::History, Arc::new(file)).filter(is_new)
+        };
+        Ok(self.staged_file(range.content).filter(is_new).or_else(old))
+    }
+
+    fn staged_file(&self, content: ContentId) -> Option<VersionFile> {
+        let file = self.disk.staging.open_read(&whole_name(content)).ok()?;
+        VersionFile::new(Origin::Staging, Arc::new(file))
+    }
+
+    /// The file of `id` in the user's folder, if it should have that content.
+    fn live_file(&self, id: FileId, range: ContentRange) -> Result<Option<VersionFile>, Fatal> {
+        let Some(local) = self.row_of(id)? else { return Ok(None) };
+        let Some(row) = self.row(local)?.filter(|row| row.content() == Some(range.content)) else {
+            return Ok(None);
+        };
+        let (Some(seen), Some(path)) = (row.seen, self.path_of_row(local)?) else {
+            return Ok(None);
+        };
+        // The version of a database includes the commits in its log.
+        if self.scrubs.distrusts(local)
+            || is_database_with_wal(&self.disk.folder, &path, &seen.stat)
+        {
+            return Ok(None);
+        }
+        let live = LiveFile::open(&self.disk.folder, &path, seen.stat).ok();
+        Ok(live.and_then(|live| VersionFile::new(Origin::Folder(id), live.file().clone())))
+    }
+
+    /// Has a file checked that did not give its content.
+    fn doubt(&mut self, source: &VersionFile, content: ContentId) -> Result<(), Fatal> {
+        match source.origin {
+            Origin::Folder(id) => {
+                self.row_of(id)?.map_or(Ok(false), |local| self.check_file(local))?;
+            }
+            Origin::History => {
+                self.out.push_back(Outgoing::Content(ContentCommand::Verify(content)));
+            }
+            // It is released once the fetch has reported it.
+            Origin::Staging => {}
+        }
+        Ok(())
+    }
+
+    /// The worker reports each failure of a fetch only once, so one that has failed starts anew.
+    fn fetch_for_client(&mut self, ContentRange { content, size, .. }: ContentRange) {
+        let transfers = &mut self.contents.transfers;
+        if transfers.has_failed(content) && transfers.fetching.remove(&content) {
+            transfers.fetch_over(content);
+            self.out.push_back(Outgoing::Content(ContentCommand::Release(content)));
+        }
+        self.fetch_from(content, size, Vec::new());
+    }
+
+    /// A content has arrived in staging. It stays open for its readers, without its name.
+    pub(in crate::engine) fn read_content_came(&mut self, content: ContentId) -> Result<(), Fatal> {
+        let ranges = self.clients.content_reads.ranges().chain(self.clients.drafts.ranges());
+        let mut ranges: Vec<_> = ranges.filter(|range| range.content == content).collect();
+        ranges.sort_by_key(|range| range.size);
+        ranges.dedup_by_key(|range| range.size);
+        for &range in &ranges {
+            let mut version = self.clients.content_reads.take(range, self.clock.now_ms);
+            version.source = version.source.take().or_else(|| self.staged_file(content));
+            version.fetches = version.fetches.saturating_add(1);
+            self.clients.content_reads.keep(version);
+        }
+        if !ranges.is_empty() {
+            self.release_fetched(content);
+        }
+        let readers = self.clients.content_reads.take_waiting(content);
+        readers.into_iter().try_for_each(|reader| self.serve_reader(reader))
+    }
+
+    /// Removes a content that was fetched for a reader from staging, unless a file or a repair waits for it.
+    pub(in crate::engine) fn release_fetched(&mut self, content: ContentId) {
+        if !self.inbound.stuck.wants(content) && !self.scrubs.wants(content) {
+            self.release_unless_coming(content);
+        }
+    }
+
+    /// A content could not be fetched: refuses the readers that wait for it.
+    pub(in crate::engine) fn fail_content_reads(
+        &mut self,
+        content: ContentId,
+        reason: FetchFailure,
+    ) {
+        let why = match reason {
+            FetchFailure::NobodyHasIt => "no reachable node still has the content",
+            FetchFailure::NobodyReachable => "no other node can be reached",
+            FetchFailure::NoSpace => "the disk is full",
+            FetchFailure::Disk => "a disk error occurred",
+            FetchFailure::Busy => "too many files are being fetched; try again later",
+        };
+        let reads = &self.clients.content_reads;
+        let lacks = |it: ContentRange| it.content == content && reads.file_of(it).is_none();
+        if !reads.ranges().chain(self.clients.drafts.ranges()).any(lacks) {
+            return;
+        }
+        // Otherwise the worker would go on asking for it.
+        self.release_unwanted(Some(content));
+        self.forget_open(content);
+        for reader in self.clients.content_reads.take_waiting(content) {
+            (reader.request.reply)(Answer::Unavailable(why.into()));
+        }
+        self.draft_content_failed(content, why);
+    }
+
+    /// Closes the file that is open for the readers of a content.
+    pub(in crate::engine) fn forget_open(&mut self, content: ContentId) {
+        self.clients.content_reads.close(content);
+    }
+}

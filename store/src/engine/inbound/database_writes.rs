@@ -1,0 +1,98 @@
+//! The [writes into open databases](super::in_place) that are under way.
+
+use std::time::Duration;
+
+use super::staged::Staged;
+use crate::content_id::ContentId;
+use crate::engine::databases::background::Background;
+use crate::folder::Stat;
+use crate::name::Name;
+use crate::placed::Placed;
+use crate::record::{FileId, Record};
+use crate::sqlite::placing::DatabaseWait;
+use crate::sqlite::writing::WrittenDatabase;
+
+type WriteResult = Result<WrittenDatabase, DatabaseWait>;
+
+/// A version, and the database that gets it.
+#[derive(Debug)]
+pub(super) struct WriteTarget {
+    pub(super) id: FileId,
+    pub(super) record: Record,
+    pub(super) staged: Staged,
+    /// The row of the database before the write.
+    pub(super) row: Placed,
+}
+
+impl WriteTarget {
+    pub(super) fn is_file(&self, stat: &Stat) -> bool {
+        self.row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(stat))
+    }
+
+    /// Whether a later row of the database has the same permissions.
+    pub(super) fn has_rights_of(&self, later: &Placed) -> bool {
+        self.row.seen.as_ref().zip(later.seen.as_ref()).is_some_and(|(then, now)| {
+            then.stat.ids() == now.stat.ids() && then.attributes().has_rights_of(&now.attributes())
+        })
+    }
+}
+
+/// A file in staging that is becoming the version which a database had.
+#[derive(Debug)]
+pub(super) struct FormerVersion {
+    pub(super) name: Name,
+    pub(super) content: ContentId,
+}
+
+/// At most one write for each database.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct DatabaseWrites {
+    running: Vec<(WriteTarget, Background<WriteResult>)>,
+    restoring: Vec<(FormerVersion, Background<bool>)>,
+}
+
+impl DatabaseWrites {
+    pub(super) fn add(&mut self, target: WriteTarget, write: Background<WriteResult>) {
+        self.running.push((target, write));
+    }
+
+    pub(super) fn add_former(&mut self, former: FormerVersion, job: Background<bool>) {
+        self.restoring.push((former, job));
+    }
+
+    pub(super) fn take_ended(&mut self, patience: Duration) -> Option<(WriteTarget, WriteResult)> {
+        take_done(&mut self.running, patience)
+    }
+
+    pub(super) fn take_restored(&mut self, patience: Duration) -> Option<(FormerVersion, bool)> {
+        take_done(&mut self.restoring, patience)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.running.is_empty() && self.restoring.is_empty()
+    }
+
+    /// Whether a version of this file of the log is being written.
+    pub(super) fn has(&self, id: FileId) -> bool {
+        self.running.iter().any(|(target, _)| target.id == id)
+    }
+
+    /// Whether this file is being written, so that its bytes are no edit and no version.
+    pub(in crate::engine) fn writes_to(&self, stat: &Stat) -> bool {
+        self.running.iter().any(|(target, _)| target.is_file(stat))
+    }
+
+    /// Whether a write reads the file with this name in staging.
+    pub(in crate::engine) fn reads(&self, name: &Name) -> bool {
+        self.running.iter().any(|(target, _)| target.staged.name == *name)
+    }
+}
+
+fn take_done<K, T: Send + 'static>(
+    jobs: &mut Vec<(K, Background<T>)>,
+    patience: Duration,
+) -> Option<(K, T)> {
+    let (at, result) =
+        jobs.iter().enumerate().find_map(|(at, (_, job))| Some((at, job.result(patience)?)))?;
+    Some((jobs.remove(at).0, result))
+}
