@@ -4,7 +4,7 @@
 SHELL := bash
 .DEFAULT_GOAL := help
 .PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim sim-hour model fuzz crash hammer bank drill \
-  linearize lone recorder planted bench bench-busy bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-releases test-upgrade test-hosts \
+  linearize lone recorder year planted bench bench-busy bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-releases test-upgrade test-hosts \
   test-manual test-wordpress test-service test-names test-snapshot test-nginx test-package-managers bench-hooks bench-mirrors test-package test-rpm test-containers test-arm64 test-kernel pictures image dist deb rpm demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
@@ -130,6 +130,9 @@ test-names: $(BUILT) ## root: stop three hosts with names, permute their address
 test-snapshot: ## root: a snapshot survives changes of ten times the size of a disk, and the loss of any node
 	DISKS=10 $(MAKE) test-cluster T=a_snapshot_survives_whole_disks
 
+year: $(BUILT) ## root: a compressed year of a small site, with a checked backup each night (DAYS=365)
+	$(TESTED) DAYS=$(or $(DAYS),365) cargo test -p pickbox-tests --test cluster -- --ignored --nocapture year::
+
 test-nginx: $(BUILT) ## change the configuration of nginx on three hosts under requests, while runners and daemons are killed (CHANGES=500 SEED=1)
 	$(TESTED) CHANGES=$(CHANGES) SEED=$(or $(SEED),1) \
 	  cargo test -p pickbox-tests --test cluster -- --ignored --nocapture recipes::nginx_run
@@ -210,7 +213,7 @@ bench: build ## run the benchmarks, some minutes; every bench target takes AGAIN
 bench-copies: build ## measure copying photos, larger files and a source tree; SCALE=10 ROUNDS=1 needs 30 GB
 	$(BENCH) copies
 
-bench-busy: build ## measure the bytes that busy files write, and an edit beside a copy (ONLY=database,log,edit,journal); needs root and 8 GB
+bench-busy: build ## measure the bytes that busy files write, and an edit beside a copy (ONLY=database,log,image,edit,journal); needs root and 8 GB
 	scripts/setup sqlite3 mkfs.ext4 mkfs.xfs losetup
 	$(BENCH) busy
 

@@ -46,6 +46,9 @@ pub fn busy(directory: &Path, only: &str, rounds: usize, mut say: impl FnMut(&st
     if wants("log") {
         rows.extend(compare("a line added to a log of 40 MiB", directory, log));
     }
+    if wants("image") {
+        rows.extend(compare("a byte changed in a file of 40 MiB", directory, image));
+    }
     if wants("edit") {
         rows.extend(edits_beside_a_copy(directory, rounds));
     }
@@ -80,6 +83,14 @@ fn log(folder: &Path) -> Box<dyn FnMut()> {
     Box::new(move || {
         let mut file = File::options().append(true).open(&path).expect("a log");
         writeln!(file, "one more line").expect("a log");
+    })
+}
+
+fn image(folder: &Path) -> Box<dyn FnMut()> {
+    let (path, mut bytes) = (folder.join("disk.img"), file_content(1, 40 << 20));
+    Box::new(move || {
+        bytes[20 << 20] = bytes[20 << 20].wrapping_add(1);
+        fs::write(&path, &bytes).expect("an image");
     })
 }
 

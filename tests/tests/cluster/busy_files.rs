@@ -1,10 +1,13 @@
-//! A large file that changes often is made from an earlier version, which nobody may notice.
+//! A large file that grows often is made from an earlier version, which nobody may notice.
 
 use std::fs::{self, File};
 use std::io::Read;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use pickbox_tests::cluster::{Cluster, MirrorProcess};
+use rustix::fs::{Mode, OFlags, open};
 
 use crate::files::noise;
 use crate::forget::{SECRET, traces};
@@ -40,7 +43,7 @@ impl Busy {
     fn change(&mut self, versions: usize) {
         for _ in 0..versions {
             self.versions += 1;
-            self.bytes[self.versions * 100_003 % SIZE] ^= 1;
+            self.bytes.extend(format!("line {}\n", self.versions).bytes());
             self.cluster.write(0, "busy", &self.bytes);
             self.cluster.assert_prints(0, &["flush"], 0, &[]);
             let time = |path: &PathBuf| fs::metadata(path).and_then(|it| it.modified()).ok();
@@ -89,6 +92,32 @@ fn an_open_or_linked_version_never_changes() {
         let mut read = Vec::new();
         reader.read_to_end(&mut read).unwrap();
         assert!(read == opened && fs::read(backup).unwrap() == linked);
+    }
+}
+
+/// Like pages that wait in a socket, a descriptor with `O_PATH` does not count as a reader.
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn an_unseen_reader_keeps_its_bytes_and_gets_no_private_ones() {
+    let mut busy = Busy::start();
+    let edits: [fn(&mut Busy); 3] = [
+        |busy| busy.bytes[SIZE / 2] ^= 1,
+        |busy| busy.bytes[SIZE - 1] ^= 1,
+        |busy| {
+            fs::set_permissions(busy.cluster.path(0, "busy"), fs::Permissions::from_mode(0o600))
+                .unwrap();
+        },
+    ];
+    for edit in edits {
+        let held = busy.copies().map(|it| open(it, OFlags::PATH, Mode::empty()).unwrap());
+        let before = busy.bytes.clone();
+        busy.change(1);
+        edit(&mut busy);
+        busy.change(3);
+        for file in held {
+            let now = fs::read(format!("/proc/self/fd/{}", file.as_raw_fd())).unwrap();
+            assert!(now.strip_prefix(&*before).is_some_and(|rest| rest.iter().all(|it| *it == 0)));
+        }
     }
 }
 

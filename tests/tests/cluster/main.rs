@@ -57,6 +57,7 @@ mod mirror_releases;
 mod mirrors;
 mod monitoring;
 mod notify;
+mod old_versions;
 mod overflow;
 mod overwrites;
 mod owners;
@@ -76,6 +77,7 @@ mod returning;
 mod rights;
 mod rot;
 mod rotation;
+mod routine;
 mod rules;
 mod sandbox;
 mod scripts;
@@ -94,3 +96,14 @@ mod unit;
 mod used_host;
 mod web_server;
 mod writers;
+mod year;
+
+/// Whether a test can mount file systems. If not, it is reported as skipped.
+#[expect(clippy::print_stdout, reason = "scripts/no-skips reads it")]
+fn may_mount() -> bool {
+    let is_root = rustix::process::geteuid().is_root();
+    if !is_root {
+        println!("skipped: mounting needs root");
+    }
+    is_root
+}

@@ -10,7 +10,7 @@ use pickbox_tests::cluster::{Cluster, LOOK_AGAIN, PowerDisk, differences, env_nu
 use super::files::noise;
 
 /// Cuts the power, starts all nodes again, and waits until they agree.
-fn cut_and_restart(disk: &mut PowerDisk, cluster: &mut Cluster) {
+pub(crate) fn cut_and_restart(disk: &mut PowerDisk, cluster: &mut Cluster) {
     disk.cut_power();
     for node in 0..cluster.count() {
         cluster.kill(node);
