@@ -43,6 +43,8 @@ fn on_full_disks_the_past_is_read_and_a_snapshot_is_deleted() {
     cluster.assert_prints(1, &["log", "large"], 0, &["delete"]);
     assert_eq!(run(&cluster, 1, "pickbox export . --at @old | tar -t"), "large\nsmall\n");
     cluster.assert_prints(1, &["snapshot", "delete", "old"], 0, &["deleted"]);
+    // Until it has noticed the space, a node applies no entry, and lists what it knew.
+    cluster.await_that("node3 takes writes", |it| it.forward_write(2, "x", b"x").starts_with("OK"));
     assert!(!run(&cluster, 2, "pickbox snapshot list").contains("old"));
 }
 

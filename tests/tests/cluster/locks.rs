@@ -163,7 +163,8 @@ fn scripts_keep_their_streams_signals_and_exit_codes() {
         0,
         "warning: some changes are not on the other hosts",
     );
-    run(r#""$P" lock $A logs -- true"#, 1, "logs/open");
+    run(r#""$P" lock $A logs -- true"#, 0, "logs/open");
+    run(r#""$P" lock $A logs/open -- true"#, 1, "logs/open");
     run(r#"mkdir "$F/b"; "$P" lock $A b -- sh -c 'echo hello > "$F/b/output"'"#, 0, "");
 }
 
@@ -216,7 +217,7 @@ fn a_host_without_the_files_fails_and_leaves_the_job_to_another() {
     let leaves_the_job = || assert_eq!(run(1, job, 1, "left to the other hosts"), "");
 
     run(1, r#""$P" lock $A spool -- sh -c 'rm "$F"/spool/*'"#, 1, "held: spool/");
-    leaves_the_job();
+    assert_eq!(run(1, &job.replace("once", "once --strict"), 1, "left to the other hosts"), "");
     run(1, r#""$P" reject $A node2-1 && "$P" pause $A"#, 0, "");
     run(0, r#"echo new | "$P" put $A new"#, 0, "");
     leaves_the_job();

@@ -24,9 +24,13 @@ fn a_mirror_that_ran_once_is_not_missed() {
         mirror.start(&["--once"]);
         assert_eq!(mirror.await_exit(&cluster), Some(0));
     }
+    let before = cluster.status(0).unwrap().commit_index;
     cluster.write(0, "page", "two");
     mirrors[1].start(&[]);
     mirrors[1].await_equal_to(&cluster, cluster.folder(0));
+    cluster.await_that("the new run has reported", |it| {
+        it.status(0).is_some_and(|it| it.mirrors.iter().any(|it| it.placed_index > before))
+    });
     mirrors[1].end(Signal::KILL);
     for node in 0..2 {
         cluster.await_problems(&[0, 1], &["mirror-offline,mirror=edge"]);

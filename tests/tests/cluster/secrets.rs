@@ -20,12 +20,13 @@ const NOBODY: u32 = 65534;
 /// So many bytes of a secret in a row are a part of it.
 const WINDOW: usize = 16;
 /// Files of a state directory that hold no secret of a node: who it and its peers are, rows, notes.
-const NO_KEYS: [&str; 9] = [
+const NO_KEYS: [&str; 10] = [
     "founding.",
     "chunks.",
     "identity",
     "index.redb",
     "journal.",
+    "mirror-sign-offs",
     "peers",
     "run",
     "readmission",

@@ -339,7 +339,7 @@ fn a_version_that_a_connection_would_not_notice_waits_with_an_alarm_and_stops_lo
         &cluster.daemon(1).admin_address().to_string(),
         "--ttl",
         "6s",
-        "job",
+        "app",
         "--",
         "touch",
     ]);
