@@ -35,6 +35,12 @@ fn on_full_disks_the_past_is_read_and_a_snapshot_is_deleted() {
         "echo 1 >small; pickbox flush; pickbox wait --all; pickbox snapshot create old",
     );
     change(&cluster, 0, "rm large");
+    // The node that deleted the file fetches it again. A fetch that fails on a full disk frees its space.
+    cluster.await_that("all nodes keep the file", |cluster| {
+        let nodes = cluster.status(0).map(|it| it.nodes).unwrap_or_default();
+        let pinned = nodes.iter().filter_map(|node| Some(node.history()?.pinned_bytes));
+        pinned.filter(|bytes| *bytes >= 80 << 20).count() == 3
+    });
     disks.iter().for_each(SmallDisk::fill);
     cluster.await_that("all nodes refuse writes", |cluster| {
         (0..3).all(|node| cluster.forward_write(node, "x", b"x").starts_with("ERROR no-space"))
