@@ -25,7 +25,6 @@ impl Engine {
     pub(in crate::engine) fn has_adopted(&self) -> bool {
         let reading = self.lifecycle.adoption.is_some() && !self.lifecycle.reading.is_empty();
         // Newer files are edits, and one that is written all the time would never let the adoption end.
-
         let is_looked_at =
             self.has_scanned() && self.pending.looks().all(|(_, look)| !look.delays_adoption);
         is_looked_at && !reading && !self.misses_rules() && !self.sightings.ignoring.is_walk_owed()
@@ -114,9 +113,11 @@ impl Engine {
     }
 
     /// Whether a large file may be a known version, so that it must be read before it is offered to other nodes.
-    pub(in crate::engine) fn may_be_known(&self, row: &Placed) -> Result<bool, Fatal> {
+    pub(in crate::engine) fn may_be_known(&self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
         let (None, Some(seen)) = (&row.base, &row.seen) else { return Ok(false) };
-        if !self.is_old(seen) {
+        if !self.is_old(seen)
+            || self.lifecycle.adoption.as_ref().is_some_and(|it| it.is_unknown(id))
+        {
             return Ok(false);
         }
         if self.adopts_former() {
@@ -138,6 +139,29 @@ impl Engine {
         let ticket = self.offer_to(id, row, Reading::InPlace, (Vec::new(), alone))?;
         self.lifecycle.reading.extend(ticket);
         Ok(())
+    }
+
+    /// Whether the body that such a reading has found is a user's, and has to be sent.
+    pub(in crate::engine) fn has_found_edit(
+        &self,
+        id: LocalId,
+        row: &Placed,
+        body: &Body,
+    ) -> Result<bool, Fatal> {
+        if let Some(base) = &row.base {
+            return Ok(base.view.body != *body);
+        }
+        let seen = row.seen.clone().map(|seen| Seen { body: Some(body.clone()), ..seen });
+        Ok(self.may_be_known(id, row)?
+            && !self.is_content_known(body)?
+            && self.recognise(id, &Placed { seen, ..row.clone() })?.is_none())
+    }
+
+    /// An existing file is no version of the log, so it is not read in that way again.
+    pub(in crate::engine) fn note_unknown_file(&mut self, id: LocalId) {
+        if let Some(adoption) = &mut self.lifecycle.adoption {
+            adoption.note_unknown(id);
+        }
     }
 
     /// Whether a file is read on this node only, not offered.

@@ -1,5 +1,7 @@
 //! The adoption of existing files: its record in the index, and its progress in this run.
 
+use std::collections::BTreeSet;
+
 use pickbox_raft::core::ids::Index as LogIndex;
 use serde::{Deserialize, Serialize};
 
@@ -55,6 +57,8 @@ pub(in crate::engine) struct Adoption {
     note: AdoptionNote,
     /// Once all else is adopted: the paths that could not be read, for which it goes on.
     unread: Option<Vec<RelPath>>,
+    /// The large files that were read, and are no versions of the log.
+    unknown: BTreeSet<LocalId>,
 }
 
 /// Stores that the existing files are to be adopted; durable with the next checkpoint.
@@ -91,7 +95,7 @@ fn write_note(index: &Index, note: AdoptionNote) -> Result<(), Fatal> {
 pub(super) fn under_way(index: &Index) -> Result<Option<Adoption>, Fatal> {
     let bytes = meta_of(index, ADOPTING_ROW)?;
     let note = bytes.and_then(|bytes| postcard::from_bytes(&bytes).ok());
-    Ok(note.map(|note| Adoption { note, unread: None }))
+    Ok(note.map(|note| Adoption { note, unread: None, unknown: BTreeSet::new() }))
 }
 
 impl Adoption {
@@ -113,6 +117,14 @@ impl Adoption {
     pub(super) fn narrow_to(&mut self, mut unread: Vec<RelPath>) -> bool {
         unread.retain(|path| self.covers(path));
         !self.unread.insert(unread).is_empty()
+    }
+
+    pub(super) fn note_unknown(&mut self, id: LocalId) {
+        self.unknown.insert(id);
+    }
+
+    pub(super) fn is_unknown(&self, id: LocalId) -> bool {
+        self.unknown.contains(&id)
     }
 
     pub(super) fn is_narrowed(&self) -> bool {

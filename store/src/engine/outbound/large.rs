@@ -117,10 +117,11 @@ impl Engine {
         }
         let body = Body::File { size, content };
         if self.is_hashed_locally(ticket)
-            && row.base.as_ref().is_some_and(|base| base.view.body != body)
             && self.fence_around(&row)?.is_none()
+            && self.has_found_edit(id, &row, &body)?
         {
             // An edit after all. It goes the usual way, which begins with the check for writers.
+            self.note_unknown_file(id);
             self.drop_offer(ticket);
             return self.settle(id);
         }

@@ -203,7 +203,7 @@ impl Engine {
             // No other node needs the bytes of a change that will be taken back.
             let is_closed = self.sighted(row).is_some_and(|hint| !hint.has(Hint::HOT));
             if !is_database
-                && (self.may_be_known(row)? || is_closed && self.fence_around(row)?.is_some())
+                && (self.may_be_known(id, row)? || is_closed && self.fence_around(row)?.is_some())
             {
                 return self.hash_locally(id, row);
             }

@@ -9,7 +9,9 @@ use super::fleet::{Fleet, rel};
 use super::tools::copy_tree;
 use crate::agreed::level::Level;
 use crate::engine::fatal::Fatal;
+use crate::engine::ports::WatchRequest;
 use crate::engine::{Event, FolderRule};
+use crate::name::{Name, RelPath};
 use crate::observation::{Observation, Seen, Sighting};
 
 fn stamp(fleet: &Fleet) -> PathBuf {
@@ -99,6 +101,30 @@ fn a_file_that_is_read_only_after_a_checkpoint_is_adopted_too() {
     assert!(!fleet.hosts[1].path("deleted").exists());
     fleet.checkpoint(0);
     assert!(!fleet.hosts[0].engine().adopts_former());
+}
+
+#[test]
+fn an_unknown_large_file_is_not_sent_before_the_check_for_writers() {
+    let mut fleet = Fleet::of(2, Level::UNTRACK);
+    let backup = Backup::outdated(&mut fleet);
+    fs::write(backup.folder.join("half"), "half".repeat(20_000)).unwrap();
+    backup.restore_disk(&fleet);
+    fleet.start(0);
+    fleet.commit(0);
+    while fleet.deliver(0) {}
+    let Some(Sighting::Saw(Observation { seen: Seen::Large(stat), .. })) =
+        fleet.see(0, &rel("half"))
+    else {
+        panic!("no large file")
+    };
+    assert!(fleet.hosts[0].engine().precedes_adoption(&stat));
+    let from_walk =
+        Observation::from_walk((&RelPath::root(), 0), &Name::new("half").unwrap(), stat);
+    fleet.tell(0, Sighting::Saw(from_walk));
+    assert!(fleet.asked(0).contains(&WatchRequest::Examine(rel("half"))));
+    assert!(!fleet.hosts[0].engine().offers_anything());
+    fleet.converge();
+    assert_eq!(fleet.hosts[1].read("half").len(), 80_000);
 }
 
 #[test]
