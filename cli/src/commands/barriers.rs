@@ -10,16 +10,14 @@ use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
-use pickbox_store::problem_kind::ProblemKind;
 use serde::Serialize;
 
-use crate::client::ask::fetch_status;
 use crate::client::ask::with_client;
 use crate::client::{Access, Session, SharedFlags};
 use crate::commands::hook_waits::{self, HookGoal};
 use crate::commands::mirror_waits::{self, MirrorGoal};
 use crate::commands::transfers::with_progress;
-use crate::commands::why;
+use crate::commands::{still_ignored, why};
 use crate::exit::{CliError, Exit};
 use crate::text::duration::seconds;
 use crate::text::output::{harmless, say, show};
@@ -212,7 +210,7 @@ pub(crate) fn sync(arguments: &SyncArguments, shared: &SharedFlags) -> Result<Ex
         // Without any time, the node could not even say who is late.
         let left = (started + timeout).saturating_duration_since(now).max(Duration::from_secs(1));
         let index = receivers.wait(session.target(), (Some(index), below), (now, left))?;
-        refuse_unreleased(session.target(), below)?;
+        still_ignored::check(session.target(), below, index, now + left)?;
         if !below.is_root()
             && let Some(file) = why::ignored_by(session.target(), below)
         {
@@ -291,33 +289,6 @@ fn show_index(index: u64, json: bool) -> Result<Exit, CliError> {
     };
     show(format!("{text}\n").as_bytes())?;
     Ok(Exit::Ok)
-}
-
-/// Fails if a host keeps files of a path to itself that no rule ignores any more.
-fn refuse_unreleased(target: &Target, below: &RelPath) -> Result<(), CliError> {
-    // A user who may only flush and wait gets no status.
-    let Ok(report) = fetch_status(target) else { return Ok(()) };
-    let mut lines = Vec::new();
-    for (node, vitals) in
-        report.nodes.iter().filter_map(|it| Some((&it.node_id, it.vitals.as_ref()?)))
-    {
-        let groups = vitals
-            .unreleased
-            .iter()
-            .filter(|it| it.within.as_ref().is_none_or(|it| it.overlaps(below)));
-        lines.extend(groups.map(|it| it.sentence(node)));
-        // Without the right to see names, only the alarm is left.
-        if vitals.unreleased.is_empty() && below.is_root() {
-            let alarms =
-                vitals.typed_alarms.iter().filter(|it| it.kind == ProblemKind::StillIgnored);
-            lines.extend(alarms.map(|it| it.text.clone()));
-        }
-    }
-    if lines.is_empty() {
-        return Ok(());
-    }
-    let text = format!("all other changes have arrived. {}", lines.join(". "));
-    Err(CliError::Refused { code: Code::Partial, text })
 }
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ pub(crate) mod setup;
 pub(crate) mod snapshot;
 mod snapshot_bytes;
 pub(crate) mod status;
+mod still_ignored;
 pub(crate) mod token;
 pub(crate) mod top;
 pub(crate) mod transfers;

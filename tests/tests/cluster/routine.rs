@@ -73,19 +73,20 @@ fn files_whose_rule_was_removed_are_a_problem_until_the_admin_decides() {
     );
     run(&cluster, 1, "cd $F/app; mkdir data; echo rows >data/table; echo secret >.env; $P sync $A");
     cluster.write(0, "app/.pickboxignore", "*.tmp\n");
-    let decisions =
-        ["rule set '/app/**/data/' unignore=always", "rule set '/app/**/.env' unignore=never"];
+    let decisions = ["rule set /shop/data unignore=always", "rule set /shop/.env unignore=never"];
     cluster.assert_prints(0, &["sync"], 1, &["app/data: stays on node2", "app/.env"]);
     cluster.assert_prints(0, &["sync", "other"], 0, &[]);
+    run(&cluster, 0, "mv $F/app $F/shop");
+    cluster.assert_prints(0, &["sync"], 1, &["shop/data: stays on node2", "shop/.env"]);
     for decision in decisions {
         cluster.await_problems(&[0, 1], &["still-ignored,member=node2"]);
         cluster.assert_prints(0, &["status"], 1, &[decision]);
         run(&cluster, 0, &format!("$P {decision} $A"));
     }
-    cluster.await_content("app/data/table", "rows\n");
+    cluster.await_content("shop/data/table", "rows\n");
     run(&cluster, 1, "$P sync $A");
     cluster.await_problems(&[0, 1], &[]);
-    assert_eq!(cluster.read(0, "app/.env"), None);
+    assert_eq!(cluster.read(0, "shop/.env"), None);
 }
 
 #[test]

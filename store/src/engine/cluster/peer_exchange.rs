@@ -131,6 +131,9 @@ impl Engine {
             told if number == PACES => self.outbound.pace.heard(from, Some(&told)),
             told if number == FOLLOWS => self.latency_response(from, &told),
             told => {
+                if let PeerResponse::Placed { index } = told {
+                    self.cluster.peer_statuses.note_confirmed(from, index);
+                }
                 let now_ms = self.clock.now_ms;
                 self.clients.barriers.waits.take_response(from, number, told, now_ms);
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pickbox_raft::core::ids::NodeId;
+use pickbox_raft::core::ids::{Index, NodeId};
 
 use crate::engine::ports::{Answer, PeerReport, Request};
 use crate::node_status::NodeStatus;
@@ -25,6 +25,8 @@ struct CachedStatus {
     heard: Option<(u64, Box<NodeStatus>)>,
     /// Whether a message could not be sent to it since then.
     is_unreachable: bool,
+    /// Whether it has confirmed a later entry since then.
+    is_outdated: bool,
 }
 
 /// The status of all other nodes, and the clients that wait.
@@ -64,10 +66,12 @@ impl PeerStatusCache {
 
     fn is_due(&self, peer: NodeId, now_ms: u64) -> bool {
         let is_within = |since_ms: u64, ms| now_ms.saturating_sub(since_ms) < ms;
-        let Some(CachedStatus { asked_ms, heard, .. }) = self.known.get(&peer) else { return true };
+        let Some(CachedStatus { asked_ms, heard, is_outdated, .. }) = self.known.get(&peer) else {
+            return true;
+        };
         match (asked_ms, heard) {
             (Some(asked_ms), _) => !is_within(*asked_ms, ASK_AGAIN_MS),
-            (None, Some((heard_ms, _))) => !is_within(*heard_ms, FRESH_MS),
+            (None, Some((heard_ms, _))) => *is_outdated || !is_within(*heard_ms, FRESH_MS),
             (None, None) => true,
         }
     }
@@ -111,13 +115,23 @@ impl PeerStatusCache {
     }
 
     /// Another node reports its status.
-    pub(super) fn take_status(&mut self, from: NodeId, status: Box<NodeStatus>, now_ms: u64) {
+    pub(in crate::engine) fn take_status(
+        &mut self,
+        from: NodeId,
+        status: Box<NodeStatus>,
+        now_ms: u64,
+    ) {
         if let Some(known) = self.known.get_mut(&from) {
-            *known = CachedStatus {
-                asked_ms: None,
-                heard: Some((now_ms, status)),
-                is_unreachable: false,
-            };
+            *known = CachedStatus { heard: Some((now_ms, status)), ..CachedStatus::default() };
+        }
+    }
+
+    /// A node has confirmed an entry to a client, which must not be shown an earlier status next.
+    pub(super) fn note_confirmed(&mut self, from: NodeId, index: Index) {
+        if let Some(CachedStatus { heard: Some((_, status)), is_outdated, .. }) =
+            self.known.get_mut(&from)
+        {
+            *is_outdated |= status.applied_index < index.get();
         }
     }
 

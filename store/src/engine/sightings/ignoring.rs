@@ -51,6 +51,7 @@ mod review;
 mod rule_deletions;
 mod rule_files;
 mod trails;
+mod unreleased;
 mod untracking;
 
 use std::collections::{BTreeMap, BTreeSet};

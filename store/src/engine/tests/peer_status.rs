@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::mpsc::Receiver;
 
+use pickbox_raft::core::ids::NodeId;
+
 use super::fleet::{Fleet, rel, share};
 use crate::contents::{AdvancingOffers, ContentEvent, Ticket, TransferProgress};
 use crate::engine::cluster::latency_tracker::{FOLLOW_EVERY_MS, GIVE_UP_MS};
@@ -10,8 +12,8 @@ use crate::engine::cluster::peer_status_cache::{
     ANSWER_MS, ASK_AGAIN_MS, FRESH_MS, STATUS_REQUESTS_MAX,
 };
 use crate::engine::cluster::stall_detector::{LATE_MS, SAMPLE_MS};
-use crate::engine::ports::{Answer, Event, PeerReport, Query, StoreStatus};
-use crate::node_status::{OverdueWork, WorkKind};
+use crate::engine::ports::{Answer, Event, PeerReport, Query, Scope, StoreStatus};
+use crate::node_status::{NodeStatus, OverdueWork, WorkKind};
 use crate::transfers::{Direction, TransferCounts};
 
 fn look(answers: &Receiver<Answer>) -> (StoreStatus, Vec<PeerReport>) {
@@ -79,6 +81,22 @@ fn nobody_is_asked_but_for_who_looks() {
     fleet.pass(0, FRESH_MS);
     fleet.ask_only(0, Query::Cluster);
     assert_eq!(said(&fleet), 2);
+}
+
+#[test]
+fn a_status_after_a_wait_includes_the_awaited_entry() {
+    let mut fleet = Fleet::new(2);
+    let (before, _) = glance(&mut fleet);
+    share(&mut fleet, 0, "f", "one");
+    let index = Some(fleet.hosts[0].engine().index.position().index);
+    let wait = Query::Wait { index, scope: Scope::All, below: rel("f"), timeout_ms: 1_000 };
+    // However long that took, the former status is recent.
+    let now_ms = fleet.hosts[0].engine().clock.now_ms;
+    let cache = &mut fleet.hosts[0].engine().cluster.peer_statuses;
+    cache.take_status(NodeId::new(2), Box::new(NodeStatus::of(&before)), now_ms + 60_000);
+    let Answer::Placed(index) = fleet.ask(0, wait) else { panic!("not placed") };
+    let (_, others) = glance(&mut fleet);
+    assert_eq!(others[0].vitals.as_ref().unwrap().1.applied_index, index.get());
 }
 
 /// Who looks wants to see what is wrong, and soon.

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pickbox_raft::terminal::shell_word;
-use pickbox_types::unreleased::{self, UnreleasedFiles};
 
 use crate::agreed::level::Level;
 use crate::engine::disk::state_file::{self, Survives};
@@ -286,35 +285,6 @@ impl Engine {
             self.unpinned_in(row)?;
         }
         Ok(is_undecided)
-    }
-
-    /// The pins that await the admin's decision, by their rules. Those of a directory that was moved or deleted do not:
-    /// their rule was not removed.
-    pub(in crate::engine) fn unreleased(&self) -> Result<Vec<UnreleasedFiles>, Fatal> {
-        let (ignoring, mut by_rule) = (&self.sightings.ignoring, BTreeMap::new());
-        if !self.untracks() {
-            return Ok(Vec::new());
-        }
-        for (key, directory) in ignoring.pins.paths() {
-            if self.index.resolve(directory)?.is_none() {
-                continue;
-            }
-            for (name, pin) in ignoring.pins.names_in(*key) {
-                let path = pin.origin();
-                if *path == directory.join(name)
-                    && ignoring.pinned.here.pins().contains_key(path)
-                    && pin.absent_since_ms.is_none()
-                    && ignoring.here.by(path, pin.is_directory).is_none()
-                    && self.unignoring(path, pin.is_directory) == Unignoring::default()
-                {
-                    let rule = pin.rule();
-                    let key = (rule.file.clone(), rule.pattern.clone());
-                    by_rule.entry(key).or_insert((rule, Vec::new())).1.push(path);
-                }
-            }
-        }
-        let groups = by_rule.values().take(unreleased::GROUPS_MAX);
-        Ok(groups.map(|(rule, paths)| UnreleasedFiles::new(rule, paths)).collect())
     }
 
     /// The lines of STATUS about files that only a pin keeps ignored.
