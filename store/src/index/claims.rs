@@ -35,6 +35,7 @@ pub(crate) struct Claims(Option<ClaimTables>);
 
 struct ClaimTables {
     records: ReadOnlyTable<u128, &'static [u8]>,
+    names: ReadOnlyTable<tables::PlaceKey, u128>,
     contents: ReadOnlyTable<(&'static [u8; 32], u128), ()>,
     history: CommittedRows,
     history_keys: CommittedKeys,
@@ -64,6 +65,7 @@ impl Reader {
         let snapshots = state.transpose()?.unwrap_or_default().snapshots;
         Ok(Claims(Some(ClaimTables {
             records: txn.open_table(LIVE.records)?,
+            names: txn.open_table(LIVE.names)?,
             contents: txn.open_table(LIVE.contents)?,
             history: txn.open_table(LIVE.history)?,
             history_keys: txn.open_table(LIVE.history_keys)?,
@@ -154,6 +156,12 @@ impl Claims {
             }
             _ => Ok(false),
         }
+    }
+
+    /// Whether the tree has an entry at this path.
+    pub(crate) fn has_path(&self, path: &RelPath) -> Result<bool, IndexError> {
+        let Some(tables) = &self.0 else { return Ok(false) };
+        Ok(tables::resolve(&tables.names, path)?.is_some())
     }
 
     /// The interim version with this content, if it is one.

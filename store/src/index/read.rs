@@ -84,15 +84,7 @@ impl Index {
     /// # Errors
     /// When the database fails.
     pub fn resolve(&self, path: &RelPath) -> Result<Option<FileId>, IndexError> {
-        let names = &self.agreed()?.names;
-        let mut id = FileId::ROOT;
-        for name in path.names() {
-            match tables::child(names, id, &name)? {
-                Some(child) => id = child,
-                None => return Ok(None),
-            }
-        }
-        Ok(Some(id))
+        tables::resolve(&self.agreed()?.names, path)
     }
 
     /// What is at this path, and the entry since which the path holds just that.

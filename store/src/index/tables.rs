@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 
 use super::error::IndexError;
 use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow};
-use crate::name::Name;
+use crate::name::{Name, RelPath};
 use crate::record::{Body, FileId, Record};
 
 /// A directory and a name in it.
@@ -198,4 +198,17 @@ pub(crate) fn history_row(
 ) -> Result<Option<HistoryRow>, IndexError> {
     let row = history.get(key.to_bytes().as_slice())?;
     row.map(|row| decode(row.value(), "a history row")).transpose()
+}
+
+/// The entry at a path.
+pub(super) fn resolve(
+    names: &impl ReadableTable<PlaceKey, u128>,
+    path: &RelPath,
+) -> Result<Option<FileId>, IndexError> {
+    let mut id = FileId::ROOT;
+    for name in path.names() {
+        let Some(next) = child(names, id, &name)? else { return Ok(None) };
+        id = next;
+    }
+    Ok(Some(id))
 }

@@ -118,7 +118,7 @@ pub enum Lineage {
 impl Lineage {
     /// The lineage of a row. The loser of a conflict never was a version of the file that won, so it stands alone.
     #[must_use]
-    pub fn of(row: &HistoryRow, directories: &mut Directories) -> Self {
+    pub fn of(row: &HistoryRow, directory: DirectoryNumber) -> Self {
         let (file, path) = match row.reason {
             Reason::Lost => (hash(&row.key), hash(&row.key)),
             Reason::Replaced | Reason::Deleted => (hash(&row.file), hash(&row.path.as_bytes())),
@@ -126,7 +126,7 @@ impl Lineage {
         Self::Version(Displacement {
             file,
             path,
-            directory: directories.above(&row.path),
+            directory,
             made: row.made.get(),
             displaced: row.key.index.get(),
             wall_ms: row.wall_ms,
@@ -210,6 +210,7 @@ pub fn to_remove_borrowing(
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::sync::LazyLock;
 
     use proptest::prelude::*;
 
@@ -232,11 +233,19 @@ mod tests {
     }
 
     /// The directories of the tests, and the one of a path among them.
-    fn directories(path: &str) -> (Directories, DirectoryNumber) {
-        let mut all = Directories::default();
-        let [.., number] =
-            ["a/x/f", "a/y/f", "b/f", path].map(|it| all.above(&RelPath::new(it).unwrap()));
-        (all, number)
+    fn directories(path: &str) -> (&'static Directories, DirectoryNumber) {
+        static KNOWN: LazyLock<(Directories, HashMap<String, DirectoryNumber>)> =
+            LazyLock::new(|| {
+                let (mut all, mut numbers) = (Directories::default(), HashMap::new());
+                let dated = (0..60).map(|day| format!("gone{day}/"));
+                for place in PLACES.map(String::from).into_iter().chain(dated) {
+                    let file = RelPath::new(format!("{place}f")).unwrap();
+                    numbers
+                        .insert(place, all.above(&file, |it| !it.as_bytes().starts_with(b"gone")));
+                }
+                (all, numbers)
+            });
+        (&KNOWN.0, KNOWN.1[path.trim_end_matches(|it| it != '/')])
     }
 
     /// A version that was at a path for these days.
@@ -254,7 +263,7 @@ mod tests {
 
     fn kept(versions: &[OldVersion]) -> Vec<OldVersion> {
         let removed: BTreeSet<_> =
-            to_remove(versions, &directories("f").0, LIMIT).into_iter().collect();
+            to_remove(versions, directories("f").0, LIMIT).into_iter().collect();
         let kept = versions.iter().enumerate().filter(|(at, _)| !removed.contains(at));
         kept.map(|(_, version)| *version).collect()
     }
@@ -379,6 +388,13 @@ mod tests {
             after(&daily, (10..50).map(dump)),
             [daily, (46..50).map(dump).collect()].concat()
         );
+    }
+
+    #[test]
+    fn deleted_directories_have_one_share_together() {
+        let daily: Vec<_> = (0..10).map(|day| lived("b/f", day..day + 1, 20)).collect();
+        let dumps = (10..60).map(|day| lived(&format!("gone{day}/f"), day..day + 3, 80));
+        assert!(after(&daily, dumps).starts_with(&daily));
     }
 
     #[test]

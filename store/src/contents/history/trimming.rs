@@ -206,7 +206,8 @@ fn describe(
         Some(row) if claims.was_reverted_to_smaller(row)? => (Lineage::Spare, false),
         // It matters only for large versions.
         Some(row) => {
-            (Lineage::of(row, directories), bytes > limit.bytes / 10 && claims.is_busy(&row.path)?)
+            let directory = directories.above(&row.path, |it| claims.has_path(it).unwrap_or(true));
+            (Lineage::of(row, directory), bytes > limit.bytes / 10 && claims.is_busy(&row.path)?)
         }
         None if is_current => (Lineage::Spare, false),
         None => (Lineage::Unlisted, false),

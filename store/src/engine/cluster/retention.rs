@@ -69,7 +69,8 @@ impl Engine {
             let op = Op::ThinHistory(thinning.take_chosen());
             self.propose_upkeep(op);
         } else if self.index.history_rows() > rows_max {
-            thinning.read(&self.index.history_before(thinning.cursor(), PAGE_ROWS)?, rows_max);
+            let page = self.index.history_before(thinning.cursor(), PAGE_ROWS)?;
+            thinning.read(&page, rows_max, |path| !matches!(self.index.resolve(path), Ok(None)));
         } else {
             *thinning = RowThinning::default();
             return Ok(());

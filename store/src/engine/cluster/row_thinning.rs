@@ -3,6 +3,7 @@
 //! The leader reads the list a page at a time, and then proposes the chosen rows in several entries.
 
 use crate::history_rows::{HistoryKey, HistoryRow, PRUNE_ROWS_MAX};
+use crate::name::RelPath;
 use crate::thinning::{Directories, HistorySize, Lineage, OldVersion, YOUNG_MS, to_remove};
 
 /// Rows that are read in one step, some 2 us each.
@@ -28,9 +29,14 @@ impl RowThinning {
     }
 
     /// Takes in the next page. After the last one, chooses rows so that at most `rows_max` are left.
-    pub(super) fn read(&mut self, page: &[HistoryRow], rows_max: u64) {
+    pub(super) fn read(
+        &mut self,
+        page: &[HistoryRow],
+        rows_max: u64,
+        exists: impl Fn(&RelPath) -> bool,
+    ) {
         let version = |row: &HistoryRow| OldVersion {
-            lineage: Lineage::of(row, &mut self.directories),
+            lineage: Lineage::of(row, self.directories.above(&row.path, &exists)),
             bytes: 0,
             is_busy: false,
             is_young: self.newest_ms.get_or_insert(row.wall_ms).abs_diff(row.wall_ms) < YOUNG_MS,

@@ -1,12 +1,18 @@
 //! Shares room from the top of the folder down.
 //!
 //! In each directory, the subdirectories compete with each other and with the directory's own files, which count as one.
-//! Otherwise a thousand small files would outweigh any subtree beside them, and never lose.
+//! Otherwise a thousand small files would outweigh any subtree beside them, and never lose. For the same reason, the
+//! subdirectories that no longer exist count as one.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::{BinaryHeap, HashMap, HashSet};
 
 use crate::name::RelPath;
+
+/// The number of a directory, and the hash of a name in it.
+type NameKey = (usize, u64);
+/// In place of that hash: the group of its subdirectories that no longer exist.
+const GONE: u64 = 0;
 
 /// One of the [`Directories`]. The default is the top of the folder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -15,23 +21,44 @@ pub struct DirectoryNumber(usize);
 /// The directories in which old versions were, without their names.
 #[derive(Debug, Default)]
 pub struct Directories {
-    /// By the parent and a hash of the name.
-    numbers: HashMap<(usize, u64), usize>,
+    numbers: HashMap<NameKey, usize>,
+    /// Those that no longer exist.
+    gone: HashSet<usize>,
     /// The parent of each directory but the top.
     parents: Vec<usize>,
 }
 
 impl Directories {
-    /// The directory of the file at a path.
-    pub fn above(&mut self, path: &RelPath) -> DirectoryNumber {
-        let mut names = path.as_bytes().split(|byte| *byte == b'/');
+    /// The directory of the file at a path. `exists` is asked at most once about each directory.
+    pub fn above(&mut self, path: &RelPath, exists: impl Fn(&RelPath) -> bool) -> DirectoryNumber {
+        let (mut names, mut parent) = (path.as_bytes().split(|byte| *byte == b'/'), 0);
         names.next_back();
-        DirectoryNumber(names.fold(0, |parent, name| {
-            *self.numbers.entry((parent, super::hash(&name))).or_insert_with(|| {
-                self.parents.push(parent);
-                self.parents.len()
-            })
-        }))
+        for (depth, name) in (1..).zip(names) {
+            let key = (parent, super::hash(&name));
+            if let Some(known) = self.numbers.get(&key) {
+                parent = *known;
+                continue;
+            }
+            if !self.gone.contains(&parent)
+                && !exists(&RelPath::root().join_all(path.names().take(depth)))
+            {
+                parent = self.number((parent, GONE), parent);
+                self.gone.insert(parent);
+            }
+            let number = self.number(key, parent);
+            if self.gone.contains(&parent) {
+                self.gone.insert(number);
+            }
+            parent = number;
+        }
+        DirectoryNumber(parent)
+    }
+
+    fn number(&mut self, key: NameKey, parent: usize) -> usize {
+        *self.numbers.entry(key).or_insert_with(|| {
+            self.parents.push(parent);
+            self.parents.len()
+        })
     }
 }
 
