@@ -65,7 +65,7 @@ impl NodeReport {
     /// What it lacks of the snapshot at an index, if it answers and knows.
     #[must_use]
     pub fn gap_of(&self, index: u64) -> Option<SnapshotGap> {
-        self.history()?.gap_of(index)
+        self.history().and(self.vitals.as_ref())?.gap_of(index)
     }
 }
 

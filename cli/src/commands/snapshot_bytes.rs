@@ -165,6 +165,7 @@ impl CopyState {
         let Some(status) = node.vitals.as_ref().filter(|_| node.history().is_some()) else {
             return Self::Stuck("does not answer");
         };
+        let is_behind = status.placed_index < index || status.applied_index <= index;
         match node.gap_of(index) {
             Some(SnapshotGap { missing: 0, uncopied: 0, .. }) => Self::Done,
             Some(gap) if gap.missing + gap.uncopied > gap.refused + gap.lost => {
@@ -174,7 +175,7 @@ impl CopyState {
                 Self::Stuck("lacks files that were overwritten meanwhile")
             }
             Some(_) => Self::Stuck("has no room"),
-            None if status.placed_index < index && (status.is_paused() || status.blocked > 0) => {
+            None if is_behind && (status.is_paused() || status.blocked > 0) => {
                 Self::Stuck("is paused or blocked")
             }
             None => Self::Busy(0),

@@ -273,6 +273,8 @@ pub enum ContentCommand {
     Verify(ContentId),
     /// The same for the old versions that a power cut may have damaged. It was noticed at this time.
     VerifyAfterCut(Time),
+    /// The same for the copies of current files in the history, on which the snapshot at this index will rely.
+    VerifyCopies(Index),
     /// Read one file. Answered by [`ContentEvent::Sound`] or [`ContentEvent::Rotten`], unless the file is changing.
     Check(Box<LocalFile>),
     /// A later version of this content is about to be fetched: its chunks should be in the index.
@@ -359,6 +361,10 @@ pub enum ContentEvent {
     Over(EndedOffer),
     /// A history object did not hash to its name and was removed.
     Corrupt(ContentId),
+    /// [`ContentCommand::VerifyAfterCut`] is done.
+    VerifiedAfterCut,
+    /// [`ContentCommand::VerifyCopies`] is done.
+    VerifiedCopies(Index),
     /// The disk cannot read a history object. It is still there, since the error may pass.
     Unreadable(ContentId),
     /// A file of the folder has other bytes than its row says, though its size and times are the same.

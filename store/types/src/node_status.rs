@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::alarm::{self, Alarm};
 use crate::forget::ForgetProgress;
-use crate::history_status::{GAPS_MAX, HistoryStatus};
+use crate::history_status::{GAPS_MAX, HistoryStatus, SnapshotGap};
 use crate::hook_status::{self, HookStatus};
 use crate::level::Level;
 use crate::mirror_contact::{self, MirrorContact};
@@ -243,6 +243,16 @@ impl Hold {
 }
 
 impl NodeStatus {
+    /// What the node lacks of the snapshot at an index, if it knows. The entry after that one creates the snapshot, and
+    /// until then the node sees nothing to copy.
+    #[must_use]
+    pub fn gap_of(&self, index: u64) -> Option<SnapshotGap> {
+        if self.applied_index <= index {
+            return None;
+        }
+        self.history.as_ref()?.gap_of(index)
+    }
+
     /// Whether a person paused the node.
     #[must_use]
     pub fn is_paused(&self) -> bool {

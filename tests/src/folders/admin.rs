@@ -4,6 +4,7 @@ mod answers;
 mod draws;
 mod followers;
 mod jobs;
+mod mirror_list;
 mod requests;
 mod session;
 

@@ -47,6 +47,7 @@ pub(super) struct Up {
     asks: VecDeque<WatchRequest>,
     pub(super) proposed: Option<Arc<Proposal>>,
     sync: Option<SyncJob>,
+    history: Arc<HistoryStore>,
     worker: Worker,
     /// Questions to the log for the index of a fresh read.
     reads: VecDeque<ReadId>,
@@ -183,14 +184,14 @@ impl Host {
         let (index, position) = open_index(&state).map_err(fatal)?;
         self.next = usize::try_from(position.applied.index.get()).unwrap_or(0);
         let history =
-            HistoryStore::open(state.child("history").map_err(failed)?).map_err(failed)?;
+            Arc::new(state.child("history").and_then(HistoryStore::open).map_err(failed)?);
         let options = EngineOptions {
             me: self.id,
             name: self.name(),
             incarnation: self.incarnation(),
             folder: self.fs.folder("folder").map_err(failed)?,
             state,
-            history: Arc::new(history),
+            history: history.clone(),
             cluster: ClusterId([7; 16]),
             folder_rule: self.folder_rule,
             holds: self.holds,
@@ -214,6 +215,7 @@ impl Host {
             asks: VecDeque::new(),
             proposed: None,
             sync: None,
+            history,
             worker: Worker::default(),
             reads: VecDeque::new(),
             messages: VecDeque::new(),
@@ -423,6 +425,9 @@ impl Host {
 
     /// The syncer ends its job.
     pub(super) fn sync(&mut self, now_us: u64) -> Result<bool, String> {
+        if let Some(up) = &self.up {
+            up.history.sync_if_requested();
+        }
         let Some(job) = self.up.as_mut().and_then(|up| up.sync.take()) else { return Ok(false) };
         let Ok(folder) = self.open_folder() else { return Ok(false) };
         let failed = syncer::sync(&folder, &job).err();

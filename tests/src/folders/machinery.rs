@@ -69,7 +69,7 @@ impl World {
             Part::Send => self.send(at)?,
             Part::Offer => self.offer(at)?,
             Part::Fetch => self.fetch(at)?,
-            Part::Sync => host.sync(now)? || host.end_scrub(now)?,
+            Part::Sync => host.sync(now)? || host.end_scrub(now)? || host.verify_after_cut(now)?,
             Part::Turn => host.turn(now).map(|()| false)?,
         };
         if did && !matches!(part, Part::Hear | Part::Send) {

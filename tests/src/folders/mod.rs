@@ -21,6 +21,7 @@ mod admin;
 mod adoption;
 mod between;
 mod conditions;
+mod copied_snapshot;
 mod disk;
 mod features;
 mod forgettable;

@@ -412,6 +412,22 @@ impl World {
         self.check_lone_writers()?;
         self.check_folders_at_rest()?;
         self.check_forgotten()?;
+        self.check_histories()?;
         self.check_nothing_is_lost()
+    }
+
+    /// No history has other bytes under the name of a content.
+    fn check_histories(&self) -> Result<(), String> {
+        for host in &self.hosts {
+            for (path, body) in bodies(&host.fs, "state/history") {
+                if let Some(content) = content_of(&body)
+                    && !path.starts_with("packs/")
+                    && !path.ends_with(&content.to_string())
+                {
+                    return Err(format!("the history of host {} has {body:?} at {path}", host.at));
+                }
+            }
+        }
+        Ok(())
     }
 }

@@ -18,6 +18,7 @@ pub(super) const FAULTS: &[&str] = &[
     "a message is delivered",
     "a message is lost",
     "a power cut",
+    "a power cut damages an old version",
     "a stop",
     "cut off from the log",
     "a full disk",

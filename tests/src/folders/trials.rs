@@ -4,6 +4,7 @@
 use pickbox_store::content_id::ContentId;
 use pickbox_store::engine::ports::{HoldChoice, Query};
 use pickbox_store::ignored::IGNORE_FILE;
+use pickbox_store::name::RelPath;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::rules::{Assignment, IgnoredFiles, RuleChange, SendOrder, Unignoring};
 
@@ -20,6 +21,7 @@ pub(super) const KINDS: &[&str] = &[
     "trial: a swapped file",
     "trial: a restored ignore file",
     "trial: disposable files",
+    "trial: a copied snapshot and a power cut",
 ];
 /// The files of a site that is deleted.
 const SITE_FILES: usize = 40;
@@ -82,9 +84,25 @@ impl World {
         (0..WATCHED_STEPS).try_for_each(|_| self.any_step(400_000))?;
         self.settle(1)?;
         self.check_secrets()?;
+        self.expect_unreleased(true)?;
+        self.set_rule(at, "/own", Assignment::Unignore(Unignoring::Never))?;
+        self.expect_unreleased(false)?;
+        self.check_secrets()?;
         self.report.tally.note("trial: a restored ignore file");
         self.delete_everywhere(SECRET)?;
         self.delete_everywhere(IGNORE_FILE)
+    }
+
+    /// Checks whether each host asks for a decision about its own file.
+    fn expect_unreleased(&mut self, is_expected: bool) -> Result<(), String> {
+        let path = RelPath::new(format!("own/{SECRET}")).map_err(|error| error.to_string())?;
+        for host in &mut self.hosts {
+            let groups = host.status(self.now_us)?.unreleased;
+            if groups.iter().any(|it| it.concerns(&path)) != is_expected {
+                return Err(format!("host {} reports {groups:?} as still ignored", host.at));
+            }
+        }
+        Ok(())
     }
 
     /// Two directories are deleted in which another host has ignored files. Only the disposable file may go.
@@ -112,7 +130,12 @@ impl World {
     }
 
     /// A user writes a new content, and makes the directories above it.
-    fn user_writes(&mut self, at: usize, path: &str, is_large: bool) -> Result<Vec<u8>, String> {
+    pub(super) fn user_writes(
+        &mut self,
+        at: usize,
+        path: &str,
+        is_large: bool,
+    ) -> Result<Vec<u8>, String> {
         let text = lock(&self.written).unique_text(at, is_large);
         lock(&self.written).finished.insert(ContentId::of(&text));
         lock(&self.hosts[at].people).deeds += 1;

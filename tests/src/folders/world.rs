@@ -198,6 +198,11 @@ impl World {
         self.check_with_fsck()?;
         if self.features.has(Feature::Jobs) {
             self.compare_mirror()?;
+            self.sign_mirror_off()?;
+        }
+        // Its power cuts come last, so that they excuse nothing.
+        if self.features.has(Feature::Snapshots) && self.conditions.is_upgraded {
+            self.copy_snapshot_and_cut()?;
         }
         self.note();
         for host in &self.hosts {
@@ -425,7 +430,7 @@ impl World {
         Ok(())
     }
 
-    fn cut_power(&mut self, at: usize) {
+    pub(super) fn cut_power(&mut self, at: usize) {
         self.tell(format!("host {at}: power cut"));
         self.hosts.iter().for_each(|host| lock(&host.people).lone.stop());
         let (host, random, committed) = (&mut self.hosts[at], &mut self.random, &self.committed);

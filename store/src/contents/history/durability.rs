@@ -49,7 +49,10 @@ impl HistoryStore {
     }
 
     /// The objects that may not have been on the disk at a power cut, which was noticed at this time.
-    pub(crate) fn at_risk_in_cut(&self, noticed: Time) -> Result<Vec<ContentId>, FolderError> {
+    ///
+    /// # Errors
+    /// When the history cannot be listed.
+    pub fn at_risk_in_cut(&self, noticed: Time) -> Result<Vec<ContentId>, FolderError> {
         let mut objects = Vec::new();
         self.each_object(|object| {
             objects.push((object.since, object.content));
@@ -59,6 +62,19 @@ impl HistoryStore {
         let last = objects.iter().map(|(since, _)| *since).filter(|since| *since < noticed).max();
         let from = last.unwrap_or_default().secs.saturating_sub(WRITTEN_BACK_SECS);
         Ok(objects.into_iter().filter(|(since, _)| since.secs >= from).map(|(_, it)| it).collect())
+    }
+
+    /// The objects whose contents pass a test.
+    pub(crate) fn objects_with(
+        &self,
+        is_meant: impl Fn(ContentId) -> bool,
+    ) -> Result<Vec<ContentId>, FolderError> {
+        let mut contents = Vec::new();
+        self.each_object(|object| {
+            contents.extend(is_meant(object.content).then_some(object.content));
+            Ok::<_, FolderError>(())
+        })?;
+        Ok(contents)
     }
 
     /// Leaves one of two files with the same content as its object, and the other at `name` in `from`. The version counts

@@ -160,6 +160,7 @@ impl Machine {
             | ContentCommand::DropRemnants
             | ContentCommand::Check(_)
             | ContentCommand::VerifyAfterCut(_)
+            | ContentCommand::VerifyCopies(_)
             | ContentCommand::Stop => {}
         }
     }

@@ -320,6 +320,7 @@ impl ContentWorker {
                     self.remnants.expire(&self.parts.staging, Duration::MAX);
                 }
                 Ok(ContentCommand::VerifyAfterCut(noticed)) => self.verify_after_cut(noticed),
+                Ok(ContentCommand::VerifyCopies(index)) => self.verify_copies(index),
                 Ok(ContentCommand::Check(file)) => self.check(file),
                 Ok(
                     command @ (ContentCommand::Adopted { content, .. }

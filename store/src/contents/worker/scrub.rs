@@ -6,6 +6,8 @@
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use pickbox_raft::core::ids::Index;
+
 use super::ContentWorker;
 use super::chunk_lists::ChunkReader;
 use super::content_file::ContentFile;
@@ -39,13 +41,14 @@ impl ContentWorker {
 
     /// Reads the old versions that may not have been on the disk at a power cut.
     pub(super) fn verify_after_cut(&mut self, noticed: Time) {
-        let steps = match self.parts.history.at_risk_in_cut(noticed) {
-            Ok(contents) => {
-                contents.into_iter().map(Subject::Version).map(ScrubStep::Read).collect()
-            }
-            Err(_) => (0..=u8::MAX).map(ScrubStep::Group).collect(),
-        };
-        self.scrubber.after_cut = Some(ScrubPass { steps, ..ScrubPass::default() });
+        self.scrubber.after_cut = Some(pass_over(self.parts.history.at_risk_in_cut(noticed).ok()));
+    }
+
+    /// Reads the objects that have the contents of current files.
+    pub(super) fn verify_copies(&mut self, snapshot: Index) {
+        let copies =
+            self.parts.history.objects_with(|it| self.parts.catalog.is_current(it).unwrap_or(true));
+        self.scrubber.copies = Some((snapshot, pass_over(copies.ok())));
     }
 
     /// Reads one file for the engine, from its start: a reading that has begun may be past a write.
@@ -83,6 +86,14 @@ impl ContentWorker {
             self.scrubber.checked = self.step_pass(&mut pass).then_some(pass);
         } else if let Some(mut pass) = self.scrubber.after_cut.take() {
             self.scrubber.after_cut = self.step_pass(&mut pass).then_some(pass);
+            if self.scrubber.after_cut.is_none() {
+                self.notify(ContentEvent::VerifiedAfterCut);
+            }
+        } else if let Some((snapshot, mut pass)) = self.scrubber.copies.take() {
+            self.scrubber.copies = self.step_pass(&mut pass).then_some((snapshot, pass));
+            if self.scrubber.copies.is_none() {
+                self.notify(ContentEvent::VerifiedCopies(snapshot));
+            }
         } else if let Some(mut pass) = self.scrubber.ordered.take() {
             pass.report.done = !self.step_pass(&mut pass);
             if pass.report.done || now >= self.scrubber.reported_at + TICK {
@@ -289,4 +300,13 @@ impl ContentWorker {
             }
         }
     }
+}
+
+/// A pass over these objects of the history, or over all if they could not be listed.
+fn pass_over(contents: Option<Vec<ContentId>>) -> ScrubPass {
+    let steps = match contents {
+        Some(contents) => contents.into_iter().map(Subject::Version).map(ScrubStep::Read).collect(),
+        None => (0..=u8::MAX).map(ScrubStep::Group).collect(),
+    };
+    ScrubPass { steps, ..ScrubPass::default() }
 }

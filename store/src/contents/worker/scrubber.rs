@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
+use pickbox_raft::core::ids::Index;
+
 use super::chunk_lists::ChunkReader;
 use super::pacer::Pacer;
 use crate::content_id::ContentId;
@@ -24,6 +26,8 @@ pub(super) struct Scrubber {
     pub(super) doubted: Option<ScrubPass>,
     pub(super) checked: Option<ScrubPass>,
     pub(super) after_cut: Option<ScrubPass>,
+    /// With the index of the snapshot that waits for it.
+    pub(super) copies: Option<(Index, ScrubPass)>,
     pub(super) ordered: Option<ScrubPass>,
     pub(super) reported_at: Duration,
     pub(super) background: Option<ScrubPass>,

@@ -50,6 +50,11 @@ impl Keeping {
     pub(super) fn start_over(&mut self) {
         *self = Self::default();
     }
+
+    /// The damaged copies are gone on which the snapshot at this index would have relied.
+    pub(super) fn copies_verified(&mut self, snapshot: LogIndex) {
+        self.audit.verifying.take_if(|awaited| *awaited == snapshot);
+    }
 }
 
 /// The pass over all contents of snapshots.
@@ -61,11 +66,13 @@ struct PinAudit {
     copied: Option<LogIndex>,
     /// The same for the last complete pass; None before the first.
     done: Option<LogIndex>,
+    /// The new snapshot for which the copies that exist already are being read. The pass waits for that.
+    verifying: Option<LogIndex>,
 }
 
 impl Default for PinAudit {
     fn default() -> Self {
-        Self { next: Some(AuditStep::Begin), copied: None, done: None }
+        Self { next: Some(AuditStep::Begin), copied: None, done: None, verifying: None }
     }
 }
 

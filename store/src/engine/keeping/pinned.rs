@@ -9,9 +9,10 @@ use pickbox_raft::core::ids::Index as LogIndex;
 use super::AuditStep;
 use super::wanted::{Lack, WantedContent};
 use crate::content_id::ContentId;
-use crate::contents::FetchFailure;
+use crate::contents::{ContentCommand, FetchFailure};
 use crate::engine::clock::TICK_MS;
 use crate::engine::fatal::Fatal;
+use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::history_rows::Reason;
 use crate::index::Claims;
@@ -75,8 +76,16 @@ impl Engine {
     pub(in crate::engine) fn pins_changed(&mut self) {
         self.keeping.has_new_pins = true;
         self.keeping.wanted.hurry();
-        if self.index.snapshots().newest_copied() > self.keeping.audit.copied {
+        let newest = self.index.snapshots().newest_copied();
+        if newest > self.keeping.audit.copied {
             self.keeping.audit_again();
+            if let Some(snapshot) = newest
+                && snapshot.next() == self.index.position().index
+                && self.is_live()
+            {
+                self.keeping.audit.verifying = newest;
+                self.out.push_back(Outgoing::Content(ContentCommand::VerifyCopies(snapshot)));
+            }
         }
     }
 
@@ -94,7 +103,7 @@ impl Engine {
 
     /// Does the next step of the pass over all contents of snapshots.
     fn audit_pins(&mut self, claims: &Claims) -> Result<(), Fatal> {
-        if self.keeping.wanted.queued() >= QUEUED_MAX {
+        if self.keeping.wanted.queued() >= QUEUED_MAX || self.keeping.audit.verifying.is_some() {
             return Ok(());
         }
         let mut contents = Vec::new();

@@ -269,8 +269,8 @@ impl Engine {
             former.rows.iter().flatten().for_each(|row| self.pending.land(row.id));
             self.note_flight(None);
         }
-        if let Some(PowerCut { since, left, time }) = self.lifecycle.cut.clone() {
-            self.check_versions_after_cut(time);
+        self.check_versions_after_cut();
+        if let Some(PowerCut { since, left, .. }) = self.lifecycle.cut.clone() {
             for id in left {
                 self.mark_suspect(id)?;
             }

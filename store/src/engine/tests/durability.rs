@@ -12,7 +12,7 @@ use pickbox_raft::core::members::{Member, MemberRole};
 use super::fleet::{Fleet, Host, rel, share};
 use super::interactions::unreadable;
 use crate::content_id::ContentId;
-use crate::contents::{ContentCommand, FetchForm, OfferRequest};
+use crate::contents::{ContentCommand, ContentEvent, FetchForm, OfferRequest};
 use crate::engine::clock::TICK_MS;
 use crate::engine::cluster::retention_schedule::{PRUNE_EVERY_MS, PRUNE_MORE_MS};
 use crate::engine::disk::folder_identity::Standing;
@@ -164,6 +164,25 @@ fn cut_short() -> Fleet {
     tear(&fleet.hosts[1], "f", "the newer");
     fleet.start(1);
     fleet
+}
+
+#[test]
+fn each_start_after_a_power_cut_has_the_old_versions_read_until_that_is_done() {
+    let mut fleet = cut_short();
+    let orders_after_restart = |fleet: &mut Fleet| {
+        fleet.settle();
+        fleet.converge();
+        fleet.checkpoint(1);
+        assert!(fleet.hosts[1].engine().lifecycle.cut.is_none());
+        fleet.stop(1);
+        fleet.told.clear();
+        fleet.start(1);
+        fleet.settle();
+        fleet.told.iter().filter(|(_, it)| matches!(it, ContentCommand::VerifyAfterCut(_))).count()
+    };
+    assert_eq!(orders_after_restart(&mut fleet), 1);
+    fleet.give(1, Event::Content(ContentEvent::VerifiedAfterCut));
+    assert_eq!(orders_after_restart(&mut fleet), 0);
 }
 
 #[test]

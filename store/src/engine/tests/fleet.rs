@@ -523,6 +523,9 @@ impl Fleet {
                 self.give(at, Event::Content(held));
             }
             ContentCommand::Fetch { content, form, .. } => self.fetch(at, content, form),
+            ContentCommand::VerifyCopies(index) => {
+                self.give(at, Event::Content(ContentEvent::VerifiedCopies(index)));
+            }
             _ => {}
         }
     }

@@ -16,6 +16,7 @@ use crate::files::{FileAnswer, FileQuery, Source, Step};
 use crate::folder::Space;
 use crate::history_rows::HistoryFilter;
 use crate::history_status::HistoryStatus;
+use crate::node_status::NodeStatus;
 use crate::past::PastQuery;
 use crate::snapshots::SnapshotChange;
 use crate::time::Time;
@@ -289,7 +290,9 @@ fn a_copied_snapshot_survives_an_overwrite_on_the_only_node() {
     let mut fleet = Fleet::on_small_disks(1);
     (0..12).for_each(|number| share(&mut fleet, 0, &format!("f{number}"), &large(number)));
     let name = "s".parse().unwrap();
+    let before = NodeStatus::of(&fleet.hosts[0].engine().store_status().unwrap());
     let snapshot = fleet.change_snapshots(SnapshotChange::Create { name, is_copied: true });
+    assert_eq!(before.gap_of(snapshot), None, "a report from before the snapshot says nothing");
     share(&mut fleet, 0, "later", &large(99));
     assert_eq!(fleet.history(0).gap_of(snapshot).unwrap().uncopied, 1, "not durable yet");
     fleet.hosts[0].engine().disk.history.sync_if_requested();

@@ -111,6 +111,9 @@ impl World {
                 }
                 Ok(())
             }
+            (Query::Mirrors(query), Answer::Mirrors(..) | Answer::Committed(_)) => {
+                self.judge_mirrors(at, query)
+            }
             (Query::File(query), Answer::File(answer)) => self.judge_file(open, query, answer),
             _ => Ok(()),
         }

@@ -34,7 +34,7 @@ macro_rules! requests {
 }
 
 use Feature::{
-    Barriers, Conflicts, FileApi, Forget, Holds, Locks, Pause, Reports, Rules, Snapshots,
+    Barriers, Conflicts, FileApi, Forget, Holds, Jobs, Locks, Pause, Reports, Rules, Snapshots,
 };
 use Use::{Drawn, NotDrawn};
 
@@ -101,8 +101,7 @@ requests! {
     Query::SetHook(_), "set hook" =>
         NotDrawn("it only stores the report of a hook runner, and no runner is simulated");
     Query::ClearHook(_), "clear hook" => NotDrawn("it only removes such a report");
-    Query::Mirrors(_), "mirrors" =>
-        NotDrawn("it changes a list and no folder");
+    Query::Mirrors(_), "mirrors" => Drawn(Jobs, 4, |it| Some(it.mirrors()));
 }
 
 /// The names of the requests that are drawn.

@@ -2,15 +2,19 @@
 
 use std::collections::VecDeque;
 
+use pickbox_raft::core::ids::Index;
 use pickbox_store::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_store::contents::history::HistoryObject;
 use pickbox_store::contents::staging::staged_name;
 use pickbox_store::contents::{ContentCommand, ContentEvent, FetchForm, OfferRequest, OfferedFile};
 use pickbox_store::engine::Event;
 use pickbox_store::folder::{FolderError, NewFile, Properties, Stat};
 use pickbox_store::scrub::{ScrubKind, ScrubReport};
+use pickbox_store::time::Time;
 use pickbox_store::xattr::Xattrs;
 
 use super::Host;
+use crate::folders::people::lock;
 
 /// What the engine has asked of the worker.
 #[derive(Debug, Default)]
@@ -18,6 +22,10 @@ pub(super) struct Worker {
     offers: VecDeque<OfferRequest>,
     wanted: VecDeque<(ContentId, FetchForm)>,
     scrub: Option<ScrubKind>,
+    /// When the power cut was noticed whose old versions have to be read.
+    cut: Option<Time>,
+    /// The snapshot whose copies have to be read after that.
+    copies: Option<Index>,
 }
 
 impl Worker {
@@ -32,13 +40,18 @@ impl Worker {
             }
             ContentCommand::Release(content) => self.wanted.retain(|(it, _)| *it != content),
             ContentCommand::Scrub(kind) => self.scrub = Some(kind),
+            ContentCommand::VerifyAfterCut(noticed) => self.cut = Some(noticed),
+            ContentCommand::VerifyCopies(snapshot) => self.copies = Some(snapshot),
             _ => {}
         }
     }
 
     /// A content that no host has keeps it from nothing: the status says whether a file needs it.
     pub(super) fn is_idle(&self) -> bool {
-        self.offers.is_empty() && self.scrub.is_none()
+        self.offers.is_empty()
+            && self.scrub.is_none()
+            && self.cut.is_none()
+            && self.copies.is_none()
     }
 }
 
@@ -88,6 +101,37 @@ impl Host {
         };
         let read = ScrubReport { kind, done: true, ..ScrubReport::default() };
         self.give(now_us, Event::Content(ContentEvent::Scrubbed(Box::new(read))))?;
+        Ok(true)
+    }
+
+    /// The content worker reads the old versions that a power cut may have damaged; whether it had to.
+    pub(in crate::folders) fn verify_after_cut(&mut self, now_us: u64) -> Result<bool, String> {
+        let Some(up) = &mut self.up else { return Ok(false) };
+        let Some(noticed) = up.worker.cut else {
+            // Nothing else damages a copy here.
+            let Some(snapshot) = up.worker.copies.take() else { return Ok(false) };
+            return self
+                .give(now_us, Event::Content(ContentEvent::VerifiedCopies(snapshot)))
+                .map(|()| true);
+        };
+        // After a refused call, the next step begins again.
+        let Ok(at_risk) = up.history.at_risk_in_cut(noticed) else { return Ok(true) };
+        let (mut events, mut is_complete) = (Vec::new(), true);
+        for content in at_risk {
+            match up.history.open_verified(content) {
+                Ok(HistoryObject::Intact(_)) => {}
+                Ok(HistoryObject::Corrupt) => {
+                    lock(&self.between).tally.note("a power cut damages an old version");
+                    events.push(ContentEvent::Corrupt(content));
+                }
+                Ok(HistoryObject::Absent) | Err(_) => is_complete = false,
+            }
+        }
+        if is_complete {
+            up.worker.cut = None;
+            events.push(ContentEvent::VerifiedAfterCut);
+        }
+        events.into_iter().try_for_each(|event| self.give(now_us, Event::Content(event)))?;
         Ok(true)
     }
 
