@@ -22,6 +22,8 @@ use crate::time::Time;
 
 /// Directories whose time is set in one turn, unless a client waits.
 const SET_PER_TURN_MAX: usize = 512;
+/// Entries of a deleted directory whose ages are looked at.
+const LEFT_ENTRIES_MAX: usize = 256;
 /// The row of the index that says when the former run left all directories with the log's time.
 const SETTLED_ROW: &str = "directory_times";
 
@@ -58,20 +60,25 @@ impl Engine {
     }
 
     /// The same if it only removes one.
-    pub(in crate::engine) fn directory_loses_entry(&mut self, id: LocalId, dir: &Dir) {
-        if !self.sightings.ignoring.is_empty() {
-            self.disk
-                .former_times
-                .removing(id, self.clock.now_ms, || Some(dir.stat_self().ok()?.mtime));
+    pub(in crate::engine) fn directory_loses_entry(&mut self, entry: &Placed, dir: &Dir) {
+        if let Some(seen) = &entry.seen
+            && !self.sightings.ignoring.is_empty()
+        {
+            let present = || Some(dir.stat_self().ok()?.mtime);
+            self.disk.former_times.removing(entry.parent, &seen.stat, self.clock.now_ms, present);
         }
-        self.note_write(id, Write::Names);
+        self.note_write(entry.parent, Write::Names);
     }
 
     /// Gives a deleted directory that has to stay the time from before its entries were removed.
     pub(in crate::engine) fn restore_former_time(&mut self, id: LocalId) {
-        if let Some(time) = self.disk.former_times.take(id)
-            && let Err(error) = self.dir(id).and_then(|dir| dir.set_own_mtime(time))
-        {
+        let Some(former) = self.disk.former_times.take(id) else { return };
+        let restored = self.dir(id).and_then(|dir| {
+            let left =
+                dir.list()?.take(LEFT_ENTRIES_MAX).filter_map(|it| dir.stat(&it.ok()?.name).ok());
+            dir.set_own_mtime(former.with(left))
+        });
+        if let Err(error) = restored {
             log::debug!("event=time_not_set error=\"{error}\"");
         }
     }

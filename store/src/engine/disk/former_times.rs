@@ -2,19 +2,41 @@
 //!
 //! One that stays for its ignored files gets that time back. Otherwise the remains of an old release would look like the
 //! newest, and `ls -t` would prune a real one.
+//!
+//! That time may already be one of the deletion: it is replicated while the deletions are held, and a restart forgets the
+//! earlier one. So a directory is not left much newer than its newest entry.
 
 use std::collections::BTreeMap;
 
+use crate::folder::{Kind, Stat};
 use crate::placed::LocalId;
 use crate::time::Time;
 
 /// Removals with less than this between them belong together.
 const PAUSE_MS: u64 = 60_000;
+/// A directory may be so much newer than the entry that was made in it last.
+const TOLERANCE_SECS: i64 = 2;
 
+/// What is known of a directory that is being emptied.
 #[derive(Debug)]
-struct FormerTime {
+pub(super) struct FormerTime {
     time: Time,
+    /// When the newest of the removed entries had come.
+    newest_entry: Time,
     last_removal_ms: u64,
+}
+
+impl FormerTime {
+    /// The time for the directory, in which these entries are left.
+    pub(super) fn with(&self, left: impl Iterator<Item = Stat>) -> Time {
+        let newest = left.map(|it| born(&it)).fold(self.newest_entry, Time::max);
+        if self.time.secs > newest.secs.saturating_add(TOLERANCE_SECS) { newest } else { self.time }
+    }
+}
+
+/// Some file systems have no birth times.
+fn born(stat: &Stat) -> Time {
+    if stat.btime == Time::default() { stat.ctime } else { stat.btime }
 }
 
 #[derive(Debug, Default)]
@@ -28,6 +50,7 @@ impl FormerTimes {
     pub(super) fn removing(
         &mut self,
         id: LocalId,
+        entry: &Stat,
         now_ms: u64,
         present: impl FnOnce() -> Option<Time>,
     ) {
@@ -36,15 +59,17 @@ impl FormerTimes {
             self.all.retain(|_, it| is_recent(it));
             self.sweep_ms = now_ms + PAUSE_MS;
         }
-        if let Some(time) =
-            self.all.remove(&id).filter(is_recent).map(|it| it.time).or_else(present)
-        {
-            self.all.insert(id, FormerTime { time, last_removal_ms: now_ms });
+        // A rename sets the change time, but so does the emptying of a directory.
+        let came = if entry.kind == Kind::Directory { born(entry) } else { entry.ctime };
+        let known = self.all.remove(&id).filter(is_recent);
+        let newest_entry = known.as_ref().map_or(came, |it| it.newest_entry.max(came));
+        if let Some(time) = known.map(|it| it.time).or_else(present) {
+            self.all.insert(id, FormerTime { time, newest_entry, last_removal_ms: now_ms });
         }
     }
 
-    /// A directory is not being emptied any more. Returns the time that it had before.
-    pub(super) fn take(&mut self, id: LocalId) -> Option<Time> {
-        self.all.remove(&id).map(|it| it.time)
+    /// A directory is not being emptied any more.
+    pub(super) fn take(&mut self, id: LocalId) -> Option<FormerTime> {
+        self.all.remove(&id)
     }
 }

@@ -430,7 +430,7 @@ impl Engine {
         }
         let dir = self.dir_step(row.parent)?;
         self.await_look_after_cut(&dir, &row, &actual.body)?;
-        self.directory_loses_entry(row.parent, &dir);
+        self.directory_loses_entry(&row, &dir);
         if actual.body == Body::Directory {
             return match self.remove_directory(local, &dir, &row.name)? {
                 Ok(()) | Err(FolderError::Absent(_)) => {
