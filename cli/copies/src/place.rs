@@ -2,7 +2,7 @@
 
 mod whole;
 
-use pickbox_store::folder::{Dir, Folder, FolderError, Kind, Stat};
+use pickbox_store::folder::{Dir, Folder, FolderError, Kind, Properties, Stat};
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::record::Body;
 use pickbox_store::sqlite::held::HeldDatabase;
@@ -328,8 +328,17 @@ impl<'a> Placer<'a> {
         self.ready.by_path.remove(path);
         let adjusted = self.rights.adjust((dir, name), &written.stat()?, entry);
         if is_from_cluster {
-            // It has the new version, which is nearer still to the next one.
-            if !self.keep_as_spare((path, &staging.stat(staged)?), (&staging, staged)) {
+            // An export or a hook may still be copying the former tree.
+            let (former, stat) = (written.former, staging.stat(staged)?);
+            let as_staged = Properties { mode: stat.mode, ..Properties::OURS };
+            let is_whole = written.keep_former(&staging, staged).is_ok();
+            if is_whole {
+                self.replaced.keep(former, &staging, staged);
+            }
+            if !is_whole
+                || staging.set_properties_ours(staged, as_staged).is_err()
+                || !self.keep_as_spare((path, &stat), (&staging, staged))
+            {
                 staging.unlink(staged)?;
             }
         } else {

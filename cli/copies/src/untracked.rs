@@ -15,21 +15,22 @@ use crate::survey::read_pieces;
 use crate::tree::WantedTree;
 use crate::work_area::WorkArea;
 
-/// The written entries that are about to go for that reason. One may have been renamed or edited first.
+/// The written entries that are about to go for that reason. One may have been moved, renamed or edited first, so its
+/// name or its content is enough.
 pub(crate) fn leaving(
     untracked: &[UntrackedFile],
     ledger: &WrittenFiles,
     wanted: &WantedTree,
 ) -> Vec<RelPath> {
-    let paths: HashSet<_> = untracked.iter().map(|it| &it.path).collect();
+    let names: HashSet<_> = untracked.iter().filter_map(|it| Some(it.path.split()?.1)).collect();
     let contents: HashSet<_> = untracked.iter().filter_map(|it| it.content).collect();
-    let is_meant = |path, body: &Body| match body {
+    let is_meant = |path: &RelPath, body: &Body| match body {
         Body::Directory => false,
         Body::File { content, size: 1.. } if contents.contains(content) => true,
-        _ => paths.contains(path),
+        _ => path.split().is_some_and(|(_, name)| names.contains(&name)),
     };
     let all = ledger.entries().iter().filter(|(path, _)| !wanted.contains_key(path));
-    all.filter(|(path, it)| is_meant(*path, &it.body)).map(|(path, _)| path.clone()).collect()
+    all.filter(|(path, it)| is_meant(path, &it.body)).map(|(path, _)| path.clone()).collect()
 }
 
 /// Gives an entry a second name or a copy on the shelf. It leaves the directory in its turn, like any other.
