@@ -198,7 +198,7 @@ fn exemption(session: &Session, hold: &HoldReport) -> String {
         patterns.iter().map(|it| format!("  pickbox rule set {} hold=never\n", shell_word(it)));
     format!(
         "\nTo list all files of {0}:\n  pickbox held --files {0}\nIf such changes are routine there, as in a cache, \
-         a spool or a directory of dumps:\n{1}",
+         a spool or a directory of dumps, let these and later ones pass:\n{1}",
         hold.hold_id,
         rules.collect::<Vec<_>>().concat()
     )

@@ -107,6 +107,62 @@ fn the_remains_of_a_release_keep_its_time_and_are_no_problem() {
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
+fn a_time_that_arrives_before_the_deletions_does_not_make_the_remains_the_newest() {
+    let cluster = Cluster::start(2);
+    run(
+        &cluster,
+        1,
+        "cd $F; echo cache >.pickboxignore; mkdir 1; $P sync $A; touch 1/page 1/cache; $P sync $A",
+    );
+    run(&cluster, 0, "cd $F; mkdir 2; touch -d '1 minute' 2; touch -d '2 minutes' 1; $P sync $A");
+    assert_eq!(run(&cluster, 1, "ls -t $F"), "1\n2\n");
+    run(&cluster, 0, "rm -r $F/1; $P sync $A");
+    assert_eq!(run(&cluster, 1, "ls -t $F"), "2\n1\n");
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn a_copied_snapshot_does_not_rely_on_a_damaged_copy() {
+    let cluster = Cluster::start(1);
+    let script = format!(
+        "cd $F; seq 99999 >f; $P snapshot create $A --copy first
+        object=$(find {}/history -name $(sha256sum <f | cut -c -64)); chmod u+w $object
+        echo damage | dd of=$object conv=notrunc status=none
+        $P snapshot create $A --copy second; echo lost >f; $P sync $A
+        $P get $A f --at @second | cksum",
+        cluster.daemon(0).state.display()
+    );
+    assert!(run(&cluster, 0, &script).ends_with(&run(&cluster, 0, "seq 99999 | cksum")));
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
+fn an_export_from_a_mirror_has_a_database_that_is_written_in_place_meanwhile() {
+    let cluster = Cluster::start(1);
+    let mut mirror = MirrorProcess::new(&cluster, "edge", "/");
+    mirror.start(&[]);
+    let create = "pragma journal_mode=wal; create table t as select 1 x, randomblob(400000)";
+    run(
+        &cluster,
+        0,
+        &format!("cd $F; seq 999999 >a; sqlite3 z.db '{create}'; $P sync $A --mirrors"),
+    );
+    let mut reader = SqliteShell::open(&mirror.folder.join("z.db"));
+    assert_eq!(reader.run("select x from t;"), "1");
+    // After the header of the first file, the full pipe holds the export up.
+    let script = format!(
+        "cd $F; sum=$(cksum <{0}/z.db); $P export {0} | {{
+            dd bs=512 count=1 status=none
+            for x in 2 3; do sqlite3 z.db \"update t set x = $x\"; $P sync $A --mirrors >&2; done; cat
+        }} | tar -xO --wildcards '*z.db' | cksum | grep -x \"$sum\"",
+        mirror.folder.display()
+    );
+    run(&cluster, 0, &script);
+    assert_eq!(reader.run("select x from t;"), "3");
+}
+
+#[test]
+#[ignore = "needs built daemons: make test-cluster"]
 fn a_database_that_waits_for_a_connection_stops_only_its_own_locks() {
     let cluster = Cluster::start(2);
     run(
@@ -142,7 +198,7 @@ fn a_host_with_a_hold_runs_a_job_only_if_no_other_does() {
         "cd $F; mkdir -p spool/1; seq 700 | split -l 1 -a 3 - spool/1/; $P sync $A; rm -r spool/1",
     );
     cluster.await_that("the hold", |it| {
-        it.pickbox(0, &["held"]).0.contains("rule set /spool hold=never")
+        it.pickbox(0, &["held"]).0.contains("rule set '/spool/[0-9]*' hold=never")
     });
     let first = start(&cluster, 0, "$P once $A --timeout 6 one -- echo held");
     assert_eq!(run(&cluster, 1, "sleep 1; $P once $A one -- echo sound"), "sound\n");
