@@ -18,7 +18,7 @@ pub(super) const FAULTS: &[&str] = &[
     "a message is delivered",
     "a message is lost",
     "a power cut",
-    "a power cut damages an old version",
+    "old versions are read after a power cut",
     "a stop",
     "cut off from the log",
     "a full disk",

@@ -120,15 +120,13 @@ impl Host {
         for content in at_risk {
             match up.history.open_verified(content) {
                 Ok(HistoryObject::Intact(_)) => {}
-                Ok(HistoryObject::Corrupt) => {
-                    lock(&self.between).tally.note("a power cut damages an old version");
-                    events.push(ContentEvent::Corrupt(content));
-                }
+                Ok(HistoryObject::Corrupt) => events.push(ContentEvent::Corrupt(content)),
                 Ok(HistoryObject::Absent) | Err(_) => is_complete = false,
             }
         }
         if is_complete {
             up.worker.cut = None;
+            lock(&self.between).tally.note("old versions are read after a power cut");
             events.push(ContentEvent::VerifiedAfterCut);
         }
         events.into_iter().try_for_each(|event| self.give(now_us, Event::Content(event)))?;
