@@ -119,7 +119,10 @@ impl MirrorBoard {
     pub(super) fn note(&mut self, mirror: &Mirror, report: Option<MirrorReport>, now_ms: u64) {
         let known = self.known.entry(id_of(mirror)).or_default();
         let is_back = report.is_some() && self.signed_off.remove(&id_of(mirror));
-        if is_back || known.is_connected() != report.is_some() {
+        if is_back {
+            // A sign-off that outlived a restart would hide the absence of this run for ever.
+            self.save_at_ms = Some(now_ms);
+        } else if known.is_connected() != report.is_some() {
             self.save_at_ms.get_or_insert(now_ms + SAVE_AFTER_MS);
         }
         if let Some(MirrorReport { placed_index: placed, problem, hooks }) = report {
@@ -183,7 +186,7 @@ impl MirrorBoard {
         let stored = |(id, known): (&MirrorId, &KnownMirror)| StoredContact {
             id: id.clone(),
             has_reported: known.has_reported,
-            away_since_ms: (!known.is_connected())
+            away_since_ms: (!known.is_connected() || self.signed_off.contains(id))
                 .then(|| wall_ms.saturating_sub(known.ms_ago(now_ms))),
         };
         self.known.iter().map(stored).collect()

@@ -76,6 +76,7 @@ impl Engine {
                         self.clients.mirrors.note_run(mirror, run, self.clock.now_ms);
                     }
                     self.clients.mirrors.note(mirror, report, self.clock.now_ms);
+                    self.mirrors_tick();
                 }
                 (request.reply)(self.mirror_list());
             }

@@ -47,7 +47,7 @@ impl World {
         self.expect_sign_off(at, matches!(query, MirrorQuery::SignOff(_)))
     }
 
-    /// At rest, a sign-off reaches all nodes and survives their death.
+    /// At rest, a sign-off reaches all nodes and survives their death. So does its end, on the node that serves the mirror.
     pub(in crate::folders) fn sign_mirror_off(&mut self) -> Result<(), String> {
         let at = self.random.below(self.hosts.len());
         for _token_and_enrolment in 0..2 {
@@ -60,7 +60,12 @@ impl World {
         let killed = self.random.below(self.hosts.len());
         self.hosts[killed].kill();
         self.settle(1)?;
-        (0..self.hosts.len()).try_for_each(|at| self.expect_sign_off(at, true))
+        (0..self.hosts.len()).try_for_each(|at| self.expect_sign_off(at, true))?;
+        let report = MirrorQuery::Report(Mirror::default().key, Some(Box::default()), None);
+        self.ask(at, Query::Mirrors(report))?;
+        self.hosts[at].kill();
+        self.settle(1)?;
+        self.expect_sign_off(at, false)
     }
 
     fn expect_sign_off(&mut self, at: usize, has_signed_off: bool) -> Result<(), String> {
