@@ -489,3 +489,8 @@ pub fn env_number(name: &str, default: usize) -> usize {
         Err(_) => default,
     }
 }
+
+/// The size of a test that keeps both cores busy for minutes, or with `QUICK=1` a smaller one.
+pub fn full_or_quick<T>(full: T, quick: T) -> T {
+    if std::env::var_os("QUICK").is_some_and(|it| !it.is_empty()) { quick } else { full }
+}

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use pickbox_tests::cluster::{
-    Cluster, HookRunner, MirrorProcess, Signal, differences, read_whole_tree, tool_program,
+    Cluster, HookRunner, MirrorProcess, Signal, differences, full_or_quick, read_whole_tree,
+    tool_program,
 };
 use rustix::process::geteuid;
 
@@ -60,7 +61,7 @@ fn written_bytes(pid: Option<u32>) -> usize {
 #[test]
 #[ignore = "real daemons"]
 fn an_edit_and_a_rename_write_no_other_content() {
-    for count in [2_000, 20_000] {
+    for count in full_or_quick([2_000, 20_000], [300, 3_000]) {
         let cluster = Cluster::start(1);
         fs::create_dir_all(cluster.root().join("site/media")).unwrap();
         for (number, bytes) in noise(1, count * FILE_BYTES).chunks(FILE_BYTES).enumerate() {

@@ -3,18 +3,20 @@
 use std::fs;
 use std::process::Command;
 
-use pickbox_tests::cluster::{Cluster, env_number, hosts};
+use pickbox_tests::cluster::{Cluster, env_number, full_or_quick, hosts};
 use pickbox_tests::lone::{Faults, Options, Outage, run};
 
 /// As many sequences as `make lone` does many more of.
-const CASES: usize = 1_000;
+fn cases() -> usize {
+    full_or_quick(1_000, 400)
+}
 
 /// P9.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_tree_never_changes_under_its_only_writer() {
     let nodes = env_number("NODES", 3);
-    let failures = run(&Options { seed: 15, nodes, cases: CASES, faults: Faults::None });
+    let failures = run(&Options { seed: 15, nodes, cases: cases(), faults: Faults::None });
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
@@ -23,7 +25,7 @@ fn a_tree_never_changes_under_its_only_writer() {
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_tree_never_changes_under_its_only_writer_though_daemons_die() {
     let nodes = env_number("NODES", 3);
-    let failures = run(&Options { seed: 16, nodes, cases: CASES, faults: Faults::Kills });
+    let failures = run(&Options { seed: 16, nodes, cases: cases(), faults: Faults::Kills });
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use pickbox_tests::cluster::{Cluster, Kind, Signal, Tree};
+use pickbox_tests::cluster::{Cluster, Kind, Signal, Tree, full_or_quick};
 use sha2::{Digest, Sha256};
 
-const DIRECTORIES: usize = 50;
 const FILES_EACH: usize = 1_000;
 
 fn path_of(directory: usize, number: usize) -> String {
@@ -41,18 +40,20 @@ fn files_of(tree: &Tree) -> impl Iterator<Item = (Vec<u8>, [u8; 32])> + '_ {
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn what_is_made_while_a_daemon_stands_still_is_found_whole() {
+    // Each file causes three events, so the quick form overflows too.
+    let directories = full_or_quick(50, 10);
     let cluster = Cluster::start(3);
     let stopped = (cluster.leader() + 1) % 3;
-    for directory in 0..DIRECTORIES {
+    for directory in 0..directories {
         fs::create_dir(cluster.path(stopped, &format!("{directory:02}"))).unwrap();
     }
     cluster.await_that("all directories are everywhere", |cluster| {
-        cluster.trees().values().all(|tree| tree.len() == DIRECTORIES)
+        cluster.trees().values().all(|tree| tree.len() == directories)
     });
     cluster.await_converged();
     cluster.daemon(stopped).freeze();
     let mut made = BTreeMap::new();
-    for directory in 0..DIRECTORIES {
+    for directory in 0..directories {
         for number in 0..FILES_EACH {
             let (path, content) = (path_of(directory, number), content_of(directory, number));
             fs::write(cluster.path(stopped, &path), &content).unwrap();
@@ -61,11 +62,11 @@ fn what_is_made_while_a_daemon_stands_still_is_found_whole() {
     }
     cluster.daemon(stopped).signal(Signal::CONT);
     cluster.await_that("all files are everywhere", |cluster| {
-        (0..cluster.count()).all(|node| (0..DIRECTORIES).rev().all(|at| is_full(cluster, node, at)))
+        (0..cluster.count()).all(|node| (0..directories).rev().all(|at| is_full(cluster, node, at)))
     });
     let tree = cluster.await_converged();
     let found: Vec<_> = files_of(&tree).collect();
-    assert_eq!(found.len(), DIRECTORIES * FILES_EACH);
+    assert_eq!(found.len(), directories * FILES_EACH);
     assert_eq!(digest(found.into_iter()), digest(made.into_iter()));
     // Otherwise the kernel kept all, and nothing was tried here.
     let status = cluster.status(stopped).unwrap();
