@@ -142,7 +142,7 @@ test-releases: $(BUILT) ## deploy releases to a mirror while nginx serves it (RE
 	  cargo test -p pickbox-tests --test cluster -- --ignored --test-threads=$(JOBS) no_request_fails
 
 test-package-managers: $(BUILT) ## upgrade packages with pip, npm and Composer in a replicated folder, and undo each upgrade
-	scripts/test-package-managers $(or $(PROGRAMS),$(BIN))
+	tests/system/package-managers $(or $(PROGRAMS),$(BIN))
 hammer: $(BUILT) ## write on every node while daemons are killed (MINUTES=5 NODES=3 SEED=1); as root also network faults, and small disks with TIGHT=1
 	TIGHT=$(or $(TIGHT),0) $(TESTED) MINUTES=$(or $(MINUTES),5) \
 	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) \
@@ -169,31 +169,31 @@ test-upgrade: $(BUILT) ## upgrade a cluster of each release node by node, and go
 	  $(TESTED) RUNS=$(RUNS) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin upgrade
 
 test-hosts: $(if $(PACKAGE),,build) ## test upgrading from the latest release (or FROM=COMMIT) and `pickbox setup` on three Debian containers; needs root
-	former=$$(scripts/build-release $(lastword $(FROM))) && scripts/try-hosts "$(DEB)" "$${former%/*}" $(dir $(BIN))package
+	former=$$(scripts/build-release $(lastword $(FROM))) && tests/system/hosts "$(DEB)" "$${former%/*}" $(dir $(BIN))package
 
 test-manual: $(if $(PACKAGE),,build) ## run the manual's transcripts on four Debian containers (RECORD=1 writes their output into the pages); needs root
-	RECORD=$(RECORD) scripts/try-manual "$(DEB)" $(dir $(BIN))manual
+	RECORD=$(RECORD) tests/system/manual "$(DEB)" $(dir $(BIN))manual
 
 test-wordpress: $(if $(PACKAGE),,build) ## follow docs/wordpress.md on four Debian containers under requests; needs root
-	scripts/try-wordpress "$(DEB)" $(dir $(BIN))wordpress
+	tests/system/wordpress "$(DEB)" $(dir $(BIN))wordpress
 
 test-service: $(if $(PACKAGE),,build) ## follow docs/failover.md with MediaWiki on Debian containers, as a unit and as a container; needs root
-	scripts/try-service "$(DEB)" $(dir $(BIN))service
+	tests/system/service "$(DEB)" $(dir $(BIN))service
 
 test-package: test-hosts ## install, boot, upgrade, remove and purge the package in Debian containers; needs root
-	scripts/try-package "$(DEB)" $(dir $(BIN))package
+	tests/system/package "$(DEB)" $(dir $(BIN))package
 
 test-rpm: $(BUILT) ## install, upgrade and remove the rpm in a Debian container while nodes run; needs root
-	scripts/try-rpm $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))package
+	tests/system/rpm $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))package
 
 test-arm64: ## cross-compile the last commit for arm64 and run the demo under qemu-user; needs Debian and Linux 6.7
-	programs=$$(scripts/build-arm64 $(dir $(BIN))arm64) && scripts/try-arm64 "$$programs" $(dir $(BIN))arm64
+	programs=$$(tests/system/support/build-arm64 $(dir $(BIN))arm64) && tests/system/arm64 "$$programs" $(dir $(BIN))arm64
 
 test-kernel: $(BUILT) ## run the short cluster test on Debian's kernel (6.1 on Debian 12) under qemu-system
-	scripts/try-kernel $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))kernel $(T)
+	tests/system/kernel $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))kernel $(T)
 
 test-containers: $(BUILT) ## run the compose file and the Ansible role, and wipe their first node (T=compose or T=ansible); needs root
-	PACKAGE=$(PACKAGE) scripts/try-containers $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))package $(T)
+	PACKAGE=$(PACKAGE) tests/system/containers $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))package $(T)
 
 linearize: $(BUILT) ## check that the file API is linearizable (OPS=100000 NODES=3 SEED=1); as root also under network faults
 	$(TESTED) OPS=$(OPS) \

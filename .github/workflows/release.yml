@@ -47,7 +47,7 @@ jobs:
           as_root make test-upgrade
           as_root make linearize
           as_root make hammer MINUTES=2
-          if as_root scripts/can-boot target/package; then
+          if as_root tests/system/support/can-boot target/package; then
             as_root make test-hosts test-rpm
           fi
       - name: publish

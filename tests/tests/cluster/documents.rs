@@ -9,7 +9,7 @@
 //! <!-- not tried: WHY -->
 //! ```
 //!
-//! A `console` block is a transcript. `scripts/try-manual` runs those on packaged hosts and records
+//! A `console` block is a transcript. `tests/system/manual` runs those on packaged hosts and records
 //! their output. If one is marked as tried, its lines with the prompt `$` are run here too.
 //!
 //! What people leave running in a terminal (`pickboxd`, `pickbox node start`) runs on in the background; the

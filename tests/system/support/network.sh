@@ -1,0 +1,31 @@
+# A private network for the hosts of containers.sh. The script that sources both sets the array `hosts`, and defines
+# `address HOST`.
+# shellcheck shell=bash disable=SC2154
+
+switch=pbx$$   # a network namespace with a bridge; each host has one of its own on it
+
+end_hosts() {
+  end_all
+  local name
+  for name in "$switch" "${hosts[@]/#/$switch}"; do
+    ip netns delete "$name" 2>/dev/null || true
+  done
+}
+trap end_hosts EXIT
+
+network() {
+  local host
+  ip netns add "$switch"
+  ip -n "$switch" link add lan type bridge
+  ip -n "$switch" link set lan up
+  for host in "${hosts[@]}"; do
+    ip netns add "$switch$host"
+    ip -n "$switch" link add "to-$host" type veth peer name lan netns "$switch$host"
+    ip -n "$switch" link set "to-$host" master lan up
+    ip -n "$switch$host" addr add "$(address "$host")/24" dev lan
+    ip -n "$switch$host" link set lan up
+    ip -n "$switch$host" link set lo up
+  done
+}
+
+start() { NETWORK=--network-namespace-path=/run/netns/$switch$1 boot "$1"; }
