@@ -52,7 +52,7 @@ DESTDIR ?=
 BIN = $(or $(CARGO_TARGET_DIR),target)/release
 BUILT = $(if $(PROGRAMS),,build)
 TESTED = PICKBOXD=$(abspath $(or $(PROGRAMS),$(BIN))/pickboxd) PICKBOX=$(abspath $(or $(PROGRAMS),$(BIN))/pickbox)
-DEB = $(or $(PACKAGE),$$(scripts/deb $(BIN) $(dir $(BIN))dist))
+DEB = $(or $(PACKAGE),$$(packaging/pack-deb $(BIN) $(dir $(BIN))dist))
 OPTIMISED = --config tests/optimised.toml
 BENCH = $(if $(AGAINST),FORMER=$$(scripts/build-release $(AGAINST)) && export FORMER &&) \
   PICKBOXD=$(abspath $(BIN)/pickboxd) PICKBOX=$(abspath $(BIN)/pickbox) cargo run $(OPTIMISED) -p pickbox-tests --bin bench --
@@ -71,16 +71,16 @@ install: ## install the programs, manual pages and completions after `make build
 	scripts/install $(BIN) $(PREFIX)
 
 dist: $(BUILT) ## build an archive for any distribution, the Debian package, the rpm and SHA256SUMS in target/dist
-	scripts/dist $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+	packaging/pack-dist $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
 
 deb: $(BUILT) ## build the package for Debian and Ubuntu in target/dist
-	scripts/deb $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+	packaging/pack-deb $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
 
 rpm: $(BUILT) ## build the package for distributions that use rpm in target/dist
-	scripts/rpm $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+	packaging/pack-rpm $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
 
 image: $(BUILT) ## build an OCI image for Podman or Docker in target/dist (PROGRAMS=DIR takes built programs)
-	scripts/image $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+	packaging/pack-image $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
 
 pictures: $(BUILT) ## take the pictures of the dashboard in docs/images, or with ALL=DIR those of every view; needs root
 	scripts/dashboard-pictures $(or $(PROGRAMS),$(BIN)) $(ALL)

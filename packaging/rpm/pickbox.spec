@@ -1,4 +1,4 @@
-# Packs programs that are already built. scripts/rpm defines pickbox_version, and pickbox_root with the files.
+# Packs programs that are already built. packaging/pack-rpm defines pickbox_version, and pickbox_root with the files.
 
 # The files are final, and the example scripts of the manual add no dependencies.
 %global __os_install_post %{nil}

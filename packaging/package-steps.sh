@@ -1,0 +1,33 @@
+# What the Debian package and the rpm do on a host. Their scripts get this text in place of the line #STEPS#.
+# The rpm would expand a percent sign as a macro.
+# shellcheck shell=sh
+
+create_user_and_folder() {
+  systemd-sysusers pickbox.conf
+  # What is there keeps its owner and mode.
+  if [ ! -e /var/lib/pickbox ]; then
+    install -d -m 755 -o pickbox -g pickbox /var/lib/pickbox /var/lib/pickbox/folder
+  fi
+}
+
+# All settings of inotify, in their order: those of the administrator still win.
+raise_inotify_limits() {
+  PATH=/usr/lib/systemd:/lib/systemd systemd-sysctl --prefix=/fs/inotify 2>/dev/null || true
+}
+
+# The argument of this function and the next is the program that controls services.
+restart_running_services() {
+  # A leader hands leadership over before it stops. A node that waits for others does not hold up the upgrade.
+  timeout 60 "$1" try-restart pickboxd.service 'pickboxd@*.service' >/dev/null ||
+    echo "pickbox: a node is not ready yet; see: systemctl status 'pickboxd*'" >&2
+  timeout 60 "$1" try-restart 'pickbox-mirror@*.service' >/dev/null || true
+  "$1" try-restart pickbox-hooks.service >/dev/null || true
+}
+
+stop_services() {
+  # These need the daemon for their last changes. An upgrade leaves them running.
+  "$1" stop 'pickbox-own@*.service' >/dev/null || true
+  # The runner comes before the nodes: its hooks would report the end of the nodes as a failure.
+  "$1" stop pickbox-hooks.service >/dev/null || true
+  "$1" stop pickboxd.service 'pickboxd@*.service' 'pickbox-mirror@*.service' >/dev/null || true
+}
