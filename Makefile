@@ -103,13 +103,13 @@ coverage: ## run the tests of `make test` and report their coverage in target/ll
 
 sim: ## run both simulators for longer (SEEDS=1000 STEPS=20000); SEED=1234 or FOLDER=219 replays one seed
 	$(if $(SEED),SIM_SEED=$(SEED)) SIM_SEEDS=$(SEEDS) SIM_STEPS=$(STEPS) \
-	  cargo test $(OPTIMISED) -p pickbox-tests --test sim -- --nocapture $(if $(SEED),no_seed)
+	  cargo test $(OPTIMISED) -p pickbox-tests --test raft_sim -- --nocapture $(if $(SEED),no_seed)
 	$(if $(SEED),true,$(if $(FOLDER),FOLDER_SEED=$(FOLDER)) FOLDER_SEEDS=$(FOLDERS) \
-	  cargo test $(OPTIMISED) -p pickbox-tests --test folders -- --nocapture)
+	  cargo test $(OPTIMISED) -p pickbox-tests --test folder_sim -- --nocapture)
 
 sim-hour: ## run new seeds of the simulated folder, and count the requests and the reasons to wait (MINUTES=60 FIRST=SEED)
 	FOLDER_MINUTES=$(or $(MINUTES),60) FOLDER_FIRST=$(or $(FIRST),$$(date +%s)) \
-	  cargo test $(OPTIMISED) -p pickbox-tests --test folders -- --nocapture no_seed
+	  cargo test $(OPTIMISED) -p pickbox-tests --test folder_sim -- --nocapture no_seed
 
 model: ## run the model checker on the Raft core (STATES=5000000 for each scenario)
 	MODEL_STATES=$(STATES) \
@@ -147,18 +147,18 @@ hammer: $(BUILT) ## write on every node while daemons are killed (MINUTES=5 NODE
 	TIGHT=$(or $(TIGHT),0) $(TESTED) MINUTES=$(or $(MINUTES),5) \
 	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) \
 	  HOSTS=$(or $(HOSTS),$(if $(filter 0,$(shell id -u)),netns)) \
-	  cargo run -q -p pickbox-tests --bin hammer
+	  cargo run -q -p pickbox-tests --bin no-lost-writes
 
 bank: $(BUILT) ## transfer money in SQLite databases, with readers, moves, restores and faults that a seed draws (MINUTES=30 SEED=1)
-	$(TESTED) MINUTES=$(or $(MINUTES),30) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin bank
+	$(TESTED) MINUTES=$(or $(MINUTES),30) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin sqlite-transactions
 
 drill: $(BUILT) ## root: crash, cut off and freeze the host of a service; check its data and time each takeover (ROUNDS=200 TTL=3 SEED=1)
-	$(TESTED) ROUNDS=$(or $(ROUNDS),200) TTL=$(or $(TTL),3) SEED=$(or $(SEED),1) cargo run -q -p pickbox-tests --bin drill
+	$(TESTED) ROUNDS=$(or $(ROUNDS),200) TTL=$(or $(TTL),3) SEED=$(or $(SEED),1) cargo run -q -p pickbox-tests --bin service-failover
 
 lone: $(BUILT) ## compare one writer's changes with the same changes in a plain directory (CASES=2000 SEED=1 KILLS=1 NODES=3); as root also under partitions
 	$(TESTED) CASES=$(CASES) KILLS=$(KILLS) \
 	  HOSTS=$(or $(HOSTS),$(if $(filter 0,$(shell id -u)),netns)) \
-	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) cargo run -q $(OPTIMISED) -p pickbox-tests --bin lone
+	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) cargo run -q $(OPTIMISED) -p pickbox-tests --bin lone-writer
 
 recorder: $(BUILT) ## compare exports of the past on four nodes with a plain directory (CALLS=10000 INDICES=1000 SEED=1)
 	$(TESTED) SEED=$(or $(SEED),1) cargo run -q -p pickbox-tests --bin recorder

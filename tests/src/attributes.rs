@@ -7,7 +7,7 @@ use pickbox_store::folder::simulated::FileSystem;
 use rustix::fs::{XattrFlags, fremovexattr, fsetxattr};
 use rustix::io::Errno;
 
-use crate::sim::Random;
+use crate::raft_sim::Random;
 
 const ACCESS: &str = "system.posix_acl_access";
 const DEFAULT: &str = "system.posix_acl_default";

@@ -7,13 +7,6 @@ pub mod attributes;
     clippy::missing_panics_doc,
     reason = "it belongs to tests and fails by panicking"
 )]
-pub mod bank;
-#[expect(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::missing_panics_doc,
-    reason = "it belongs to tests and fails by panicking"
-)]
 pub mod bench;
 #[expect(
     clippy::expect_used,
@@ -23,22 +16,9 @@ pub mod bench;
     reason = "it belongs to tests and fails by panicking"
 )]
 pub mod cluster;
-#[expect(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::missing_panics_doc,
-    reason = "it belongs to tests and fails by panicking"
-)]
-pub mod drill;
 #[expect(clippy::indexing_slicing, reason = "it belongs to tests and fails by panicking")]
-pub mod folders;
+pub mod folder_sim;
 pub mod fuzz;
-#[expect(
-    clippy::expect_used,
-    clippy::indexing_slicing,
-    reason = "it belongs to tests and fails by panicking"
-)]
-pub mod hammer;
 #[expect(
     clippy::expect_used,
     clippy::panic,
@@ -49,14 +29,27 @@ pub mod linearize;
 #[expect(clippy::expect_used, clippy::panic, reason = "it belongs to tests and fails by panicking")]
 pub mod log_life;
 #[expect(clippy::expect_used, clippy::panic, reason = "it belongs to tests and fails by panicking")]
-pub mod lone;
+pub mod lone_writer;
+#[expect(
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    reason = "it belongs to tests and fails by panicking"
+)]
+pub mod no_lost_writes;
 #[expect(
     clippy::expect_used,
     clippy::missing_panics_doc,
     reason = "it belongs to tests and fails by panicking"
 )]
 pub mod other_user;
-pub mod sim;
+pub mod raft_sim;
+#[expect(
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::missing_panics_doc,
+    reason = "it belongs to tests and fails by panicking"
+)]
+pub mod service_failover;
 #[expect(
     clippy::expect_used,
     clippy::panic,
@@ -64,5 +57,12 @@ pub mod sim;
     reason = "it belongs to tests and fails by panicking"
 )]
 pub mod sources;
+#[expect(
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    clippy::missing_panics_doc,
+    reason = "it belongs to tests and fails by panicking"
+)]
+pub mod sqlite_transactions;
 #[expect(clippy::expect_used, reason = "it belongs to tests and fails by panicking")]
 pub mod upgrade;

@@ -14,7 +14,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::attributes::AttributeChange;
 use crate::cluster::{Cluster, Place, differences, read_whole_tree};
-use crate::sim::Random;
+use crate::raft_sim::Random;
 
 /// The user and group of the daemons.
 const DAEMON_ID: u32 = 4242;

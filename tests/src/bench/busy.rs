@@ -17,8 +17,8 @@ use super::figures::{Row, Sample, number};
 use super::floor::EDIT_BYTES;
 use super::work::{PACE, await_soon, file_content, write_burst};
 use super::{floor, start};
-use crate::bank::SqliteShell;
 use crate::cluster::{Cluster, MirrorProcess, SmallDisk};
+use crate::sqlite_transactions::SqliteShell;
 
 /// Versions that come first, and that are measured.
 const FIRST_VERSIONS: usize = 5;

@@ -1,10 +1,10 @@
-//! `make recorder`: exports of the past, judged by a plain directory; see [`pickbox_tests::lone::record`].
+//! `make recorder`: exports of the past, judged by a plain directory; see [`pickbox_tests::lone_writer::record`].
 #![expect(clippy::print_stdout, reason = "that is what it is for")]
 
 use std::process::ExitCode;
 
 use pickbox_tests::cluster::env_number;
-use pickbox_tests::lone::{Recording, record};
+use pickbox_tests::lone_writer::{Recording, record};
 
 fn main() -> ExitCode {
     let seed = u64::try_from(env_number("SEED", 1)).unwrap_or(1);

@@ -1,7 +1,7 @@
 //! Ends the log that the nodes keep for one that is away, so that it needs the whole state.
 
 use super::Cluster;
-use crate::sim::Random;
+use crate::raft_sim::Random;
 
 const FILLER: &str = "log-filler";
 

@@ -15,7 +15,7 @@ use pickbox_store::name::RelPath;
 
 use super::history::{Change, Expected, Operation, Outcome, Version};
 use crate::cluster::Door;
-use crate::sim::Random;
+use crate::raft_sim::Random;
 
 /// A lock ends long after a client has given it back.
 const LOCK: Duration = Duration::from_mins(1);

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use pickbox_tests::cluster::{Cluster, env_number, full_or_quick, hosts};
-use pickbox_tests::lone::{Faults, Options, Outage, run};
+use pickbox_tests::lone_writer::{Faults, Options, Outage, run};
 
 /// As many sequences as `make lone` does many more of.
 fn cases() -> usize {

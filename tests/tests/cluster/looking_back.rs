@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use pickbox_tests::cluster::{Cluster, differences, read_tree, read_whole_tree};
-use pickbox_tests::lone::{Recording, record};
+use pickbox_tests::lone_writer::{Recording, record};
 use serde_json::Value;
 
 use crate::files::noise;

@@ -5,8 +5,8 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
 use pickbox_store::content_id::ContentId;
-use pickbox_tests::bank::SqliteShell;
 use pickbox_tests::cluster::{Cluster, PowerDisk, SmallDisk};
+use pickbox_tests::sqlite_transactions::SqliteShell;
 
 use crate::files::noise;
 use crate::locks::{await_file, finish, start};

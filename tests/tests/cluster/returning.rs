@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use pickbox_tests::bank::SqliteShell;
 use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Cluster, PowerDisk};
+use pickbox_tests::sqlite_transactions::SqliteShell;
 
 use super::files::noise;
 

@@ -4,8 +4,8 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 
-use pickbox_tests::bank::SqliteShell;
 use pickbox_tests::cluster::{Cluster, MirrorProcess, Signal};
+use pickbox_tests::sqlite_transactions::SqliteShell;
 
 use crate::locks::{finish, start};
 

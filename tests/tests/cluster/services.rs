@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::fs;
 use std::process::Child;
 
-use pickbox_tests::bank::SqliteShell;
 use pickbox_tests::cluster::{Browser, Cluster, SmallDisk, free_pair, hosts};
-use pickbox_tests::drill::{self, FAULTS, Setting};
+use pickbox_tests::service_failover::{self, FAULTS, Setting};
+use pickbox_tests::sqlite_transactions::SqliteShell;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::locks::{await_file, finish, start};
@@ -304,9 +304,12 @@ fn a_stop_succeeds_if_the_service_reports_the_signal_as_its_exit_code() {
 
 fn drill(journal_mode: &'static str) {
     if hosts::are_wanted() {
-        let setting =
-            Setting { program: env!("CARGO_BIN_EXE_drill").into(), ttl_s: 5, journal_mode };
-        assert_eq!(drill::run(setting, 1, FAULTS.len()).len(), FAULTS.len());
+        let setting = Setting {
+            program: env!("CARGO_BIN_EXE_service-failover").into(),
+            ttl_s: 5,
+            journal_mode,
+        };
+        assert_eq!(service_failover::run(setting, 1, FAULTS.len()).len(), FAULTS.len());
     }
 }
 

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use pickbox_tests::bank::SqliteShell;
 use pickbox_tests::cluster::{Cluster, env_number};
+use pickbox_tests::sqlite_transactions::SqliteShell;
 
 use crate::files::noise;
 use crate::services::{own, stop};

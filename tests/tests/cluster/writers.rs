@@ -3,8 +3,8 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
-use pickbox_tests::bank::SqliteShell;
 use pickbox_tests::cluster::{Cluster, differences};
+use pickbox_tests::sqlite_transactions::SqliteShell;
 
 use crate::files::noise;
 

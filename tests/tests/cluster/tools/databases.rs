@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use pickbox_store::content_id::ContentId;
 use pickbox_store::problem_kind::ProblemKind;
-use pickbox_tests::bank::{self, SqliteShell};
 use pickbox_tests::cluster::{Cluster, tool_program};
+use pickbox_tests::sqlite_transactions::{self, SqliteShell};
 
 use super::super::editors::run;
 use super::{bring_to_all, has};
@@ -80,7 +80,7 @@ fn bank_transfers_survive_readers_and_kills() {
     if !has("sqlite3") {
         return;
     }
-    let (_, all) = bank::steady::run(&mut Cluster::start_default(), Duration::ZERO);
+    let (_, all) = sqlite_transactions::steady::run(&mut Cluster::start_default(), Duration::ZERO);
     for counts in all {
         assert!(counts.failures.is_empty() && counts.versions > 0, "{counts:?}");
     }
@@ -93,9 +93,9 @@ fn drawn_readers_moves_and_faults_harm_no_database() {
     if !has("sqlite3") {
         return;
     }
-    let mut tally = bank::drawn::Tally::new();
+    let mut tally = sqlite_transactions::drawn::Tally::new();
     for seed in [1, 2] {
-        bank::drawn::run(seed, 10, &mut tally);
+        sqlite_transactions::drawn::run(seed, 10, &mut tally);
     }
     assert!(tally["queries"] > 0 && tally["kept versions"] > 0, "{tally:?}");
 }

@@ -7,10 +7,10 @@ mod calendar;
 
 use std::fs;
 
-use pickbox_tests::bank::SqliteShell;
 use pickbox_tests::cluster::{
     Cluster, MirrorProcess, Place, SmallDisk, Tree, differences, env_number, read_tree,
 };
+use pickbox_tests::sqlite_transactions::SqliteShell;
 
 use self::calendar::Calendar;
 use crate::files::noise;

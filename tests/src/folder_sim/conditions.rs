@@ -1,0 +1,106 @@
+//! How hostile the hosts of a seed are.
+
+use std::time::Duration;
+
+use pickbox_store::agreed::level::{self, Level};
+use pickbox_store::breaker::HoldRule;
+
+use super::features::{Feature, Features};
+use super::host::Host;
+use super::people::lock;
+use crate::raft_sim::Random;
+use pickbox_store::owner::OwnerRule;
+
+/// Of a thousand seeds, so many begin at any level, and the others at the newest.
+const ANY_LEVEL: u64 = 320;
+
+/// What a run counts for the level at which it begins, in the order of [`level::EDITIONS`].
+pub(super) const KINDS: [&str; 4] =
+    ["a start at level 6", "a start at level 7", "a start at level 8", "a start at level 9"];
+
+/// The conditions of all hosts of a world. Chances are per thousand.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Conditions {
+    /// The chance that a user acts before a system call.
+    users: u64,
+    /// The chance that a system call is refused.
+    refusals: u64,
+    /// The chance that a step ends a daemon.
+    pub(super) kills: u64,
+    /// The chance that a message between engines is lost without an error.
+    pub(super) lost_messages: u64,
+    /// The chance that in a step all daemons catch up, except for a part that is slow.
+    pub(super) rounds: u64,
+    /// The level at which the cluster begins.
+    pub(super) level: Level,
+    /// Whether that is the newest one.
+    pub(super) is_upgraded: bool,
+    /// Events that inotify queues.
+    queue: usize,
+    /// Directories that inotify watches.
+    watches: usize,
+    /// The resolution of file times.
+    stamp_ns: u64,
+}
+
+impl Conditions {
+    /// Nothing happens by chance.
+    pub(super) const CALM: Self = Self {
+        users: 0,
+        refusals: 0,
+        kills: 0,
+        lost_messages: 0,
+        rounds: 0,
+        level: Level::FIRST,
+        is_upgraded: false,
+        queue: 64,
+        watches: usize::MAX,
+        stamp_ns: 1,
+    };
+
+    pub(super) fn draw(random: &mut Random, features: &Features) -> Self {
+        let any_level = random.pick(level::EDITIONS).map_or(Level::FIRST, |edition| edition.level);
+        let level = if random.per_mille(ANY_LEVEL) { any_level } else { level::NEWEST };
+        let has_kills = features.has(Feature::Kills) || features.has(Feature::PowerCuts);
+        Self {
+            users: random.pick(&[0, 0, 2, 10, 40]).unwrap_or(0),
+            refusals: if features.has(Feature::Refusals) { 5 } else { 0 },
+            kills: if has_kills { random.pick(&[5, 20]).unwrap_or(5) } else { 0 },
+            lost_messages: if features.has(Feature::LostMessages) { 50 } else { 0 },
+            rounds: random.pick(&[0, 30, 100]).unwrap_or(0),
+            level,
+            is_upgraded: level == level::NEWEST,
+            queue: random.pick(&[8, 16, 64, 64]).unwrap_or(64),
+            watches: if features.has(Feature::FewWatches) { 6 } else { usize::MAX },
+            stamp_ns: random.pick(&[1, 1, 4_000_000]).unwrap_or(1),
+        }
+    }
+
+    /// Whether some directories have no watch, and are listed now and then.
+    pub(super) fn lacks_watches(&self) -> bool {
+        self.watches < usize::MAX
+    }
+
+    /// Whether only a full scan finds some changes: those that have no event, and leave the change time as it was.
+    pub(super) fn needs_scan(&self) -> bool {
+        self.lacks_watches() && self.stamp_ns > 1
+    }
+
+    pub(super) fn apply(&self, host: &mut Host, features: &Features) {
+        if features.has(Feature::Holds) {
+            host.holds = HoldRule::Above { files: 2, percent: 5 };
+        }
+        if features.has(Feature::Owners) {
+            host.owners = OwnerRule::Keep;
+        }
+        host.is_founder = host.at == 0 && self.level == Level::FIRST;
+        host.fs.set_notifier_limits(self.queue, self.watches);
+        host.fs.set_stamps(Duration::from_nanos(self.stamp_ns));
+        let mut between = lock(&host.between);
+        (between.users, between.refusals) = (self.users, self.refusals);
+        let mut people = lock(&host.people);
+        people.features = features.clone();
+        (people.is_upgraded, people.lone.uses_lists) =
+            (self.is_upgraded, self.level >= Level::RULES);
+    }
+}

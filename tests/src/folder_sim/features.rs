@@ -1,0 +1,147 @@
+//! What a seed turns on. Each takes a random subset (swarm testing; Groce et al. 2012): with everything at once, one
+//! feature keeps the states from arising in which another one fails.
+
+use std::collections::BTreeSet;
+
+use crate::raft_sim::Random;
+
+/// Something that happens in some seeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Feature {
+    /// `flush` and `wait`.
+    Barriers,
+    /// Requests that only report.
+    Reports,
+    /// Writes and reads that bypass the folder.
+    FileApi,
+    /// Locks, and the keys of `once`.
+    Locks,
+    Pause,
+    /// Small limits for deletions, with `approve` and `reject`.
+    Holds,
+    /// Rules by pattern.
+    Rules,
+    Snapshots,
+    Forget,
+    /// `resolve`.
+    Conflicts,
+    /// A host with an empty folder joins.
+    Joining,
+    /// A host loses its state, and is admitted anew.
+    Rejoining,
+    /// The cluster is re-created from one host, and the others are admitted anew.
+    Recovery,
+    /// A host takes over the whole state of another one.
+    StateTransfer,
+    /// The folder of a host is missing for a while.
+    LostFolder,
+    /// Users write and delete ignore files.
+    IgnoreFiles,
+    /// Users keep ignored files in a directory with a fixed rule.
+    Secrets,
+    /// Users also work below a directory that only its owner can enter.
+    Private,
+    /// Users swap directories and switch links.
+    Deployments,
+    /// Users of two hosts change the same few paths before either hears of the other.
+    Contests,
+    /// The run has few other steps, and many such contests, each between hosts at rest.
+    Duels,
+    /// One host has no users in the shared directories, so its folder can be judged path by path.
+    Reader,
+    /// Restores, undos, exports and a mirror, by the libraries that the command line uses.
+    Jobs,
+    /// The disk of a host is full for a while.
+    FullDisk,
+    /// The hosts replicate owners, and users change groups.
+    Owners,
+    /// Directories get a writer, which changes.
+    Writers,
+    /// A host is cut off or down for minutes, and its users go on.
+    Outages,
+    /// The folder of a host goes back to a snapshot, or is replaced by a copy of one.
+    OldDisks,
+    /// Daemons are stopped and killed.
+    Kills,
+    /// The same, and hosts lose their power.
+    PowerCuts,
+    /// System calls fail.
+    Refusals,
+    /// Messages between engines are lost.
+    LostMessages,
+    /// Inotify watches only some directories.
+    FewWatches,
+}
+
+/// Each feature that is no fault, and in how many of a thousand seeds it is on.
+const CHANCES: [(Feature, u64); 21] = [
+    (Feature::Barriers, 700),
+    (Feature::Reports, 400),
+    (Feature::FileApi, 300),
+    (Feature::Locks, 250),
+    (Feature::Pause, 250),
+    (Feature::Holds, 250),
+    (Feature::Rules, 300),
+    (Feature::Snapshots, 250),
+    (Feature::Forget, 200),
+    (Feature::Conflicts, 250),
+    (Feature::Joining, 300),
+    (Feature::IgnoreFiles, 200),
+    (Feature::Secrets, 200),
+    (Feature::Private, 400),
+    (Feature::Deployments, 300),
+    (Feature::Contests, 500),
+    (Feature::Reader, 300),
+    (Feature::Duels, 200),
+    (Feature::Jobs, 250),
+    (Feature::Owners, 300),
+    (Feature::Writers, 200),
+];
+
+/// The same for faults, in the seeds that may have many.
+const FAULTS: [(Feature, u64); 12] = [
+    (Feature::Outages, 600),
+    (Feature::OldDisks, 250),
+    (Feature::Kills, 600),
+    (Feature::PowerCuts, 200),
+    (Feature::Refusals, 330),
+    (Feature::LostMessages, 330),
+    (Feature::FewWatches, 250),
+    (Feature::Rejoining, 200),
+    (Feature::Recovery, 100),
+    (Feature::StateTransfer, 200),
+    (Feature::LostFolder, 200),
+    (Feature::FullDisk, 150),
+];
+
+/// Of a thousand seeds, so many keep only [`FEW_FAULTS`] kinds of their faults, as in a real cluster. Each further one
+/// brings its excuses.
+const ORDINARY: u64 = 700;
+const FEW_FAULTS: usize = 2;
+
+/// The features of one seed.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Features(BTreeSet<Feature>);
+
+impl Features {
+    pub(super) fn draw(random: &mut Random) -> Self {
+        let [features, mut faults] = [CHANCES.as_slice(), &FAULTS].map(|all| {
+            let on = all.iter().filter(|(_, chance)| random.per_mille(*chance));
+            on.map(|(feature, _)| *feature).collect::<Vec<_>>()
+        });
+        if random.per_mille(ORDINARY) {
+            while faults.len() > FEW_FAULTS {
+                faults.swap_remove(random.below(faults.len()));
+            }
+        }
+        Self(features.into_iter().chain(faults).collect())
+    }
+
+    pub(super) fn has(&self, feature: Feature) -> bool {
+        self.0.contains(&feature)
+    }
+
+    pub(super) fn has_ignore_rules(&self) -> bool {
+        self.has(Feature::IgnoreFiles) || self.has(Feature::Secrets)
+    }
+}

@@ -1,0 +1,168 @@
+//! Stands in for the content worker: it ends offers and brings contents, each in one step.
+
+use std::collections::VecDeque;
+
+use pickbox_raft::core::ids::Index;
+use pickbox_store::content_id::{ContentId, INLINE_BYTES_MAX};
+use pickbox_store::contents::history::HistoryObject;
+use pickbox_store::contents::staging::staged_name;
+use pickbox_store::contents::{ContentCommand, ContentEvent, FetchForm, OfferRequest, OfferedFile};
+use pickbox_store::engine::Event;
+use pickbox_store::folder::{FolderError, NewFile, Properties, Stat};
+use pickbox_store::scrub::{ScrubKind, ScrubReport};
+use pickbox_store::time::Time;
+use pickbox_store::xattr::Xattrs;
+
+use super::Host;
+use crate::folder_sim::people::lock;
+
+/// What the engine has asked of the worker.
+#[derive(Debug, Default)]
+pub(super) struct Worker {
+    offers: VecDeque<OfferRequest>,
+    wanted: VecDeque<(ContentId, FetchForm)>,
+    scrub: Option<ScrubKind>,
+    /// When the power cut was noticed whose old versions have to be read.
+    cut: Option<Time>,
+    /// The snapshot whose copies have to be read after that.
+    copies: Option<Index>,
+}
+
+impl Worker {
+    pub(super) fn take(&mut self, command: ContentCommand) {
+        match command {
+            ContentCommand::Offer(offer) => self.offers.push_back(offer),
+            ContentCommand::End { ticket, .. } => self.offers.retain(|it| it.ticket != ticket),
+            ContentCommand::Fetch { content, form, .. }
+                if self.wanted.iter().all(|(wanted, _)| *wanted != content) =>
+            {
+                self.wanted.push_back((content, form));
+            }
+            ContentCommand::Release(content) => self.wanted.retain(|(it, _)| *it != content),
+            ContentCommand::Scrub(kind) => self.scrub = Some(kind),
+            ContentCommand::VerifyAfterCut(noticed) => self.cut = Some(noticed),
+            ContentCommand::VerifyCopies(snapshot) => self.copies = Some(snapshot),
+            _ => {}
+        }
+    }
+
+    /// A content that no host has keeps it from nothing: the status says whether a file needs it.
+    pub(super) fn is_idle(&self) -> bool {
+        self.offers.is_empty()
+            && self.scrub.is_none()
+            && self.cut.is_none()
+            && self.copies.is_none()
+    }
+}
+
+impl Host {
+    /// The content worker ends an offer: the bytes that it brought to the others.
+    pub(in crate::folder_sim) fn offer(&mut self, now_us: u64) -> Result<Option<Vec<u8>>, String> {
+        let Some(offer) = self.up.as_mut().and_then(|up| up.worker.offers.pop_front()) else {
+            return Ok(None);
+        };
+        let found = self.read_offered(&offer).ok();
+        let Some((stat, Some(bytes))) = found.filter(|it| it.0.same_content_hint(&offer.expect))
+        else {
+            self.give(now_us, Event::Content(ContentEvent::Changed(offer.ticket)))?;
+            return Ok(None);
+        };
+        let (content, size) = (ContentId::of(&bytes), stat.size);
+        if let (OfferedFile::Draft(name), Some(own)) = (&offer.file, staged_name(content)) {
+            let (from, to) = (format!("state/staging/{name}"), format!("state/staging/{own}"));
+            self.fs.rename(&from, &to).map_err(|errno| format!("{from}: {errno}"))?;
+        }
+        let holders = offer.peers.iter().copied().chain([self.id]).collect();
+        let held = ContentEvent::Held { ticket: offer.ticket, content, size, stat, holders };
+        self.give(now_us, Event::Content(held))?;
+        Ok(Some(bytes))
+    }
+
+    fn read_offered(&self, offer: &OfferRequest) -> Result<(Stat, Option<Vec<u8>>), FolderError> {
+        match &offer.file {
+            OfferedFile::Live(path) => {
+                let (parent, name) =
+                    path.split().ok_or_else(|| FolderError::Absent(path.clone()))?;
+                let dir = self.open_folder()?.dir(&parent)?;
+                // This node counts as a holder. The sync fails only if the daemon has died.
+                let _ = dir.open_read(&name)?.sync_data();
+                dir.read_small(&name, offer.expect.size)
+            }
+            OfferedFile::Draft(name) | OfferedFile::Staged(name) => {
+                self.fs.folder("state/staging")?.root().read_small(name, offer.expect.size)
+            }
+        }
+    }
+
+    /// The content worker ends a scrub; whether there was one. No content rots here, so it reads nothing.
+    pub(in crate::folder_sim) fn end_scrub(&mut self, now_us: u64) -> Result<bool, String> {
+        let Some(kind) = self.up.as_mut().and_then(|up| up.worker.scrub.take()) else {
+            return Ok(false);
+        };
+        let read = ScrubReport { kind, done: true, ..ScrubReport::default() };
+        self.give(now_us, Event::Content(ContentEvent::Scrubbed(Box::new(read))))?;
+        Ok(true)
+    }
+
+    /// The content worker reads the old versions that a power cut may have damaged; whether it had to.
+    pub(in crate::folder_sim) fn verify_after_cut(&mut self, now_us: u64) -> Result<bool, String> {
+        let Some(up) = &mut self.up else { return Ok(false) };
+        let Some(noticed) = up.worker.cut else {
+            // Nothing else damages a copy here.
+            let Some(snapshot) = up.worker.copies.take() else { return Ok(false) };
+            return self
+                .give(now_us, Event::Content(ContentEvent::VerifiedCopies(snapshot)))
+                .map(|()| true);
+        };
+        // After a refused call, the next step begins again.
+        let Ok(at_risk) = up.history.at_risk_in_cut(noticed) else { return Ok(true) };
+        let (mut events, mut is_complete) = (Vec::new(), true);
+        for content in at_risk {
+            match up.history.open_verified(content) {
+                Ok(HistoryObject::Intact(_)) => {}
+                Ok(HistoryObject::Corrupt) => events.push(ContentEvent::Corrupt(content)),
+                Ok(HistoryObject::Absent) | Err(_) => is_complete = false,
+            }
+        }
+        if is_complete {
+            up.worker.cut = None;
+            lock(&self.between).tally.note("old versions are read after a power cut");
+            events.push(ContentEvent::VerifiedAfterCut);
+        }
+        events.into_iter().try_for_each(|event| self.give(now_us, Event::Content(event)))?;
+        Ok(true)
+    }
+
+    /// The contents that it wants, the oldest wish first.
+    pub(in crate::folder_sim) fn wants(&self) -> Vec<ContentId> {
+        self.up.iter().flat_map(|up| &up.worker.wanted).map(|(content, _)| *content).collect()
+    }
+
+    /// A content arrives.
+    pub(in crate::folder_sim) fn fetched(
+        &mut self,
+        now_us: u64,
+        bytes: &[u8],
+    ) -> Result<(), String> {
+        let content = ContentId::of(bytes);
+        if let Some(up) = &mut self.up {
+            let takes_bytes = up.worker.wanted.contains(&(content, FetchForm::StagedOrBytes));
+            up.worker.wanted.retain(|(wanted, _)| *wanted != content);
+            if takes_bytes && u64::try_from(bytes.len()).is_ok_and(|len| len <= INLINE_BYTES_MAX) {
+                let event = ContentEvent::Bytes(content, bytes.to_vec());
+                return self.give(now_us, Event::Content(event));
+            }
+        }
+        let Some(name) = staged_name(content) else { return Ok(()) };
+        let new = NewFile { bytes, properties: Properties::OURS, xattrs: Xattrs::NONE };
+        let staging = self.fs.folder("state/staging");
+        match staging.and_then(|staging| staging.root().write_new(&name, new)) {
+            Ok(_) | Err(FolderError::Exists(_)) => {}
+            Err(error) if self.up.as_ref().is_none_or(|up| up.life == self.fs.life()) => {
+                return Err(format!("staging: {error}"));
+            }
+            Err(_) => {}
+        }
+        self.give(now_us, Event::Content(ContentEvent::Fetched(content)))
+    }
+}

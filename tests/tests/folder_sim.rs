@@ -1,0 +1,175 @@
+//! The simulated folder over many seeds.
+//!
+//! `FOLDER_SEEDS` seeds (from `FOLDER_FIRST`) of `FOLDER_STEPS` steps each; or one `FOLDER_SEED`, told
+//! step by step, and with `FOLDER_ROWS=1` row by row. With `FOLDER_MINUTES` it goes on with further seeds for so long,
+//! also after a failure. The output counts how often each request, excuse and reason to wait was reached.
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use pickbox_raft::clock;
+    use pickbox_tests::folder_sim::{
+        Failure, LocalFile, Options, Report, UserChange, act_at_each_call,
+        act_at_each_call_of_placing, kill_at_each_call, run,
+    };
+
+    /// The seeds of a short run.
+    const SEEDS: u64 = 16;
+    /// In so many seeds everything that can be drawn happens. The rarest kinds come about once in 70.
+    const SEEDS_FOR_ALL: u64 = 1_000;
+    /// A search of this length goes on until it has run [`SEEDS_FOR_ALL`], however slow the machine is.
+    const FULL_SEARCH_MINUTES: u64 = 60;
+    /// Of the seeds, one in so many is run twice.
+    const TWICE_EVERY: u64 = 20;
+
+    fn number(name: &str, usual: u64) -> u64 {
+        std::env::var(name).ok().map_or(usual, |text| text.parse().expect("a number"))
+    }
+
+    fn check(seed: u64) -> Result<Report, Failure> {
+        run(Options { seed, steps: number("FOLDER_STEPS", 400) })
+    }
+
+    /// Promises P1 to P5, P9, P11 and P12, in every mixture of users, requests, kills, power cuts and delays: see the
+    /// module `folders`.
+    #[test]
+    fn no_seed_loses_or_tears_a_content_or_ends_unequal() {
+        if let Ok(seed) = std::env::var("FOLDER_SEED") {
+            let seed = seed.parse().expect("a number");
+            let mut report = check(seed).unwrap_or_else(|failure| panic!("{failure}"));
+            for line in std::mem::take(&mut report.story) {
+                println!("{line}");
+            }
+            println!("{report:?}");
+            return;
+        }
+        let (first, minutes) = (number("FOLDER_FIRST", 0), number("FOLDER_MINUTES", 0));
+        let least = if minutes >= FULL_SEARCH_MINUTES { SEEDS_FOR_ALL } else { SEEDS };
+        let seeds = number("FOLDER_SEEDS", least);
+        let until = clock::now() + Duration::from_secs(60 * minutes);
+        let (mut sum, mut failed, mut next) = (Report::default(), Vec::new(), first);
+        while next < first + seeds || clock::now() < until {
+            let seed = next;
+            next += 1;
+            let report = match check(seed) {
+                Ok(report) => report,
+                Err(failure) => {
+                    println!(
+                        "FOLDER_SEED={seed} fails: {:.400}",
+                        failure.reason.replace('\n', " ")
+                    );
+                    failed.push(seed);
+                    assert!(minutes > 0, "these seeds fail: {failed:?}");
+                    continue;
+                }
+            };
+            if seed.is_multiple_of(TWICE_EVERY) {
+                assert!(
+                    check(seed).is_ok_and(|it| it == report),
+                    "seed {seed} is not the same twice"
+                );
+            }
+            sum.calls += report.calls;
+            sum.deeds += report.deeds;
+            sum.in_between += report.in_between;
+            sum.entries += report.entries;
+            sum.tally.add(&report.tally);
+        }
+        let Report { calls, deeds, entries, tally, .. } = &sum;
+        println!(
+            "{tally}seeds {first} to {}: {deeds} deeds, {entries} entries, {calls} calls",
+            next - 1
+        );
+        assert_eq!(failed, [0; 0], "these seeds fail");
+        assert_eq!(sum.tally.unlisted(), [""; 0]);
+        assert!(sum.in_between > 0, "no user ever acted in the middle of a step");
+        if next - first >= SEEDS_FOR_ALL {
+            assert_eq!(sum.tally.never_drawn(), [""; 0], "these were never drawn");
+        } else {
+            println!("the check of what was never drawn needs {SEEDS_FOR_ALL} seeds");
+        }
+    }
+
+    /// Promise P2: the file that came out of the folder is looked at, also by the next run.
+    #[test]
+    fn a_crash_between_exchange_and_journal_loses_nothing() {
+        for local in [LocalFile::Untouched, LocalFile::Edited] {
+            let last_calls = kill_at_each_call(|fs| fs.write("folder/a", b"new"), local).unwrap();
+            assert!(last_calls.contains(&"exchange folder/a".to_owned()), "{last_calls:?}");
+        }
+    }
+
+    /// Promise P9: an inode that is back at its former name is no new directory with outdated attributes.
+    #[test]
+    fn directories_that_are_exchanged_again_at_any_call_stay_the_same_ones() {
+        let prepare: UserChange = |fs| {
+            ["folder/a", "folder/a/c", "folder/b"].iter().try_for_each(|path| {
+                fs.make_dir(path)?;
+                fs.set_attribute(path, "user.name", path.as_bytes())
+            })
+        };
+        let first: UserChange = |fs| fs.exchange("folder/a", "folder/b");
+        let second: UserChange = |fs| {
+            fs.exchange("folder/a", "folder/b")?;
+            fs.set_attribute("folder/a", "user.name", b"changed")
+        };
+        assert!(act_at_each_call([prepare, first, second]).unwrap() > 4);
+    }
+
+    /// A user who sees the new group or mode, and changes it at once, has the last word.
+    #[test]
+    fn a_change_of_attributes_at_any_call_of_placing_is_sent() {
+        // The user marks `b`, so that the result shows whether he saw the new attributes.
+        let group: [UserChange; 2] = [
+            |fs| fs.set_group("folder/a", 11),
+            |fs| match fs.stat("folder/a")?.gid {
+                11 => fs.set_group("folder/a", 12).and(fs.set_mode("folder/b", 0o600)),
+                _ => Ok(()),
+            },
+        ];
+        let mode: [UserChange; 2] = [
+            |fs| fs.set_mode("folder/a", 0o640),
+            |fs| match fs.stat("folder/a")?.mode {
+                0o640 => fs.set_mode("folder/a", 0o604).and(fs.set_mode("folder/b", 0o600)),
+                _ => Ok(()),
+            },
+        ];
+        for (changes, wanted) in [(group, (12, 0o644)), (mode, (0, 0o604))] {
+            let mut ends = act_at_each_call_of_placing(changes).unwrap();
+            ends.retain(|[_, mark]| mark.mode == 0o600);
+            assert!(!ends.is_empty(), "no change came late enough");
+            for [file, _] in ends {
+                assert_eq!((file.gid, file.mode), wanted);
+            }
+        }
+    }
+
+    /// Promise P2: an edit wins over a deletion.
+    #[test]
+    fn a_crash_while_an_edited_file_is_deleted_loses_nothing() {
+        let last_calls = kill_at_each_call(|fs| fs.unlink("folder/a"), LocalFile::Edited).unwrap();
+        assert!(last_calls.iter().any(|call| call.starts_with("rename")), "{last_calls:?}");
+    }
+
+    /// Promise P9: a change that was placed in part is no edit of that node.
+    #[test]
+    fn a_crash_at_any_call_of_placing_proposes_nothing() {
+        let changes: [(&str, UserChange); 6] = [
+            ("attributes", |fs| {
+                fs.set_attribute("folder/a", "user.note", b"new")?;
+                fs.set_mode("folder/a", 0o600)?;
+                fs.rename("folder/a", "folder/z")
+            }),
+            ("create", |fs| fs.write("folder/d/new", b"new")),
+            ("delete", |fs| fs.unlink("folder/a")),
+            ("link", |fs| fs.symlink("a", "folder/link")),
+            ("move", |fs| fs.rename("folder/a", "folder/d/a")),
+            ("swap", |fs| fs.exchange("folder/a", "folder/d")),
+        ];
+        for (name, change) in changes {
+            let last_calls = kill_at_each_call(change, LocalFile::Untouched).expect(name);
+            assert!(last_calls.iter().any(|call| call.starts_with("rename")), "{name}");
+        }
+    }
+}
