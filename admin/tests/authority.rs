@@ -272,7 +272,7 @@ fn a_slow_line_is_cut_off() {
 }
 
 /// Source: fault 88: silent connections of one user, more than there is room for. (Ten thousand are held
-/// against a daemon in tests/tests/cluster/authority.rs.)
+/// against a daemon in tests/tests/cluster/security/authority.rs.)
 #[test]
 fn one_s_own_user_finds_room_among_idle_strangers() {
     with_server(Limits::default(), |address, _| {

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use pickbox_tests::cluster::{Cluster, OpenFile, env_number, tool_program};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-use crate::files::noise;
+use crate::guarantees::files::noise;
 
 /// A shell script for a node. `$F` is its folder, `$A` the flag with its address and `$P` the program. Files that the
 /// test and the script share are in its working directory.

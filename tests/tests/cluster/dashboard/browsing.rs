@@ -6,7 +6,7 @@ use pickbox_tests::cluster::{Browser, Cluster, env_number, free_pair, http};
 use serde_json::json;
 
 use super::{ENTER, assert_unharmed, press};
-use crate::files::noise;
+use crate::guarantees::files::noise;
 
 const SCRIPT: &str = "<script src=/page.js></script><img src=x>";
 

@@ -8,7 +8,7 @@ use rustix::process::Uid;
 use serde_json::{Value, json};
 
 use super::{confirm, press};
-use crate::rights::{ADMIN, set_groups, start};
+use crate::security::rights::{ADMIN, set_groups, start};
 
 /// The status of a request from the page.
 fn status(browser: &Browser, method: &str, route: &str) -> Value {

@@ -6,7 +6,7 @@ use pickbox_admin::status::Role;
 use pickbox_tests::cluster::hosts::are_wanted;
 use pickbox_tests::cluster::{Cluster, Load};
 
-use crate::files::noise;
+use crate::guarantees::files::noise;
 
 fn term(cluster: &Cluster, node: usize) -> u64 {
     cluster.status(node).unwrap().term

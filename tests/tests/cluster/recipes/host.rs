@@ -12,7 +12,7 @@ use std::time::Duration;
 use pickbox_tests::cluster::{Cluster, PATIENCE, free, tool_program};
 use pickbox_tests::sources;
 
-use crate::web_server::{WebProcess, system_program};
+use crate::conflicts::web_server::{WebProcess, system_program};
 
 /// The quiet time of all hooks.
 pub(super) const QUIET: Duration = Duration::from_millis(100);

@@ -7,7 +7,7 @@ use std::os::unix::fs::symlink;
 use pickbox_tests::cluster::Cluster;
 
 use super::host::{KilledOnDrop, WebHost};
-use crate::web_server::WebProcess;
+use crate::conflicts::web_server::WebProcess;
 
 const PLAIN_SITE: &str = "server { listen 80; root /var/www/html; }";
 /// It includes the files of Debian's package by relative paths.

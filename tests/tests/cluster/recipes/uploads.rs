@@ -5,8 +5,8 @@ use std::fs;
 use pickbox_tests::cluster::{Cluster, env_number, free};
 
 use super::host::WebHost;
-use crate::files::noise;
-use crate::web_server::WebProcess;
+use crate::conflicts::web_server::WebProcess;
+use crate::guarantees::files::noise;
 
 const SIZES: [usize; 3] = [20 << 10, 500 << 10, 5 << 20];
 

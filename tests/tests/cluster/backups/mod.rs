@@ -1,0 +1,3 @@
+//! Backups: `docs/backups.md`.
+
+mod year;

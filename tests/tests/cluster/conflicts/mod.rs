@@ -1,0 +1,4 @@
+//! Concurrent edits: `docs/conflicts.md`.
+
+mod storm;
+pub(crate) mod web_server;

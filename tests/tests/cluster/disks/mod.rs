@@ -1,0 +1,5 @@
+//! Disks that are full, mounted apart or restored: `docs/disks.md`.
+
+mod full;
+pub(crate) mod places;
+mod returning;

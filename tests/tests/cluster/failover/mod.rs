@@ -1,0 +1,3 @@
+//! A service that fails over: `docs/failover.md`.
+
+pub(crate) mod services;

@@ -1,0 +1,12 @@
+//! The promises, with and without faults: `docs/guarantees.md`.
+
+mod failover;
+mod faults;
+mod file_systems;
+pub(crate) mod files;
+mod invisible;
+mod lone_writer;
+mod overflow;
+mod owners;
+pub(crate) mod power;
+mod smoke;

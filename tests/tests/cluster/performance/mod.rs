@@ -1,0 +1,3 @@
+//! Costs that do not depend on the machine: `docs/performance.md`.
+
+mod costs;

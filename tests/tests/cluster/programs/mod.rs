@@ -1,0 +1,4 @@
+//! Common programs in the folder: `docs/programs.md`.
+
+mod editors;
+mod tools;

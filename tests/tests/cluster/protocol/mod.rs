@@ -1,0 +1,4 @@
+//! Access for programs: `docs/protocol.md`.
+
+mod admin;
+mod file_api;

@@ -1,0 +1,5 @@
+//! Metrics and systemd: `docs/settings.md`.
+
+mod monitoring;
+mod notify;
+mod unit;

@@ -1,0 +1,3 @@
+//! Databases in the folder: `docs/sqlite.md`.
+
+mod short_lived;

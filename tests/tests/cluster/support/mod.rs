@@ -1,0 +1,4 @@
+//! Code that the tests of several pages share.
+
+pub(crate) mod hang;
+pub(crate) mod scripts;

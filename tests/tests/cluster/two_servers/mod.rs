@@ -1,0 +1,3 @@
+//! A cluster of two: `docs/two-servers.md`.
+
+mod pairs;

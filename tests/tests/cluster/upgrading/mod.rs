@@ -1,0 +1,3 @@
+//! The state that earlier releases left: `docs/upgrading.md`.
+
+mod released;
