@@ -3,9 +3,6 @@
 # `make setup` installs the rest.
 SHELL := bash
 .DEFAULT_GOAL := help
-.PHONY: help build install test coverage lint lint-fix fmt doc deny check-unused security security-install sim sim-hour model fuzz crash hammer bank drill \
-  linearize lone recorder year planted bench bench-busy bench-copies bench-costly bench-past bench-scan bench-catch-up bench-growth bench-nodes bench-transfers test-cluster test-releases test-upgrade test-hosts \
-  test-manual test-wordpress test-service test-names test-snapshot test-nginx test-package-managers bench-hooks bench-mirrors test-package test-rpm test-containers test-arm64 test-kernel pictures image dist deb rpm demo demo-programs stop check pre-commit verify-all ci clean setup
 
 # Nodes of `make demo` and `make test-cluster`.
 N ?= 3
@@ -57,8 +54,23 @@ OPTIMISED = --config tests/optimised.toml
 BENCH = $(if $(AGAINST),FORMER=$$(scripts/build-release $(AGAINST)) && export FORMER &&) \
   PICKBOXD=$(abspath $(BIN)/pickboxd) PICKBOX=$(abspath $(BIN)/pickbox) cargo run $(OPTIMISED) -p pickbox-tests --bin bench --
 
+##@ Getting started
+.PHONY: help demo demo-programs stop build install setup clean
+
+# `##@` begins a group, and `##` describes a target.
 help: ## show this list
-	@grep -E '^[a-z-]+:.*## ' Makefile | sort | sed -E 's/:.*## /\t/' | expand -t 18
+	@awk -F ':.*## ' '/^##@ / { print gap substr($$0, 5); gap = "\n" } \
+	  /^[a-z0-9-]+:.*## / { printf "  %-22s %s\n", $$1, $$2 }' Makefile
+
+demo: demo-programs ## start three nodes in ./data and show files replicating between them
+	$(BIN)/pickbox script demo-3-nodes -n $(N)
+
+demo-programs: ## only build the programs of `make demo`, which is quicker than `make build`
+	cargo build --release --config scripts/demo.toml -p pickbox-cli --bin pickbox
+	ln -f $(BIN)/pickbox $(BIN)/pickboxd
+
+stop: ## stop the nodes of `make demo`
+	$(BIN)/pickbox cluster stop
 
 # One program has both names, so it is linked once.
 build: ## build bin/pickbox and bin/pickboxd, optimised
@@ -70,30 +82,61 @@ build: ## build bin/pickbox and bin/pickboxd, optimised
 install: ## install the programs, manual pages and completions after `make build` (PREFIX=/usr/local DESTDIR=)
 	scripts/install $(BIN) $(PREFIX)
 
-dist: $(BUILT) ## build an archive for any distribution, the Debian package, the rpm and SHA256SUMS in target/dist
-	packaging/pack-dist $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+setup: security-install ## install a git pre-commit hook and the development tools (Debian or Ubuntu; uses sudo)
+	scripts/install-hook
+	scripts/cargo-tool shear --version
+	scripts/setup
 
-deb: $(BUILT) ## build the package for Debian and Ubuntu in target/dist
-	packaging/pack-deb $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+clean: ## remove what was built; `pickbox cluster clean` removes the data of the demo
+	cargo clean
+	rm -f bin/pickbox bin/pickboxd
 
-rpm: $(BUILT) ## build the package for distributions that use rpm in target/dist
-	packaging/pack-rpm $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+##@ Combined checks
+.PHONY: pre-commit check verify-all ci
 
-image: $(BUILT) ## build an OCI image for Podman or Docker in target/dist (PROGRAMS=DIR takes built programs)
-	packaging/pack-image $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+pre-commit: ## the quick part of `check`, which the git hook runs: formatting, `lint` and the rules for the sources
+	cargo fmt --all --check
+	$(MAKE) lint
+	cargo test -q -p pickbox-tests --test house
 
-pictures: $(BUILT) ## take the pictures of the dashboard in docs/images, or with ALL=DIR those of every view; needs root
-	scripts/dashboard-pictures $(or $(PROGRAMS),$(BIN)) $(ALL)
+check: lint doc test sim ## must pass before a commit: all of `pre-commit`, plus `doc`, `test`, `sim` and the Raft checklist
+	cargo fmt --all --check
+	scripts/checklist --check
 
-demo-programs:
-	cargo build --release --config scripts/demo.toml -p pickbox-cli --bin pickbox
-	ln -f $(BIN)/pickbox $(BIN)/pickboxd
+verify-all: check check-unused security test-cluster ## `check`, plus `check-unused`, `security` and `test-cluster`; needs the network, but not root
 
-demo: demo-programs ## start three nodes in ./data and show files replicating between them
-	$(BIN)/pickbox script demo-3-nodes -n $(N)
+ci: ## what each push runs: `check` without `sim`, plus `deny`, `demo` and short forms of `test-cluster`, `linearize`, `hammer` and `test-upgrade`; needs root
+	.ci/run
 
-stop: ## stop the nodes of `make demo`
-	$(BIN)/pickbox cluster stop
+##@ Formatting, lints and dependencies
+.PHONY: fmt lint lint-fix deny check-unused security security-install
+
+fmt: ## format all code
+	cargo fmt --all
+
+lint: ## run shellcheck, eslint, tsc and clippy; warnings are errors
+	scripts/lint-shell
+	scripts/lint-dashboard
+	cargo clippy --workspace --all-targets -- -D warnings
+
+lint-fix: ## apply the fixes of clippy and rustfmt
+	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+	cargo fmt --all
+
+deny: ## check the dependencies against deny.toml: bans, licences and sources
+	scripts/cargo-tool deny --log-level error check bans licenses sources
+
+check-unused: ## find dependencies that no source file uses
+	scripts/cargo-tool shear
+
+security: deny ## check the dependencies for known vulnerabilities, and run `make deny`; needs the network
+	scripts/advisories
+
+security-install: ## install cargo-deny, which `make security` uses, in target/tools
+	scripts/cargo-tool deny --version
+
+##@ Tests without daemons
+.PHONY: test coverage sim sim-hour model fuzz crash planted
 
 test: ## run the unit and property tests, and short runs of the simulators, the model checker and the fuzzers
 	cargo test --workspace
@@ -118,6 +161,15 @@ model: ## run the model checker on the Raft core (STATES=5000000 for each scenar
 fuzz: ## fuzz every parser of outside input (FUZZ_SECONDS=30), with cargo-fuzz if it is installed
 	tests/fuzz/run $(FUZZ_SECONDS)
 
+crash: ## test the write-ahead log under power cuts and kills (CUTS=30 FS="ext4 xfs"); needs root
+	cargo test -p pickbox-tests --test powercut -- --ignored --nocapture --test-threads=1
+
+planted: ## put known bugs into a copy, one at a time, and check that the tests find each
+	tests/planted/run
+
+##@ Tests with real daemons
+.PHONY: test-cluster test-names test-snapshot test-nginx test-releases test-upgrade
+
 test-cluster: $(BUILT) ## run the tests with real daemons (T=part-of-a-name HOSTS=netns); with N other than 3, one short test
 	$(TESTED) NODES=$(N) HOSTS=$(HOSTS) \
 	  cargo test -p pickbox-tests --test cluster -- --ignored --test-threads=$(JOBS) \
@@ -130,9 +182,6 @@ test-names: $(BUILT) ## root: stop three hosts with names, permute their address
 test-snapshot: ## root: a snapshot survives changes of ten times the size of a disk, and the loss of any node
 	DISKS=10 $(MAKE) test-cluster T=a_snapshot_survives_whole_disks
 
-year: $(BUILT) ## root: a compressed year of a small site, with a checked backup each night (DAYS=365)
-	$(TESTED) DAYS=$(or $(DAYS),365) cargo test -p pickbox-tests --test cluster -- --ignored --nocapture year::
-
 test-nginx: $(BUILT) ## change the configuration of nginx on three hosts under requests, while runners and daemons are killed (CHANGES=500 SEED=1)
 	$(TESTED) CHANGES=$(CHANGES) SEED=$(or $(SEED),1) \
 	  cargo test -p pickbox-tests --test cluster -- --ignored --nocapture recipes::nginx_run
@@ -141,19 +190,19 @@ test-releases: $(BUILT) ## deploy releases to a mirror while nginx serves it (RE
 	$(TESTED) RELEASES=$(or $(RELEASES),100) \
 	  cargo test -p pickbox-tests --test cluster -- --ignored --test-threads=$(JOBS) no_request_fails
 
-test-package-managers: $(BUILT) ## upgrade packages with pip, npm and Composer in a replicated folder, and undo each upgrade
-	tests/system/package-managers $(or $(PROGRAMS),$(BIN))
+test-upgrade: $(BUILT) ## upgrade a cluster of each release node by node, and go back (FROM=COMMIT RUNS=1 SEED=1)
+	set -e; FORMER=; for commit in $(FROM); do FORMER+=$${FORMER:+:}$$(scripts/build-release $$commit); done; \
+	  NEXT=$(if $(filter 1,$(NEXT_LEVEL)),$$(scripts/build-next)); export FORMER NEXT; \
+	  $(TESTED) RUNS=$(RUNS) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin upgrade
+
+##@ Long runs with real daemons
+.PHONY: hammer lone recorder bank drill linearize year
+
 hammer: $(BUILT) ## write on every node while daemons are killed (MINUTES=5 NODES=3 SEED=1); as root also network faults, and small disks with TIGHT=1
 	TIGHT=$(or $(TIGHT),0) $(TESTED) MINUTES=$(or $(MINUTES),5) \
 	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) \
 	  HOSTS=$(or $(HOSTS),$(if $(filter 0,$(shell id -u)),netns)) \
 	  cargo run -q -p pickbox-tests --bin no-lost-writes
-
-bank: $(BUILT) ## transfer money in SQLite databases, with readers, moves, restores and faults that a seed draws (MINUTES=30 SEED=1)
-	$(TESTED) MINUTES=$(or $(MINUTES),30) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin sqlite-transactions
-
-drill: $(BUILT) ## root: crash, cut off and freeze the host of a service; check its data and time each takeover (ROUNDS=200 TTL=3 SEED=1)
-	$(TESTED) ROUNDS=$(or $(ROUNDS),200) TTL=$(or $(TTL),3) SEED=$(or $(SEED),1) cargo run -q -p pickbox-tests --bin service-failover
 
 lone: $(BUILT) ## compare one writer's changes with the same changes in a plain directory (CASES=2000 SEED=1 KILLS=1 NODES=3); as root also under partitions
 	$(TESTED) CASES=$(CASES) KILLS=$(KILLS) \
@@ -163,13 +212,35 @@ lone: $(BUILT) ## compare one writer's changes with the same changes in a plain 
 recorder: $(BUILT) ## compare exports of the past on four nodes with a plain directory (CALLS=10000 INDICES=1000 SEED=1)
 	$(TESTED) SEED=$(or $(SEED),1) cargo run -q -p pickbox-tests --bin recorder
 
-test-upgrade: $(BUILT) ## upgrade a cluster of each release node by node, and go back (FROM=COMMIT RUNS=1 SEED=1)
-	set -e; FORMER=; for commit in $(FROM); do FORMER+=$${FORMER:+:}$$(scripts/build-release $$commit); done; \
-	  NEXT=$(if $(filter 1,$(NEXT_LEVEL)),$$(scripts/build-next)); export FORMER NEXT; \
-	  $(TESTED) RUNS=$(RUNS) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin upgrade
+bank: $(BUILT) ## transfer money in SQLite databases, with readers, moves, restores and faults that a seed draws (MINUTES=30 SEED=1)
+	$(TESTED) MINUTES=$(or $(MINUTES),30) SEED=$(or $(SEED),1) NODES=$(or $(NODES),$(N)) cargo run -q -p pickbox-tests --bin sqlite-transactions
+
+drill: $(BUILT) ## root: crash, cut off and freeze the host of a service; check its data and time each takeover (ROUNDS=200 TTL=3 SEED=1)
+	$(TESTED) ROUNDS=$(or $(ROUNDS),200) TTL=$(or $(TTL),3) SEED=$(or $(SEED),1) cargo run -q -p pickbox-tests --bin service-failover
+
+linearize: $(BUILT) ## check that the file API is linearizable (OPS=100000 NODES=3 SEED=1); as root also under network faults
+	$(TESTED) OPS=$(OPS) \
+	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) \
+	  HOSTS=$(or $(HOSTS),$(if $(filter 0,$(shell id -u)),netns)) \
+	  cargo run -q $(OPTIMISED) -p pickbox-tests --bin linearize
+
+year: $(BUILT) ## root: a compressed year of a small site, with a checked backup each night (DAYS=365)
+	$(TESTED) DAYS=$(or $(DAYS),365) cargo test -p pickbox-tests --test cluster -- --ignored --nocapture year::
+
+##@ System tests (tests/system)
+.PHONY: test-hosts test-package test-rpm test-containers test-manual test-wordpress test-service test-package-managers test-arm64 test-kernel
 
 test-hosts: $(if $(PACKAGE),,build) ## test upgrading from the latest release (or FROM=COMMIT) and `pickbox setup` on three Debian containers; needs root
 	former=$$(scripts/build-release $(lastword $(FROM))) && tests/system/hosts "$(DEB)" "$${former%/*}" $(dir $(BIN))package
+
+test-package: test-hosts ## install, boot, upgrade, remove and purge the package in Debian containers; needs root
+	tests/system/package "$(DEB)" $(dir $(BIN))package
+
+test-rpm: $(BUILT) ## install, upgrade and remove the rpm in a Debian container while nodes run; needs root
+	tests/system/rpm $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))package
+
+test-containers: $(BUILT) ## run the compose file and the Ansible role, and wipe their first node (T=compose or T=ansible); needs root
+	PACKAGE=$(PACKAGE) tests/system/containers $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))package $(T)
 
 test-manual: $(if $(PACKAGE),,build) ## run the manual's transcripts on four Debian containers (RECORD=1 writes their output into the pages); needs root
 	RECORD=$(RECORD) tests/system/manual "$(DEB)" $(dir $(BIN))manual
@@ -180,11 +251,8 @@ test-wordpress: $(if $(PACKAGE),,build) ## follow docs/wordpress.md on four Debi
 test-service: $(if $(PACKAGE),,build) ## follow docs/failover.md with MediaWiki on Debian containers, as a unit and as a container; needs root
 	tests/system/service "$(DEB)" $(dir $(BIN))service
 
-test-package: test-hosts ## install, boot, upgrade, remove and purge the package in Debian containers; needs root
-	tests/system/package "$(DEB)" $(dir $(BIN))package
-
-test-rpm: $(BUILT) ## install, upgrade and remove the rpm in a Debian container while nodes run; needs root
-	tests/system/rpm $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))package
+test-package-managers: $(BUILT) ## upgrade packages with pip, npm and Composer in a replicated folder, and undo each upgrade
+	tests/system/package-managers $(or $(PROGRAMS),$(BIN))
 
 test-arm64: ## cross-compile the last commit for arm64 and run the demo under qemu-user; needs Debian and Linux 6.7
 	programs=$$(tests/system/support/build-arm64 $(dir $(BIN))arm64) && tests/system/arm64 "$$programs" $(dir $(BIN))arm64
@@ -192,48 +260,27 @@ test-arm64: ## cross-compile the last commit for arm64 and run the demo under qe
 test-kernel: $(BUILT) ## run the short cluster test on Debian's kernel (6.1 on Debian 12) under qemu-system
 	tests/system/kernel $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))kernel $(T)
 
-test-containers: $(BUILT) ## run the compose file and the Ansible role, and wipe their first node (T=compose or T=ansible); needs root
-	PACKAGE=$(PACKAGE) tests/system/containers $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))package $(T)
-
-linearize: $(BUILT) ## check that the file API is linearizable (OPS=100000 NODES=3 SEED=1); as root also under network faults
-	$(TESTED) OPS=$(OPS) \
-	  NODES=$(or $(NODES),$(N)) SEED=$(or $(SEED),1) \
-	  HOSTS=$(or $(HOSTS),$(if $(filter 0,$(shell id -u)),netns)) \
-	  cargo run -q $(OPTIMISED) -p pickbox-tests --bin linearize
-
-crash: ## test the write-ahead log under power cuts and kills (CUTS=30 FS="ext4 xfs"); needs root
-	cargo test -p pickbox-tests --test powercut -- --ignored --nocapture --test-threads=1
-
-planted: ## put known bugs into a copy, one at a time, and check that the tests find each
-	tests/planted/run
+##@ Benchmarks
+.PHONY: bench bench-busy bench-catch-up bench-copies bench-costly bench-growth bench-hooks bench-mirrors bench-nodes bench-past bench-scan bench-transfers
 
 bench: build ## run the benchmarks, some minutes; every bench target takes AGAINST=COMMIT ROUNDS=3
 	$(BENCH)
-
-bench-copies: build ## measure copying photos, larger files and a source tree; SCALE=10 ROUNDS=1 needs 30 GB
-	$(BENCH) copies
 
 bench-busy: build ## measure the bytes that busy files write, and an edit beside a copy (ONLY=database,log,image,edit,journal); needs root and 8 GB
 	scripts/setup sqlite3 mkfs.ext4 mkfs.xfs losetup
 	$(BENCH) busy
 
-bench-costly: build ## measure a growing log, a sparse image, many ignore files and renames
-	$(BENCH) costly
-
-bench-scan: build ## measure the start with many files (FILES=1000000 DIRS=100000); needs 5 GB and 15 minutes
-	$(BENCH) scan
-
 bench-catch-up: build ## measure how fast a node joins and catches up (FILES=100000); needs 5 GB and 10 minutes
 	$(BENCH) catch-up
 
+bench-copies: build ## measure copying photos, larger files and a source tree; SCALE=10 ROUNDS=1 needs 30 GB
+	$(BENCH) copies
+
+bench-costly: build ## measure a growing log, a sparse image, many ignore files and renames
+	$(BENCH) costly
+
 bench-growth: build ## measure the cost of a file while three folders grow (FILES=1000000); needs 20 GB and 10 minutes
 	$(BENCH) growth
-
-bench-transfers: build ## measure edits, copies and rotations of large files (BIG_MIB=1024); needs 18 GB
-	$(BENCH) transfers
-
-bench-past: build ## measure snapshots, listing the past and export with many files (FILES=1000000); needs 10 GB and 35 minutes
-	$(BENCH) past
 
 bench-hooks: build ## measure how soon a hook starts on the other nodes after a change (OPS=60)
 	$(BENCH) hooks
@@ -245,52 +292,35 @@ bench-mirrors: build ## measure a release and edits with many mirrors, and one b
 bench-nodes: build ## measure an edit in a cluster of many nodes (NODES=20)
 	$(BENCH) nodes
 
-lint: ## run shellcheck, eslint, tsc and clippy; warnings are errors
-	scripts/lint-shell
-	scripts/lint-dashboard
-	cargo clippy --workspace --all-targets -- -D warnings
+bench-past: build ## measure snapshots, listing the past and export with many files (FILES=1000000); needs 10 GB and 35 minutes
+	$(BENCH) past
 
-lint-fix: ## apply the fixes of clippy and rustfmt
-	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
-	cargo fmt --all
+bench-scan: build ## measure the start with many files (FILES=1000000 DIRS=100000); needs 5 GB and 15 minutes
+	$(BENCH) scan
 
-fmt: ## format all code
-	cargo fmt --all
+bench-transfers: build ## measure edits, copies and rotations of large files (BIG_MIB=1024); needs 18 GB
+	$(BENCH) transfers
+
+##@ Packages (packaging/)
+.PHONY: dist deb rpm image
+
+dist: $(BUILT) ## build an archive for any distribution, the Debian package, the rpm and SHA256SUMS in target/dist
+	packaging/pack-dist $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+
+deb: $(BUILT) ## build the package for Debian and Ubuntu in target/dist
+	packaging/pack-deb $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+
+rpm: $(BUILT) ## build the package for distributions that use rpm in target/dist
+	packaging/pack-rpm $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+
+image: $(BUILT) ## build an OCI image for Podman or Docker in target/dist (PROGRAMS=DIR takes built programs)
+	packaging/pack-image $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))dist
+
+##@ Documentation
+.PHONY: doc pictures
 
 doc: ## build the documentation of all crates in target/doc
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
 
-deny: ## check the dependencies against deny.toml: bans, licences and sources
-	scripts/cargo-tool deny --log-level error check bans licenses sources
-
-check-unused: ## find dependencies that no source file uses
-	scripts/cargo-tool shear
-
-security: deny ## check the dependencies for known vulnerabilities, and run `make deny`; needs the network
-	scripts/advisories
-
-security-install: ## install cargo-deny, which `make security` uses, in target/tools
-	scripts/cargo-tool deny --version
-
-check: lint doc test sim ## run everything that must pass before a commit
-	cargo fmt --all --check
-	scripts/checklist --check
-
-pre-commit: ## run the quick part of `make check`: formatting, lints and the rules for the sources
-	cargo fmt --all --check
-	$(MAKE) lint
-	cargo test -q -p pickbox-tests --test house
-
-verify-all: check check-unused security test-cluster ## run every check that does not need root
-
-ci: ## run what the continuous integration runs; needs root
-	.ci/run
-
-setup: security-install ## install a git pre-commit hook and the development tools (Debian or Ubuntu; uses sudo)
-	scripts/install-hook
-	scripts/cargo-tool shear --version
-	scripts/setup
-
-clean: ## remove what was built; `pickbox cluster clean` removes the data of the demo
-	cargo clean
-	rm -f bin/pickbox bin/pickboxd
+pictures: $(BUILT) ## take the pictures of the dashboard in docs/images, or with ALL=DIR those of every view; needs root
+	scripts/dashboard-pictures $(or $(PROGRAMS),$(BIN)) $(ALL)
