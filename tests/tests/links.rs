@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 /// All pages of the repository.
 fn pages() -> Vec<PathBuf> {
     let top = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let folders = [".", "docs", "docs/decisions", "raft", "tests", "tests/planted"];
+    let folders = [".", "docs", "docs/decisions", "raft", "scripts", "tests", "tests/planted"];
     let entries = folders.iter().flat_map(|folder| fs::read_dir(top.join(folder)).unwrap());
     let examples = pickbox_tests::sources::files("examples").into_iter().map(|path| top.join(path));
     let paths = entries.map(|entry| entry.unwrap().path()).chain(examples);
