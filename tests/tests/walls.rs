@@ -127,6 +127,34 @@ mod tests {
         }
     }
 
+    /// A failed call is no answer. The engine passes the error on, or uses `Found`, which has a third answer for it.
+    #[test]
+    fn the_engine_takes_no_failed_look_for_an_answer() {
+        let is_bound =
+            |path: &String| path.contains("/engine/") && !path.ends_with("disk/looks.rs");
+        let mut calls = 0;
+        for path in production("store").into_iter().filter(is_bound) {
+            let text = code(&read(&path)).concat();
+            // Without a name, `stat` asks an open file.
+            let by_name = text.split(".stat(").skip(1).filter(|rest| !rest.starts_with(')'));
+            for rest in by_name.map(after_arguments).chain(text.split(".list()").skip(1)) {
+                assert!(rest.starts_with('?'), "{path}: use `look` or `names` before {rest:.40}");
+                calls += 1;
+            }
+        }
+        assert!(calls > 0);
+    }
+
+    /// What follows the bracket that closes a call.
+    fn after_arguments(text: &str) -> &str {
+        let mut depth = 1;
+        let closes = |char| {
+            depth += i32::from(char == '(') - i32::from(char == ')');
+            depth == 0
+        };
+        text.split_once(closes).unwrap().1
+    }
+
     #[test]
     fn imports_are_read_from_trees_and_paths() {
         let text = "use crate::a::{b::{C, D as E}, f};\nuse std::fs;\nfn g() { super::h::i() }";

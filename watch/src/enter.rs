@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use inotify::WatchMask;
 use log::warn;
-use pickbox_fs::{Dir, FolderError, Kind, ListedEntry, Stat};
+use pickbox_fs::{Dir, FolderError, Found, Kind, ListedEntry, Stat};
 use pickbox_types::ignored::IGNORE_FILE;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Hint, Place, Sighting};
@@ -245,8 +245,12 @@ impl Watcher {
         if job.at.as_ref().is_some_and(|key| self.stays_out(key)) {
             return Entered::Done;
         }
-        let dir = match self.open_job(job) {
-            Ok(dir) => dir,
+        let opened = self.open_job(job).and_then(|dir| match dir.stat_self() {
+            Ok(stat) => Ok((dir, stat)),
+            Err(error) => Err(Unreached::Failed(Place::Folder, error)),
+        });
+        let (dir, stat) = match opened {
+            Ok(opened) => opened,
             Err(Unreached::Elsewhere) => return Entered::NotThere,
             Err(Unreached::Failed(_, error)) => {
                 // An event of the directory above reports new permissions; above the root there is
@@ -264,7 +268,7 @@ impl Watcher {
             }
             Err(Unreached::Forgotten(..) | Unreached::TooLong) => return Entered::Done,
         };
-        let Ok(stat) = dir.stat_self() else { return Entered::NotThere };
+
         let Some((id, known)) = self.watch(job, &dir, &stat, now) else {
             return Entered::NotThere;
         };
@@ -316,7 +320,8 @@ impl Watcher {
     /// listing.
     fn find_rules(&mut self, id: DirId, dir: &Dir, now: Instant) {
         let Ok(name) = Name::new(IGNORE_FILE) else { return };
-        if dir.stat(&name).is_err() {
+        // In a directory that may not be searched, no other entry can be read either.
+        if let Found::Absent | Found::Unknown(FolderError::Blocked { .. }) = dir.look(&name) {
             return;
         }
         let key = Key { dir: id, name };

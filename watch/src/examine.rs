@@ -52,7 +52,10 @@ pub(crate) fn examine(
         Err(FolderError::Absent(_) | FolderError::NotDirectory(_)) => return (0, Seen::ParentGone),
         Err(error) => return (0, Seen::Unreadable(error.errno())),
     };
-    let ino = dir.stat_self().map_or(0, |stat| stat.ino);
+    let ino = match dir.stat_self() {
+        Ok(stat) => stat.ino,
+        Err(error) => return (0, Seen::Unreadable(error.errno())),
+    };
     (ino, examine_entry(&dir, &name, hint, (patience, Evidence::Lacking)))
 }
 

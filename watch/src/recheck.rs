@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use pickbox_fs::Dir;
+use pickbox_fs::{Dir, FolderError};
 use pickbox_types::name::RelPath;
 use pickbox_types::observation::{Hint, Place};
 
@@ -35,6 +35,8 @@ impl Watcher {
                     self.linked.update(&mut self.tree, &key, Some(&stat));
                     self.note(&key, NameEvent::Found(Hint::LINKED), now);
                 }
+                // The next round tries again.
+                Some(Err(FolderError::Other { .. })) => {}
                 _ => self.linked.forget(&mut self.tree, &key),
             }
         }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use pickbox_types::name::Name;
 use pickbox_types::sqlite::{DatabaseHeader, HEADER_BYTES, MAGIC_BYTES, SideFile};
 
-use super::{Dir, File, FolderError, Kind};
+use super::{Dir, File, Kind};
 use crate::lease::LockRequest;
 
 impl File {
@@ -80,8 +80,7 @@ impl Dir {
                 Err(_) => first_bytes().is_some_and(|it| kind.has_magic(&it)),
             },
             // Elsewhere it would damage the next database with that name.
-            Err(FolderError::Absent(_)) => first_bytes().is_some_and(|it| kind.has_magic(&it)),
-            Err(_) => false,
+            Err(_) => first_bytes().is_some_and(|it| kind.has_magic(&it)),
         };
         is_side_file.then_some(database)
     }

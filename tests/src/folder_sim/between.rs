@@ -115,6 +115,18 @@ impl Between {
             self.tally.note("a read of attributes fails");
             return Err(rustix::io::Errno::IO);
         }
+        let fails = match call.what {
+            "statx" => is_entry && self.random.per_mille(self.refusals),
+            "getdents64" => {
+                call.path.starts_with("folder/") && self.random.per_mille(2 * self.refusals)
+            }
+            _ => false,
+        };
+        if fails {
+            self.tally.note(if call.what == "statx" { "a look fails" } else { "a listing fails" });
+            lock(&self.people).story.push(format!("  {} {} fails", call.what, call.path));
+            return Err(rustix::io::Errno::IO);
+        }
         Ok(())
     }
 

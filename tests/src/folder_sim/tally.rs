@@ -12,6 +12,8 @@ pub(super) const FAULTS: &[&str] = &[
     "a call refused",
     "a queue overflowed",
     "a read of attributes fails",
+    "a look fails",
+    "a listing fails",
     "an end at some call",
     "an equal content is brought",
     "a kill",

@@ -100,8 +100,7 @@ impl Engine {
 
     /// Whether the folder, staging or the history holds a content, as far as is known without reading.
     pub(in crate::engine) fn has_bytes(&self, content: ContentId) -> Result<bool, Fatal> {
-        let staged = crate::engine::inbound::staged::whole_name(content);
-        if self.disk.history.has_version(content) || self.disk.staging.stat(&staged).is_ok() {
+        if self.disk.history.has_version(content) || self.look_in_staging(content).surely_exists() {
             return Ok(true);
         }
         for id in self.index.holders_of_content(content, HOLDERS_MAX)? {

@@ -12,7 +12,7 @@ use crate::engine::pending::explanation::Explanation;
 use crate::engine::ports::{Answer, Request};
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::folder::{self, FolderError};
+use crate::folder::{self, Found};
 use crate::history_rows::{HistoryFilter, Reason as Ended};
 use crate::ignored::RuleRef;
 use crate::lease::Lease;
@@ -90,7 +90,8 @@ impl Engine {
 
     fn deleted_at(&mut self, path: &RelPath) -> Result<Option<Deleted>, Fatal> {
         // The history shows a file that left the tree as deleted, by whichever node proposed that first.
-        let is_ignored = self.stat_of(path).is_ok() && self.ignored_here(path, true)?.is_some();
+        let is_ignored =
+            self.disk.folder.look(path).may_exist() && self.ignored_here(path, true)?.is_some();
         if is_ignored || self.index.resolve(path)?.is_some() {
             return Ok(None);
         }
@@ -106,7 +107,7 @@ impl Engine {
     /// The facts about a path on this node.
     pub(in crate::engine) fn facts_of(&mut self, path: &RelPath) -> Result<NodeFacts, Fatal> {
         let record = self.record_at(path)?;
-        let stat = self.stat_of(path);
+        let stat = self.disk.folder.look(path);
         let row = self.resolve_local(path)?.filter(|id| *id != LocalId::ROOT);
         let mut reasons = Vec::new();
         self.general_reasons(&mut reasons);
@@ -114,12 +115,12 @@ impl Engine {
         if self.is_side_file(path) {
             reasons.push(Reason::SideFile);
         }
-        let is_directory = stat.as_ref().is_ok_and(|stat| stat.kind == folder::Kind::Directory);
+        let is_directory = stat.is_surely(|stat| stat.kind == folder::Kind::Directory);
         if let Some(RuleRef { file, line, pattern }) = self.ignored_here(path, is_directory)? {
             reasons.push(Reason::Ignored { file: file.to_string(), line: line.into(), pattern });
             reasons.extend(self.is_only_pinned(path, is_directory).then_some(Reason::StaysIgnored));
         }
-        let is_file = stat.as_ref().is_ok_and(|stat| stat.kind == folder::Kind::File);
+        let is_file = stat.is_surely(|stat| stat.kind == folder::Kind::File);
         // SQLite's files do not wait for their close.
         if is_file && self.is_open(path) && !self.is_side_file(path) && !self.is_database(row)? {
             reasons.push(Reason::Open { by: Vec::new(), hidden: true });
@@ -139,10 +140,10 @@ impl Engine {
             reasons.push(Reason::NoLeader);
         }
         match row {
-            Some(id) if self.has_changed(id, stat.as_ref().ok())? => {
+            Some(id) if self.has_changed(id, &stat)? => {
                 reasons.push(Reason::ChangedSince);
             }
-            None if stat.is_ok() && !path.is_root() && reasons.is_empty() => {
+            None if stat.surely_exists() && !path.is_root() && reasons.is_empty() => {
                 reasons.push(Reason::NotSeen);
             }
             _ => {}
@@ -152,13 +153,13 @@ impl Engine {
         }
         reasons.truncate(REASONS_MAX);
         let disk = match stat {
-            Ok(stat) => {
+            Found::Present(stat) => {
                 let stands = stands(&stat, self.disk.folder.identity().dev);
                 let as_agreed = self.matches_agreed(row, record.as_ref(), &stat)?;
                 if as_agreed { Disk::AsAgreed(stands) } else { Disk::Other(stands) }
             }
-            Err(FolderError::Absent(_) | FolderError::NotDirectory(_)) => Disk::Nothing,
-            Err(error) => Disk::Unreadable(error.errno().raw_os_error()),
+            Found::Absent => Disk::Nothing,
+            Found::Unknown(error) => Disk::Unreadable(error.errno().raw_os_error()),
         };
         Ok(NodeFacts {
             applied: self.index.position().index.get(),
@@ -168,13 +169,6 @@ impl Engine {
             reasons,
             pending,
         })
-    }
-
-    fn stat_of(&self, path: &RelPath) -> Result<folder::Stat, FolderError> {
-        match path.split() {
-            None => self.disk.folder.root().stat_self(),
-            Some((parent, name)) => self.disk.folder.dir(&parent)?.stat(&name),
-        }
     }
 
     fn matches_agreed(
@@ -238,13 +232,13 @@ impl Engine {
     }
 
     /// Whether the disk has something else than the watcher last reported for a row.
-    fn has_changed(&self, id: LocalId, stat: Option<&folder::Stat>) -> Result<bool, Fatal> {
+    fn has_changed(&self, id: LocalId, stat: &Found) -> Result<bool, Fatal> {
         Ok(match (self.seen_stat(id)?, stat) {
-            (Some(seen), Some(stat)) if stat.kind == folder::Kind::Directory => {
+            (Some(seen), Found::Present(stat)) if stat.kind == folder::Kind::Directory => {
                 !seen.same_inode(stat)
             }
-            (Some(seen), Some(stat)) => !seen.same_content_hint(stat),
-            (None, None) => false,
+            (Some(seen), Found::Present(stat)) => !seen.same_content_hint(stat),
+            (None, Found::Absent) => false,
             _ => true,
         })
     }

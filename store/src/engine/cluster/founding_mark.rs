@@ -23,10 +23,7 @@ pub fn mark_founding(state: &StateDir, newest: Level) -> Result<(), FolderError>
 }
 
 pub(in crate::engine) fn exists(state: &StateDir, newest: Level) -> Result<bool, FolderError> {
-    match state.dir()?.stat(&name(newest)) {
-        Err(FolderError::Absent(_)) => Ok(false),
-        found => found.map(|_| true),
-    }
+    Ok(state.dir()?.look(&name(newest)).known()?.is_some())
 }
 
 pub(super) fn remove(state: &StateDir, newest: Level) -> Result<(), FolderError> {

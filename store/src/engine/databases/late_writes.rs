@@ -40,8 +40,14 @@ impl Engine {
             return Ok(false);
         }
         let (quarantine, kept) = (&self.disk.quarantine, kept_wal_name(stat.ino));
-        let (database, wal) =
-            (OpenDatabase::open(quarantine, &row.name), quarantine.stat(&kept).ok());
+        let wal = match quarantine.look(&kept).known() {
+            Ok(wal) => wal,
+            Err(error) => {
+                self.pending.keep_quarantined(id, Quarantined::Failed(error.errno()));
+                return Ok(true);
+            }
+        };
+        let database = OpenDatabase::open(quarantine, &row.name);
         if database.is_some_and(|it| {
             it.file.lease() == Lease::Busy || wal.is_some() && it.has_connections()
         }) {
@@ -56,7 +62,7 @@ impl Engine {
         if wal.is_none() {
             return Ok(false);
         }
-        if quarantine.stat(&kept).is_ok_and(|wal| wal.size == 0) {
+        if quarantine.look(&kept).is_surely(|wal| wal.size == 0) {
             self.remove_kept_wal(&kept);
             return Ok(false);
         }
@@ -92,7 +98,7 @@ impl Engine {
             return Ok(false);
         };
         let Ok(dir) = self.dir(row.parent) else { return Ok(false) };
-        let is_there = dir.stat(&row.name).is_ok_and(|it| Some(it.ino) == parse_kept_wal(kept));
+        let is_there = dir.look(&row.name).is_surely(|it| Some(it.ino) == parse_kept_wal(kept));
         if is_there {
             self.return_wal(kept, &dir, &row.name);
         }
@@ -103,7 +109,7 @@ impl Engine {
         let Some(name) = SideFile::Wal.name_beside(database) else { return };
         if let Err(error) = self.disk.quarantine.rename_no_replace(kept, dir, &name) {
             log::warn!("event=journal_not_moved error=\"{error}\"");
-            if self.disk.quarantine.stat(kept).is_ok_and(|wal| wal.size == 0) {
+            if self.disk.quarantine.look(kept).is_surely(|wal| wal.size == 0) {
                 self.remove_kept_wal(kept);
             }
         }

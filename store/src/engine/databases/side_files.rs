@@ -6,11 +6,10 @@
 use pickbox_types::sqlite::SideFile;
 
 use super::reading::author_of_base;
-use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError};
+use crate::folder::{Dir, Found};
 use crate::name::{Name, RelPath};
 use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
@@ -34,7 +33,8 @@ impl Engine {
     /// The side files that exist beside a name, if that is a database.
     pub(in crate::engine) fn side_files_of(&self, dir: &Dir, database: &Name) -> Vec<Name> {
         let named = SideFile::NAMED.into_iter().filter_map(|kind| kind.name_beside(database));
-        let exists = |name: &Name| dir.stat(name).is_ok() && dir.database_beside(name).is_some();
+        let exists =
+            |name: &Name| dir.look(name).may_exist() && dir.database_beside(name).is_some();
         named.filter(|name| self.knows_databases() && exists(name)).collect()
     }
 
@@ -130,10 +130,10 @@ impl Engine {
 
     fn is_foreign(&mut self, row: &Placed) -> bool {
         let Some((seen, base)) = row.seen.as_ref().zip(row.base.as_ref()) else { return false };
-        let now = self.dir(row.parent).and_then(|dir| dir.stat(&row.name));
+        let now = self.look(row.parent, &row.name);
         matches!(base.view.body, Body::File { .. })
             && seen.body.as_ref() == Some(&base.view.body)
-            && now.is_ok_and(|now| now.same_content_hint(&seen.stat))
+            && now.is_surely(|now| now.same_content_hint(&seen.stat))
             // If its author has left the cluster, no other node would save the commits in it.
             && author_of_base(row).is_some_and(|author| self.peers().contains(&author))
     }
@@ -183,7 +183,8 @@ impl Engine {
             return Ok(());
         };
         let Some(path) = self.path_of_row(directory)? else { return Ok(()) };
-        for name in names_in(&dir).unwrap_or_default() {
+        let Found::Present(names) = dir.names() else { return Ok(()) };
+        for name in names {
             if SideFile::parse_name(&name).is_some()
                 && self.row_at(directory, &name)?.is_none()
                 && self.ignored_here(&path.join(&name), false)?.is_none()
@@ -197,7 +198,7 @@ impl Engine {
 
 fn remove_orphan(dir: &Dir, name: &Name) {
     if let Some(database) = dir.database_beside(name)
-        && matches!(dir.stat(&database), Err(FolderError::Absent(_)))
+        && dir.look(&database) == Found::Absent
         && dir.unlink(name).is_ok()
     {
         log::info!("event=orphaned_journal_removed path=\"{}\"", dir.path().join(name));

@@ -10,7 +10,7 @@ use crate::engine::order::WAIT_MS;
 use crate::engine::pending::prerequisites::{DeletionSearch, Prerequisites};
 use crate::engine::pending::reason::Blocker;
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind, Stat};
+use crate::folder::{FolderError, Found, Kind, Stat};
 use crate::name::Name;
 use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
@@ -147,11 +147,12 @@ impl Engine {
     /// Whether a row says that its file is there, and the disk has none or another one.
     fn is_gone_unreported(&mut self, id: LocalId, row: &Placed) -> Result<bool, Fatal> {
         let Some(seen) = &row.seen else { return Ok(false) };
-        let is_gone = match self.dir(row.parent).and_then(|dir| dir.stat(&row.name)) {
+        let is_gone = match self.look(row.parent, &row.name) {
             // A mount hides a directory without deleting it.
-            Ok(found) => found.kind != Kind::Special && !seen.stat.same_inode(&found),
+            Found::Present(found) => found.kind != Kind::Special && !seen.stat.same_inode(&found),
             // If the daemon may not read the directory, no deletion there will be reported.
-            Err(error) => !matches!(error, FolderError::Blocked { .. }),
+            Found::Unknown(FolderError::Blocked { .. }) => false,
+            Found::Absent | Found::Unknown(_) => true,
         };
         Ok(is_gone && !self.is_ignored_row(id, row)?)
     }

@@ -87,7 +87,7 @@ impl Engine {
     }
 
     fn has_of_git(&self, directory: &RelPath, name: &str) -> bool {
-        self.disk.folder.dir(directory).is_ok_and(|dir| dir.stat(&named(name)).is_ok())
+        self.disk.folder.look(&directory.join(&named(name))).may_exist()
     }
 
     fn read_index(&mut self, top: &RelPath) {

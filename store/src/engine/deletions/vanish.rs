@@ -9,7 +9,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
 use crate::engine::sightings::GIVEN_UP_MAX;
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind, Stat};
+use crate::folder::{Found, Kind, Stat};
 use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::Base;
@@ -25,15 +25,15 @@ impl Engine {
             return Ok(());
         }
         // The sighting may be older than a file that was placed there since. A check that fails does not rule that out.
-        match self.dir(parent).and_then(|dir| dir.stat(name)) {
-            Ok(_) if self.is_lingering_file(id) || self.stands_as_seen(parent, name)? => {
+        match self.look(parent, name) {
+            Found::Present(_)
+                if self.is_lingering_file(id) || self.stands_as_seen(parent, name)? =>
+            {
                 return Ok(());
             }
-            Ok(_) => return self.look_again(id),
-            Err(FolderError::Blocked { .. } | FolderError::Other { .. }) if row.seen.is_some() => {
-                return self.look_again(id);
-            }
-            Err(_) => {}
+            Found::Present(_) => return self.look_again(id),
+            Found::Unknown(_) if row.seen.is_some() => return self.look_again(id),
+            Found::Unknown(_) | Found::Absent => {}
         }
         if row.seen.is_some() && self.awaits_scan_after_cut(&row) {
             // Its rows keep their inodes, by which even a later run finds it where the cut has left it.

@@ -13,7 +13,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Kind, Stat};
+use crate::folder::{Dir, FolderError, Found, Kind, Stat};
 use crate::name::Name;
 use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
@@ -74,9 +74,11 @@ impl Engine {
     pub(in crate::engine) fn restore_former_time(&mut self, id: LocalId) {
         let Some(former) = self.disk.former_times.take(id) else { return };
         let restored = self.dir(id).and_then(|dir| {
-            let left =
-                dir.list()?.take(LEFT_ENTRIES_MAX).filter_map(|it| dir.stat(&it.ok()?.name).ok());
-            dir.set_own_mtime(former.with(left))
+            let mut left = Vec::new();
+            for entry in dir.list()?.take(LEFT_ENTRIES_MAX) {
+                left.extend(dir.look(&entry?.name).known()?);
+            }
+            dir.set_own_mtime(former.with(left.into_iter()))
         });
         if let Err(error) = restored {
             log::debug!("event=time_not_set error=\"{error}\"");
@@ -90,7 +92,7 @@ impl Engine {
         let mut shown = None;
         if !self.disk.times.is_writing(id)
             && let Ok(Some(record)) = self.directory_record(id)
-            && let Ok(stat) = self.dir(id).and_then(|dir| dir.stat_self())
+            && let Found::Present(stat) = self.look_at_directory(id)
             && stands_for(stat.mtime, record.attributes.mtime)
         {
             self.disk.times.shows(id, stat.mtime, record.attributes.mtime);
@@ -222,7 +224,15 @@ impl Engine {
                 self.disk.times.doubt(id, self.clock.now_ms);
                 continue;
             }
-            let Ok(stat) = self.dir(id).and_then(|dir| dir.stat_self()) else { continue };
+            let stat = match self.look_at_directory(id) {
+                Found::Present(stat) => stat,
+                // A directory that is closed to the daemon is reported as left out.
+                Found::Absent | Found::Unknown(FolderError::Blocked { .. }) => continue,
+                Found::Unknown(_) => {
+                    self.directory_edited(id);
+                    break;
+                }
+            };
             let agreed = self.directory_record(id)?.map(|record| record.attributes.mtime);
             if self.disk.times.sends((id, edit), stat.mtime, agreed.unwrap_or_default()) {
                 return Ok(Some((id, stat.mtime)));

@@ -16,6 +16,7 @@ mod folder_mode;
 mod foreign_group;
 mod former_times;
 pub(super) mod long_lists;
+mod looks;
 mod owners;
 
 mod root;

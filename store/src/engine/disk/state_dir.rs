@@ -190,7 +190,7 @@ impl StateDir {
         }
         let path = self.path.join(INDEX);
         let name = Name::new(INDEX).map_err(|_| FolderError::Absent(RelPath::root()))?;
-        if let Ok(stat) = self.root.root().stat(&name) {
+        if let Some(stat) = self.root.root().look(&name).known()? {
             Index::shrink(&path, stat.size)?;
         }
         Ok(Index::open(&path)?)

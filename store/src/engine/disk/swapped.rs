@@ -3,12 +3,12 @@
 //! A rename works by name. If a user exchanges two files at that moment, it takes the wrong one, and the watcher has
 //! not reported the exchange yet.
 
-use crate::folder::{Dir, Kind};
+use crate::folder::{Dir, FolderError, Found, Kind};
 use crate::name::Name;
 use crate::placed::Placed;
 
 /// The file that a rename moved.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::engine) enum Moved {
     /// The file that was meant.
     Expected,
@@ -16,6 +16,8 @@ pub(in crate::engine) enum Moved {
     OtherReturned,
     /// Another one; its former name was taken meanwhile, so it stays at the new one.
     Other,
+    /// It could not be examined, and is back at its former name.
+    Unknown(FolderError),
 }
 
 /// Checks what was renamed to `now`, and moves it back if it is not the directory of the row, or a directory in place
@@ -24,7 +26,15 @@ pub(in crate::engine) fn verify_rename(
     (to, now): (&Dir, &Name),
     (from, row): (&Dir, &Placed),
 ) -> Moved {
-    let (Ok(stat), Some(seen)) = (to.stat(now), &row.seen) else { return Moved::Expected };
+    let Some(seen) = &row.seen else { return Moved::Expected };
+    let stat = match to.look(now) {
+        Found::Present(stat) => stat,
+        Found::Unknown(error) if to.rename_no_replace(now, from, &row.name).is_ok() => {
+            return Moved::Unknown(error);
+        }
+        // The rename stands, so the row follows it. The next look at the new name compares the inodes.
+        Found::Absent | Found::Unknown(_) => return Moved::Expected,
+    };
     let are_files = [stat.kind, seen.stat.kind].iter().all(|kind| *kind != Kind::Directory);
     if are_files || seen.stat.same_inode(&stat) {
         return Moved::Expected;

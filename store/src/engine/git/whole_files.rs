@@ -8,7 +8,7 @@ use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::pending::reason::Blocker;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Stat};
+use crate::folder::{Dir, Found, Stat};
 use crate::name::{Name, RelPath};
 use crate::op::{Incoming, Note};
 use crate::placed::LocalId;
@@ -55,8 +55,8 @@ impl Engine {
         else {
             return Ok(Ok(None));
         };
-        let has_head = |dir: Dir| dir.stat(&named("HEAD")).is_ok();
-        if which == WholeFile::Index && !self.disk.folder.dir(&directory).is_ok_and(has_head) {
+        let head = directory.join(&named("HEAD"));
+        if which == WholeFile::Index && self.disk.folder.look(&head) == Found::Absent {
             return Ok(Ok(None));
         }
         let bytes = match new.inline.clone() {
@@ -84,9 +84,9 @@ impl Engine {
     /// Whether the file of a row has changed since it was seen, and is not sent from a snapshot.
     pub(super) fn is_replaced(&mut self, id: LocalId) -> Result<bool, Fatal> {
         let Some(row) = self.row(id)? else { return Ok(false) };
-        let now = self.dir(row.parent).and_then(|dir| dir.stat(&row.name)).ok();
+        let now = self.look(row.parent, &row.name);
         let is_same =
-            row.seen.zip(now).is_some_and(|(seen, now)| seen.stat.same_content_hint(&now));
+            row.seen.is_some_and(|seen| now.is_surely(|now| seen.stat.same_content_hint(now)));
         Ok(!is_same && !self.contents.snapshots.is_on_offer(id))
     }
 
@@ -102,11 +102,10 @@ impl Engine {
         let now = wall_time(&self.disk.folder);
         // RACE: if git takes the lock and reads the file between these looks and the exchange, its version replaces the
         // arriving one, which goes to the history.
-        if dir.stat(&which.lock()).is_ok_and(|it| now.secs.abs_diff(it.mtime.secs) < LOCK_SECS_MAX)
-        {
+        if dir.look(&which.lock()).may_be(|it| now.secs.abs_diff(it.mtime.secs) < LOCK_SECS_MAX) {
             return Ok(Some(WaitReason::GitLock));
         }
-        if dir.stat(name).is_ok_and(|now| !now.same_inode(seen)) {
+        if dir.look(name).may_be(|now| !now.same_inode(seen)) {
             self.ask_while_waiting(parent, name)?;
             return Ok(Some(WaitReason::Undecided));
         }

@@ -8,7 +8,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind, Properties, Stat, with_group};
+use crate::folder::{Dir, FolderError, Found, Kind, Properties, Stat, with_group};
 use crate::name::Name;
 use crate::owner::Ids;
 use crate::placed::{LocalId, Placed, Seen};
@@ -34,8 +34,8 @@ impl Engine {
             return Err(WaitReason::RemovalsFirst.into());
         }
         let at = (row.parent, &row.name);
-        let now = dir.stat(&row.name);
-        if let Err(error) = now.and_then(|now| self.check_no_unseen_edit(&dir, at, &seen, &now)) {
+        let mut check = || self.check_no_unseen_edit(&dir, at, &seen, &dir.stat(&row.name)?);
+        if let Err(error) = check() {
             return self.examine_and_wait(error, row.parent, &row.name);
         }
         let mut properties = self.properties(&record.attributes)?;
@@ -45,7 +45,8 @@ impl Engine {
         }
         if wanted.owner.is_none() && seen.owner.is_some() {
             // A restore took the owner out of the log, so the file belongs to the daemon's user again.
-            properties.owner = self.disk.staging.stat_self().ok().map(|stat| stat.ids());
+            properties.owner =
+                Some(self.disk.staging.stat_self().map_err(WaitReason::Blocked)?.ids());
         }
         let properties = match with_long_lists((&dir, &row.name), &seen, record, &properties) {
             Ok(kept) => kept.unwrap_or(properties),
@@ -224,10 +225,13 @@ impl Engine {
     ) -> Option<Placed> {
         let (before, mut base) = (row.seen.as_ref()?, row.base.clone()?);
         self.inbound.half_set.insert(local, (before.stat.ctime, wanted.clone()));
-        let stat = self.dir(row.parent).and_then(|dir| dir.stat(&row.name)).ok();
-        let read = stat.filter(|stat| stat.same_inode(&before.stat)).and_then(|stat| {
-            Some((stat, self.read_attributes((row.parent, &row.name), &stat, Some(before)).ok()?))
-        });
+        let read = match self.look_for(row) {
+            Found::Present(stat) => {
+                let read = self.read_attributes((row.parent, &row.name), &stat, Some(before));
+                read.ok().map(|read| (stat, read))
+            }
+            Found::Absent | Found::Unknown(_) => None,
+        };
         let Some((stat, read)) = read else {
             // That look may come only in the next run.
             self.save_half_set();

@@ -18,7 +18,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::inbound::carried_edits::{CarriedEdits, Departure};
 use crate::engine::row_view::place_in_log;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Kind};
+use crate::folder::{Dir, Found, Kind};
 use crate::lease::Lease;
 use crate::name::{DEPTH_MAX, Name, PATH_BYTES_MAX, RelPath};
 use crate::op::{Change, Location, Note, Op, Outcome, Parent};
@@ -70,9 +70,9 @@ impl Engine {
             return Ok(None);
         }
         // The watcher may not have reported the new file yet.
-        let directory = self.row_of(*parent)?.and_then(|parent| self.dir(parent).ok());
-        let successor = directory.and_then(|directory| directory.stat(name).ok());
-        let is_replaced = successor.is_some_and(|stat| stat.kind != Kind::Directory);
+        let is_replaced = self.row_of(*parent)?.is_some_and(|parent| {
+            self.look(parent, name).may_be(|stat| stat.kind != Kind::Directory)
+        });
         Ok((is_replaced || makes_backup(name, &row.name)).then_some(Note::Backup(*content)))
     }
 
@@ -133,7 +133,7 @@ impl Engine {
         writers
             .map_or_else(|| self.sightings.open_for_writing.contains(path), |it| it == Lease::Busy)
             || seen.body.as_ref() != Some(&base.view.body)
-            || dir.stat(name).is_ok_and(|now| !now.same_content_hint(&seen.stat))
+            || dir.look(name).may_be(|now| !now.same_content_hint(&seen.stat))
     }
 
     /// Ends the unfinished edits whose files are closed and in the log.
@@ -143,8 +143,8 @@ impl Engine {
             let goes_on = match row {
                 Some(row) => {
                     let path = self.path_of_row(row.parent)?.unwrap_or_default().join(&row.name);
-                    let dir = self.dir(row.parent);
-                    dir.is_ok_and(|dir| self.is_being_edited(&row, (&dir, &row.name), &path))
+                    let dir = Found::from(self.dir(row.parent));
+                    dir.may_be(|dir| self.is_being_edited(&row, (dir, &row.name), &path))
                 }
                 None => false,
             };

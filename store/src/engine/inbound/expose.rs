@@ -10,7 +10,7 @@ use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::outbound::transfers::large_content;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind, Properties, Stat};
+use crate::folder::{Dir, FolderError, Found, Kind, Properties, Stat};
 use crate::name::Name;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::{Agreed, Base, View};
@@ -95,8 +95,9 @@ impl Engine {
         made: Stat,
     ) -> Placing<()> {
         // The rename changed its ctime. If another inode is there by now, the watcher will report it.
-        let stat = dir.stat(&row.name).ok().filter(|stat| stat.same_content_hint(&made));
-        if let (Some(seen), Some(stat)) = (&mut row.seen, stat) {
+        if let (Some(seen), Found::Present(stat)) = (&mut row.seen, dir.look(&row.name))
+            && stat.same_content_hint(&made)
+        {
             let mut as_made = Seen { stat: made, ..seen.clone() };
             if let Some(base) = &row.base {
                 let wanted = &base.view.attributes;
@@ -175,14 +176,15 @@ impl Engine {
             return Err(reason.into());
         }
         let database = self.swap(&dir, (&row, held), &staged)?;
-        let out = self.disk.staging.stat(&staged.name).ok();
+        let out = self.disk.staging.look(&staged.name);
         let was = new.base.as_ref().map(|base| base.view.place.clone());
         let displaced = staged.name.clone();
-        let expected = out.is_some_and(|out| old_seen.stat.same_content_hint(&out));
+        let expected = out.is_surely(|out| old_seen.stat.same_content_hint(out));
         let made = self.exposed_now(&staged, record);
         self.placed_at(local, new, &dir, made)?;
         let body = if expected { old_seen.body.clone() } else { None };
-        let out = self.seen(out.unwrap_or(old_seen.stat), body, Some(&old_seen));
+        let out = if let Found::Present(out) = out { out } else { old_seen.stat };
+        let out = self.seen(out, body, Some(&old_seen));
         let base = Base {
             view: View { place: was.unwrap_or(old_base.view.place), ..old_base.view },
             ..old_base

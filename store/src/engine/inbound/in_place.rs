@@ -178,10 +178,10 @@ impl Engine {
         }
         // It was an empty file without a row. The watcher may have reported it since.
         let Placed { parent, name, .. } = &target.row;
-        let now = self.dir(*parent).and_then(|dir| dir.stat(name));
+        let now = self.look(*parent, name);
         let local = match self.row_at(*parent, name)? {
             Some((local, row)) if is_it(&row) && row.base.is_none() => local,
-            None if now.is_ok_and(|stat| target.is_file(&stat)) => self.rows.new_id(),
+            None if now.is_surely(|stat| target.is_file(stat)) => self.rows.new_id(),
             _ => return Ok(None),
         };
         Ok(Some((local, target.row.clone())))

@@ -13,7 +13,6 @@ use crate::content_id::ContentId;
 use crate::engine::cluster::peer_requests::{PeerRequest, PeerResponse};
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
-use crate::engine::inbound::staged::whole_name;
 use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::outbound::transfers::content_of;
 use crate::engine::ports::{Freshness, Query, Request};
@@ -109,7 +108,7 @@ impl Engine {
                 return Ok(true);
             }
         }
-        let is_staged = self.disk.staging.stat(&whole_name(content)).is_ok();
+        let is_staged = self.look_in_staging(content).may_exist();
         // The log here may be ahead or behind. If it does not name the content, this node cannot say that it has none.
         let is_known = !files.is_empty() && files.len() < FILES_MAX;
         Ok(is_staged || !is_known || self.disk.history.has(content))

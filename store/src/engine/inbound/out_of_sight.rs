@@ -1,17 +1,18 @@
 //! Directories that wait in quarantine for their names, while something in them has to be examined.
 //!
 //! The watcher does not look there, and it may not have reported all that users did before the directory left. But the
-//! name may become free only after a file is moved into or out of the directory. So it goes on waiting in the folder,
-//! under a temporary name beside its own. Its base has that name too: no rename is proposed.
+//! name may become free only after a file is moved into or out of the directory. So the engine answers the looks there
+//! itself. New entries and contents need the watcher: for those the directory goes on waiting in the folder, under a
+//! temporary name beside its own. Its base has that name too: no rename is proposed.
 
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::wait_reason::or_waits;
 use crate::engine::sightings::LOOK_MS;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
+use crate::folder::Found;
 use crate::name::Name;
-use crate::placed::{LocalId, Placed, Seen};
+use crate::placed::{LocalId, Placed};
 use crate::record::{Body, FileId, Record};
 
 /// The name that a file has while its own is not free.
@@ -34,7 +35,6 @@ impl Engine {
             && self.is_directory(id)?
             && self.needs_look_below(id)?
         {
-            self.notice_gone_below(id)?;
             // If this fails, the next sweep tries again.
             let _ = or_waits(self.relocate(id, &Record { name: temporary_name(file), ..record }))?;
             self.ask_rescan(id)?;
@@ -42,43 +42,46 @@ impl Engine {
         Ok(())
     }
 
-    /// Takes in the entries that a user removed before their directory left the folder, also if another file has the
-    /// name of a directory by now. The directory's own place may be below one of them.
-    fn notice_gone_below(&mut self, directory: LocalId) -> Result<(), Fatal> {
-        for (parent, name) in self.sightings.lookups.names() {
-            if !self.rows().is_within(parent, directory)? {
-                continue;
-            }
-            if self.is_absent(parent, &name) {
-                self.gone_at(parent, &name)?;
-            } else if let Some((id, row)) = self.row_at(parent, &name)?
-                && row.is_seen_directory()
-                && self.has_stranger(&row)
+    /// Answers the requests to the watcher that are about names below quarantine.
+    pub(super) fn look_out_of_sight(&mut self) -> Result<(), Fatal> {
+        let mut has_directory = false;
+        for id in self.pending.quarantined() {
+            has_directory = has_directory || self.is_directory(id)?;
+        }
+        if !has_directory {
+            return Ok(());
+        }
+        let mut names = self.sightings.lookups.names();
+        for (id, _) in self.pending.looks() {
+            names.extend(self.row(id)?.map(|row| (row.parent, row.name)));
+        }
+        for (parent, name) in names {
+            if parent != LocalId::QUARANTINE
+                && self.rows().is_within(parent, LocalId::QUARANTINE)?
+                && let Some((id, row)) = self.row_at(parent, &name)?
             {
-                self.vanished(id)?;
+                self.answer_look(id, &row)?;
             }
         }
         Ok(())
     }
 
-    /// Examines a directory below one in quarantine, which may be unable to return before this one has moved out. Returns
-    /// whether its row is complete now.
-    pub(in crate::engine) fn examine_out_of_sight(
-        &mut self,
-        id: LocalId,
-        row: &Placed,
-    ) -> Result<bool, Fatal> {
-        let is_unread = |seen: &&Seen| seen.stat.kind == Kind::Directory && seen.body.is_none();
-        let Some(seen) = row.seen.as_ref().filter(is_unread) else { return Ok(false) };
-        if !self.rows().is_within(id, LocalId::QUARANTINE)? {
-            return Ok(false);
+    /// Takes in that the file of a row is gone, or what its directory is like.
+    fn answer_look(&mut self, id: LocalId, row: &Placed) -> Result<(), Fatal> {
+        let Some(seen) = &row.seen else { return Ok(()) };
+        match self.look(row.parent, &row.name) {
+            Found::Absent => self.gone_at(row.parent, &row.name),
+            Found::Present(now) if row.is_seen_directory() && !now.same_inode(&seen.stat) => {
+                self.vanished(id)
+            }
+            Found::Present(now) if row.is_seen_directory() && seen.body.is_none() => {
+                let seen =
+                    self.seen_again((row.parent, &row.name), now, Some(Body::Directory), seen)?;
+                self.set_row(id, Some(&Placed { seen: Some(seen), ..row.clone() }))?;
+                self.settle(id)
+            }
+            Found::Present(_) | Found::Unknown(_) => Ok(()),
         }
-        let now = self.dir(row.parent).and_then(|dir| dir.stat(&row.name)).ok();
-        let Some(stat) = now.filter(|now| now.same_inode(&seen.stat)) else { return Ok(false) };
-        let seen = self.seen_again((row.parent, &row.name), stat, Some(Body::Directory), seen)?;
-        let is_complete = seen.body.is_some();
-        self.set_row(id, Some(&Placed { seen: Some(seen), ..row.clone() }))?;
-        Ok(is_complete)
     }
 
     /// Whether a directory in quarantine has an entry that the log has deleted or moved, and that can follow without a look.

@@ -256,7 +256,7 @@ impl Engine {
         };
         // A user may just have moved that one here, as when he keeps a conflict copy.
         let is_there = self.place_of(&first)? == place_in_log(record)
-            && !self.is_absent(first.parent, &first.name);
+            && self.look(first.parent, &first.name).may_exist();
         // The rows are compared: below a duplicate directory, the place in terms of the log is the same.
         Ok(is_there
             && row.parent != LocalId::QUARANTINE

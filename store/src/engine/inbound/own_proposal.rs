@@ -17,6 +17,7 @@ use crate::engine::lifecycle::adoption::VERSIONS_MAX;
 use crate::engine::outbound::in_flight::Flight;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
+use crate::folder::Found;
 use crate::history_rows::{HistoryFilter, HistoryRow, Reason};
 use crate::op::Outcome;
 use crate::past::FileState;
@@ -87,7 +88,7 @@ impl Engine {
                 if self.row(*id)?.is_none()
                     && self.file_of(parent)?.is_some()
                     && self.row_at(parent, &name)?.is_none()
-                    && self.is_absent(parent, &name)
+                    && self.look(parent, &name) == Found::Absent
                 {
                     let gone = Placed { parent, name, seen: None, base: None, hold: None };
                     self.set_row(*id, Some(&gone))?;

@@ -10,7 +10,6 @@
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::clients::explain::PendingItem;
-use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::staged::displaced_name;
@@ -18,7 +17,7 @@ use crate::engine::inbound::wait_reason::{NotPlaced, Placing, WaitReason, or_wai
 use crate::engine::outbound::transfers::content_of;
 use crate::engine::row_view::{Actual, place_in_log};
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind};
+use crate::folder::{Dir, FolderError, Found, Kind};
 use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::{Decision, Part, Parts, View, reconcile};
@@ -402,7 +401,7 @@ impl Engine {
     fn await_look_after_cut(&mut self, dir: &Dir, row: &Placed, body: &Body) -> Placing<()> {
         if self.lifecycle.cut.is_some()
             && *body != Body::Directory
-            && dir.stat(&row.name).is_ok_and(|now| now.kind == Kind::Directory)
+            && dir.look(&row.name).may_be(|now| now.kind == Kind::Directory)
         {
             self.ask_while_waiting(row.parent, &row.name)?;
             return Err(WaitReason::Undecided.into());
@@ -476,7 +475,7 @@ impl Engine {
         }
         self.set_row(local, None)?;
         let Some(seen) = row.seen else { return Ok(()) };
-        let Ok(stat) = self.disk.staging.stat(&out) else {
+        let Found::Present(stat) = self.disk.staging.look(&out) else {
             return Ok(self.quarantine_it(&out, seen, row.base)?);
         };
         let body = seen.body.clone().filter(|_| seen.stat.same_content_hint(&stat));
@@ -545,16 +544,16 @@ impl Engine {
     ) -> Option<RelPath> {
         let dir = self.dir(parent).ok()?;
         match error {
-            FolderError::Exists(_) => {
-                let stat = dir.stat(name).ok()?;
-                (stat.kind == Kind::Special).then(|| dir.path().join(name))
-            }
+            FolderError::Exists(_) => dir
+                .look(name)
+                .is_surely(|stat| stat.kind == Kind::Special)
+                .then(|| dir.path().join(name)),
             FolderError::NotEmpty(_) => {
                 let below = dir.open_dir(name).ok()?;
-                let names = names_in(&below).ok()?;
+                let Found::Present(names) = below.names() else { return None };
                 let special = names
                     .into_iter()
-                    .find(|name| below.stat(name).is_ok_and(|stat| stat.kind == Kind::Special));
+                    .find(|name| below.look(name).is_surely(|stat| stat.kind == Kind::Special));
                 special.map(|name| below.path().join(&name))
             }
             _ => None,

@@ -11,7 +11,6 @@
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::UNREADABLE;
 use crate::contents::history::Stored;
-use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::displaced::{
@@ -22,7 +21,7 @@ use crate::engine::inbound::staged::file_of_staged;
 use crate::engine::pending::reason::Quarantined;
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind, Stat};
+use crate::folder::{Dir, FolderError, Found, Kind, Stat};
 use crate::name::Name;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::Base;
@@ -181,13 +180,16 @@ impl Engine {
             // The scan may still find which file of the log it was.
             return Ok(());
         }
-        let now = self.disk.quarantine.stat(&row.name);
-        if row.seen.is_some() && matches!(now, Err(FolderError::Absent(_))) {
+        let now = match self.disk.quarantine.look(&row.name).known() {
+            Ok(now) => now,
+            Err(error) => return self.keep(id, Quarantined::Failed(error.errno())),
+        };
+        if row.seen.is_some() && now.is_none() {
             // A power cut has undone its move. No look can reach the rows below it, so their files are placed anew.
             self.pending.release(id);
             return self.drop_rows_from(id);
         }
-        let (Some(seen), Ok(stat)) = (&row.seen, now) else {
+        let (Some(seen), Some(stat)) = (&row.seen, now) else {
             if !self.tables()?.children(id, None, 1)?.is_empty() {
                 // Rows below it are still to be proposed.
                 return Ok(());
@@ -451,7 +453,7 @@ impl Engine {
         let (Ok(from), Ok(to)) = (self.disk.quarantine.open_dir(&row.name), self.dir(into)) else {
             return Ok(());
         };
-        let Ok(names) = names_in(&from) else { return Ok(()) };
+        let Found::Present(names) = from.names() else { return Ok(()) };
         let mut staying = 0;
         for name in &names {
             if self.would_be_unignored((id, &from), name, (into, &to))? {

@@ -8,7 +8,7 @@ use crate::engine::inbound::displaced::evicted;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::row_view::place_in_log;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind};
+use crate::folder::{Dir, FolderError, Found, Kind};
 use crate::name::Name;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::{Agreed, Base};
@@ -34,7 +34,7 @@ impl Engine {
             return Err(WaitReason::Undecided.into());
         }
         if self.is_ignored_row(other, &row)? {
-            if self.is_absent(parent, name) {
+            if self.look(parent, name) == Found::Absent {
                 // A user has made room. The watcher does not report that for an ignored file.
                 self.set_row(other, None)?;
                 return Ok(None);
@@ -62,7 +62,8 @@ impl Engine {
             return Ok(None);
         }
         if self.index.record(base.id)?.is_some() {
-            if row.seen.as_ref().is_some_and(|seen| seen.body.is_none()) && self.has_stranger(&row)
+            if row.seen.as_ref().is_some_and(|seen| seen.body.is_none())
+                && !self.look_for(&row).surely_exists()
             {
                 // After a power cut, it may be another file of the log. In quarantine it would pass for an edit of this one.
                 self.ask_while_waiting(parent, name)?;
@@ -86,14 +87,6 @@ impl Engine {
         Ok(None)
     }
 
-    /// Whether the name of a row has another inode than the row.
-    pub(super) fn has_stranger(&mut self, row: &Placed) -> bool {
-        row.seen.as_ref().is_some_and(|seen| {
-            let now = self.dir(row.parent).and_then(|dir| dir.stat(&row.name));
-            now.is_ok_and(|now| !now.same_inode(&seen.stat))
-        })
-    }
-
     /// Makes a directory of this disk the one of the log that has its name.
     pub(super) fn join_directory(
         &mut self,
@@ -106,7 +99,7 @@ impl Engine {
             // Its rights cannot be compared yet.
             return Err(WaitReason::Undecided.into());
         }
-        if self.lifecycle.cut.is_some() && self.has_stranger(&row) {
+        if self.lifecycle.cut.is_some() && !self.look_for(&row).surely_exists() {
             // The row is older than the disk. Its directory would be found elsewhere, and pass for a move of this one.
             self.ask_while_waiting(row.parent, &row.name)?;
             return Err(WaitReason::Undecided.into());
@@ -146,6 +139,9 @@ impl Engine {
             return self.examine_and_wait(error, parent, &old);
         }
         let took = verify_rename((&self.disk.quarantine, &row.name), (&dir, &before));
+        if let Moved::Unknown(error) = took {
+            return Err(WaitReason::Blocked(error).into());
+        }
         if took != Moved::Expected {
             if took == Moved::Other {
                 self.give_back_stranger(&row.name, (parent, &dir), &old)?;
@@ -233,6 +229,9 @@ impl Engine {
                 return self.examine_and_wait(error, parent, &record.name);
             }
             let took = verify_rename((&to, &record.name), (&from, &row));
+            if let Moved::Unknown(error) = took {
+                return Err(WaitReason::Blocked(error).into());
+            }
             if took != Moved::Expected {
                 if row.parent == LocalId::QUARANTINE {
                     // It is another file, of a user. The watcher does not report files in quarantine.
@@ -264,9 +263,9 @@ impl Engine {
         record: &Record,
     ) -> Placing<()> {
         row.base = row.base.map(|base| with_place(base, record));
-        let now = to.stat(&row.name).ok();
+        let now = to.look(&row.name);
         // If something else has the name of a directory by now, the watcher will report it. The rows below go then.
-        if let (Some(seen), Some(stat)) = (&mut row.seen, now)
+        if let (Some(seen), Found::Present(stat)) = (&mut row.seen, now)
             && (seen.stat.kind != Kind::Directory || seen.stat.same_inode(&stat))
         {
             // If another inode or another content was moved along, that is an edit, and is read like any other.

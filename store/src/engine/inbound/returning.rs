@@ -200,7 +200,7 @@ impl Engine {
         stood: &Name,
     ) -> Result<Name, Errno> {
         let parent = self.home_path(into).map_err(|_| Errno::IO)?.ok_or(Errno::NOENT)?;
-        let is_directory = from.stat(name).is_ok_and(|stat| stat.kind == Kind::Directory);
+        let is_directory = from.look(name).is_surely(|stat| stat.kind == Kind::Directory);
         move_to_first_free((from, name), to, self.copy_names(&parent, stood, is_directory))
     }
 

@@ -291,7 +291,7 @@ impl Engine {
             return self.write_staged(name, NewFile { bytes: &[], properties, xattrs });
         }
         let whole = whole_name(content);
-        if self.disk.staging.stat(&whole).is_ok_and(|stat| stat.size == size) {
+        if self.look_in_staging(content).is_surely(|stat| stat.size == size) {
             let synced = self.sync_old_version(&whole, record, size).map_err(WaitReason::Blocked);
             match synced
                 .and_then(|()| self.take_staged(&whole, name, (properties, xattrs), content))

@@ -12,7 +12,7 @@ use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::pending::reason::Wait;
 use crate::engine::row_view::place_in_log;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind};
+use crate::folder::{Dir, Found, Kind};
 use crate::name::Name;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::record::{Body, FileId, Record};
@@ -53,8 +53,10 @@ fn directory_of(row: &Placed) -> Option<&Seen> {
 
 /// The names in a directory; `None` if they cannot be read or are more than `limit`.
 fn names_of(dir: &Dir, limit: usize) -> Option<Vec<Name>> {
-    let names = dir.list().ok()?.take(limit + 1).map(|entry| Some(entry.ok()?.name));
-    names.collect::<Option<Vec<_>>>().filter(|names| names.len() <= limit)
+    match dir.first_names(limit + 1) {
+        Found::Present(names) if names.len() <= limit => Some(names),
+        _ => None,
+    }
 }
 
 impl Engine {
@@ -156,7 +158,9 @@ impl Engine {
             return self.examine_and_wait(error, parent, &record.name).map(|()| None);
         }
         let holds = |dir: &Dir, name, row: &Placed| {
-            dir.stat(name).ok().zip(row.seen.as_ref()).is_some_and(|(a, b)| a.same_inode(&b.stat))
+            row.seen
+                .as_ref()
+                .is_some_and(|seen| dir.look(name).is_surely(|now| now.same_inode(&seen.stat)))
         };
         if !holds(&to, &record.name, &row) || !holds(&from, &row.name, &there) {
             // A user has renamed one of them, which the watcher will report.
@@ -209,12 +213,13 @@ impl Engine {
                 {
                     return Ok(Fit::Later);
                 }
-                match (target.stat(&name), entry, same) {
-                    (Err(FolderError::Absent(_)), _, None) => {}
-                    (Ok(_), Some((entry, _)), Some((same, _))) => {
+                match (target.look(&name), entry, same) {
+                    (Found::Absent, _, None) => {}
+                    (Found::Unknown(_), ..) => return Ok(Fit::Later),
+                    (Found::Present(_), Some((entry, _)), Some((same, _))) => {
                         pairs.push((entry, same, depth + 1));
                     }
-                    (Ok(stat), ..) if stat.kind == Kind::Directory => {
+                    (Found::Present(stat), ..) if stat.kind == Kind::Directory => {
                         // An ignored directory never gets a row.
                         for parent in [from, into] {
                             let path = self.path_of_row(parent)?.unwrap_or_default().join(&name);

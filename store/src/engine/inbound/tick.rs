@@ -7,6 +7,7 @@ impl Engine {
     /// Tries again what waits.
     pub(in crate::engine) fn inbound_tick(&mut self) -> Result<(), Fatal> {
         self.databases.tick(self.clock.now_ms);
+        self.look_out_of_sight()?;
         self.retry_stuck()?;
         self.search_contents()?;
         self.claim_files()?;

@@ -8,7 +8,7 @@ use crate::contents::staging::hash_file;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::{Writers, writers};
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind};
+use crate::folder::{Found, Kind};
 use crate::name::Name;
 use crate::placed::{LocalId, Placed};
 use crate::record::Body;
@@ -21,7 +21,7 @@ impl Engine {
         });
         if former.parent == LocalId::QUARANTINE
             && !stays
-            && !matches!(self.disk.quarantine.stat(&former.name), Err(FolderError::Absent(_)))
+            && self.disk.quarantine.look(&former.name).may_exist()
         {
             self.inbound.unclaimed.insert(former.name.clone());
         }
@@ -42,10 +42,10 @@ impl Engine {
 
     /// Gives a row to a file in quarantine.
     pub(in crate::engine) fn claim_file(&mut self, name: Name) -> Result<(), Fatal> {
-        let stat = match self.disk.quarantine.stat(&name) {
-            Ok(stat) => stat,
-            Err(FolderError::Absent(_)) => return Ok(()),
-            Err(_) => {
+        let stat = match self.disk.quarantine.look(&name) {
+            Found::Present(stat) => stat,
+            Found::Absent => return Ok(()),
+            Found::Unknown(_) => {
                 self.inbound.unclaimed.insert(name);
                 return Ok(());
             }

@@ -7,7 +7,7 @@ use crate::engine::lifecycle::adoption::VERSIONS_MAX;
 use crate::engine::lifecycle::cut_verdict::{CutTimes, Difference, Placement};
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
+use crate::folder::{Found, Kind};
 use crate::history_rows::HistoryFilter;
 use crate::name::DEPTH_MAX;
 use crate::placed::{LocalId, Placed, Seen};
@@ -138,8 +138,10 @@ impl Engine {
     /// The change time of a directory, or of the nearest one above it that still exists.
     fn changed_above(&mut self, mut directory: LocalId) -> Result<Time, Fatal> {
         for _ in 0..DEPTH_MAX {
-            if let Ok(stat) = self.dir(directory).and_then(|dir| dir.stat_self()) {
-                return Ok(stat.ctime);
+            match self.look_at_directory(directory) {
+                Found::Present(stat) => return Ok(stat.ctime),
+                Found::Unknown(_) => break,
+                Found::Absent => {}
             }
             let Some(row) = self.row(directory)? else { break };
             directory = row.parent;

@@ -9,7 +9,6 @@
 use pickbox_raft::core::ids::{Incarnation, Index as LogIndex};
 
 use crate::engine::fatal::Fatal;
-use crate::engine::inbound::staged::whole_name;
 use crate::engine::lifecycle::adoption::was_there;
 use crate::engine::lifecycle::power_cut::PowerCut;
 use crate::engine::outbound::wall_clock::wall_time;
@@ -189,7 +188,7 @@ impl Engine {
         };
         let is_at_hand = size == 0
             || self.inbound.incoming.has(file, content)
-            || self.disk.staging.stat(&whole_name(content)).is_ok()
+            || self.look_in_staging(content).may_exist()
             || self.disk.history.open_object(content).is_some();
         Ok(!is_at_hand)
     }

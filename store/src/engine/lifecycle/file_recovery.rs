@@ -39,7 +39,7 @@ impl Engine {
                 self.disk.staging.unlink(&name)?;
                 continue;
             }
-            let Ok(stat) = self.disk.staging.stat(&name) else { continue };
+            let Some(stat) = self.disk.staging.look(&name).known()? else { continue };
             if self.finish_quarantining(&name, &stat)? {
                 continue;
             }

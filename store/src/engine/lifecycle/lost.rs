@@ -61,7 +61,7 @@ fn set_aside_by_steps(
     let into = made(&lost, &moving)?;
     for name in former {
         step()?;
-        if into.stat(&name).is_ok() {
+        if into.look(&name).known()?.is_some() {
             // A power cut undid a part of an earlier move.
             into.unlink(&name)?;
         }
@@ -92,11 +92,7 @@ fn former_files(root: &Dir) -> Result<Vec<Name>, FolderError> {
 }
 
 fn has(dir: &Dir, name: &str) -> Result<bool, FolderError> {
-    match dir.stat(&Name::made(name.into())) {
-        Ok(_) => Ok(true),
-        Err(FolderError::Absent(_)) => Ok(false),
-        Err(error) => Err(error),
-    }
+    Ok(dir.look(&Name::made(name.into())).known()?.is_some())
 }
 
 fn made(parent: &Dir, name: &Name) -> Result<Dir, FolderError> {

@@ -39,10 +39,7 @@ pub(in crate::engine) fn note_installed(index: &Index, position: LogPosition) ->
 pub fn open_index(state: &StateDir) -> Result<(Index, Position), Fatal> {
     let name = Name::new(INDEX).map_err(|_| FolderError::Absent(RelPath::root()))?;
     let dir = state.dir()?;
-    let is_empty = match dir.stat(&name) {
-        Err(FolderError::Absent(_)) => true,
-        other => other?.size == 0,
-    };
+    let is_empty = dir.look(&name).known()?.is_none_or(|stat| stat.size == 0);
     // The first journal is created after the index is on the disk.
     if is_empty && names_in(&dir)?.iter().any(is_journal) {
         return Err(IndexError::Corrupt("its file is empty or missing").into());

@@ -7,7 +7,7 @@
 
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::Stat;
+use crate::folder::{Found, Stat};
 use crate::name::{DEPTH_MAX, RelPath};
 use crate::reconcile::View;
 use crate::record::{Body, FileId};
@@ -75,11 +75,10 @@ impl Engine {
 
     /// What the folder had at the path of a file of the log before the adoption.
     fn existing_at_path_of(&self, id: FileId) -> Result<Option<Stat>, Fatal> {
-        let Some((parent, name)) = self.index.path_of(id)?.and_then(|path| path.split()) else {
-            return Ok(None);
-        };
-        let stat = self.disk.folder.dir(&parent).and_then(|dir| dir.stat(&name)).ok();
+        let Some(path) = self.index.path_of(id)? else { return Ok(None) };
+        // Only what is certainly there may turn a known content into an edit, which would be sent.
+        let Found::Present(stat) = self.disk.folder.look(&path) else { return Ok(None) };
         let adoption = self.lifecycle.adoption.as_ref();
-        Ok(stat.filter(|stat| adoption.is_some_and(|adoption| adoption.was_there(stat))))
+        Ok(adoption.is_some_and(|adoption| adoption.was_there(&stat)).then_some(stat))
     }
 }

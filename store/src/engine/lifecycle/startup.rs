@@ -41,6 +41,7 @@ use crate::engine::rows::journal_file::JournalFile;
 use crate::engine::scrub::Scrubs;
 use crate::engine::sightings::Sightings;
 use crate::engine::state::Engine;
+use crate::folder::Found;
 use crate::index::Index;
 use crate::name::RelPath;
 use crate::placed::journal::{Replay, replay};
@@ -233,11 +234,7 @@ impl Engine {
     /// The row of an intent, if its file was placed.
     fn exposed(&mut self, mut row: Placed) -> Option<Placed> {
         let seen = row.seen.clone()?;
-        let stat = match self.dir(row.parent) {
-            Ok(dir) => dir.stat(&row.name).ok(),
-            Err(_) => None,
-        };
-        let stat = stat.filter(|stat| stat.same_inode(&seen.stat))?;
+        let Found::Present(stat) = self.look_for(&row) else { return None };
         // The new change time would hide attributes that a user changed since.
         let read = self.read_attributes((row.parent, &row.name), &stat, Some(&seen));
         if stat.same_content_hint(&seen.stat)

@@ -6,7 +6,6 @@
 use pickbox_raft::core::ids::Index as LogIndex;
 
 use crate::engine::fatal::Fatal;
-use crate::engine::inbound::staged::whole_name;
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::order::is_git;
 use crate::engine::order::lane::target;
@@ -178,7 +177,7 @@ impl Engine {
         let is_here = size == 0
             || self.inbound.incoming.has(id, content)
             || self.is_placed(id, content)?
-            || self.disk.staging.stat(&whole_name(content)).is_ok();
+            || self.look_in_staging(content).surely_exists();
         Ok(!is_here)
     }
 

@@ -10,7 +10,7 @@ use crate::engine::deletions::MISSING_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::order::WAIT_MS;
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind, Stat};
+use crate::folder::{FolderError, Found, Kind, Stat};
 use crate::name::Name;
 use crate::placed::{LocalId, Placed};
 use crate::record::FileId;
@@ -123,7 +123,11 @@ impl Engine {
         if was_bulky && waited_ms < MISSING_MS && order.going_out.has_files() {
             return Ok(true);
         }
-        let Ok(stat) = self.dir(parent).and_then(|dir| dir.stat(name)) else { return Ok(false) };
+        let stat = match self.look(parent, name) {
+            Found::Present(stat) => stat,
+            Found::Absent => return Ok(false),
+            Found::Unknown(_) => return Ok(waited_ms < MISSING_MS),
+        };
         let heir = self.tables()?.at(parent, name)?;
         let is_slow = is_bulky(&stat) || heir.is_some_and(|heir| self.databases.has(heir));
         let is_ready = heir.is_some_and(|heir| {

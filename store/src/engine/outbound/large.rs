@@ -179,8 +179,8 @@ impl Engine {
         let leaves_small = origin != self.me && !self.is_live();
         for name in names_in(&self.disk.staging)? {
             let Some(content) = content_of_whole(&name) else { continue };
-            let is_small = |stat: Stat| stat.size <= INLINE_BYTES_MAX;
-            if leaves_small && self.disk.staging.stat(&name).is_ok_and(is_small) {
+            let is_small = |stat: &Stat| stat.size <= INLINE_BYTES_MAX;
+            if leaves_small && self.look_in_staging(content).is_surely(is_small) {
                 continue;
             }
             match self.unplaced_size(content)? {
@@ -233,8 +233,7 @@ impl Engine {
         if content_of(touch.after.as_ref()) == Some(content) || self.is_placed(touch.id, content)? {
             return Ok(());
         }
-        let staged = whole_name(content);
-        let is_here = self.disk.staging.stat(&staged).is_ok();
+        let is_here = self.look_in_staging(content).may_exist();
         let is_coming = self.contents.transfers.fetching.contains(&content);
         if !is_here && (!is_coming || self.is_wanted_in_staging(content))
             || !self.index.holders_of_content(content, 1)?.is_empty()

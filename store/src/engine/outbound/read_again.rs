@@ -63,7 +63,7 @@ impl Engine {
             match self.row(id)? {
                 // The watcher reports nothing at an ignored path.
                 Some(row) if self.settle_ignored(id, &row)? => {}
-                Some(row) if self.examine_out_of_sight(id, &row)? => self.settle(id)?,
+
                 _ => self.end_missing(id)?,
             }
         }

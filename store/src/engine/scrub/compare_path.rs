@@ -9,7 +9,7 @@ use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind, Stat};
+use crate::folder::{Dir, Found, Kind, Stat};
 use crate::ignored::is_own;
 use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed, Seen};
@@ -53,20 +53,20 @@ impl Engine {
         let record = file.zip(file.map_or(Ok(None), |file| self.index.record(file))?);
         let parent = self.resolve_local(dir.path())?;
         let row = parent.map_or(Ok(None), |parent| self.row_at(parent, name))?;
-        let found = dir.stat(name);
-        let (stat, agreed) =
-            (found.as_ref().ok().copied(), record.as_ref().map(|(_, record)| record));
+        let found = dir.look(name);
+        let stat = if let Found::Present(stat) = found { Some(stat) } else { None };
+        let agreed = record.as_ref().map(|(_, record)| record);
         if self.is_exempt(&path, stat.as_ref(), agreed)? {
             return Ok(Compared::Exempt);
         }
         let seen = row.as_ref().and_then(|(_, row)| row.seen.as_ref());
         let differences = match (found, agreed, parent) {
-            (Err(FolderError::Absent(_)), None, _) => return Ok(Compared::Equal),
-            (Err(FolderError::Absent(_)), Some(_), _) => vec![Difference::Missing],
-            (Err(error), ..) => vec![Difference::Unreadable(error.errno())],
-            (Ok(_), None, _) => vec![Difference::Extra],
-            (Ok(_), Some(_), None) => return Ok(Compared::Changing),
-            (Ok(stat), Some(agreed), Some(parent)) => {
+            (Found::Absent, None, _) => return Ok(Compared::Equal),
+            (Found::Absent, Some(_), _) => vec![Difference::Missing],
+            (Found::Unknown(error), ..) => vec![Difference::Unreadable(error.errno())],
+            (Found::Present(_), None, _) => vec![Difference::Extra],
+            (Found::Present(_), Some(_), None) => return Ok(Compared::Changing),
+            (Found::Present(stat), Some(agreed), Some(parent)) => {
                 match self.read_differences((parent, dir, name), stat, seen, agreed) {
                     Ok((differences, Hashing::Known)) if differences.is_empty() => {
                         return Ok(Compared::Equal);

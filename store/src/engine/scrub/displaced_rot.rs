@@ -24,7 +24,7 @@ impl Engine {
             && would_show
             && self.has_scanned()
             && !self.lifecycle.racy.has(id, seen)
-            && dir.stat(&row.name).is_ok_and(|now| now.same_to_ctime(stat));
+            && dir.look(&row.name).is_surely(|now| now.same_to_ctime(stat));
         if is_untouched { Written::No } else { Written::Maybe }
     }
 

@@ -130,7 +130,7 @@ impl Engine {
                         let (path, compared) =
                             (dir.path().join(&name), self.compare_entry(dir, &name)?);
                         if compared != Compared::Exempt
-                            && dir.stat(&name).is_ok_and(|stat| stat.kind == Kind::Directory)
+                            && dir.look(&name).may_be(|stat| stat.kind == Kind::Directory)
                         {
                             directories.push(path.clone());
                         }

@@ -73,9 +73,8 @@ impl FolderWalk {
                 WalkSource::Log { directory, after } => {
                     let page = index.children(directory, after.as_ref(), PAGE_NAMES)?;
                     let Some((last, _)) = page.last().cloned() else { continue };
-                    let is_absent =
-                        |name: &Name| matches!(dir.stat(name), Err(FolderError::Absent(_)));
-                    let names = page.into_iter().map(|(name, _)| name).filter(is_absent).collect();
+                    let may_lack = |name: &Name| !dir.look(name).surely_exists();
+                    let names = page.into_iter().map(|(name, _)| name).filter(may_lack).collect();
                     (names, WalkSource::Log { directory, after: Some(last) })
                 }
             };

@@ -5,7 +5,6 @@ use crate::content_id::ContentId;
 use crate::contents::{ContentCommand, FetchFailure};
 use crate::engine::disk::state_file::{self, Survives};
 use crate::engine::fatal::Fatal;
-use crate::engine::inbound::staged::whole_name;
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::history_rows::HistoryFilter;
@@ -67,7 +66,7 @@ impl Engine {
         if !self.scrubs.versions.contains_key(&content)
             || self.scrubs.has_rotten_file_with(content)
             || self.inbound.stuck.wants(content)
-            || self.disk.staging.stat(&whole_name(content)).is_err()
+            || !self.look_in_staging(content).surely_exists()
         {
             return Ok(());
         }

@@ -9,7 +9,7 @@ use crate::engine::outbound::transfers::large_content;
 use crate::engine::pending::reason::{Blocker, Wait};
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::folder::Stat;
+use crate::folder::{Found, Stat};
 use crate::name::Name;
 use crate::placed::{LocalId, Placed};
 use crate::record::Body;
@@ -90,7 +90,7 @@ impl Engine {
     /// The file in staging that stands in for the rotten file of a row.
     pub(in crate::engine) fn sound_copy(&self, id: LocalId, row: &Placed) -> Option<(Name, Stat)> {
         let name = whole_name(row.content().filter(|content| self.scrubs.is_rotten(id, *content))?);
-        let stat = self.disk.staging.stat(&name).ok()?;
+        let Found::Present(stat) = self.disk.staging.look(&name) else { return None };
         Some((name, stat))
     }
 

@@ -9,7 +9,7 @@ use crate::engine::row_view::is_unchanged;
 use crate::engine::scrub::evidence::WriteRisk;
 use crate::engine::sightings::observed_entry::{ObservedEntry, was_deleted, was_directory};
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind, Stat};
+use crate::folder::{Kind, Stat};
 use crate::name::{DEPTH_MAX, Name, RelPath};
 use crate::observation::Hint;
 use crate::placed::{LocalId, Placed, Tables};
@@ -42,6 +42,7 @@ impl Engine {
         mut found: ObservedEntry,
         hint: Hint,
     ) -> Result<(), Fatal> {
+        self.pin_in_gap(parent, name, found.stat.kind)?;
         if self.is_pinned(parent, name)? {
             return Ok(());
         }
@@ -227,7 +228,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether a look is older than what this thread did at the name since: it would take our own former version for an
+    /// Whether a look may be older than what this thread did at the name since: it would take our own former version for an
     /// edit. For the same inode the change time tells.
     pub(super) fn is_stale(
         &mut self,
@@ -244,14 +245,10 @@ impl Engine {
         if known.is_some_and(is_no_older) {
             return false;
         }
-        match self.dir(parent).and_then(|dir| dir.stat(name)) {
-            Ok(now) => {
-                !now.same_inode(found)
-                    || known.is_some() && (now.ctime, now.mode) != (found.ctime, found.mode)
-            }
-            Err(FolderError::Absent(_)) => true,
-            Err(_) => false,
-        }
+        !self.look(parent, name).is_surely(|now| {
+            now.same_inode(found)
+                && (known.is_none() || (now.ctime, now.mode) == (found.ctime, found.mode))
+        })
     }
 
     /// Has the watcher look again where its look was too old, unless that can bring nothing new.
@@ -271,9 +268,9 @@ impl Engine {
     ) -> Result<bool, Fatal> {
         let Some((id, row)) = self.row_at(parent, name)? else { return Ok(false) };
         let Some(seen) = row.seen.filter(|seen| seen.body.is_some()) else { return Ok(false) };
-        let now = self.dir(parent).and_then(|dir| dir.stat(name));
+        let now = self.look(parent, name);
         Ok(!self.lifecycle.racy.has(id, &seen)
-            && now.is_ok_and(|now| now.same_to_ctime(&seen.stat)))
+            && now.is_surely(|now| now.same_to_ctime(&seen.stat)))
     }
 
     /// The row of the file that is here now, if it left its former place.
@@ -299,15 +296,15 @@ impl Engine {
             // A file that comes from an ignored path is new.
             return Ok(Mover::Nobody);
         }
-        let still_there = match self.dir(row.parent) {
-            Ok(dir) => dir.stat(&row.name).is_ok_and(|old| old.same_inode(stat)),
-            // Its directory was renamed, which is not reported yet. A file with a single name is here then.
+        let still_there = match self.dir(row.parent).and_then(|dir| dir.look(&row.name).known()) {
+            Ok(old) => old.is_some_and(|old| old.same_inode(stat)),
+            // Its directory cannot be read, or its rename is not reported yet. A file with a single name is here then.
             Err(_) => stat.kind != Kind::Directory && stat.nlink > 1,
         };
         if still_there && (stat.kind == Kind::Directory || stat.nlink == 1) {
             // It has only one name. A second row for it would make its attributes and entries compete with their own.
-            let here = self.dir(parent).and_then(|dir| dir.stat(name));
-            if !here.is_ok_and(|here| here.same_to_ctime(stat)) {
+            let here = self.look(parent, name);
+            if !here.is_surely(|here| here.same_to_ctime(stat)) {
                 return Ok(Mover::MovedBack);
             }
         }

@@ -8,7 +8,7 @@
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason};
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind, Stat};
+use crate::folder::{FolderError, Found, Kind, Stat};
 use crate::name::Name;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::record::{Attributes, Body, FileId};
@@ -121,18 +121,18 @@ impl Engine {
         name: &Name,
     ) -> Result<(), Fatal> {
         let Some((id, mut row)) = self.row_at(parent, name)? else { return Ok(()) };
-        let now = self.dir(parent).and_then(|dir| dir.stat(name));
+        let now = self.look(parent, name);
         let (Some(seen), Some(base)) = (&row.seen, &row.base) else { return Ok(()) };
         let body = &base.view.body;
         let Body::File { size, .. } = *body else { return Ok(()) };
-        let is_closed = now.as_ref().is_ok_and(|it| it.mode & OWNER_READS == 0 && it.size == size);
+        let is_closed = now.is_surely(|it| it.mode & OWNER_READS == 0 && it.size == size);
         if self.lifecycle.suspects.contains(&base.id) && !is_closed {
             // A power cut may have damaged it, so it is not in place until a read succeeds. If its own mode forbids
             // that, none ever will, and its size has to do.
             self.inbound.unplaced.insert(base.id);
             return Ok(());
         }
-        let Ok(now) = now else { return Ok(()) };
+        let Found::Present(now) = now else { return Ok(()) };
         if now.kind != Kind::File || !seen.stat.same_inode(&now) {
             return Ok(());
         }

@@ -27,7 +27,7 @@
 //! An ignored file stays on its host, whatever happens to the directories above it:
 //!
 //! - `departures` pins the files that lose their rule by a move, `rule_deletions` those whose ignore file is lost.
-//!   A pin ignores one name on this host (`pins`, `pin_upkeep`).
+//!   A pin ignores one name on this host (`pins`, `pin_upkeep`). `gaps` covers what could not be listed.
 //! - `following` and `homecoming` decide what a directory gets from the one that it replaces (`copies`, `trails`).
 //! - `leftovers` removes the files that may go with their directory.
 
@@ -39,6 +39,7 @@ mod edited;
 #[cfg(any(test, feature = "simulated"))]
 pub(in crate::engine) mod exemption;
 mod following;
+mod gaps;
 mod homecoming;
 mod ignore_state;
 mod ignored_rows;
@@ -58,6 +59,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::departed::Departures;
+use self::gaps::Gaps;
 use self::last_versions::LastVersions;
 use self::pins::{PinnedPaths, Pins};
 use self::trails::{Arrivals, Trails};
@@ -106,6 +108,7 @@ pub(in crate::engine) struct IgnoreRules {
     pins: Pins,
     pinned: PinnedPaths,
     departures: Departures,
+    gaps: Gaps,
     /// Ignore files that were deleted here and that the log still has, by their rows.
     deleted: BTreeSet<LocalId>,
     untracking: Untracking,
@@ -144,7 +147,7 @@ impl RuleChange {
 
 impl IgnoreRules {
     pub(in crate::engine) fn is_empty(&self) -> bool {
-        self.files.is_empty() && !self.pins.has_names()
+        self.files.is_empty() && !self.pins.has_names() && self.gaps.is_empty()
     }
 
     /// Whether this host ignores files by pins, which belong to their directories.

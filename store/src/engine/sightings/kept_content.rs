@@ -11,7 +11,7 @@ use crate::engine::scrub::evidence::{
 };
 use crate::engine::sightings::observed_entry::ObservedEntry;
 use crate::engine::state::Engine;
-use crate::folder::{Kind, Stat};
+use crate::folder::{Found, Kind, Stat};
 use crate::name::Name;
 use crate::observation::Hint;
 use crate::placed::{LocalId, Placed};
@@ -248,7 +248,7 @@ impl Engine {
         (parent, name): (LocalId, &Name),
         hint: Hint,
     ) -> Result<bool, Fatal> {
-        let Ok(stat) = self.dir(parent).and_then(|dir| dir.stat(name)) else { return Ok(false) };
+        let Found::Present(stat) = self.look(parent, name) else { return Ok(false) };
         let occupant = self.row_at(parent, name)?;
         let known = occupant.as_ref().and_then(|(id, row)| self.certain_content(*id, row));
         let is_as_known = known.is_some_and(|(known, _)| known.same_to_ctime(&stat))

@@ -6,10 +6,11 @@ use crate::contents::live_file::is_damage;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
 use crate::engine::row_view::is_unchanged;
+use crate::engine::sightings::LOOK_MS;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::sightings::observed_entry::ObservedEntry;
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind, Stat};
+use crate::folder::{Found, Kind, ListedEntry, Stat};
 use crate::name::{Name, RelPath};
 use crate::observation::{self, Hint, Observation};
 use crate::placed::{LocalId, Seen, Tables};
@@ -153,22 +154,22 @@ impl Engine {
         let reason = if is_beyond { LeftOut::Beyond } else { LeftOut::Special };
         // A mount only hides what had the name. A pipe or socket has replaced it, and no other report will say so.
         if !is_beyond
-            && let Some((id, _)) = self.row_at(parent, name)?.filter(|(_, row)| row.seen.is_some())
-            && self.is_listed_as_special(parent, name)
+            && let Some((id, row)) =
+                self.row_at(parent, name)?.filter(|(_, row)| row.seen.is_some())
         {
-            self.give_up(id)?;
-            self.vanished(id)?;
+            // For a mount point, the directory lists the kind of the hidden entry.
+            let is_it = |it: &ListedEntry| it.name == *name && it.kind == Some(Kind::Special);
+            match self.entries_of(parent) {
+                Found::Present(all) if all.iter().any(is_it) => {
+                    self.give_up(id)?;
+                    self.vanished(id)?;
+                }
+                Found::Unknown(_) => self.await_look(id, &row, self.clock.now_ms + LOOK_MS)?,
+                Found::Present(_) | Found::Absent => {}
+            }
         }
         self.sightings.left_out.insert(path, reason);
         Ok(())
-    }
-
-    /// Whether a directory itself has a special file. For a mount point it lists the kind of the hidden entry.
-    fn is_listed_as_special(&mut self, parent: LocalId, name: &Name) -> bool {
-        let Ok(dir) = self.dir(parent) else { return false };
-        dir.list().is_ok_and(|all| {
-            all.map_while(Result::ok).any(|it| it.name == *name && it.kind == Some(Kind::Special))
-        })
     }
 
     /// Takes in that nothing is at a path; `parent` is the row of its directory.
@@ -184,9 +185,9 @@ impl Engine {
             return Ok(());
         };
         if *seen == observation::Seen::Gone {
-            if self.sightings.left_out.is_at_or_below(path) && self.is_absent(parent, &name) {
+            if self.sightings.left_out.is_at_or_below(path) {
                 // A list that failed before the directory was renamed may be reported after the rename.
-                self.sightings.left_out.forget(path);
+                self.forget_if_absent(parent, &name, path)?;
             }
             if hint.has(Hint::LONE) && self.awaits_successor(parent, &name)? {
                 return Ok(());
@@ -308,7 +309,7 @@ impl Engine {
         if !self.sightings.left_out.is_at_or_below(path) {
             return Ok(());
         }
-        let Ok(stat) = self.dir(parent).and_then(|dir| dir.stat(name)) else { return Ok(()) };
+        let Found::Present(stat) = self.look(parent, name) else { return Ok(()) };
         let is_directory = stat.kind == Kind::Directory;
         if self.ignored_here(path, is_directory)?.is_some() {
             self.sightings.left_out.forget(path);
@@ -350,8 +351,8 @@ impl Engine {
             let path = path.join(&name);
             if names.binary_search(&name).is_ok() {
                 self.review_left_out((parent, &name), &path)?;
-            } else if self.is_absent(parent, &name) {
-                self.sightings.left_out.forget(&path);
+            } else {
+                self.forget_if_absent(parent, &name, &path)?;
             }
         }
         let mut after = None;
@@ -365,9 +366,19 @@ impl Engine {
         Ok(())
     }
 
-    pub(in crate::engine) fn is_absent(&mut self, parent: LocalId, name: &Name) -> bool {
-        let found = self.dir(parent).and_then(|dir| dir.stat(name));
-        matches!(found, Err(FolderError::Absent(_)))
+    /// Forgets what was left out at or below a name that the watcher has missed, unless something has that name by now.
+    fn forget_if_absent(
+        &mut self,
+        parent: LocalId,
+        name: &Name,
+        path: &RelPath,
+    ) -> Result<(), Fatal> {
+        match self.look(parent, name) {
+            Found::Absent => self.sightings.left_out.forget(path),
+            Found::Unknown(_) => self.ask_examine(parent, name)?,
+            Found::Present(_) => {}
+        }
+        Ok(())
     }
 
     /// Whether a row is known to be no directory.

@@ -188,9 +188,7 @@ impl Engine {
         if self.inbound.database_writes.writes_to(&seen.stat) {
             return self.await_look(id, row, self.clock.now_ms + LOOK_MS);
         }
-        if self.examine_out_of_sight(id, row)? {
-            return self.settle(id);
-        }
+
         let is_database = self.needs_database_copy(row);
         if !is_database {
             self.database_is_at_rest(id);

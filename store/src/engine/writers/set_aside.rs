@@ -174,7 +174,9 @@ impl Engine {
         let mut tops = [&state].into_iter().chain(self.disk.state.near().map(|(near, _)| near));
         let sets =
             tops.find_map(|top| top.open_dir(&made(DISCARDED)).ok()?.open_dir(&made(SETS)).ok())?;
-        sets.list().ok()?.next()?.ok()?;
+        if !sets.first_names(1).may_be(|names| !names.is_empty()) {
+            return None;
+        }
         let text = format!(
             "changes on {} were set aside, because another host is the writer of their directory: copy what you need \
              from {} there, then delete it",

@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::engine::sightings::ignoring::pins::DirectoryKey;
-use crate::ignored::Ignored;
+use crate::ignored::{Ignored, Rules};
 use crate::name::RelPath;
 
 /// The most directories that have left their paths and are not found yet.
@@ -16,10 +18,34 @@ const RECENT_MS: u64 = 5_000;
 pub(super) const FORMER_PATHS_MAX: usize = 8;
 
 /// A path that a directory had, with the rules of that time.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(from = "StoredPath", into = "StoredPath")]
 pub(super) struct FormerPath {
     pub(super) path: RelPath,
     pub(super) rules: Arc<Ignored>,
+}
+
+/// A former path, with the texts of the ignore files of that time by their directories.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct StoredPath {
+    path: RelPath,
+    texts: Vec<(RelPath, Vec<u8>)>,
+}
+
+impl From<FormerPath> for StoredPath {
+    fn from(FormerPath { path, rules }: FormerPath) -> Self {
+        let related = rules.files().filter(|(at, _)| at.is_within(&path) || path.is_within(at));
+        let texts =
+            related.filter_map(|(at, rules)| Some((at.clone(), rules.text()?.to_vec()))).collect();
+        Self { path, texts }
+    }
+}
+
+impl From<StoredPath> for FormerPath {
+    fn from(StoredPath { path, texts }: StoredPath) -> Self {
+        let files = texts.into_iter().map(|(at, text)| (at, Arc::new(Rules::parse(&text))));
+        Self { path, rules: Arc::new(Ignored::new(files.collect())) }
+    }
 }
 
 /// Where directories were.

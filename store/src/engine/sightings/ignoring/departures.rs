@@ -5,11 +5,15 @@
 
 use std::sync::Arc;
 
+use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
+
+use super::gaps::Unsearched;
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::departed::{FORMER_PATHS_MAX, FormerPath};
 use crate::engine::sightings::ignoring::pins::{DirectoryKey, Home, Pin};
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Kind};
+use crate::folder::{Dir, FolderError, Found, Kind, ListedEntry};
 use crate::ignored::Ignored;
 use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
@@ -17,7 +21,7 @@ use crate::rules::{IgnoredFiles, Unignoring};
 use crate::time::Time;
 
 /// Who gave a directory its new path.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::engine) enum MovedBy {
     /// A user of this host.
     User,
@@ -26,7 +30,7 @@ pub(in crate::engine) enum MovedBy {
 }
 
 /// Which of the files that lose their line stay ignored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Pinning {
     /// All but those with `unignore=always`: nobody decided to replicate them.
     All,
@@ -52,16 +56,50 @@ struct Subdirectory {
     below: RelPath,
 }
 
+/// A directory whose entries are being judged.
+#[derive(Debug)]
+pub(super) struct Searched {
+    key: DirectoryKey,
+    row: Option<LocalId>,
+    /// Its path below the directory that moved.
+    below: RelPath,
+}
+
 /// The search of a directory that moved.
 #[derive(Debug)]
-struct Search {
-    from: Vec<FormerPath>,
+pub(super) struct Search {
+    rest: Unsearched,
     /// `None` while the directory is in quarantine.
     to: Option<RelPath>,
-    pinning: Pinning,
     stack: Vec<Subdirectory>,
     /// The ignored entries, by their paths below the directory.
     found: Vec<(RelPath, Kind)>,
+}
+
+impl Search {
+    pub(super) fn new(rest: Unsearched, to: Option<RelPath>) -> Self {
+        Self { rest, to, stack: Vec::new(), found: Vec::new() }
+    }
+
+    /// The directory that moved, which has this row.
+    pub(super) fn top(&self, row: LocalId) -> Searched {
+        Searched { key: self.rest.top, row: Some(row), below: RelPath::root() }
+    }
+
+    /// What a look at the directory `below` has found. If that is unknown, the directory is a gap.
+    fn or_gap<T>(&mut self, below: &RelPath, result: Result<T, FolderError>) -> Option<T> {
+        match result.into() {
+            Found::Present(value) => return Some(value),
+            // Nothing beyond a mount point or the longest path is replicated.
+            Found::Absent
+            | Found::Unknown(FolderError::Blocked {
+                errno: Errno::XDEV | Errno::NAMETOOLONG,
+                ..
+            }) => {}
+            Found::Unknown(_) => self.rest.gaps.push(below.clone()),
+        }
+        None
+    }
 }
 
 impl Engine {
@@ -85,6 +123,11 @@ impl Engine {
             self.refresh_rules()?;
             let rules = self.sightings.ignoring.here.clone();
             self.sightings.ignoring.departures.depart(*key, FormerPath { path, rules });
+        }
+        if let (Some((key, ..)), Some(old)) = (&was, &old)
+            && was != is
+        {
+            self.carry_gaps(old, *key)?;
         }
         let deprived = self.tables()?.displaced_by(id, new)?;
         let ignoring = &mut self.sightings.ignoring;
@@ -114,7 +157,9 @@ impl Engine {
         let departures = &self.sightings.ignoring.departures;
         let Some(former) = departures.left_by(key).cloned() else { return Ok(()) };
         // If it was moved again, it is searched when it is found.
-        let Ok(dir) = self.dir(id) else { return Ok(()) };
+        if !Found::from(self.dir(id)).may_exist() {
+            return Ok(());
+        }
         self.sightings.ignoring.departures.found(key);
         self.sightings.ignoring.stale = true;
         self.refresh_rules()?;
@@ -135,11 +180,49 @@ impl Engine {
         if let Some(to) = to.as_ref().filter(|_| pinning == Pinning::All) {
             departures.moved(former.clone(), to.clone(), now_ms);
         }
-        let mut search = Search { from, to, pinning, stack: Vec::new(), found: Vec::new() };
-        self.search_directory(&mut search, (&dir, key, Some(id)), &RelPath::root())?;
-        while let Some(next) = search.stack.pop() {
-            self.search_subdirectory(&mut search, &next)?;
+        let whole = Unsearched {
+            top: key,
+            from,
+            by,
+            pinning,
+            gaps: vec![RelPath::root()],
+            seen_ms: now_ms,
+        };
+        let rest = self.search(id, whole)?;
+        self.sightings.ignoring.gaps.keep(rest);
+        self.check_pins_soon();
+        Ok(())
+    }
+
+    /// Searches the parts of the directory `id` that are not searched yet, and returns what is left.
+    pub(super) fn search(
+        &mut self,
+        id: LocalId,
+        mut rest: Unsearched,
+    ) -> Result<Unsearched, Fatal> {
+        let (key, by, now_ms) = (rest.top, rest.by, self.clock.now_ms);
+        rest.seen_ms = now_ms;
+        let (Ok(top), Some(former)) = (self.dir(id), rest.from.first().cloned()) else {
+            return Ok(rest);
+        };
+        let gaps = std::mem::take(&mut rest.gaps);
+        let mut search = Search::new(rest, self.path_of_row(id)?);
+        for below in gaps {
+            let opened =
+                below.names().try_fold(top.clone(), |dir, name| dir.open_dir(&name).map(Arc::new));
+            if below.is_root() {
+                let at = search.top(id);
+                self.search_directory(&mut search, &top, &at)?;
+            } else if let Some(dir) = search.or_gap(&below, opened)
+                && let Some(at) = self.identify(&mut search, &dir, below)?
+            {
+                self.search_directory(&mut search, &dir, &at)?;
+            }
+            while let Some(next) = search.stack.pop() {
+                self.search_subdirectory(&mut search, next)?;
+            }
         }
+        search.rest.gaps.sort_unstable();
         if by == MovedBy::Log || search.to.as_ref() != Some(&former.path) {
             let is_kept = |(below, kind): &(RelPath, Kind)| {
                 let path = joined(&former.path, below);
@@ -153,84 +236,100 @@ impl Engine {
                 Home { directory: key, path, entries, is_own, replaced_ms: None, since_ms: now_ms };
             self.sightings.ignoring.pins.moved(home, search.to.as_ref());
         }
-        self.check_pins_soon();
-        self.refresh_rules()
+        self.refresh_rules()?;
+        Ok(search.rest)
     }
 
-    fn search_subdirectory(&mut self, search: &mut Search, at: &Subdirectory) -> Result<(), Fatal> {
-        let Ok(dir) = at.parent.open_dir(&at.name) else { return Ok(()) };
-        let Some(key) = dir.stat_self().ok().as_ref().and_then(DirectoryKey::of) else {
+    /// Finds the row of an open directory.
+    fn identify(
+        &self,
+        search: &mut Search,
+        dir: &Dir,
+        below: RelPath,
+    ) -> Result<Option<Searched>, Fatal> {
+        let stat = search.or_gap(&below, dir.stat_self());
+        let Some(key) = stat.as_ref().and_then(DirectoryKey::of) else { return Ok(None) };
+        Ok(Some(Searched { key, row: self.row_of_directory(key)?, below }))
+    }
+
+    fn search_subdirectory(&mut self, search: &mut Search, at: Subdirectory) -> Result<(), Fatal> {
+        let Some(dir) = search.or_gap(&at.below, at.parent.open_dir(&at.name)) else {
             return Ok(());
         };
-        let id = self.row_of_directory(key)?;
-        let row = id.map_or(Ok(None), |id| self.row(id))?;
+        let Some(searched) = self.identify(search, &dir, at.below)? else { return Ok(()) };
+        let row = searched.row.map_or(Ok(None), |id| self.row(id))?;
         if row.is_some_and(|row| (Some(row.parent), &row.name) != (at.parent_row, &at.name)) {
             // It came here from another path, and is searched when the watcher reports that.
             return Ok(());
         }
-        self.search_directory(search, (&Arc::new(dir), key, id), &at.below)
+        self.search_directory(search, &Arc::new(dir), &searched)
     }
 
     fn search_directory(
         &mut self,
         search: &mut Search,
-        (dir, key, row): (&Arc<Dir>, DirectoryKey, Option<LocalId>),
-        below: &RelPath,
+        dir: &Arc<Dir>,
+        at: &Searched,
     ) -> Result<(), Fatal> {
-        // The watcher cannot replicate a directory that may not be listed either.
-        for entry in dir.list().into_iter().flatten().map_while(Result::ok) {
-            let (name, below) = (entry.name.clone(), below.join(&entry.name));
-            let Some(kind) = entry.kind.or_else(|| Some(dir.stat(&name).ok()?.kind)) else {
-                continue;
-            };
-            if self.sightings.ignoring.pins.get(key, &name).is_some() {
+        for (name, kind) in search.or_gap(&at.below, kinds_in(dir)).unwrap_or_default() {
+            let below = at.below.join(&name);
+            if self.pin_entry(search, at, &name, kind)? {
                 search.found.push((below, kind));
-                continue;
-            }
-            let is_directory = kind == Kind::Directory;
-            // A file with a row may have been created since an earlier move.
-            let own_row = row.map_or(Ok(None), |row| self.row_at(row, &name))?.map(|(_, row)| row);
-            let paths = match own_row {
-                // It has not left the tree yet. With a pin it would stay there as a record that this host never changes.
-                Some(row) if self.untracks() && self.is_logged(&row)? => 0,
-                Some(_) => 1,
-                None => FORMER_PATHS_MAX,
-            };
-            let mut paths = search.from.iter().take(paths);
-            let ignored = paths.find_map(|former| {
-                let origin =
-                    Some(joined(&former.path, &below)).filter(|it| it.checked().is_ok())?;
-                Some((former.rules.certainly_by(&origin, is_directory)?, origin))
-            });
-            let path = search.to.as_ref().map(|to| joined(to, &below));
-            let unignore = path.as_ref().map(|path| self.unignoring(path, is_directory));
-            let mut is_covered = search.pinning.covers(unignore.unwrap_or_default());
-            if let (Pinning::Unlogged, Some(path), Some(_)) = (search.pinning, &path, &ignored) {
-                is_covered &= self.index.resolve(path)?.is_none();
-            }
-            let has_line = ignored.is_some()
-                && path.is_some_and(|path| {
-                    self.sightings.ignoring.here.certainly_by(&path, is_directory).is_some()
-                });
-            // In a directory that is released, a rule may keep single entries.
-            if let Some((rule, origin)) = ignored.filter(|_| is_covered || has_line) {
-                let ignoring = &mut self.sightings.ignoring;
-                if !has_line {
-                    let pin = Pin::new(origin, is_directory, rule, self.index.position().index);
-                    ignoring.pins.insert(key, name, pin);
-                    ignoring.stale = true;
-                }
-                search.found.push((below, kind));
-            } else if is_directory && below.checked().is_ok() {
+            } else if kind == Kind::Directory && below.checked().is_ok() {
                 search.stack.push(Subdirectory {
                     parent: dir.clone(),
-                    parent_row: row,
+                    parent_row: at.row,
                     name,
                     below,
                 });
             }
         }
         Ok(())
+    }
+
+    /// Returns whether an entry was ignored and stays so. It is pinned unless a line ignores it at its new path.
+    pub(super) fn pin_entry(
+        &mut self,
+        search: &Search,
+        at: &Searched,
+        name: &Name,
+        kind: Kind,
+    ) -> Result<bool, Fatal> {
+        if self.sightings.ignoring.pins.get(at.key, name).is_some() {
+            return Ok(true);
+        }
+        let (below, is_directory) = (at.below.join(name), kind == Kind::Directory);
+        // A file with a row may have been created since an earlier move.
+        let own_row = at.row.map_or(Ok(None), |row| self.row_at(row, name))?.map(|(_, row)| row);
+        let paths = match own_row {
+            // It has not left the tree yet. With a pin it would stay there as a record that this host never changes.
+            Some(row) if self.untracks() && self.is_logged(&row)? => 0,
+            Some(_) => 1,
+            None => FORMER_PATHS_MAX,
+        };
+        let mut paths = search.rest.from.iter().take(paths);
+        let ignored = paths.find_map(|former| {
+            let origin = Some(joined(&former.path, &below)).filter(|it| it.checked().is_ok())?;
+            Some((former.rules.certainly_by(&origin, is_directory)?, origin))
+        });
+        let path = search.to.as_ref().map(|to| joined(to, &below));
+        let unignore = path.as_ref().map(|path| self.unignoring(path, is_directory));
+        let mut is_covered = search.rest.pinning.covers(unignore.unwrap_or_default());
+        if let (Pinning::Unlogged, Some(path), Some(_)) = (search.rest.pinning, &path, &ignored) {
+            is_covered &= self.index.resolve(path)?.is_none();
+        }
+        let has_line = ignored.is_some()
+            && path.is_some_and(|path| {
+                self.sightings.ignoring.here.certainly_by(&path, is_directory).is_some()
+            });
+        let Some((rule, origin)) = ignored else { return Ok(false) };
+        if is_covered && !has_line {
+            let pin = Pin::new(origin, is_directory, rule, self.index.position().index);
+            self.sightings.ignoring.pins.insert(at.key, name.clone(), pin);
+            self.sightings.ignoring.stale = true;
+        }
+        // In a directory that is released, a rule may keep single entries.
+        Ok(is_covered || has_line)
     }
 
     /// Pins the files of a directory that has lost its `rules`.
@@ -281,4 +380,18 @@ impl Engine {
 /// A path below a directory.
 pub(super) fn joined(directory: &RelPath, below: &RelPath) -> RelPath {
     directory.clone().join_all(below.names())
+}
+
+/// The entries of a directory with their kinds, which some file systems do not list.
+fn kinds_in(dir: &Dir) -> Result<Vec<(Name, Kind)>, FolderError> {
+    let mut all = Vec::new();
+    for entry in dir.list()? {
+        let ListedEntry { name, kind, .. } = entry?;
+        let kind = match kind {
+            None => dir.look(&name).known()?.map(|stat| stat.kind),
+            listed => listed,
+        };
+        all.extend(kind.map(|kind| (name, kind)));
+    }
+    Ok(all)
 }

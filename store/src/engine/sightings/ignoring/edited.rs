@@ -10,7 +10,7 @@ use crate::content_id::ContentId;
 use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::ignore_state::is_directory;
 use crate::engine::state::Engine;
-use crate::folder::Kind;
+use crate::folder::{FolderError, Found, Kind};
 use crate::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, is_ignore_file};
 use crate::name::Name;
 use crate::placed::{LocalId, Placed};
@@ -78,8 +78,11 @@ impl Engine {
         if self.row_at(id, &name)?.is_some() {
             return Ok(false);
         }
-        let stat = self.dir(id).and_then(|dir| dir.stat(&name));
-        let is_there = stat.is_ok_and(|stat| stat.kind == Kind::File);
+        let is_there = match self.look(id, &name) {
+            // No entry of a directory that is closed to the daemon can be sent either.
+            Found::Unknown(FolderError::Blocked { .. }) => false,
+            found => found.may_be(|stat| stat.kind == Kind::File),
+        };
         let Some(path) = self.path_of_row(id)?.filter(|_| is_there) else { return Ok(false) };
         let path = path.join(&name);
         if path.checked().is_err() || self.ignored_here(&path, false)?.is_some() {

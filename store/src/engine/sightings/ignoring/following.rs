@@ -18,7 +18,7 @@ use crate::engine::sightings::ignoring::homecoming::{Homecoming, Prospect};
 use crate::engine::sightings::ignoring::pins::Home;
 use crate::engine::sightings::ignoring::trails::{EntryKey, Stamp, Trail};
 use crate::engine::state::Engine;
-use crate::folder::{Dir, Kind, Stat};
+use crate::folder::{Dir, Found, Kind, Stat};
 use crate::name::{Name, RelPath};
 use crate::op::{Change, Note, Op};
 use crate::placed::LocalId;
@@ -92,7 +92,8 @@ impl Engine {
         let is_renamed = self.came_by_rename(target)?;
         let (mut all, mut done) = (Vec::new(), BTreeSet::new());
         for entry in &home.entries {
-            let Some(stray) = self.find_stray(home, source, entry)? else {
+            let Ok(stray) = or_waits(self.find_stray(home, source, entry))? else { continue };
+            let Some(stray) = stray else {
                 done.insert(entry);
                 continue;
             };
@@ -136,14 +137,14 @@ impl Engine {
         home: &Home,
         source: LocalId,
         entry: &RelPath,
-    ) -> Result<Option<Stray>, Fatal> {
+    ) -> Placing<Option<Stray>> {
         let Some((between, name)) = entry.split() else { return Ok(None) };
         let mut directory = source;
         for name in between.names() {
             let Some((id, _)) = self.row_at(directory, &name)? else { return Ok(None) };
             directory = id;
         }
-        let stat = self.dir(directory).and_then(|dir| dir.stat(&name)).ok();
+        let stat = self.look(directory, &name).known().map_err(WaitReason::Blocked)?;
         let path = joined(&home.path, entry);
         Ok(self.key_of(directory)?.zip(stat).map(|(key, stat)| Stray {
             key: (key, name),
@@ -160,9 +161,9 @@ impl Engine {
         Stray { key: (_, name), directory, .. }: &Stray,
     ) -> bool {
         SideFile::parse_name(name).is_some()
-            || self.dir(*directory).is_ok_and(|dir| {
-                let has_bytes = |side: &Name| dir.stat(side).is_ok_and(|stat| stat.size > 0);
-                self.side_files_of(&dir, name).iter().any(has_bytes)
+            || Found::from(self.dir(*directory)).may_be(|dir| {
+                let has_bytes = |side: &Name| dir.look(side).may_be(|stat| stat.size > 0);
+                self.side_files_of(dir, name).iter().any(has_bytes)
             })
     }
 
@@ -177,7 +178,9 @@ impl Engine {
         let Homecoming { name, from, to, .. } = &way;
         let (source, target) = (self.dir_step(*from)?, self.dir_step(*to)?);
         let copied = Trail::Copied(stray.path.clone(), Stamp::of(&stray.stat));
-        if target.stat(name).is_ok() || self.is_coming(*to, name)? {
+        if target.look(name).known().map_err(WaitReason::Blocked)?.is_some()
+            || self.is_coming(*to, name)?
+        {
             // After a rollback the original is in use again, and its copy is the spare one.
             if let Some(key) = self.key_of(*to)? {
                 let (original, copy) = ((key, name.clone()), stray.key.clone());
@@ -262,7 +265,7 @@ impl Engine {
         trails.sort_by_key(|((directory, _), _)| directory.btime);
         for (key, trail) in trails {
             let row = self.row_of_directory(key.0)?;
-            let row = row.filter(|id| self.dir(*id).and_then(|dir| dir.stat(&key.1)).is_ok());
+            let row = row.filter(|id| self.look(*id, &key.1).may_exist());
             let Some(directory) = row.map_or(Ok(None), |id| self.path_of_row(id))? else {
                 if self.has_scanned() {
                     self.sightings.ignoring.trails.remove(&key);
@@ -270,11 +273,7 @@ impl Engine {
                 continue;
             };
             let path = directory.join(&key.1);
-            let exists = |path: &RelPath| {
-                path.split().is_some_and(|(above, name)| {
-                    self.disk.folder.dir(&above).and_then(|dir| dir.stat(&name)).is_ok()
-                })
-            };
+            let exists = |path: &RelPath| self.disk.folder.look(path).surely_exists();
             match trail {
                 Trail::Copied(to, _) | Trail::CopiedByRule(to) if to != path => {
                     let line = format!(
@@ -309,6 +308,8 @@ impl Engine {
 
 /// The hash of a regular file that is small enough to have been copied.
 fn hash_of(dir: &Dir, name: &Name) -> Option<ContentId> {
-    dir.stat(name).ok().filter(|stat| stat.kind == Kind::File && stat.size <= BYTES_MAX)?;
+    if !dir.look(name).is_surely(|stat| stat.kind == Kind::File && stat.size <= BYTES_MAX) {
+        return None;
+    }
     Some(hash_file(&dir.open_read(name).ok()?).ok()?.0)
 }

@@ -8,7 +8,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
@@ -18,7 +17,7 @@ use crate::engine::sightings::ignoring::departures::joined;
 use crate::engine::sightings::ignoring::pins::{DirectoryKey, Home, Pin};
 use crate::engine::sightings::ignoring::trails::Trail;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind};
+use crate::folder::{Dir, Kind};
 use crate::name::{Name, RelPath};
 use crate::placed::{LocalId, Placed};
 use crate::record::{Body, Record};
@@ -164,9 +163,9 @@ impl Engine {
         for entry in &home.entries {
             let Ok(found) = or_waits(self.find_entry((source, target), entry))? else { continue };
             if let Prospect::Ready(transfer) = found {
-                let stat = self.dir(transfer.from).and_then(|dir| dir.stat(&transfer.name));
+                let stat = self.look(transfer.from, &transfer.name);
                 let due_ms = replaced_ms + SCRIPT_MS;
-                if now_ms < due_ms && stat.is_ok_and(|stat| stat.kind == Kind::Directory) {
+                if now_ms < due_ms && stat.may_be(|stat| stat.kind == Kind::Directory) {
                     let check_ms = &mut self.sightings.ignoring.check_ms;
                     *check_ms = Some(check_ms.map_or(due_ms, |at_ms| at_ms.min(due_ms)));
                     continue;
@@ -201,7 +200,9 @@ impl Engine {
         else {
             return Err(WaitReason::Undecided.into());
         };
-        if target.stat(name).is_ok() || self.row_at(*to, name)?.is_some() {
+        if target.look(name).known().map_err(WaitReason::Blocked)?.is_some()
+            || self.row_at(*to, name)?.is_some()
+        {
             self.sightings.ignoring.trails.roll_back(&there, entry, path);
             self.save_trails();
             return Ok(());
@@ -238,7 +239,12 @@ impl Engine {
         let Prospect::Ready(found) = self.find_entry(directories, entry)? else {
             return Ok(Prospect::Void);
         };
-        let is_taken = self.dir_step(found.to)?.stat(&found.name).is_ok();
+        let is_taken = self
+            .dir_step(found.to)?
+            .look(&found.name)
+            .known()
+            .map_err(WaitReason::Blocked)?
+            .is_some();
         let is_exchange = is_taken && opposite.contains(entry);
         if is_taken && !is_exchange && !self.remove_replica(found.to, &found.name)? {
             return Ok(Prospect::Taken);
@@ -259,7 +265,10 @@ impl Engine {
             from = id;
             models.push(row);
         }
-        let Ok(stat) = self.dir_step(from)?.stat(&name) else { return Ok(Prospect::Void) };
+        let Some(stat) = self.dir_step(from)?.look(&name).known().map_err(WaitReason::Blocked)?
+        else {
+            return Ok(Prospect::Void);
+        };
         let path = joined(&self.path_of_row(source)?.unwrap_or_default(), entry);
         if self.ignored_here(&path, stat.kind == Kind::Directory)?.is_none() {
             return Ok(Prospect::Void);
@@ -325,7 +334,7 @@ impl Engine {
         for (id, _) in rows.into_iter().rev() {
             self.take_away(id)?;
         }
-        Ok(matches!(self.dir_step(parent)?.stat(name), Err(FolderError::Absent(_))))
+        Ok(self.dir_step(parent)?.look(name).known().map_err(WaitReason::Blocked)?.is_none())
     }
 
     /// Whether a file is as the log had it, or a directory has no entries without rows.
@@ -335,11 +344,12 @@ impl Engine {
             return Ok(false);
         }
         if seen.stat.kind != Kind::Directory {
-            let found = self.dir_step(row.parent)?.stat(&row.name);
-            return Ok(found.is_ok_and(|found| found.same_content_hint(&seen.stat)));
+            let found =
+                self.dir_step(row.parent)?.look(&row.name).known().map_err(WaitReason::Blocked)?;
+            return Ok(found.is_some_and(|found| found.same_content_hint(&seen.stat)));
         }
         let dir = self.dir_step(id)?;
-        for name in names_in(&dir).map_err(|_| WaitReason::Undecided)? {
+        for name in dir.names().known().map_err(WaitReason::Blocked)?.unwrap_or_default() {
             if self.row_at(id, &name)?.is_none() {
                 return Ok(false);
             }
@@ -367,15 +377,17 @@ impl Engine {
         from: LocalId,
         to: LocalId,
     ) -> Result<Option<(DirectoryKey, Name, Pin)>, Fatal> {
-        let stat = self.dir(from).and_then(|dir| dir.stat(name));
-        let is_directory = stat.is_ok_and(|stat| stat.kind == Kind::Directory);
+        let found = self.look(from, name);
+        let is_directory = found.may_be(|stat| stat.kind == Kind::Directory);
         let old = self.path_of_row(from)?.unwrap_or_default().join(name);
         let new = self.path_of_row(to)?.unwrap_or_default().join(name);
         let (Some(rule), Some(key)) = (self.ignored_here(&old, is_directory)?, self.key_of(to)?)
         else {
             return Ok(None);
         };
-        if self.sightings.ignoring.here.certainly_by(&new, is_directory).is_some() {
+        if found.surely_exists()
+            && self.sightings.ignoring.here.certainly_by(&new, is_directory).is_some()
+        {
             return Ok(None);
         }
         let pin = self

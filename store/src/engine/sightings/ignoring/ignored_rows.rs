@@ -1,12 +1,11 @@
 //! What the rules mean for single files, and what follows for their rows and for placing them.
 
-use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::{Placing, WaitReason, or_waits};
 use crate::engine::row_view::Actual;
 use crate::engine::sightings::ignoring::ignore_state::{IgnoreState, is_directory};
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind};
+use crate::folder::{Dir, FolderError, Found, Kind};
 use crate::name::{Name, RelPath};
 use crate::observation;
 use crate::placed::{LocalId, Placed};
@@ -166,9 +165,9 @@ impl Engine {
         let below = self.dir(row.parent).and_then(|dir| dir.open_dir(&row.name));
         let Ok(below) = below else { return Ok(false) };
         // A user may remove it at any moment.
-        let Ok(names) = names_in(&below) else { return Ok(false) };
+        let Found::Present(names) = below.names() else { return Ok(false) };
         for name in names {
-            let Ok(stat) = below.stat(&name) else { return Ok(false) };
+            let Found::Present(stat) = below.look(&name) else { return Ok(false) };
             let is_dir = stat.kind == Kind::Directory;
             if self.ignored_here(&path.join(&name), is_dir)?.is_some() {
                 continue;
@@ -210,8 +209,7 @@ impl Engine {
             FolderError::Exists(_) if self.kept_at(parent, name)?.is_some() => Ok(true),
             FolderError::Exists(_) => {
                 let Some(path) = self.path_of_row(parent)? else { return Ok(false) };
-                let stat = self.dir(parent).and_then(|dir| dir.stat(name));
-                let Ok(stat) = stat else { return Ok(false) };
+                let Found::Present(stat) = self.look(parent, name) else { return Ok(false) };
                 let is_dir = stat.kind == Kind::Directory;
                 Ok(self.ignored_here(&path.join(name), is_dir)?.is_some())
             }
@@ -234,10 +232,11 @@ impl Engine {
         if self.sightings.ignoring.is_empty() {
             return Ok(false);
         }
-        let is_directory = from.stat(name).is_ok_and(|stat| stat.kind == Kind::Directory);
+        let Ok(stat) = from.look(name).known() else { return Ok(true) };
+        let is_directory = stat.is_some_and(|stat| stat.kind == Kind::Directory);
         match self.path_of_row(into)? {
             Some(path) if self.ignored_here(&path.join(name), is_directory)?.is_some() => {
-                Ok(to.stat(name).is_ok())
+                Ok(to.look(name).may_exist())
             }
             _ => self.is_pinned(parent, name),
         }
@@ -294,12 +293,13 @@ impl Engine {
             (Some(record), Some((local, row))) if is_hidden => {
                 self.hide(local, row, record).map(|()| true)
             }
-            (Some(_), Some((local, row))) if is_ignored && self.has_lost_directory(&row) => {
-                // The watcher does not report that either. The directory of the log is made anew.
-                self.drop_rows_from(local)?;
-                Err(WaitReason::Undecided.into())
-            }
             (Some(_), Some((local, mut row))) if is_ignored => {
+                let now = self.look_for(&row).known().map_err(WaitReason::Blocked)?;
+                if row.is_seen_directory() && now.is_none() {
+                    // The watcher does not report that. The directory of the log is made anew.
+                    self.drop_rows_from(local)?;
+                    return Err(WaitReason::Undecided.into());
+                }
                 let has_changed = row.seen.is_some()
                     && !is_directory(&row)
                     && !self.stands_as_seen(row.parent, &row.name)?;
@@ -315,14 +315,6 @@ impl Engine {
             }
             _ => Ok(false),
         }
-    }
-
-    /// Whether the directory of a row is no longer at its name.
-    fn has_lost_directory(&mut self, row: &Placed) -> bool {
-        row.seen.as_ref().filter(|_| is_directory(row)).is_some_and(|seen| {
-            let now = self.dir(row.parent).and_then(|dir| dir.stat(&row.name));
-            !now.is_ok_and(|now| now.same_inode(&seen.stat))
-        })
     }
 
     /// Follows the log, which moved a file to an ignored path: the file is moved there if possible, and put into

@@ -3,10 +3,9 @@
 
 use std::sync::Arc;
 
-use crate::engine::disk::state_dir::names_in;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
-use crate::folder::{Dir, FolderError, Kind, SocketState};
+use crate::folder::{Dir, FolderError, Found, Kind, SocketState};
 use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
 use crate::rules::IgnoredFiles;
@@ -24,8 +23,10 @@ impl Engine {
     pub(in crate::engine) fn remove_leftovers(&mut self, id: LocalId) -> Result<(), Fatal> {
         let (Some(path), Ok(dir)) = (self.path_of_row(id)?, self.dir(id)) else { return Ok(()) };
         let key = self.key_of(id)?;
-        for name in names_in(&dir).unwrap_or_default() {
-            let (Ok(stat), path) = (dir.stat(&name), path.join(&name)) else { continue };
+        let Found::Present(names) = dir.names() else { return Ok(()) };
+        for name in names {
+            let Found::Present(stat) = dir.look(&name) else { continue };
+            let path = path.join(&name);
             if stat.kind == Kind::Special {
                 // A socket that cannot be tested goes too, as it would with `rm -r` on this host.
                 if let Some(SocketState::Dead | SocketState::Private) = dir.socket_state(&name) {
@@ -53,7 +54,7 @@ impl Engine {
                 drop(dir.rmdir(&name));
                 continue;
             };
-            let Ok(stat) = dir.stat(&name) else { continue };
+            let Found::Present(stat) = dir.look(&name) else { continue };
             let is_directory = stat.kind == Kind::Directory;
             let policy = self.index.rules().policy(path.as_bytes(), is_directory);
             if policy.ignored != IgnoredFiles::Disposable {
@@ -61,9 +62,11 @@ impl Engine {
             }
             if !is_directory {
                 drop(dir.unlink(&name));
-            } else if let Ok(below) = dir.open_dir(&name).map(Arc::new) {
+            } else if let Ok(below) = dir.open_dir(&name).map(Arc::new)
+                && let Found::Present(names) = below.names()
+            {
                 stack.push((dir, name, Removal::Emptied));
-                for name in names_in(&below).unwrap_or_default() {
+                for name in names {
                     let step = Removal::Entry(path.join(&name));
                     stack.push((below.clone(), name, step));
                 }

@@ -11,7 +11,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::sightings::ignoring::RuleChange;
 use crate::engine::sightings::ignoring::pins::{DirectoryKey, HOME_MS, Pin, PinnedPaths, RuleEdit};
 use crate::engine::state::Engine;
-use crate::folder::FolderError;
+use crate::folder::Found;
 use crate::ignored::line_for;
 use crate::name::{Name, RelPath};
 use crate::placed::LocalId;
@@ -43,6 +43,7 @@ impl Engine {
         ignoring.pins.note_paths(state_file::load(&state, PATHS_FILE)?.unwrap_or_default());
         ignoring.pins.mark_saved();
         ignoring.trails = state_file::load(&state, TRAILS_FILE)?.unwrap_or_default();
+        self.load_gaps()?;
         self.check_pins_soon();
         Ok(())
     }
@@ -63,14 +64,18 @@ impl Engine {
     pub(in crate::engine) fn save_pins(&mut self) {
         let pins = &self.sightings.ignoring.pins;
         if !pins.is_unsaved() {
-            return;
+            return self.save_gaps();
         }
         let save = |dir| {
             state_file::save(&dir, PATHS_FILE, pins.paths(), Survives::PowerCut)?;
             state_file::save(&dir, PINS_FILE, pins, Survives::PowerCut)
         };
         match self.disk.state.dir().map_err(Into::into).and_then(save) {
-            Ok(()) => self.sightings.ignoring.pins.mark_saved(),
+            Ok(()) => {
+                self.sightings.ignoring.pins.mark_saved();
+                // A gap may end only when the pins that were found in it are stored.
+                self.save_gaps();
+            }
             Err(error) => {
                 self.check_pins_soon();
                 if self.may_log() {
@@ -112,7 +117,7 @@ impl Engine {
             }
         }
         for (name, pin) in inherited {
-            let is_there = self.dir(id).and_then(|dir| dir.stat(&name)).is_ok();
+            let is_there = self.look(id, &name).may_exist();
             if is_there && self.index.resolve(&path.join(&name))?.is_none() {
                 self.sightings.ignoring.pins.insert(key, name, pin);
                 self.sightings.ignoring.stale = true;
@@ -227,7 +232,11 @@ impl Engine {
     pub(in crate::engine) fn check_pins_soon(&mut self) {
         let ignoring = &mut self.sightings.ignoring;
         let pins = &ignoring.pins;
-        if pins.has_names() || pins.is_unsaved() || !pins.homes().is_empty() {
+        if pins.has_names()
+            || pins.is_unsaved()
+            || !pins.homes().is_empty()
+            || !ignoring.gaps.is_empty()
+        {
             ignoring.check_ms.get_or_insert(self.clock.now_ms + CHECK_MS);
         }
     }
@@ -240,6 +249,8 @@ impl Engine {
         }
         let mut is_undecided = !self.has_scanned();
         if self.has_scanned() {
+            self.search_gaps()?;
+            is_undecided |= !self.sightings.ignoring.gaps.is_empty();
             // A pin may have come to such a path with its directory.
             self.release_pins_by_rule()?;
             for key in self.sightings.ignoring.pins.directories() {
@@ -264,9 +275,7 @@ impl Engine {
         let rules = self.sightings.ignoring.here.clone();
         let (mut is_undecided, mut has_lost_file) = (false, false);
         let has_removed = self.sightings.ignoring.pins.retain_in(key, |name, pin| {
-            let is_gone = dir
-                .as_ref()
-                .is_some_and(|dir| matches!(dir.stat(name), Err(FolderError::Absent(_))));
+            let is_gone = dir.as_ref().is_some_and(|dir| dir.look(name) == Found::Absent);
             if row.is_some() && !is_gone {
                 pin.absent_since_ms = None;
                 let path = path.as_ref().filter(|_| is_standing).map(|path| path.join(name));

@@ -1,0 +1,41 @@
+//! The engine's own looks at the disk. Each has one of three answers ([`Found`]).
+//!
+//! An unknown answer keeps the work pending, and never lets anything be sent, removed or vouched for.
+
+use crate::content_id::ContentId;
+use crate::engine::inbound::staged::whole_name;
+use crate::engine::state::Engine;
+use crate::folder::{Found, ListedEntry};
+use crate::name::Name;
+use crate::placed::{LocalId, Placed};
+
+impl Engine {
+    /// Looks at a name in the directory of a row.
+    pub(in crate::engine) fn look(&mut self, parent: LocalId, name: &Name) -> Found {
+        self.dir(parent).and_then(|dir| dir.stat(name)).into()
+    }
+
+    /// Looks for the inode of a row at its name. It is absent also if another one is there.
+    pub(in crate::engine) fn look_for(&mut self, row: &Placed) -> Found {
+        let Some(seen) = &row.seen else { return Found::Absent };
+        match self.look(row.parent, &row.name) {
+            Found::Present(other) if !other.same_inode(&seen.stat) => Found::Absent,
+            found => found,
+        }
+    }
+
+    /// Looks at the directory of a row, wherever a user has moved it since it was opened.
+    pub(in crate::engine) fn look_at_directory(&mut self, id: LocalId) -> Found {
+        self.dir(id).and_then(|dir| dir.stat_self()).into()
+    }
+
+    /// Lists the directory of a row.
+    pub(in crate::engine) fn entries_of(&mut self, id: LocalId) -> Found<Vec<ListedEntry>> {
+        self.dir(id).and_then(|dir| dir.list()?.collect()).into()
+    }
+
+    /// Looks for a complete content in staging.
+    pub(in crate::engine) fn look_in_staging(&self, content: ContentId) -> Found {
+        self.disk.staging.look(&whole_name(content))
+    }
+}

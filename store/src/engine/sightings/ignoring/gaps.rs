@@ -1,0 +1,163 @@
+//! The parts of a moved directory that could not be searched for ignored files.
+//!
+//! Until the search of such a *gap* succeeds, each new entry in it is judged by the former rules when the watcher
+//! reports it. So nothing is released by a failed listing, and nothing else waits for one.
+
+use serde::{Deserialize, Serialize};
+
+use super::departed::FormerPath;
+use super::departures::{MovedBy, Pinning, Search, joined};
+use super::pins::{DirectoryKey, HOME_MS};
+use crate::engine::disk::state_file::{self, Survives};
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::folder::Kind;
+use crate::name::{DEPTH_MAX, Name, RelPath};
+use crate::placed::{LocalId, Placed};
+
+/// The file in the state directory. Like the pins, it is written before the rows that rely on it.
+const GAPS_FILE: &str = "ignored-gaps";
+
+/// What is left of the search of one directory.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Unsearched {
+    pub(super) top: DirectoryKey,
+    /// The paths that it had, the last one first.
+    pub(super) from: Vec<FormerPath>,
+    pub(super) by: MovedBy,
+    pub(super) pinning: Pinning,
+    /// The directories to search, by their paths below it.
+    pub(super) gaps: Vec<RelPath>,
+    /// When it last had a row, in milliseconds of this run.
+    #[serde(skip)]
+    pub(super) seen_ms: u64,
+}
+
+impl Unsearched {
+    /// The part that lies in the directory `key` at the path `below`.
+    fn part_in(&self, key: DirectoryKey, below: &RelPath) -> Option<Self> {
+        let root = RelPath::root();
+        let inside = |gap: &RelPath| {
+            if below.is_within(gap) { Some(root.clone()) } else { gap.rebased(below, &root) }
+        };
+        let gaps: Vec<_> = self.gaps.iter().filter_map(inside).collect();
+        let deeper =
+            |it: &FormerPath| FormerPath { path: joined(&it.path, below), rules: it.rules.clone() };
+        (!gaps.is_empty()).then(|| Self {
+            top: key,
+            from: self.from.iter().map(deeper).collect(),
+            gaps,
+            ..*self
+        })
+    }
+}
+
+/// All searches that are not complete.
+#[derive(Debug, Default)]
+pub(super) struct Gaps {
+    all: Vec<Unsearched>,
+    is_unsaved: bool,
+}
+
+impl Gaps {
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// Keeps what is left of a search, if anything is.
+    pub(super) fn keep(&mut self, rest: Unsearched) {
+        if !rest.gaps.is_empty() {
+            self.all.push(rest);
+            self.is_unsaved = true;
+        }
+    }
+}
+
+impl Engine {
+    pub(super) fn load_gaps(&mut self) -> Result<(), Fatal> {
+        match state_file::load(&self.disk.state.dir()?, GAPS_FILE)? {
+            Some(all) => self.sightings.ignoring.gaps.all = all,
+            None => log::error!("event=pins_damaged file={GAPS_FILE}"),
+        }
+        Ok(())
+    }
+
+    /// Writes the gaps if they changed. A failure is repeated by the next call.
+    pub(super) fn save_gaps(&mut self) {
+        let gaps = &self.sightings.ignoring.gaps;
+        if !gaps.is_unsaved {
+            return;
+        }
+        let save = |dir| state_file::save(&dir, GAPS_FILE, &gaps.all, Survives::PowerCut);
+        match self.disk.state.dir().map_err(Into::into).and_then(save) {
+            Ok(()) => self.sightings.ignoring.gaps.is_unsaved = false,
+            Err(error) if self.may_log() => log::error!("event=pins_not_saved error=\"{error}\""),
+            Err(_) => {}
+        }
+    }
+
+    /// The parts of all unfinished searches that lie in a directory.
+    fn gaps_in(&self, directory: LocalId) -> Result<Vec<Unsearched>, Fatal> {
+        let (all, mut parts) = (&self.sightings.ignoring.gaps.all, Vec::new());
+        if all.is_empty() {
+            return Ok(parts);
+        }
+        let Some(key) = self.key_of(directory)? else { return Ok(parts) };
+        let (mut at, mut below) = (directory, RelPath::root());
+        for _ in 0..DEPTH_MAX {
+            let top = self.key_of(at)?;
+            parts.extend(
+                all.iter()
+                    .filter(|it| Some(it.top) == top)
+                    .filter_map(|it| it.part_in(key, &below)),
+            );
+            let Some(row) = self.row(at)? else { break };
+            (at, below) = (row.parent, joined(&RelPath::root().join(&row.name), &below));
+        }
+        Ok(parts)
+    }
+
+    /// Lets a directory that is about to move take its gaps along.
+    pub(super) fn carry_gaps(&mut self, row: &Placed, key: DirectoryKey) -> Result<(), Fatal> {
+        for above in self.gaps_in(row.parent)? {
+            if let Some(part) = above.part_in(key, &RelPath::root().join(&row.name)) {
+                self.sightings.ignoring.gaps.keep(part);
+            }
+        }
+        Ok(())
+    }
+
+    /// Pins an entry that the watcher has reported, if it lies in a gap and a former rule ignored it.
+    pub(in crate::engine) fn pin_in_gap(
+        &mut self,
+        parent: LocalId,
+        name: &Name,
+        kind: Kind,
+    ) -> Result<(), Fatal> {
+        for part in self.gaps_in(parent)? {
+            if part.gaps.iter().any(RelPath::is_root) {
+                let search = Search::new(part, self.path_of_row(parent)?);
+                self.pin_entry(&search, &search.top(parent), name, kind)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Tries the unfinished searches again.
+    pub(super) fn search_gaps(&mut self) -> Result<(), Fatal> {
+        for mut rest in std::mem::take(&mut self.sightings.ignoring.gaps.all) {
+            let before = rest.gaps.clone();
+            match self.row_of_directory(rest.top)? {
+                Some(id) => rest = self.search(id, rest)?,
+                None if rest.seen_ms + HOME_MS <= self.clock.now_ms => rest.gaps.clear(),
+                None => {}
+            }
+            let gaps = &mut self.sightings.ignoring.gaps;
+            gaps.is_unsaved |= rest.gaps != before;
+            if !rest.gaps.is_empty() {
+                gaps.all.push(rest);
+            }
+        }
+        Ok(())
+    }
+}
