@@ -82,6 +82,12 @@ impl Engine {
     /// Writes a row and returns the file of the log that it had as its base.
     fn write_row(&mut self, id: LocalId, row: Option<&Placed>) -> Result<Option<FileId>, Fatal> {
         log::trace!("event=row id={} {}", id.get(), row.map(in_short).unwrap_or_default());
+        debug_assert!(row.is_none_or(|row| row.parent != id), "{id:?} is its own directory");
+        debug_assert!(
+            row.and_then(|row| row.seen.as_ref())
+                .is_none_or(|seen| seen.body.as_ref().is_none_or(|body| seen.has_kind_of(body))),
+            "the body of {row:?} is of another kind"
+        );
         let moved_by = self.before_row_changes(id, row)?;
         let RowChange { former, had_name, deprived } = self.rows.put(&self.index, id, row)?;
         self.lifecycle.index_changed = true;
@@ -229,7 +235,7 @@ pub(super) fn in_short(row: &Placed) -> String {
     let base = base
         .as_ref()
         .map(|it| (it.id, rights(&it.view.attributes), &it.view.body, &it.view.place, &it.version));
-    format!("in {} {name} seen {seen:?} base {base:?}", parent.get())
+    format!("in {} {name} {:?} seen {seen:?} base {base:?}", parent.get(), row.state())
 }
 
 /// Whether a later state of a row is another change than the earlier one.

@@ -8,12 +8,14 @@
 //! Device numbers are not stored, since they change over reboots.
 
 pub mod journal;
+mod row_state;
 pub(crate) mod schema;
 pub(crate) mod stored;
 mod tables;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::row_state::RowState;
 pub use tables::{ReadTables, Tables};
 
 use crate::content_id::ContentId;
@@ -269,8 +271,7 @@ impl Placed {
     /// Whether this is a former version in quarantine: it came out of the folder and does not wait to go back.
     #[must_use]
     pub fn is_displaced(&self) -> bool {
-        self.parent == LocalId::QUARANTINE
-            && self.base.as_ref().is_none_or(|base| base.view.place.name != self.name)
+        self.state() == RowState::Displaced
     }
 
     /// The hash of the content on the disk, if known.

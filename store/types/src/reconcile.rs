@@ -66,6 +66,20 @@ pub struct Base {
     pub version: VersionVector,
 }
 
+impl Base {
+    /// The base of a file that is no version of the log and no edit either: the log's version replaces it.
+    #[must_use]
+    pub fn superseded(id: FileId, view: View) -> Self {
+        Self { id, view, version: VersionVector::default() }
+    }
+
+    /// Whether it is [such a base](Self::superseded). Each version of the log has a counter.
+    #[must_use]
+    pub fn is_superseded(&self) -> bool {
+        self.version.counters().next().is_none()
+    }
+}
+
 /// The next step for a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {

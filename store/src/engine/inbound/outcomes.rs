@@ -20,7 +20,7 @@ use crate::op::{Outcome, Refusal};
 use crate::placed::journal::{DiskFacts, OperationKind, ProposedRow};
 use crate::placed::{LocalId, Placed};
 use crate::reconcile::{Base, Place, View};
-use crate::record::{FileId, Record, VersionVector};
+use crate::record::{FileId, Record};
 
 impl Engine {
     /// Links the rows of the change in flight to its outcomes, and answers the clients that wait for it.
@@ -153,15 +153,15 @@ impl Engine {
         winner: FileId,
     ) -> Result<(), Fatal> {
         let Some(body) = facts.body.clone() else { return Ok(()) };
-        let version = VersionVector::default();
+
         if let Some(base) = &mut row.base {
             // Its time and mode lost with it: they are no edit of the winner.
-            (base.view.body, base.view.attributes) = (body, facts.attributes.clone());
-            base.version = version;
+            let view = View { body, attributes: facts.attributes.clone(), ..base.view.clone() };
+            *base = Base::superseded(base.id, view);
         } else if self.row_of(winner)?.is_none() {
             // The file was new to the log, but its name was not: it is an old version of the file that has the name.
             let (attributes, place) = (facts.attributes.clone(), self.place_of_facts(facts)?);
-            row.base = Some(Base { id: winner, view: View { body, attributes, place }, version });
+            row.base = Some(Base::superseded(winner, View { body, attributes, place }));
         }
         Ok(())
     }

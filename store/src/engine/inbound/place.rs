@@ -19,7 +19,7 @@ use crate::engine::row_view::{Actual, place_in_log};
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Found, Kind};
 use crate::name::{Name, RelPath};
-use crate::placed::{LocalId, Placed, Seen};
+use crate::placed::{LocalId, Placed, RowState, Seen};
 use crate::reconcile::{Decision, Part, Parts, View, reconcile};
 use crate::record::{Body, FileId, Record};
 use crate::sqlite::placing::DatabaseWait;
@@ -258,8 +258,7 @@ impl Engine {
             return Ok(());
         }
         let Some(mut row) = self.row(local)? else { return Ok(()) };
-        let is_aside =
-            row.parent == LocalId::QUARANTINE && !row.is_displaced() && row.seen.is_some();
+        let is_aside = row.state() == RowState::Evicted && row.seen.is_some();
         // A file that a directory replaces needs no name in the folder.
         let seen = row.seen.as_ref().and_then(|seen| seen.body.as_ref());
         let is_replaced = record.body == Body::Directory

@@ -23,7 +23,7 @@ use crate::engine::sightings::attributes::AttributesUnknown;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Found, Kind, Stat};
 use crate::name::Name;
-use crate::placed::{LocalId, Placed, Seen};
+use crate::placed::{LocalId, Placed, RowState, Seen};
 use crate::reconcile::Base;
 use crate::record::Body;
 
@@ -119,6 +119,7 @@ impl Engine {
         // Its content is read once no program writes to it any more.
         let seen = Some(Seen { body: None, ..seen });
         let row = Placed { parent: LocalId::QUARANTINE, name: kept, seen, base, hold: None };
+        debug_assert_eq!(row.state(), RowState::Displaced, "it must not stand for its file");
         // The row goes first: after a kill, only it tells of which version the file is an edit.
         self.set_row(local, Some(&row))?;
         self.flush_journal()?;

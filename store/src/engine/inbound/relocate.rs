@@ -10,7 +10,7 @@ use crate::engine::row_view::place_in_log;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, FolderError, Found, Kind};
 use crate::name::Name;
-use crate::placed::{LocalId, Placed, Seen};
+use crate::placed::{LocalId, Placed, RowState, Seen};
 use crate::reconcile::{Agreed, Base};
 use crate::record::{Body, FileId, Record};
 use crate::time::Time;
@@ -134,6 +134,7 @@ impl Engine {
         let (parent, old, before) = (row.parent, row.name.clone(), row.clone());
         let name = self.quarantine_name(local, &row);
         let row = evicted(row, name);
+        debug_assert_eq!(row.state(), RowState::Evicted, "only a file of the log waits for a name");
         self.note_intent(local, &row)?;
         if let Err(error) = dir.rename_no_replace(&old, &self.disk.quarantine, &row.name) {
             return self.examine_and_wait(error, parent, &old);

@@ -18,7 +18,7 @@ use crate::history_rows::{HistoryFilter, HistoryRow};
 use crate::name::RelPath;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::{Base, Place, View};
-use crate::record::{Body, FileId, VersionVector};
+use crate::record::{Body, FileId};
 
 impl Engine {
     /// Whether all existing files of the folder have been compared with the log.
@@ -91,17 +91,16 @@ impl Engine {
             if whole && self.adopts_former() {
                 let versions = self.versions_known(row, Some(there))?;
                 let known = versions.into_iter().find(|known| known.body == view.body);
-                let is_renamed = known.is_none() && self.is_outdated(row, &view)?;
-                let version =
-                    known.map(|known| known.version).or(is_renamed.then(VersionVector::default));
-                return Ok(version.map(|version| Base { id: there, view, version }));
+                return Ok(match known {
+                    Some(known) => Some(Base { id: there, view, version: known.version }),
+                    None => self.is_outdated(row, &view)?.then(|| Base::superseded(there, view)),
+                });
             }
         }
         if self.adopts_former()
             && (self.was_at_path(row, &view.body)? || self.is_outdated(row, &view)?)
         {
-            let version = VersionVector::default();
-            return Ok(Some(Base { id: deleted_id(id), view, version }));
+            return Ok(Some(Base::superseded(deleted_id(id), view)));
         }
         Ok(None)
     }

@@ -18,7 +18,7 @@ use crate::engine::state::Engine;
 use crate::folder::Kind;
 use crate::placed::{LocalId, Placed};
 use crate::reconcile::Base;
-use crate::record::{Body, FileId, VersionVector};
+use crate::record::{Body, FileId};
 
 /// The row of the engine's table with the run that detected the last power cut.
 const CUT_NOTICED_BY: &str = "cut-noticed-by";
@@ -261,8 +261,7 @@ impl Engine {
         match self.actual(&row)? {
             Actual::Gone | Actual::Unread => self.set_row(id, None)?,
             Actual::Known(view) => {
-                let version = VersionVector::default();
-                row.base = Some(Base { id: file, view, version });
+                row.base = Some(Base::superseded(file, view));
                 self.set_row(id, Some(&row))?;
             }
         }

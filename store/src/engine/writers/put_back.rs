@@ -14,7 +14,7 @@ use crate::engine::state::Engine;
 use crate::name::{DEPTH_MAX, RelPath};
 use crate::placed::{LocalId, Placed};
 use crate::reconcile::{Base, Decision, Part};
-use crate::record::{Body, FileId, VersionVector};
+use crate::record::{Body, FileId};
 use crate::sqlite::placing::recover;
 use crate::writers::{Fence, Reach};
 
@@ -123,7 +123,7 @@ impl Engine {
         self.pending.forget_deletion(id);
         let Some(view) = actual else { return self.set_row(id, None).map(|()| true) };
         let file = row.base.as_ref().map_or(never_logged(id), |base| base.id);
-        let base = Some(Base { id: file, view, version: VersionVector::default() });
+        let base = Some(Base::superseded(file, view));
         self.set_row(id, Some(&Placed { base, hold: None, ..row.clone() }))?;
         self.settle(id).map(|()| true)
     }
