@@ -11,6 +11,7 @@
 //! | `StateRefused`   |         |       |       | x      |       |      |         | x     |       |
 //! | `Replaying`      | x       | x     | x     |        |       |      |         | x     | x     |
 //! | `ComparingFiles` | x       | x     | x     |        |       |      |         | x     | x     |
+//! | `Recovering`     | x       | x     | x     |        |       |      |         | x     | x     |
 //! | `AdoptionScan`   |         | x     | x     |        |       |      |         | x     | x     |
 //! | `Scanning`       |         | x     |       |        |       |      |         | x     |       |
 //! | `FolderMode`     |         |       | x     |        |       |      |         |       |       |
@@ -39,6 +40,8 @@ pub(super) enum Halt {
     Replaying,
     /// It is not known yet whether there are [`Self::ExistingFiles`].
     ComparingFiles,
+    /// The last run ended by a power cut, and the folder is not scanned. The rows may be older or newer than the disk.
+    Recovering,
     /// The folder is new to this node and not scanned. Equal files in it need not be fetched.
     AdoptionScan,
     /// The first scan is not complete. A file that seems deleted may turn up elsewhere.
@@ -74,7 +77,7 @@ pub(super) enum Activity {
 
 impl Halt {
     /// All halts, in the order in which they are reported.
-    pub(super) const ALL: [Self; 13] = [
+    pub(super) const ALL: [Self; 14] = [
         Self::FolderGone,
         Self::ExistingFiles,
         Self::NoSpace,
@@ -84,6 +87,7 @@ impl Halt {
         Self::StateRefused,
         Self::Replaying,
         Self::ComparingFiles,
+        Self::Recovering,
         Self::AdoptionScan,
         Self::Scanning,
         Self::FolderMode,
@@ -104,7 +108,9 @@ impl Halt {
             // A script that waits goes on when the pause ends.
             Self::Paused => &[Propose, Weigh, Place, Write, Scrub],
             Self::StateRefused => &[Commit, Scrub],
-            Self::Replaying | Self::ComparingFiles => &[Propose, Weigh, Place, Scrub, Vouch],
+            Self::Replaying | Self::ComparingFiles | Self::Recovering => {
+                &[Propose, Weigh, Place, Scrub, Vouch]
+            }
             Self::AdoptionScan => &[Weigh, Place, Scrub, Vouch],
             Self::Scanning => &[Weigh, Scrub],
             Self::FolderMode => &[Place],
@@ -126,6 +132,7 @@ impl Halt {
             Self::ComparingFiles | Self::AdoptionScan | Self::Scanning => {
                 "the node has not compared its folder with the replicated log yet"
             }
+            Self::Recovering => "the node is checking its folder after a power cut",
             Self::FolderMode => "the node is fetching the folder's permissions from another node",
             Self::NoLeader => "a majority of the voters cannot be reached",
         }
@@ -146,6 +153,7 @@ impl Halt {
             }
             Self::Replaying
             | Self::ComparingFiles
+            | Self::Recovering
             | Self::AdoptionScan
             | Self::Scanning
             | Self::FolderMode => None,

@@ -22,6 +22,7 @@ impl Engine {
             Halt::StateRefused => self.state_trouble().is_some(),
             Halt::Replaying => !self.is_live(),
             Halt::ComparingFiles => is_asking && !has_existing_files,
+            Halt::Recovering => self.is_recovering(),
             Halt::AdoptionScan => self.lifecycle.adoption.is_some() && !self.has_scanned(),
             Halt::Scanning => !self.has_scanned(),
             Halt::FolderMode => self.awaits_folder_mode(),

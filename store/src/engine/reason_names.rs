@@ -81,6 +81,7 @@ names! { of_halt(Halt), HALTS:
     Halt::StateRefused => "a node waits: it refused a state",
     Halt::Replaying => "a node waits: it applies the log",
     Halt::ComparingFiles => "a node waits: it compares existing files",
+    Halt::Recovering => "a node waits: for the scan after a power cut",
     Halt::AdoptionScan => "a node waits: for the scan of a new folder",
     Halt::Scanning => "a node waits: for its first scan",
     Halt::FolderMode => "a node waits: for the folder's mode",

@@ -4,7 +4,7 @@ use crate::folder::Stat;
 use crate::owner::OwnerRule;
 use crate::placed::{Placed, Seen, mode_and_time};
 use crate::reconcile::{Agreed, Place, View};
-use crate::record::{Body, Record};
+use crate::record::{Attributes, Body, Record};
 use crate::time::Time;
 
 /// The actual state of a row's file or directory: the third picture.
@@ -34,16 +34,27 @@ pub(super) fn place_in_log(record: &Record) -> Place {
 
 /// The agreed version of a record, without the owner if owners are not replicated: the first picture.
 pub(super) fn agreed_version(record: &Record, rule: OwnerRule) -> Agreed {
-    let mut attributes = record.attributes.clone();
-    attributes.owner = attributes.owner.filter(|_| rule == OwnerRule::Keep);
-    if record.body == Body::Directory {
-        // See `disk/directory_times.rs`.
-        attributes.mtime = Time::default();
-    }
+    let attributes = agreed_attributes(record.attributes.clone(), &record.body, rule);
     Agreed {
         view: View { body: record.body.clone(), attributes, place: place_in_log(record) },
         version: record.version.clone(),
     }
+}
+
+/// The attributes of the log, as far as this disk has to show them.
+pub(super) fn agreed_attributes(
+    mut attributes: Attributes,
+    body: &Body,
+    rule: OwnerRule,
+) -> Attributes {
+    if rule != OwnerRule::Keep {
+        attributes.owner = None;
+    }
+    if *body == Body::Directory {
+        // See `disk/directory_times.rs`.
+        attributes.mtime = Time::default();
+    }
+    attributes
 }
 
 /// The row without its owners, if they are not replicated.

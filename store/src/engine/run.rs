@@ -412,7 +412,7 @@ impl Engine {
                     self.sightings.review.walk_done();
                 }
                 self.deletions.held.walk_done();
-                self.walk_done(&top, complete);
+                self.walk_done(&top, complete)?;
                 if !self.has_scanned() {
                     return Ok(());
                 }

@@ -13,7 +13,7 @@ use super::world::World;
 const KNOWN: &str = "judged: an outdated entry of an adopted folder";
 const OWN_DIRECTORY: &str = "excused: the lone directory of a host that lost its rows";
 const STRAY: &str = "excused: a path that an adopted folder had, and the past has not";
-const POWER_CUT: &str = "excused: a path of a lone writer after any power cut";
+const POWER_CUT: &str = "excused: a path of a lone writer after a power cut without an exact past";
 
 /// What a run counts of this.
 pub(super) const KINDS: &[&str] = &[KNOWN, OWN_DIRECTORY, STRAY, POWER_CUT];
@@ -74,7 +74,7 @@ impl World {
 
     /// At rest, each lone writer's directory is on all hosts as he left it.
     pub(super) fn check_lone_writers(&mut self) -> Result<(), String> {
-        let had_cut = !self.lost_power.is_empty();
+        let had_cut = !self.cut_without_past.is_empty();
         for writer in &self.hosts {
             for host in &self.hosts {
                 let may_be_old = |path: &str| had_cut || self.strays.concern(path);

@@ -85,7 +85,7 @@ impl World {
                 continue;
             }
             let may_be_stray = host.has_adopted && self.strays.concern(path);
-            let is_exact = !self.lost_power.contains(&at) && !may_be_stray;
+            let is_exact = !self.cut_without_past.contains(&at) && !may_be_stray;
             let is_wrong = if Self::is_left_alone(host, path) && is_exact {
                 true
             } else if path.starts_with(&format!("alone{at}-")) {

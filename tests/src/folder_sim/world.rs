@@ -47,8 +47,8 @@ pub(super) struct World {
     /// All contents that the log names, each with the length of the log before that. `None` after a recovery has
     /// discarded its entry.
     pub(super) committed: BTreeMap<ContentId, Option<usize>>,
-    /// The hosts that had a power cut.
-    pub(super) lost_power: Vec<usize>,
+    /// The hosts that had a power cut in a cluster that began without an exact past.
+    pub(super) cut_without_past: Vec<usize>,
     pub(super) strays: Strays,
     pub(super) removable: Removable,
     pub(super) written: Shared<Written>,
@@ -123,7 +123,7 @@ impl World {
             admin: Admin::default(),
             held: HashMap::new(),
             committed: BTreeMap::new(),
-            lost_power: Vec::new(),
+            cut_without_past: Vec::new(),
             strays: Strays::default(),
             removable: Removable::default(),
             written,
@@ -432,7 +432,11 @@ impl World {
 
     pub(super) fn cut_power(&mut self, at: usize) {
         self.tell(format!("host {at}: power cut"));
-        self.hosts.iter().for_each(|host| lock(&host.people).lone.stop());
+        if self.conditions.level < Level::RULES {
+            // The names since its last checkpoint may be older than the exact past.
+            self.hosts.iter().for_each(|host| lock(&host.people).lone.stop());
+            self.cut_without_past.push(at);
+        }
         let (host, random, committed) = (&mut self.hosts[at], &mut self.random, &self.committed);
         lock(&host.people).bring_folder_back();
         let shown = |host: &Host| -> BTreeSet<_> {
@@ -446,7 +450,7 @@ impl World {
             .after_cut(|content| committed.get(&content).is_some_and(Option::is_some));
         let after = shown(host);
         host.damaged.extend(before.difference(&after));
-        self.lost_power.push(at);
+
         self.report.tally.note("a power cut");
     }
 }

@@ -81,19 +81,15 @@ impl Engine {
         let position = self.index.position().index;
         let outdated = self.inbound.outdated.all().next().map(|(since, _)| since);
         let placed = match self.inbound.unplaced.since().into_iter().chain(outdated).min() {
-            _ if !self.is_live() || self.may_lack_files() => self.inbound.unplaced.floor,
+            _ if !self.is_live() || self.is_recovering() || self.misses_rules() => {
+                self.inbound.unplaced.floor
+            }
             // The changes of that entry are missing, those before are placed. A rejected deletion brings back a file
             // that was placed once: then this index goes down, and new waits include that file.
             Some(since) => LogIndex::new(since.get().saturating_sub(1)),
             None => position,
         };
         placed.min(position)
-    }
-
-    /// Whether the folder may lack files that are not queued yet: those that a power cut has damaged, until the first scan,
-    /// and those below an ignore file whose rules are still being fetched.
-    fn may_lack_files(&self) -> bool {
-        self.lifecycle.cut.is_some() && !self.has_scanned() || self.misses_rules()
     }
 
     /// Tells the log which entries this node has applied and placed, if that has changed.
@@ -117,7 +113,7 @@ impl Engine {
         Ok(FolderProgress {
             placed: self.placed_index(),
             blocked: blocked.into_iter().filter_map(|id| Some((self.lacks_since(id)?, id))).min(),
-            can_vouch: self.may(Activity::Vouch) && !self.may_lack_files(),
+            can_vouch: self.may(Activity::Vouch) && !self.misses_rules(),
             is_halted: !self.may(Activity::Barrier),
         })
     }

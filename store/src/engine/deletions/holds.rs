@@ -99,9 +99,11 @@ impl Engine {
         };
         let is_same =
             |row: &Placed| btime == stat.btime && row.seen.is_none() && is_kind(row, stat);
-        let is_undecided =
-            |row: &Placed| self.pending.is_weighing(id) || self.may_be_moved_by_cut(row);
-        Ok(self.row(id)?.filter(|row| is_same(row) && is_undecided(row)).map(|row| (id, row)))
+
+        Ok(self
+            .row(id)?
+            .filter(|row| is_same(row) && self.pending.is_weighing(id))
+            .map(|row| (id, row)))
     }
 
     /// Reads the number of the last hold, which is in the name of a file in the state directory. Rows do not have it

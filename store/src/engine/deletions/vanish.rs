@@ -35,11 +35,7 @@ impl Engine {
             Found::Unknown(_) if row.seen.is_some() => return self.look_again(id),
             Found::Unknown(_) | Found::Absent => {}
         }
-        if row.seen.is_some() && self.awaits_scan_after_cut(&row) {
-            // Its rows keep their inodes, by which even a later run finds it where the cut has left it.
-            self.mark_missing(id);
-            return Ok(());
-        }
+
         if self.lingers(id)? { Ok(()) } else { self.vanished(id) }
     }
 
@@ -101,6 +97,9 @@ impl Engine {
 
     /// Decides about the missing rows whose time is over.
     pub(in crate::engine) fn end_overdue_missing(&mut self) -> Result<(), Fatal> {
+        if self.is_recovering() {
+            return Ok(());
+        }
         self.pending
             .missing_until(self.clock.now_ms)
             .into_iter()
@@ -170,6 +169,11 @@ impl Engine {
     pub(in crate::engine) fn vanished(&mut self, id: LocalId) -> Result<(), Fatal> {
         let Some(row) = self.row(id)? else { return Ok(()) };
         if row.seen.is_some() {
+            if self.is_recovering() {
+                // It keeps its inode, by which the scan may find it elsewhere.
+                self.mark_missing(id);
+                return Ok(());
+            }
             self.directory_edited(row.parent);
         }
         // A file has rows below it if it has just replaced a directory.

@@ -86,7 +86,7 @@ pub(super) fn kept_name(
 }
 
 /// The file of the log that a name in quarantine was made for.
-pub(super) fn former_file(kept: &Name) -> Option<FileId> {
+pub(in crate::engine) fn former_file(kept: &Name) -> Option<FileId> {
     let numbers = kept.as_bytes().split(|byte| *byte == b'.').nth(2)?;
     parse_file_id(str::from_utf8(numbers).ok()?.split('-').skip(1))
 }

@@ -7,6 +7,7 @@
 
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
+use crate::engine::inbound::staged::parse_file_id;
 use crate::engine::inbound::wait_reason::or_waits;
 use crate::engine::sightings::LOOK_MS;
 use crate::engine::state::Engine;
@@ -15,9 +16,16 @@ use crate::name::Name;
 use crate::placed::{LocalId, Placed};
 use crate::record::{Body, FileId, Record};
 
+const TEMPORARY_PREFIX: &str = ".pickbox-aside-";
+
 /// The name that a file has while its own is not free.
 pub(in crate::engine) fn temporary_name(file: FileId) -> Name {
-    Name::made(format!(".pickbox-aside-{file}"))
+    Name::made(format!("{TEMPORARY_PREFIX}{file}"))
+}
+
+/// The file that has this as its temporary name.
+pub(in crate::engine) fn file_of_temporary(name: &Name) -> Option<FileId> {
+    parse_file_id(str::from_utf8(name.as_bytes()).ok()?.strip_prefix(TEMPORARY_PREFIX)?.split('.'))
 }
 
 impl Engine {

@@ -215,6 +215,7 @@ impl Engine {
     }
 
     pub(in crate::engine) fn place_file(&mut self, id: FileId) -> Placing<()> {
+        debug_assert!(!self.is_recovering(), "the rows may be older than the disk");
         if self.inbound.database_writes.has(id) {
             return Err(WaitReason::DatabaseInUse(DatabaseWait::Writing, None).into());
         }
@@ -395,19 +396,6 @@ impl Engine {
         made.ok_or_else(|| WaitReason::Undecided.into())
     }
 
-    /// Waits if a directory has the name of a file after a power cut. The row is older than the disk then, and the
-    /// directory would pass for a user's and become a conflict copy.
-    fn await_look_after_cut(&mut self, dir: &Dir, row: &Placed, body: &Body) -> Placing<()> {
-        if self.lifecycle.cut.is_some()
-            && *body != Body::Directory
-            && dir.look(&row.name).may_be(|now| now.kind == Kind::Directory)
-        {
-            self.ask_while_waiting(row.parent, &row.name)?;
-            return Err(WaitReason::Undecided.into());
-        }
-        Ok(())
-    }
-
     /// Removes a file from the folder that the log has deleted.
     pub(in crate::engine) fn take_away(&mut self, local: LocalId) -> Placing<()> {
         let Some(row) = self.row(local)? else { return Ok(()) };
@@ -427,7 +415,7 @@ impl Engine {
             return Err(WaitReason::Undecided.into());
         }
         let dir = self.dir_step(row.parent)?;
-        self.await_look_after_cut(&dir, &row, &actual.body)?;
+
         self.directory_loses_entry(&row, &dir);
         if actual.body == Body::Directory {
             return match self.remove_directory(local, &dir, &row.name)? {

@@ -11,6 +11,7 @@
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
 use crate::contents::UNREADABLE;
 use crate::contents::history::Stored;
+use crate::contents::staging::hash_file;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::inbound::displaced::{
@@ -174,7 +175,7 @@ impl Engine {
 
     /// Settles a row in quarantine as far as that is possible now.
     pub(in crate::engine) fn sweep_one(&mut self, id: LocalId, row: Placed) -> Result<(), Fatal> {
-        if self.pending.is_in_flight(id) || self.pending.is_refused(id) {
+        if self.pending.is_in_flight(id) || self.pending.is_refused(id) || self.is_recovering() {
             return Ok(());
         }
         if row.base.is_none() && !self.has_scanned() {
@@ -186,7 +187,7 @@ impl Engine {
             Err(error) => return self.keep(id, Quarantined::Failed(error.errno())),
         };
         if row.seen.is_some() && now.is_none() {
-            // A power cut has undone its move. No look can reach the rows below it, so their files are placed anew.
+            // Somebody has removed it. No look can reach the rows below it, so their files are placed anew.
             self.pending.release(id);
             return self.drop_rows_from(id);
         }
@@ -205,6 +206,9 @@ impl Engine {
         }
         if self.sweep_database(id, &row, &stat)? {
             return Ok(());
+        }
+        if self.is_left_by_cut(&row, stat)? {
+            return self.finish_unread(id, row, stat);
         }
         if self.pending.is_queued(id) && self.home_in_log(&row)?.directory().is_none() {
             // It cannot be proposed from here: its directories have to be made again.
@@ -237,11 +241,8 @@ impl Engine {
         if row.base.is_none() && !self.is_seen_known(&row)? {
             return self.return_to_folder(id, row);
         }
-        if self.is_edit(&row)? && !self.is_left_by_cut(&row)? {
-            // After a power cut, the index knows all former versions only once it has caught up.
-            if (self.lifecycle.cut.is_none() || self.is_live())
-                && !self.put_back_displaced(id, &row)?
-            {
+        if self.is_edit(&row)? {
+            if !self.put_back_displaced(id, &row)? {
                 self.pending.queue(id);
             }
             return Ok(());
@@ -310,6 +311,23 @@ impl Engine {
         }
         let agreed = self.index.record(base.id)?;
         Ok(agreed.is_none_or(|agreed| agreed.body != *body))
+    }
+
+    /// Moves a displaced file to history under the hash of whatever bytes it has.
+    fn finish_unread(&mut self, id: LocalId, mut row: Placed, stat: Stat) -> Result<(), Fatal> {
+        let is_read = row
+            .seen
+            .as_ref()
+            .is_some_and(|it| it.body.is_some() && it.stat.same_content_hint(&stat));
+        if stat.kind == Kind::File && !is_read {
+            let file = self.disk.quarantine.open_read(&row.name).ok();
+            let Some((content, size)) = file.and_then(|file| hash_file(&file).ok()) else {
+                return self.read_displaced(id, row, stat);
+            };
+            row.seen = Some(self.seen(stat, Some(Body::File { size, content }), row.seen.as_ref()));
+            self.set_row(id, Some(&row))?;
+        }
+        self.finish_displaced(id, &row)
     }
 
     /// Moves a displaced file that was not edited to history.

@@ -62,13 +62,6 @@ impl Engine {
             return Ok(None);
         }
         if self.index.record(base.id)?.is_some() {
-            if row.seen.as_ref().is_some_and(|seen| seen.body.is_none())
-                && !self.look_for(&row).surely_exists()
-            {
-                // After a power cut, it may be another file of the log. In quarantine it would pass for an edit of this one.
-                self.ask_while_waiting(parent, name)?;
-                return Err(WaitReason::Undecided.into());
-            }
             // The log has it at another path: it waits in quarantine until it is placed there.
             let id = base.id;
             self.evict(other, row)?;
@@ -99,11 +92,7 @@ impl Engine {
             // Its rights cannot be compared yet.
             return Err(WaitReason::Undecided.into());
         }
-        if self.lifecycle.cut.is_some() && !self.look_for(&row).surely_exists() {
-            // The row is older than the disk. Its directory would be found elsewhere, and pass for a move of this one.
-            self.ask_while_waiting(row.parent, &row.name)?;
-            return Err(WaitReason::Undecided.into());
-        }
+
         let Agreed { mut view, version } = self.agreed_of(record);
         if let Some(former) = row.base.take() {
             // It stood for another directory, which the log has deleted. The attributes of that one are no edit.

@@ -1,9 +1,8 @@
 //! Collects the facts about a suspect file for [`CutTimes::is_edit`].
 
-use pickbox_raft::core::ids::Index as LogIndex;
-
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::VERSIONS_MAX;
+use crate::engine::lifecycle::cut_matching::CutSpan;
 use crate::engine::lifecycle::cut_verdict::{CutTimes, Difference, Placement};
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::state::Engine;
@@ -32,7 +31,7 @@ impl Engine {
         let now = wall_time(&self.disk.folder);
         let uptime = self.disk.folder.root().uptime_secs();
         let boot = uptime.map(|secs| Time { secs: now.secs.saturating_sub(secs), ..now });
-        Ok(CutTimes { last_write: stored.flatten().unwrap_or(detected), boot })
+        Ok(CutTimes { last_write: stored.flatten().unwrap_or(detected), detected, boot })
     }
 
     /// Whether a user, and not the power cut, made a row differ from `file` in the log.
@@ -49,21 +48,6 @@ impl Engine {
         };
         let placement = self.placement(row, agreed.as_ref())?;
         Ok(self.cut_times(detected)?.is_edit(difference, changed, placement))
-    }
-
-    /// Whether a displaced file is a former version whose move into the history a power cut has undone, or a file that the
-    /// cut has emptied. As an edit, it would replace the current version on all nodes.
-    pub(in crate::engine) fn is_left_by_cut(&self, row: &Placed) -> Result<bool, Fatal> {
-        let (Some(detected), Some(seen), Some(base)) =
-            (self.lifecycle.cut_time, &row.seen, &row.base)
-        else {
-            return Ok(false);
-        };
-        if seen.stat.mtime >= detected {
-            return Ok(false);
-        }
-        let versions = self.index.newest_history(&HistoryFilter::File(base.id), VERSIONS_MAX)?;
-        Ok(seen.stat.size == 0 || versions.iter().any(|it| Some(&it.body) == seen.body.as_ref()))
     }
 
     fn difference(
@@ -85,8 +69,7 @@ impl Engine {
         let versions = self.index.newest_history(&HistoryFilter::File(file), VERSIONS_MAX)?;
         let has_old_time = views.iter().any(|view| view.attributes.mtime == mtime)
             || versions.iter().any(|version| version.attributes.mtime == mtime)
-            || self.is_former_occupant(seen)?
-            || self.is_former_link(row, seen)?;
+            || self.is_former_occupant(seen)?;
         Ok(match (matches!(seen.body, Some(Body::File { size: 0, .. })), has_old_time) {
             (false, false) => Difference::NewContent,
             (false, true) => Difference::ContentWithOldTime,
@@ -98,12 +81,11 @@ impl Engine {
     /// Whether a file has the bytes and the time of one that the log has moved, replaced or deleted since the last
     /// checkpoint. The cut may have undone that step, and so given the name back to the file that had it before.
     /// A version that is younger than the cut does not count: it may be this very file, under a temporary name.
+    /// This goes by content, for the renames that the exact past does not have.
     fn is_former_occupant(&self, seen: &Seen) -> Result<bool, Fatal> {
         let Some(Body::File { content, size: 1.. }) = seen.body else { return Ok(false) };
-        let Some(since) = self.lifecycle.cut.as_ref().and_then(|cut| cut.since) else {
-            return Ok(false);
-        };
-        let (mtime, over) = (seen.attributes().mtime, self.cut_over()?.unwrap_or(LogIndex::MAX));
+        let Some(CutSpan { since, over, .. }) = self.lifecycle.cut_span else { return Ok(false) };
+        let mtime = seen.attributes().mtime;
         for holder in self.index.holders_of_content(content, VERSIONS_MAX)? {
             let record = self.index.record(holder)?.filter(|it| it.made() <= over);
             if record.is_some_and(|it| it.changed > since && it.attributes.mtime == mtime) {
@@ -115,17 +97,11 @@ impl Engine {
         Ok(older.any(|it| it.key.index > since && it.attributes.mtime == mtime))
     }
 
-    /// The same for a symlink, which has no content to look up: whether the log once had it under this name.
-    fn is_former_link(&self, row: &Placed, seen: &Seen) -> Result<bool, Fatal> {
-        let Some(link @ Body::Symlink { .. }) = &seen.body else { return Ok(false) };
-        let Some(directory) = self.file_of(row.parent)? else { return Ok(false) };
-        let since = self.lifecycle.cut.as_ref().and_then(|cut| cut.since).unwrap_or_default();
-        let states = self.index.ended_under(directory, &row.name, since, VERSIONS_MAX)?;
-        let mtime = seen.attributes().mtime;
-        Ok(states.iter().any(|(_, it)| it.body == *link && it.attributes.mtime == mtime))
-    }
-
-    fn placement(&self, row: &Placed, agreed: Option<&Agreed>) -> Result<Placement, Fatal> {
+    pub(super) fn placement(
+        &self,
+        row: &Placed,
+        agreed: Option<&Agreed>,
+    ) -> Result<Placement, Fatal> {
         let both = row.base.as_ref().zip(agreed);
         let is_current = both.is_some_and(|(base, agreed)| {
             base.version == agreed.version && base.view == agreed.view

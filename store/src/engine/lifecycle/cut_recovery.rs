@@ -13,17 +13,19 @@ use crate::engine::lifecycle::adoption::was_there;
 use crate::engine::lifecycle::power_cut::PowerCut;
 use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::row_view::Actual;
-use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
 use crate::folder::Kind;
 use crate::placed::{LocalId, Placed};
 use crate::reconcile::Base;
 use crate::record::{Body, FileId};
+use crate::time::Time;
 
 /// The row of the engine's table with the run that detected the last power cut.
 const CUT_NOTICED_BY: &str = "cut-noticed-by";
 /// The row with the entry that opened that run.
 const CUT_OVER: &str = "cut-over";
+/// The row with the last entry that the disk was known to show before the cut.
+const CUT_FLOOR: &str = "cut-floor";
 
 impl Engine {
     /// Detects that the last run ended by a power cut, which may have lost the contents of the page cache.
@@ -40,6 +42,8 @@ impl Engine {
         } else if mark.is_some_and(|mark| mark != b"clean") {
             let time = wall_time(&self.disk.folder);
             let floor = self.lifecycle.checkpoint.floor.index;
+            let first = self.cut_floor()?.map_or(floor, |earlier| earlier.min(floor));
+            self.set_cut_entry(CUT_FLOOR, first, time)?;
             let former = self.lifecycle.cut.take();
             let earlier = former.as_ref().and_then(|former| former.since);
             let since = Some(earlier.map_or(floor, |earlier| earlier.min(floor)));
@@ -85,9 +89,7 @@ impl Engine {
         if let Some(PowerCut { time, .. }) = self.lifecycle.cut
             && self.cut_over()?.is_none()
         {
-            let over = (self.index.position().index, time);
-            let bytes = postcard::to_allocvec(&over).map_err(|_| Fatal::Encode)?;
-            self.set_meta(CUT_OVER, &bytes)?;
+            self.set_cut_entry(CUT_OVER, self.index.position().index, time)?;
         }
         Ok(())
     }
@@ -96,6 +98,14 @@ impl Engine {
     /// may not match the bytes on the disk.
     pub(super) fn find_suspects(&mut self, floor: LogIndex) -> Result<(), Fatal> {
         let over = self.cut_over()?.unwrap_or(LogIndex::MAX);
+        for id in self.tables()?.ids()? {
+            let Some(base) = self.row(id)?.and_then(|row| row.base) else { continue };
+            // The log may have deleted such a file. Torn, it would come back as an edit.
+            let is_young = base.version.counters().any(|(_, made)| floor < made && made <= over);
+            if is_young || base.is_superseded() {
+                self.mark_suspect(base.id)?;
+            }
+        }
         let mut after = None;
         loop {
             let page = self.index.records(after, 1024)?;
@@ -110,24 +120,40 @@ impl Engine {
         }
     }
 
-    /// The last entry that existed when the power cut was detected. An entry that was stored for an earlier cut is
-    /// ignored, because the first release stores cuts without one.
-    pub(in crate::engine) fn cut_over(&self) -> Result<Option<LogIndex>, Fatal> {
-        let over = self.meta(CUT_OVER)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
-        let known = over
+    /// The last entry that existed when the power cut was detected.
+    pub(super) fn cut_over(&self) -> Result<Option<LogIndex>, Fatal> {
+        self.cut_entry(CUT_OVER)
+    }
+
+    /// The last entry that no open power cut can have undone.
+    pub(super) fn cut_floor(&self) -> Result<Option<LogIndex>, Fatal> {
+        Ok(self.cut_entry(CUT_FLOOR)?.or(self.lifecycle.cut.as_ref().and_then(|cut| cut.since)))
+    }
+
+    /// An entry that was stored for the open cut. Older releases store a later cut without replacing it.
+    fn cut_entry(&self, row: &str) -> Result<Option<LogIndex>, Fatal> {
+        let stored = self.meta(row)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+        let known = stored
             .filter(|(_, time)| self.lifecycle.cut.as_ref().is_some_and(|cut| cut.time == *time));
         Ok(known.map(|(index, _)| index))
     }
 
+    fn set_cut_entry(&mut self, row: &str, index: LogIndex, time: Time) -> Result<(), Fatal> {
+        self.set_meta(row, &postcard::to_allocvec(&(index, time)).map_err(|_| Fatal::Encode)?)
+    }
+
     pub(super) fn mark_suspect(&mut self, id: FileId) -> Result<(), Fatal> {
-        self.lifecycle.suspects.insert(id);
+        if !self.lifecycle.suspects.insert(id) {
+            return Ok(());
+        }
         let Some(local) = self.row_of(id)? else { return Ok(()) };
         let Some(mut row) = self.row(local)? else { return Ok(()) };
         if let Some(seen) = &mut row.seen {
             // Links and directories too: if the cut removed one, it must not count as deleted.
             seen.body = None;
         }
-        self.set_row(local, Some(&row))
+        self.set_row(local, Some(&row))?;
+        self.awaits_scan(local, &row).map(drop)
     }
 
     /// The file of the log that a row was before a power cut damaged it; `None` if the row is an edit.
@@ -155,31 +181,9 @@ impl Engine {
         Ok((is_emptied && !self.is_edit_despite_cut(row, file)?).then_some(file))
     }
 
-    /// Whether a suspect directory is gone from its name, and a scan may still find it. The cut may have undone its
-    /// rename. If it were made anew, the former one would count as a user's, and its files as moved there.
-    pub(in crate::engine) fn may_be_moved_by_cut(&self, row: &Placed) -> bool {
-        row.seen.is_none() && self.awaits_scan_after_cut(row)
-    }
-
-    /// Whether a row is a suspect directory, and the watcher has not reported all places where it may be.
-    pub(in crate::engine) fn awaits_scan_after_cut(&self, row: &Placed) -> bool {
-        let is_suspect = |base: &Base| {
-            base.view.body == Body::Directory && self.lifecycle.suspects.contains(&base.id)
-        };
-        row.base.as_ref().is_some_and(is_suspect)
-            && (!self.has_scanned() || self.deletions.held.is_walking() || self.lacks_a_list())
-    }
-
-    /// Whether a directory of the log could not be listed. The watcher tries it again, and then walks what is below it.
-    fn lacks_a_list(&self) -> bool {
-        self.sightings.left_out.iter().any(|(path, why)| {
-            matches!(why, LeftOut::Unlisted(_)) && !matches!(self.index.resolve(path), Ok(None))
-        })
-    }
-
     /// Whether a power cut destroyed the only copy of a file, on the only node. Then the damaged file counts as its
     /// next version.
-    fn is_only_copy_lost(&self, file: FileId) -> Result<bool, Fatal> {
+    pub(super) fn is_only_copy_lost(&self, file: FileId) -> Result<bool, Fatal> {
         if self.lifecycle.cut.is_none() || !self.peers().is_empty() {
             return Ok(false);
         }
@@ -193,16 +197,14 @@ impl Engine {
         Ok(!is_at_hand)
     }
 
-    /// What the log has at the place of a file, symlink or directory whose row the power cut removed. A directory is
-    /// reported before its entries, so that a whole tree is recognised from the top.
+    /// What the log has at the place of a file or symlink that has no base, and the time of no version.
     fn file_at_same_place(&self, row: &Placed) -> Result<Option<FileId>, Fatal> {
         let (Some(cut), Some(seen)) = (&self.lifecycle.cut, &row.seen) else { return Ok(None) };
         let Some(parent) = self.file_of(row.parent)? else { return Ok(None) };
         let Some(file) = self.index.lookup(parent, &row.name)? else { return Ok(None) };
         let fits = match (seen.stat.kind, self.index.record(file)?.map(|record| record.body)) {
             (Kind::File, _) => true,
-            (Kind::Directory, Some(Body::Directory))
-            | (Kind::Symlink, Some(Body::Symlink { .. })) => was_there(&seen.stat, cut.time),
+            (Kind::Symlink, Some(Body::Symlink { .. })) => was_there(&seen.stat, cut.time),
             _ => false,
         };
         Ok((fits && self.row_of(file)?.is_none()).then_some(file))
@@ -215,11 +217,17 @@ impl Engine {
         }
         let ids: Vec<_> = self.lifecycle.suspects.iter().copied().collect();
         for id in ids {
-            if !self.exists_on_disk(id)? || self.is_asleep(id)? {
+            if !self.exists_on_disk(id)? || self.is_asleep(id)? || self.is_deleted_directory(id)? {
                 self.lifecycle.suspects.remove(&id);
             }
         }
-        Ok(self.lifecycle.suspects.is_empty())
+        Ok(self.has_scanned_all()? && self.lifecycle.suspects.is_empty())
+    }
+
+    /// Such a directory is never sent by itself, and may stay for its ignored files.
+    fn is_deleted_directory(&self, id: FileId) -> Result<bool, Fatal> {
+        let Some(local) = self.row_of(id)? else { return Ok(false) };
+        Ok(self.is_directory(local)? && self.index.record(id)?.is_none())
     }
 
     /// Whether a file of the log is on this disk, or a file without a base at its name.
@@ -243,12 +251,16 @@ impl Engine {
         let agreed = self.agreed(file)?.map(|agreed| agreed.view);
         let is_intact = agreed.is_some() && self.actual(&row)?.known() == agreed;
         self.lifecycle.recovered += u64::from(!is_intact);
-        let joins = row.base.is_none() && row.is_seen_directory();
-        self.place_anew(id, row, file)?;
-        if joins {
-            self.directory_joined(id);
+        if row.seen.is_none() && self.is_renamed_since_floor(file)? {
+            // It may be where the scan could not look, so nobody has deleted its entries.
+            self.drop_rows_from(id)?;
         }
-        Ok(())
+        self.place_anew(id, row, file)
+    }
+
+    fn is_renamed_since_floor(&self, file: FileId) -> Result<bool, Fatal> {
+        let both = self.index.record(file)?.zip(self.cut_floor()?);
+        Ok(both.is_some_and(|(record, floor)| record.named > floor))
     }
 
     /// Has the agreed version of `file` placed over a damaged file, which goes to the history.

@@ -15,6 +15,8 @@ const LAST_STEP_SECS: i64 = 2;
 pub(super) struct CutTimes {
     /// When the run before the cut last wrote its journal, as far as that reached the disk.
     pub(super) last_write: Time,
+    /// When a start noticed the cut.
+    pub(super) detected: Time,
     /// When this host booted.
     pub(super) boot: Option<Time>,
 }
@@ -53,18 +55,24 @@ impl CutTimes {
         changed: Time,
         placement: Placement,
     ) -> bool {
-        let last = self.last_write;
-        let is_touched = placement == Placement::Survived && changed > last;
+        let is_touched = placement == Placement::Survived && changed > self.last_write;
         match difference {
             Difference::NewContent => true,
             Difference::Emptied(mtime) => self.is_after_reboot(mtime),
             Difference::EmptyWithOldTime => false,
             Difference::ContentWithOldTime | Difference::Entry => is_touched,
-            Difference::Metadata => {
-                is_touched
-                    || changed > Time { secs: last.secs.saturating_add(LAST_STEP_SECS), ..last }
-            }
+            Difference::Metadata => is_touched || self.is_after_last_step(changed),
         }
+    }
+
+    /// Whether the run before the cut can have made a change of this time.
+    pub(super) fn may_be_daemons(self, changed: Time, placement: Placement) -> bool {
+        let is_late = placement == Placement::Survived && self.is_after_last_step(changed);
+        changed < self.detected && !self.is_after_reboot(changed) && !is_late
+    }
+
+    fn is_after_last_step(self, time: Time) -> bool {
+        time > Time { secs: self.last_write.secs.saturating_add(LAST_STEP_SECS), ..self.last_write }
     }
 
     /// Whether the host has booted since the cut, and a time is after that.
@@ -83,9 +91,19 @@ mod tests {
         Time { secs, nanos: 0 }
     }
 
+    proptest::proptest! {
+        #[test]
+        fn the_daemon_has_changed_nothing_since_the_reboot(boot in 0..400_i64, changed in 0..500_i64) {
+            let cut = CutTimes { last_write: at(100), detected: at(400), boot: Some(at(boot)) };
+            let end = if boot > 100 { boot } else { 400 };
+            assert_eq!(cut.may_be_daemons(at(changed), Unknown), changed < end);
+            assert_eq!(cut.may_be_daemons(at(changed), Survived), changed < end.min(103));
+        }
+    }
+
     #[test]
     fn only_what_a_cut_can_have_done_is_damage() {
-        let cut = CutTimes { last_write: at(100), boot: Some(at(200)) };
+        let cut = CutTimes { last_write: at(100), detected: at(400), boot: Some(at(200)) };
         for (difference, changed, placement, is_edit) in [
             (NewContent, 50, Unknown, true),
             (ContentWithOldTime, 100, Survived, false),

@@ -144,7 +144,9 @@ impl Engine {
                 self.pending.quarantine(id);
                 continue;
             }
-            self.claim_file(name)?;
+            if !self.reclaim_evicted(&name)? {
+                self.claim_file(name)?;
+            }
             self.lifecycle.recovered += 1;
         }
         Ok(())

@@ -13,7 +13,10 @@ pub(super) mod catchup;
 mod checkpoint;
 pub(super) mod checkpoint_state;
 mod cut_evidence;
+mod cut_matching;
+mod cut_quarantine;
 mod cut_recovery;
+mod cut_scan;
 mod cut_verdict;
 pub(super) mod engine_tables;
 mod existing_files;
@@ -95,6 +98,10 @@ pub(super) struct Lifecycle {
     cut_time: Option<Time>,
     /// A power cut whose damage is not repaired yet.
     pub(super) cut: Option<PowerCut>,
+    /// What that cut may have undone. It is known once the log is applied.
+    cut_span: Option<cut_matching::CutSpan>,
+    /// Whether a part of the folder was out of reach of the last walk after that cut.
+    has_unscanned: bool,
     pub(super) recovered: u64,
     pub(super) unsynced: Unsynced,
     pub(super) bytes_since_checkpoint: u64,

@@ -29,7 +29,6 @@ use crate::engine::lifecycle::adoption::ExistingFilesPolicy;
 use crate::engine::lifecycle::filling;
 use crate::engine::lifecycle::lost::was_set_aside;
 use crate::engine::lifecycle::options::EngineOptions;
-use crate::engine::lifecycle::power_cut::PowerCut;
 use crate::engine::lifecycle::{Lifecycle, StartPhase, adoption};
 use crate::engine::order::Order;
 use crate::engine::outbound::{Contents, Outbound};
@@ -267,31 +266,25 @@ impl Engine {
             self.note_flight(None);
         }
         self.check_versions_after_cut();
-        if let Some(PowerCut { since, left, .. }) = self.lifecycle.cut.clone() {
-            for id in left {
-                self.mark_suspect(id)?;
-            }
-            if let Some(since) = since {
-                self.find_suspects(since)?;
-            }
-        }
+        self.begin_scan_after_cut()?;
         self.keep_former_rules(LocalId::ROOT)?;
         // The watcher walks the folder at its start. Its sightings waited until now.
         self.compare_all()
     }
 
-    pub(in crate::engine) fn walk_done(&mut self, top: &RelPath, complete: bool) {
-        if top.is_root() && self.is_live() {
-            if !complete {
-                log::warn!("event=scan_incomplete");
-            }
-            if !complete && !self.has_scanned() {
-                // Nothing has shown yet that the power cut left these files alone.
-                for file in self.lifecycle.suspects.clone() {
-                    self.inbound.unplaced.insert(file);
-                }
-            }
-            self.lifecycle.phase = StartPhase::Live;
+    pub(in crate::engine) fn walk_done(
+        &mut self,
+        top: &RelPath,
+        complete: bool,
+    ) -> Result<(), Fatal> {
+        if !top.is_root() || !self.is_live() {
+            return Ok(());
         }
+        if !complete {
+            log::warn!("event=scan_incomplete");
+        }
+        let was_recovering = self.is_recovering();
+        self.lifecycle.phase = StartPhase::Live;
+        if was_recovering { self.judge_after_cut() } else { Ok(()) }
     }
 }

@@ -18,7 +18,7 @@ mod large;
 mod offers;
 mod outbox;
 mod read_again;
-mod returned;
+
 pub(super) mod snapshot_offers;
 pub(super) mod snapshots;
 pub(super) mod staging_gc;

@@ -192,6 +192,7 @@ impl Engine {
             if hint.has(Hint::LONE) && self.awaits_successor(parent, &name)? {
                 return Ok(());
             }
+            self.note_deleted_in_scan(parent, &name, hint)?;
             self.note_renamed_away((parent, &name), hint)?;
             self.note_lost_name((parent, &name), hint)?;
             return self.gone_at(parent, &name);

@@ -42,18 +42,16 @@ impl Engine {
                 self.sweep_one(id, row)
             };
         }
+        if self.awaits_scan(id, &row)? {
+            return Ok(());
+        }
+        self.match_after_cut(id, &mut row)?;
         if self.settle_ignored(id, &row)? || self.waits_for_names(id, &mut row)? {
             return Ok(());
         }
         self.note_long_lists(id, &row);
         self.adopt_half_set(id, &mut row)?;
-        if let Some(base) = self.known_before(id, &row)? {
-            if base.view.body == Body::Directory {
-                self.directory_joined(id);
-            }
-            row.base = Some(base);
-            self.set_row(id, Some(&row))?;
-        }
+        self.adopt_known_version(id, &mut row)?;
         self.hide_known_rot(id, &mut row)?;
         self.adopt_written_version(id, &mut row)?;
         self.adopt_own_write(id, &mut row)?;
@@ -96,6 +94,20 @@ impl Engine {
         self.carry_out(id, row, &decision)
     }
 
+    /// Gives a new row the version in the log that it comes from, unless a user made the file.
+    fn adopt_known_version(&mut self, id: LocalId, row: &mut Placed) -> Result<(), Fatal> {
+        let known = match self.recognise(id, row)? {
+            None => self.empty_file_of_reader(row)?,
+            known => known,
+        };
+        let Some(base) = known else { return Ok(()) };
+        if base.view.body == Body::Directory {
+            self.directory_joined(id);
+        }
+        row.base = Some(base);
+        self.set_row(id, Some(row))
+    }
+
     /// Does what a comparison decided about a row, or queues it.
     fn carry_out(
         &mut self,
@@ -114,10 +126,7 @@ impl Engine {
             Decision::Adopt if !self.is_live() => {}
             Decision::Adopt => self.adopt(id, row)?,
             Decision::Create | Decision::Propose(_) | Decision::Delete => {
-                if self.may_be_moved_by_cut(&row) {
-                    self.mark_missing(id);
-                    return Ok(());
-                }
+                debug_assert!(!self.is_recovering(), "{id:?} is judged before the scan has ended");
                 if let Some(file) = self.suspect(&row)? {
                     return self.recover(id, row, file);
                 }

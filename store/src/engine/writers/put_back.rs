@@ -86,9 +86,7 @@ impl Engine {
         }
         let refused = self.writers.refused.remove(&id);
         let Some(fence) = self.crossed_by(row, decision)?.or(refused) else { return Ok(false) };
-        if self.may_be_moved_by_cut(row) {
-            return Ok(false);
-        }
+
         if row.seen.is_some() && self.abandoned_by(row)?.is_some() {
             // The directory above it is gone, so this is no move, and the file has to be found first.
             return self.check_directory_of(id).map(|()| true);

@@ -14,6 +14,7 @@ use crate::engine::sightings::ignoring::RuleFile;
 use crate::engine::sightings::ignoring::departures::Pinning;
 use crate::engine::sightings::ignoring::pins::RuleEdit;
 use crate::engine::state::Engine;
+use crate::folder::Stat;
 use crate::history_rows::HistoryFilter;
 use crate::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, is_ignore_file};
 use crate::name::Name;
@@ -69,7 +70,16 @@ impl Engine {
     /// Pins what the ignore file in a directory of a former folder ignores. The log may have replaced, moved or deleted
     /// that file since. Call it before the entries of the directory are taken in.
     pub(in crate::engine) fn keep_former_rules(&mut self, id: LocalId) -> Result<(), Fatal> {
-        if !self.adopts_former() || !self.protects_ignored() {
+        if self.adopts_former() { self.keep_rules_in(id, Self::precedes_adoption) } else { Ok(()) }
+    }
+
+    /// Pins what the ignore file in a directory ignores, if that file is about to be replaced by the log's.
+    pub(in crate::engine) fn keep_rules_in(
+        &mut self,
+        id: LocalId,
+        is_outdated: fn(&Self, &Stat) -> bool,
+    ) -> Result<(), Fatal> {
+        if !self.protects_ignored() {
             return Ok(());
         }
         let name = Name::made(IGNORE_FILE.to_owned());
@@ -77,7 +87,7 @@ impl Engine {
         let (Ok((stat, Some(text))), Some(path)) = (read, self.path_of_row(id)?) else {
             return Ok(());
         };
-        if !self.precedes_adoption(&stat) {
+        if !is_outdated(self, &stat) {
             return Ok(());
         }
         self.refresh_rules()?;

@@ -1,0 +1,289 @@
+//! Recognises the entries that this node had from the log before a power cut, whatever became of their rows.
+//!
+//! An entry whose name and modification time the log had since the last checkpoint, and that has not changed since the
+//! cut, is that state of the log. A directory has no such time, so its entries decide. The row becomes
+//! [superseded](crate::placed::RowState::Superseded): it is moved, replaced or removed, and never sent. Bytes play no
+//! part, since the cut may have torn them.
+
+use std::collections::BTreeSet;
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use super::cut_verdict::{CutTimes, Placement};
+use crate::engine::fatal::Fatal;
+use crate::engine::inbound::out_of_sight::file_of_temporary;
+use crate::engine::lifecycle::adoption::{VERSIONS_MAX, deleted_id};
+use crate::engine::row_view::{agreed_attributes, place_in_log};
+use crate::engine::state::Engine;
+use crate::folder::{Kind, Stat};
+use crate::history_rows::HistoryFilter;
+use crate::ignored::is_ignore_file;
+use crate::name::{DEPTH_MAX, Name};
+use crate::placed::{LocalId, Placed, Seen};
+use crate::reconcile::{Base, View};
+use crate::record::{Attributes, Body, FileId};
+use crate::time::Time;
+
+/// The most states of one name that are read. The oldest come first, and those are the ones from before the cut.
+const STATES_MAX: usize = 65_536;
+/// The most files or directories that are followed for one name.
+const HOLDERS_MAX: usize = 256;
+/// The entries by which a directory is recognised.
+const WITNESSES_MAX: usize = 64;
+
+/// The entries of the log that a power cut may have undone on this disk.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CutSpan {
+    /// The last one before them.
+    pub(super) since: LogIndex,
+    /// The last one of them.
+    pub(super) over: LogIndex,
+    pub(super) times: CutTimes,
+}
+
+impl CutSpan {
+    /// Whether an entry may have come to its name before the cut. New entries in a directory say nothing about that.
+    fn covers(&self, stat: &Stat, placement: Placement) -> bool {
+        let has_new_entries = stat.kind == Kind::Directory
+            && stat.ctime == stat.mtime
+            && stat.btime != Time::default();
+        self.times.may_be_daemons(if has_new_entries { stat.btime } else { stat.ctime }, placement)
+    }
+}
+
+/// A state that a file of the log has or had.
+#[derive(Clone, Debug)]
+pub(super) struct LoggedFile {
+    file: FileId,
+    pub(super) body: Body,
+    attributes: Attributes,
+}
+
+impl LoggedFile {
+    /// Whether a cut can have left an entry of it. A cut makes no file longer.
+    pub(super) fn explains(&self, seen: &Seen) -> bool {
+        let has_time = seen.attributes().mtime == self.attributes.mtime;
+        seen.has_kind_of(&self.body)
+            && match self.body {
+                Body::Directory => true,
+                Body::Symlink { .. } => has_time,
+                Body::File { size, .. } => has_time && seen.stat.size <= size,
+            }
+    }
+}
+
+impl Engine {
+    /// Bases a row on the state of the log that a power cut has left at its name, if there is one.
+    pub(in crate::engine) fn match_after_cut(
+        &mut self,
+        id: LocalId,
+        row: &mut Placed,
+    ) -> Result<(), Fatal> {
+        let Some(state) = self.state_left_by_cut(id, row)? else { return Ok(()) };
+        let LoggedFile { file, body, attributes } = state;
+        let view = View {
+            attributes: agreed_attributes(attributes, &body, self.disk.owners.rule),
+            body,
+            place: self.place_of(row)?,
+        };
+        let agreed = self.agreed(file)?.map(|agreed| agreed.view);
+        if agreed.as_ref().is_some_and(|it| it.body != view.body) && self.is_only_copy_lost(file)? {
+            return Ok(());
+        }
+        let is_outdated = agreed.as_ref() != Some(&view);
+        let file = match &row.base {
+            Some(base) => base.id,
+            None if self.may_stand_for(file, id)? => file,
+            None => deleted_id(id),
+        };
+        if view.body == Body::Directory {
+            self.directory_joined(id);
+        }
+        row.base = Some(Base::superseded(file, view));
+        self.set_row(id, Some(row))?;
+        self.lifecycle.suspects.insert(file);
+        self.lifecycle.recovered += u64::from(is_outdated);
+        self.inbound.unplaced.insert(file);
+        if is_outdated && is_ignore_file(&row.name) {
+            self.keep_rules_in(row.parent, |_, _| true)?;
+        }
+        Ok(())
+    }
+
+    /// That state; `None` if a user made the entry, or its base explains it already.
+    fn state_left_by_cut(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+    ) -> Result<Option<LoggedFile>, Fatal> {
+        let (Some(span), Some(seen)) = (self.lifecycle.cut_span, &row.seen) else {
+            return Ok(None);
+        };
+        if row.parent == LocalId::QUARANTINE || !span.covers(&seen.stat, Placement::Unknown) {
+            return Ok(None);
+        }
+        if let Some(base) = &row.base {
+            let is_as_base = base.view.place == self.place_of(row)?
+                && seen.has_kind_of(&base.view.body)
+                && seen.attributes().mtime == base.view.attributes.mtime;
+            // Commits in a write-ahead log leave the time of their database alone.
+            if is_as_base
+                || !span.covers(&seen.stat, self.placement(row, self.agreed(base.id)?.as_ref())?)
+                || self.open_database(row).is_some()
+            {
+                return Ok(None);
+            }
+        }
+        let Some(parent) = self.file_of(row.parent)? else { return Ok(None) };
+        let mut states = self.states_at(span, parent, &row.name)?;
+        if !row.is_seen_directory()
+            && let Some(state) = self.explaining(&states, seen)?
+        {
+            return Ok(Some(state));
+        }
+        for other in self.directories_at(span, row.parent)?.into_iter().filter(|it| *it != parent) {
+            states.extend(self.states_at(span, other, &row.name)?);
+        }
+        if let Some(path) = self.path_of_row(id)?
+            && self.index.check_exact(span.since).is_err()
+        {
+            states.extend(self.versions_in(span, &HistoryFilter::Path(&path))?);
+        }
+        states.extend(self.present_state(file_of_temporary(&row.name))?);
+        if row.is_seen_directory() {
+            states.retain(|it| it.explains(seen));
+            return self.likeliest_directory(span, id, states);
+        }
+        // A rename is placed before the content that came with it.
+        let mut files: Vec<_> = states.iter().rev().map(|it| it.file).collect();
+        files.dedup();
+        for file in files.into_iter().take(HOLDERS_MAX) {
+            states.extend(self.versions_in(span, &HistoryFilter::File(file))?);
+        }
+        self.explaining(&states, seen)
+    }
+
+    /// The first state that explains an entry. A file that is still in the log and has no row is preferred, since its
+    /// bytes need not be fetched again.
+    fn explaining(&self, states: &[LoggedFile], seen: &Seen) -> Result<Option<LoggedFile>, Fatal> {
+        let mut fitting = states.iter().filter(|it| it.explains(seen));
+        for state in fitting.clone() {
+            if self.row_of(state.file)?.is_none() && self.index.record(state.file)?.is_some() {
+                return Ok(Some(state.clone()));
+            }
+        }
+        Ok(fitting.next().cloned())
+    }
+
+    /// The directory that had the most entries of the row `id`. One that has left this name must have had some, if
+    /// there are any.
+    fn likeliest_directory(
+        &self,
+        span: CutSpan,
+        id: LocalId,
+        states: Vec<LoggedFile>,
+    ) -> Result<Option<LoggedFile>, Fatal> {
+        let Some(row) = self.row(id)? else { return Ok(None) };
+        if let Some(base) = row.base.as_ref().filter(|it| it.view.body == Body::Directory) {
+            return Ok(states.into_iter().find(|it| it.file == base.id));
+        }
+        let mut entries = Vec::new();
+        for (name, child) in self.tables()?.children(id, None, WITNESSES_MAX)? {
+            let seen = self.row(child)?.and_then(|row| row.seen);
+            entries.extend(
+                seen.filter(|it| span.covers(&it.stat, Placement::Unknown))
+                    .map(|seen| (name, seen)),
+            );
+        }
+        let (place, mut best) = (self.place_of(&row)?, None);
+        for state in states.into_iter().rev().take(HOLDERS_MAX) {
+            let mut known = 0_usize;
+            for (name, seen) in &entries {
+                known += usize::from(
+                    self.states_at(span, state.file, name)?.iter().any(|it| it.explains(seen)),
+                );
+            }
+            let is_free = self.row_of(state.file)?.is_none();
+            let is_here = is_free
+                && self.index.record(state.file)?.is_some_and(|it| place_in_log(&it) == place);
+            let rank = (known, is_here, is_free);
+            if (known > 0 || is_here || entries.is_empty())
+                && best.as_ref().is_none_or(|(most, _)| rank >= *most)
+            {
+                best = Some((rank, state));
+            }
+        }
+        Ok(best.map(|(_, state)| state))
+    }
+
+    /// Whether the row `id` may stand for a file: no other does, and no new entry has the file's present path.
+    fn may_stand_for(&self, file: FileId, id: LocalId) -> Result<bool, Fatal> {
+        if self.row_of(file)?.is_some() {
+            return Ok(false);
+        }
+        let Some(path) = self.index.path_of(file)? else { return Ok(true) };
+        let Some(there) = self.resolve_local(&path)?.filter(|there| *there != id) else {
+            return Ok(true);
+        };
+        Ok(self.file_of(there)?.is_some())
+    }
+
+    /// The directories of the log that the row of a directory may be: several may have had its path.
+    fn directories_at(&self, span: CutSpan, mut id: LocalId) -> Result<BTreeSet<FileId>, Fatal> {
+        let mut rows = Vec::new();
+        while rows.len() < DEPTH_MAX
+            && let Some(row) = self.row(id)?
+        {
+            id = row.parent;
+            rows.push(row);
+        }
+        let mut found = BTreeSet::from([FileId::ROOT]);
+        for row in rows.into_iter().rev() {
+            for above in std::mem::take(&mut found).into_iter().take(HOLDERS_MAX) {
+                let states = self.states_at(span, above, &row.name)?.into_iter();
+                found.extend(states.filter(|it| it.body == Body::Directory).map(|it| it.file));
+            }
+            found.extend(row.base.map(|base| base.id));
+        }
+        Ok(found)
+    }
+
+    /// What a directory had under a name during the span, the newest first.
+    fn states_at(
+        &self,
+        span: CutSpan,
+        directory: FileId,
+        name: &Name,
+    ) -> Result<Vec<LoggedFile>, Fatal> {
+        let mut states = self.index.ended_under(directory, name, span.since, STATES_MAX)?;
+        if let Some(file) = self.index.lookup(directory, name)? {
+            states.extend(self.index.record(file)?.map(|record| (file, record.into())));
+        }
+        let in_span = states.into_iter().rev().filter(|(_, it)| it.named.max(it.made) <= span.over);
+        Ok(in_span
+            .map(|(file, it)| LoggedFile { file, body: it.body, attributes: it.attributes })
+            .collect())
+    }
+
+    pub(super) fn present_state(&self, file: Option<FileId>) -> Result<Option<LoggedFile>, Fatal> {
+        let Some(file) = file else { return Ok(None) };
+        Ok(self.index.record(file)?.map(|it| LoggedFile {
+            file,
+            body: it.body,
+            attributes: it.attributes,
+        }))
+    }
+
+    /// The versions in the history that were current during the span.
+    pub(super) fn versions_in(
+        &self,
+        span: CutSpan,
+        filter: &HistoryFilter<'_>,
+    ) -> Result<Vec<LoggedFile>, Fatal> {
+        let versions = self.index.newest_history(filter, VERSIONS_MAX)?.into_iter();
+        let in_span = versions.filter(|it| it.key.index > span.since && it.made <= span.over);
+        Ok(in_span
+            .map(|it| LoggedFile { file: it.file, body: it.body, attributes: it.attributes })
+            .collect())
+    }
+}

@@ -1,0 +1,85 @@
+//! What a power cut leaves in quarantine: entries without their rows, and rows without their entries.
+
+use super::cut_verdict::Placement;
+use crate::engine::fatal::Fatal;
+use crate::engine::inbound::displaced::former_file;
+use crate::engine::state::Engine;
+use crate::folder::{Found, Kind, Stat};
+use crate::history_rows::HistoryFilter;
+use crate::name::Name;
+use crate::placed::{LocalId, Placed};
+use crate::reconcile::{Base, Place, View};
+use crate::record::Body;
+
+impl Engine {
+    /// Gives an evicted directory its row again, and returns whether the name is that of one. It would return to the
+    /// folder as a user's otherwise, and its entries would count as deleted.
+    pub(super) fn reclaim_evicted(&mut self, name: &Name) -> Result<bool, Fatal> {
+        let (Some(_), Some(file)) = (&self.lifecycle.cut, former_file(name)) else {
+            return Ok(false);
+        };
+        let found = self.disk.quarantine.look(name).known()?;
+        let Some(stat) = found.filter(|stat| stat.kind == Kind::Directory) else {
+            return Ok(false);
+        };
+        if let Some(id) = self.tables()?.of_inode(stat.ino)?
+            && let Some(row) = self.row(id)?
+            && row.base.is_some()
+            && row.seen.as_ref().is_some_and(|seen| seen.stat.same_inode(&stat))
+        {
+            return self.set_aside(id, row, name.clone()).map(|()| true);
+        }
+        if self.row_of(file)?.is_some() {
+            return Ok(false);
+        }
+        let (id, seen) = (self.rows.new_id(), self.seen(stat, None, None));
+        let place = Place { parent: None, name: name.clone() };
+        let base = Some(Base::superseded(
+            file,
+            View { body: Body::Directory, attributes: seen.attributes(), place },
+        ));
+        let row = Placed {
+            parent: LocalId::QUARANTINE,
+            name: name.clone(),
+            seen: Some(seen),
+            base,
+            hold: None,
+        };
+        self.set_aside(id, row, name.clone()).map(|()| true)
+    }
+
+    /// Drops the rows whose move into quarantine was undone, so that the scan finds their entries as new ones.
+    pub(super) fn forget_undone_evictions(&mut self) -> Result<(), Fatal> {
+        let mut after = None;
+        while let Some(page) = self.next_children(LocalId::QUARANTINE, &mut after)? {
+            for (name, id) in page {
+                if self.disk.quarantine.look(&name) == Found::Absent {
+                    self.drop_rows_from(id)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a displaced file is a former version whose move into the history a power cut has undone, whole or torn.
+    /// As an edit, it would replace the current version on all nodes.
+    pub(in crate::engine) fn is_left_by_cut(&self, row: &Placed, now: Stat) -> Result<bool, Fatal> {
+        let (Some(span), Some(seen)) = (self.lifecycle.cut_span, &row.seen) else {
+            return Ok(false);
+        };
+        let Some(file) = row.base.as_ref().map(|it| it.id).or_else(|| former_file(&row.name))
+        else {
+            return Ok(false);
+        };
+        if !row.is_displaced() || !matches!(now.kind, Kind::File | Kind::Symlink) {
+            return Ok(false);
+        }
+        let seen = seen.clone().with_stat(now);
+        let mut states = self.versions_in(span, &HistoryFilter::File(file))?;
+        states.extend(self.present_state(Some(file))?);
+        let is_known =
+            now.size == 0 || states.iter().any(|it| Some(&it.body) == seen.body.as_ref());
+        Ok(is_known && span.times.may_be_daemons(now.mtime, Placement::Unknown)
+            || states.iter().any(|it| it.explains(&seen)))
+    }
+}

@@ -1,0 +1,142 @@
+//! The order of a start after a power cut: scan, judge once, then work.
+//!
+//! The rows may be older or newer than the disk. So nothing is placed or proposed until the first scan has ended, and
+//! the scan only records: a row follows its inode, and one that is not found stays missing. Then each row that differs
+//! is [matched](super::cut_matching) and compared. What could not be read is judged when it is found, and keeps the cut
+//! open until then.
+
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use crate::engine::fatal::Fatal;
+use crate::engine::lifecycle::cut_matching::CutSpan;
+use crate::engine::lifecycle::power_cut::PowerCut;
+use crate::engine::pending::Look;
+use crate::engine::sightings::left_out::LeftOut;
+use crate::engine::sightings::owed_walk::Walk;
+use crate::engine::state::Engine;
+use crate::folder::Found;
+use crate::name::Name;
+use crate::observation::Hint;
+use crate::placed::{LocalId, Placed};
+
+impl Engine {
+    /// Whether the scan after a power cut has yet to end.
+    pub(in crate::engine) fn is_recovering(&self) -> bool {
+        self.lifecycle.cut.is_some() && !self.has_scanned()
+    }
+
+    /// The log is applied: notes what an open power cut may have undone.
+    pub(super) fn begin_scan_after_cut(&mut self) -> Result<(), Fatal> {
+        let Some(PowerCut { since, left, time }) = self.lifecycle.cut.clone() else {
+            return Ok(());
+        };
+        let (over, times) = (self.cut_over()?.unwrap_or(LogIndex::MAX), self.cut_times(time)?);
+        self.lifecycle.cut_span = self.cut_floor()?.map(|since| CutSpan { since, over, times });
+        self.forget_undone_evictions()?;
+        left.into_iter().try_for_each(|id| self.mark_suspect(id))?;
+        since.map_or(Ok(()), |since| self.find_suspects(since))
+    }
+
+    /// Leaves a row to the end of the scan unless it is as it was, and returns whether it has to wait.
+    pub(in crate::engine) fn awaits_scan(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+    ) -> Result<bool, Fatal> {
+        if !self.is_recovering() {
+            return Ok(false);
+        }
+        let both = self.actual(row)?.known().zip(row.base.as_ref());
+        let waits = both.is_none_or(|(actual, base)| actual != base.view);
+        if waits {
+            self.pending.await_look(id, Look { at_ms: u64::MAX, delays_adoption: true });
+        }
+        Ok(waits)
+    }
+
+    /// Takes in the hint of a name that is gone. The daemon removes nothing during the scan, so an event is a user's.
+    pub(in crate::engine) fn note_deleted_in_scan(
+        &mut self,
+        parent: LocalId,
+        name: &Name,
+        hint: Hint,
+    ) -> Result<(), Fatal> {
+        if self.is_recovering()
+            && hint.has(Hint::WENT)
+            && !hint.has(Hint::PAIRED)
+            && let Some((_, Placed { base: Some(base), .. })) = self.row_at(parent, name)?
+        {
+            self.lifecycle.suspects.remove(&base.id);
+        }
+        Ok(())
+    }
+
+    /// The scan has ended: judges all rows that wait, each after its directory.
+    pub(super) fn judge_after_cut(&mut self) -> Result<(), Fatal> {
+        // What is damaged may be of any entry, so no wait passes it.
+        self.inbound.unplaced.begin(LogIndex::ZERO);
+        self.recheck_unnamed_rows()?;
+        let mut rows = Vec::new();
+        for id in self.pending.ids() {
+            if let Some(row) = self.row(id)? {
+                rows.push((self.depth(&row)?, id));
+            }
+        }
+        rows.sort_unstable();
+        // The files of rows that are gone become free for the entries that were found.
+        for &(_, id) in &rows {
+            if let Some(row) = self.row(id)?
+                && self.pending.is_missing(id)
+                && self.look_for(&row) == Found::Absent
+            {
+                self.vanished(id)?;
+            }
+        }
+        // An ignore file that is matched may pin the entries beside it, so all are matched before any is read or sent.
+        for &(_, id) in &rows {
+            if let Some(mut row) = self.row(id)? {
+                self.match_after_cut(id, &mut row)?;
+            }
+        }
+        // A look that has to be repeated may find more, too.
+        self.lifecycle.has_unscanned =
+            self.has_unreached_entries()? || !self.sightings.lookups.is_empty();
+        log::info!("event=power_cut_scanned rows={}", rows.len());
+        rows.into_iter().try_for_each(|(_, id)| self.settle(id))
+    }
+
+    /// Whether a walk has reached all places where the cut may have left something. If the last of them has just come
+    /// within reach, this asks for that walk.
+    pub(super) fn has_scanned_all(&mut self) -> Result<bool, Fatal> {
+        let is_hindered = self.has_unreached_entries()?;
+        if std::mem::replace(&mut self.lifecycle.has_unscanned, is_hindered) && !is_hindered {
+            self.sightings.after_loss = Walk::Asked;
+            self.ask_rescan(LocalId::ROOT)?;
+        }
+        Ok(!is_hindered
+            && self.sightings.after_loss == Walk::Done
+            && !self.deletions.held.is_walking())
+    }
+
+    /// Whether a directory is in quarantine, or a path that the log has or had could not be examined.
+    fn has_unreached_entries(&self) -> Result<bool, Fatal> {
+        for id in self.pending.quarantined() {
+            if self.is_directory(id)? {
+                return Ok(true);
+            }
+        }
+        for (path, why) in self.sightings.left_out.iter() {
+            let is_unknown = match why {
+                LeftOut::Unlisted(_) => true,
+                LeftOut::Unreadable(_) | LeftOut::Attributes(_) => {
+                    self.resolve_local(path)?.is_none()
+                }
+                _ => false,
+            };
+            if is_unknown && !self.index.ever_at(path)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
