@@ -14,6 +14,7 @@ use crate::engine::pending::reason::{Blocker, Wait};
 use crate::engine::reason_names;
 use crate::engine::row_view::Actual;
 use crate::engine::sightings::ignoring::exemption::Exemption;
+use crate::engine::standstill::Standstill;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
@@ -33,6 +34,8 @@ pub struct InvariantCheck {
     confirmed: Vec<(PendingItem, String)>,
     /// Whether the next step of a row needs a tick.
     needs_tick: bool,
+    /// For how long nothing has changed.
+    standstill: Standstill,
     /// The reasons to wait that began since [`Self::take_reasons`].
     reasons: Vec<&'static str>,
 }
@@ -92,6 +95,7 @@ impl InvariantCheck {
         if self.inputs.as_ref() != Some(&inputs) {
             self.reasons.extend(inputs.reasons_since(self.inputs.as_ref()));
             self.inputs = Some(inputs);
+            self.standstill = Standstill::default();
             engine.pending.check()?;
             let broken = self.broken_report(engine).map_err(|error| error.to_string())?;
             broken.or_else(|| engine.broken_flight()).map_or(Ok(()), Err)?;
@@ -99,7 +103,7 @@ impl InvariantCheck {
         if self.needs_tick && engine.deadline().is_none() {
             return Err("nothing will wake the engine for the next step of a row".to_owned());
         }
-        Ok(())
+        self.standstill.check(engine)
     }
 
     fn broken_report(&mut self, engine: &Engine) -> Result<Option<String>, Fatal> {
@@ -186,7 +190,7 @@ impl Engine {
         // A file that the log has deleted may have no path any more, or one that leads to another file.
         let is_deleted =
             matches!(item, PendingItem::File(id) if self.index.resolve(&path)? != Some(id));
-        Ok(is_deleted || self.pending_at(&path)?.contains(why))
+        Ok(is_deleted || self.pending_at(&path)?.contains(&self.with_object(item, why.clone())?))
     }
 
     /// What is wrong with a pending row, or with what a flush does about it.

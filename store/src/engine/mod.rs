@@ -50,6 +50,8 @@ mod rows;
 mod run;
 mod scrub;
 mod sightings;
+#[cfg(any(test, feature = "simulated"))]
+mod standstill;
 mod state;
 #[cfg(test)]
 mod tests;

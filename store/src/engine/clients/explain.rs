@@ -6,8 +6,10 @@ use crate::content_id::ContentId;
 use crate::engine::deletions::rejections::RestoreId;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Gates;
+use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::outbound::snapshot_offers::Sending;
 use crate::engine::pending::explanation::{Circumstances, Explanation, Obstacle, TransferState};
+use crate::engine::pending::reason::Wait;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
 use crate::placed::LocalId;
@@ -38,6 +40,10 @@ impl Circumstances for Engine {
 
     fn halts(&self) -> Gates {
         self.gates()
+    }
+
+    fn reason_of(&self, row: LocalId) -> Option<Wait> {
+        self.pending.reason(row)
     }
 
     fn name_of_hold(&self, number: u32) -> String {
@@ -181,20 +187,41 @@ impl Engine {
                 row.parent == LocalId::QUARANTINE || Some(&row.name) == name.as_ref()
             });
             if may_match && self.shown_path(id)? == *path {
-                found.extend(self.explain_row(id));
+                found.push(PendingItem::Row(id));
             }
         }
         for item in self.other_outgoing() {
             if self.path_of_item(item)? == *path {
-                found.extend(self.explain(item));
+                found.push(item);
             }
         }
         // A file that the log has deleted or moved is still at its former path here.
         if let Some(id) = self.resolve_local(path)? {
             files.extend(self.file_of(id)?.filter(|file| !files.contains(file)));
         }
-        found.extend(files.into_iter().filter_map(|id| self.explain_file(id)));
-        Ok(found)
+        found.extend(files.into_iter().map(PendingItem::File));
+        found
+            .into_iter()
+            .filter_map(|item| Some(self.with_object(item, self.explain(item)?)))
+            .collect()
+    }
+
+    /// Adds to an explanation the path that its work waits for, unless that is its own. Only reports need it.
+    pub(in crate::engine) fn with_object(
+        &self,
+        item: PendingItem,
+        why: Explanation,
+    ) -> Result<Explanation, Fatal> {
+        let path = match (item, self.awaited_by(item)?.1.first()) {
+            (_, Some(awaited)) => self.path_of_item(*awaited)?,
+            (PendingItem::File(id), None)
+                if let Some(WaitReason::Look(parent, name)) = self.inbound.stuck.get(id) =>
+            {
+                self.shown_path(*parent)?.join(name)
+            }
+            _ => return Ok(why),
+        };
+        Ok(if path.is_root() || path == self.path_of_item(item)? { why } else { why.naming(&path) })
     }
 
     /// The line that names an item and its reason.
@@ -203,7 +230,11 @@ impl Engine {
         item: PendingItem,
         why: &Explanation,
     ) -> Result<String, Fatal> {
-        Ok(format!("{}: {}", self.path_of_item(item)?, why.words()))
+        Ok(format!(
+            "{}: {}",
+            self.path_of_item(item)?,
+            self.with_object(item, why.clone())?.words()
+        ))
     }
 
     /// The path under which users know an item.

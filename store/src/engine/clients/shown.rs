@@ -196,7 +196,7 @@ impl Engine {
             "{} on {}: {}",
             self.path_of_item(PendingItem::File(id))?,
             self.name,
-            why.words()
+            self.with_object(PendingItem::File(id), why.clone())?.words()
         ))
     }
 

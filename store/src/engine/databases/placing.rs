@@ -117,11 +117,11 @@ impl Engine {
         else {
             // A commit that is sent under the name of a conflict copy would end the conflict.
             self.ask_while_waiting(row.parent, &row.name)?;
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Look(row.parent, row.name.clone()).into());
         };
         // The watcher may have yet to report a commit that left the times as they were.
         if self.check_database(row.parent, &row.name, Hint::WROTE)? {
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Row(local).into());
         }
         let mut change = self.take_waiting(local);
         let (now_ms, staging) = (self.clock.now_ms, &self.disk.staging);
@@ -156,7 +156,7 @@ impl Engine {
             Err(DatabaseWait::Edited) => {
                 self.databases.all.entry(local).or_default();
                 self.copy_database_again(local)?;
-                return Err(WaitReason::Undecided.into());
+                return Err(WaitReason::Row(local).into());
             }
             Err(why) => why,
         };

@@ -162,7 +162,7 @@ impl Engine {
         let Some(database) = self.database_beside(parent, &name) else { return Ok(false) };
         if let Some(local) = local {
             if self.pending.is_in_flight(local) {
-                return Err(WaitReason::Undecided.into());
+                return Err(WaitReason::Row(local).into());
             }
             self.remove_foreign_side_files(parent, &database)?;
             self.set_row(local, None)?;

@@ -100,7 +100,7 @@ impl Engine {
             self.deletions.overwrites.count.brake.expire(wall_ms(&self.disk.folder));
         }
         if !draft.contents.contains(&content) && !self.knows_room(version, draft)? {
-            return Ok(Err(Blocker::OtherChange));
+            return Ok(Err(Blocker::HistoryRoom));
         }
         let mut room = self.deletions.overwrites.count.room;
         if is_holding && !is_covered && version.size <= INLINE_BYTES_MAX {

@@ -22,8 +22,8 @@ use crate::reftable;
 pub(in crate::engine) enum TableDeletion {
     /// It is proposed. So is the deletion of any other file.
     Send,
-    /// The list of tables is not the same here and in the log yet.
-    Wait,
+    /// This list of tables is not the same here and in the log yet.
+    Wait(LocalId),
     /// The table has to come back.
     Undo,
 }
@@ -58,14 +58,14 @@ impl Engine {
             return Ok(TableDeletion::Send);
         }
         if self.pending.is_ahead(local) || seen.body.as_ref() != Some(&agreed.body) {
-            return Ok(TableDeletion::Wait);
+            return Ok(TableDeletion::Wait(local));
         }
         if self.is_replaced(local)? {
             self.ask_while_waiting(row.parent, &row.name)?;
-            return Ok(TableDeletion::Wait);
+            return Ok(TableDeletion::Wait(local));
         }
         if !self.lost_lists.catch_up(&self.index)? {
-            return Ok(TableDeletion::Wait);
+            return Ok(TableDeletion::Wait(local));
         }
         if self.lost_lists.common_update(list, &table).is_some() {
             return Ok(TableDeletion::Undo);
@@ -77,7 +77,7 @@ impl Engine {
         Ok(match bytes.map(|bytes| reftable::tables(&bytes).any(|table| table == *name)) {
             Some(false) => TableDeletion::Send,
             Some(true) => TableDeletion::Undo,
-            None => TableDeletion::Wait,
+            None => TableDeletion::Wait(local),
         })
     }
 

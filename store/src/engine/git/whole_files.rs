@@ -67,7 +67,7 @@ impl Engine {
                 Some(_) if self.is_replaced(id)? => {
                     self.pending.unqueue(id);
                     self.look_again(id)?;
-                    return Ok(Err(Blocker::OtherChange));
+                    return Ok(Err(Blocker::Unsettled));
                 }
                 _ => return Ok(Ok(None)),
             },
@@ -107,7 +107,7 @@ impl Engine {
         }
         if dir.look(name).may_be(|now| !now.same_inode(seen)) {
             self.ask_while_waiting(parent, name)?;
-            return Ok(Some(WaitReason::Undecided));
+            return Ok(Some(WaitReason::Look(parent, name.clone())));
         }
         Ok(None)
     }

@@ -72,9 +72,9 @@ impl Engine {
     /// Makes a directory again whose deletion is held, because another node edited or made something below it. That
     /// wins over its deletion, whatever is decided about the other held deletions.
     pub(super) fn revive(&mut self, local: LocalId, id: FileId) -> Placing<()> {
-        let Some(record) = self.index.record(id)? else { return Err(WaitReason::Undecided.into()) };
+        let Some(record) = self.index.record(id)? else { return Err(WaitReason::Retry.into()) };
         let Some(parent) = self.row_of(record.parent)? else {
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Retry.into());
         };
         let dir = self.dir_step(parent)?;
         if self.row_at(parent, &record.name)?.is_some_and(|(other, _)| other != local) {

@@ -146,7 +146,7 @@ impl Engine {
         };
         let Some((local, mut row)) = self.row_of_written(target)? else {
             self.unstage(staged);
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Retry.into());
         };
         self.databases.forget(local);
         if let (Some(seen), Some(base)) = (&mut row.seen, &mut row.base) {

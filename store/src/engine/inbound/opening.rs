@@ -59,7 +59,10 @@ impl Engine {
 
     /// The rows below a directory that are [`Self::behind`]. It reads the rows below the directory or all rows with
     /// pending work, whichever are fewer.
-    fn behind_below(&self, directory: LocalId) -> Result<BTreeMap<LocalId, FileId>, Fatal> {
+    pub(in crate::engine) fn behind_below(
+        &self,
+        directory: LocalId,
+    ) -> Result<BTreeMap<LocalId, FileId>, Fatal> {
         let unplaced = self.inbound.unplaced.all();
         let mut found = BTreeMap::new();
         if let Some(rows) =

@@ -123,7 +123,7 @@ impl Engine {
                 break;
             }
             self.try_place(id)?;
-            if self.inbound.stuck.get(id) == Some(&WaitReason::Later)
+            if matches!(self.inbound.stuck.get(id), Some(WaitReason::Later(_)))
                 && !self.inbound.unplaced.has_turn(id)
             {
                 // All behind it have to wait too.
@@ -269,7 +269,7 @@ impl Engine {
         if (is_aside && !is_replaced) || self.leaves_quarantine_unread(&row, record)? {
             // It may have been edited. Only in the folder can its content be read and replicated.
             if self.pending.is_in_flight(local) {
-                return Err(WaitReason::Undecided.into());
+                return Err(WaitReason::Row(local).into());
             }
             self.relocate(local, record)?;
             self.settle(local)?;
@@ -287,7 +287,7 @@ impl Engine {
                 // belong into this one. As a new directory, it takes that one over.
                 self.take_away(local)?;
                 if self.row_of(id)?.is_some() {
-                    return Err(WaitReason::Undecided.into());
+                    return Err(WaitReason::Row(local).into());
                 }
                 self.place_new(id, record)
             }
@@ -325,7 +325,7 @@ impl Engine {
         row: &Placed,
     ) -> Placing<Option<View>> {
         if self.pending.is_ahead(local) {
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Row(local).into());
         }
         match self.actual(row)? {
             Actual::Known(view) => Ok(Some(view)),
@@ -335,7 +335,7 @@ impl Engine {
                 if !self.pending.awaits_look(local) {
                     self.settle(local)?;
                 }
-                Err(WaitReason::Undecided.into())
+                Err(WaitReason::Row(local).into())
             }
         }
     }
@@ -375,10 +375,10 @@ impl Engine {
                 break local;
             }
             let Some(record) = self.index.record(at)? else {
-                return Err(WaitReason::Undecided.into());
+                return Err(WaitReason::Retry.into());
             };
             if missing.len() >= PARENTS_MAX {
-                return Err(WaitReason::Undecided.into());
+                return Err(WaitReason::Retry.into());
             }
             missing.push(at);
             at = record.parent;
@@ -393,7 +393,7 @@ impl Engine {
             }
         }
         let made = self.row_of(id)?;
-        made.ok_or_else(|| WaitReason::Undecided.into())
+        made.ok_or_else(|| WaitReason::Retry.into())
     }
 
     /// Removes a file from the folder that the log has deleted.
@@ -412,7 +412,7 @@ impl Engine {
             if !self.pending.is_missing(local) {
                 self.mark_missing(local);
             }
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Row(local).into());
         }
         let dir = self.dir_step(row.parent)?;
 
@@ -443,7 +443,7 @@ impl Engine {
                         return Ok(());
                     }
                     let waits = self.examine_and_wait(error, row.parent, &row.name);
-                    if matches!(waits, Err(NotPlaced::Waits(WaitReason::Undecided))) {
+                    if matches!(&waits, Err(NotPlaced::Waits(why)) if why.is_undecided()) {
                         self.ask_rescan(local)?;
                     }
                     waits
@@ -498,7 +498,7 @@ impl Engine {
         name: &Name,
     ) -> Placing<()> {
         if self.remove_dead_socket(&error, parent, name) {
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Retry.into());
         }
         if self.is_ignored_in_the_way(&error, parent, name)? {
             return Err(WaitReason::Blocked(error).into());
@@ -515,7 +515,13 @@ impl Engine {
             | FolderError::NotEmpty(_) => {
                 self.disk.dirs.remove(&parent);
                 self.ask_while_waiting(parent, name)?;
-                Err(WaitReason::Undecided.into())
+                if let (FolderError::NotEmpty(_), Some((there, _))) =
+                    (error, self.row_at(parent, name)?)
+                    && let Some(entry) = self.busy_entry_of(there)?
+                {
+                    return Err(WaitReason::Row(entry).into());
+                }
+                Err(WaitReason::Look(parent, name.clone()).into())
             }
             other => Err(WaitReason::Blocked(other).into()),
         }
@@ -553,7 +559,7 @@ impl Engine {
         id: LocalId,
     ) -> Result<std::sync::Arc<Dir>, WaitReason> {
         self.dir(id).map_err(|error| match error {
-            FolderError::Absent(_) | FolderError::NotDirectory(_) => WaitReason::Undecided,
+            FolderError::Absent(_) | FolderError::NotDirectory(_) => WaitReason::Row(id),
             other => WaitReason::Blocked(other),
         })
     }

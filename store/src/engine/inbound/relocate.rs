@@ -31,7 +31,7 @@ impl Engine {
         let both_directories = wanted.is_some_and(|(_, record)| record.body == Body::Directory)
             && row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Directory);
         if self.pending.is_in_flight(other) {
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Row(other).into());
         }
         if self.is_ignored_row(other, &row)? {
             if self.look(parent, name) == Found::Absent {
@@ -50,11 +50,11 @@ impl Engine {
             return if both_directories {
                 Ok(Some(other))
             } else {
-                Err(WaitReason::Undecided.into())
+                Err(WaitReason::Row(other).into())
             };
         };
         if self.pending.is_queued(other) || self.pending.is_withheld(other) {
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Row(other).into());
         }
         if row.seen.is_none() {
             // It vanished, and that is settled: the name is free.
@@ -72,7 +72,7 @@ impl Engine {
             return Ok(Some(other));
         }
         match or_waits(self.take_away(other))? {
-            Err(WaitReason::Undecided) if self.evict_waiting_entries(other)? => {
+            Err(why) if why.is_undecided() && self.evict_waiting_entries(other)? => {
                 self.take_away(other)?;
             }
             taken => taken?,
@@ -90,7 +90,7 @@ impl Engine {
         let Some(mut row) = self.row(local)? else { return Ok(()) };
         if row.seen.as_ref().is_some_and(Seen::lacks_names) {
             // Its rights cannot be compared yet.
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Row(local).into());
         }
 
         let Agreed { mut view, version } = self.agreed_of(record);
@@ -137,7 +137,7 @@ impl Engine {
                 self.give_back_stranger(&row.name, (parent, &dir), &old)?;
             }
             self.ask_examine(parent, &old)?;
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Look(parent, old).into());
         }
         if let Ok(quarantine) = self.dir(LocalId::QUARANTINE) {
             self.rename_followed(&before, (&quarantine, &row.name))?;
@@ -156,10 +156,10 @@ impl Engine {
         for id in self.rows().below(directory, CYCLE_ROWS_MAX)?.unwrap_or_default() {
             let Some((file, row)) = self.file_of(id)?.zip(self.row(id)?) else { continue };
             // An entry that waits for its turn keeps its name until then.
-            let has_failed = matches!(
-                self.inbound.stuck.get(file),
-                Some(WaitReason::Undecided | WaitReason::DirectoryFirst | WaitReason::Blocked(_))
-            );
+            let has_failed = self.inbound.stuck.get(file).is_some_and(|why| {
+                why.is_undecided()
+                    || matches!(why, WaitReason::DirectoryFirst | WaitReason::Blocked(_))
+            });
             if has_failed
                 && row.seen.is_some()
                 && !self.pending.is_ahead(id)
@@ -189,8 +189,8 @@ impl Engine {
                 // The directory at the new name cannot go before this file is out of it.
                 self.evict(local, row.clone())?;
             }
-            if self.free_name(parent, &record.name, None)?.is_some() {
-                return Err(WaitReason::Undecided.into());
+            if let Some(other) = self.free_name(parent, &record.name, None)? {
+                return Err(WaitReason::Row(other).into());
             }
             let Some(current) = self.row(local)? else { return Ok(()) };
             row = current;
@@ -200,7 +200,7 @@ impl Engine {
             if self.is_no_directory(row.parent)? {
                 // It went with its directory, and the watcher has not reported that.
                 self.children_vanish(row.parent)?;
-                return Err(WaitReason::Undecided.into());
+                return Err(WaitReason::Row(local).into());
             }
             let from = self.dir_step(row.parent)?;
             let database = self.hold_for_move((local, &row), (&to, record))?;
@@ -232,7 +232,7 @@ impl Engine {
                 if took == Moved::Other {
                     self.ask_examine(parent, &record.name)?;
                 }
-                return Err(WaitReason::Undecided.into());
+                return Err(WaitReason::Row(local).into());
             }
             if let Some(database) = database {
                 database.moved(&from, (&to, &record.name));
@@ -269,7 +269,7 @@ impl Engine {
         self.review_moved(local, &row)?;
         if row.seen.as_ref().is_some_and(|seen| seen.body.is_none()) {
             self.settle(local)?;
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Row(local).into());
         }
         self.settle_touched(local, &row)?;
         Ok(())

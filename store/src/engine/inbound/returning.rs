@@ -113,7 +113,7 @@ impl Engine {
         } else {
             self.path_of_row(home.top)?
         };
-        let path = path.ok_or(WaitReason::Undecided)?;
+        let path = path.ok_or(WaitReason::Row(home.top))?;
         let top = Station { row: Some(home.top), dir: self.dir_step(home.top)?, path };
         home.missing
             .iter()
@@ -179,7 +179,7 @@ impl Engine {
         let (id, _) = self
             .row_at(parent, name)?
             .filter(|(_, row)| is_it(row))
-            .ok_or(WaitReason::Undecided)?;
+            .ok_or(WaitReason::Look(parent, name.clone()))?;
         Ok(Station { row: Some(id), dir, path })
     }
 

@@ -244,10 +244,10 @@ impl Engine {
             .values()
             .any(|(_, base)| base.as_ref().is_some_and(|base| base.id == id))
         {
-            return Err(WaitReason::Undecided);
+            return Err(WaitReason::Stranded);
         }
         match &record.body {
-            Body::Directory => Err(WaitReason::Undecided),
+            Body::Directory => Err(WaitReason::Retry),
             Body::Symlink { target } => self.stage_symlink(id, record, target),
             Body::File { content, size } => self.stage_file(id, record, *content, *size),
         }

@@ -52,18 +52,21 @@ impl Stuck {
                 self.blocked.insert(id);
                 self.others.insert(id);
             }
-            WaitReason::BehindLargeFile => {
+            WaitReason::BehindLargeFile(_) => {
                 self.together.insert(place, id);
             }
-            WaitReason::Later => {
+            WaitReason::Later(_) => {
                 self.later.insert(place, id);
             }
             WaitReason::Account(_) => {
                 self.of_accounts.insert(id);
                 self.others.insert(id);
             }
-            WaitReason::Undecided
-            | WaitReason::StrictOrder
+            WaitReason::Row(_)
+            | WaitReason::Look(..)
+            | WaitReason::Retry
+            | WaitReason::Stranded
+            | WaitReason::StrictOrder(_)
             | WaitReason::NameVacated
             | WaitReason::GitLock
             | WaitReason::RemovalsFirst
@@ -222,7 +225,7 @@ mod tests {
             (1, WaitReason::Content(one)),
             (2, WaitReason::Content(two)),
             (3, WaitReason::Content(one)),
-            (4, WaitReason::Undecided),
+            (4, WaitReason::Retry),
             (5, WaitReason::Blocked(FolderError::NoSpace(RelPath::root()))),
         ] {
             stuck.insert(file(number), why);

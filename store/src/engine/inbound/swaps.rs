@@ -44,7 +44,7 @@ pub(in crate::engine) enum NewDirectory {
     /// As a conflict copy.
     Apart,
     /// Not at all: it is about to be merged into the directory that gets its name.
-    Merged,
+    Merged(FileId),
 }
 
 fn directory_of(row: &Placed) -> Option<&Seen> {
@@ -117,7 +117,11 @@ impl Engine {
         // A local change of the successor comes before its placing, and may itself need this directory.
         let own_change = self.row_of(successor)?.and_then(|local| self.pending.reason(local));
         let may_need_it = matches!(own_change, Some(Wait::Queued(Some(_))));
-        Ok(if is_clashing || may_need_it { NewDirectory::Apart } else { NewDirectory::Merged })
+        Ok(if is_clashing || may_need_it {
+            NewDirectory::Apart
+        } else {
+            NewDirectory::Merged(successor)
+        })
     }
 
     /// Moves the directory `local` to its name in `parent`, if a directory that the log does not have is there and can
@@ -165,7 +169,7 @@ impl Engine {
         if !holds(&to, &record.name, &row) || !holds(&from, &row.name, &there) {
             // A user has renamed one of them, which the watcher will report.
             let _ = from.exchange(&row.name, &to, &record.name);
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Look(parent, record.name.clone()).into());
         }
         self.pending.release(local);
         self.set_row(local, Some(&moved))?;

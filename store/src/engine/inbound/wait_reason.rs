@@ -4,6 +4,9 @@ use crate::content_id::ContentId;
 use crate::engine::fatal::Fatal;
 use crate::folder::{AccountUnknown, FolderError};
 use crate::index::IndexError;
+use crate::name::Name;
+use crate::placed::LocalId;
+use crate::record::FileId;
 use crate::sqlite::placing::DatabaseWait;
 
 /// What a file waits for.
@@ -11,8 +14,14 @@ use crate::sqlite::placing::DatabaseWait;
 pub(in crate::engine) enum WaitReason {
     /// Its content, which is being fetched.
     Content(ContentId),
-    /// An edit of this disk, which the watcher may have yet to report.
-    Undecided,
+    /// This row: its local change, which the watcher may have yet to report, or its own placing.
+    Row(LocalId),
+    /// The watcher's look at a name in this directory.
+    Look(LocalId, Name),
+    /// Only the next tick: the attempt itself has changed what was in the way.
+    Retry,
+    /// The move of its former version from staging to quarantine, which the disk has refused.
+    Stranded,
     /// It is a directory that is about to be moved or made readable, and still has files that the log removed from it.
     RemovalsFirst,
     /// It is a directory that goes into one that is still below it on this disk.
@@ -23,18 +32,26 @@ pub(in crate::engine) enum WaitReason {
     GitLock,
     /// The programs of an SQLite database, one of which may be known.
     DatabaseInUse(DatabaseWait, Option<String>),
-    /// An earlier large file.
-    Later,
+    /// This earlier large file, or a change that waits for one.
+    Later(FileId),
     /// A large file that it leads to, or that belongs to the same git repository.
-    BehindLargeFile,
-    /// Earlier files, because the rule `order=strict` applies to it.
-    StrictOrder,
+    /// It is this file or below it.
+    BehindLargeFile(FileId),
+    /// This earlier file, because the rule `order=strict` applies to it.
+    StrictOrder(FileId),
     /// It is a new directory, and a user may be about to rename another one to its name.
     NameVacated,
     /// The file system refuses.
     Blocked(FolderError),
     /// The name service, for an account in the owner or ACL of the file or of a directory above it.
     Account(AccountUnknown),
+}
+
+impl WaitReason {
+    /// Whether the folder is not as the step expected, and nothing has failed.
+    pub(super) fn is_undecided(&self) -> bool {
+        matches!(self, Self::Row(_) | Self::Look(..) | Self::Retry | Self::Stranded)
+    }
 }
 
 /// Why a step of placing ended early: it waits, or the node has to stop.

@@ -26,7 +26,7 @@ impl Engine {
         waits: Option<&WaitReason>,
     ) -> Result<(), Fatal> {
         self.link_waits_in(id, waits)?;
-        if waits != Some(&WaitReason::StrictOrder) {
+        if !matches!(waits, Some(WaitReason::StrictOrder(_))) {
             self.order.strict.leave(id);
         }
         if waits.is_none() {
@@ -57,11 +57,14 @@ impl Engine {
         &mut self,
         id: FileId,
     ) -> Result<Option<WaitReason>, Fatal> {
-        if self.waits_in_strict_order(id)? {
-            return Ok(Some(WaitReason::StrictOrder));
+        if let Some(earlier) = self.strictly_before(id)? {
+            return Ok(Some(WaitReason::StrictOrder(earlier)));
         }
-        if self.is_deleted_link_target(id)? || self.keeps_name_in(id)? {
-            return Ok(Some(WaitReason::BehindLargeFile));
+        if let Some(link) = self.link_to_deleted_file(id)? {
+            return Ok(Some(WaitReason::BehindLargeFile(link)));
+        }
+        if let Some(heir) = self.heir_coming_in(id)? {
+            return Ok(Some(WaitReason::BehindLargeFile(heir)));
         }
         if self.is_link_overdue(id) {
             return Ok(None);
@@ -73,42 +76,44 @@ impl Engine {
             return Ok(None);
         }
         let now = self.clock.now_ms;
-        if self.is_overtaking(id)? && self.may_wait_in_order(id)? {
-            return Ok(Some(WaitReason::Later));
+        if let Some(earlier) = self.overtaken_by(id)?
+            && self.may_wait_in_order(id)?
+        {
+            return Ok(Some(WaitReason::Later(earlier)));
         }
         for here in self.file_leads_to(id)? {
             if self.order.coming_in.holds_back(here, now) {
-                return Ok(Some(WaitReason::BehindLargeFile));
+                return Ok(Some(WaitReason::BehindLargeFile(here)));
             }
         }
-        Ok(self.follows_held_up(id)?.then_some(WaitReason::BehindLargeFile))
+        Ok(self.held_up_in_repository(id)?.map(WaitReason::BehindLargeFile))
     }
 
-    /// Whether an earlier change of the same repository still waits. Changes that waited together are placed in order.
-    fn follows_held_up(&self, id: FileId) -> Result<bool, Fatal> {
-        let Some(repository) = self.repository_of_file(id)? else { return Ok(false) };
+    /// An earlier change of the same repository that still waits. Changes that waited together are placed in order.
+    fn held_up_in_repository(&self, id: FileId) -> Result<Option<FileId>, Fatal> {
+        let Some(repository) = self.repository_of_file(id)? else { return Ok(None) };
         for earlier in self.inbound.stuck.held_up_before(id, EARLIER_MAX) {
             // A deletion may be waiting for this very change, and nothing depends on it.
             if self.index.record(earlier)?.is_some()
                 && self.repository_of_file(earlier)? == Some(repository)
             {
-                return Ok(true);
+                return Ok(Some(earlier));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
-    /// Whether a file that was changed earlier still waits for its content, or for another such file.
-    fn is_overtaking(&self, id: FileId) -> Result<bool, Fatal> {
-        let Some(own) = self.order_of(id)? else { return Ok(false) };
+    /// A file that was changed earlier and still waits for its content, or for another such file.
+    fn overtaken_by(&self, id: FileId) -> Result<Option<FileId>, Fatal> {
+        let Some(own) = self.order_of(id)? else { return Ok(None) };
         let first = self.order.coming_in.first(self.clock.now_ms).map(|(first, _)| first);
         for earlier in first.into_iter().chain(self.inbound.stuck.later(1)) {
             // Within one change the order is not known.
             if earlier != id && self.order_of(earlier)?.is_some_and(|earlier| earlier <= own) {
-                return Ok(true);
+                return Ok(Some(earlier));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     /// Whether a file may still wait for earlier changes. A link always may.
@@ -120,10 +125,10 @@ impl Engine {
         Ok(record.is_some_and(|record| matches!(record.body, Body::Symlink { .. })))
     }
 
-    /// Whether a file has to wait because of `order=strict`.
-    fn waits_in_strict_order(&mut self, id: FileId) -> Result<bool, Fatal> {
+    /// The file for which one has to wait because of `order=strict`.
+    fn strictly_before(&mut self, id: FileId) -> Result<Option<FileId>, Fatal> {
         if self.index.rules().is_empty() || self.is_aside(id)? {
-            return Ok(false);
+            return Ok(None);
         }
         let (turn, entry) = if let Some(record) = self.index.record(id)? {
             let kind = if record.body == Body::Directory { Kind::Directory } else { Kind::File };
@@ -135,13 +140,13 @@ impl Engine {
             // A new directory shows nothing, and a file without its content has to request it.
             let is_new_directory = kind == Kind::Directory && local.is_none();
             if !is_strict || is_new_directory || self.lacks_bytes(id)? {
-                return Ok(false);
+                return Ok(None);
             }
             (record.changed, record.changed)
         } else {
-            let Some(local) = self.row_of(id)? else { return Ok(false) };
+            let Some(local) = self.row_of(id)? else { return Ok(None) };
             if !self.is_strict_row(local)? {
-                return Ok(false);
+                return Ok(None);
             }
             // After a start, the entry of a deletion is not known.
             let since = self.inbound.unplaced.since_of(id).filter(|it| *it > LogIndex::ZERO);
@@ -149,10 +154,15 @@ impl Engine {
         };
         let (inbound, order) = (&self.inbound, &mut self.order);
         // Files that were not tried yet may turn out to lack their content.
-        let next = inbound.unplaced.first(1).pop().and_then(|it| inbound.unplaced.since_of(it));
-        Ok(!order.strict.enter(id, turn)
-            || order.coming_in.up_to(entry.get()).any(|other| other != id)
-            || next.is_some_and(|since| since <= entry))
+        let next = inbound
+            .unplaced
+            .first(1)
+            .pop()
+            .filter(|it| inbound.unplaced.since_of(*it).is_some_and(|since| since <= entry));
+        if !order.strict.enter(id, turn) {
+            return Ok(order.strict.first());
+        }
+        Ok(order.coming_in.up_to(entry.get()).find(|other| *other != id).or(next))
     }
 
     /// Places strict changes whose turn has come, up to `most`.

@@ -185,11 +185,21 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
         self.links.get(&link).is_some_and(|(_, since_ms)| now_ms >= since_ms + WAIT_MS)
     }
 
-    /// Whether a link leads to a path, below it, or to a directory above it.
-    pub(super) fn has_link_to(&self, path: &RelPath, now_ms: u64) -> bool {
-        self.links.values().any(|(to, since_ms)| {
+    /// A link that leads to a path, below it, or to a directory above it.
+    pub(super) fn link_to(&self, path: &RelPath, now_ms: u64) -> Option<T> {
+        let found = self.links.iter().find(|(_, (to, since_ms))| {
             now_ms < since_ms + WAIT_MS && (to.is_within(path) || path.is_within(to))
-        })
+        });
+        found.map(|(link, _)| *link)
+    }
+
+    /// The files that are on their way at or below `here`.
+    pub(super) fn under_way_at(&self, here: T) -> Vec<T> {
+        if !self.below.contains_key(&here) {
+            return vec![here];
+        }
+        let is_below = |file: &T| self.transfer(*file).is_some_and(|it| it.above.contains(&here));
+        self.order.values().copied().filter(is_below).collect()
     }
 }
 
@@ -252,14 +262,17 @@ mod tests {
         let mut links = Lane::<u32, ()>::default();
         links.link_waits(7, path("r1"), 100);
         for led in ["r1", "r1/a/b"] {
-            assert!(links.has_link_to(&path(led), 100), "{led}");
+            assert!(links.link_to(&path(led), 100).is_some(), "{led}");
         }
-        assert!(!links.has_link_to(&path("r10"), 100));
+        assert!(links.link_to(&path("r10"), 100).is_none());
         links.link_waits(7, path("r2/current"), 5_000);
-        assert!(links.has_link_to(&path("r2"), 5_000) && !links.has_link_to(&path("r1"), 5_000));
+        assert!(
+            links.link_to(&path("r2"), 5_000).is_some()
+                && links.link_to(&path("r1"), 5_000).is_none()
+        );
         assert!(!links.is_link_overdue(7, 99 + WAIT_MS) && links.is_link_overdue(7, 100 + WAIT_MS));
-        assert!(!links.has_link_to(&path("r2"), 100 + WAIT_MS), "not for ever");
+        assert!(links.link_to(&path("r2"), 100 + WAIT_MS).is_none(), "not for ever");
         links.link_is_done(7);
-        assert!(!links.has_link_to(&path("r2"), 5_000));
+        assert!(links.link_to(&path("r2"), 5_000).is_none());
     }
 }

@@ -43,7 +43,7 @@ impl Engine {
         id: FileId,
         why: Option<&WaitReason>,
     ) -> Result<(), Fatal> {
-        let waits = matches!(why, Some(WaitReason::BehindLargeFile | WaitReason::Later));
+        let waits = matches!(why, Some(WaitReason::BehindLargeFile(_) | WaitReason::Later(_)));
         let local = if waits { self.row_of(id)? } else { None };
         match local.map_or(Ok(None), |local| self.led_to_by(local))? {
             Some(to) => self.order.coming_in.link_waits(id, to, self.clock.now_ms),
@@ -61,7 +61,7 @@ impl Engine {
     pub(in crate::engine) fn link_is_turned(&mut self, touch: &Touched) -> Result<(), Fatal> {
         let is_link = |record: &Record| matches!(record.body, Body::Symlink { .. });
         if touch.after.as_ref().is_some_and(is_link) && self.inbound.unplaced.has_turn(touch.id) {
-            self.link_waits_in(touch.id, Some(&WaitReason::Later))?;
+            self.link_waits_in(touch.id, Some(&WaitReason::Later(touch.id)))?;
         }
         Ok(())
     }
@@ -71,23 +71,29 @@ impl Engine {
         self.order.coming_in.is_link_overdue(id, self.clock.now_ms)
     }
 
-    /// Whether a row in the outbox deletes what a link of the log still leads to.
-    pub(in crate::engine) fn deletes_link_target(&self, id: LocalId) -> Result<bool, Fatal> {
+    /// The link of the log that still leads to what a row in the outbox deletes.
+    pub(in crate::engine) fn link_to_deleted_row(
+        &self,
+        id: LocalId,
+    ) -> Result<Option<LocalId>, Fatal> {
         if !self.order.going_out.has_links() || self.row(id)?.is_none_or(|row| row.seen.is_some()) {
-            return Ok(false);
+            return Ok(None);
         }
         let path = self.path_of_row(id)?;
-        Ok(path.is_some_and(|path| self.order.going_out.has_link_to(&path, self.clock.now_ms)))
+        Ok(path.and_then(|path| self.order.going_out.link_to(&path, self.clock.now_ms)))
     }
 
-    /// Whether the log has deleted what a link on this disk still leads to.
-    pub(in crate::engine) fn is_deleted_link_target(&self, id: FileId) -> Result<bool, Fatal> {
+    /// The link on this disk that still leads to what the log has deleted.
+    pub(in crate::engine) fn link_to_deleted_file(
+        &self,
+        id: FileId,
+    ) -> Result<Option<FileId>, Fatal> {
         if !self.order.coming_in.has_links() || self.index.record(id)?.is_some() {
-            return Ok(false);
+            return Ok(None);
         }
-        let Some(local) = self.row_of(id)? else { return Ok(false) };
+        let Some(local) = self.row_of(id)? else { return Ok(None) };
         let path = self.path_of_row(local)?;
-        Ok(path.is_some_and(|path| self.order.coming_in.has_link_to(&path, self.clock.now_ms)))
+        Ok(path.and_then(|path| self.order.coming_in.link_to(&path, self.clock.now_ms)))
     }
 
     /// The renamed rows in the outbox on the way to the target of a link, the topmost first.

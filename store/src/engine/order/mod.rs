@@ -14,8 +14,10 @@
 //! | a rename or deletion (`vacated_names`) | the large files that take over its name | their transfer |
 //!
 //! After its bound it overtakes them, since a content that is not available must not hold back everything for ever. Each
-//! direction has one `lane` of large files, which `outgoing` and `incoming` ask.
+//! direction has one `lane` of large files, which `outgoing` and `incoming` ask. A change that a file needs never waits
+//! for that file because of order ([`chains`]).
 
+pub(super) mod chains;
 mod incoming;
 mod lane;
 mod links;

@@ -4,10 +4,11 @@ use crate::agreed::repository::is_repository;
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::contents::OFFERS_ACTIVE_MAX;
 use crate::engine::fatal::Fatal;
+use crate::engine::order::chains::Needs;
 use crate::engine::order::lane::target;
 use crate::engine::order::{WAIT_MS, is_git};
 use crate::engine::pending::explanation::Circumstances;
-use crate::engine::pending::reason::{Blocker, Wait};
+use crate::engine::pending::reason::Blocker;
 use crate::engine::sightings::owed_walk::Walk;
 use crate::engine::state::Engine;
 use crate::folder::{Kind, Stat};
@@ -75,37 +76,40 @@ impl Engine {
         Some((write.at_ms, write.stat.ctime, id))
     }
 
-    /// Whether a row has to wait for a large file before it is proposed.
-    pub(in crate::engine) fn waits_for_offer(&mut self, id: LocalId) -> Result<bool, Fatal> {
-        let waits = self.is_held_back(id)?;
-        self.link_waits_out(id, waits)
+    /// Why a row has to wait for a large file before it is proposed; `None` if it need not.
+    pub(in crate::engine) fn wait_for_offer(
+        &mut self,
+        id: LocalId,
+    ) -> Result<Option<Blocker>, Fatal> {
+        let blocker = self.held_back_by(id)?;
+        Ok(if self.link_waits_out(id, blocker.is_some())? { blocker } else { None })
     }
 
-    fn is_held_back(&mut self, id: LocalId) -> Result<bool, Fatal> {
+    fn held_back_by(&mut self, id: LocalId) -> Result<Option<Blocker>, Fatal> {
         if !self.has_scanned() && self.is_young_link(id)? {
-            return Ok(true);
+            return Ok(Some(Blocker::LargeFile(None)));
         }
         if self.pending.is_offered(id) {
-            return Ok(false);
+            return Ok(None);
         }
         for row in [id].into_iter().chain(self.renamed_on_way_of(id)?) {
-            if self.keeps_name_out(row)? {
-                return Ok(true);
+            if let Some(blocker) = self.wait_for_heir(row)? {
+                return Ok(Some(blocker));
             }
         }
         if self.order.going_out.is_idle() {
-            return Ok(false);
+            return Ok(None);
         }
-        if self.comes_later(id) {
-            return Ok(true);
+        if let Some(first) = self.large_file_before(id) {
+            return Ok(Some(Blocker::LargeFile(Some(first))));
         }
         let now = self.clock.now_ms;
         for here in self.leads_to(id)? {
             if self.order.going_out.holds_back(here, now) {
-                return Ok(true);
+                return Ok(Some(Blocker::LargeFile(Some(here))));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     /// Whether a row is a link that was changed lately. Until the first walk is over, its target may be unknown.
@@ -115,12 +119,10 @@ impl Engine {
         Ok(matches!(body, Some(Body::Symlink { .. })) && self.clock.now_ms < since_ms + WAIT_MS)
     }
 
-    /// Whether a row was changed after a large file that is on its way, and still has to wait for it.
-    pub(in crate::engine) fn comes_later(&self, id: LocalId) -> bool {
-        let first = self.order.going_out.first(self.clock.now_ms);
-        first
-            .zip(self.pending.queued_ms(id))
-            .is_some_and(|((_, began_ms), since_ms)| began_ms <= since_ms)
+    /// The large file on its way after which a row was changed, if it still has to wait for it.
+    pub(in crate::engine) fn large_file_before(&self, id: LocalId) -> Option<LocalId> {
+        let (first, began_ms) = self.order.going_out.first(self.clock.now_ms)?;
+        (began_ms <= self.pending.queued_ms(id)?).then_some(first)
     }
 
     /// The rows that a row leads to: the target of a link, a directory itself for the files in it, its git repository.
@@ -175,48 +177,58 @@ impl Engine {
     /// The strict edit that has to be proposed before the deletion of a row.
     pub(in crate::engine) fn edit_before(&self, id: LocalId) -> Result<Option<LocalId>, Fatal> {
         let Some((edit, _)) = self.order.last_edit else { return Ok(None) };
-        // An edit that no large file holds up may itself be waiting for this deletion, as a renamed directory does.
-        let needs_others = matches!(
-            self.pending.reason(edit),
-            Some(Wait::Queued(Some(Blocker::Deletions | Blocker::OtherChange)))
-        );
+
         let waits = self.pending.is_queued(edit)
-            && !needs_others
             && self.seen_stat(edit)?.is_some()
             && self.seen_stat(id)?.is_none()
             && self.is_strict_row(id)?;
         Ok(waits.then_some(edit))
     }
 
-    /// Whether the change of a queued row has to wait because of `order=strict`.
-    pub(in crate::engine) fn waits_strictly(&self, id: LocalId) -> Result<bool, Fatal> {
+    /// Why the change of a queued row has to wait because of `order=strict`; `None` if it need not. It is drafted for
+    /// the row `top`, and waits for no file that needs either.
+    pub(in crate::engine) fn wait_strictly(
+        &self,
+        id: LocalId,
+        top: LocalId,
+        needs: &mut Needs,
+    ) -> Result<Option<Blocker>, Fatal> {
         let lane = &self.order.going_out;
         if self.index.rules().is_empty() || !lane.expects_any() && self.knows_order() {
-            return Ok(false);
+            return Ok(None);
         }
-        let Some(queued_ms) = self.pending.queued_ms(id) else { return Ok(false) };
+        let Some(queued_ms) = self.pending.queued_ms(id) else { return Ok(None) };
         // Each commit queues a database anew, but its copy stays the same and keeps its turn.
         let copied_ms =
             self.databases.held_ms(id).filter(|_| self.contents.snapshots.is_on_offer(id));
         let queued_ms = copied_ms.unwrap_or(queued_ms);
         if self.file_of(id)?.is_none() && !self.is_no_directory(id)? {
             // A new directory shows nothing.
-            return Ok(false);
+            return Ok(None);
         }
-        let waits = if !self.knows_order() {
-            // A full outbox stops the walk, and so do too many offers.
-            self.takes_sightings() && self.later_offers(id) < WAITING_LARGE_MAX
-        } else if let Some(own) = self.rank(id) {
-            self.later_offers(id) < WAITING_LARGE_MAX
-                && lane
-                    .up_to(own.0)
-                    .any(|other| self.rank(other) < Some(own) && self.is_on_its_way(other))
-        } else {
-            let is_deleted = self.seen_stat(id)?.is_none();
-            let edit_ms = self.order.last_edit.filter(|_| is_deleted).map_or(0, |it| it.1);
-            lane.up_to(queued_ms.max(edit_ms)).any(|other| self.is_on_its_way(other))
+        if !self.is_strict_row(id)? || self.later_offers(id) >= WAITING_LARGE_MAX {
+            return Ok(None);
+        }
+        if !self.knows_order() {
+            // A full outbox stops the walk.
+            return Ok(self.takes_sightings().then_some(Blocker::StrictOrder(None)));
+        }
+        let own = self.rank(id);
+        let turn = match (own, self.order.last_edit) {
+            (Some((turn, ..)), _) => turn,
+            (None, Some((_, edit_ms))) if self.seen_stat(id)?.is_none() => queued_ms.max(edit_ms),
+            (None, _) => queued_ms,
         };
-        Ok(waits && self.is_strict_row(id)?)
+        for other in lane.up_to(turn).filter(|other| own.is_none() || self.rank(*other) < own) {
+            if other != top
+                && self.is_on_its_way(other)
+                && !needs.has(self, other, id)?
+                && !needs.has(self, other, top)?
+            {
+                return Ok(Some(Blocker::StrictOrder(Some(other))));
+            }
+        }
+        Ok(None)
     }
 
     /// Whether a row that waits leaves enough of the outbox, and of the slots for offers, to later files.
@@ -236,22 +248,7 @@ impl Engine {
         if self.is_ordered_database(id) {
             return false;
         }
-        if self.pending.reason(id) == Some(Wait::Queued(Some(Blocker::Rules))) {
-            // It is about to be ignored, and waits for the ignore file.
-            return false;
-        }
-        if !self.pending.is_offered(id)
-            && let Some(Wait::Queued(Some(Blocker::StrictOrder | Blocker::LargeFile))) =
-                self.pending.reason(id)
-        {
-            // It sends no content, but waits itself: for a change that frees its name, or for what takes its former one.
-            return false;
-        }
-        // If the index fails, the next step of the engine fails too.
-        if self.rows().is_within(id, LocalId::QUARANTINE).unwrap_or(false) {
-            // It cannot be offered before its directory has its name, which a waiting change may have to free.
-            return false;
-        }
+
         let is_sent = self.pending.is_offered(id) || self.pending.is_ahead(id);
         let is_to_be_read = || {
             self.pending.awaits_look(id) && self.takes_sightings() && self.obstacle(id).is_none()

@@ -2,7 +2,7 @@
 //!
 //! Programs put a file in place by a rename, and then write the file that names it.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::{ORDER_MS, WAIT_MS};
 use crate::engine::fatal::Fatal;
@@ -12,10 +12,10 @@ use crate::placed::LocalId;
 /// The renames that a draft has had to pass over so far.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct WaitingRenames {
-    /// Whether one of them has waited for less than [`ORDER_MS`].
-    has_recent: bool,
-    /// The repositories that they are in.
-    repositories: BTreeSet<LocalId>,
+    /// One of them that has waited for less than [`ORDER_MS`].
+    recent: Option<LocalId>,
+    /// One of them for each repository that they are in.
+    repositories: BTreeMap<LocalId, LocalId>,
 }
 
 impl Engine {
@@ -27,29 +27,37 @@ impl Engine {
     ) -> Result<(), Fatal> {
         if self.row(id)?.map_or(Ok(None), |row| self.vacated_name(&row))?.is_some() {
             let since_ms = self.pending.queued_ms(id).unwrap_or_default();
-            waiting.has_recent |= self.clock.now_ms < since_ms + ORDER_MS;
-            waiting.repositories.extend(self.repository_of_row(id)?);
+            if self.clock.now_ms < since_ms + ORDER_MS {
+                waiting.recent = Some(id);
+            }
+            waiting
+                .repositories
+                .extend(self.repository_of_row(id)?.map(|repository| (repository, id)));
         }
         Ok(())
     }
 
-    /// Whether a row waits for these renames. However often it changes, it does so only for its bound in all.
-    pub(in crate::engine) fn waits_for_renames(
+    /// The rename among these that a row waits for. However often it changes, it does so only for its bound in all.
+    pub(in crate::engine) fn rename_before(
         &mut self,
         id: LocalId,
         waiting: &WaitingRenames,
-    ) -> Result<bool, Fatal> {
-        let leads_there = !waiting.repositories.is_empty()
-            && self.repository_of_row(id)?.is_some_and(|it| waiting.repositories.contains(&it));
+    ) -> Result<Option<LocalId>, Fatal> {
+        let repository =
+            if waiting.repositories.is_empty() { None } else { self.repository_of_row(id)? };
+        let (rename, most_ms) =
+            match (repository.and_then(|it| waiting.repositories.get(&it)), waiting.recent) {
+                (Some(rename), _) => (*rename, WAIT_MS),
+                (None, Some(rename)) => (rename, ORDER_MS),
+                (None, None) => return Ok(None),
+            };
         // A new directory shows nothing, and may hold what the renames wait for.
-        if !leads_there && !waiting.has_recent
-            || self.file_of(id)?.is_none() && self.is_directory(id)?
-        {
-            return Ok(false);
+        if self.file_of(id)?.is_none() && self.is_directory(id)? {
+            return Ok(None);
         }
         // If it was renamed too, its own wait runs meanwhile.
-        self.keeps_name_out(id)?;
+        self.wait_for_heir(id)?;
         let since_ms = *self.order.behind_renames.entry(id).or_insert(self.clock.now_ms);
-        Ok(self.clock.now_ms < since_ms + if leads_there { WAIT_MS } else { ORDER_MS })
+        Ok((self.clock.now_ms < since_ms + most_ms).then_some(rename))
     }
 }

@@ -9,6 +9,7 @@ use crate::content_id::INLINE_BYTES_MAX;
 use crate::engine::deletions::MISSING_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::order::WAIT_MS;
+use crate::engine::pending::reason::Blocker;
 use crate::engine::state::Engine;
 use crate::folder::{FolderError, Found, Kind, Stat};
 use crate::name::Name;
@@ -28,46 +29,46 @@ fn is_bulky(stat: &Stat) -> bool {
 }
 
 impl Engine {
-    /// Whether the change of a row waits for what has taken its name, or may be about to.
-    pub(super) fn keeps_name_out(&mut self, id: LocalId) -> Result<bool, Fatal> {
+    /// Why the change of a row waits for what has taken its name, or may be about to; `None` if it does not.
+    pub(super) fn wait_for_heir(&mut self, id: LocalId) -> Result<Option<Blocker>, Fatal> {
         if self.index.level() < Level::RULES {
-            return Ok(false);
+            return Ok(None);
         }
         // If the heir was renamed too, it may be waiting for an heir of its own.
         let mut at = id;
         for _ in 0..CHAIN_MAX {
             let Some(row) = self.row(at)? else { break };
             if row.seen.is_none() {
-                return self.has_heir_on_its_way(at);
+                return self.wait_for_heir_of_deleted(at);
             }
             let Some((parent, name)) = self.vacated_name(&row)? else { break };
             if self.may_get_heir((at, &row), (parent, &name))? {
-                return Ok(true);
+                return Ok(Some(Blocker::LargeFile(self.tables()?.at(parent, &name)?)));
             }
             let Some(heir) = self.tables()?.at(parent, &name)?.filter(|heir| *heir != id) else {
                 break;
             };
             if self.is_on_its_way_out(heir)? {
-                return Ok(true);
+                return Ok(Some(Blocker::LargeFile(Some(heir))));
             }
             at = heir;
         }
-        Ok(false)
+        Ok(None)
     }
 
-    /// Whether something large is on its way to the name of a deleted row, or of a deleted directory above it.
-    fn has_heir_on_its_way(&mut self, id: LocalId) -> Result<bool, Fatal> {
+    /// The same for something large on its way to the name of a deleted row, or of a deleted directory above it.
+    fn wait_for_heir_of_deleted(&mut self, id: LocalId) -> Result<Option<Blocker>, Fatal> {
         if !self.order.going_out.has_files() {
-            return Ok(false);
+            return Ok(None);
         }
         for gone in self.rows_above(id)?.into_iter().chain([id]) {
             let Some(row) = self.row(gone)?.filter(|row| row.seen.is_none()) else { continue };
             let heir = self.tables()?.at(row.parent, &row.name)?.filter(|heir| *heir != gone);
             if heir.map_or(Ok(false), |heir| self.is_on_its_way_out(heir))? {
-                return Ok(true);
+                return Ok(Some(Blocker::LargeFile(heir)));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 
     /// Whether an heir is a large file that is being offered, or a directory with one.
@@ -133,7 +134,7 @@ impl Engine {
         let is_ready = heir.is_some_and(|heir| {
             !self.pending.awaits_look(heir)
                 && !self.pending.is_in_flight(heir)
-                && !self.comes_later(heir)
+                && self.large_file_before(heir).is_none()
         });
         let path = directory.join(name);
         // The watcher reports a file only once its writer has closed it.
@@ -144,10 +145,10 @@ impl Engine {
             && self.ignored_here(&path, stat.kind == Kind::Directory)?.is_none())
     }
 
-    /// Whether the move or deletion of a file of the log waits for the content of what the log has at its name here.
-    pub(super) fn keeps_name_in(&mut self, id: FileId) -> Result<bool, Fatal> {
+    /// What the log has at the name of a file here, if the move or deletion of that file waits for its content.
+    pub(super) fn heir_coming_in(&mut self, id: FileId) -> Result<Option<FileId>, Fatal> {
         let Some(local) = self.row_of(id)?.filter(|_| self.index.level() >= Level::RULES) else {
-            return Ok(false);
+            return Ok(None);
         };
         let mut leaving = vec![local];
         if self.order.coming_in.has_files() && self.index.record(id)?.is_none() {
@@ -170,9 +171,9 @@ impl Engine {
                 self.comes_in(heir)?;
             }
             if self.order.coming_in.holds_name(heir, now_ms, |_| true) {
-                return Ok(true);
+                return Ok(Some(heir));
             }
         }
-        Ok(false)
+        Ok(None)
     }
 }

@@ -17,14 +17,16 @@ use pickbox_raft::core::log::{Payload, Proposal};
 use self::draft::Draft;
 use self::order::Drafted;
 use crate::agreed::payload;
+use crate::engine::clients::explain::PendingItem;
 use crate::engine::clients::pending_restores::RIGHTS_BYTES;
 use crate::engine::clock::TICK_MS;
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
+use crate::engine::order::chains::Tie;
 use crate::engine::order::renames::WaitingRenames;
 use crate::engine::outbound::in_flight::{Flight, InFlight};
 use crate::engine::outbound::write_set::WriteSet;
-use crate::engine::pending::reason::Blocker;
+use crate::engine::pending::reason::{Blocker, Delay};
 use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::op::{Change, OPS_MAX, Op, Parent};
@@ -103,30 +105,34 @@ impl Engine {
                 break;
             }
             // What a large file waits for must not wait for large files.
-            let is_urgent = draft.urgent.contains(&id);
+            let is_urgent = draft.needed_by_offers.contains(&id);
             let is_large = is_urgent || self.pending.is_offered(id);
-            if !is_large && self.comes_later(id) {
+            if !is_large && let Some(first) = self.large_file_before(id) {
                 // Such rows keep their order, and all of them are released together.
-                self.pending.note_blocker(id, Blocker::LargeFile);
+                self.pending.note_blocker(id, Blocker::LargeFile(Some(first)));
                 continue;
             }
-            let drafted =
-                if !is_large && !draft.is_done(id) && self.waits_for_renames(id, &renames)? {
-                    Drafted::Blocked(Blocker::LargeFile)
-                } else if !is_urgent && self.is_behind_strictly(id, draft)? {
-                    Drafted::Blocked(Blocker::StrictOrder)
-                } else if !is_urgent && self.waits_for_commits(id, |it| draft.is_done(it))? {
-                    Drafted::Blocked(Blocker::Commits)
-                } else if self.deletes_link_target(id)? {
-                    Drafted::Blocked(Blocker::Link)
-                } else {
-                    self.draft_with_successors(id, is_large, draft)?
-                };
+            let drafted = if !is_large
+                && !draft.is_done(id)
+                && let Some(rename) = self.rename_before(id, &renames)?
+            {
+                Drafted::Blocked(Blocker::LargeFile(Some(rename)))
+            } else if !is_urgent && let Some(blocker) = self.strict_blocker(id, draft)? {
+                Drafted::Blocked(blocker)
+            } else if !is_urgent && self.waits_for_commits(id, |it| draft.is_done(it))? {
+                Drafted::Blocked(Blocker::Commits)
+            } else if let Some(link) = self.link_to_deleted_row(id)? {
+                Drafted::Blocked(Blocker::Link(link))
+            } else {
+                self.draft_with_successors(id, is_large, draft)?
+            };
             match drafted {
                 Drafted::Full => break,
                 // It keeps its place, unless rows behind it would never get their turn.
-                Drafted::Blocked(Blocker::LargeFile) if sees_all => {
-                    self.pending.note_blocker(id, Blocker::LargeFile);
+                Drafted::Blocked(
+                    blocker @ (Blocker::LargeFile(_) | Blocker::Needs(_, Delay::LargeFile)),
+                ) if sees_all => {
+                    self.pending.note_blocker(id, blocker);
                     self.note_waiting_rename(id, &mut renames)?;
                     waiting += 1;
                 }
@@ -134,6 +140,11 @@ impl Engine {
                     self.pending.block(id, blocker);
                     if blocker == Blocker::Directory {
                         self.check_directory_of(id)?;
+                    }
+                    if self.pending.is_offered(id)
+                        && self.awaited_by(PendingItem::Row(id))?.0 == Tie::Need
+                    {
+                        draft.needed_by_offers.extend(self.needed_by(id)?);
                     }
                     waiting += 1;
                 }
@@ -184,9 +195,14 @@ impl Engine {
         Ok(self.seen_stat(id)?.is_some_and(|stat| stat.kind == crate::folder::Kind::File))
     }
 
-    /// Whether a row waits because of `order=strict`. A large file that needs its name may still take it along.
-    fn is_behind_strictly(&self, id: LocalId, draft: &Draft) -> Result<bool, Fatal> {
-        Ok(self.waits_strictly(id)? || self.edit_before(id)?.is_some_and(|it| !draft.is_done(it)))
+    /// Why a row waits because of `order=strict`. A large file that needs its name may still take it along.
+    fn strict_blocker(&self, id: LocalId, draft: &mut Draft) -> Result<Option<Blocker>, Fatal> {
+        if let Some(blocker) = self.wait_strictly(id, id, &mut draft.needs)? {
+            return Ok(Some(blocker));
+        }
+        let Some(edit) = self.edit_before(id)? else { return Ok(None) };
+        let waits = !draft.is_done(edit) && !draft.needs.has(self, edit, id)?;
+        Ok(waits.then_some(Blocker::StrictOrder(Some(edit))))
     }
 
     /// Adds the times of the directories that users changed.

@@ -10,9 +10,10 @@ use crate::engine::clock::TICK_MS;
 use crate::engine::gates::{Activity, Gates};
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::outbound::budget::Rate;
-use crate::engine::pending::reason::{Blocker, Quarantined, Wait};
+use crate::engine::pending::reason::{Blocker, Delay, Quarantined, Wait};
 use crate::engine::sightings::left_out::LeftOut;
 use crate::folder::AccountUnknown;
+use crate::name::RelPath;
 use crate::placed::LocalId;
 use crate::sqlite::placing::DatabaseWait;
 use crate::why::{PendingWork, Reason, errno_words};
@@ -25,6 +26,8 @@ const REPORT_IT: &str = "save the file again or restart pickboxd, and report thi
 /// The wait has no limit. It raises no alarm, because a large file that is stalled does.
 const STRICT_ORDER: &str = "is waiting for a large file that was saved earlier (rule order=strict)";
 
+const BEING_EXAMINED: &str = "is waiting until a local entry has been examined";
+
 /// Why something is pending, and what happens next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::engine) struct Explanation {
@@ -32,6 +35,8 @@ pub(in crate::engine) struct Explanation {
     pub(in crate::engine) code: Reason,
     /// The reason in words that follow a path and a colon.
     text: Text,
+    /// Whether those words are about a halt of the node.
+    is_halted: bool,
     pub(in crate::engine) next: NextStep,
     pub(in crate::engine) flush: FlushRule,
     pub(in crate::engine) health: HealthRule,
@@ -99,6 +104,7 @@ pub(in crate::engine) trait Circumstances {
     /// Milliseconds of this run.
     fn now_ms(&self) -> u64;
     fn halts(&self) -> Gates;
+    fn reason_of(&self, row: LocalId) -> Option<Wait>;
     fn name_of_hold(&self, number: u32) -> String;
     /// Whether a held row is an overwrite.
     fn is_overwrite(&self, id: LocalId) -> bool;
@@ -289,18 +295,22 @@ impl Explanation {
             Blocker::Corrupt => {
                 queued("appears to be corrupt on this disk, and is waiting for an intact copy")
             }
-            Blocker::NewName => Self {
+            Blocker::NewName(_) => Self {
                 health: HealthRule::Patient,
                 ..queued("was renamed, and is waiting until the file is sent under its new name")
             },
-            Blocker::LargeFile => {
+            Blocker::LargeFile(_) => {
                 queued("is waiting for a large file that was saved earlier, or for a rename")
             }
-            Blocker::StrictOrder => Self { health: HealthRule::Patient, ..queued(STRICT_ORDER) },
+            Blocker::Needs(_, Delay::StrictOrder) => Self {
+                health: HealthRule::Patient,
+                ..queued("depends on a change that is waiting for a large file (rule order=strict)")
+            },
+            Blocker::StrictOrder(_) => Self { health: HealthRule::Patient, ..queued(STRICT_ORDER) },
             Blocker::Commits => queued(
                 "is waiting so that the SQLite databases of its directory name no missing file on the other hosts",
             ),
-            Blocker::Link => {
+            Blocker::Link(_) => {
                 queued("deleted; waiting until the change to a symlink that points to it is sent")
             }
             Blocker::Deletions => queued("is waiting until earlier deletions inside it are sent"),
@@ -311,7 +321,14 @@ impl Explanation {
                 queued("is waiting until a change to the ignore rules that match it is committed")
             }
             Blocker::Directory => queued("is waiting until its parent directory is sent"),
-            Blocker::OtherChange => queued("is waiting for another change that it depends on"),
+            Blocker::Merge(_) => {
+                queued("is waiting to be merged with a directory that gets its name")
+            }
+            Blocker::Unsettled => queued("is waiting until it has been examined again"),
+            Blocker::HistoryRoom => {
+                queued("is waiting until the room for old versions has been measured")
+            }
+            Blocker::Needs(..) => queued("is waiting for another change that it depends on"),
             Blocker::Repeats { until_ms } => {
                 queued("the same change was sent many times without effect")
                     .repeats(until_ms, now_ms)
@@ -384,21 +401,26 @@ impl Explanation {
     /// Explains why a file of the log is not in the folder. Without a reason it waits for its turn.
     pub(in crate::engine) fn of_file(why: Option<&WaitReason>, facts: &impl Circumstances) -> Self {
         let explanation = match why {
-            None => Self::new(Reason::Placing, "is queued to be written to the folder"),
+            None | Some(WaitReason::Retry) => {
+                Self::new(Reason::Placing, "is queued to be written to the folder")
+            }
             Some(WaitReason::Content(content)) => {
                 let transfer = facts.incoming_content(*content);
                 Self::of_transfer(Reason::Content(transfer.text.clone()), transfer)
             }
             Some(WaitReason::Account(unknown)) => Self::of_account(unknown),
-            Some(WaitReason::Undecided) => {
-                Self::new(Reason::EditFirst, "is waiting until a local change to it has been sent")
-            }
-            Some(WaitReason::Later | WaitReason::BehindLargeFile) => {
+            Some(WaitReason::Row(row)) => Self::of_row_in_the_way(facts.reason_of(*row)),
+            Some(WaitReason::Look(..)) => Self::new(Reason::EditFirst, BEING_EXAMINED),
+            Some(WaitReason::Stranded) => Self::new(
+                Reason::EditFirst,
+                "is waiting until its previous version can be moved to WORK-DIR/quarantine",
+            ),
+            Some(WaitReason::Later(_) | WaitReason::BehindLargeFile(_)) => {
                 let text = "is waiting for a large file that was saved earlier".to_owned();
                 let is_moving = facts.has_moving_transfers();
                 Self::of_transfer(Reason::BehindLargeFile, TransferState { text, is_moving })
             }
-            Some(WaitReason::StrictOrder) => Self {
+            Some(WaitReason::StrictOrder(_)) => Self {
                 health: HealthRule::Patient,
                 ..Self::new(Reason::BehindLargeFile, STRICT_ORDER)
             },
@@ -438,6 +460,15 @@ impl Explanation {
         explanation.needs(Activity::Place, facts.halts())
     }
 
+    fn of_row_in_the_way(wait: Option<Wait>) -> Self {
+        let text = match wait {
+            None | Some(Wait::Quarantined(_)) => "is waiting for a move or removal in the folder",
+            Some(Wait::Look { .. } | Wait::Missing { .. }) => BEING_EXAMINED,
+            Some(_) => "is waiting until a local change has been sent",
+        };
+        Self::new(Reason::EditFirst, text)
+    }
+
     /// A long wait has its own alarm.
     fn of_database(why: &DatabaseWait, user: Option<&str>) -> Self {
         let user = user.map(|user| format!("; {user} is using it")).unwrap_or_default();
@@ -465,7 +496,7 @@ impl Explanation {
     /// Ordinary work: it is tried at each tick, a flush waits for it, and it is reported if it takes long.
     fn new(code: Reason, text: impl Into<Text>) -> Self {
         let (next, flush) = (NextStep::Within(TICK_MS), FlushRule::Waits);
-        Self { code, text: text.into(), next, flush, health: HealthRule::Prompt }
+        Self { code, text: text.into(), is_halted: false, next, flush, health: HealthRule::Prompt }
     }
 
     fn within(self, ms: u64) -> Self {
@@ -501,7 +532,20 @@ impl Explanation {
         }
         let next =
             halt.action().map_or(NextStep::Within(TICK_MS), |it| NextStep::Action(it.into()));
-        Self { text: format!("is waiting because {}", halt.cause()).into(), next, ..self }
+        Self {
+            text: format!("is waiting because {}", halt.cause()).into(),
+            is_halted: true,
+            next,
+            ..self
+        }
+    }
+
+    /// Adds the path of what is waited for. A halt or an action for a person says more.
+    pub(in crate::engine) fn naming(self, awaited: &RelPath) -> Self {
+        if self.is_halted || matches!(self.next, NextStep::Action(_)) {
+            return self;
+        }
+        Self { text: format!("{}: {awaited}", self.text).into(), ..self }
     }
 
     /// The reason and, if there is one, the action, as they follow a path and a colon.

@@ -3,6 +3,8 @@
 use rustix::io::Errno;
 
 use crate::engine::outbound::budget::Rate;
+use crate::placed::LocalId;
+use crate::record::FileId;
 
 /// The reason why a row waits. Times are in milliseconds of this run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,16 +40,17 @@ pub(in crate::engine) enum Blocker {
     Content,
     /// Its file has unexpected bytes: it is being checked, or its sound content is being fetched.
     Corrupt,
-    /// It is the old name of a large file whose content is being sent for its new name.
-    NewName,
-    /// A large file goes first: one that was saved before, or one that it leads to.
-    LargeFile,
-    /// The rule `order=strict` applies to it, and earlier large files are not committed yet.
-    StrictOrder,
+    /// It is the old name of a large file whose content is being sent for this new name.
+    NewName(LocalId),
+    /// A large file goes first: one that was saved before, or one that it leads to. It is this row or below
+    /// it. Without a row, the wait ends by time.
+    LargeFile(Option<LocalId>),
+    /// The rule `order=strict` applies to it, and this earlier change is not committed yet. Without one, it waits for a walk.
+    StrictOrder(Option<LocalId>),
     /// In a directory of this writer: a database waits for files, or a deletion for databases.
     Commits,
-    /// It is a deletion of something that a symlink in the log still leads to.
-    Link,
+    /// It is a deletion of something that this symlink in the log still leads to.
+    Link(LocalId),
     /// It is a directory that was moved or made readable after files below it were deleted.
     Deletions,
     /// It depends on a deletion that is held.
@@ -56,10 +59,24 @@ pub(in crate::engine) enum Blocker {
     Rules,
     /// The log does not have its directory yet.
     Directory,
-    /// It depends on another change, for example one that frees its name.
-    OtherChange,
+    /// It depends on the change of this row, which frees its name, for example.
+    Needs(LocalId, Delay),
+    /// It is a new directory, about to be merged into this one of the log.
+    Merge(FileId),
+    /// Its own file has to be examined, weighed or brought back from quarantine.
+    Unsettled,
+    /// It replaces a version, and the room in the histories is being measured.
+    HistoryRoom,
     /// The same change was committed many times without effect. It is tried again at this time.
     Repeats { until_ms: u64 },
+}
+
+/// What holds up the row that another one needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum Delay {
+    LargeFile,
+    StrictOrder,
+    Other,
 }
 
 /// Why a row stays in quarantine.
@@ -98,12 +115,13 @@ impl Blocker {
         matches!(self, Self::Content | Self::HeldDeletion)
     }
 
-    /// The blocker of a row that depends on a row with this one.
-    pub(in crate::engine) fn for_dependent(self) -> Self {
+    /// The blocker of a row that needs `row`, which has this one.
+    pub(in crate::engine) fn behind(self, row: LocalId) -> Self {
         match self {
-            Self::HeldDeletion | Self::StrictOrder => self,
-            Self::Content | Self::LargeFile => Self::LargeFile,
-            _ => Self::OtherChange,
+            Self::HeldDeletion | Self::Needs(..) => self,
+            Self::StrictOrder(_) => Self::Needs(row, Delay::StrictOrder),
+            Self::Content | Self::LargeFile(_) => Self::Needs(row, Delay::LargeFile),
+            _ => Self::Needs(row, Delay::Other),
         }
     }
 }

@@ -172,7 +172,7 @@ fn transition(pending: &mut Pending, (kind, id): (u8, LocalId), step: u64, stat:
         5 => pending.queue(id),
         6 => pending.unqueue(id),
         7 => pending.block(id, Blocker::Content),
-        8 => pending.note_blocker(id, Blocker::LargeFile),
+        8 => pending.note_blocker(id, Blocker::LargeFile(None)),
         9 => drop(pending.send(id)),
         10 => pending.land(id),
         11 => pending.check_deletion(id),
@@ -227,6 +227,10 @@ impl Circumstances for Halted {
 
     fn halts(&self) -> Gates {
         Gates::new(|halt| self.0.contains(&halt))
+    }
+
+    fn reason_of(&self, _: LocalId) -> Option<Wait> {
+        None
     }
 
     fn name_of_hold(&self, number: u32) -> String {

@@ -7,7 +7,7 @@ use pickbox_raft::core::ids::NodeId;
 use crate::content_id::ContentId;
 use crate::contents::Ticket;
 use crate::engine::pending::prerequisites::Prerequisites;
-use crate::engine::pending::reason::{Blocker, Quarantined, Wait};
+use crate::engine::pending::reason::{Blocker, Delay, Quarantined, Wait};
 use crate::engine::pending::repeats::Repeats;
 use crate::folder::Stat;
 
@@ -172,7 +172,11 @@ impl Work {
                 Wait::Held(_)
                     | Wait::AwaitsOperator
                     | Wait::Refused
-                    | Wait::Queued(Some(Blocker::HeldDeletion | Blocker::StrictOrder))
+                    | Wait::Queued(Some(
+                        Blocker::HeldDeletion
+                            | Blocker::StrictOrder(_)
+                            | Blocker::Needs(_, Delay::StrictOrder)
+                    ))
                     | Wait::Quarantined(Quarantined::Writer | Quarantined::PossibleWriter { .. })
             )
         )

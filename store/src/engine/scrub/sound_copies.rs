@@ -50,14 +50,17 @@ impl Engine {
         }
     }
 
-    /// Whether the deletion of a file with this body has to wait until a majority holds it for its new name. If the
+    /// The new name for which a majority has to hold this body before its file is deleted. If the
     /// file is rotten, the other nodes have the only sound copies, and their histories may have no room for them.
-    pub(in crate::engine) fn awaits_new_name(&mut self, body: &Body) -> Result<bool, Fatal> {
-        let Some(content) = large_content(body) else { return Ok(false) };
-        let Some(&id) = self.scrubs.new_names.get(&content) else { return Ok(false) };
+    pub(in crate::engine) fn awaited_new_name(
+        &mut self,
+        body: &Body,
+    ) -> Result<Option<LocalId>, Fatal> {
+        let Some(content) = large_content(body) else { return Ok(None) };
+        let Some(&id) = self.scrubs.new_names.get(&content) else { return Ok(None) };
         if !self.pending.is_unsettled(id) {
             self.scrubs.new_names.remove(&content);
-            return Ok(false);
+            return Ok(None);
         }
         let is_on_its_way = match self.pending.offer(id) {
             Some(offer) => offer.holders.is_none(),
@@ -72,9 +75,10 @@ impl Engine {
                     | Wait::Queued(None | Some(Blocker::Content | Blocker::Corrupt))
             )
         });
-        Ok(is_on_its_way
+        let waits = is_on_its_way
             && !is_blocked
-            && self.row(id)?.and_then(|row| row.content()) == Some(content))
+            && self.row(id)?.and_then(|row| row.content()) == Some(content);
+        Ok(waits.then_some(id))
     }
 
     /// The bytes of a rotten file can be had now: its change goes on, if it has one.

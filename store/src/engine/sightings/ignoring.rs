@@ -155,6 +155,11 @@ impl IgnoreRules {
         self.pins.has_names()
     }
 
+    /// The ignore files with edits that the log does not have yet.
+    pub(in crate::engine) fn edited_rows(&self) -> Vec<LocalId> {
+        self.edited.keys().copied().collect()
+    }
+
     /// When the pins are checked next.
     pub(in crate::engine) fn check_ms(&self) -> Option<u64> {
         self.check_ms

@@ -132,6 +132,14 @@ impl Engine {
         Ok(is_unsound)
     }
 
+    /// What is left of the round that a row waits for.
+    pub(in crate::engine) fn unsent_in_round_of(&self, id: LocalId) -> Vec<LocalId> {
+        let order = &self.writers.order;
+        let round = order.waiting.get(&id).and_then(|(round, _)| order.rounds.get(round));
+        let unsent = round.and_then(|it| it.unsent.as_ref()).into_iter().flatten().copied();
+        unsent.filter(|row| self.pending.is_unsettled(*row)).collect()
+    }
+
     /// The successors that a row takes along, if it is a database that waits no longer.
     pub(in crate::engine) fn successors_for(&self, id: LocalId) -> Result<Vec<LocalId>, Fatal> {
         let (order, mut all) = (&self.writers.order, Vec::new());

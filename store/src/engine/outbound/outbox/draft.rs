@@ -6,6 +6,7 @@ use foldhash::{HashMap, HashSet};
 use pickbox_raft::core::ids::NodeId;
 
 use crate::engine::deletions::overwrite_count::DraftCount;
+use crate::engine::order::chains::Needs;
 use crate::engine::outbound::in_flight::Flight;
 use crate::ignored::Ignored;
 use crate::name::RelPath;
@@ -30,8 +31,9 @@ pub(super) struct Draft {
     pub(super) rules: Ignored,
     /// Whether the row that is being drafted, with all that it needs, is a file of such rules.
     pub(super) is_for_rules: bool,
-    /// Rows that large files wait for: ignore files, and deletions in the directories that they need.
-    pub(super) urgent: BTreeSet<LocalId>,
+    /// What the offered files need that it could not take. No rule of order holds these rows back.
+    pub(super) needed_by_offers: BTreeSet<LocalId>,
+    pub(super) needs: Needs,
     /// Whether the index of its entry becomes the token of a lock.
     pub(super) gives_lock: bool,
     /// The versions that it displaces.

@@ -12,7 +12,7 @@ use crate::engine::git::tables::TableDeletion;
 use crate::engine::inbound::out_of_sight::temporary_name;
 use crate::engine::inbound::swaps::NewDirectory;
 use crate::engine::outbound::in_flight::Flight;
-use crate::engine::pending::reason::Blocker;
+use crate::engine::pending::reason::{Blocker, Delay};
 use crate::engine::row_view::Actual;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
@@ -93,12 +93,14 @@ impl Engine {
         let Some(base) = row.base.clone().filter(|_| self.pending.is_queued(id)) else {
             return Ok(Drafted::Taken);
         };
-        if self.awaits_new_name(&base.view.body)? {
-            return Ok(Drafted::Blocked(Blocker::NewName));
+        if let Some(new) = self.awaited_new_name(&base.view.body)? {
+            return Ok(Drafted::Blocked(Blocker::NewName(new)));
         }
         match self.table_deletion(&base)? {
             TableDeletion::Send => {}
-            TableDeletion::Wait => return Ok(Drafted::Blocked(Blocker::OtherChange)),
+            TableDeletion::Wait(list) => {
+                return Ok(Drafted::Blocked(Blocker::Needs(list, Delay::Other)));
+            }
             TableDeletion::Undo => {
                 self.set_row(id, None)?;
                 self.inbound.unplaced.insert(base.id);
@@ -159,7 +161,7 @@ impl Engine {
         let actual = match self.actual(row)? {
             Actual::Unread => {
                 self.settle(id)?;
-                return Ok(Drafted::Blocked(Blocker::OtherChange));
+                return Ok(Drafted::Blocked(Blocker::Unsettled));
             }
             other => other.known(),
         };
@@ -201,10 +203,10 @@ impl Engine {
     /// Moves a thing of the log to a temporary name. It gets its own name later in the same change.
     pub(super) fn draft_aside(&self, id: LocalId, draft: &mut Draft) -> Result<Drafted, Fatal> {
         let Some(file) = self.file_of(id)? else {
-            return Ok(Drafted::Blocked(Blocker::OtherChange));
+            return Ok(Drafted::Blocked(Blocker::Unsettled));
         };
         let Some(Record { parent, name, .. }) = self.index.record(file)? else {
-            return Ok(Drafted::Blocked(Blocker::OtherChange));
+            return Ok(Drafted::Blocked(Blocker::Unsettled));
         };
         let Some(directory) = self.index.path_of(parent)? else {
             return Ok(Drafted::Blocked(Blocker::Directory));
@@ -271,8 +273,8 @@ impl Engine {
             return Ok(Drafted::Blocked(Blocker::Directory));
         };
         let how = self.new_directory(id, row)?;
-        if how == NewDirectory::Merged {
-            return Ok(Drafted::Blocked(Blocker::OtherChange));
+        if let NewDirectory::Merged(into) = how {
+            return Ok(Drafted::Blocked(Blocker::Merge(into)));
         }
         if row.is_seen_directory() && self.has_unreported_rules(id)? {
             return Ok(Drafted::Blocked(Blocker::Rules));
@@ -316,7 +318,7 @@ impl Engine {
         draft: &mut Draft,
     ) -> Result<Drafted, Fatal> {
         let Some(base) = row.base.clone() else {
-            return Ok(Drafted::Blocked(Blocker::OtherChange));
+            return Ok(Drafted::Blocked(Blocker::Unsettled));
         };
         let Some(at) = self.location_of(row, draft)? else {
             return Ok(Drafted::Blocked(Blocker::Directory));
@@ -394,7 +396,7 @@ impl Engine {
         draft: &mut Draft,
     ) -> Result<Result<Incoming, Blocker>, Fatal> {
         let Some(seen @ Seen { body: Some(body), .. }) = &row.seen else {
-            return Ok(Err(Blocker::OtherChange));
+            return Ok(Err(Blocker::Unsettled));
         };
         if let Some(blocker) = self.wait_for_sound_copy(id, row)? {
             return Ok(Err(blocker));
@@ -409,14 +411,14 @@ impl Engine {
                 let common = draft.common_holders(holders);
                 if !self.is_majority(&common) {
                     // One majority must hold all large contents of a change. The next draft takes this one.
-                    return Ok(Err(Blocker::LargeFile));
+                    return Ok(Err(Blocker::LargeFile(None)));
                 }
                 *draft.holders_mut() = Some(common);
                 None
             }
             Body::File { content, .. } => match self.small_bytes(id, row, *content)? {
                 Some(data) => Some(data),
-                None => return Ok(Err(Blocker::OtherChange)),
+                None => return Ok(Err(Blocker::Unsettled)),
             },
             Body::Directory | Body::Symlink { .. } => None,
         };
@@ -425,7 +427,7 @@ impl Engine {
 
     /// Why a row waits whose content is not ready.
     fn content_blocker(&self, id: LocalId) -> Blocker {
-        if self.pending.is_offered(id) { Blocker::Content } else { Blocker::OtherChange }
+        if self.pending.is_offered(id) { Blocker::Content } else { Blocker::Unsettled }
     }
 
     /// The bytes of a small file, from memory or read again.

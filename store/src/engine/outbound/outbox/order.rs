@@ -14,7 +14,7 @@
 //! temporary name, and moves to its own place at the end of the same change.
 
 use crate::engine::fatal::Fatal;
-use crate::engine::pending::reason::Blocker;
+use crate::engine::pending::reason::{Blocker, Delay};
 use crate::name::{DEPTH_MAX, Name};
 use crate::placed::LocalId;
 use crate::reconcile::Part;
@@ -146,7 +146,7 @@ pub(super) fn draft_first(places: &mut impl Places, id: LocalId) -> Result<Draft
             visits.push(Visit { id, dependency: Some(Dependency::Name), looked: None });
             continue;
         };
-        let is_dependency = visit.id != id;
+        let visited = visit.id;
         let drafted = match need(places, visit)? {
             Need::Nothing => {
                 let drafted = places.put(visit.id, visit.dependency)?;
@@ -172,7 +172,7 @@ pub(super) fn draft_first(places: &mut impl Places, id: LocalId) -> Result<Draft
                         has_ring = true;
                         places.step_aside(id)?
                     }
-                    None => Drafted::Blocked(Blocker::OtherChange),
+                    None => Drafted::Blocked(Blocker::Needs(id, Delay::Other)),
                 }
             }
         };
@@ -181,8 +181,8 @@ pub(super) fn draft_first(places: &mut impl Places, id: LocalId) -> Result<Draft
                 places.take_back();
             }
             return Ok(match drafted {
-                Drafted::Blocked(blocker) if is_dependency => {
-                    Drafted::Blocked(blocker.for_dependent())
+                Drafted::Blocked(blocker) if visited != id => {
+                    Drafted::Blocked(blocker.behind(visited))
                 }
                 _ => drafted,
             });
@@ -222,7 +222,7 @@ fn need(places: &mut impl Places, visit: &mut Visit) -> Result<Need, Fatal> {
             }
             PlannedChange::Waits(blocker)
             | PlannedChange::Delete { blocker: Some(blocker), .. } => {
-                return Ok(Need::Wait(blocker.for_dependent()));
+                return Ok(Need::Wait(blocker.behind(there)));
             }
             PlannedChange::Delete { .. } | PlannedChange::Stand(_) => {
                 return Ok(Need::First(there, Dependency::Name));
@@ -250,7 +250,7 @@ fn empty(places: &mut impl Places, visit: &mut Visit) -> Result<Need, Fatal> {
             PlannedChange::Stay => {}
             PlannedChange::Waits(blocker)
             | PlannedChange::Delete { blocker: Some(blocker), .. } => {
-                return Ok(Need::Wait(blocker.for_dependent()));
+                return Ok(Need::Wait(blocker.behind(below)));
             }
             PlannedChange::Delete { .. } | PlannedChange::Stand(_) => {
                 // If it only steps aside, it has to be checked again.
@@ -283,12 +283,12 @@ fn way_out(places: &mut impl Places, id: LocalId, parent: LocalId) -> Result<Nee
             }) => {
                 first = first.or(Some(here));
             }
-            PlannedChange::Waits(blocker) => waits = Some(blocker.for_dependent()),
+            PlannedChange::Waits(blocker) => waits = Some(blocker.behind(here)),
             _ => {}
         }
         at = places.above(here)?;
     }
-    Ok(Need::Wait(Blocker::OtherChange))
+    Ok(Need::Wait(Blocker::Unsettled))
 }
 
 #[cfg(test)]

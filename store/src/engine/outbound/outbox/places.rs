@@ -18,6 +18,8 @@ use crate::record::{Body, FileId};
 struct Drafting<'a> {
     engine: &'a mut Engine,
     draft: &'a mut Draft,
+    /// The row for which the others are drafted.
+    top: LocalId,
     /// Whether the draft is for a large file, which other files wait for.
     is_large: bool,
 }
@@ -37,13 +39,16 @@ impl Engine {
         draft.is_for_rules = self.rules_edited_in(id).is_some();
         // A link does not need its target, so it goes on if that is blocked: the target may be waiting for the link's name.
         for renamed in self.renamed_on_way_of(id)? {
-            match draft_first(&mut Drafting { engine: self, draft, is_large: false }, renamed)? {
+            match draft_first(
+                &mut Drafting { engine: self, draft, top: renamed, is_large: false },
+                renamed,
+            )? {
                 Drafted::Taken => draft.ring_is_closed(),
                 Drafted::Blocked(_) => {}
                 Drafted::Full => return Ok(Drafted::Full),
             }
         }
-        draft_first(&mut Drafting { engine: self, draft, is_large }, id)
+        draft_first(&mut Drafting { engine: self, draft, top: id, is_large }, id)
     }
 
     /// The change of a thing that vanished from this disk. If a large file needs it, it waits for no other large file.
@@ -64,12 +69,12 @@ impl Engine {
         let blocker = if self.pending.is_held(id) {
             Some(Blocker::HeldDeletion)
         } else if self.pending.is_weighing(id) {
-            Some(Blocker::OtherChange)
+            Some(Blocker::Unsettled)
         } else if self.pending.is_queued(id) {
-            (!is_large && self.waits_for_offer(id)?).then_some(Blocker::LargeFile)
+            if is_large { None } else { self.wait_for_offer(id)? }
         } else {
             self.settle(id)?;
-            return Ok(PlannedChange::Waits(Blocker::OtherChange));
+            return Ok(PlannedChange::Waits(Blocker::Unsettled));
         };
         Ok(PlannedChange::Delete { kind, blocker })
     }
@@ -105,7 +110,7 @@ impl Engine {
     fn change_of_new(&self, id: LocalId, row: &Placed, now: folder::Kind) -> PlannedChange {
         if !self.pending.is_queued(id) {
             // This includes a directory with nothing to propose: the things in it wait for its future.
-            return PlannedChange::Waits(Blocker::OtherChange);
+            return PlannedChange::Waits(Blocker::Unsettled);
         }
         let kind =
             if now == folder::Kind::Directory { TreeKind::Directory } else { TreeKind::Leaf };
@@ -116,7 +121,7 @@ impl Engine {
 
 impl Places for Drafting<'_> {
     fn planned_change(&mut self, id: LocalId) -> Result<PlannedChange, Fatal> {
-        let Self { engine, draft, is_large } = self;
+        let Self { engine, draft, top, is_large } = self;
         let is_large = *is_large;
         if draft.is_done(id) || engine.pending.is_refused(id) {
             return Ok(PlannedChange::Stay);
@@ -127,14 +132,14 @@ impl Places for Drafting<'_> {
             return Ok(PlannedChange::Stay);
         }
         if engine.pending.is_missing(id) || engine.tables()?.is_nameless(id)? {
-            return Ok(PlannedChange::Waits(Blocker::OtherChange));
+            return Ok(PlannedChange::Waits(Blocker::Unsettled));
         }
         let agreed = match &row.base {
             Some(base) => engine.agreed(base.id)?,
             None => None,
         };
-        if !is_large && engine.waits_strictly(id)? {
-            return Ok(PlannedChange::Waits(Blocker::StrictOrder));
+        if !is_large && let Some(blocker) = engine.wait_strictly(id, *top, &mut draft.needs)? {
+            return Ok(PlannedChange::Waits(blocker));
         }
         if engine.writers.awaits_next_draft(id) {
             return Ok(PlannedChange::Waits(Blocker::Commits));
@@ -149,16 +154,13 @@ impl Places for Drafting<'_> {
             (Some(now), base, _)
                 if !is_large
                     && (now != folder::Kind::Directory || base.is_some())
-                    && engine.waits_for_offer(id)? =>
+                    && let Some(blocker) = engine.wait_for_offer(id)? =>
             {
-                Ok(PlannedChange::Waits(Blocker::LargeFile))
+                Ok(PlannedChange::Waits(blocker))
             }
             (Some(folder::Kind::Directory), ..)
                 if let Some(blocker) = engine.deletions_first(id, &row)? =>
             {
-                if is_large {
-                    draft.urgent.extend(engine.pending.awaited_deletions(id));
-                }
                 Ok(PlannedChange::Waits(blocker))
             }
             (Some(now), Some(base), Some(agreed)) => {
@@ -228,12 +230,7 @@ impl Places for Drafting<'_> {
     }
 
     fn put(&mut self, id: LocalId, dependency: Option<Dependency>) -> Result<Drafted, Fatal> {
-        let drafted = self.engine.draft_row(id, dependency, self.draft)?;
-        if self.is_large && drafted == Drafted::Blocked(Blocker::Rules) {
-            // The ignore files may need a rename that waits for this large file.
-            self.draft.urgent.extend(self.engine.edited_rules());
-        }
-        Ok(drafted)
+        self.engine.draft_row(id, dependency, self.draft)
     }
 
     fn step_aside(&mut self, id: LocalId) -> Result<Drafted, Fatal> {

@@ -187,7 +187,7 @@ impl Engine {
                 self.sightings.ignoring.trails.roll_back(&original, copy, stray.path.clone());
             }
             if !self.save_trails() {
-                return Err(WaitReason::Undecided.into());
+                return Err(WaitReason::Retry.into());
             }
             if hash_of(&source, name).is_some_and(|it| Some(it) == hash_of(&target, name)) {
                 self.sightings.ignoring.trails.insert(stray.key.clone(), copied);

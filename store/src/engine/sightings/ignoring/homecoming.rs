@@ -198,7 +198,7 @@ impl Engine {
         let Some((entry, there)) =
             keys.map(|(from, to)| ((from, name.clone()), (to, name.clone())))
         else {
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Retry.into());
         };
         if target.look(name).known().map_err(WaitReason::Blocked)?.is_some()
             || self.row_at(*to, name)?.is_some()
@@ -287,14 +287,14 @@ impl Engine {
             return if self.key_of(id)?.is_some() {
                 Ok(id)
             } else {
-                Err(WaitReason::Undecided.into())
+                Err(WaitReason::Row(id).into())
             };
         }
         let (Some(above), Some(seen)) = (self.file_of(parent)?, &model.seen) else {
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Row(parent).into());
         };
         if self.index.lookup(above, &model.name)?.is_some() {
-            return Err(WaitReason::Undecided.into());
+            return Err(WaitReason::Retry.into());
         }
         let record = Record {
             parent: above,
@@ -364,7 +364,7 @@ impl Engine {
             self.sightings.ignoring.stale = true;
             self.save_pins();
             if self.sightings.ignoring.pins.is_unsaved() {
-                return Err(WaitReason::Undecided.into());
+                return Err(WaitReason::Retry.into());
             }
         }
         Ok(())

@@ -298,7 +298,7 @@ impl Engine {
                 if row.is_seen_directory() && now.is_none() {
                     // The watcher does not report that. The directory of the log is made anew.
                     self.drop_rows_from(local)?;
-                    return Err(WaitReason::Undecided.into());
+                    return Err(WaitReason::Retry.into());
                 }
                 let has_changed = row.seen.is_some()
                     && !is_directory(&row)

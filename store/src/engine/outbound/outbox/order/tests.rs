@@ -147,7 +147,7 @@ impl Places for World {
             return Ok(PlannedChange::Stay);
         }
         if self.unknown.contains(&id) {
-            return Ok(PlannedChange::Waits(Blocker::OtherChange));
+            return Ok(PlannedChange::Waits(Blocker::Unsettled));
         }
         Ok(match (self.log.get(&id), self.disk.get(&id)) {
             (None, None) => PlannedChange::Stay,

@@ -1,0 +1,200 @@
+//! What each wait waits for, and the chains that follow from that.
+//!
+//! A row or file stores one reason, which names its object. The reports show that object, and the rules of order ask
+//! [`Needs`] before they hold a change back. Only they ever yield: a hold, a deletion before a directory is opened, and
+//! ignore rules on their way are needs.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::engine::clients::explain::PendingItem;
+use crate::engine::fatal::Fatal;
+use crate::engine::inbound::wait_reason::WaitReason;
+use crate::engine::pending::reason::{Blocker, Quarantined, Wait};
+use crate::engine::state::Engine;
+use crate::name::DEPTH_MAX;
+use crate::placed::{LocalId, RowState};
+use crate::record::FileId;
+
+/// The entries of a directory that are searched for one that keeps it from being removed.
+const ENTRIES_MAX: usize = 64;
+
+/// Why one change waits for another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum Tie {
+    /// It cannot go first, or must not.
+    Need,
+    /// A rule of order that has a bound.
+    Bounded,
+    /// A rule of order without one.
+    Strict,
+}
+
+/// The rows that each row needs, worked out at most once for a draft.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct Needs(BTreeMap<LocalId, BTreeSet<LocalId>>);
+
+impl Needs {
+    /// Whether `row` cannot be sent before `other`.
+    pub(in crate::engine) fn has(
+        &mut self,
+        engine: &Engine,
+        row: LocalId,
+        other: LocalId,
+    ) -> Result<bool, Fatal> {
+        let needed = match self.0.entry(row) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(free) => free.insert(engine.needed_by(row)?),
+        };
+        Ok(needed.contains(&other))
+    }
+}
+
+impl Engine {
+    /// The rows that a row waits for, through any number of others, except those that are merely earlier.
+    pub(in crate::engine) fn needed_by(&self, row: LocalId) -> Result<BTreeSet<LocalId>, Fatal> {
+        let (mut needed, mut met) = (BTreeSet::new(), BTreeSet::new());
+        let mut open = vec![(PendingItem::Row(row), false)];
+        while let Some((item, is_taken_along)) = open.pop() {
+            let (tie, awaited) = self.awaited_by(item)?;
+            // No order holds back what an offered file needs, so such a wait is about to end.
+            if is_taken_along && tie != Tie::Need {
+                continue;
+            }
+            let is_offered = matches!(item, PendingItem::Row(id) if self.pending.is_offered(id));
+            for next in awaited {
+                if let PendingItem::Row(id) = next
+                    && tie != Tie::Strict
+                {
+                    needed.insert(id);
+                }
+                if met.insert(next) {
+                    open.push((next, tie == Tie::Need && (is_offered || is_taken_along)));
+                }
+            }
+        }
+        Ok(needed)
+    }
+
+    /// The other work that some work waits for. There is none if it waits for a look, a content, a time or a person.
+    pub(in crate::engine) fn awaited_by(
+        &self,
+        item: PendingItem,
+    ) -> Result<(Tie, Vec<PendingItem>), Fatal> {
+        match item {
+            PendingItem::Row(id) => self.awaited_by_row(id),
+            PendingItem::File(id) => self.awaited_by_file(id),
+            _ => Ok((Tie::Need, Vec::new())),
+        }
+    }
+
+    fn awaited_by_row(&self, id: LocalId) -> Result<(Tie, Vec<PendingItem>), Fatal> {
+        let blocker = match self.pending.reason(id) {
+            Some(Wait::Queued(Some(blocker))) => blocker,
+            Some(Wait::Look { .. } | Wait::Quarantined(Quarantined::ForName { .. })) => {
+                Blocker::Unsettled
+            }
+            _ => return Ok((Tie::Need, Vec::new())),
+        };
+        let (tie, mut rows) = match blocker {
+            Blocker::Unsettled => {
+                return Ok((Tie::Need, self.evicted_above(id)?.into_iter().collect()));
+            }
+            Blocker::Merge(file) => return Ok((Tie::Need, vec![PendingItem::File(file)])),
+            Blocker::Needs(other, _) => (Tie::Need, vec![other]),
+            Blocker::Directory => {
+                (Tie::Need, self.row(id)?.map(|row| row.parent).into_iter().collect())
+            }
+            Blocker::Deletions => {
+                (Tie::Need, self.pending.awaited_deletions(id).iter().rev().copied().collect())
+            }
+            Blocker::Rules => (Tie::Need, self.sightings.ignoring.edited_rows()),
+            Blocker::LargeFile(Some(here)) => {
+                (Tie::Bounded, self.order.going_out.under_way_at(here))
+            }
+            Blocker::Link(other) | Blocker::NewName(other) => (Tie::Bounded, vec![other]),
+            Blocker::StrictOrder(Some(other)) => (Tie::Strict, vec![other]),
+            Blocker::Commits => (Tie::Strict, self.unsent_in_round_of(id)),
+            Blocker::LargeFile(None)
+            | Blocker::StrictOrder(None)
+            | Blocker::RateLimit(_)
+            | Blocker::Content
+            | Blocker::Corrupt
+            | Blocker::HeldDeletion
+            | Blocker::HistoryRoom
+            | Blocker::Repeats { .. } => (Tie::Need, Vec::new()),
+        };
+        rows.retain(|other| *other != id);
+        Ok((tie, rows.into_iter().map(|row| self.work_of(row)).collect::<Result<_, _>>()?))
+    }
+
+    fn awaited_by_file(&self, id: FileId) -> Result<(Tie, Vec<PendingItem>), Fatal> {
+        let (tie, files) = match self.inbound.stuck.get(id) {
+            Some(WaitReason::Row(row)) => {
+                let work = Some(self.work_of(*row)?).filter(|it| *it != PendingItem::File(id));
+                return Ok((Tie::Need, vec![work.unwrap_or(PendingItem::Row(*row))]));
+            }
+            Some(WaitReason::RemovalsFirst) if let Some(local) = self.row_of(id)? => {
+                let rows = self.behind_below(local)?.into_keys();
+                return Ok((
+                    Tie::Need,
+                    rows.map(|row| self.work_of(row)).collect::<Result<_, _>>()?,
+                ));
+            }
+            Some(WaitReason::DirectoryFirst) => {
+                let mut above = self.files_above(id)?;
+                above.retain(|it| self.inbound.unplaced.since_of(*it).is_some());
+                (Tie::Need, above)
+            }
+            Some(WaitReason::Later(here) | WaitReason::BehindLargeFile(here)) => {
+                (Tie::Bounded, self.order.coming_in.under_way_at(*here))
+            }
+            Some(WaitReason::StrictOrder(earlier)) => (Tie::Strict, vec![*earlier]),
+            _ => (Tie::Need, Vec::new()),
+        };
+        Ok((tie, files.into_iter().map(PendingItem::File).collect()))
+    }
+
+    /// What has to happen to a row: its local change, or else the placing of its file.
+    fn work_of(&self, row: LocalId) -> Result<PendingItem, Fatal> {
+        Ok(match self.file_of(row)? {
+            Some(file)
+                if !self.pending.is_unsettled(row)
+                    && self.inbound.unplaced.since_of(file).is_some() =>
+            {
+                PendingItem::File(file)
+            }
+            _ => PendingItem::Row(row),
+        })
+    }
+
+    /// The placing that brings a row back from quarantine, where it can be neither read nor offered.
+    fn evicted_above(&self, mut id: LocalId) -> Result<Option<PendingItem>, Fatal> {
+        for _ in 0..DEPTH_MAX {
+            let Some(row) = self.tables()?.shared(id)? else { break };
+            if row.state() == RowState::Evicted {
+                return Ok(row.base.as_ref().map(|base| PendingItem::File(base.id)));
+            }
+            id = row.parent;
+        }
+        Ok(None)
+    }
+
+    /// An entry of a directory for which work is pending.
+    pub(in crate::engine) fn busy_entry_of(
+        &self,
+        directory: LocalId,
+    ) -> Result<Option<LocalId>, Fatal> {
+        let entries = self.tables()?.children(directory, None, ENTRIES_MAX)?;
+        // A local change comes first: it may bring the directory back.
+        if let Some((_, id)) = entries.iter().find(|(_, id)| self.pending.is_unsettled(*id)) {
+            return Ok(Some(*id));
+        }
+        for (_, id) in entries {
+            if self.work_of(id)? != PendingItem::Row(id) {
+                return Ok(Some(id));
+            }
+        }
+        Ok(None)
+    }
+}
