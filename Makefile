@@ -228,7 +228,7 @@ year: $(BUILT) ## root: a compressed year of a small site, with a checked backup
 	$(TESTED) DAYS=$(or $(DAYS),365) cargo test -p pickbox-tests --test cluster -- --ignored --nocapture year::
 
 ##@ System tests (tests/system)
-.PHONY: test-hosts test-package test-rpm test-containers test-manual test-wordpress test-service test-package-managers test-arm64 test-kernel
+.PHONY: test-hosts test-package test-rpm test-containers test-manual test-wordpress test-service test-package-managers test-receiver-cuts test-arm64 test-kernel
 
 test-hosts: $(if $(PACKAGE),,build) ## test upgrading from the latest release (or FROM=COMMIT) and `pickbox setup` on three Debian containers; needs root
 	former=$$(scripts/build-release $(lastword $(FROM))) && tests/system/hosts "$(DEB)" "$${former%/*}" $(dir $(BIN))package
@@ -253,6 +253,9 @@ test-service: $(if $(PACKAGE),,build) ## follow docs/failover.md with MediaWiki 
 
 test-package-managers: $(BUILT) ## upgrade packages with pip, npm and Composer in a replicated folder, and undo each upgrade
 	tests/system/package-managers $(or $(PROGRAMS),$(BIN))
+
+test-receiver-cuts: $(BUILT) ## cut the power of a host that only receives; no name may appear or change (CUTS=25 FS="ext4 xfs" SEED=1); needs root
+	$(TESTED) CUTS=$(CUTS) FS="$(FS)" SEED=$(SEED) tests/system/receiver-cuts
 
 test-arm64: ## cross-compile the last commit for arm64 and run the demo under qemu-user; needs Debian and Linux 6.7
 	programs=$$(tests/system/support/build-arm64 $(dir $(BIN))arm64) && tests/system/arm64 "$$programs" $(dir $(BIN))arm64
