@@ -3,6 +3,7 @@
 //! `FOLDER_SEEDS` seeds (from `FOLDER_FIRST`) of `FOLDER_STEPS` steps each; or one `FOLDER_SEED`, told
 //! step by step, and with `FOLDER_ROWS=1` row by row. With `FOLDER_MINUTES` it goes on with further seeds for so long,
 //! also after a failure. The output counts how often each request, excuse and reason to wait was reached.
+//! `FOLDER_WITH=PowerCuts` passes over the seeds without that feature.
 
 #[cfg(test)]
 mod tests {
@@ -11,7 +12,7 @@ mod tests {
     use pickbox_raft::clock;
     use pickbox_tests::folder_sim::{
         Failure, LocalFile, Options, Report, UserChange, act_at_each_call,
-        act_at_each_call_of_placing, kill_at_each_call, run,
+        act_at_each_call_of_placing, has_feature, kill_at_each_call, run,
     };
 
     /// The seeds of a short run.
@@ -52,6 +53,9 @@ mod tests {
         while next < first + seeds || clock::now() < until {
             let seed = next;
             next += 1;
+            if std::env::var("FOLDER_WITH").is_ok_and(|name| !has_feature(seed, &name)) {
+                continue;
+            }
             let report = match check(seed) {
                 Ok(report) => report,
                 Err(failure) => {

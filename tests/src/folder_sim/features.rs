@@ -141,6 +141,10 @@ impl Features {
         self.0.contains(&feature)
     }
 
+    pub(super) fn has_named(&self, name: &str) -> bool {
+        self.0.iter().any(|feature| format!("{feature:?}") == name)
+    }
+
     pub(super) fn has_ignore_rules(&self) -> bool {
         self.has(Feature::IgnoreFiles) || self.has(Feature::Secrets)
     }

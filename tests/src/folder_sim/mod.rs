@@ -110,3 +110,9 @@ impl std::error::Error for Failure {}
 pub fn run(options: Options) -> Result<Report, Failure> {
     world::World::live(options)
 }
+
+/// Whether a seed turns on the feature with this name, such as `PowerCuts`. One that fails at once counts too.
+#[must_use]
+pub fn has_feature(seed: u64, name: &str) -> bool {
+    world::World::new(seed).map_or(true, |world| world.features.has_named(name))
+}

@@ -83,7 +83,7 @@ impl World {
         }
     }
 
-    fn new(seed: u64) -> Result<Self, String> {
+    pub(super) fn new(seed: u64) -> Result<Self, String> {
         let mut random = Random::new(seed);
         let written = Shared::<Written>::default();
         let count = random.pick(&[1, 2, 2, 3, 3, 3]).unwrap_or(3);
