@@ -31,7 +31,13 @@ impl Engine {
         let now = wall_time(&self.disk.folder);
         let uptime = self.disk.folder.root().uptime_secs();
         let boot = uptime.map(|secs| Time { secs: now.secs.saturating_sub(secs), ..now });
-        Ok(CutTimes { last_write: stored.flatten().unwrap_or(detected), detected, boot })
+        let is_ordered = self.disk.folder.root().is_ordered_with(&self.disk.state.dir()?);
+        Ok(CutTimes {
+            last_write: stored.flatten().unwrap_or(detected),
+            detected,
+            boot,
+            is_ordered,
+        })
     }
 
     /// Whether a user, and not the power cut, made a row differ from `file` in the log.

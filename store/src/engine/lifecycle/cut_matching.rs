@@ -47,7 +47,10 @@ impl CutSpan {
         let has_new_entries = stat.kind == Kind::Directory
             && stat.ctime == stat.mtime
             && stat.btime != Time::default();
-        self.times.may_be_daemons(if has_new_entries { stat.btime } else { stat.ctime }, placement)
+        !self.times.is_born_later(stat.btime)
+            && self
+                .times
+                .may_be_daemons(if has_new_entries { stat.btime } else { stat.ctime }, placement)
     }
 }
 

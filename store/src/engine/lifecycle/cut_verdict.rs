@@ -19,6 +19,8 @@ pub(super) struct CutTimes {
     pub(super) detected: Time,
     /// When this host booted.
     pub(super) boot: Option<Time>,
+    /// Whether the journal and the folder are on one file system that stores changes in order.
+    pub(super) is_ordered: bool,
 }
 
 /// How a file on the disk differs from the log.
@@ -67,8 +69,23 @@ impl CutTimes {
 
     /// Whether the run before the cut can have made a change of this time.
     pub(super) fn may_be_daemons(self, changed: Time, placement: Placement) -> bool {
-        let is_late = placement == Placement::Survived && self.is_after_last_step(changed);
-        changed < self.detected && !self.is_after_reboot(changed) && !is_late
+        let is_late = if self.has_rebooted() {
+            self.is_after_last_step(changed)
+        } else {
+            changed > self.last_write
+        };
+        changed < self.detected
+            && !self.is_after_reboot(changed)
+            && !(is_late && placement == Placement::Survived)
+    }
+
+    /// Whether an inode was made after that run had ended. Without a reboot, only the journal's time can tell.
+    pub(super) fn is_born_later(self, born: Time) -> bool {
+        self.is_ordered && !self.has_rebooted() && self.is_after_last_step(born)
+    }
+
+    fn has_rebooted(self) -> bool {
+        self.boot.is_some_and(|boot| self.last_write < boot)
     }
 
     fn is_after_last_step(self, time: Time) -> bool {
@@ -94,16 +111,22 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn the_daemon_has_changed_nothing_since_the_reboot(boot in 0..400_i64, changed in 0..500_i64) {
-            let cut = CutTimes { last_write: at(100), detected: at(400), boot: Some(at(boot)) };
+            let cut = CutTimes { last_write: at(100), detected: at(400), is_ordered: true, boot: Some(at(boot)) };
             let end = if boot > 100 { boot } else { 400 };
             assert_eq!(cut.may_be_daemons(at(changed), Unknown), changed < end);
-            assert_eq!(cut.may_be_daemons(at(changed), Survived), changed < end.min(103));
+            assert_eq!(cut.may_be_daemons(at(changed), Survived), changed < if boot > 100 { boot.min(103) } else { 101 });
+            assert_eq!(cut.is_born_later(at(changed)), boot <= 100 && changed > 102);
         }
     }
 
     #[test]
     fn only_what_a_cut_can_have_done_is_damage() {
-        let cut = CutTimes { last_write: at(100), detected: at(400), boot: Some(at(200)) };
+        let cut = CutTimes {
+            last_write: at(100),
+            detected: at(400),
+            is_ordered: true,
+            boot: Some(at(200)),
+        };
         for (difference, changed, placement, is_edit) in [
             (NewContent, 50, Unknown, true),
             (ContentWithOldTime, 100, Survived, false),

@@ -51,7 +51,10 @@ fn a_move_waits_for_a_deletion_that_is_not_reported_yet() {
     fs::remove_file(fleet.hosts[0].path("private/sub/key")).unwrap();
     move_out(&mut fleet, Hint::INCOMPLETE);
     let waiting = fleet.hosts[0].engine().store_status().unwrap().waiting;
-    assert_eq!(waiting, ["public: is waiting until earlier deletions inside it are sent"]);
+    assert_eq!(
+        waiting,
+        ["public: is waiting until earlier deletions inside it are sent: public/key"]
+    );
     finish(&mut fleet);
 }
 

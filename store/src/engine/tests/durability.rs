@@ -277,7 +277,7 @@ pub(super) fn cut_power(fleet: &mut Fleet, at: usize) {
 
 /// Moves the last write of a stopped host's journals by some seconds. Changes that a test makes at once then lie before
 /// or after the power cut.
-fn shift_journals(host: &Host, secs: i64) {
+pub(super) fn shift_journals(host: &Host, secs: i64) {
     for entry in fs::read_dir(host.state()).unwrap().map(Result::unwrap) {
         if entry.file_name().to_string_lossy().starts_with("journal.") {
             let written = entry.metadata().unwrap().modified().unwrap();
@@ -289,7 +289,7 @@ fn shift_journals(host: &Host, secs: i64) {
 }
 
 /// Damages a file as a power cut does: it has other bytes, and no newer times.
-fn tear(host: &Host, path: &str, text: &str) {
+pub(super) fn tear(host: &Host, path: &str, text: &str) {
     let modified = host.path(path).metadata().unwrap().modified().unwrap();
     host.write(path, text);
     File::open(host.path(path)).unwrap().set_modified(modified).unwrap();
@@ -1114,7 +1114,10 @@ fn a_save_by_a_rename_after_a_power_cut_is_an_edit() {
         fleet.commit(1);
         while fleet.deliver(1) {}
     }
-    assert!(fleet.hosts[1].engine().index.resolve(&rel("temporary")).unwrap().is_some());
+    assert!(
+        fleet.hosts[1].engine().index.resolve(&rel("temporary")).unwrap().is_none(),
+        "nothing is sent before the scan"
+    );
     fs::rename(fleet.hosts[1].path("temporary"), fleet.hosts[1].path("file")).unwrap();
     fleet.converge();
     assert_eq!(fleet.hosts[0].read("file"), "new");

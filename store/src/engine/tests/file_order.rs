@@ -75,7 +75,7 @@ fn a_ref_is_not_placed_before_the_pack_that_it_needs() {
     assert!(fleet.hosts[2].path(".git/loose").exists());
     assert_eq!(fleet.hosts[2].read("elsewhere"), "not of the repository");
     let waiting = fleet.hosts[2].engine().store_status().unwrap().waiting;
-    let why = ".git/ref: is waiting for a large file that was saved earlier";
+    let why = ".git/ref: is waiting for a large file that was saved earlier: .git/pack";
     assert!(waiting.iter().any(|line| line == why), "{waiting:?}");
     fleet.loses_contents = false;
     fleet.settle();

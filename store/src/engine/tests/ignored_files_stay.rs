@@ -1,5 +1,6 @@
 //! An ignored file stays on its host and in its place, whatever happens to the directories above it.
 
+mod failed_listings;
 mod following;
 mod leaving_the_tree;
 

@@ -51,6 +51,7 @@ mod path_barriers;
 mod peer_status;
 mod pending_work;
 mod placing_order;
+mod power_cuts;
 mod quarantine;
 mod quorum;
 mod random;

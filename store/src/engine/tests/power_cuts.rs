@@ -1,0 +1,96 @@
+//! A power cut takes a host back to a moment of which it has no rows. What it had placed then is never sent.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::process::Command;
+
+use super::durability::{cut_power, shift_journals, tear};
+use super::fleet::{Fleet, rel, share};
+use crate::agreed::level::NEWEST;
+use crate::engine::gates::{Activity, Halt};
+
+/// Host 1 has lost its power after a deployment, and is back at the moment before the swap.
+fn cut_in_a_deployment() -> Fleet {
+    let mut fleet = Fleet::of(2, NEWEST);
+    fleet.raise(0);
+    fleet.checkpoint(1);
+    let writer = &fleet.hosts[0];
+    fs::create_dir_all(writer.path("new/empty")).unwrap();
+    writer.write("new/index", "the next release");
+    writer.write("new/.pickboxignore", "/key\n");
+    writer.write("large", &"large".repeat(10_000));
+    symlink("new", writer.path("link")).unwrap();
+    share(&mut fleet, 0, "flag", "soon");
+    let (names, moment) = (["new", "large", "link", "flag"], fleet.hosts[1].state().join("moment"));
+    fs::create_dir(&moment).unwrap();
+    let paths = names.map(|name| fleet.hosts[1].path(name));
+    assert!(Command::new("cp").arg("-a").args(paths).arg(&moment).status().unwrap().success());
+    fs::rename(fleet.hosts[0].path("new"), fleet.hosts[0].path("site")).unwrap();
+    for name in &names[1..] {
+        fs::remove_file(fleet.hosts[0].path(name)).unwrap();
+    }
+    fleet.converge();
+    cut_power(&mut fleet, 1);
+    let host = &fleet.hosts[1];
+    fs::remove_dir_all(host.path("site")).unwrap();
+    for name in names {
+        fs::rename(moment.join(name), host.path(name)).unwrap();
+    }
+    tear(host, "flag", "");
+    tear(host, "new/index", "\0\0\0\0");
+    shift_journals(host, 60);
+    fleet
+}
+
+#[test]
+fn nothing_that_the_daemon_had_placed_is_sent() {
+    for is_killed in [false, true] {
+        let mut fleet = cut_in_a_deployment();
+        let before = fleet.hosts[0].tree();
+        fleet.start(1);
+        if is_killed {
+            fleet.commit(1);
+            while fleet.deliver(1) {}
+            fleet.walk(1);
+            fleet.kill(1);
+            fleet.start(1);
+        }
+        fleet.converge();
+        fleet.assert_same();
+        assert_eq!(fleet.hosts[0].tree(), before);
+    }
+}
+
+#[test]
+fn what_users_wrote_among_it_is_sent_unless_it_was_ignored() {
+    let mut fleet = cut_in_a_deployment();
+    for name in ["flag", "new/upload", "new/key"] {
+        fleet.hosts[1].write(name, "mine");
+    }
+    fleet.start(1);
+    fleet.converge();
+    let names: Vec<_> = fleet.hosts[0].tree().into_keys().collect();
+    assert_eq!(
+        names,
+        ["flag", "site", "site/.pickboxignore", "site/empty", "site/index", "site/upload"]
+    );
+    assert_eq!(fleet.hosts[1].read("site/key"), "mine");
+}
+
+#[test]
+fn nothing_is_placed_or_proposed_before_the_scan_has_ended() {
+    let mut fleet = cut_in_a_deployment();
+    fleet.start(1);
+    fleet.commit(1);
+    while fleet.deliver(1) {}
+    fleet.hosts[1].write("mine", "written during the scan");
+    let look = fleet.see(1, &rel("mine")).unwrap();
+    fleet.tell(1, look);
+    let engine = fleet.hosts[1].engine();
+    assert_eq!(engine.gates().check(Activity::Place), Err(Halt::Recovering));
+    let waiting = engine.waiting(usize::MAX).unwrap();
+    let why = "mine: is waiting because the node is checking its folder after a power cut";
+    assert!(waiting.iter().any(|line| line == why), "{waiting:?}");
+    fleet.converge();
+    assert_eq!(fleet.hosts[0].read("mine"), "written during the scan");
+}
