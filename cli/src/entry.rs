@@ -2,8 +2,7 @@
 
 use std::process::ExitCode;
 
-use crate::command_line::tool;
-use crate::daemon::start;
+use crate::command_line::{daemon, tool};
 use crate::program::Program;
 
 /// Runs the program that the first argument names, or `default` if it names neither.
@@ -15,6 +14,6 @@ pub fn main(default: Program) -> ExitCode {
     let mut words = std::env::args_os();
     match words.next().and_then(|name| Program::named(&name)).unwrap_or(default) {
         Program::Client => tool::main(words),
-        Program::Daemon => start::main(words),
+        Program::Daemon => daemon::main(words),
     }
 }

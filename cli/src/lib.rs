@@ -45,3 +45,5 @@ pub mod program;
 pub mod settings;
 mod supervision;
 mod text;
+
+pub use commands::cluster::settings::probe_cluster;

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use pickbox_raft::credentials::{self, Uid};
 
-use crate::command_line::arguments;
 use crate::settings::config::{Configuration, Variables};
+use crate::text::words;
 
 /// The flags of a daemon that decide its admin address.
 const ADDRESS_FLAGS: [&str; 3] = ["--host", "--port", "--admin-port"];
@@ -44,7 +44,7 @@ pub(super) fn daemons() -> BTreeMap<SocketAddr, Option<PathBuf>> {
 fn daemon_words(cmdline: &[u8]) -> Option<Vec<String>> {
     let mut all = cmdline.split(|byte| *byte == 0).map(OsStr::from_bytes);
     let program = Path::new(all.next()?).file_name()?;
-    let words = arguments::split(all.map(OsStr::to_owned));
+    let words = words::split(all.map(OsStr::to_owned));
     let runs_node = program == "pickbox" && words.first().is_some_and(|word| word == "node");
     (program == "pickboxd" || runs_node).then_some(words)
 }

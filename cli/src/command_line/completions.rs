@@ -7,9 +7,9 @@ use std::fmt::Write;
 use argh::{ArgsInfo, FromArgValue, FromArgs};
 
 use crate::command_line::description::{Command, following};
-use crate::command_line::suggest;
 use crate::exit::{CliError, Exit};
 use crate::text::output::show;
+use crate::text::suggest;
 
 /// Print the completion script for a shell. It completes the commands and options of pickbox and pickboxd.
 /// The package installs these scripts already.

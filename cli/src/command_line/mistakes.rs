@@ -3,8 +3,9 @@
 use pickbox_raft::terminal::shell_word;
 
 use crate::command_line::description::{Command, Flag, Operand, subcommands};
-use crate::command_line::{help, suggest};
+use crate::command_line::help;
 use crate::exit::CliError;
+use crate::text::suggest;
 
 /// Advice for a word that a command does not take, where the most similar word would mislead.
 const ADVICE: [(&str, &[&str], &str); 6] = [

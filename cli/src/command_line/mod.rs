@@ -3,12 +3,12 @@
 pub(crate) mod arguments;
 mod catalog;
 pub(crate) mod completions;
+pub(crate) mod daemon;
 pub(crate) mod description;
 mod help;
 pub(crate) mod manual;
 mod mistakes;
 mod scan;
-pub(crate) mod suggest;
 pub mod synopsis;
 pub mod tool;
 

@@ -9,18 +9,17 @@ use crate::client::SharedFlags;
 use crate::command_line::arguments::{self, Parsed};
 use crate::command_line::mistakes::usage_error;
 use crate::command_line::scan::{SortedLine, find_command};
-use crate::command_line::{Tool, ToolCommand, commands};
-use crate::command_line::{catalog, completions, manual};
-use crate::commands::cluster::script;
+use crate::command_line::{Tool, ToolCommand, catalog, commands, completions, daemon, manual};
+use crate::commands::cluster::{self, script};
 use crate::commands::{
-    barriers, cluster, conflicts, doctor, forget, holds, hooks, member, mirrors, pause, recover,
-    resolve, rules, scrub, setup, snapshot, status, token, top, transfers, upgrade, versions, why,
+    barriers, conflicts, doctor, files, forget, holds, hooks, member, mirror, mirrors, past, pause,
+    recover, resolve, rules, scrub, setup, snapshot, status, token, top, transfers, upgrade,
+    versions, why,
 };
-use crate::commands::{files, mirror, past};
-use crate::daemon::{accounts, start};
+use crate::daemon::accounts;
 use crate::exit::CliError;
 use crate::supervision::{Reaper, guard};
-use crate::text::output;
+use crate::text::{output, words};
 
 /// Runs `pickbox` with these arguments (without the program's name).
 pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
@@ -60,13 +59,13 @@ fn where_to_look(error: &CliError) -> String {
 
 fn run(arguments: &[OsString]) -> Result<ExitCode, CliError> {
     let all = commands();
-    let mut words = arguments::split(arguments.iter().cloned());
+    let mut words = words::split(arguments.iter().cloned());
     let named = find_command(&all, arguments::described(&all, "pickbox")?, &words).command;
     let mut to_run: &[OsString] = &[];
     if catalog::runs_command(&named.path) {
         // The command after `--` stays as it is, byte for byte.
         let mut parts = arguments.splitn(2, |word| word == "--");
-        words = arguments::split(parts.next().unwrap_or_default().iter().cloned());
+        words = words::split(parts.next().unwrap_or_default().iter().cloned());
         to_run = parts.next().unwrap_or_default();
     }
     let line = match arguments::read(&all, "pickbox", &words)? {
@@ -76,7 +75,7 @@ fn run(arguments: &[OsString]) -> Result<ExitCode, CliError> {
     let path: Vec<&str> = line.command.path.split(' ').collect();
     if let ["pickbox", "node", _] = path.as_slice() {
         // These take the flags of pickboxd, which reads them together with its configuration file.
-        return start::run(&path, &line.flags.into_iter().map(str::to_owned).collect::<Vec<_>>());
+        return daemon::run(&path, &line.flags.into_iter().map(str::to_owned).collect::<Vec<_>>());
     }
     let (command, shared) = convert(&line)?;
     dispatch(command, &shared, to_run)

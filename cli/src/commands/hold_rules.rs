@@ -12,7 +12,7 @@ const HASH_DIGITS_MIN: usize = 7;
 
 /// Patterns that cover these files and their successors, and little else; none if that would take most of the folder. A
 /// directory that `is_gone` may be one of a series, like a release.
-pub(super) fn patterns(files: &[RelPath], is_gone: impl Fn(&RelPath) -> bool) -> Vec<String> {
+pub(crate) fn patterns(files: &[RelPath], is_gone: impl Fn(&RelPath) -> bool) -> Vec<String> {
     let (mut directories, mut patterns) = (BTreeSet::new(), BTreeSet::new());
     for file in files {
         match file.split() {

@@ -218,7 +218,7 @@ pub(crate) fn all_paths(session: &Session, request: &str) -> Result<Vec<Reported
 }
 
 /// One path on each line.
-pub(super) fn path_lines(paths: &[ReportedPath]) -> String {
+pub(crate) fn path_lines(paths: &[ReportedPath]) -> String {
     paths.iter().map(|path| path.0.to_string() + "\n").collect()
 }
 

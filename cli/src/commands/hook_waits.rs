@@ -25,11 +25,11 @@ const SHORTEST: Duration = Duration::from_millis(400);
 
 /// The hooks to wait for.
 #[derive(Debug)]
-pub(super) struct HookGoal {
-    pub(super) index: u64,
+pub(crate) struct HookGoal {
+    pub(crate) index: u64,
     /// Only hooks whose path overlaps this one, or leads there through a symlink, count.
-    pub(super) below: RelPath,
-    pub(super) scope: Scope,
+    pub(crate) below: RelPath,
+    pub(crate) scope: Scope,
 }
 
 /// How far the hooks are, with a line for each that is not done.
@@ -40,7 +40,7 @@ enum HookProgress {
     Failed(Vec<String>),
 }
 
-pub(super) fn wait(target: &Target, goal: &HookGoal, until: Instant) -> Result<(), CliError> {
+pub(crate) fn wait(target: &Target, goal: &HookGoal, until: Instant) -> Result<(), CliError> {
     let (started, index) = (clock::now(), goal.index);
     let until = until.max(started + SHORTEST);
     let mut poll = StatusPoll::new(target, Some(until));

@@ -17,12 +17,12 @@ const NAMED_MAX: usize = 20;
 
 /// What the mirrors have to reach.
 #[derive(Debug)]
-pub(super) struct MirrorGoal {
-    pub(super) index: u64,
+pub(crate) struct MirrorGoal {
+    pub(crate) index: u64,
     /// Only mirrors whose directory overlaps this path count.
-    pub(super) below: RelPath,
+    pub(crate) below: RelPath,
     /// Whether their hooks must have run too.
-    pub(super) needs_hooks: bool,
+    pub(crate) needs_hooks: bool,
 }
 
 /// Why a mirror has not reached the goal.
@@ -33,7 +33,7 @@ enum Lack {
     Failed(String),
 }
 
-pub(super) fn wait(target: &Target, goal: &MirrorGoal, until: Instant) -> Result<(), CliError> {
+pub(crate) fn wait(target: &Target, goal: &MirrorGoal, until: Instant) -> Result<(), CliError> {
     let (until, index) = (until.max(clock::now() + SHORTEST), goal.index);
     let mut poll = StatusPoll::new(target, Some(until));
     loop {

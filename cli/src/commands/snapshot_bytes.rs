@@ -29,7 +29,7 @@ const BLOCK_BYTES: u64 = 4096;
 
 /// Where the bytes of a snapshot are.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-pub(super) struct SnapshotHolders {
+pub(crate) struct SnapshotHolders {
     /// The nodes that answer and have all of them.
     whole_on: Vec<String>,
     /// The number of all nodes.
@@ -41,7 +41,7 @@ pub(super) struct SnapshotHolders {
 }
 
 impl SnapshotHolders {
-    pub(super) fn of(
+    pub(crate) fn of(
         report: &StatusReport,
         snapshot: &NamedSnapshot,
         forgotten: &[ForgottenFiles],
@@ -61,7 +61,7 @@ impl SnapshotHolders {
     }
 
     /// The cell of the column NODES.
-    pub(super) fn cell(&self) -> String {
+    pub(crate) fn cell(&self) -> String {
         let lost = match self.lost {
             0 => String::new(),
             1 => "  incomplete: 1 file is on no node".to_owned(),
@@ -77,7 +77,7 @@ impl SnapshotHolders {
 }
 
 /// The status of all nodes. Those that are about to check a snapshot that was just taken get a moment for it.
-pub(super) fn status_for(
+pub(crate) fn status_for(
     session: &Session,
     newest: &NamedSnapshot,
 ) -> Result<StatusReport, CliError> {
@@ -116,7 +116,7 @@ impl CopySize {
 }
 
 /// Fails if a node has no room for a copy of the files that the last such snapshot does not have.
-pub(super) fn check_room(session: &Session) -> Result<(), CliError> {
+pub(crate) fn check_room(session: &Session) -> Result<(), CliError> {
     let mut client = session.client()?;
     let snapshots = client.ask(|client| client.snapshots(Freshness::Fresh))?.snapshots;
     let copied = snapshots.iter().filter(|it| it.is_copied).map(|it| it.index).max();
@@ -184,7 +184,7 @@ impl CopyState {
 }
 
 /// Waits until all nodes have their copy, and returns their number.
-pub(super) fn await_copies(
+pub(crate) fn await_copies(
     session: &Session,
     name: &SnapshotName,
     index: u64,

@@ -12,7 +12,7 @@ use crate::client::StatusPoll;
 use crate::exit::CliError;
 
 /// Looks for such files at or below a path, in reports that include the entry `index`.
-pub(super) fn check(
+pub(crate) fn check(
     target: &Target,
     below: &RelPath,
     index: u64,

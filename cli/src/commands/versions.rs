@@ -23,7 +23,7 @@ use std::collections::HashSet;
 /// How often a piece is requested while its content is being fetched: ten minutes in all.
 const PIECE_TRIES: u32 = 20;
 /// The columns of a list of versions.
-pub(super) const VERSION_HEAD: [&str; 7] =
+pub(crate) const VERSION_HEAD: [&str; 7] =
     ["VERSION", "CHANGE", "NODE", "SIZE", "STATE", "TIME", "SHA256"];
 
 /// Print an earlier version of a file. The output is complete only if the exit code is 0. With --json, it prints
@@ -79,7 +79,7 @@ fn show_versions(versions: &[VersionReport], output: Output) -> Result<Exit, Cli
 }
 
 /// Says that a list of so many versions is not complete.
-pub(super) fn say_older(count: usize) {
+pub(crate) fn say_older(count: usize) {
     say(format_args!("pickbox: there are older versions too; only the newest {count} are listed."));
 }
 
@@ -91,7 +91,7 @@ fn version_table(versions: &[VersionReport]) -> String {
 }
 
 /// The cells under [`VERSION_HEAD`].
-pub(super) fn version_row(version: &VersionReport, time: String) -> Vec<String> {
+pub(crate) fn version_row(version: &VersionReport, time: String) -> Vec<String> {
     let state = match version.state {
         VersionState::Current => "current",
         VersionState::Kept => "kept",
@@ -112,7 +112,7 @@ pub(super) fn version_row(version: &VersionReport, time: String) -> Vec<String> 
 
 /// The time of each version, the newest first, as `pickbox restore --at` understands it. A version that was
 /// replaced within its second gets milliseconds, since that second alone means the newer one.
-pub(super) fn shown_times(versions: &[VersionReport]) -> Vec<String> {
+pub(crate) fn shown_times(versions: &[VersionReport]) -> Vec<String> {
     let (times, mut seconds) = (Times::of(versions), HashSet::new());
     let shown = |version: &VersionReport| {
         if version.wall_ms.is_none() && version.mtime.is_none() {

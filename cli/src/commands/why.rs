@@ -24,7 +24,7 @@ pub(crate) struct WhyArguments {
 }
 
 /// The ignore file that keeps a path from being replicated. `None` also if the node does not tell this user.
-pub(super) fn ignored_by(target: &Target, path: &RelPath) -> Option<String> {
+pub(crate) fn ignored_by(target: &Target, path: &RelPath) -> Option<String> {
     report_of(target, path)?.here.reasons.into_iter().find_map(|reason| match reason {
         Reason::Ignored { file, .. } => Some(file),
         _ => None,
@@ -62,7 +62,7 @@ fn name_writers(report: &mut WhyReport) {
 }
 
 /// Whether a node says that its folder has nothing at a path.
-pub(super) fn is_absent_on(target: &Target, node: &str, path: &RelPath) -> bool {
+pub(crate) fn is_absent_on(target: &Target, node: &str, path: &RelPath) -> bool {
     let Some(report) = report_of(target, path) else { return false };
     let mut all = report.others.into_iter().chain([(report.node, Some(report.here))]);
     all.any(|(name, facts)| name == node && facts.is_some_and(|it| it.disk == Disk::Nothing))

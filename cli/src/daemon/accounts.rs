@@ -24,14 +24,16 @@ use std::process::{Command, ExitCode, Stdio};
 use pickbox_raft::names;
 use pickbox_store::folder::NameService;
 
-pub(crate) use self::connection::HostGroups;
 use self::connection::Pipes;
 use self::groups::GroupQuery;
 use self::lookups::{BackgroundLookups, look_up_in_thread};
-use crate::daemon::sandbox::{self, Policy, SandboxMode};
+use crate::daemon::sandbox::{self, Policy};
 use crate::daemon::threads::start_detached;
 use crate::settings::options::DaemonOptions;
+use crate::settings::sandbox_mode::SandboxMode;
 use crate::text::output;
+
+pub(crate) use self::connection::HostGroups;
 
 /// The only argument of that process.
 const ARGUMENT: &str = "--answer-about-accounts";

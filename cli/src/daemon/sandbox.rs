@@ -16,53 +16,19 @@
 mod capabilities;
 mod rules;
 
-use std::fmt;
-use std::io;
 use std::path::PathBuf;
+use std::{fmt, io};
 
 use rustix::fs::Mode;
 use rustix::process::{
     DumpableBehavior, Gid, Resource, Rlimit, Uid, set_dumpable_behavior, setrlimit, umask,
 };
 
-pub use capabilities::KEPT;
-pub(crate) use capabilities::keep_over_exec;
+use crate::settings::sandbox_mode::SandboxMode;
 use rules::Pins;
 
-/// How much of the sandbox is required.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum SandboxMode {
-    /// As much as the kernel has. One line in the log names what it lacks.
-    #[default]
-    Auto,
-    /// All of it, or the daemon does not start: Linux 6.7 or newer, with Landlock.
-    Require,
-    /// Nothing: for debuggers.
-    Off,
-}
-
-impl fmt::Display for SandboxMode {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Auto => "auto",
-            Self::Require => "require",
-            Self::Off => "off",
-        })
-    }
-}
-
-impl std::str::FromStr for SandboxMode {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "auto" => Ok(Self::Auto),
-            "require" => Ok(Self::Require),
-            "off" => Ok(Self::Off),
-            _ => Err(format!("'{}' is not one of auto, require and off", text.escape_debug())),
-        }
-    }
-}
+pub use capabilities::KEPT;
+pub(crate) use capabilities::keep_over_exec;
 
 /// What the daemon needs after its start. All paths are absolute and exist.
 #[derive(Clone, Debug, Default)]

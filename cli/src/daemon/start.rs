@@ -1,40 +1,21 @@
 //! The start of a daemon: `pickboxd`, `pickbox node start`, `pickbox node multi`.
 
-use std::ffi::OsString;
 use std::process::ExitCode;
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-use crate::command_line::arguments::{self, Parsed};
 use crate::daemon;
-use crate::daemon::accounts;
 use crate::exit::{CliError, Exit, with_causes};
 use crate::settings::config::{Configuration, Variables};
 use crate::settings::options::DaemonArguments;
 use crate::text::output;
 
-/// Runs `pickboxd` with these arguments (without the program's name).
-pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
-    let words: Vec<OsString> = words.collect();
-    if accounts::is_asked_for(&words) {
-        return accounts::serve();
-    }
-    run(&["pickboxd"], &arguments::split(words.into_iter())).unwrap_or_else(|error| {
-        output::say(format_args!("pickboxd: {error}"));
-        error.exit().into()
-    })
-}
-
-/// Runs a daemon in the foreground.
-pub(crate) fn run(command: &[&str], words: &[String]) -> Result<ExitCode, CliError> {
-    let arguments = match arguments::parse::<DaemonArguments>(command, words)? {
-        Parsed::Run(arguments) => arguments,
-        Parsed::Done(exit) => return Ok(exit.into()),
-    };
-    if arguments.version {
-        output::show(arguments::version_line("pickboxd").as_bytes())?;
-        return Ok(Exit::Ok.into());
-    }
+/// Runs a daemon in the foreground. `arguments` were parsed from the `words` after `command`.
+pub(crate) fn run(
+    command: &[&str],
+    words: &[String],
+    arguments: &DaemonArguments,
+) -> Result<ExitCode, CliError> {
     let variables = Variables::of_this_process();
     let configuration = Configuration::read_with(words, arguments.config.as_deref(), &variables)?;
     let options = configuration.check(command)?;

@@ -14,15 +14,15 @@ use std::path::{Path, PathBuf};
 
 use argh::{ArgsInfo, FlagInfo, FlagInfoKind, FromArgs, Optionality};
 
-use crate::commands::cluster::settings::Settings;
 use crate::exit::CliError;
 use crate::settings::options::{DaemonArguments, DaemonOptions, not_host_port};
 use crate::text::text_input;
-pub(crate) use file::holds_state;
 use file::{ConfigError, Setting};
 use relative_paths::{FoundNode, PathBase, Tilde};
-pub(crate) use variables::Variables;
 use variables::variable_of;
+
+pub(crate) use file::holds_state;
+pub(crate) use variables::Variables;
 
 /// Read if it exists and no other file is named.
 pub(crate) const FILE_DEFAULT: &str = "/etc/pickbox/pickbox.toml";
@@ -362,14 +362,6 @@ pub fn probe(text: &str) -> Result<String, CliError> {
     let words = ["--port", "1"].map(str::to_owned);
     let configuration = Configuration::of_text(&words, Some("config".to_owned()), text)?;
     configuration.check(&["pickboxd"]).map(|options| configuration.report(&options))
-}
-
-/// The same for the file of a local cluster.
-///
-/// # Errors
-/// With the number of the wrong line, and a message.
-pub fn probe_cluster(text: &str) -> Result<String, (usize, String)> {
-    Settings::parse(text).map(|settings| format!("{settings:?}"))
 }
 
 /// Every setting with its description and an example, for the manual.

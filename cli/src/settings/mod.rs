@@ -5,5 +5,6 @@ pub(crate) mod bulk_rate;
 pub mod config;
 pub(crate) mod history_size;
 pub mod options;
+pub(crate) mod sandbox_mode;
 pub(crate) mod secret_file;
 pub(crate) mod system_paths;

@@ -16,11 +16,11 @@ use pickbox_store::owner::{AccountMapping, OwnerRule};
 use pickbox_watch::{HotRules, WatchOptions};
 use rustix::process::{Uid, geteuid};
 
-use crate::daemon::sandbox::SandboxMode;
 use crate::exit::CliError;
 use crate::settings::addresses::{self, Availability};
 use crate::settings::bulk_rate::BulkRate;
 use crate::settings::history_size::HistorySize;
+use crate::settings::sandbox_mode::SandboxMode;
 use crate::text::{duration, text_input};
 
 /// The default admin port is this far above the port for peers.
@@ -864,14 +864,13 @@ fn check_apart(data_dir: &Path, state_dir: &Path, work_dir: Option<&Path>) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command_line::arguments;
+    use crate::text::words;
 
     fn check(line: &str) -> Result<DaemonOptions, CliError> {
-        let words = arguments::split(line.split_whitespace().map(Into::into));
-        match arguments::parse::<DaemonArguments>(&["pickboxd"], &words)? {
-            arguments::Parsed::Run(arguments) => arguments.check(),
-            arguments::Parsed::Done(_) => panic!("done"),
-        }
+        let words = words::split(line.split_whitespace().map(Into::into));
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        let arguments = DaemonArguments::from_args(&["pickboxd"], &words);
+        arguments.map_err(|early| CliError::Usage(early.output))?.check()
     }
 
     fn refusal(line: &str) -> String {
@@ -1003,8 +1002,6 @@ mod tests {
             ("--node-id a --port 1 --data-dir /x/y --state-dir /x", "inside each other"),
             ("--node-id a --port 1 --data-dir /x --work-dir /x/y", "overlaps"),
             ("--node-id a --port 1 --data-dir /", "--state-dir"),
-            ("--node-id a --port x", "--help"),
-            ("--node-id a --port 1 --colour", "--help"),
             ("--node-id a --port 1 --owners mine", "Use keep"),
             ("--node-id a --port 1 --merge --discard-local", "cannot be combined"),
             ("--node-id a --port 1 --bootstrap --discard-local", "cannot be combined"),

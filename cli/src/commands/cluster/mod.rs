@@ -19,10 +19,10 @@ use pickbox_admin::{ClusterVerdict, StatusReport, json};
 use serde::Serialize;
 
 use crate::client::ask;
-use crate::command_line::suggest;
 use crate::commands::status::{self, exit_of};
 use crate::exit::{CliError, Exit};
 use crate::text::output::{say, show, show_json, table};
+use crate::text::suggest;
 use clean::Consent;
 use layout::{Layout, LocalNode};
 use process::LaunchMode;

@@ -3,16 +3,14 @@
 //! The file has lines in the syntax of a shell, `NODE_COUNT=5`, but nothing in it is executed or
 //! expanded.
 
-use std::fs;
-use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use crate::command_line::suggest;
 use crate::exit::CliError;
-use crate::text::text_input;
+use crate::text::{suggest, text_input};
 
 /// Each key of a file with an example.
 const KEYS: [(&str, &str); 9] = [
@@ -157,6 +155,14 @@ fn host(text: &str) -> Option<IpAddr> {
 fn program(text: &str) -> Option<PathBuf> {
     let path = text_input::path(Path::new(text)).ok()?;
     if text.contains('/') { std::path::absolute(path).ok() } else { Some(path) }
+}
+
+/// Parses the settings file of a local cluster, for the fuzzer.
+///
+/// # Errors
+/// With the number of the wrong line, and a message.
+pub fn probe_cluster(text: &str) -> Result<String, (usize, String)> {
+    Settings::parse(text).map(|settings| format!("{settings:?}"))
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ const STALLED: Duration = Duration::from_secs(3);
 const ANSWER: Duration = Duration::from_secs(2);
 
 /// The trouble with files outside the locked path, if there is any.
-type Outcome = Result<Option<String>, CliError>;
+pub(super) type Outcome = Result<Option<String>, CliError>;
 
 /// One step on one node.
 #[derive(Debug)]

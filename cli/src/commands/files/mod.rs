@@ -9,19 +9,19 @@
 mod barrier;
 mod bystanders;
 mod change;
-mod directory_log;
+pub(crate) mod directory_log;
 mod handover;
 mod listing;
 mod local;
 mod lock;
 mod once;
 mod own;
-mod restore;
+pub(crate) mod restore;
 mod revert;
 mod transfer;
 mod tree;
-mod undo;
-mod watch;
+pub(crate) mod undo;
+pub(crate) mod watch;
 
 use pickbox_admin::files::Terms;
 use pickbox_store::files::{Expect, Index};

@@ -17,7 +17,7 @@ mod definition;
 mod follower;
 mod foreground;
 mod guards;
-mod hook;
+pub(crate) mod hook;
 mod inbox;
 mod invalid;
 mod journal;

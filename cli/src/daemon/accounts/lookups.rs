@@ -17,7 +17,7 @@ use crate::daemon::threads::start_detached;
 const PATIENCE: Duration = Duration::from_millis(50);
 const PERIOD: Duration = Duration::from_secs(1);
 
-type Reply = (AccountQuery, AccountReply);
+pub(super) type Reply = (AccountQuery, AccountReply);
 
 /// Looks up an account in a thread of its own, which passes the result to `done`.
 pub(super) fn look_up_in_thread(

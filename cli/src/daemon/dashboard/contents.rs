@@ -9,8 +9,8 @@ use pickbox_store::content_id::ContentId;
 use serde_json::{Value, json};
 
 use crate::client::NodeClient;
-use crate::commands::past::hunks;
 use crate::exit::CliError;
+use crate::text::unified_diff::hunks;
 
 /// Larger files are not compared, since both texts and their lines are held in the daemon's memory.
 const TEXT_BYTES_MAX: u64 = 1 << 20;

@@ -9,9 +9,8 @@ use toml::de::{DeTable, DeValue};
 
 use super::relative_paths::is_relative;
 use super::{DURATIONS, SettingType, example, name_of, type_of};
-use crate::command_line::suggest;
 use crate::exit::CliError;
-use crate::text::text_input;
+use crate::text::{suggest, text_input};
 
 /// A longer file is no configuration.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;

@@ -7,8 +7,8 @@ use argh::FlagInfo;
 
 use super::file::Setting;
 use super::{ONCE, SettingType, flags, name_of, parse_error, type_of};
-use crate::command_line::suggest;
 use crate::exit::CliError;
+use crate::text::suggest;
 
 const PREFIX: &str = "PICKBOX_";
 /// Names the settings file, as `--config` does.

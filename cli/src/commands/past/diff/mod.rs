@@ -16,7 +16,6 @@ use pickbox_trees::part::Part;
 use serde::Serialize;
 
 use self::changes::{PathEntry, TreeChange, by_identity, by_path};
-pub(crate) use self::patch::hunks;
 use self::patch::{PatchSection, sections};
 use super::difference::{EntryAt, in_words};
 use super::look::FullReport;
