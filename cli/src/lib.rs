@@ -41,6 +41,7 @@ mod commands;
 pub mod daemon;
 pub mod entry;
 pub mod exit;
+mod installed;
 pub mod program;
 pub mod settings;
 mod supervision;

@@ -10,10 +10,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use pickbox_admin::Code;
 use pickbox_admin::client::Address;
 use pickbox_admin::node::Scope;
-use pickbox_admin::{StatusReport, fits_socket};
+use pickbox_admin::{Code, StatusReport, fits_socket};
 use pickbox_raft::credentials::{self, Uid};
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::files::Index;
@@ -22,8 +21,10 @@ use pickbox_store::name::RelPath;
 use crate::client::ask::{self, is_person};
 use crate::client::path_word::{physical, shown};
 use crate::client::running;
-use crate::commands::setup::{self, InstalledMirror, InstalledNode};
 use crate::exit::CliError;
+use crate::installed;
+use crate::installed::mirrors::InstalledMirror;
+use crate::installed::nodes::InstalledNode;
 use crate::settings::options::default_state_dir;
 
 /// The extended attribute on the top of a folder: `pickbox 1 CLUSTER NODE` (docs/format.md).
@@ -48,7 +49,7 @@ pub(super) struct Folders {
 
 impl Folders {
     pub(super) fn of_this_host() -> Self {
-        Self { installed: setup::installed_nodes(), mirrors: setup::installed_mirrors() }
+        Self { installed: installed::installed_nodes(), mirrors: installed::installed_mirrors() }
     }
 
     /// The folders and mirrors that `pickbox setup` has made.

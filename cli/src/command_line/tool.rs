@@ -18,6 +18,7 @@ use crate::commands::{
 };
 use crate::daemon::accounts;
 use crate::exit::CliError;
+use crate::installed;
 use crate::supervision::{Reaper, guard};
 use crate::text::{output, words};
 
@@ -45,7 +46,7 @@ fn where_to_look(error: &CliError) -> String {
     let Some(local) = local.filter(|_| source.kind() == ErrorKind::ConnectionRefused) else {
         return String::new();
     };
-    let installed = setup::installed_nodes();
+    let installed = installed::installed_nodes();
     match installed.iter().find(|node| node.admin.port() == local.port()) {
         Some(node) => format!(" `systemctl status {}` shows why it stopped.", node.unit),
         None if installed.is_empty() => {

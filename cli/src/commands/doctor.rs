@@ -21,10 +21,10 @@ use serde::Serialize;
 
 use self::checked_node::CheckedNode;
 use self::mirror::CheckedMirror;
-use crate::client::ask;
-use crate::client::ask::is_on_this_host;
+use crate::client::ask::{self, is_on_this_host};
 use crate::commands::{rules, setup};
 use crate::exit::{CliError, Exit};
+use crate::installed;
 use crate::text::output::{Palette, say, show, show_json};
 
 /// Check this host for problems and suggest fixes. The checks cover the kernel, system limits, clock, file
@@ -164,7 +164,7 @@ fn conclude(checks: &[Check], is_json: bool) -> Result<Exit, CliError> {
 fn conflict_copies(node: &CheckedNode, target: &Target, is_running: bool) -> Option<Check> {
     let (folder, _) = node.directories.as_ref()?;
     let known = if is_running { rules::fetch_rules(target).ok()? } else { Vec::new() };
-    let is_installed = setup::installed_nodes().iter().any(|it| it.folder == *folder);
+    let is_installed = installed::installed_nodes().iter().any(|it| it.folder == *folder);
     let flag = if is_running && !is_installed {
         format!(" --addr {}", shell_word(&node.addr))
     } else {
@@ -186,7 +186,8 @@ fn introduce(node: &CheckedNode) {
         None => say("No settings name a folder, so only the host is checked."),
     }
     let checked = node.directories.as_ref().map(|(folder, _)| folder);
-    for other in setup::installed_nodes().iter().filter(|other| Some(&other.folder) != checked) {
+    for other in installed::installed_nodes().iter().filter(|other| Some(&other.folder) != checked)
+    {
         say(format_args!(
             "To check another folder: pickbox doctor --folder {}",
             shell_path(&other.folder)

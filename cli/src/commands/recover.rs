@@ -18,10 +18,12 @@ use pickbox_store::engine::{StateDir, open_index};
 use serde_json::json;
 
 use crate::client::ask::fetch_status;
-use crate::commands::setup::{self, InstalledNode, NodeService};
+use crate::commands::setup::NodeService;
 use crate::daemon::readmission::Readmission;
 use crate::daemon::{self, one_start};
 use crate::exit::{AnyError, CliError, Exit};
+use crate::installed;
+use crate::installed::nodes::InstalledNode;
 use crate::text::output;
 
 /// Go on with a cluster that has permanently lost its majority. Without --force-new-cluster this shows how up to
@@ -96,8 +98,8 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<Exit, CliError> {
     let (state_dir, unit) = if let Some(state_dir) = &arguments.state_dir {
         (state_dir.clone(), None)
     } else {
-        let node = setup::chosen_node(arguments.folder.as_deref())?;
-        let node = node.ok_or_else(|| no_node(&setup::installed_nodes()))?;
+        let node = installed::chosen_node(arguments.folder.as_deref())?;
+        let node = node.ok_or_else(|| no_node(&installed::installed_nodes()))?;
         if let Some(service) = NodeService::of(&node) {
             return with_service(arguments, &node, &service);
         }
@@ -409,6 +411,20 @@ mod tests {
     use pickbox_raft::core::members::MemberRole;
 
     use super::*;
+    use crate::installed::instance::Instance;
+
+    fn installed_node(name: Option<&str>, folder: &str) -> InstalledNode {
+        let instance = Instance::parse(name).unwrap();
+        InstalledNode {
+            name: name.map(str::to_owned),
+            folder: folder.into(),
+            state_dir: instance.state(),
+            settings: instance.settings(),
+            admin: ([127, 0, 0, 1], 9001).into(),
+            socket: None,
+            unit: instance.unit(),
+        }
+    }
 
     fn member(id: u64) -> Member {
         let (name, address) = (format!("node{id}"), format!("127.0.0.1:{}", 8000 + id));
@@ -435,8 +451,7 @@ mod tests {
     #[test]
     fn of_several_folders_none_is_guessed() {
         let nodes = [(None, "/srv/a"), (Some("b"), "/srv/b c")];
-        let text =
-            no_node(&nodes.map(|(name, folder)| InstalledNode::example(name, folder))).to_string();
+        let text = no_node(&nodes.map(|(name, folder)| installed_node(name, folder))).to_string();
         assert!(text.ends_with("--folder /srv/a\n  pickbox recover --folder '/srv/b c'"), "{text}");
         assert!(no_node(&[]).to_string().contains("--state-dir"));
     }

@@ -14,8 +14,10 @@ use pickbox_store::sqlite::{DatabaseHeader, HEADER_BYTES};
 
 use crate::client::ask::{ask, fetch_status, parse};
 use crate::client::{Session, SharedFlags};
-use crate::commands::setup::{self, InstalledMirror, InstalledNode};
 use crate::exit::{CliError, Exit};
+use crate::installed;
+use crate::installed::mirrors::InstalledMirror;
+use crate::installed::nodes::InstalledNode;
 use crate::text::output::show_text;
 use crate::text::time_text;
 
@@ -41,11 +43,11 @@ pub(crate) fn exit_of(verdict: ClusterVerdict) -> Exit {
 pub(crate) fn status(shared: &SharedFlags) -> Result<Exit, CliError> {
     let session = Session::choose(shared, &[])?;
     let shows_all = session.is_default(shared) && !shared.json;
-    let nodes = if shows_all { setup::installed_nodes() } else { Vec::new() };
+    let nodes = if shows_all { installed::installed_nodes() } else { Vec::new() };
     let report_of = |node: &InstalledNode| {
         fetch_status(node.admin).map(|report| (for_people(&report), exit_of(report.verdict())))
     };
-    let mirrors = if shows_all { setup::installed_mirrors() } else { Vec::new() };
+    let mirrors = if shows_all { installed::installed_mirrors() } else { Vec::new() };
     if let Some((text, exit)) = of_host(&nodes, &mirrors, report_of) {
         show_text(&text)?;
         return Ok(exit);

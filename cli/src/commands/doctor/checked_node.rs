@@ -8,8 +8,10 @@ use pickbox_raft::terminal::shell_word;
 
 use super::DoctorArguments;
 use crate::client::ask::ADDRESS_DEFAULT;
-use crate::commands::setup::{self, InstalledNode};
+use crate::commands::setup;
 use crate::exit::CliError;
+use crate::installed;
+use crate::installed::nodes::InstalledNode;
 use crate::settings::config::{Configuration, Variables, holds_state};
 
 /// The files and addresses of a node, which may not exist yet.
@@ -42,7 +44,7 @@ impl CheckedNode {
             data_dir.is_some() || state_dir.is_some() || config.is_some() || addr.is_some();
         let installed = match folder {
             None if has_flags => None,
-            _ => setup::chosen_node(folder.as_deref())?,
+            _ => installed::chosen_node(folder.as_deref())?,
         };
         Self::of(arguments, installed.filter(|_| config.is_none()))
     }
@@ -131,7 +133,15 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let settings = root.path().join("www.toml");
         std::fs::write(&settings, "port = 8002\ndata-dir = '/srv/www'\nowners = 'keep'").unwrap();
-        let www = InstalledNode { settings, ..InstalledNode::example(Some("www"), "/srv/www") };
+        let www = InstalledNode {
+            name: Some("www".to_owned()),
+            folder: "/srv/www".into(),
+            state_dir: "/var/lib/pickbox/www/state".into(),
+            settings,
+            admin: ([127, 0, 0, 1], 9001).into(),
+            socket: None,
+            unit: "pickboxd@www.service".to_owned(),
+        };
         let node = checked("", Some(www.clone()));
         assert_eq!(node.directories.unwrap().0, PathBuf::from("/srv/www"));
         assert_eq!([node.addr, node.unit], ["127.0.0.1:9002", "pickboxd@www.service"]);

@@ -13,7 +13,7 @@ use super::{Check, DoctorArguments, disk, host};
 use crate::client::ask::fetch_status;
 use crate::client::physical;
 use crate::commands::mirror::is_of_mirror;
-use crate::commands::setup::{installed_mirrors, installed_nodes};
+use crate::installed::{installed_mirrors, installed_nodes};
 use crate::settings::options::default_state_dir;
 
 /// A mirror on this host.

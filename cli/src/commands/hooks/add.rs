@@ -21,8 +21,9 @@ use super::manage::{await_replaced, folder_of};
 use super::registry::{HookFiles, HookRegistry};
 use crate::client::ask::fetch_status;
 use crate::client::{Access, Session, SharedFlags, hook_reports, physical};
-use crate::commands::setup::{installed_nodes, start_hook_runner};
+use crate::commands::setup::start_hook_runner;
 use crate::exit::{CliError, Exit};
+use crate::installed::installed_nodes;
 use crate::text::output::{say, show_json, show_text};
 
 /// The output of `--json`.

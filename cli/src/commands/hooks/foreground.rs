@@ -18,8 +18,8 @@ use super::live_link::LiveLink;
 use super::serve::{RunningHook, stop_signals};
 use super::state_directory::{HookStateDirectory, create_private};
 use crate::client::{Access, Session, SharedFlags};
-use crate::commands::setup::installed_nodes;
 use crate::exit::{CliError, Exit};
+use crate::installed::installed_nodes;
 use crate::text::output::{is_watched, say};
 
 /// How often it looks for a daemon that is not running yet, and for the end of the worker.

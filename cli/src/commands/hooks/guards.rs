@@ -8,8 +8,9 @@ use pickbox_raft::credentials::{Uid, is_self_or_root};
 use pickbox_raft::terminal::shell_path;
 
 use crate::client::{folder_around, physical};
-use crate::commands::setup::{InstalledNode, installed_mirrors};
 use crate::exit::CliError;
+use crate::installed::installed_mirrors;
+use crate::installed::nodes::InstalledNode;
 
 /// The folder of a hook, and those that are set up on this host.
 pub(super) fn replicated_folders(own: Option<&Path>, installed: &[InstalledNode]) -> Vec<PathBuf> {

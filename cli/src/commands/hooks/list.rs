@@ -13,8 +13,8 @@ use super::definition::{HookDefinition, path_word};
 use super::registry::{HookFiles, HookRegistry, target_of};
 use crate::client::ask::fetch_status;
 use crate::client::{Session, SharedFlags, physical};
-use crate::commands::setup::installed_nodes;
 use crate::exit::{CliError, Exit};
+use crate::installed::installed_nodes;
 use crate::text::output::{say, show_json, show_text, table};
 use crate::text::time_text;
 

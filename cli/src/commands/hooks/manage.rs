@@ -17,8 +17,8 @@ use super::serve::{GRACE, RunningHook, stop_signals};
 use super::state_directory::LoggedRun;
 use crate::client::ask::fetch_status;
 use crate::client::{Session, SharedFlags, hook_reports, physical};
-use crate::commands::setup::installed_nodes;
 use crate::exit::{CliError, Exit};
+use crate::installed::installed_nodes;
 use crate::text::output::{say, show_json, show_text};
 use crate::text::time_text;
 

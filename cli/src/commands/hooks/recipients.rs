@@ -11,8 +11,8 @@ use super::hook::Hook;
 use super::registry::{HookFiles, set_up_daemons};
 use crate::client::ask::{self, fetch_status};
 use crate::client::{daemon_of, physical, running_daemons};
-use crate::commands::setup::installed_nodes;
 use crate::exit::{CliError, Exit};
+use crate::installed::installed_nodes;
 
 /// The daemons that the hook belongs to: the one that it last ran for, and the one that its file still names.
 pub(super) fn owners(files: &HookFiles) -> Vec<Target> {

@@ -15,8 +15,9 @@ use super::guards::{check_link, check_writers, refuse_within, replicated_folders
 use super::hook::{Hook, HookHost, short_hash};
 use super::state_directory::{HookStateDirectory, create_private, replace_file};
 use crate::client::{ask, physical};
-use crate::commands::setup::{InstalledNode, installed_mirrors, installed_nodes};
 use crate::exit::CliError;
+use crate::installed::nodes::InstalledNode;
+use crate::installed::{installed_mirrors, installed_nodes};
 
 const DEFINITIONS: &str = "/etc/pickbox/hooks";
 /// Not below /var/lib/pickbox, which daemons may write.

@@ -5,13 +5,13 @@ use pickbox_raft::terminal::shell_path;
 use pickbox_store::owner::AccountMapping;
 
 use super::host_state::{ExistingNode, HostState};
-use super::installed::InstalledNode;
-use super::instance::{Instance, STATE_DIR};
 use super::plan::{self, Plan, PlanKind};
 use super::request::SetupRequest;
 use super::steps::{ServiceUser, SetupStep};
 use super::{ports, settings, unit};
 use crate::exit::CliError;
+use crate::installed::instance::{Instance, STATE_DIR};
+use crate::installed::nodes::InstalledNode;
 use crate::settings::options::{DASHBOARD_PORT, OptionalPort, PortOrigin};
 
 /// What a state directory may have that belongs into the work directory.

@@ -7,11 +7,11 @@ use pickbox_raft::terminal::{escaped, shell_path};
 
 use super::host::Host;
 use super::host_state::{self, ExistingNode};
-use super::installed::InstalledNode;
-use super::instance::Instance;
 use super::steps::SetupStep;
 use super::{settings, unit};
 use crate::exit::CliError;
+use crate::installed::instance::Instance;
+use crate::installed::nodes::InstalledNode;
 use crate::settings::options::{DaemonOptions, default_state_dir};
 use crate::settings::system_paths::SystemPaths;
 

@@ -4,12 +4,13 @@ use pickbox_admin::{DEFAULT_ADMIN_GROUP, READER_GRANT, admin_grant};
 use pickbox_raft::terminal::shell_word;
 
 use super::host::Host;
-use super::instance::Instance;
 use super::plan::{Plan, PlanKind};
 use super::request::SetupRequest;
 use super::steps::SetupStep;
-use super::{SetupArguments, installed, settings};
+use super::{SetupArguments, settings};
 use crate::exit::CliError;
+use crate::installed::instance::Instance;
+use crate::installed::nodes;
 use crate::settings::options::AdminOptions;
 
 /// Longest name that `systemd-sysusers` accepts.
@@ -23,7 +24,7 @@ pub(super) fn choose_node(host: &Host<'_>, arguments: &SetupArguments, request: 
     {
         return;
     }
-    let mut nodes = installed::find(host).into_iter();
+    let mut nodes = nodes::find(host).into_iter();
     let node = nodes.find(|node| Some(&node.folder) == request.folder.as_ref());
     if let Some(instance) = node.and_then(|node| Instance::parse(node.name.as_deref()).ok()) {
         request.instance = instance;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write as _};
+use std::ops::Deref;
 use std::os::unix::fs::{
     MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown, fchown,
 };
@@ -15,6 +16,7 @@ use rustix::fs::{AtFlags, CWD, RenameFlags, StatxFlags, renameat_with, statx};
 
 use crate::commands::mirror::is_of_mirror;
 use crate::exit::CliError;
+use crate::installed::host_files::HostFiles;
 
 /// How many files are checked for their owners. The rest is assumed to have the same ones.
 const LOOKS_MAX: usize = 1_000_000;
@@ -30,7 +32,7 @@ pub(super) type Programs<'a> = dyn Fn(&str, &[&str]) -> Result<String, String> +
 
 /// This host, or a directory that takes its place in tests.
 pub(super) struct Host<'a> {
-    root: PathBuf,
+    files: HostFiles,
     programs: &'a Programs<'a>,
 }
 
@@ -80,57 +82,31 @@ pub(super) enum Former {
 impl Host<'static> {
     /// The host on which this program runs.
     pub(super) fn real() -> Self {
-        Self { root: PathBuf::from("/"), programs: &run_program }
+        Self { files: HostFiles::real(), programs: &run_program }
     }
 }
 
 #[cfg(test)]
 impl<'a> Host<'a> {
     pub(super) fn in_directory(root: &Path, programs: &'a Programs<'a>) -> Self {
-        Self { root: root.to_owned(), programs }
+        Self { files: HostFiles::in_directory(root), programs }
+    }
+}
+
+impl Deref for Host<'_> {
+    type Target = HostFiles;
+
+    fn deref(&self) -> &HostFiles {
+        &self.files
     }
 }
 
 impl Host<'_> {
-    /// Where a path of the host is for this program.
-    pub(super) fn at(&self, path: &Path) -> PathBuf {
-        self.root.join(path.strip_prefix("/").unwrap_or(path))
-    }
-
     pub(super) fn run(&self, program: &str, words: &[&str]) -> Result<String, CliError> {
         (self.programs)(program, words).map_err(|why| {
             let words: Vec<_> = words.iter().map(shell_word).collect();
             CliError::Cluster(format!("`{program} {}` failed: {}.", words.join(" "), why.trim()))
         })
-    }
-
-    /// The text of a file; nothing if it cannot be read.
-    pub(super) fn text(&self, path: &str) -> String {
-        fs::read_to_string(self.at(Path::new(path))).unwrap_or_default()
-    }
-
-    pub(super) fn has(&self, path: &Path) -> bool {
-        self.at(path).exists()
-    }
-
-    /// The names in a directory, in order.
-    pub(super) fn names(&self, directory: &str) -> Vec<String> {
-        let entries = fs::read_dir(self.at(Path::new(directory))).into_iter().flatten().flatten();
-        let mut names: Vec<String> =
-            entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
-        names.sort();
-        names
-    }
-
-    /// The path without links, as far as it is there.
-    pub(super) fn without_links(&self, path: &Path) -> PathBuf {
-        let found = path.ancestors().find_map(|place| {
-            let real = fs::canonicalize(self.at(place)).ok()?;
-            let real = Path::new("/").join(real.strip_prefix(&self.root).ok()?);
-            let rest = path.strip_prefix(place).ok()?;
-            Some(if rest == Path::new("") { real } else { real.join(rest) })
-        });
-        found.unwrap_or_else(|| path.to_owned())
     }
 
     /// The highest directory at or above a path that is on the same mount, or that the path would be on.

@@ -8,13 +8,13 @@ use pickbox_raft::core::ids::ClusterId;
 
 use super::addresses::{self, Address};
 use super::host::{Account, Folder, Host, IDENTITY};
-use super::instance::{Instance, SETTINGS_DIR};
 use super::request::SetupRequest;
 use super::unit::{self, Unit};
 use super::{ports, settings, steps};
 use crate::daemon::joining;
 use crate::exit::CliError;
-use crate::settings::config::Configuration;
+use crate::installed::instance::Instance;
+use crate::settings::config::{Configuration, SETTINGS_DIR};
 use crate::settings::options::{DaemonOptions, default_state_dir};
 use crate::settings::system_paths::SystemPaths;
 

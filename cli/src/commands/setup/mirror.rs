@@ -11,14 +11,15 @@ use serde::Serialize;
 
 use super::existing_files::ExistingFiles;
 use super::host::Host;
-use super::installed_mirror::InstalledMirror;
 use super::request::SetupRequest;
 use super::steps::{self, ServiceUser, SetupStep};
 use super::unit::{self, Unit};
-use super::{SetupArguments, confinement, host_state, installed, places};
+use super::{SetupArguments, confinement, host_state, places};
 use crate::client::preview::Preview;
 use crate::commands::mirror::{FOLLOWING, enrolled_name, is_of_mirror};
 use crate::exit::{CliError, Exit};
+use crate::installed::mirrors::InstalledMirror;
+use crate::installed::nodes;
 use crate::settings::options::default_state_dir;
 use crate::settings::system_paths::SystemPaths;
 use crate::text::output::{say, show_json, show_text};
@@ -198,7 +199,7 @@ fn place(
     unit::check_folder(folder)?;
     confinement::check(system, folder)?;
     let mirrors = InstalledMirror::all(host);
-    let nodes = installed::find(host).into_iter().map(|node| host.without_links(&node.folder));
+    let nodes = nodes::find(host).into_iter().map(|node| host.without_links(&node.folder));
     let mut others = nodes.chain(mirrors.iter().map(|it| it.folder.clone()));
     if let Some(other) = others.find(|it| it.starts_with(folder) || folder.starts_with(it)) {
         return Err(CliError::Usage(format!(

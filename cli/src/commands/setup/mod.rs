@@ -12,9 +12,6 @@ mod groups;
 mod hook_runner;
 mod host;
 mod host_state;
-mod installed;
-mod installed_mirror;
-mod instance;
 mod mirror;
 mod places;
 mod plan;
@@ -40,20 +37,21 @@ use pickbox_raft::token::TokenKind;
 use crate::client::preview::Preview;
 use crate::commands::doctor;
 use crate::exit::{CliError, Exit};
+use crate::installed::mirrors::InstalledMirror;
+use crate::installed::nodes::{self, InstalledNode};
 use crate::settings::options::DaemonOptions;
 use crate::text::output::say;
 use existing_files::ExistingFiles;
-pub(crate) use groups::rights_sentences;
 use host::Host;
 use host_state::HostState;
-pub(crate) use installed::InstalledNode;
-pub(crate) use installed_mirror::InstalledMirror;
 use plan::{Plan, PlanKind};
 use report::SetupReport;
 use request::{SetupMode, SetupRequest};
-pub(crate) use service::NodeService;
 use serving::StartOutcome;
 use steps::SetupStep;
+
+pub(crate) use groups::rights_sentences;
+pub(crate) use service::NodeService;
 
 /// Set up a replicated folder as a systemd service. This creates the user, the directories, the settings and
 /// the service, starts it, and enables it at boot. On the first host pass --bootstrap; the command then
@@ -153,25 +151,6 @@ pub(crate) struct SetupArguments {
     json: bool,
 }
 
-/// The nodes that have settings on this host, as far as this user can read them.
-pub(crate) fn installed_nodes() -> Vec<InstalledNode> {
-    installed::find(&Host::real())
-}
-
-/// The mirrors that have a service on this host.
-pub(crate) fn installed_mirrors() -> Vec<InstalledMirror> {
-    InstalledMirror::all(&Host::real())
-}
-
-/// The installed node that `--folder` names, or else the one whose folder contains the working directory, or
-/// else the only one.
-///
-/// # Errors
-/// If `--folder` names no node, or several.
-pub(crate) fn chosen_node(folder: Option<&str>) -> Result<Option<InstalledNode>, CliError> {
-    installed::choose(&Host::real(), folder, &std::env::current_dir().unwrap_or_default())
-}
-
 /// How a daemon with these directories could write the system's files: the problem, and a command
 /// that fixes it.
 pub(crate) fn exposure(folder: &Path, state: &Path) -> Option<(String, String)> {
@@ -182,7 +161,7 @@ pub(crate) fn exposure(folder: &Path, state: &Path) -> Option<(String, String)> 
         let fix = "pickboxd --data-dir DIR --state-dir DIR    # choose directories that do not overlap with it";
         return Some((why, fix.to_owned()));
     }
-    let nodes = installed::find(&host);
+    let nodes = nodes::find(&host);
     let node = nodes.iter().find(|node| node.folder == folder)?;
     confinement::exposure(&host, node).or_else(|| confinement::leftover(&host, node))
 }

@@ -8,7 +8,6 @@ use pickbox_raft::token::Token;
 
 use super::host::Host;
 use super::host_state::HostState;
-use super::instance::Instance;
 use super::plan::{Plan, PlanKind};
 use super::request::SetupRequest;
 use super::serving::{self, StartOutcome};
@@ -17,6 +16,8 @@ use crate::client::ask::fetch_status;
 use crate::daemon::one_start::REJOIN_TOKEN;
 use crate::daemon::readmission::{MARK, Readmission};
 use crate::exit::CliError;
+use crate::installed::instance::Instance;
+use crate::installed::nodes;
 
 /// The steps of a rejoin that is certain before the node is asked: it was requested, the node has settings but no
 /// state, it is a clone, or an earlier attempt has not succeeded. Otherwise none.
@@ -66,7 +67,7 @@ fn is_restart(step: &SetupStep) -> bool {
 
 /// Whether the node runs in a working cluster of two voters, and is one of them.
 fn is_half_of_majority(plan: &Plan) -> bool {
-    serving::admin(&plan.node).and_then(fetch_status).is_ok_and(|report| {
+    nodes::admin(&plan.node).and_then(fetch_status).is_ok_and(|report| {
         report.leader_id.is_some()
             && report.role != Role::Learner
             && report.two_voters_words().is_some()

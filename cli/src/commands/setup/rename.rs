@@ -8,12 +8,13 @@ use pickbox_admin::status::MemberReport;
 use pickbox_raft::token::Token;
 
 use super::host::Host;
-use super::instance::Instance;
 use super::plan::Plan;
+use super::settings;
 use super::steps::SetupStep;
-use super::{serving, settings};
 use crate::client::ask;
 use crate::exit::CliError;
+use crate::installed::instance::Instance;
+use crate::installed::nodes;
 use crate::settings::options::DaemonOptions;
 
 /// A drop-in file with which a node joins again although it has state.
@@ -36,7 +37,7 @@ pub(super) fn steps(
     plan: &Plan,
 ) -> Result<Vec<SetupStep>, CliError> {
     let name = plan.node.node_id.as_str();
-    let token = leave(serving::admin(&plan.node)?, name)?;
+    let token = leave(nodes::admin(&plan.node)?, name)?;
     let (file, path) = (instance.settings(), instance.token());
     let text = settings::renamed(&host.text(&file.display().to_string()), name);
     Ok(vec![

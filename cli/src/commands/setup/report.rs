@@ -10,12 +10,12 @@ use pickbox_store::owner::AccountMapping;
 use serde::Serialize;
 
 use super::existing_files::ExistingFiles;
-use super::instance::Instance;
 use super::steps::ServiceUser;
 use super::{groups, places};
 use crate::client::ask::{self, ADDRESS_DEFAULT, Output};
 use crate::commands::rules;
 use crate::exit::CliError;
+use crate::installed::instance::Instance;
 use crate::settings::options::DaemonOptions;
 use crate::text::output::{harmless, show, show_json};
 

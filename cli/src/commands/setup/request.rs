@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use pickbox_admin::mirror::ClusterOwners;
 use pickbox_raft::token::Token;
 
-use super::SetupArguments;
 use super::host::Host;
-use super::instance::Instance;
-use super::settings;
+use super::{SetupArguments, settings};
 use crate::daemon::joining;
 use crate::exit::CliError;
+use crate::installed::instance::Instance;
 use crate::text::output::say;
 use crate::text::text_input;
 

@@ -4,13 +4,13 @@ use pickbox_admin::StatusReport;
 
 use super::host::Host;
 use super::host_state::{self, ExistingNode};
-use super::installed::InstalledNode;
-use super::instance::Instance;
 use super::report;
 use super::serving::{self, StartOutcome};
 use super::steps::ServiceUser;
 use super::unit::Unit;
 use crate::exit::CliError;
+use crate::installed::instance::Instance;
+use crate::installed::nodes::InstalledNode;
 
 /// The service of a node.
 pub(crate) struct NodeService {

@@ -1,6 +1,5 @@
 //! Waits until a started node serves.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use pickbox_admin::StatusReport;
@@ -8,9 +7,10 @@ use pickbox_raft::clock;
 
 use super::host::Host;
 use super::host_state;
-use super::instance::Instance;
 use crate::client::ask;
 use crate::exit::CliError;
+use crate::installed::instance::Instance;
+use crate::installed::nodes::admin;
 use crate::settings::options::DaemonOptions;
 use crate::text::output::say;
 
@@ -70,12 +70,6 @@ pub(super) fn wait(
         }
         std::thread::sleep(LOOK_AGAIN);
     }
-}
-
-/// The admin address of the node.
-pub(super) fn admin(node: &DaemonOptions) -> Result<SocketAddr, CliError> {
-    let admin = node.admin.local_address();
-    admin.ok_or_else(|| CliError::Cluster("The node has no admin port.".to_owned()))
 }
 
 fn ended(host: &Host<'_>, instance: &Instance) -> CliError {

@@ -5,8 +5,8 @@ use std::fmt::Write;
 use pickbox_store::owner::AccountMapping;
 use toml::Value;
 
-use super::instance::Instance;
 use crate::exit::CliError;
+use crate::installed::instance::Instance;
 use crate::settings::config::Configuration;
 use crate::settings::options::DaemonOptions;
 

@@ -202,19 +202,19 @@ fn a_service_that_may_write_a_system_directory_is_found_and_repaired() {
             Ok(calls.run(program, words)? + &drop_in.unwrap_or_default())
         };
         let host = Host::in_directory(root.path(), &programs);
-        let exposure = || confinement::exposure(&host, &installed::find(&host)[0]);
+        let exposure = || confinement::exposure(&host, &nodes::find(&host)[0]);
         let (text, fix) = exposure().unwrap();
         assert!(text.contains(&format!("all of {parent}.")), "{text}");
         assert!(fix.starts_with(&format!("pickbox setup {parent}/app ")), "{fix}");
         carry_out(&host, &plan_of(&host, &format!("{parent}/app")).steps).unwrap();
         assert_eq!(exposure(), None);
-        assert_eq!(installed::find(&host)[0].state_dir, Path::new(state));
+        assert_eq!(nodes::find(&host)[0].state_dir, Path::new(state));
         let is_removed = calls.all.borrow().last().unwrap().starts_with("rm ");
         assert_eq!(is_removed, parent == "/etc");
         // The programs are only recorded, so this host looks as if it had been interrupted before `rm`.
         fs::create_dir_all(root.path().join(&state[1..])).unwrap();
         fs::write(root.path().join(&state[1..]).join("identity"), "").unwrap();
-        let leftover = confinement::leftover(&host, &installed::find(&host)[0]).map(|(_, fix)| fix);
+        let leftover = confinement::leftover(&host, &nodes::find(&host)[0]).map(|(_, fix)| fix);
         assert_eq!(leftover.as_deref(), is_removed.then_some("rm -r /etc/.app.pickbox"));
         assert!(plan_of(&host, &format!("{parent}/app")).steps.is_empty());
     }

@@ -7,9 +7,9 @@ use pickbox_raft::terminal::shell_path;
 
 use super::host::Host;
 use super::host_state::{self, ExistingNode};
-use super::instance::Instance;
 use super::unit::Unit;
 use crate::exit::CliError;
+use crate::installed::instance::Instance;
 
 /// Stops the selected node. Returns it, and whether it ran or would have started at boot.
 pub(super) fn undo(

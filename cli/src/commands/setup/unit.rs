@@ -5,9 +5,9 @@ use std::path::{Component, Path, PathBuf};
 
 use pickbox_raft::terminal::shell_path;
 
-use super::instance::{Instance, STATE_DIR};
 use super::steps::ServiceUser;
 use crate::exit::CliError;
+use crate::installed::instance::{Instance, STATE_DIR};
 use crate::settings::options::DaemonOptions;
 use crate::settings::system_paths::SystemPaths;
 

@@ -9,8 +9,8 @@ use pickbox_store::owner::OwnerRule;
 use super::*;
 use crate::commands::setup::addresses;
 use crate::commands::setup::host::{Account, Folder};
-use crate::commands::setup::instance::Instance;
 use crate::commands::setup::unit::Unit;
+use crate::installed::instance::Instance;
 use crate::settings::options::{OptionalPort, PortOrigin};
 use crate::settings::system_paths::SystemPaths;
 

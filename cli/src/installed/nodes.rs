@@ -5,12 +5,11 @@ use std::path::{Path, PathBuf};
 
 use pickbox_admin::fits_socket;
 
-use super::host::Host;
-use super::instance::{Instance, SETTINGS_DIR};
-use super::serving;
+use super::host_files::HostFiles;
+use super::instance::Instance;
 use crate::exit::CliError;
-use crate::settings::config::Configuration;
-use crate::settings::options::AdminSocket;
+use crate::settings::config::{Configuration, SETTINGS_DIR};
+use crate::settings::options::{AdminSocket, DaemonOptions};
 
 /// A node of this host, as its settings describe it. It may not run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +40,7 @@ impl InstalledNode {
 }
 
 /// The nodes whose settings this user can read, the first one of the host first.
-pub(super) fn find(host: &Host<'_>) -> Vec<InstalledNode> {
+pub(crate) fn find(host: &HostFiles) -> Vec<InstalledNode> {
     let files = host.names(SETTINGS_DIR);
     let mut instances: Vec<Instance> =
         files.iter().filter_map(|name| Instance::of_file(name)).collect();
@@ -52,7 +51,7 @@ pub(super) fn find(host: &Host<'_>) -> Vec<InstalledNode> {
 /// The node that `--folder` names. Without that flag it is the one whose folder contains the working directory
 /// `here`, or else the only one.
 pub(super) fn choose(
-    host: &Host<'_>,
+    host: &HostFiles,
     word: Option<&str>,
     here: &Path,
 ) -> Result<Option<InstalledNode>, CliError> {
@@ -90,12 +89,12 @@ pub(super) fn choose(
     }
 }
 
-fn read(host: &Host<'_>, instance: &Instance) -> Result<InstalledNode, CliError> {
+fn read(host: &HostFiles, instance: &Instance) -> Result<InstalledNode, CliError> {
     // `owners = "keep"` is only valid for root. The daemon may run as root while this command does not.
     let words = ["--owners", "own"].map(str::to_owned);
     let configuration = Configuration::read_as_service(&words, &host.at(&instance.settings()))?;
     let options = configuration.check(&["pickbox", "status"])?;
-    let admin = serving::admin(&options)?;
+    let admin = admin(&options)?;
     let socket = options.admin.socket.as_ref().map(AdminSocket::path);
     // A daemon goes without the default socket if its path is too long.
     let socket = socket.filter(|path| fits_socket(path)).map(Path::to_owned);
@@ -110,33 +109,22 @@ fn read(host: &Host<'_>, instance: &Instance) -> Result<InstalledNode, CliError>
     })
 }
 
+/// The admin address of the node.
+pub(crate) fn admin(node: &DaemonOptions) -> Result<SocketAddr, CliError> {
+    let admin = node.admin.local_address();
+    admin.ok_or_else(|| CliError::Cluster("The node has no admin port.".to_owned()))
+}
+
 #[cfg(test)]
 mod tests {
     use std::fs;
 
     use super::*;
 
-    impl InstalledNode {
-        /// A node for the tests of other modules.
-        pub(crate) fn example(name: Option<&str>, folder: &str) -> Self {
-            let instance = Instance::parse(name).unwrap();
-            Self {
-                name: name.map(str::to_owned),
-                folder: folder.into(),
-                state_dir: instance.state(),
-                settings: instance.settings(),
-                admin: ([127, 0, 0, 1], 9001).into(),
-                socket: None,
-                unit: instance.unit(),
-            }
-        }
-    }
-
     #[test]
     fn a_node_is_chosen_by_its_name_its_path_or_the_working_directory() {
         let root = tempfile::tempdir().unwrap();
-        let programs = |_: &str, _: &[&str]| Ok(String::new());
-        let host = Host::in_directory(root.path(), &programs);
+        let host = HostFiles::in_directory(root.path());
         for directory in ["etc/pickbox", "srv/shared", "mnt/site/blog"] {
             fs::create_dir_all(root.path().join(directory)).unwrap();
         }
@@ -172,8 +160,7 @@ mod tests {
     fn nodes_are_known_by_their_settings() {
         let root = tempfile::tempdir().unwrap();
         let settings = root.path().join("etc/pickbox");
-        let programs = |_: &str, _: &[&str]| Ok(String::new());
-        let host = Host::in_directory(root.path(), &programs);
+        let host = HostFiles::in_directory(root.path());
         assert!(find(&host).is_empty(), "there is no directory");
         fs::create_dir_all(&settings).unwrap();
         for (name, text) in [

@@ -5,10 +5,10 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use crate::exit::CliError;
-pub(super) use crate::settings::config::SETTINGS_DIR;
+use crate::settings::config::SETTINGS_DIR;
 
 /// The directory for the states.
-pub(super) const STATE_DIR: &str = "/var/lib/pickbox";
+pub(crate) const STATE_DIR: &str = "/var/lib/pickbox";
 /// The name in the file names of the first node.
 const FIRST: &str = "pickbox";
 /// Names in [`STATE_DIR`] that belong to the first node.
@@ -17,11 +17,11 @@ const NAME_BYTES_MAX: usize = 64;
 
 /// A node of this host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Instance(Option<String>);
+pub(crate) struct Instance(Option<String>);
 
 impl Instance {
     /// The node that `--name` names, else the first.
-    pub(super) fn parse(name: Option<&str>) -> Result<Self, CliError> {
+    pub(crate) fn parse(name: Option<&str>) -> Result<Self, CliError> {
         let Some(name) = name else { return Ok(Self::default()) };
         if is_name(name) && !RESERVED.contains(&name) {
             return Ok(Self(Some(name.to_owned())));
@@ -35,13 +35,13 @@ impl Instance {
     }
 
     /// The node whose settings have this name in [`SETTINGS_DIR`], if it is one.
-    pub(super) fn of_file(name: &str) -> Option<Self> {
+    pub(crate) fn of_file(name: &str) -> Option<Self> {
         let name = name.strip_suffix(".toml")?;
         if name == FIRST { Some(Self::default()) } else { Self::parse(Some(name)).ok() }
     }
 
     /// The value of `--name`; `None` for the first node.
-    pub(super) fn given_name(&self) -> Option<&str> {
+    pub(crate) fn given_name(&self) -> Option<&str> {
         self.0.as_deref()
     }
 
@@ -49,16 +49,16 @@ impl Instance {
         self.0.as_deref().unwrap_or(FIRST)
     }
 
-    pub(super) fn settings(&self) -> PathBuf {
+    pub(crate) fn settings(&self) -> PathBuf {
         Path::new(SETTINGS_DIR).join(format!("{}.toml", self.name()))
     }
 
     /// The file with the join token, until the node has joined.
-    pub(super) fn token(&self) -> PathBuf {
+    pub(crate) fn token(&self) -> PathBuf {
         Path::new(SETTINGS_DIR).join(format!("{}.token", self.name()))
     }
 
-    pub(super) fn unit(&self) -> String {
+    pub(crate) fn unit(&self) -> String {
         match &self.0 {
             Some(name) => format!("pickboxd@{name}.service"),
             None => "pickboxd.service".to_owned(),
@@ -66,37 +66,37 @@ impl Instance {
     }
 
     /// The name of the unit file: all further nodes share one.
-    pub(super) fn unit_file(&self) -> &'static str {
+    pub(crate) fn unit_file(&self) -> &'static str {
         if self.is_first() { "pickboxd.service" } else { "pickboxd@.service" }
     }
 
-    pub(super) fn is_first(&self) -> bool {
+    pub(crate) fn is_first(&self) -> bool {
         self.0.is_none()
     }
 
     /// A drop-in file for the unit.
-    pub(super) fn drop_in(&self, name: &str) -> PathBuf {
+    pub(crate) fn drop_in(&self, name: &str) -> PathBuf {
         PathBuf::from(format!("/etc/systemd/system/{}.d/{name}", self.unit()))
     }
 
     /// A drop-in file for the unit that lasts until the next boot.
-    pub(super) fn drop_in_once(&self) -> PathBuf {
+    pub(crate) fn drop_in_once(&self) -> PathBuf {
         PathBuf::from(format!("/run/systemd/system/{}.d/once.conf", self.unit()))
     }
 
     /// The name of its work directory.
-    pub(super) fn work_name(&self) -> String {
+    pub(crate) fn work_name(&self) -> String {
         self.0.as_ref().map_or(".pickbox-work".to_owned(), |name| format!(".pickbox-work-{name}"))
     }
 
     /// The default state directory.
-    pub(super) fn state(&self) -> PathBuf {
+    pub(crate) fn state(&self) -> PathBuf {
         let top = Path::new(STATE_DIR);
         self.0.as_ref().map_or(top.join("state"), |name| top.join(name).join("state"))
     }
 
     /// The flag that selects this node on a command line.
-    pub(super) fn flag(&self) -> String {
+    pub(crate) fn flag(&self) -> String {
         self.0.as_ref().map_or_else(String::new, |name| format!(" --name {name}"))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::host::Host;
+use super::host_files::HostFiles;
 
 const UNITS: &str = "/etc/systemd/system";
 
@@ -13,13 +13,13 @@ pub(crate) struct InstalledMirror {
     pub(crate) name: String,
     /// Its directory, without symlinks.
     pub(crate) folder: PathBuf,
-    pub(super) state_dir: PathBuf,
+    pub(crate) state_dir: PathBuf,
     /// The directory for unfinished files and local changes, if that is another one.
     pub(crate) work_dir: Option<PathBuf>,
 }
 
 impl InstalledMirror {
-    pub(super) fn all(host: &Host<'_>) -> Vec<Self> {
+    pub(crate) fn all(host: &HostFiles) -> Vec<Self> {
         let read = |entry: String| {
             let name = entry.strip_prefix("pickbox-mirror@")?.strip_suffix(".service.d")?;
             Self::parse(name, &host.text(&format!("{UNITS}/{entry}/setup.conf")))
@@ -27,7 +27,7 @@ impl InstalledMirror {
         host.names(UNITS).into_iter().filter_map(read).collect()
     }
 
-    pub(super) fn of_folder(host: &Host<'_>, folder: &Path) -> Option<Self> {
+    pub(crate) fn of_folder(host: &HostFiles, folder: &Path) -> Option<Self> {
         Self::all(host).into_iter().find(|mirror| mirror.folder == folder)
     }
 
@@ -41,7 +41,7 @@ impl InstalledMirror {
     }
 
     /// The part of the drop-in file that names the directories. systemd ignores a section that begins with `X-`.
-    pub(super) fn section(&self) -> String {
+    pub(crate) fn section(&self) -> String {
         let quoted = |path: &Path| serde_json::Value::from(path.to_string_lossy());
         let work =
             self.work_dir.as_ref().map(|it| format!("Work={}\n", quoted(it))).unwrap_or_default();
@@ -62,12 +62,12 @@ impl InstalledMirror {
         self.state_dir.join("admin.sock")
     }
 
-    pub(super) fn drop_in(&self) -> PathBuf {
+    pub(crate) fn drop_in(&self) -> PathBuf {
         Path::new(UNITS).join(format!("{}.d/setup.conf", self.unit()))
     }
 
     /// Where the token is until the mirror has enrolled.
-    pub(super) fn token(&self) -> PathBuf {
+    pub(crate) fn token(&self) -> PathBuf {
         self.state_dir.join("token")
     }
 }
