@@ -42,9 +42,15 @@ pub mod daemon;
 pub mod entry;
 pub mod exit;
 mod installed;
+mod logging;
+mod notify;
+mod private_directory;
 pub mod program;
+mod programs;
 pub mod settings;
+mod signals;
 mod supervision;
 mod text;
+mod threads;
 
 pub use commands::cluster::settings::probe_cluster;

@@ -3,15 +3,18 @@
 //! A command gets the [`SharedFlags`] and opens a [`Session`], which has chosen the folder and reads paths in it.
 
 pub(crate) mod ask;
+pub(crate) mod barrier;
 mod folders;
 pub(crate) mod hook_reports;
 mod links;
+pub(crate) mod local_copy;
 pub(crate) mod moment;
 mod node_client;
 mod past_reader;
 mod path_word;
 pub(crate) mod preview;
 mod reading;
+pub(crate) mod rules;
 mod running;
 mod session;
 mod shared_flags;

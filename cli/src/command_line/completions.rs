@@ -169,7 +169,7 @@ mod tests {
 
     use super::*;
     use crate::command_line;
-    use crate::commands::cluster::process::output_of;
+    use crate::programs::output_of;
 
     /// Asks a shell, if it is there, what follows each command; the words must be those of `--help`.
     fn compare(shell: &str, script: &str, ask: impl Fn(&Path, &str) -> String) {

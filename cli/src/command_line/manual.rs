@@ -125,7 +125,7 @@ mod tests {
 
     use super::*;
     use crate::command_line;
-    use crate::commands::cluster::process::output_of;
+    use crate::programs::output_of;
 
     const PAGES: [(&str, ManualPage); 3] = [
         ("pickbox.1", ManualPage::Tool),

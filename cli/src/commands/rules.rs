@@ -3,17 +3,16 @@
 use std::path::Path;
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::client::Target;
 use pickbox_admin::node::Freshness;
 use pickbox_admin::rules;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::rules::{Assignment, RuleChange, RuleKey};
-use pickbox_store::why::RuleLine;
 use pickbox_trees::links::Followed;
 use serde::Serialize;
 
-use crate::client::ask::{Output, ask_ok, parse};
+use crate::client::ask::{Output, ask_ok};
+use crate::client::rules::fetch_rules;
 use crate::client::{Access, Session, SharedFlags};
 use crate::exit::{CliError, Exit};
 use crate::text::output::{show_json, show_text, table};
@@ -201,22 +200,6 @@ fn check_writer(
              it. First set writer={node} for /{target}, or for a directory above that."
         ))
     })
-}
-
-/// The rules of a node's folder.
-pub(crate) fn fetch_rules(target: impl Into<Target>) -> Result<Vec<RuleLine>, CliError> {
-    parse(&ask_ok(target, "RULE LIST json")?)
-}
-
-/// Why a folder with these rules should get `conflicts=hidden`, and the command; `None` if somebody has chosen.
-/// `flag` selects the folder.
-pub(crate) fn hidden_copies_advice(
-    rules: &[RuleLine],
-    flag: &str,
-) -> Option<(&'static str, String)> {
-    let why = "If this folder holds configuration or a web root, hide its conflict copies, so that no program loads one";
-    let is_chosen = rules.iter().any(|rule| rule.key == RuleKey::Conflicts.name());
-    (!is_chosen).then(|| (why, format!("pickbox rule set '*' conflicts=hidden{flag}")))
 }
 
 fn list(shared: &SharedFlags) -> Result<Exit, CliError> {

@@ -28,10 +28,10 @@ use self::connection::Pipes;
 use self::groups::GroupQuery;
 use self::lookups::{BackgroundLookups, look_up_in_thread};
 use crate::daemon::sandbox::{self, Policy};
-use crate::daemon::threads::start_detached;
 use crate::settings::options::DaemonOptions;
 use crate::settings::sandbox_mode::SandboxMode;
 use crate::text::output;
+use crate::threads::start_detached;
 
 pub(crate) use self::connection::HostGroups;
 

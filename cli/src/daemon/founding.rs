@@ -19,8 +19,8 @@ use pickbox_raft::{clock, join};
 use pickbox_store::engine::ExistingFilesPolicy;
 
 use crate::daemon::joining;
-use crate::daemon::notify::Notifier;
 use crate::exit::AnyError;
+use crate::notify::Notifier;
 use crate::settings::config::holds_state;
 use crate::settings::options::{DaemonOptions, StartMode};
 

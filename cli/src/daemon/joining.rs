@@ -1,13 +1,12 @@
 //! How a node joins: which cluster and which members it asks, and with which token and keys.
 
-use std::io::{self, Read as _};
 use std::path::Path;
 
 use pickbox_raft::core::ids::ClusterId;
 use pickbox_raft::disk::Disk;
 use pickbox_raft::join::Seed;
 use pickbox_raft::keys::{KeyError, KeyRing};
-use pickbox_raft::token::{LINE_BYTES_MAX, Token, TokenKind};
+use pickbox_raft::token::{Token, TokenKind};
 use pickbox_store::engine::{Fatal, FolderRule};
 use pickbox_store::folder::Folder;
 use pickbox_store::ignored::OWN;
@@ -15,7 +14,7 @@ use zeroize::Zeroizing;
 
 use crate::exit::AnyError;
 use crate::settings::options::{DaemonOptions, StartMode};
-use crate::settings::secret_file;
+use crate::settings::secret_file::{self, from_stdin};
 
 /// The members that the command line names, and the join token.
 pub(crate) fn seeds(options: &DaemonOptions) -> Result<(Vec<Seed>, Option<Token>), AnyError> {
@@ -178,14 +177,6 @@ pub(crate) fn read_any_token(path: &Path) -> Result<Token, AnyError> {
         )
         .into()
     })
-}
-
-pub(crate) fn from_stdin() -> Result<Vec<u8>, AnyError> {
-    let limit = u64::try_from(LINE_BYTES_MAX).unwrap_or(u64::MAX) + 1;
-    let mut line = Vec::new();
-    let read = io::stdin().lock().take(limit).read_to_end(&mut line);
-    read.map_err(|error| format!("cannot read the join token from standard input: {error}"))?;
-    Ok(line)
 }
 
 /// The keys of this node. A node with state must have them already: with new ones no member would know it.

@@ -10,19 +10,18 @@ use pickbox_admin::mirrors::MirrorRequest;
 use pickbox_admin::node::AbsentMembers;
 use pickbox_admin::status::{MemberReport, MemberRole};
 use pickbox_admin::{Code, Refusal, Reply, Ticket};
-use pickbox_raft::Handle;
 use pickbox_raft::api::{
     Aim, Change, ChangeRefusal, Command, MemberStatus, Role, Stall, StallCause, Status,
     TransferFailure,
 };
-use pickbox_raft::clock;
 use pickbox_raft::core::ids::NodeId;
 use pickbox_raft::core::limits::{MEMBERS_MAX, TOKENS_MAX};
 use pickbox_raft::core::members::{Member, MemberRole as RaftRole};
+use pickbox_raft::{Handle, clock};
 use pickbox_store::alarm::Alarm;
 use pickbox_store::problem_kind::ProblemKind;
 
-use crate::daemon::mirrors::list::MirrorList;
+use crate::daemon::mirror_server::list::MirrorList;
 use crate::daemon::status_report::tell;
 use crate::daemon::token_admin::KeyAdmin;
 

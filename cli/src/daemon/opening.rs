@@ -2,8 +2,7 @@
 
 use std::fs::File;
 use std::io;
-use std::net::SocketAddr;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,15 +18,14 @@ use pickbox_raft::keys::KeyRing;
 use pickbox_store::engine::{FolderRule, StateDir};
 use pickbox_store::folder::{Accounts, Folder, FolderError};
 
-use crate::daemon::accounts;
-use crate::daemon::http_endpoints;
 use crate::daemon::joining::{self, KnownClusters};
 use crate::daemon::kernel::KernelSupport;
-use crate::daemon::notify::Notifier;
 use crate::daemon::readmission::{self, CLONE_ADVICE, Found, IS_CLONE, Readmission};
 use crate::daemon::sandbox::{self, Policy};
-use crate::daemon::state_guard;
+use crate::daemon::{accounts, http_endpoints, state_guard};
 use crate::exit::{AnyError, CliError};
+use crate::notify::Notifier;
+use crate::private_directory;
 use crate::settings::addresses::{self, Availability};
 use crate::settings::options::{AdminOptions, AdminSocket, DaemonOptions, StartMode};
 use crate::settings::secret_file;
@@ -257,7 +255,7 @@ pub(super) fn open(
     warn_of_hooks(options);
     let trace = options.trace.as_deref().map(open_trace).transpose()?;
     let accounts = Accounts::new(names, options.account_mapping);
-    let work = options.work_dir.as_deref().and_then(state_guard::open_work_dir);
+    let work = options.work_dir.as_deref().and_then(private_directory::open_work_dir);
     let opened =
         Opened { disk, keys, start, under_way, listener, folder, work, trace, accounts, groups };
     Ok((opened, admin))

@@ -26,8 +26,8 @@ use pickbox_store::folder::Folder;
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::joining::{self, KnownClusters};
-use crate::daemon::notify::Notifier;
 use crate::exit::AnyError;
+use crate::notify::Notifier;
 use crate::settings::options::DaemonOptions;
 
 /// What is wrong with the state of a clone.

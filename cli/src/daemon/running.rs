@@ -6,11 +6,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
-use pickbox_raft::Parts;
-use pickbox_raft::api;
+use pickbox_admin::mirror::ClusterOwners;
 use pickbox_raft::bulk::{BulkError, BulkHandle};
-use pickbox_raft::clock;
 use pickbox_raft::disk::RealDisk;
+use pickbox_raft::{Parts, api, clock};
 use pickbox_store::contents::ContentCommand;
 use pickbox_store::engine::ports::{Request, WatchRequest};
 use pickbox_store::engine::{Channels, ENGINE_TAG, Engine, Reached, Taken};
@@ -20,18 +19,16 @@ use pickbox_watch::{Ask, Watch, WatchError};
 use super::state_loss::StateLoss;
 use super::store::{Store, store_failure};
 use crate::daemon::member_admin::{MemberRequest, serve_requests};
-use crate::daemon::mirrors::list::MirrorList;
-use crate::daemon::mirrors::service::MirrorService;
+use crate::daemon::mirror_server::list::MirrorList;
+use crate::daemon::mirror_server::service::MirrorService;
 use crate::daemon::node::DaemonNode;
 use crate::daemon::readmission::IS_CLONE;
 use crate::daemon::startup_admin::StartupAdmin;
 use crate::daemon::state_guard::StateAlarm;
-use crate::daemon::status_report;
-use crate::daemon::status_report::FixedFacts;
-use crate::daemon::threads::{Ended, ThreadGroup};
+use crate::daemon::status_report::{self, FixedFacts};
 use crate::daemon::token_admin::KeyAdmin;
 use crate::exit::AnyError;
-use pickbox_admin::mirror::ClusterOwners;
+use crate::threads::{Ended, ThreadGroup};
 
 /// Requests of clients that may wait for the engine.
 const REQUESTS_MAX: usize = 1024;

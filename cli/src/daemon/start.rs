@@ -27,7 +27,7 @@ pub(crate) fn run(
         output::show(configuration.report(&options).as_bytes())?;
         return Ok(Exit::Ok.into());
     }
-    daemon::logging::start(options.log_level);
+    crate::logging::start(options.log_level);
     for warning in &warnings {
         log::warn!("event=settings warning={warning:?}");
     }

@@ -9,8 +9,8 @@ use pickbox_store::folder::Folder;
 
 use crate::daemon::accounts::HostGroups;
 use crate::daemon::node::DaemonNode;
-use crate::daemon::threads::ThreadGroup;
 use crate::daemon::writers::WriterGate;
+use crate::threads::ThreadGroup;
 
 /// The admin server.
 #[derive(Debug)]

@@ -5,9 +5,8 @@
 //! | it is deleted | the daemon ends | the daemon starts again, and fetches the old versions |
 //! | other users get access | an alarm | the daemon closes the directory again |
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -15,19 +14,17 @@ use pickbox_raft::disk::RealDisk;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::alarm::Alarm;
 use pickbox_store::engine::StateDir;
-use pickbox_store::folder::{Dir, Folder, FolderError, Properties, Stat};
+use pickbox_store::folder::{Dir, FolderError};
 use pickbox_store::name::Name;
-use pickbox_store::owner::Ids;
 use pickbox_store::problem_kind::ProblemKind;
-use rustix::process::geteuid;
 
+use crate::private_directory::{keep_private, open_to_others, open_words};
 use crate::settings::options::DaemonOptions;
 
 /// How often the directories are examined.
 pub(super) const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The entries of the state directory without which a node is no member.
 const VITAL: [&str; 2] = ["identity", "wal"];
-const PRIVATE: u16 = 0o700;
 
 /// The guard's alarm, for the status.
 #[derive(Clone, Debug, Default)]
@@ -204,57 +201,4 @@ impl StateGuard {
 
 fn is_deleted(dir: &Dir) -> bool {
     dir.stat_self().is_ok_and(|stat| stat.nlink == 0)
-}
-
-fn open_words(path: &Path) -> String {
-    let (uid, shown) = (geteuid().as_raw(), shell_path(path));
-    format!(
-        "other users can access {shown}; run: chown -R {uid} {shown} && chmod -R go-rwx {shown}"
-    )
-}
-
-/// The metadata of a directory, if other users can enter it.
-fn open_to_others(dir: &Dir) -> Option<Stat> {
-    dir.stat_self().ok().filter(|stat| stat.uid != geteuid().as_raw() || stat.mode & 0o077 != 0)
-}
-
-/// Closes a directory of the daemon again if other users can enter it.
-///
-/// # Errors
-/// If it stays open, with the command that closes it.
-fn keep_private(dir: &Dir, path: &Path) -> Result<(), String> {
-    let Some(stat) = open_to_others(dir) else { return Ok(()) };
-    let (owner, lists) = (Some(Ids { uid: geteuid().as_raw(), gid: stat.gid }), None);
-    // Whether it has worked is checked below.
-    let _ = dir.set_own_properties(Properties { mode: PRIVATE, mtime: stat.mtime, owner, lists });
-    if open_to_others(dir).is_some() {
-        return Err(open_words(path));
-    }
-    log::warn!(
-        "event=directory_closed path=\"{}\" why=\"other users could access it (owner {}, mode {:03o})\"",
-        path.display(),
-        stat.uid,
-        stat.mode
-    );
-    Ok(())
-}
-
-/// Opens the work directory, and creates it if it is missing. The node can do without, since nothing in it is its only
-/// copy of an agreed file.
-pub(crate) fn open_work_dir(path: &Path) -> Option<Folder> {
-    // It usually exists.
-    let _ = DirBuilder::new().mode(0o700).create(path);
-    let opened = Folder::open(path).map_err(|error| error.to_string()).and_then(|work| {
-        // Whoever may write beside it could put a link to any directory in its place.
-        let found = std::fs::symlink_metadata(path).map_err(|error| error.to_string())?;
-        if found.ino() != work.identity().ino {
-            return Err("it is a symlink".to_owned());
-        }
-        keep_private(work.root(), path)?;
-        Ok(work)
-    });
-    let unusable = |why: &String| {
-        log::warn!("event=work_dir_unusable path=\"{}\" error=\"{why}\"", path.display());
-    };
-    opened.inspect_err(unusable).ok()
 }

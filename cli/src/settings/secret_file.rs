@@ -2,16 +2,15 @@
 
 use std::fmt;
 use std::fs::{self, File};
-use std::io::{Read, Write as _};
+use std::io::{self, Read, Write as _};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt as _};
 use std::path::Path;
 
+use pickbox_raft::terminal::shell_path;
+use pickbox_raft::token::{LINE_BYTES_MAX, Token};
 use zeroize::Zeroizing;
 
-use pickbox_raft::terminal::shell_path;
-use pickbox_raft::token::Token;
-
-use crate::exit::CliError;
+use crate::exit::{AnyError, CliError};
 use crate::text::text_input;
 
 /// Longest secret file in bytes. A larger one is probably the wrong file.
@@ -116,6 +115,14 @@ pub(crate) fn bad(path: &Path, why: impl fmt::Display) -> CliError {
         "{shown} does not contain a valid token: {why}. To create one, run: install -m 600 /dev/null \
          {shown} && head -c 24 /dev/urandom | base64 > {shown}"
     ))
+}
+
+pub(crate) fn from_stdin() -> Result<Vec<u8>, AnyError> {
+    let limit = u64::try_from(LINE_BYTES_MAX).unwrap_or(u64::MAX) + 1;
+    let mut line = Vec::new();
+    let read = io::stdin().lock().take(limit).read_to_end(&mut line);
+    read.map_err(|error| format!("cannot read the join token from standard input: {error}"))?;
+    Ok(line)
 }
 
 #[cfg(test)]

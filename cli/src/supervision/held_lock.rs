@@ -217,3 +217,6 @@ fn term_of(term: &Mutex<LockTerm>) -> MutexGuard<'_, LockTerm> {
 fn certain(ttl: Duration) -> Duration {
     ttl.saturating_sub(ttl / 20)
 }
+
+/// The tokens of the locks that the caller holds, separated by spaces.
+pub(crate) const TOKENS: &str = "PICKBOX_LOCK";

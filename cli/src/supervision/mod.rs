@@ -12,6 +12,7 @@ mod reaper;
 mod signals;
 mod terminal;
 
+pub(crate) use self::held_lock::TOKENS;
 pub(crate) use command_group::CommandGroup;
 pub(crate) use foreground::{Leftovers, LockedEnd, grace_of, run_while_held};
 pub(crate) use held_lock::{HeldLock, LockName};

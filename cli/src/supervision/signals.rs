@@ -1,10 +1,9 @@
 //! Receives the signals that are meant for a command, without changing what the command inherits.
 
-use std::fs;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::{fs, io};
 
 use nix::sys::signal::{SigSet, SigmaskHow};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -13,8 +12,8 @@ use rustix::process::Signal;
 use rustix::time::Timespec;
 use signal_hook::flag;
 
-use crate::daemon::threads::start_detached;
 use crate::exit::CliError;
+use crate::threads::start_detached;
 
 /// The signals that would end this process.
 pub(super) const FATAL: [Signal; 6] =

@@ -293,12 +293,6 @@ pub(crate) fn await_end_of(node: &LocalNode, foreign: Option<i32>) -> Result<(),
     Ok(())
 }
 
-/// The output of a program of this host; `None` if it does not exist or fails.
-pub(crate) fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
-    let output = Command::new(program).args(arguments).stdin(Stdio::null()).output().ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
 /// The last lines of the node's log, each with its newline.
 pub(crate) fn last_log_lines(node: &LocalNode, count: usize) -> Vec<String> {
     let text = read_tail(&node.log_file).unwrap_or_default();

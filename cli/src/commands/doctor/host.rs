@@ -7,8 +7,8 @@ use pickbox_watch::{WatchBudget, budget, instances_max};
 use rustix::process::{Resource, getrlimit};
 
 use super::Check;
-use crate::commands::cluster::process::output_of;
 use crate::daemon::kernel::KernelSupport;
+use crate::programs::output_of;
 
 /// Most directories to count: with more of them the default limit of watches is too low anyway.
 const DIRECTORIES_MAX: usize = 1_000_000;

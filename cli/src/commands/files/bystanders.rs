@@ -14,8 +14,8 @@ use pickbox_raft::clock;
 use pickbox_store::name::RelPath;
 use pickbox_watch::CloseWatch;
 
-use super::barrier::{Barrier, TIMEOUT_MIN};
 use crate::client::Session;
+use crate::client::barrier::{Barrier, TIMEOUT_MIN};
 use crate::commands::open_files::{lineage, written_below};
 use crate::exit::CliError;
 

@@ -14,9 +14,9 @@ use pickbox_raft::clock;
 use pickbox_store::agreed::level::Version;
 use pickbox_store::name::RelPath;
 
-use super::barrier::{Barrier, PAUSE, TIMEOUT_MIN};
 use super::bystanders::Bystanders;
 use crate::client::ask::fetch_status;
+use crate::client::barrier::{Barrier, PAUSE, TIMEOUT_MIN, is_about_files};
 use crate::client::is_older;
 use crate::exit::CliError;
 use crate::supervision::start_without_signals;
@@ -140,9 +140,4 @@ impl Handover {
             _ => (pending.dirty == 0).then_some(pending.undecided),
         }
     }
-}
-
-/// Whether an error code says that some files are not done.
-pub(super) fn is_about_files(code: Code) -> bool {
-    matches!(code, Code::Partial | Code::Blocked | Code::TimedOut)
 }

@@ -12,14 +12,13 @@ use pickbox_raft::terminal::shell_word;
 use pickbox_store::files::LOCK_TTL_MS;
 use pickbox_store::name::RelPath;
 
-use super::TOKENS;
-use super::barrier::Barrier;
 use super::bystanders::Bystanders;
 use super::handover::Handover;
+use crate::client::barrier::Barrier;
 use crate::client::{Access, Session, SharedFlags};
 use crate::exit::CliError;
 use crate::supervision::{
-    HeldLock, Leftovers, LockedEnd, SignalInbox, run_while_held, take_in_turn,
+    HeldLock, Leftovers, LockedEnd, SignalInbox, TOKENS, run_while_held, take_in_turn,
 };
 use crate::text::duration::seconds;
 use crate::text::output::say;

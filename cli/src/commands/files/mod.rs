@@ -6,7 +6,6 @@
 //! finds the token of the lock in its environment ([`TOKENS`]), and so do these commands when they change
 //! something.
 
-mod barrier;
 mod bystanders;
 mod change;
 pub(crate) mod directory_log;
@@ -29,6 +28,7 @@ use serde::Serialize;
 
 use crate::client::{Session, SharedFlags};
 use crate::exit::{CliError, Exit};
+use crate::supervision::TOKENS;
 use crate::text::output::{self, say};
 
 pub(crate) use change::{
@@ -44,9 +44,6 @@ pub(crate) use restore::{RestoreArguments, Times, restore};
 pub(crate) use transfer::{GetArguments, PutArguments, get, put};
 pub(crate) use undo::{UndoArguments, undo};
 pub(crate) use watch::{WatchArguments, watch};
-
-/// The tokens of the locks that the caller holds, separated by spaces.
-const TOKENS: &str = "PICKBOX_LOCK";
 
 /// What the protocol calls a directory.
 const DIRECTORY: &str = "directory";

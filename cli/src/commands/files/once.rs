@@ -19,8 +19,7 @@ use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::once::{KEY_BYTES, KEY_TTL_MS};
 
-use super::barrier::{Barrier, TIMEOUT_MAX, TIMEOUT_MIN};
-use super::handover::is_about_files;
+use crate::client::barrier::{Barrier, TIMEOUT_MAX, TIMEOUT_MIN, is_about_files};
 use crate::client::{NodeClient, Session, SharedFlags, StatusPoll, failed};
 use crate::commands::holds::{held_files, own_holds};
 use crate::exit::{CliError, Exit};

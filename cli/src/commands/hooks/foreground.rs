@@ -15,11 +15,12 @@ use super::guards::{check_link, replicated_folders};
 use super::hook::{Hook, HookHost, HookJob, short_hash};
 use super::inbox::StopOrder;
 use super::live_link::LiveLink;
-use super::serve::{RunningHook, stop_signals};
+use super::serve::RunningHook;
 use super::state_directory::{HookStateDirectory, create_private};
 use crate::client::{Access, Session, SharedFlags};
 use crate::exit::{CliError, Exit};
 use crate::installed::installed_nodes;
+use crate::signals::stop_signals;
 use crate::text::output::{is_watched, say};
 
 /// How often it looks for a daemon that is not running yet, and for the end of the worker.

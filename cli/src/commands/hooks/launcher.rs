@@ -16,9 +16,9 @@ use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::hook::{Hook, HookHost};
 use super::inbox::HookInbox;
-use crate::daemon::threads::start_detached;
 use crate::supervision::{CommandGroup, HeldLock};
 use crate::text::output::pass_on;
+use crate::threads::start_detached;
 
 /// How much of the output is kept.
 const OUTPUT_BYTES: usize = 4096;

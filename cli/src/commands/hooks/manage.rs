@@ -13,12 +13,13 @@ use super::inbox::StopOrder;
 use super::journal::wall_ms;
 use super::recipients::owners;
 use super::registry::{HookFiles, HookRegistry, target_of};
-use super::serve::{GRACE, RunningHook, stop_signals};
+use super::serve::{GRACE, RunningHook};
 use super::state_directory::LoggedRun;
 use crate::client::ask::fetch_status;
 use crate::client::{Session, SharedFlags, hook_reports, physical};
 use crate::exit::{CliError, Exit};
 use crate::installed::installed_nodes;
+use crate::signals::stop_signals;
 use crate::text::output::{say, show_json, show_text};
 use crate::text::time_text;
 

@@ -42,12 +42,12 @@ mod worker;
 use std::ffi::OsString;
 
 use self::arguments::HookAction;
+use crate::client::SharedFlags;
+use crate::exit::{CliError, Exit};
+
 pub(crate) use self::arguments::{HookArguments, RunArguments};
 pub(crate) use self::foreground::run;
 pub(crate) use self::route::Route;
-pub(crate) use self::serve::stop_signals;
-use crate::client::SharedFlags;
-use crate::exit::{CliError, Exit};
 
 /// Runs a subcommand of `pickbox hook`. `command` has the words after `--`.
 pub(crate) fn hook(

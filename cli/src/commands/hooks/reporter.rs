@@ -9,8 +9,8 @@ use pickbox_admin::client::Target;
 use pickbox_store::hook_status::{HookStatus, REPORT_EVERY_MS};
 
 use crate::client::hook_reports;
-use crate::daemon::threads::ThreadGroup;
 use crate::exit::Exit;
+use crate::threads::ThreadGroup;
 
 /// The pause before a report is repeated for a daemon that was not running.
 const RETRY: Duration = Duration::from_millis(500);

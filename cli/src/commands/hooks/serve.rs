@@ -5,11 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crossbeam_channel::{Receiver, bounded};
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
-use signal_hook::iterator::Signals;
 
 use super::definition::HookDefinition;
 use super::hook::Hook;
@@ -19,9 +16,10 @@ use super::recipients::check_address;
 use super::registry::{HookFiles, HookRegistry};
 use super::state_directory::HookStateDirectory;
 use super::worker;
-use crate::daemon::threads::{ThreadGroup, start_detached};
 use crate::exit::{CliError, Exit};
+use crate::signals::stop_signals;
 use crate::text::output::say;
+use crate::threads::ThreadGroup;
 
 /// How often the definitions and the requests are read.
 const LOOK: Duration = Duration::from_secs(1);
@@ -88,20 +86,6 @@ impl RunningHook {
     pub(super) fn join(self) {
         self.threads.join(GRACE + END);
     }
-}
-
-/// A channel that gets a message when the process is asked to end.
-pub(crate) fn stop_signals() -> Result<Receiver<()>, CliError> {
-    let failed = || CliError::local("Cannot handle signals");
-    let mut signals = Signals::new([SIGTERM, SIGINT, SIGHUP]).map_err(failed())?;
-    let (sender, receiver) = bounded(1);
-    let pass_on = move || {
-        for _ in signals.forever() {
-            let _ = sender.try_send(());
-        }
-    };
-    start_detached("signals", pass_on).map_err(failed())?;
-    Ok(receiver)
 }
 
 /// The process that runs a hook, and reports it.

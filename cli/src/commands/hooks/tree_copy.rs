@@ -26,8 +26,8 @@ use pickbox_trees::part::Part;
 use super::hook::Hook;
 use super::live_link::{LiveLink, TreeName};
 use super::route::Route;
+use crate::client::local_copy::LocalCopies;
 use crate::client::{NodeClient, Session, failed};
-use crate::commands::past::LocalCopies;
 use crate::exit::CliError;
 
 /// The mode of a copy's top if the cluster has none for it.

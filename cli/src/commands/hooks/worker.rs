@@ -22,9 +22,9 @@ use super::notifier;
 use super::state_directory::HookStateDirectory;
 use super::turn::HookTurn;
 use crate::client::ask::with_client;
-use crate::daemon::threads::start_detached;
 use crate::exit::CliError;
 use crate::text::output::say;
+use crate::threads::start_detached;
 
 /// How long the worker waits when nothing happens.
 const IDLE: Duration = Duration::from_secs(1);

@@ -21,8 +21,8 @@ use super::shared::MirrorBoard;
 use super::site::MirrorSite;
 use super::uplink::Uplink;
 use super::watching::LocalMarks;
-use crate::daemon::notify::Notifier;
 use crate::exit::{CliError, Exit};
+use crate::notify::Notifier;
 use crate::text::output::say;
 
 /// The pause grows by this much with each failure in a row...

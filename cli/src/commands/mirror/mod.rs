@@ -31,11 +31,11 @@ use self::shared::MirrorBoard;
 use self::site::MirrorSite;
 use self::state::MirrorStateDirectory;
 use self::uplink::Uplink;
-use crate::commands::hooks::stop_signals;
-use crate::daemon::logging;
-use crate::daemon::threads::start_detached;
 use crate::exit::{CliError, Exit};
+use crate::logging;
 use crate::settings::options::parse_node_id;
+use crate::signals::stop_signals;
+use crate::threads::start_detached;
 
 pub(crate) use self::follow::FOLLOWING;
 pub(crate) use self::state::{enrolled_name, is_of_mirror};

@@ -14,8 +14,8 @@ use pickbox_store::owner::AccountMapping;
 
 use super::failure::MirrorFailure;
 use super::state::{open_directory, reopen_directory};
-use crate::daemon::open_work_dir;
 use crate::exit::CliError;
+use crate::private_directory::open_work_dir;
 
 #[derive(Debug)]
 pub(super) struct MirrorSite {

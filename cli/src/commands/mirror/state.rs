@@ -14,9 +14,8 @@ use pickbox_store::hook_status::HookStatus;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::daemon::joining::from_stdin;
 use crate::exit::CliError;
-use crate::settings::secret_file;
+use crate::settings::secret_file::{self, from_stdin};
 
 const CLUSTER: &str = "mirror.json";
 const HOOKS: &str = "hook-reports.json";

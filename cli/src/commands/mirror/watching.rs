@@ -12,8 +12,8 @@ use pickbox_store::observation::Sighting;
 use pickbox_store::past::Depth;
 use pickbox_watch::{Ask, Handle, Watch, WatchOptions};
 
-use crate::daemon::threads::ThreadGroup;
 use crate::exit::AnyError;
+use crate::threads::ThreadGroup;
 
 /// Sightings that may wait to be turned into marks.
 const SIGHTINGS_MAX: usize = 256;

@@ -10,5 +10,5 @@ mod view;
 
 pub(crate) use self::log::{LogArguments, log};
 pub(crate) use diff::{DiffArguments, diff};
-pub(crate) use export::{ExportArguments, LocalCopies, export};
+pub(crate) use export::{ExportArguments, export};
 pub(crate) use look::{PastFile, list_at, stat_at};

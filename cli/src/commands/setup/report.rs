@@ -13,7 +13,7 @@ use super::existing_files::ExistingFiles;
 use super::steps::ServiceUser;
 use super::{groups, places};
 use crate::client::ask::{self, ADDRESS_DEFAULT, Output};
-use crate::commands::rules;
+use crate::client::rules;
 use crate::exit::CliError;
 use crate::installed::instance::Instance;
 use crate::settings::options::DaemonOptions;

@@ -11,7 +11,7 @@ use pickbox_store::folder::{AccountQuery, AccountReply};
 
 use super::groups::{self, GroupQuery};
 use super::{hosts, protocol};
-use crate::daemon::threads::start_detached;
+use crate::threads::start_detached;
 
 /// How long a look-up of groups is waited for.
 const GROUPS_PATIENCE: Duration = Duration::from_secs(5);

@@ -10,7 +10,7 @@ use rustix::io::Errno;
 
 use super::connection::{AccountsConnection, HostGroups, LookupMessage, Pipes};
 use super::protocol;
-use crate::daemon::threads::start_detached;
+use crate::threads::start_detached;
 
 /// How long the engine may wait for replies in each [`PERIOD`], in total. A healthy service answers well within it, so
 /// files keep their order.

@@ -21,13 +21,14 @@ use pickbox_raft::credentials::{Uid, is_self_or_root};
 use serde_json::json;
 
 use self::daemons::HostDaemons;
-pub use self::daemons::Rights;
-pub use self::request::FolderRequest;
 use self::request::Parameters;
 use self::walks::TotalsCache;
 use crate::client::ask::{ask_ok, fetch_status};
-use crate::daemon::threads::start_detached;
 use crate::exit::CliError;
+use crate::threads::start_detached;
+
+pub use self::daemons::Rights;
+pub use self::request::FolderRequest;
 
 /// Requests of one user at a time. A browser sends six.
 const REQUESTS_OF_USER_MAX: usize = 16;

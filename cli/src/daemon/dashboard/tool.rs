@@ -9,8 +9,8 @@ use crossbeam_channel::bounded;
 use pickbox_raft::credentials::Uid;
 
 use super::action::ToolLine;
-use crate::daemon::threads::start_detached;
 use crate::exit::CliError;
+use crate::threads::start_detached;
 
 /// How much is kept of the text that a command prints.
 const TEXT_BYTES_MAX: u64 = 32 * 1024;

@@ -21,7 +21,7 @@ use pickbox_store::name::RelPath;
 use self::permissions::LocalUser;
 use self::search::{SearchStep, WriteSearch, may_write_along, visible};
 use crate::daemon::accounts::HostGroups;
-use crate::daemon::threads::start_detached;
+use crate::threads::start_detached;
 
 /// The time between two requests that reach the node: all these users together get 500 a second.
 const SPACING: Duration = Duration::from_millis(2);

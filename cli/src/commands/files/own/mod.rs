@@ -17,14 +17,13 @@ use pickbox_raft::terminal::shell_word;
 use pickbox_store::pattern::Pattern;
 
 use self::standby::Standby;
-use super::TOKENS;
-use super::barrier::Barrier;
 use super::lock::{checked_ttl, exit_code};
 use crate::client::ask::fetch_status;
+use crate::client::barrier::Barrier;
 use crate::client::{Access, Session, SharedFlags};
 use crate::exit::CliError;
 use crate::supervision::{
-    HeldLock, Leftovers, LockedEnd, Reaper, SignalInbox, grace_of, run_while_held,
+    HeldLock, Leftovers, LockedEnd, Reaper, SignalInbox, TOKENS, grace_of, run_while_held,
 };
 use crate::text::duration::seconds;
 use crate::text::output::say;

@@ -7,11 +7,10 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
-use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::files::LockReport;
 use pickbox_admin::files::client::Client;
-use pickbox_admin::rules;
+use pickbox_admin::{Code, rules};
 use pickbox_raft::clock;
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::pattern::Pattern;
@@ -20,7 +19,7 @@ use pickbox_store::writers::{standby_node, standbys_path};
 
 use crate::client::NodeClient;
 use crate::client::ask::{ask_ok, fetch_status};
-use crate::commands::files::barrier::Barrier;
+use crate::client::barrier::Barrier;
 use crate::exit::CliError;
 use crate::supervision::{HeldLock, LockName, SignalInbox};
 use crate::text::output::say;

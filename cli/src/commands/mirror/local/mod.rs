@@ -18,11 +18,12 @@ use pickbox_admin::{Admin, ServerOptions, Stopper, fits_socket};
 use pickbox_raft::clock;
 
 use self::node::MirrorNode;
+use super::shared::MirrorBoard;
+use crate::exit::CliError;
+use crate::threads::ThreadGroup;
+
 pub(crate) use self::parked::ParkedRequest;
 pub(crate) use self::tree::PlacedTree;
-use super::shared::MirrorBoard;
-use crate::daemon::threads::ThreadGroup;
-use crate::exit::CliError;
 
 /// How often the time limits of parked requests are checked.
 const TICK: Duration = Duration::from_secs(1);

@@ -21,8 +21,8 @@ use pickbox_trees::holes::{DataParts, HoleFinder};
 use pickbox_trees::part::Part;
 use serde::Serialize;
 
-use super::local_copy::{LocalCopies, PIECE_BYTES, VerifiedFile};
 use super::sink::TreeSink;
+use crate::client::local_copy::{LocalCopies, PIECE_BYTES, VerifiedFile};
 use crate::client::{NodeClient, Session, failed};
 use crate::commands::past::view::PastView;
 use crate::exit::CliError;

@@ -5,7 +5,6 @@
 mod busy_files;
 mod copier;
 mod directory;
-mod local_copy;
 mod sink;
 
 use std::io::BufWriter;
@@ -23,7 +22,6 @@ use serde::Serialize;
 
 use self::copier::{CopyTally, TreeCopy};
 use self::directory::ExportDirectory;
-pub(crate) use self::local_copy::LocalCopies;
 use super::view::PastView;
 use crate::client::ask::freshness;
 use crate::client::moment::AtArgument;

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::node::Scope;
 use pickbox_raft::clock;
@@ -12,15 +13,15 @@ use crate::client::ask::with_client;
 use crate::exit::CliError;
 
 /// The pause before the node is asked again.
-pub(super) const PAUSE: Duration = Duration::from_millis(20);
+pub(crate) const PAUSE: Duration = Duration::from_millis(20);
 /// The shortest timeout of a request.
-pub(super) const TIMEOUT_MIN: Duration = Duration::from_secs(1);
+pub(crate) const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// The longest one.
-pub(super) const TIMEOUT_MAX: Duration = Duration::from_hours(24);
+pub(crate) const TIMEOUT_MAX: Duration = Duration::from_hours(24);
 
 /// What to wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Barrier {
+pub(crate) enum Barrier {
     /// The folder shows the changes up to this index, or else up to the latest.
     Wait(Option<Index>),
     /// The changes in the folder are committed.
@@ -29,7 +30,7 @@ pub(super) enum Barrier {
 
 impl Barrier {
     /// Waits for a path until a deadline.
-    pub(super) fn pass(
+    pub(crate) fn pass(
         self,
         target: &Target,
         below: &RelPath,
@@ -39,7 +40,7 @@ impl Barrier {
     }
 
     /// The same, but a node that works gets at most `timeout`.
-    pub(super) fn pass_within(
+    pub(crate) fn pass_within(
         self,
         target: &Target,
         below: &RelPath,
@@ -61,4 +62,9 @@ impl Barrier {
             }
         }
     }
+}
+
+/// Whether an error code says that some files are not done.
+pub(crate) fn is_about_files(code: Code) -> bool {
+    matches!(code, Code::Partial | Code::Blocked | Code::TimedOut)
 }

@@ -12,14 +12,13 @@ use pickbox_raft::core::ids::Epoch;
 use pickbox_raft::guest::{Enrolment, Guest, GuestDoor};
 use pickbox_store::engine::ports::{Answer, Freshness};
 use pickbox_store::mirrors::{Mirror, MirrorChange, MirrorQuery, MirrorReport};
-
 use pickbox_store::name::RelPath;
 
 use super::feed::{self, Feed};
 use super::list::{MirrorList, wall_ms};
 use super::register::{Register, Seat};
 use crate::daemon::status_report::tell;
-use crate::daemon::threads::start_detached;
+use crate::threads::start_detached;
 
 /// The shortest time between two questions to the majority on behalf of unknown hosts.
 const CONFIRM_EVERY: Duration = Duration::from_millis(100);

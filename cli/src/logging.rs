@@ -1,7 +1,17 @@
 //! The daemon's log on standard error.
 
+use std::borrow::Cow;
+
 use log::{LevelFilter, Log, Metadata, Record};
 use pickbox_raft::terminal::escaped;
+
+/// Modules with the names that the log shows for them, on which users' filters depend. The first match counts.
+const TARGETS: [(&str, &str); 4] = [
+    ("pickbox_cli::daemon::mirror_server", "pickbox_cli::daemon::mirrors"),
+    ("pickbox_cli::notify", "pickbox_cli::daemon::notify"),
+    ("pickbox_cli::private_directory", "pickbox_cli::daemon::state_guard"),
+    ("pickbox_cli::threads", "pickbox_cli::daemon::threads"),
+];
 
 /// Starts logging at this level. Does nothing if the process has a logger already.
 pub(crate) fn start(level: LevelFilter) {
@@ -9,6 +19,15 @@ pub(crate) fn start(level: LevelFilter) {
     if log::set_boxed_logger(Box::new(Escaping(logger))).is_ok() {
         log::set_max_level(level);
     }
+}
+
+fn shown_target(target: &str) -> Cow<'_, str> {
+    for (module, shown) in TARGETS {
+        if let Some(rest) = target.strip_prefix(module) {
+            return format!("{shown}{rest}").into();
+        }
+    }
+    target.into()
 }
 
 /// Escapes every message, because messages repeat text from files, clients and other nodes. Such text can then
@@ -25,6 +44,7 @@ impl<L: Log> Log for Escaping<L> {
         self.0.log(
             &Record::builder()
                 .metadata(record.metadata().clone())
+                .target(&shown_target(record.target()))
                 .args(format_args!("{}", escaped(&message)))
                 .build(),
         );

@@ -13,7 +13,7 @@ use pickbox_trees::holes::HoleFinder;
 use twox_hash::XxHash3_64;
 
 /// A file up to this size is held in memory. A larger one is read in pieces of this size.
-pub(super) const PIECE_BYTES: u64 = 256 * 1024;
+pub(crate) const PIECE_BYTES: u64 = 256 * 1024;
 
 /// The folder of a node on this host.
 pub(crate) struct LocalCopies {
@@ -55,7 +55,7 @@ impl LocalCopies {
 
 /// A large file that had the wanted content. It must be read a second time to be copied, and may change before
 /// that. A checksum of each piece detects this at a small part of the cost of SHA-256.
-pub(super) struct VerifiedFile {
+pub(crate) struct VerifiedFile {
     file: File,
     size: u64,
     seed: u64,
@@ -64,7 +64,7 @@ pub(super) struct VerifiedFile {
 
 impl VerifiedFile {
     /// The file, if it begins with this large content. `holes` gets its bytes.
-    pub(super) fn new(
+    pub(crate) fn new(
         file: File,
         size: u64,
         content: ContentId,
@@ -95,7 +95,7 @@ impl VerifiedFile {
     }
 
     /// Passes on the pieces up to the first that has changed.
-    pub(super) fn copy<E>(&self, mut out: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
+    pub(crate) fn copy<E>(&self, mut out: impl FnMut(&[u8]) -> Result<(), E>) -> Result<(), E> {
         let (mut piece, mut offset) = (Vec::new(), 0);
         for checksum in &self.checksums {
             if self.read_piece(offset, &mut piece) != Some(*checksum) {

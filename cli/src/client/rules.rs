@@ -1,0 +1,24 @@
+//! Reads the rules of a folder.
+
+use pickbox_admin::client::Target;
+use pickbox_store::rules::RuleKey;
+use pickbox_store::why::RuleLine;
+
+use super::ask::{ask_ok, parse};
+use crate::exit::CliError;
+
+/// The rules of a node's folder.
+pub(crate) fn fetch_rules(target: impl Into<Target>) -> Result<Vec<RuleLine>, CliError> {
+    parse(&ask_ok(target, "RULE LIST json")?)
+}
+
+/// Why a folder with these rules should get `conflicts=hidden`, and the command; `None` if somebody has chosen.
+/// `flag` selects the folder.
+pub(crate) fn hidden_copies_advice(
+    rules: &[RuleLine],
+    flag: &str,
+) -> Option<(&'static str, String)> {
+    let why = "If this folder holds configuration or a web root, hide its conflict copies, so that no program loads one";
+    let is_chosen = rules.iter().any(|rule| rule.key == RuleKey::Conflicts.name());
+    (!is_chosen).then(|| (why, format!("pickbox rule set '*' conflicts=hidden{flag}")))
+}
