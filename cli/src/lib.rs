@@ -48,6 +48,7 @@ mod private_directory;
 pub mod program;
 mod programs;
 pub mod settings;
+mod shared;
 mod signals;
 mod supervision;
 mod text;

@@ -145,7 +145,7 @@ const EXAMPLES: &[&str] = &[
 ];
 
 /// The example of a command. One with subcommands has that of the first of them.
-pub(super) fn example(path: &str) -> Option<&'static str> {
+pub(crate) fn example(path: &str) -> Option<&'static str> {
     let is_about = |example: &&str| {
         let first = example.find("pickbox").and_then(|at| example.get(at..)).unwrap_or_default();
         first.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))

@@ -8,7 +8,7 @@ const WIDTH: usize = 80;
 const NAMES_WIDTH_MAX: usize = 22;
 
 /// How paths are read. The help of `pickbox` and its manual page have it.
-pub(super) const PATHS: &str = "A command works on the replicated folder that contains the path you pass, or \
+pub(crate) const PATHS: &str = "A command works on the replicated folder that contains the path you pass, or \
     else the working directory. --folder NAME chooses another. An absolute path is always safe. A relative \
     path starts at the working directory if the name exists there, and otherwise at the top of the folder. \
     If it exists in both places, commands that read use the top, and commands that change something refuse.";
@@ -48,7 +48,7 @@ pub(super) fn text(all: &[Command], command: &Command) -> String {
 }
 
 /// The command with what it needs and may have: `pickbox resolve --take SIDE [OPTIONS] PATH`.
-pub(super) fn usage(command: &Command) -> String {
+pub(crate) fn usage(command: &Command) -> String {
     let mut words = vec![command.path.clone()];
     words.extend(command.has_commands.then(|| "COMMAND".to_owned()));
     let needed = command.flags.iter().filter(|flag| flag.is_needed);

@@ -1,12 +1,10 @@
 //! The command line of `pickbox`: all its commands.
 
 pub(crate) mod arguments;
-mod catalog;
-pub(crate) mod completions;
+pub(crate) mod catalog;
 pub(crate) mod daemon;
 pub(crate) mod description;
-mod help;
-pub(crate) mod manual;
+pub(crate) mod help;
 mod mistakes;
 mod scan;
 pub mod synopsis;
@@ -15,39 +13,59 @@ pub mod tool;
 use argh::{ArgsInfo, FromArgs};
 
 use crate::client::SharedFlags;
-use crate::command_line::completions::CompletionsArguments;
 use crate::command_line::description::{Command, Flag, collect, flags_of};
-use crate::command_line::manual::ManualArguments;
-use crate::commands::barriers::{FlushArguments, SyncArguments, WaitArguments};
-use crate::commands::cluster::script::ScriptArguments;
+use crate::commands::approve::ApproveArguments;
+use crate::commands::cat::CatArguments;
 use crate::commands::cluster::{self, ClusterArguments};
+use crate::commands::completions::CompletionsArguments;
 use crate::commands::conflicts::ConflictsArguments;
+use crate::commands::diff::DiffArguments;
 use crate::commands::doctor::DoctorArguments;
-use crate::commands::files::{
-    GetArguments, ListArguments, LockArguments, MakeDirectoryArguments, MoveArguments,
-    OnceArguments, OwnArguments, PutArguments, RemoveArguments, RestoreArguments, StatArguments,
-    TransactArguments, UndoArguments, WatchArguments,
-};
+use crate::commands::export::ExportArguments;
+use crate::commands::find_content::FindArguments;
+use crate::commands::finish_upgrade::FinishUpgradeArguments;
+use crate::commands::flush::FlushArguments;
 use crate::commands::forget::ForgetArguments;
-use crate::commands::holds::{ApproveArguments, HeldArguments, RejectArguments};
-use crate::commands::hooks::{HookArguments, RunArguments};
+use crate::commands::fsck::FsckArguments;
+use crate::commands::get::GetArguments;
+use crate::commands::held::HeldArguments;
+use crate::commands::hook::arguments::HookArguments;
+use crate::commands::lock::LockArguments;
+use crate::commands::log::LogArguments;
+use crate::commands::ls::ListArguments;
+use crate::commands::manual::ManualArguments;
 use crate::commands::member::MemberArguments;
 use crate::commands::mirror::MirrorArguments;
 use crate::commands::mirrors::MirrorsArguments;
-use crate::commands::past::{DiffArguments, ExportArguments, LogArguments};
-use crate::commands::pause::{PauseArguments, ResumeArguments};
+use crate::commands::mkdir::MakeDirectoryArguments;
+use crate::commands::mv::MoveArguments;
+use crate::commands::node::NodeArguments;
+use crate::commands::once::OnceArguments;
+use crate::commands::own::OwnArguments;
+use crate::commands::pause::PauseArguments;
+use crate::commands::put::PutArguments;
 use crate::commands::recover::RecoverArguments;
+use crate::commands::reject::RejectArguments;
 use crate::commands::resolve::ResolveArguments;
-use crate::commands::rules::RuleArguments;
-use crate::commands::scrub::{FsckArguments, ScrubArguments};
+use crate::commands::restore::RestoreArguments;
+use crate::commands::resume::ResumeArguments;
+use crate::commands::rm::RemoveArguments;
+use crate::commands::rule::RuleArguments;
+use crate::commands::run::RunArguments;
+use crate::commands::script::ScriptArguments;
+use crate::commands::scrub::ScrubArguments;
 use crate::commands::setup::SetupArguments;
 use crate::commands::snapshot::SnapshotArguments;
+use crate::commands::stat::StatArguments;
 use crate::commands::status::StatusArguments;
+use crate::commands::sync::SyncArguments;
 use crate::commands::token::TokenArguments;
 use crate::commands::top::TopArguments;
 use crate::commands::transfers::TransfersArguments;
-use crate::commands::upgrade::FinishUpgradeArguments;
-use crate::commands::versions::{CatArguments, FindArguments};
+use crate::commands::txn::TransactArguments;
+use crate::commands::undo::UndoArguments;
+use crate::commands::wait::WaitArguments;
+use crate::commands::watch::WatchArguments;
 use crate::commands::why::WhyArguments;
 use crate::settings::options::DaemonArguments;
 
@@ -120,11 +138,6 @@ pub(crate) enum ToolCommand {
     Completions(CompletionsArguments),
     Manual(ManualArguments),
 }
-
-/// Run a node in the foreground, as pickboxd does. `start` and `multi` are the same, and take the flags of pickboxd.
-#[derive(Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "node")]
-pub(crate) struct NodeArguments {}
 
 /// All commands of both programs, each before its subcommands.
 pub(crate) fn commands() -> Vec<Command> {

@@ -16,8 +16,8 @@ use serde::Serialize;
 
 use crate::client::ask::{Output, ask_ok, fetch_status, parse, path_argument};
 use crate::client::{Access, Session, SharedFlags, StatusPoll};
-use crate::commands::barriers::flush_first;
 use crate::exit::{CliError, Exit};
+use crate::shared::waiting::flush_first;
 use crate::text::duration::seconds;
 use crate::text::output::{harmless, say, show_json, show_text};
 

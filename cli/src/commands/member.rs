@@ -12,6 +12,7 @@ use serde::Serialize;
 use crate::client::ask::{self, Output};
 use crate::client::{Session, SharedFlags, StatusPoll};
 use crate::exit::{CliError, Exit};
+use crate::shared::request_word::one_word;
 use crate::text::output::{say, show, show_json, table};
 
 /// How long to wait for a member that makes no progress.
@@ -322,17 +323,6 @@ fn rotate_key(line: &str, target: Target, output: Output) -> Result<Exit, CliErr
         Output::People => show(format!("the new key is {key}\n").as_bytes())?,
     }
     Ok(Exit::Ok)
-}
-
-/// Checks an argument that must be one word of a request.
-pub(crate) fn one_word(text: &str) -> Result<&str, CliError> {
-    let is_word = !text.is_empty() && !text.contains(char::is_whitespace);
-    is_word.then_some(text).ok_or_else(|| {
-        let shown = text.escape_debug();
-        CliError::Usage(format!(
-            "'{shown}' is not valid: names and addresses cannot be empty or contain spaces."
-        ))
-    })
 }
 
 /// Waits until a member is no longer staging, and reports its progress. Returns its role.

@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use crate::client::ask::{Output, ask_ok, fetch_status};
 use crate::client::{Session, SharedFlags};
-use crate::commands::member::one_word;
 use crate::exit::{CliError, Exit};
+use crate::shared::request_word::one_word;
 use crate::text::output::{show_json, show_text};
 
 /// List or revoke mirrors: the hosts that only receive the folder, or one directory of it. `pickbox token create

@@ -1,15 +1,10 @@
-//! `pickbox scrub` and `pickbox fsck`: a node checks its disk, and the command waits for the result.
+//! `pickbox scrub`: a node checks its disk, and the command waits for the result.
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::Code;
-use pickbox_admin::client::Target;
-use pickbox_admin::table::bytes_words;
-use pickbox_store::scrub::{Findings, ScrubReport};
 
-use crate::client::ask::{Output, ask_ok};
-use crate::client::{Session, SharedFlags, StatusPoll};
+use crate::client::{Session, SharedFlags};
 use crate::exit::{CliError, Exit};
-use crate::text::output::{Progress, show_json, show_text};
+use crate::shared::disk_check::check;
 
 /// Check this node's files for corruption, and repair them. Reads every file and old version, and fetches good
 /// copies from other nodes. The exit code is 1 if damage remains. The check continues in the daemon if you
@@ -18,67 +13,6 @@ use crate::text::output::{Progress, show_json, show_text};
 #[argh(subcommand, name = "scrub")]
 pub(crate) struct ScrubArguments {}
 
-/// Scrub, and also check this node's folder and state. Compares the folder with what the cluster has agreed on
-/// (names, contents, modes, times, owners, ACLs and attributes), repairs differences, and checks the indexes and
-/// the state directory. Your own edits are replicated, not undone. The node keeps running. The exit code is 1 if
-/// a problem remains.
-#[derive(Debug, FromArgs, ArgsInfo)]
-#[argh(subcommand, name = "fsck")]
-pub(crate) struct FsckArguments {}
-
 pub(crate) fn scrub(shared: &SharedFlags) -> Result<Exit, CliError> {
     check("SCRUB", Session::open(shared, &[])?.target(), shared.output())
-}
-
-pub(crate) fn fsck(shared: &SharedFlags) -> Result<Exit, CliError> {
-    check("FSCK", Session::open(shared, &[])?.target(), shared.output())
-}
-
-fn check(request: &str, target: &Target, output: Output) -> Result<Exit, CliError> {
-    ask_ok(target.clone(), request)?;
-    let (node, report) = await_report(target)?;
-    match output {
-        Output::Json => show_json(&report)?,
-        Output::People => show_text(&for_people(&node, &report))?,
-    }
-    Ok(if report.problems.count == 0 { Exit::Ok } else { Exit::Failed })
-}
-
-fn await_report(target: &Target) -> Result<(String, ScrubReport), CliError> {
-    let mut progress = Progress::new("read".to_owned());
-    let mut poll = StatusPoll::new(target, None);
-    loop {
-        let status = poll.next_report()?;
-        // After a restart, a report would be that of another check.
-        let Some(report) = status.scrub.filter(|_| !poll.was_interrupted()) else {
-            let text = format!("{} was restarted during the check: run this again", status.node_id);
-            return Err(CliError::Refused { code: Code::Unknown, text });
-        };
-        if report.done {
-            return Ok((status.node_id, report));
-        }
-        progress.tell(report.bytes, None);
-    }
-}
-
-fn for_people(node: &str, report: &ScrubReport) -> String {
-    let ScrubReport { files, versions, bytes, skipped, absent, repaired, problems, .. } = report;
-    let mut lines = Vec::new();
-    for (word, Findings { count, first }) in [("repaired", repaired), ("PROBLEM", problems)] {
-        lines.extend(first.iter().map(|sentence| format!("{word}: {sentence}\n")));
-        let more = count.saturating_sub(u64::try_from(first.len()).unwrap_or(u64::MAX));
-        lines.extend((more > 0).then(|| format!("{word}: {more} more\n")));
-    }
-    lines.extend((*absent > 0).then(|| {
-        format!(
-            "note: this node lacks {absent} of the old versions, because they were overwritten in place, removed \
-             here, or are older than the node. `pickbox restore` fetches them from other nodes\n"
-        )
-    }));
-    let (bytes, repaired, problems) = (bytes_words(*bytes), repaired.count, problems.count);
-    lines.concat()
-        + &format!(
-            "{node}: read {files} files and {versions} old versions ({bytes}), skipped {skipped} that were changing; \
-             {repaired} repaired, {problems} problems\n"
-        )
 }

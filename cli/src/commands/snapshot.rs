@@ -1,16 +1,18 @@
 //! `pickbox snapshot`: creates, lists, deletes and schedules snapshots.
 
+mod bytes;
+
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::client::Client;
 use pickbox_admin::node::Freshness;
 use pickbox_store::snapshots::{NamedSnapshot, Schedule, SnapshotChange, SnapshotName};
 use serde::Serialize;
 
+use self::bytes::{SnapshotHolders, await_copies, check_room, status_for};
 use crate::client::ask::{Output, freshness};
 use crate::client::{Session, SharedFlags};
-use crate::commands::barriers::flush_first;
-use crate::commands::snapshot_bytes::{SnapshotHolders, await_copies, check_room, status_for};
 use crate::exit::{CliError, Exit};
+use crate::shared::waiting::flush_first;
 use crate::text::output::{show_json, show_text, table};
 use crate::text::time_text;
 

@@ -14,9 +14,9 @@ use zeroize::Zeroizing;
 
 use crate::client::ask::{self, Output};
 use crate::client::{Access, Session, SharedFlags};
-use crate::commands::member::one_word;
 use crate::exit::{CliError, Exit};
 use crate::settings::secret_file::NewFile;
+use crate::shared::request_word::one_word;
 use crate::text::duration::seconds;
 use crate::text::output::{say, show, show_json, table};
 

@@ -1,17 +1,15 @@
 //! `pickbox why`: explains why a path is as it is.
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::client::Target;
+use pickbox_admin::node::Freshness;
 use pickbox_admin::why::text;
-use pickbox_store::name::RelPath;
 use pickbox_store::why::{Disk, FileOnDisk, Reason, WhyReport};
 
 use crate::client::ask::{Output, ask_ok, parse, path_argument};
 use crate::client::{Access, Session, SharedFlags};
-use crate::commands::open_files;
 use crate::exit::{CliError, Exit};
+use crate::shared::open_files;
 use crate::text::output::{show_json, show_text};
-use pickbox_admin::node::Freshness;
 
 /// Explain whether a path is up to date, and if not, why. Shows the version that the cluster has agreed on, what
 /// each node has, and what the path is waiting for.
@@ -21,14 +19,6 @@ pub(crate) struct WhyArguments {
     /// a path in the folder: absolute, or relative to the working directory or to the top of the folder
     #[argh(positional)]
     path: String,
-}
-
-/// The ignore file that keeps a path from being replicated. `None` also if the node does not tell this user.
-pub(crate) fn ignored_by(target: &Target, path: &RelPath) -> Option<String> {
-    report_of(target, path)?.here.reasons.into_iter().find_map(|reason| match reason {
-        Reason::Ignored { file, .. } => Some(file),
-        _ => None,
-    })
 }
 
 pub(crate) fn why(arguments: &WhyArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
@@ -59,15 +49,4 @@ fn name_writers(report: &mut WhyReport) {
             (*by, *hidden) = open_files::writers(dev, ino);
         }
     }
-}
-
-/// Whether a node says that its folder has nothing at a path.
-pub(crate) fn is_absent_on(target: &Target, node: &str, path: &RelPath) -> bool {
-    let Some(report) = report_of(target, path) else { return false };
-    let mut all = report.others.into_iter().chain([(report.node, Some(report.here))]);
-    all.any(|(name, facts)| name == node && facts.is_some_and(|it| it.disk == Disk::Nothing))
-}
-
-fn report_of(target: &Target, path: &RelPath) -> Option<WhyReport> {
-    parse(&ask_ok(target, &format!("WHY +json {}", path_argument(path))).ok()?).ok()
 }

@@ -10,7 +10,7 @@ use crate::text::question;
 
 /// Whether the user agreed on the command line.
 #[derive(Clone, Copy)]
-pub(super) enum Consent {
+pub(crate) enum Consent {
     Given,
     Ask,
 }
@@ -42,7 +42,7 @@ pub(super) fn clean(layout: &Layout, consent: Consent, form: Form) -> Result<Exi
 }
 
 /// Stops and deletes all nodes, also those of `pickbox node start`. Succeeds if there are none.
-pub(super) fn stop_and_clean(
+pub(crate) fn stop_and_clean(
     layout: &Layout,
     consent: Consent,
     form: Form,

@@ -1,12 +1,11 @@
 //! `pickbox cluster`: several nodes on this machine, for tests and demonstrations.
 
-mod clean;
+pub(crate) mod clean;
 mod grow;
-mod layout;
+pub(crate) mod layout;
 pub(crate) mod process;
 mod ready;
 mod restart;
-pub(crate) mod script;
 pub(crate) mod settings;
 
 use std::net::SocketAddr;
@@ -191,7 +190,7 @@ fn said(arguments: &ClusterArguments) -> Result<Settings, CliError> {
 
 /// The format of a printed status.
 #[derive(Clone, Copy)]
-enum Form {
+pub(crate) enum Form {
     People,
     Json,
 }
@@ -202,14 +201,14 @@ impl From<bool> for Form {
     }
 }
 
-fn start(layout: &mut Layout, form: Form) -> Result<Exit, CliError> {
+pub(crate) fn start(layout: &mut Layout, form: Form) -> Result<Exit, CliError> {
     bring_up(layout)?;
     status(layout, form)
 }
 
 /// Starts all nodes that do not run, and waits until they are members. If that fails, the started
 /// nodes are stopped again: an incomplete cluster is useless and would disturb the next try.
-fn bring_up(layout: &mut Layout) -> Result<(), CliError> {
+pub(crate) fn bring_up(layout: &mut Layout) -> Result<(), CliError> {
     let nodes = layout.nodes();
     let is_new = !nodes.iter().any(LocalNode::has_state);
     for node in &nodes {

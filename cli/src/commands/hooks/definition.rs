@@ -19,9 +19,9 @@ const HEAD: &str =
 /// A hook as it is stored. The keys are the flags of `pickbox hook add`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
-pub(super) struct HookDefinition {
+pub(crate) struct HookDefinition {
     /// The top of the folder.
-    pub(super) folder: PathBuf,
+    pub(crate) folder: PathBuf,
     /// The admin address of its daemon, if the folder has no settings in /etc/pickbox.
     pub(super) addr: Option<String>,
     /// The path from the top of the folder, with the escapes of the protocol.
@@ -44,7 +44,7 @@ pub(super) struct HookDefinition {
 }
 
 impl HookDefinition {
-    pub(super) fn new(
+    pub(crate) fn new(
         folder: PathBuf,
         addr: Option<String>,
         job: &HookJob,
@@ -90,7 +90,7 @@ impl HookDefinition {
         Ok(format!("{HEAD}{text}"))
     }
 
-    pub(super) fn job(&self) -> Result<HookJob, String> {
+    pub(crate) fn job(&self) -> Result<HookJob, String> {
         let path = match (self.on.as_deref(), self.on_status) {
             (None, true) => None,
             (Some(text), false) => Some(self.path_of(text).map_err(|why| format!("on: {why}"))?),
@@ -159,7 +159,7 @@ pub(super) fn salvage(text: &str, key: &str) -> Option<String> {
 }
 
 /// A path as users write it.
-pub(super) fn path_word(path: &RelPath) -> String {
+pub(crate) fn path_word(path: &RelPath) -> String {
     if path.is_root() { ".".to_owned() } else { path.to_string() }
 }
 

@@ -13,7 +13,7 @@ use crate::installed::installed_mirrors;
 use crate::installed::nodes::InstalledNode;
 
 /// The folder of a hook, and those that are set up on this host.
-pub(super) fn replicated_folders(own: Option<&Path>, installed: &[InstalledNode]) -> Vec<PathBuf> {
+pub(crate) fn replicated_folders(own: Option<&Path>, installed: &[InstalledNode]) -> Vec<PathBuf> {
     own.into_iter()
         .chain(installed.iter().map(|node| node.folder.as_path()))
         .map(physical)
@@ -22,7 +22,7 @@ pub(super) fn replicated_folders(own: Option<&Path>, installed: &[InstalledNode]
 }
 
 /// Refuses a link for `--copy-to` that would be replicated itself, with all copies.
-pub(super) fn check_link(folders: &[PathBuf], link: &Path) -> Result<(), CliError> {
+pub(crate) fn check_link(folders: &[PathBuf], link: &Path) -> Result<(), CliError> {
     let why = "The link of --copy-to and its copies belong to this host alone, so choose a path outside of the folder";
     refuse_within(folders, link, why)?;
     refuse_within(folder_around(link).as_slice(), link, why)?;

@@ -21,19 +21,19 @@ const RETRY_MAX: Duration = Duration::from_mins(5);
 
 /// A hook that is ready to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Hook {
-    pub(super) name: String,
+pub(crate) struct Hook {
+    pub(crate) name: String,
     /// The daemon of its folder.
-    pub(super) target: Target,
+    pub(crate) target: Target,
     /// The top of the folder, if that is on this host.
-    pub(super) folder: Option<PathBuf>,
-    pub(super) job: HookJob,
-    pub(super) host: HookHost,
+    pub(crate) folder: Option<PathBuf>,
+    pub(crate) job: HookJob,
+    pub(crate) host: HookHost,
 }
 
 /// The process that runs a hook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum HookHost {
+pub(crate) enum HookHost {
     /// `pickbox hook serve`. Commands run in `/`, and their output goes to the hook's log.
     Service,
     /// `pickbox run`. Commands get its working directory and its output.
@@ -42,21 +42,21 @@ pub(super) enum HookHost {
 
 /// The settings of a hook.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct HookJob {
+pub(crate) struct HookJob {
     /// The path that it follows; `None` if it follows the status of the cluster.
-    pub(super) path: Option<RelPath>,
+    pub(crate) path: Option<RelPath>,
     /// The program and its arguments.
-    pub(super) command: Vec<OsString>,
+    pub(crate) command: Vec<OsString>,
     /// A line for `sh -c`.
-    pub(super) check: Option<String>,
+    pub(crate) check: Option<String>,
     /// An absolute path.
-    pub(super) copy_to: Option<PathBuf>,
-    pub(super) is_one_at_a_time: bool,
+    pub(crate) copy_to: Option<PathBuf>,
+    pub(crate) is_one_at_a_time: bool,
     /// Whether the paths on standard input end in a zero byte.
-    pub(super) is_null_separated: bool,
-    pub(super) quiet_time: Option<Duration>,
-    pub(super) max_delay: Option<Duration>,
-    pub(super) timeout: Option<Duration>,
+    pub(crate) is_null_separated: bool,
+    pub(crate) quiet_time: Option<Duration>,
+    pub(crate) max_delay: Option<Duration>,
+    pub(crate) timeout: Option<Duration>,
 }
 
 impl HookJob {
@@ -76,7 +76,7 @@ impl HookJob {
     }
 
     /// Refuses settings that make no sense together.
-    pub(super) fn validate(&self) -> Result<(), CliError> {
+    pub(crate) fn validate(&self) -> Result<(), CliError> {
         let is_too_long = [self.quiet_time, self.max_delay, self.timeout]
             .into_iter()
             .flatten()
@@ -111,7 +111,7 @@ impl HookJob {
     }
 
     /// A hash of what the hook does. After that has changed, earlier runs do not count.
-    pub(super) fn fingerprint(&self) -> String {
+    pub(crate) fn fingerprint(&self) -> String {
         let path = self.path.as_ref().map(RelPath::as_bytes);
         let check = self.check.as_ref().map(String::as_bytes);
         let link = self.copy_to.as_ref().map(|link| link.as_os_str().as_encoded_bytes());
@@ -121,7 +121,7 @@ impl HookJob {
 }
 
 /// Twelve hex digits that stand for a list of words.
-pub(super) fn short_hash<'a>(words: impl IntoIterator<Item = &'a [u8]>) -> String {
+pub(crate) fn short_hash<'a>(words: impl IntoIterator<Item = &'a [u8]>) -> String {
     let joined = words.into_iter().collect::<Vec<_>>().join(&0);
     ContentId::of(&joined).to_string().chars().take(12).collect()
 }

@@ -10,11 +10,11 @@ use super::hook::HookJob;
 
 /// The order to end a worker.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct StopOrder {
+pub(crate) struct StopOrder {
     /// A command that still runs then is ended.
-    pub(super) deadline: Instant,
+    pub(crate) deadline: Instant,
     /// Whether the hook ceases to exist, so that it must leave nothing behind in the cluster.
-    pub(super) is_final: bool,
+    pub(crate) is_final: bool,
 }
 
 #[derive(Debug)]

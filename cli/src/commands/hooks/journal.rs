@@ -210,7 +210,7 @@ impl<'a> HookJournal<'a> {
 }
 
 /// The report about a hook that has not run yet.
-pub(super) fn first_status(hook: &Hook) -> HookStatus {
+pub(crate) fn first_status(hook: &Hook) -> HookStatus {
     let path = hook.job.path.clone();
     HookStatus {
         name: hook.name.clone(),
@@ -234,7 +234,7 @@ fn with_memory(status: &HookStatus, memory: &HookMemory) -> HookStatus {
 }
 
 /// The time in milliseconds since 1970.
-pub(super) fn wall_ms() -> u64 {
+pub(crate) fn wall_ms() -> u64 {
     millis(clock::wall())
 }
 

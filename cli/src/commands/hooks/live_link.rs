@@ -43,7 +43,7 @@ impl TreeName {
 
 /// A link and its copies.
 #[derive(Debug)]
-pub(super) struct LiveLink {
+pub(crate) struct LiveLink {
     link: PathBuf,
     /// The two directories are held open, since other users may be able to rename those above them.
     parent: File,
@@ -52,7 +52,7 @@ pub(super) struct LiveLink {
 
 impl LiveLink {
     /// Refuses a place that holds something else than a link or an empty directory.
-    pub(super) fn check_place(link: &Path) -> Result<(), CliError> {
+    pub(crate) fn check_place(link: &Path) -> Result<(), CliError> {
         let is_free = match fs::symlink_metadata(link) {
             Err(error) => error.kind() == ErrorKind::NotFound,
             Ok(found) if found.is_dir() => {
@@ -245,6 +245,14 @@ fn trees_of(link: &Path) -> PathBuf {
 /// A path that leads to an open directory, whatever has happened to its name.
 fn held(directory: &File) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()))
+}
+
+/// The value of `--copy-to` as an absolute path without a slash at its end.
+pub(crate) fn absolute_link(link: Option<&Path>) -> Result<Option<PathBuf>, CliError> {
+    let absolute = link.map(std::path::absolute).transpose();
+    Ok(absolute
+        .map_err(CliError::local("Cannot use --copy-to"))?
+        .map(|it| it.components().collect()))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::exit::{CliError, Exit};
 use crate::installed::installed_nodes;
 
 /// The daemons that the hook belongs to: the one that it last ran for, and the one that its file still names.
-pub(super) fn owners(files: &HookFiles) -> Vec<Target> {
+pub(crate) fn owners(files: &HookFiles) -> Vec<Target> {
     let text = String::from_utf8_lossy(&files.bytes().unwrap_or_default()).into_owned();
     // Another user must not choose where root connects to.
     let target = |addr: Option<String>, source: &Path| {

@@ -27,24 +27,24 @@ const VARIABLE: &str = "PICKBOX_HOOKS";
 
 /// The files of one hook.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct HookFiles {
-    pub(super) name: String,
-    pub(super) definition: PathBuf,
-    pub(super) state: HookStateDirectory,
+pub(crate) struct HookFiles {
+    pub(crate) name: String,
+    pub(crate) definition: PathBuf,
+    pub(crate) state: HookStateDirectory,
 }
 
 /// The directories with the hooks of this host.
 #[derive(Debug)]
-pub(super) struct HookRegistry {
+pub(crate) struct HookRegistry {
     definitions: PathBuf,
     states: PathBuf,
     /// Whether they are those of the service.
-    pub(super) is_system: bool,
+    pub(crate) is_system: bool,
 }
 
 impl HookRegistry {
     /// The registry, if this user may use it.
-    pub(super) fn open() -> Result<Self, CliError> {
+    pub(crate) fn open() -> Result<Self, CliError> {
         if let Some(top) = std::env::var_os(VARIABLE).filter(|top| !top.is_empty()) {
             let top = std::path::absolute(top)
                 .map_err(CliError::local(format!("Cannot use {VARIABLE}")))?;
@@ -70,7 +70,7 @@ impl HookRegistry {
     }
 
     /// The place for a new hook. Each folder has a directory, so that two folders can have hooks of the same name.
-    pub(super) fn files_for(&self, folder: &Path, name: &str) -> HookFiles {
+    pub(crate) fn files_for(&self, folder: &Path, name: &str) -> HookFiles {
         let last = folder.file_name().unwrap_or_default().to_string_lossy();
         let plain: String = last.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
         let hash = short_hash([folder.as_os_str().as_encoded_bytes()]);
@@ -86,7 +86,7 @@ impl HookRegistry {
     }
 
     /// All hooks: the files `NAME.toml` in the directory and in its subdirectories, except hidden ones.
-    pub(super) fn all(&self) -> Result<Vec<HookFiles>, CliError> {
+    pub(crate) fn all(&self) -> Result<Vec<HookFiles>, CliError> {
         let list = || -> io::Result<Vec<HookFiles>> {
             let mut all = Vec::new();
             for group in [PathBuf::new()].into_iter().chain(names_in(&self.definitions)?) {
@@ -104,7 +104,7 @@ impl HookRegistry {
     }
 
     /// The valid hooks.
-    pub(super) fn definitions(&self) -> Result<Vec<(HookFiles, HookDefinition)>, CliError> {
+    pub(crate) fn definitions(&self) -> Result<Vec<(HookFiles, HookDefinition)>, CliError> {
         let all = self.all()?.into_iter();
         Ok(all
             .filter_map(|files| files.read().ok().map(|definition| (files, definition)))
@@ -127,7 +127,7 @@ fn names_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 impl HookFiles {
-    pub(super) fn exists(&self) -> bool {
+    pub(crate) fn exists(&self) -> bool {
         self.definition.exists()
     }
 
@@ -140,7 +140,7 @@ impl HookFiles {
         fs::read(&self.definition)
     }
 
-    pub(super) fn read(&self) -> Result<HookDefinition, CliError> {
+    pub(crate) fn read(&self) -> Result<HookDefinition, CliError> {
         let shown = shell_path(&self.definition);
         let invalid = |why: &str| {
             CliError::Cluster(format!("{shown} is not a valid hook: {}", why.trim_end()))
@@ -155,7 +155,7 @@ impl HookFiles {
         HookDefinition::parse(text).map_err(|why| invalid(&why))
     }
 
-    pub(super) fn write(&self, definition: &HookDefinition) -> Result<(), CliError> {
+    pub(crate) fn write(&self, definition: &HookDefinition) -> Result<(), CliError> {
         let text = definition.to_text()?;
         let write = || -> io::Result<()> {
             // A new /etc/pickbox must not be private, since daemons read their settings there.
@@ -170,13 +170,13 @@ impl HookFiles {
         write().map_err(CliError::local(format!("Cannot write {}", shell_path(&self.definition))))
     }
 
-    pub(super) fn delete(&self) -> Result<(), CliError> {
+    pub(crate) fn delete(&self) -> Result<(), CliError> {
         fs::remove_file(&self.definition)
             .map_err(CliError::local(format!("Cannot remove {}", shell_path(&self.definition))))
     }
 
     /// The hook with this definition, if it is safe to run.
-    pub(super) fn hook(&self, definition: &HookDefinition) -> Result<Hook, CliError> {
+    pub(crate) fn hook(&self, definition: &HookDefinition) -> Result<Hook, CliError> {
         let job = definition.job().map_err(CliError::Usage)?;
         let (folder, installed) = (physical(&definition.folder), installed_nodes());
         let folders = replicated_folders(Some(&folder), &installed);
@@ -202,7 +202,7 @@ impl HookFiles {
 }
 
 /// The daemon of a hook. Its socket is preferred: while the daemon is stopped, any user could listen on its TCP port.
-pub(super) fn target_of(
+pub(crate) fn target_of(
     definition: &HookDefinition,
     installed: &[InstalledNode],
 ) -> Result<Target, CliError> {

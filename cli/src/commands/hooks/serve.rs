@@ -24,12 +24,12 @@ use crate::threads::ThreadGroup;
 /// How often the definitions and the requests are read.
 const LOOK: Duration = Duration::from_secs(1);
 /// How long a running command may go on when its hook is stopped.
-pub(super) const GRACE: Duration = Duration::from_secs(10);
+pub(crate) const GRACE: Duration = Duration::from_secs(10);
 /// How long a worker may take to end after that.
 const END: Duration = Duration::from_secs(10);
 
 /// A hook whose worker runs on a thread.
-pub(super) struct RunningHook {
+pub(crate) struct RunningHook {
     hook: Hook,
     inbox: Arc<HookInbox>,
     threads: ThreadGroup,
@@ -40,7 +40,7 @@ pub(super) struct RunningHook {
 
 impl RunningHook {
     /// Starts the worker. `None` if another process runs the hook.
-    pub(super) fn start(
+    pub(crate) fn start(
         hook: Hook,
         directory: Option<HookStateDirectory>,
     ) -> Result<Option<Self>, CliError> {
@@ -66,7 +66,7 @@ impl RunningHook {
     }
 
     /// Gives the worker the request of `pickbox hook run`, if there is a new one.
-    pub(super) fn pass_request(&mut self) {
+    pub(crate) fn pass_request(&mut self) {
         let request = self.directory.as_ref().and_then(HookStateDirectory::requested);
         if let Some(number) = request.filter(|_| request != self.request) {
             self.inbox.with_backlog(|backlog| backlog.request(number, clock::now()));
@@ -74,16 +74,16 @@ impl RunningHook {
         self.request = request;
     }
 
-    pub(super) fn stop(&self, order: StopOrder) {
+    pub(crate) fn stop(&self, order: StopOrder) {
         self.inbox.stop(order);
     }
 
     /// Why the worker has ended, if it has. The text is empty if it was ordered to.
-    pub(super) fn ending(&self) -> Option<String> {
+    pub(crate) fn ending(&self) -> Option<String> {
         self.threads.endings().try_recv().ok().map(|ended| ended.failure.unwrap_or_default())
     }
 
-    pub(super) fn join(self) {
+    pub(crate) fn join(self) {
         self.threads.join(GRACE + END);
     }
 }
@@ -103,7 +103,7 @@ struct HookService {
     problems: Vec<String>,
 }
 
-pub(super) fn serve() -> Result<Exit, CliError> {
+pub(crate) fn serve() -> Result<Exit, CliError> {
     let (registry, signals) = (HookRegistry::open()?, stop_signals()?);
     say(format_args!("Running the hooks in {}", shell_path(registry.directory())));
     let mut service = HookService::default();

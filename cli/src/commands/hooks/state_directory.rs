@@ -21,16 +21,16 @@ const REQUEST: &str = "request";
 /// What a hook knows after a restart. If that is lost, the hook runs as if it were new.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct HookMemory {
+pub(crate) struct HookMemory {
     /// That of the job whose command succeeded.
-    pub(super) fingerprint: String,
+    pub(crate) fingerprint: String,
     /// The admin address that it last ran with, for the time when its definition cannot be read.
     pub(super) daemon: Option<String>,
     pub(super) cluster_id: String,
     pub(super) recoveries: u64,
     /// The command has succeeded after all changes up to this index of that cluster.
     pub(super) done_index: u64,
-    pub(super) runs: u64,
+    pub(crate) runs: u64,
     pub(super) failures: u64,
     pub(super) last_run_ms: Option<u64>,
     pub(super) failure: Option<HookFailure>,
@@ -62,32 +62,32 @@ impl HookMemory {
 /// One run, as `pickbox hook log` shows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct LoggedRun {
+pub(crate) struct LoggedRun {
     /// When it began, in milliseconds since 1970.
-    pub(super) wall_ms: u64,
-    pub(super) took_ms: u64,
+    pub(crate) wall_ms: u64,
+    pub(crate) took_ms: u64,
     /// The index up to which it included all changes.
-    pub(super) index: u64,
+    pub(crate) index: u64,
     /// Why it ran.
-    pub(super) cause: String,
+    pub(crate) cause: String,
     /// The step that failed.
-    pub(super) failed: Option<HookStep>,
+    pub(crate) failed: Option<HookStep>,
     /// Why that failed.
-    pub(super) error: Option<String>,
+    pub(crate) error: Option<String>,
     /// The end of what the check and the command printed, and what the runner did about a failure.
-    pub(super) output: String,
+    pub(crate) output: String,
     /// The number of the request of `pickbox hook run` that it answers.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) request: Option<u64>,
+    pub(crate) request: Option<u64>,
 }
 
 /// The private directory of one hook.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct HookStateDirectory(pub(super) PathBuf);
+pub(crate) struct HookStateDirectory(pub(crate) PathBuf);
 
 impl HookStateDirectory {
     /// Takes the right to run the hook, which lasts until the file is closed. `None` if another process has it.
-    pub(super) fn try_lock(&self) -> io::Result<Option<File>> {
+    pub(crate) fn try_lock(&self) -> io::Result<Option<File>> {
         create_private(&self.0)?;
         let file = File::open(&self.0)?;
         match file.try_lock() {
@@ -102,7 +102,7 @@ impl HookStateDirectory {
         self.0.join("group")
     }
 
-    pub(super) fn load(&self) -> HookMemory {
+    pub(crate) fn load(&self) -> HookMemory {
         let bytes = fs::read(self.0.join(MEMORY)).unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
     }
@@ -122,20 +122,20 @@ impl HookStateDirectory {
     }
 
     /// The latest runs, the oldest first.
-    pub(super) fn runs(&self) -> Vec<LoggedRun> {
+    pub(crate) fn runs(&self) -> Vec<LoggedRun> {
         let logs = [FORMER_LOG, LOG].map(|name| fs::read(self.0.join(name)).unwrap_or_default());
         let lines = logs.iter().flat_map(|log| log.split(|byte| *byte == b'\n'));
         lines.filter_map(|line| serde_json::from_slice(line).ok()).collect()
     }
 
     /// Asks the runner for a run. The run is logged with this number, or with that of a later request.
-    pub(super) fn request(&self, number: u64) -> io::Result<()> {
+    pub(crate) fn request(&self, number: u64) -> io::Result<()> {
         create_private(&self.0)?;
         replace_file(&self.0.join(REQUEST), number.to_string().as_bytes())
     }
 
     /// The number of the latest request. It stays until [`Self::answer`], so that a restart does not lose it.
-    pub(super) fn requested(&self) -> Option<u64> {
+    pub(crate) fn requested(&self) -> Option<u64> {
         fs::read_to_string(self.0.join(REQUEST)).ok()?.parse().ok()
     }
 
@@ -149,7 +149,7 @@ impl HookStateDirectory {
         }
     }
 
-    pub(super) fn remove(&self) -> io::Result<()> {
+    pub(crate) fn remove(&self) -> io::Result<()> {
         match fs::remove_dir_all(&self.0) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             other => other,
@@ -158,7 +158,7 @@ impl HookStateDirectory {
 }
 
 /// Creates a directory that only this user can enter, and its parents.
-pub(super) fn create_private(directory: &Path) -> io::Result<()> {
+pub(crate) fn create_private(directory: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 

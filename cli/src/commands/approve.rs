@@ -1,0 +1,27 @@
+//! `pickbox approve`: lets held changes pass.
+
+use argh::{ArgsInfo, FromArgs};
+
+use crate::client::SharedFlags;
+use crate::exit::{CliError, Exit};
+use crate::shared::holds::{decide, which};
+
+/// Approve held deletions or overwrites: they are replicated to all nodes. You can run this on any node.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "approve")]
+pub(crate) struct ApproveArguments {
+    /// the id that `pickbox held` shows, such as web3-1
+    #[argh(positional)]
+    id: Option<String>,
+
+    /// approve all changes that this node holds; those of other nodes need their id
+    #[argh(switch)]
+    all: bool,
+}
+
+pub(crate) fn approve(
+    arguments: &ApproveArguments,
+    shared: &SharedFlags,
+) -> Result<Exit, CliError> {
+    decide("APPROVE", which("approve", arguments.id.as_deref(), arguments.all)?, shared)
+}

@@ -1,0 +1,52 @@
+//! `pickbox find-content`: lists the versions that have a given content.
+
+use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::node::VersionReport;
+use pickbox_admin::path_text::last_argument;
+
+use crate::client::ask::{Output, ask_ok, freshness, parse, read_prefix};
+use crate::client::{Session, SharedFlags};
+use crate::exit::{CliError, Exit};
+use crate::shared::history::versions::{VERSION_HEAD, say_older, shown_times, version_row};
+use crate::text::output::{show, show_json, table};
+
+/// Find the files and versions that have a given SHA-256.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "find-content")]
+pub(crate) struct FindArguments {
+    /// the hash, as sha256sum prints it
+    #[argh(positional)]
+    sha256: String,
+
+    /// use this node's own state, which may be out of date; works even if most nodes are offline
+    #[argh(switch)]
+    local: bool,
+}
+
+pub(crate) fn find(arguments: &FindArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
+    let line = format!(
+        "{}FIND {}",
+        read_prefix(freshness(arguments.local)),
+        last_argument(&arguments.sha256)
+    );
+    let answer = ask_ok(Session::open(shared, &[])?.target(), &line)?;
+    show_versions(&parse::<Vec<VersionReport>>(&answer)?, shared.output())
+}
+
+fn show_versions(versions: &[VersionReport], output: Output) -> Result<Exit, CliError> {
+    match output {
+        Output::Json => show_json(&versions)?,
+        Output::People => show(version_table(versions).as_bytes())?,
+    }
+    if versions.last().is_some_and(|oldest| oldest.has_older) {
+        say_older(versions.len());
+    }
+    Ok(if versions.is_empty() { Exit::Failed } else { Exit::Ok })
+}
+
+fn version_table(versions: &[VersionReport]) -> String {
+    let mut rows = vec![VERSION_HEAD.map(str::to_owned).to_vec()];
+    let times = shown_times(versions);
+    rows.extend(versions.iter().zip(times).map(|(version, time)| version_row(version, time)));
+    table(&rows)
+}

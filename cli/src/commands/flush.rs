@@ -1,0 +1,33 @@
+//! `pickbox flush`: waits until this host's changes are committed.
+
+use std::time::Duration;
+
+use argh::{ArgsInfo, FromArgs};
+
+use crate::client::SharedFlags;
+use crate::exit::{CliError, Exit};
+use crate::shared::waiting::{TIMEOUT_SECONDS, flush_with_progress, in_folder, show_index};
+use crate::text::duration::seconds;
+
+/// Wait until the cluster has this host's changes. Returns when every change made in this host's folder so far is
+/// stored on a majority of the nodes. Prints the index (the sequence number) of the last change, which `pickbox
+/// wait` accepts.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "flush")]
+pub(crate) struct FlushArguments {
+    /// wait only for this file or directory, which need not exist (default: the whole folder)
+    #[argh(positional)]
+    path: Option<String>,
+
+    /// give up after this long, such as 90s or 5m (default 30s)
+    #[argh(option, default = "TIMEOUT_SECONDS", arg_name = "duration", from_str_fn(seconds))]
+    timeout: u64,
+}
+
+pub(crate) fn flush(arguments: &FlushArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
+    let FlushArguments { path, timeout } = arguments;
+    let (index, _) = in_folder(shared, path.as_deref(), |session, below| {
+        flush_with_progress(session.target(), below, Duration::from_secs(*timeout))
+    })?;
+    show_index(index, shared.json)
+}

@@ -1,0 +1,19 @@
+//! `pickbox fsck`: a scrub that also checks the folder and the state of a node.
+
+use argh::{ArgsInfo, FromArgs};
+
+use crate::client::{Session, SharedFlags};
+use crate::exit::{CliError, Exit};
+use crate::shared::disk_check::check;
+
+/// Scrub, and also check this node's folder and state. Compares the folder with what the cluster has agreed on
+/// (names, contents, modes, times, owners, ACLs and attributes), repairs differences, and checks the indexes and
+/// the state directory. Your own edits are replicated, not undone. The node keeps running. The exit code is 1 if
+/// a problem remains.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "fsck")]
+pub(crate) struct FsckArguments {}
+
+pub(crate) fn fsck(shared: &SharedFlags) -> Result<Exit, CliError> {
+    check("FSCK", Session::open(shared, &[])?.target(), shared.output())
+}

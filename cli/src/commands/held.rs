@@ -1,0 +1,54 @@
+//! `pickbox held`: lists the changes that wait for a decision.
+
+use argh::{ArgsInfo, FromArgs};
+
+use crate::client::ask::Output;
+use crate::client::{Session, SharedFlags};
+use crate::exit::{CliError, Exit};
+use crate::shared::holds::{HoldList, all_paths, exemption, own_holds, path_lines, which};
+use crate::text::output::{say, show_json, show_text};
+
+/// List the mass deletions and overwrites that any node holds back until you approve or reject them. The exit code is 1 if
+/// the node that is asked holds any.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "held")]
+pub(crate) struct HeldArguments {
+    /// make the exit code and --json cover all nodes, not only the one that is asked; the exit code is then
+    /// also 1 if a node cannot be asked
+    #[argh(switch)]
+    all: bool,
+
+    /// list all files of the hold with this id, such as web3-1
+    #[argh(option, arg_name = "id")]
+    files: Option<String>,
+}
+
+pub(crate) fn held(arguments: &HeldArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
+    let session = Session::open(shared, &[])?;
+    if let Some(id) = &arguments.files {
+        let paths = all_paths(
+            &session,
+            &format!("HELD FILES {}", which("held --files", Some(id), false)?),
+        )?;
+        match shared.output() {
+            Output::Json => show_json(&paths)?,
+            Output::People => show_text(&path_lines(&paths))?,
+        }
+        return Ok(Exit::Ok);
+    }
+    let own = own_holds(&session)?;
+    let is_clear_here = own.is_empty();
+    // Scripts of 0.2.0 take the JSON and the exit code for those of one node.
+    let is_local = shared.json && !arguments.all;
+    let mut list = if is_local { HoldList::default() } else { HoldList::of_others(&session) };
+    list.holds.splice(..0, own);
+    match shared.output() {
+        Output::Json => {
+            list.gaps.iter().for_each(say);
+            show_json(&list.holds)?;
+        }
+        Output::People => show_text(&list.text(|hold| exemption(&session, hold)))?,
+    }
+    let is_clear = if arguments.all { list == HoldList::default() } else { is_clear_here };
+    Ok(if is_clear { Exit::Ok } else { Exit::Failed })
+}

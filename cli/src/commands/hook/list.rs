@@ -1,0 +1,155 @@
+//! `pickbox hook list`: the hooks that the daemons report, and the definitions of this host.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use pickbox_admin::client::Target;
+use pickbox_admin::node_report::Reached;
+use pickbox_raft::terminal::{shell_path, shell_word};
+use pickbox_store::hook_status::{HookState, HookStatus, HookTrigger};
+use serde::Serialize;
+
+use crate::client::ask::fetch_status;
+use crate::client::{Session, SharedFlags, physical};
+use crate::commands::hooks::definition::{HookDefinition, path_word};
+use crate::commands::hooks::registry::{HookFiles, HookRegistry, target_of};
+use crate::exit::{CliError, Exit};
+use crate::installed::installed_nodes;
+use crate::text::output::{say, show_json, show_text, table};
+use crate::text::time_text;
+
+/// The hooks of one folder.
+#[derive(Serialize)]
+struct FolderHooks {
+    folder: Option<PathBuf>,
+    hooks: Vec<ListedHook>,
+    /// Those of this host, if this user may read them.
+    definitions: BTreeMap<String, HookDefinition>,
+}
+
+#[derive(Serialize)]
+struct ListedHook {
+    node_id: String,
+    /// If not, this is the last report.
+    is_reached: bool,
+    #[serde(flatten)]
+    status: HookStatus,
+}
+
+pub(super) fn list(shared: &SharedFlags) -> Result<Exit, CliError> {
+    let session = Session::choose(shared, &[])?;
+    let mut local = local_definitions()?;
+    let mut folders: Vec<(Option<PathBuf>, Target)> = Vec::new();
+    if session.is_default(shared) {
+        let installed = installed_nodes();
+        let target = |hooks: &BTreeMap<_, _>| target_of(hooks.values().next()?, &installed).ok();
+        folders.extend(
+            local.iter().filter_map(|(folder, hooks)| Some((Some(folder.clone()), target(hooks)?))),
+        );
+    }
+    if folders.is_empty() {
+        let folder = session.folder().filter(|_| session.is_local());
+        folders.push((folder.as_deref().map(physical), session.target().clone()));
+    }
+    let (mut all, mut failure) = (Vec::new(), None);
+    for (folder, target) in folders {
+        let definitions = folder.as_ref().and_then(|it| local.remove(it)).unwrap_or_default();
+        let hooks = reported(&target).map_err(|error| failure = Some(error)).unwrap_or_default();
+        all.push(FolderHooks { folder, hooks, definitions });
+    }
+    all.retain(|it| !it.hooks.is_empty() || !it.definitions.is_empty());
+    if shared.json {
+        show_json(&all)?;
+    } else if all.is_empty() && failure.is_none() {
+        say("There are no hooks. `pickbox hook add --help` shows how to add one.");
+    } else {
+        show_text(&all.iter().map(describe).collect::<Vec<_>>().join("\n"))?;
+    }
+    failure.map_or(Ok(Exit::Ok), Err)
+}
+
+/// The definitions by folder and name. It warns of those that the runner refuses.
+fn local_definitions() -> Result<BTreeMap<PathBuf, BTreeMap<String, HookDefinition>>, CliError> {
+    let files = HookRegistry::open().map_or(Ok(Vec::new()), |registry| registry.all())?;
+    let mut all = BTreeMap::<_, BTreeMap<_, _>>::new();
+    let mut add = |files: &HookFiles| {
+        let definition = files.read()?;
+        let checked = files.hook(&definition);
+        all.entry(physical(&definition.folder)).or_default().insert(files.name.clone(), definition);
+        checked
+    };
+    for files in &files {
+        if let Err(error) = add(files) {
+            say(format_args!("pickbox: the hook {} cannot run: {error}", files.name));
+        }
+    }
+    Ok(all)
+}
+
+fn reported(target: &Target) -> Result<Vec<ListedHook>, CliError> {
+    let mut all = Vec::new();
+    for node in fetch_status(target)?.nodes {
+        let (node_id, is_reached) = (node.node_id, node.reached == Reached::Yes);
+        let hooks = node.vitals.into_iter().flat_map(|vitals| vitals.hooks);
+        all.extend(hooks.map(|status| ListedHook { node_id: node_id.clone(), is_reached, status }));
+    }
+    all.sort_by(|one, other| one.status.name.cmp(&other.status.name));
+    Ok(all)
+}
+
+fn describe(folder: &FolderHooks) -> String {
+    let mut lines: Vec<String> =
+        folder.folder.iter().map(|it| format!("Hooks of {}", it.display())).collect();
+    if !folder.hooks.is_empty() {
+        let head = ["HOOK", "NODE", "ON", "STATE", "DONE", "RUNS", "FAILURES", "LAST RUN"];
+        let rows =
+            [head.map(str::to_owned).to_vec()].into_iter().chain(folder.hooks.iter().map(row));
+        lines.push(table(&rows.collect::<Vec<_>>()).trim_end().to_owned());
+    }
+    for ListedHook { node_id, status, .. } in &folder.hooks {
+        let failure = status.failure.as_ref().filter(|failure| !failure.text.is_empty());
+        lines.extend(
+            failure.map(|failure| format!("{} on {node_id}: {}", status.name, failure.text)),
+        );
+    }
+    for (name, definition) in &folder.definitions {
+        let Ok(job) = definition.job() else { continue };
+        let mut words =
+            vec![job.path.map_or("--on-status".to_owned(), |it| {
+                format!("--on {}", shell_word(path_word(&it)))
+            })];
+        words.extend(job.copy_to.map(|link| format!("--copy-to {}", shell_path(link))));
+        words.extend(job.check.map(|check| format!("--check {}", shell_word(check))));
+        words.extend(job.is_one_at_a_time.then(|| "--one-at-a-time".to_owned()));
+        words.push("--".to_owned());
+        words.extend(job.command.iter().map(|word| shell_word(word.as_encoded_bytes())));
+        lines.push(format!("{name} on this host: {}", words.join(" ")));
+    }
+    lines.join("\n") + "\n"
+}
+
+fn row(hook: &ListedHook) -> Vec<String> {
+    let status = &hook.status;
+    let state = match status.state {
+        _ if !hook.is_reached => "unknown",
+        HookState::Stopped => "stopped",
+        _ if status.is_looping => "looping",
+        HookState::Running => "running",
+        HookState::Queued => "queued",
+        _ if status.failure.is_some() => "failed",
+        HookState::Pending => "pending",
+        HookState::Idle => "idle",
+    };
+    let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+    let on = (status.trigger == HookTrigger::Status).then(|| "(status)".to_owned());
+    vec![
+        status.name.clone(),
+        hook.node_id.clone(),
+        or_dash(on.or_else(|| status.path.as_ref().map(path_word))),
+        state.to_owned(),
+        or_dash((status.done_index > 0).then(|| status.done_index.to_string())),
+        status.runs.to_string(),
+        status.failures.to_string(),
+        or_dash(status.last_run_ms.map(time_text::local)),
+    ]
+}

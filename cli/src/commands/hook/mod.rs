@@ -1,0 +1,29 @@
+//! `pickbox hook`: manages the hooks of this host, and runs them.
+
+mod add;
+pub(crate) mod arguments;
+mod list;
+mod manage;
+
+use std::ffi::OsString;
+
+use self::arguments::{HookAction, HookArguments};
+use crate::client::SharedFlags;
+use crate::commands::hooks::serve;
+use crate::exit::{CliError, Exit};
+
+/// Runs a subcommand of `pickbox hook`. `command` has the words after `--`.
+pub(crate) fn hook(
+    arguments: &HookArguments,
+    shared: &SharedFlags,
+    command: &[OsString],
+) -> Result<Exit, CliError> {
+    match &arguments.action {
+        HookAction::Add(it) => add::add(it, shared, command),
+        HookAction::List(_) => list::list(shared),
+        HookAction::Remove(it) => manage::remove(&it.name, shared),
+        HookAction::Run(it) => manage::run_now(&it.name, shared),
+        HookAction::Log(it) => manage::log(it, shared),
+        HookAction::Serve(_) => serve::serve(),
+    }
+}

@@ -1,0 +1,33 @@
+//! `pickbox mv`: renames a path in the cluster.
+
+use argh::{ArgsInfo, FromArgs};
+use pickbox_store::files::Step;
+
+use crate::client::{Session, SharedFlags};
+use crate::exit::{CliError, Exit};
+use crate::shared::file_requests::{changed, in_words, terms};
+
+/// Rename a file or a directory on all hosts. A file that already has the new path is replaced.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "mv")]
+pub(crate) struct MoveArguments {
+    /// a path in the folder: absolute, or relative to the working directory or to the top of the folder
+    #[argh(positional)]
+    from: String,
+
+    /// the complete new path, not a directory to move it into
+    #[argh(positional)]
+    to: String,
+
+    /// do it only if the file still has this version, as `pickbox stat` shows it
+    #[argh(option, arg_name = "version")]
+    if_version: Option<String>,
+}
+
+pub(crate) fn move_to(arguments: &MoveArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
+    let session = Session::open(shared, &[&arguments.from, &arguments.to])?;
+    let [from, to] = session.move_paths(&arguments.from, &arguments.to)?;
+    let terms = terms(arguments.if_version.as_deref())?;
+    let index = session.client()?.ask(|client| client.rename(&from, &to, terms))?;
+    changed(&session, shared, index, &[in_words(&session, &Step::Rename(from, to))])
+}

@@ -1,0 +1,26 @@
+//! Asks a node whether a path is ignored or absent.
+
+use pickbox_admin::client::Target;
+use pickbox_store::name::RelPath;
+use pickbox_store::why::{Disk, Reason, WhyReport};
+
+use crate::client::ask::{ask_ok, parse, path_argument};
+
+/// The ignore file that keeps a path from being replicated. `None` also if the node does not tell this user.
+pub(crate) fn ignored_by(target: &Target, path: &RelPath) -> Option<String> {
+    report_of(target, path)?.here.reasons.into_iter().find_map(|reason| match reason {
+        Reason::Ignored { file, .. } => Some(file),
+        _ => None,
+    })
+}
+
+/// Whether a node says that its folder has nothing at a path.
+pub(crate) fn is_absent_on(target: &Target, node: &str, path: &RelPath) -> bool {
+    let Some(report) = report_of(target, path) else { return false };
+    let mut all = report.others.into_iter().chain([(report.node, Some(report.here))]);
+    all.any(|(name, facts)| name == node && facts.is_some_and(|it| it.disk == Disk::Nothing))
+}
+
+fn report_of(target: &Target, path: &RelPath) -> Option<WhyReport> {
+    parse(&ask_ok(target, &format!("WHY +json {}", path_argument(path))).ok()?).ok()
+}

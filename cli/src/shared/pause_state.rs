@@ -1,0 +1,68 @@
+//! Confirms and reports the result of `pickbox pause` and `pickbox resume`.
+
+use std::time::Duration;
+
+use pickbox_admin::client::Target;
+use pickbox_admin::node_report::{NodeReport, Reached};
+use pickbox_raft::clock;
+use serde::Serialize;
+
+use crate::client::StatusPoll;
+use crate::client::ask::Output;
+use crate::exit::{CliError, Exit};
+use crate::text::output::{show_json, show_text};
+
+/// How long the nodes may take to show that they follow an order.
+const CONFIRM_WITHIN: Duration = Duration::from_secs(5);
+
+/// What is so now, for programs.
+#[derive(Default, Serialize)]
+pub(crate) struct PauseState {
+    pub(crate) paused: bool,
+    pub(crate) all: bool,
+    /// The node that was asked.
+    pub(crate) node_id: String,
+    /// Nodes that are not known to follow the order.
+    pub(crate) unconfirmed: Vec<String>,
+}
+
+impl PauseState {
+    /// Adds what the nodes report. After an order for all, it waits a moment for those that are connected.
+    pub(crate) fn confirmed(self, target: &Target) -> Result<Self, CliError> {
+        let end = clock::now() + CONFIRM_WITHIN;
+        let follows = |node: &NodeReport| {
+            let status = node.vitals.as_ref().filter(|_| node.reached == Reached::Yes);
+            status.is_some_and(|status| status.is_paused() == self.paused)
+        };
+        let mut poll = StatusPoll::new(target, None);
+        loop {
+            let mut report = poll.next_report()?;
+            report.nodes.retain(|node| self.all && !follows(node));
+            if report.nodes.iter().all(|node| node.reached == Reached::No) || clock::now() >= end {
+                let unconfirmed = report.nodes.into_iter().map(|node| node.node_id).collect();
+                return Ok(Self { node_id: report.node_id, unconfirmed, ..self });
+            }
+        }
+    }
+}
+
+/// The note about the former state that an answer may have after a semicolon, as a line.
+pub(crate) fn besides(answer: &str) -> String {
+    let Some((_, before)) = answer.trim_end().split_once("; ") else { return String::new() };
+    format!("Note: {before}.\n")
+}
+
+/// Who sits at the keyboard, also behind sudo.
+pub(crate) fn who() -> String {
+    let named = ["SUDO_USER", "USER", "LOGNAME"].iter().find_map(|name| std::env::var(name).ok());
+    let named = named.filter(|name| !name.is_empty() && !name.contains(char::is_control));
+    named.unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw()))
+}
+
+pub(crate) fn tell(state: &PauseState, output: Output, text: &str) -> Result<Exit, CliError> {
+    match output {
+        Output::Json => show_json(state)?,
+        Output::People => show_text(text)?,
+    }
+    Ok(if state.unconfirmed.is_empty() { Exit::Ok } else { Exit::Failed })
+}

@@ -1,0 +1,10 @@
+//! Carries out the plans of [`pickbox_trees`] for `pickbox restore` and `pickbox undo`, and reports on them.
+//!
+//! `job` makes a later run aim at the moment of an interrupted one. `space` checks the disks first, `sending` commits
+//! the transactions, `hindrances` finds what keeps a folder from being as asked, and `summary` prints the result.
+
+pub(crate) mod hindrances;
+pub(crate) mod job;
+mod sending;
+mod space;
+pub(crate) mod summary;

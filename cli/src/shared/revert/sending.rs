@@ -1,0 +1,119 @@
+//! Commits the tasks of a job.
+
+use std::time::Duration;
+
+use pickbox_admin::Code;
+use pickbox_store::files::{Index, Step, Transaction};
+use pickbox_store::record::Body;
+use pickbox_store::restoring::JobMark;
+use pickbox_trees::Task;
+use pickbox_trees::batches::{
+    Achieved, LARGE_BYTES_MAX, NotSent, TaskBatch, TaskRefusal, carry_out,
+};
+
+use crate::client::NodeClient;
+use crate::exit::CliError;
+use crate::shared::file_requests::tokens;
+use crate::shared::progress::with_progress;
+use crate::text::output::{Progress, say};
+
+/// A node that has refused a file removes old versions. It gets so many pauses for that.
+const SPACE_PAUSES: usize = 50;
+const SPACE_PAUSE: Duration = Duration::from_millis(100);
+
+/// Sends the tasks, as a part of a job if there is one, and shows the progress.
+pub(super) fn send_all(
+    node: &mut NodeClient,
+    tasks: &[Task],
+    mark: Option<JobMark>,
+    batch_bytes: u64,
+) -> Achieved<CliError> {
+    let mut meter = JobMeter::new(tasks.iter().filter(|task| !task.changes.is_empty()).count());
+    let mut pauses = SPACE_PAUSES;
+    carry_out(tasks, batch_bytes, |batch| {
+        if (batch.before > 0 || !batch.is_last) && batch.before < meter.all {
+            meter.tell(batch.before);
+        }
+        loop {
+            match send(node, batch, mark) {
+                Err(error)
+                    if error.code() == Some(Code::NoSpace)
+                        && batch.tasks.len() == 1
+                        && pauses > 0 =>
+                {
+                    pauses -= 1;
+                    std::thread::sleep(SPACE_PAUSE);
+                }
+                Err(error) => return Err(not_sent(node, batch, error)),
+                Ok(index) => {
+                    pauses = SPACE_PAUSES;
+                    return Ok(index.get());
+                }
+            }
+        }
+    })
+}
+
+/// Sends one transaction, with the locks of the environment.
+fn send(
+    node: &mut NodeClient,
+    batch: TaskBatch<'_>,
+    mark: Option<JobMark>,
+) -> Result<Index, CliError> {
+    let mark = mark.map(|mark| Step::Job(JobMark { is_last: batch.is_last, ..mark }));
+    let steps = mark.into_iter().chain(batch.steps()).collect();
+    let (target, transaction) =
+        (node.target.clone(), Transaction { steps, tokens: tokens(), ..Transaction::default() });
+    let send = || node.ask(|client| client.transact(transaction));
+    if batch.large_bytes > LARGE_BYTES_MAX { with_progress(&target, send) } else { send() }
+}
+
+/// Sorts out the refusals that may concern a single path.
+fn not_sent(node: &mut NodeClient, batch: TaskBatch<'_>, error: CliError) -> NotSent<CliError> {
+    let CliError::Refused { code, text } = &error else { return NotSent::Stopped(error) };
+    NotSent::Refused(match code {
+        Code::Conflict | Code::NotFound => TaskRefusal::Changed,
+        Code::Gone if is_forgotten(node, batch) => TaskRefusal::Forgotten,
+        Code::Gone => TaskRefusal::Gone,
+        Code::Locked => TaskRefusal::Locked,
+        Code::Ignored => TaskRefusal::Ignored,
+        Code::NotADirectory => TaskRefusal::NotADirectory,
+        Code::IsADirectory => TaskRefusal::IsADirectory,
+        Code::NoSpace => TaskRefusal::NoSpace,
+        Code::BadRequest | Code::NotWriter | Code::TooMany | Code::TooLarge | Code::TooLong => {
+            TaskRefusal::Other(text.clone())
+        }
+        _ => return NotSent::Stopped(error),
+    })
+}
+
+/// Whether a batch is one task whose content was forgotten on purpose. A node of 0.3.0 cannot tell.
+fn is_forgotten(node: &mut NodeClient, batch: TaskBatch<'_>) -> bool {
+    let [task] = batch.tasks else { return false };
+    task.changes.iter().filter_map(|change| change.written()).any(|body| {
+        matches!(body, Body::File { content, .. } if node.client.is_forgotten(*content).unwrap_or(false))
+    })
+}
+
+/// Shows how far a job is: in one line on a terminal, and else with a line for each tenth.
+struct JobMeter {
+    progress: Progress,
+    all: usize,
+    tenth: Option<usize>,
+}
+
+impl JobMeter {
+    fn new(all: usize) -> Self {
+        Self { progress: Progress::new("restoring".to_owned()), all, tenth: None }
+    }
+
+    fn tell(&mut self, done: usize) {
+        let percent = done * 100 / self.all.max(1);
+        let text = format!("{done} of {} changes, {percent} %", self.all);
+        if self.progress.is_seen() {
+            self.progress.tell_text(&text);
+        } else if self.tenth.replace(percent / 10) != Some(percent / 10) {
+            say(format_args!("pickbox: restoring: {text}"));
+        }
+    }
+}
