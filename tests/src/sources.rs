@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 /// The crates that a daemon is made of.
-pub const ROOMS: [&str; 10] = [
+pub const ROOMS: [&str; 17] = [
     "raft/core",
     "raft",
     "store/types",
@@ -19,6 +19,13 @@ pub const ROOMS: [&str; 10] = [
     "admin",
     "cli/trees",
     "cli/copies",
+    "cli/host",
+    "cli/client",
+    "cli/supervisor",
+    "cli/daemon",
+    "cli/mirror",
+    "cli/hooks",
+    "cli/setup",
     "cli",
 ];
 

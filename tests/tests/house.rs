@@ -17,7 +17,7 @@ mod tests {
     };
 
     /// Each crate with those of the house that it may name, from the bottom up. Arrows go down.
-    const CRATES: [(&str, &str, &[&str]); 11] = [
+    const CRATES: [(&str, &str, &[&str]); 18] = [
         ("raft/core", "pickbox-raft-core", &[]),
         ("raft", "pickbox-raft", &["pickbox-raft-core"]),
         ("store/types", "pickbox-types", &["pickbox-raft"]),
@@ -28,13 +28,89 @@ mod tests {
         ("cli/trees", "pickbox-trees", &["pickbox-types"]),
         ("cli/copies", "pickbox-copies", &["pickbox-admin", "pickbox-raft", "pickbox-store"]),
         (
+            "cli/host",
+            "pickbox-host",
+            &["pickbox-admin", "pickbox-raft", "pickbox-store", "pickbox-trees", "pickbox-watch"],
+        ),
+        (
+            "cli/client",
+            "pickbox-client",
+            &["pickbox-admin", "pickbox-host", "pickbox-raft", "pickbox-store", "pickbox-trees"],
+        ),
+        (
+            "cli/supervisor",
+            "pickbox-supervisor",
+            &["pickbox-admin", "pickbox-client", "pickbox-host", "pickbox-raft", "pickbox-store"],
+        ),
+        (
+            "cli/daemon",
+            "pickbox-daemon",
+            &[
+                "pickbox-admin",
+                "pickbox-client",
+                "pickbox-host",
+                "pickbox-raft",
+                "pickbox-store",
+                "pickbox-trees",
+                "pickbox-watch",
+            ],
+        ),
+        (
+            "cli/mirror",
+            "pickbox-mirror",
+            &[
+                "pickbox-admin",
+                "pickbox-client",
+                "pickbox-copies",
+                "pickbox-host",
+                "pickbox-raft",
+                "pickbox-store",
+                "pickbox-watch",
+            ],
+        ),
+        (
+            "cli/hooks",
+            "pickbox-hooks",
+            &[
+                "pickbox-admin",
+                "pickbox-client",
+                "pickbox-copies",
+                "pickbox-host",
+                "pickbox-raft",
+                "pickbox-store",
+                "pickbox-supervisor",
+                "pickbox-trees",
+            ],
+        ),
+        (
+            "cli/setup",
+            "pickbox-setup",
+            &[
+                "pickbox-admin",
+                "pickbox-client",
+                "pickbox-daemon",
+                "pickbox-host",
+                "pickbox-mirror",
+                "pickbox-raft",
+                "pickbox-store",
+                "pickbox-watch",
+            ],
+        ),
+        (
             "cli",
             "pickbox-cli",
             &[
                 "pickbox-admin",
+                "pickbox-client",
                 "pickbox-copies",
+                "pickbox-daemon",
+                "pickbox-hooks",
+                "pickbox-host",
+                "pickbox-mirror",
                 "pickbox-raft",
+                "pickbox-setup",
                 "pickbox-store",
+                "pickbox-supervisor",
                 "pickbox-trees",
                 "pickbox-watch",
             ],
@@ -46,9 +122,12 @@ mod tests {
                 "pickbox-admin",
                 "pickbox-cli",
                 "pickbox-copies",
+                "pickbox-daemon",
+                "pickbox-host",
                 "pickbox-raft",
                 "pickbox-raft-core",
                 "pickbox-store",
+                "pickbox-supervisor",
                 "pickbox-trees",
                 "pickbox-types",
                 "pickbox-watch",
@@ -100,13 +179,19 @@ mod tests {
     }
 
     /// The code of clients. The doors are the daemon's, which runs for long, in a sandbox and in simulations.
-    const CLIENTS: [&str; 6] = [
+    const CLIENTS: [&str; 12] = [
         "admin/src/client/",
         "admin/src/files/client/",
         "cli/copies/",
-        "cli/src/client/",
+        "cli/client/",
+        "cli/hooks/",
+        "cli/host/src/installed/",
+        "cli/host/src/programs.rs",
+        "cli/mirror/",
+        "cli/setup/",
         "cli/src/commands/",
-        "cli/src/supervision/",
+        "cli/src/shared/",
+        "cli/supervisor/",
     ];
 
     const FOLDER: &str = "store/fs/src/";
@@ -162,32 +247,36 @@ mod tests {
         Door {
             of: "files by name in cli",
             words: BY_NAME,
-            within: &["cli"],
+            within: &["cli", "cli/daemon", "cli/host"],
             at: &[],
             except: &[
                 (
-                    "cli/src/settings/config/file.rs",
+                    "cli/host/src/settings/config/file.rs",
                     "reads the configuration that the command line names",
                 ),
                 (
-                    "cli/src/daemon/state_guard.rs",
+                    "cli/daemon/src/state_guard.rs",
                     "checks what the paths of our own directories lead to",
                 ),
                 (
-                    "cli/src/daemon/opening.rs",
+                    "cli/daemon/src/opening.rs",
                     "makes the folder and the state directory at the first start: there is nothing \
                      yet that a door could be opened on",
                 ),
                 (
-                    "cli/src/daemon/process_usage.rs",
+                    "cli/daemon/src/process_usage.rs",
                     "reads what the kernel tells of this process below /proc, no file of anybody",
                 ),
                 (
-                    "cli/src/settings/secret_file.rs",
+                    "cli/host/src/settings/secret_file.rs",
                     "reads or makes a secret that the command line names",
                 ),
-                ("cli/src/daemon/logging.rs", "the metadata of a log record, not of a file"),
-                ("cli/src/daemon/accounts/groups.rs", "reads the groups of processes below /proc"),
+                (
+                    "cli/host/src/private_directory.rs",
+                    "makes the work directory, and checks that it is no link",
+                ),
+                ("cli/host/src/logging.rs", "the metadata of a log record, not of a file"),
+                ("cli/daemon/src/accounts/groups.rs", "reads the groups of processes below /proc"),
             ],
         },
         Door {
@@ -196,8 +285,8 @@ mod tests {
             within: &ROOMS,
             at: &[FOLDER, DISK],
             except: &[
-                ("cli/src/daemon/kernel.rs", "tests whether the kernel has openat2; reads no file"),
-                ("cli/src/daemon/sandbox.rs", "the type of a umask"),
+                ("cli/daemon/src/kernel.rs", "tests whether the kernel has openat2; reads no file"),
+                ("cli/daemon/src/sandbox.rs", "the type of a umask"),
                 ("watch/src/source.rs", "takes an inotify watch off, by its number"),
                 (
                     "admin/src/server/socket_file.rs",
@@ -227,9 +316,10 @@ mod tests {
             words: &["Folder::open("],
             within: &ROOMS,
             at: &[
-                "cli/src/daemon/mod.rs",
-                "cli/src/daemon/opening.rs",
-                "cli/src/daemon/state_guard.rs",
+                "cli/daemon/src/lib.rs",
+                "cli/daemon/src/opening.rs",
+                "cli/daemon/src/state_guard.rs",
+                "cli/host/src/private_directory.rs",
             ],
             except: &[(
                 "store/src/engine/disk/state_dir.rs",
@@ -240,7 +330,7 @@ mod tests {
             of: "the opening of the state directory for the log",
             words: &["RealDisk::open("],
             within: &ROOMS,
-            at: &["cli/src/daemon/opening.rs"],
+            at: &["cli/daemon/src/opening.rs"],
             except: &[(
                 "raft/src/guest/dial.rs",
                 "the directory of a mirror's key; a mirror has no log",
@@ -308,15 +398,15 @@ mod tests {
                 ("raft/src/join.rs", "waits to be let in, before any thread is born"),
                 ("raft/src/guest/dial.rs", "a mirror, waiting for a name or for a crowded node"),
                 (
-                    "cli/src/daemon/mirrors/feed/journal.rs",
+                    "cli/daemon/src/mirror_server/feed/journal.rs",
                     "the thread of a mirror, to gather changes",
                 ),
                 (
-                    "cli/src/daemon/threads.rs",
+                    "cli/host/src/threads.rs",
                     "waits for threads that have no channel left, at the end",
                 ),
                 (
-                    "cli/src/daemon/member_admin.rs",
+                    "cli/daemon/src/member_admin.rs",
                     "its own thread, waiting for a member to be gone",
                 ),
             ],
@@ -332,7 +422,7 @@ mod tests {
                 "rayon",
             ],
             within: &ROOMS,
-            at: &["cli/src/daemon/threads.rs"],
+            at: &["cli/host/src/threads.rs"],
             except: &[
                 ("raft/src/names.rs", "one for each look-up of a host name, which may hang"),
                 ("store/src/engine/uneven_rows.rs", "they only read, and end within the call"),
@@ -342,7 +432,7 @@ mod tests {
                     "one for each open database that is being written",
                 ),
                 ("store/src/sqlite/exclusive.rs", "takes a lock in time, and ends within the call"),
-                ("cli/src/daemon/founding.rs", "answers while it asks, and ends within the call"),
+                ("cli/daemon/src/founding.rs", "answers while it asks, and ends within the call"),
             ],
         },
         Door {
@@ -352,12 +442,12 @@ mod tests {
             at: &[],
             except: &[
                 (
-                    "cli/src/daemon/mod.rs",
+                    "cli/daemon/src/lib.rs",
                     "exec: the daemon becomes itself anew, no process is born",
                 ),
-                ("cli/src/daemon/dashboard/tool.rs", "this program as the tool, in the sandbox"),
+                ("cli/daemon/src/dashboard/tool.rs", "this program as the tool, in the sandbox"),
                 (
-                    "cli/src/daemon/accounts.rs",
+                    "cli/daemon/src/accounts.rs",
                     "before the sandbox: the process that may see what accounts there are now",
                 ),
             ],
@@ -389,14 +479,14 @@ mod tests {
             of: "what the daemon may do",
             words: &["landlock", "rustix::thread", "umask"],
             within: &ROOMS,
-            at: &["cli/src/daemon/sandbox.rs", "cli/src/daemon/sandbox/"],
+            at: &["cli/daemon/src/sandbox.rs", "cli/daemon/src/sandbox/"],
             except: &[],
         },
         Door {
             of: "standard output and error",
             words: &["io::stdout", "io::stderr", "println!", "eprintln!", "print!("],
             within: &ROOMS,
-            at: &["cli/src/text/output.rs"],
+            at: &["cli/host/src/text/output.rs"],
             except: &[],
         },
     ];

@@ -1,13 +1,13 @@
 //! Turns the arguments of a program into the structure of their command.
 
 use argh::FromArgs;
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output;
 use pickbox_store::agreed::level::VERSION;
 
 use crate::command_line::description::Command;
 use crate::command_line::scan::{Scanned, SortedLine, scan};
 use crate::command_line::{self, help, mistakes};
-use crate::exit::{CliError, Exit};
-use crate::text::output;
 
 /// The result of parsing.
 #[derive(Debug)]

@@ -3,11 +3,12 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use pickbox_daemon::{accounts, start};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::settings::options::DaemonArguments;
+use pickbox_host::text::{output, words};
+
 use crate::command_line::arguments::{self, Parsed};
-use crate::daemon::{accounts, start};
-use crate::exit::{CliError, Exit};
-use crate::settings::options::DaemonArguments;
-use crate::text::{output, words};
 
 /// Runs `pickboxd` with these arguments (without the program's name).
 pub(crate) fn main(words: impl Iterator<Item = OsString>) -> ExitCode {

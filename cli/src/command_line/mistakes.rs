@@ -1,11 +1,11 @@
 //! Says what is wrong with a command line, and what was probably meant.
 
+use pickbox_host::exit::CliError;
+use pickbox_host::text::suggest;
 use pickbox_raft::terminal::shell_word;
 
 use crate::command_line::description::{Command, Flag, Operand, subcommands};
 use crate::command_line::help;
-use crate::exit::CliError;
-use crate::text::suggest;
 
 /// Advice for a word that a command does not take, where the most similar word would mislead.
 const ADVICE: [(&str, &[&str], &str); 6] = [

@@ -11,8 +11,9 @@ pub mod synopsis;
 pub mod tool;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_client::SharedFlags;
+use pickbox_host::settings::options::DaemonArguments;
 
-use crate::client::SharedFlags;
 use crate::command_line::description::{Command, Flag, collect, flags_of};
 use crate::commands::approve::ApproveArguments;
 use crate::commands::cat::CatArguments;
@@ -67,7 +68,6 @@ use crate::commands::undo::UndoArguments;
 use crate::commands::wait::WaitArguments;
 use crate::commands::watch::WatchArguments;
 use crate::commands::why::WhyArguments;
-use crate::settings::options::DaemonArguments;
 
 /// Pickbox keeps a folder the same on several hosts. This is its command-line client; the daemon is pickboxd.
 #[derive(Debug, FromArgs, ArgsInfo)]

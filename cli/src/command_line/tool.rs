@@ -5,7 +5,13 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 
-use crate::client::SharedFlags;
+use pickbox_client::SharedFlags;
+use pickbox_daemon::accounts;
+use pickbox_host::exit::CliError;
+use pickbox_host::installed;
+use pickbox_host::text::{output, words};
+use pickbox_supervisor::{Reaper, guard};
+
 use crate::command_line::arguments::{self, Parsed};
 use crate::command_line::mistakes::usage_error;
 use crate::command_line::scan::{SortedLine, find_command};
@@ -17,11 +23,6 @@ use crate::commands::{
     run, script, scrub, setup, snapshot, stat, status, sync, token, top, transfers, txn, undo,
     wait, watch, why,
 };
-use crate::daemon::accounts;
-use crate::exit::CliError;
-use crate::installed;
-use crate::supervision::{Reaper, guard};
-use crate::text::{output, words};
 
 /// Runs `pickbox` with these arguments (without the program's name).
 pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {

@@ -1,9 +1,9 @@
 //! `pickbox approve`: lets held changes pass.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_client::SharedFlags;
+use pickbox_host::exit::{CliError, Exit};
 
-use crate::client::SharedFlags;
-use crate::exit::{CliError, Exit};
 use crate::shared::holds::{decide, which};
 
 /// Approve held deletions or overwrites: they are replicated to all nodes. You can run this on any node.

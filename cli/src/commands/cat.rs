@@ -6,15 +6,14 @@ use base64::engine::general_purpose::STANDARD;
 use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::path_text::last_argument;
+use pickbox_client::ask::{Output, ask_ok, freshness, parse, read_prefix};
+use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::show;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::contents::hasher::Hasher;
 use pickbox_store::files::Index;
 use serde::Deserialize;
-
-use crate::client::ask::{Output, ask_ok, freshness, parse, read_prefix};
-use crate::client::{Access, Session, SharedFlags};
-use crate::exit::{CliError, Exit};
-use crate::text::output::show;
 
 /// How often a piece is requested while its content is being fetched: ten minutes in all.
 const PIECE_TRIES: u32 = 20;

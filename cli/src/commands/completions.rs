@@ -5,11 +5,11 @@
 use std::fmt::Write;
 
 use argh::{ArgsInfo, FromArgValue, FromArgs};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::show;
+use pickbox_host::text::suggest;
 
 use crate::command_line::description::{Command, following};
-use crate::exit::{CliError, Exit};
-use crate::text::output::show;
-use crate::text::suggest;
 
 /// Print the completion script for a shell. It completes the commands and options of pickbox and pickboxd.
 /// The package installs these scripts already.
@@ -167,9 +167,10 @@ mod tests {
     use std::fs;
     use std::path::{Path, PathBuf};
 
+    use pickbox_host::programs::output_of;
+
     use super::*;
     use crate::command_line;
-    use crate::programs::output_of;
 
     /// Asks a shell, if it is there, what follows each command; the words must be those of `--help`.
     fn compare(shell: &str, script: &str, ask: impl Fn(&Path, &str) -> String) {

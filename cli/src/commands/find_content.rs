@@ -3,12 +3,12 @@
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::VersionReport;
 use pickbox_admin::path_text::last_argument;
+use pickbox_client::ask::{Output, ask_ok, freshness, parse, read_prefix};
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{show, show_json, table};
 
-use crate::client::ask::{Output, ask_ok, freshness, parse, read_prefix};
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::history::versions::{VERSION_HEAD, say_older, shown_times, version_row};
-use crate::text::output::{show, show_json, table};
 
 /// Find the files and versions that have a given SHA-256.
 #[derive(Debug, FromArgs, ArgsInfo)]

@@ -3,14 +3,14 @@
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::holds::ReportedPath;
+use pickbox_client::ask::{Output, ask_ok, parse};
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{show_json, show_text};
 use pickbox_store::why::RuleLine;
 use serde::Serialize;
 
-use crate::client::ask::{Output, ask_ok, parse};
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::holds::{all_paths, path_lines};
-use crate::text::output::{show_json, show_text};
 
 /// Enable the features of a new version after all nodes run it. Afterwards you cannot go back to the previous
 /// version.

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_client::SharedFlags;
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::duration::seconds;
 
-use crate::client::SharedFlags;
-use crate::exit::{CliError, Exit};
 use crate::shared::waiting::{TIMEOUT_SECONDS, flush_with_progress, in_folder, show_index};
-use crate::text::duration::seconds;
 
 /// Wait until the cluster has this host's changes. Returns when every change made in this host's folder so far is
 /// stored on a majority of the nodes. Prints the index (the sequence number) of the last change, which `pickbox

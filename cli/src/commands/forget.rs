@@ -7,6 +7,11 @@ use pickbox_admin::StatusReport;
 use pickbox_admin::node::Freshness;
 use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::table::bytes_words;
+use pickbox_client::ask::{Output, ask_ok, fetch_status, parse, path_argument};
+use pickbox_client::{Access, Session, SharedFlags, StatusPoll};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::duration::seconds;
+use pickbox_host::text::output::{harmless, say, show_json, show_text};
 use pickbox_raft::clock;
 use pickbox_store::forget::{ForgetReport, NamedFiles};
 use pickbox_store::hook_status::HookStatus;
@@ -14,12 +19,7 @@ use pickbox_store::mirror_status::MirrorStatus;
 use pickbox_store::name::{Name, RelPath};
 use serde::Serialize;
 
-use crate::client::ask::{Output, ask_ok, fetch_status, parse, path_argument};
-use crate::client::{Access, Session, SharedFlags, StatusPoll};
-use crate::exit::{CliError, Exit};
 use crate::shared::waiting::flush_first;
-use crate::text::duration::seconds;
-use crate::text::output::{harmless, say, show_json, show_text};
 
 const TIMEOUT_SECONDS: u64 = 30;
 

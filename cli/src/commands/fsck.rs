@@ -1,9 +1,9 @@
 //! `pickbox fsck`: a scrub that also checks the folder and the state of a node.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
 
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::disk_check::check;
 
 /// Scrub, and also check this node's folder and state. Compares the folder with what the cluster has agreed on

@@ -5,16 +5,16 @@ use std::path::PathBuf;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::client::{FileError, Opened};
+use pickbox_client::ask::freshness;
+use pickbox_client::moment::AtArgument;
+use pickbox_client::{Access, Session, SharedFlags, failed};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{Progress, StandardOutput};
 use serde::Serialize;
 
-use crate::client::ask::freshness;
-use crate::client::moment::AtArgument;
-use crate::client::{Access, Session, SharedFlags, failed};
-use crate::exit::{CliError, Exit};
 use crate::shared::file_requests::show_json;
 use crate::shared::history::look::PastFile;
 use crate::shared::local_files;
-use crate::text::output::{Progress, StandardOutput};
 
 /// Print the content of a file as the cluster has it. The output is complete only if the exit code is 0.
 /// --json needs -o, and prints the version, size and SHA-256.

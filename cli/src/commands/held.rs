@@ -1,12 +1,12 @@
 //! `pickbox held`: lists the changes that wait for a decision.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_client::ask::Output;
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{say, show_json, show_text};
 
-use crate::client::ask::Output;
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::holds::{HoldList, all_paths, exemption, own_holds, path_lines, which};
-use crate::text::output::{say, show_json, show_text};
 
 /// List the mass deletions and overwrites that any node holds back until you approve or reject them. The exit code is 1 if
 /// the node that is asked holds any.

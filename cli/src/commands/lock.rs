@@ -9,21 +9,21 @@ use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
+use pickbox_client::barrier::Barrier;
+use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_host::exit::CliError;
+use pickbox_host::text::duration::seconds;
+use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::name::RelPath;
+use pickbox_supervisor::{
+    HeldLock, Leftovers, LockedEnd, SignalInbox, TOKENS, run_while_held, take_in_turn,
+};
 
 use self::bystanders::Bystanders;
 use self::handover::Handover;
-use crate::client::barrier::Barrier;
-use crate::client::{Access, Session, SharedFlags};
-use crate::exit::CliError;
 use crate::shared::locked_command::{checked_ttl, exit_code};
-use crate::supervision::{
-    HeldLock, Leftovers, LockedEnd, SignalInbox, TOKENS, run_while_held, take_in_turn,
-};
-use crate::text::duration::seconds;
-use crate::text::output::say;
 
 /// Run a command while holding a cluster-wide lock on a path. The command sees the last holder's changes in the folder,
 /// and its own are sent before the lock is released. If either fails for the path, the exit code is not 0.

@@ -2,15 +2,15 @@
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::{EntryReport, NamedEntry};
+use pickbox_client::ask::freshness;
+use pickbox_client::moment::AtArgument;
+use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{show, table};
 use pickbox_store::name::Name;
 
-use crate::client::ask::freshness;
-use crate::client::moment::AtArgument;
-use crate::client::{Access, Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::file_requests::show_json;
 use crate::shared::history::look::list_at;
-use crate::text::output::{show, table};
 
 /// List a directory as the cluster has it. With --json, each line of the output holds up to 1000 entries.
 #[derive(Debug, FromArgs, ArgsInfo)]

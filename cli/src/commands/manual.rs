@@ -4,13 +4,13 @@
 use std::fmt::Write;
 
 use argh::{ArgsInfo, FromArgValue, FromArgs};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::settings::config;
+use pickbox_host::text::output::show;
 use pickbox_store::agreed::level::VERSION;
 
 use crate::command_line::description::{Command, Flag, following};
 use crate::command_line::{catalog, help};
-use crate::exit::{CliError, Exit};
-use crate::settings::config;
-use crate::text::output::show;
 
 /// Print a manual page. The package and `make install` put the pages where man(1) finds them.
 #[derive(Debug, FromArgs, ArgsInfo)]
@@ -123,9 +123,10 @@ fn settings() -> String {
 mod tests {
     use std::fs;
 
+    use pickbox_host::programs::output_of;
+
     use super::*;
     use crate::command_line;
-    use crate::programs::output_of;
 
     const PAGES: [(&str, ManualPage); 3] = [
         ("pickbox.1", ManualPage::Tool),

@@ -6,14 +6,14 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
 use pickbox_admin::status::{MemberReport, MemberRole, Role};
+use pickbox_client::ask::{self, Output};
+use pickbox_client::{Session, SharedFlags, StatusPoll};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{say, show, show_json, table};
 use pickbox_raft::clock;
 use serde::Serialize;
 
-use crate::client::ask::{self, Output};
-use crate::client::{Session, SharedFlags, StatusPoll};
-use crate::exit::{CliError, Exit};
 use crate::shared::request_word::one_word;
-use crate::text::output::{say, show, show_json, table};
 
 /// How long to wait for a member that makes no progress.
 const STANDSTILL: Duration = Duration::from_mins(1);

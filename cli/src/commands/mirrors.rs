@@ -2,13 +2,13 @@
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::mirror_report::mirror_table;
+use pickbox_client::ask::{Output, ask_ok, fetch_status};
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{show_json, show_text};
 use serde::Serialize;
 
-use crate::client::ask::{Output, ask_ok, fetch_status};
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::request_word::one_word;
-use crate::text::output::{show_json, show_text};
 
 /// List or revoke mirrors: the hosts that only receive the folder, or one directory of it. `pickbox token create
 /// --mirror DIR` admits a new one.

@@ -1,10 +1,10 @@
 //! `pickbox mkdir`: creates a directory in the cluster.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
 use pickbox_store::files::Step;
 
-use crate::client::{Access, Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::file_requests::{changed, in_words, terms};
 
 /// Create a directory on all hosts. Missing parent directories are created too.

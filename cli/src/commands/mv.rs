@@ -1,10 +1,10 @@
 //! `pickbox mv`: renames a path in the cluster.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
 use pickbox_store::files::Step;
 
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::file_requests::{changed, in_words, terms};
 
 /// Rename a file or a directory on all hosts. A file that already has the new path is replaced.

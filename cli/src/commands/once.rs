@@ -13,18 +13,18 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::holds::HoldReport;
 use pickbox_admin::serving::Unservable;
+use pickbox_client::barrier::{Barrier, TIMEOUT_MAX, TIMEOUT_MIN, is_about_files};
+use pickbox_client::{NodeClient, Session, SharedFlags, StatusPoll, failed};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::duration::seconds;
+use pickbox_host::text::output::{is_watched, say};
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::once::{KEY_BYTES, KEY_TTL_MS};
 
-use crate::client::barrier::{Barrier, TIMEOUT_MAX, TIMEOUT_MIN, is_about_files};
-use crate::client::{NodeClient, Session, SharedFlags, StatusPoll, failed};
-use crate::exit::{CliError, Exit};
 use crate::shared::holds::{held_files, own_holds};
-use crate::text::duration::seconds;
-use crate::text::output::{is_watched, say};
 
 /// How long the host with the key waits at least for the changes just before its claim. No other host can step in.
 const LAST_CHANGES: Duration = Duration::from_mins(5);

@@ -1,10 +1,10 @@
 //! `pickbox pause`: nothing goes from the folder to the others or back meanwhile.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_client::ask::ask_ok;
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
 
-use crate::client::ask::ask_ok;
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::pause_state::{PauseState, besides, tell, who};
 
 /// Stop replicating, for maintenance or during an incident. A paused node sends no changes and writes none to its

@@ -6,15 +6,15 @@ use std::path::Path;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::client::Client;
 use pickbox_admin::node::Freshness;
+use pickbox_client::{Access, NodeClient, Session, SharedFlags, is_older};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::Progress;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::agreed::level::Version;
 use pickbox_store::name::RelPath;
 
-use crate::client::{Access, NodeClient, Session, SharedFlags, is_older};
-use crate::exit::{CliError, Exit};
 use crate::shared::file_requests::{changed, terms};
 use crate::shared::local_files;
-use crate::text::output::Progress;
 
 /// Write a file on all hosts. The command returns when a majority of the nodes has stored it.
 #[derive(Debug, FromArgs, ArgsInfo)]

@@ -5,6 +5,13 @@ use std::thread;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::ClusterVerdict;
+use pickbox_client::ask::fetch_status;
+use pickbox_daemon::one_start;
+use pickbox_daemon::readmission::Readmission;
+use pickbox_host::exit::{AnyError, CliError, Exit};
+use pickbox_host::installed;
+use pickbox_host::installed::nodes::InstalledNode;
+use pickbox_host::text::output;
 use pickbox_raft::core::ids::{LogPosition, NodeId};
 use pickbox_raft::core::members::{Member, Members};
 use pickbox_raft::disk::RealDisk;
@@ -14,17 +21,9 @@ use pickbox_raft::keys::KeyRing;
 use pickbox_raft::net::LogStatus as Standing;
 use pickbox_raft::recover::Survivor;
 use pickbox_raft::terminal::{shell_path, shell_word};
+use pickbox_setup::NodeService;
 use pickbox_store::engine::{StateDir, open_index};
 use serde_json::json;
-
-use crate::client::ask::fetch_status;
-use crate::commands::setup::NodeService;
-use crate::daemon::readmission::Readmission;
-use crate::daemon::{self, one_start};
-use crate::exit::{AnyError, CliError, Exit};
-use crate::installed;
-use crate::installed::nodes::InstalledNode;
-use crate::text::output;
 
 /// Go on with a cluster that has permanently lost its majority. Without --force-new-cluster this shows how up to
 /// date the node is, and changes nothing. With it, the node becomes the only member: use the most up-to-date one.
@@ -216,7 +215,7 @@ fn recover(arguments: &RecoverArguments, state_dir: &Path) -> Result<Option<Recr
 }
 
 fn open(state_dir: &Path) -> Result<Survivor<RealDisk>, CliError> {
-    let disk = daemon::open_stopped(state_dir)?;
+    let disk = pickbox_daemon::open_stopped(state_dir)?;
     let survivor = Survivor::open(disk).map_err(|error| {
         CliError::Cluster(format!("The state at {} cannot be used: {error}.", state_dir.display()))
     })?;
@@ -407,11 +406,11 @@ fn in_json(
 
 #[cfg(test)]
 mod tests {
+    use pickbox_host::installed::instance::Instance;
     use pickbox_raft::core::ids::{ClusterId, Epoch, Index, Term};
     use pickbox_raft::core::members::MemberRole;
 
     use super::*;
-    use crate::installed::instance::Instance;
 
     fn installed_node(name: Option<&str>, folder: &str) -> InstalledNode {
         let instance = Instance::parse(name).unwrap();

@@ -1,9 +1,9 @@
 //! `pickbox reject`: takes held changes back.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_client::SharedFlags;
+use pickbox_host::exit::{CliError, Exit};
 
-use crate::client::SharedFlags;
-use crate::exit::{CliError, Exit};
 use crate::shared::holds::{decide, which};
 
 /// Reject held deletions or overwrites: the cluster's versions are restored on the node that holds them. You can run this on any

@@ -8,17 +8,16 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::conflicts::{ConflictReport, CopyPath};
 use pickbox_admin::node::{Freshness, Take};
-use pickbox_admin::path_text;
-use pickbox_admin::path_text::last_argument;
+use pickbox_admin::path_text::{self, last_argument};
+use pickbox_client::ask::{Output, ask_ok, path_argument};
+use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{say, show, show_json, show_text};
 use pickbox_store::name::RelPath;
 use serde::Serialize;
 
 use self::choice::VersionChoice;
-use crate::client::ask::{Output, ask_ok, path_argument};
-use crate::client::{Access, Session, SharedFlags};
 use crate::commands::conflicts::fetch_conflicts;
-use crate::exit::{CliError, Exit};
-use crate::text::output::{say, show, show_json, show_text};
 
 /// Resolve a conflict by keeping one version, or both. The discarded version stays in the history, where `pickbox
 /// log PATH` finds it. The exit code is 1 if a conflict could not be resolved.

@@ -7,6 +7,11 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::files::client::NoPast;
 use pickbox_admin::node::Freshness;
+use pickbox_client::ask::fetch_status;
+use pickbox_client::moment::AtArgument;
+use pickbox_client::{Access, NodeClient, Session, SharedFlags, WrittenPath};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::say;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::At;
@@ -15,13 +20,8 @@ use pickbox_trees::restore::{LaterItems, Restore};
 use pickbox_trees::{Plan, put_back};
 
 use self::older::Wanted;
-use crate::client::ask::fetch_status;
-use crate::client::moment::AtArgument;
-use crate::client::{Access, NodeClient, Session, SharedFlags, WrittenPath};
-use crate::exit::{CliError, Exit};
 use crate::shared::revert::hindrances::{self, Concern, Unsent};
 use crate::shared::revert::job::{JobRequest, JobRun};
-use crate::text::output::say;
 
 /// Bring back an earlier version of a file or directory. The change reaches all hosts, and whatever it replaces
 /// is kept in the history. With --at, names, bytes, modes and owners return to that moment, and files that were

@@ -1,10 +1,10 @@
 //! `pickbox resume`: ends a pause.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_client::ask::ask_ok;
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
 
-use crate::client::ask::ask_ok;
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::pause_state::{PauseState, besides, tell};
 
 /// Continue replicating after a pause. Changes made on any host during the pause are merged, as after a network

@@ -2,9 +2,9 @@
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::Freshness;
+use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
 
-use crate::client::{Access, Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::file_requests::{changed, terms};
 
 /// Delete a file or an empty directory on all hosts. The file stays in the history. A missing file is not an error.

@@ -5,17 +5,16 @@ use std::path::Path;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::Freshness;
 use pickbox_admin::rules;
+use pickbox_client::ask::{Output, ask_ok};
+use pickbox_client::rules::fetch_rules;
+use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{show_json, show_text, table};
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::rules::{Assignment, RuleChange, RuleKey};
 use pickbox_trees::links::Followed;
 use serde::Serialize;
-
-use crate::client::ask::{Output, ask_ok};
-use crate::client::rules::fetch_rules;
-use crate::client::{Access, Session, SharedFlags};
-use crate::exit::{CliError, Exit};
-use crate::text::output::{show_json, show_text, table};
 
 /// List, set or remove rules. A rule changes how Pickbox treats the paths that a pattern covers, on all hosts.
 #[derive(Debug, FromArgs, ArgsInfo)]

@@ -7,21 +7,20 @@ use std::time::Duration;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::client::Target;
 use pickbox_admin::node::Freshness;
+use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_hooks::guards::{check_link, replicated_folders};
+use pickbox_hooks::hook::{Hook, HookHost, HookJob, short_hash};
+use pickbox_hooks::inbox::StopOrder;
+use pickbox_hooks::live_link::{LiveLink, absolute_link};
+use pickbox_hooks::serve::RunningHook;
+use pickbox_hooks::state_directory::{HookStateDirectory, create_private};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::installed::installed_nodes;
+use pickbox_host::signals::stop_signals;
+use pickbox_host::text::duration::parse;
+use pickbox_host::text::output::{is_watched, say};
 use pickbox_raft::clock;
 use pickbox_store::name::RelPath;
-
-use crate::client::{Access, Session, SharedFlags};
-use crate::commands::hooks::guards::{check_link, replicated_folders};
-use crate::commands::hooks::hook::{Hook, HookHost, HookJob, short_hash};
-use crate::commands::hooks::inbox::StopOrder;
-use crate::commands::hooks::live_link::{LiveLink, absolute_link};
-use crate::commands::hooks::serve::RunningHook;
-use crate::commands::hooks::state_directory::{HookStateDirectory, create_private};
-use crate::exit::{CliError, Exit};
-use crate::installed::installed_nodes;
-use crate::signals::stop_signals;
-use crate::text::duration::parse;
-use crate::text::output::{is_watched, say};
 
 /// How often it looks for a daemon that is not running yet, and for the end of the worker.
 const LOOK: Duration = Duration::from_millis(500);

@@ -5,17 +5,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_client::ask::ADDRESS_DEFAULT;
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{say, show, show_json, table};
 use pickbox_raft::clock;
 use pickbox_raft::terminal::{shell_path, shell_word};
 use serde::Serialize;
 
-use crate::client::ask::ADDRESS_DEFAULT;
 use crate::commands::cluster::clean::{Consent, stop_and_clean};
 use crate::commands::cluster::layout::{Layout, LocalNode};
 use crate::commands::cluster::settings::Settings;
 use crate::commands::cluster::{Form, bring_up, start};
-use crate::exit::{CliError, Exit};
-use crate::text::output::{say, show, show_json, table};
 
 /// How long a file may take to reach all nodes.
 const PATIENCE: Duration = Duration::from_mins(1);

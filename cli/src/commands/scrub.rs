@@ -1,9 +1,9 @@
 //! `pickbox scrub`: a node checks its disk, and the command waits for the result.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
 
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::disk_check::check;
 
 /// Check this node's files for corruption, and repair them. Reads every file and old version, and fetches good

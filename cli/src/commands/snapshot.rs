@@ -5,16 +5,16 @@ mod bytes;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::client::Client;
 use pickbox_admin::node::Freshness;
+use pickbox_client::ask::{Output, freshness};
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{show_json, show_text, table};
+use pickbox_host::text::time_text;
 use pickbox_store::snapshots::{NamedSnapshot, Schedule, SnapshotChange, SnapshotName};
 use serde::Serialize;
 
 use self::bytes::{SnapshotHolders, await_copies, check_room, status_for};
-use crate::client::ask::{Output, freshness};
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::waiting::flush_first;
-use crate::text::output::{show_json, show_text, table};
-use crate::text::time_text;
 
 /// Create, list, delete or schedule snapshots. A snapshot is a name for the present state of the folder. The cluster
 /// keeps that state until you delete the snapshot. Other commands take it as --at @NAME.

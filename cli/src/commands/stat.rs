@@ -3,15 +3,15 @@
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::files::EntryReport;
+use pickbox_client::ask::freshness;
+use pickbox_client::moment::AtArgument;
+use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::show;
 use pickbox_store::name::RelPath;
 
-use crate::client::ask::freshness;
-use crate::client::moment::AtArgument;
-use crate::client::{Access, Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::file_requests::show_json;
 use crate::shared::history::look::stat_at;
-use crate::text::output::show;
 
 /// Show the version, size, hash and mode of a path. The exit code is 1 if the path does not exist.
 #[derive(Debug, FromArgs, ArgsInfo)]

@@ -7,19 +7,18 @@ use std::io::Read;
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::client::{Address, Target};
 use pickbox_admin::{ClusterVerdict, StatusReport};
+use pickbox_client::ask::{ask, fetch_status, parse};
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::installed;
+use pickbox_host::installed::mirrors::InstalledMirror;
+use pickbox_host::installed::nodes::InstalledNode;
+use pickbox_host::text::output::show_text;
+use pickbox_host::text::time_text;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::folder::processes::{Descriptor, describe, descriptors};
 use pickbox_store::problem_kind::ProblemKind;
 use pickbox_store::sqlite::{DatabaseHeader, HEADER_BYTES};
-
-use crate::client::ask::{ask, fetch_status, parse};
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
-use crate::installed;
-use crate::installed::mirrors::InstalledMirror;
-use crate::installed::nodes::InstalledNode;
-use crate::text::output::show_text;
-use crate::text::time_text;
 
 /// The most processes that are named.
 const USERS_MAX: usize = 20;

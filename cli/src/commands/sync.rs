@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::Scope;
+use pickbox_client::SharedFlags;
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::duration::seconds;
+use pickbox_host::text::output::show;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 
-use crate::client::SharedFlags;
-use crate::exit::{CliError, Exit};
 use crate::shared::path_reports;
 use crate::shared::waiting::{
     Receivers, TIMEOUT_SECONDS, flush_with_progress, in_folder, show_index,
 };
-use crate::text::duration::seconds;
-use crate::text::output::show;
 
 /// Wait until every host has this host's changes. This is `pickbox flush` and `pickbox wait --all` in one.
 #[derive(Debug, FromArgs, ArgsInfo)]

@@ -8,17 +8,17 @@ use pickbox_admin::client::Target;
 use pickbox_admin::join_tokens::{MirrorTerms, TokenReport};
 use pickbox_admin::mirrors::path_words;
 use pickbox_admin::node::Freshness;
+use pickbox_client::ask::{self, Output};
+use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::settings::secret_file::NewFile;
+use pickbox_host::text::duration::seconds;
+use pickbox_host::text::output::{say, show, show_json, table};
 use pickbox_raft::token::Token;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
-use crate::client::ask::{self, Output};
-use crate::client::{Access, Session, SharedFlags};
-use crate::exit::{CliError, Exit};
-use crate::settings::secret_file::NewFile;
 use crate::shared::request_word::one_word;
-use crate::text::duration::seconds;
-use crate::text::output::{say, show, show_json, table};
 
 /// Create, list or revoke join tokens. A token lets a new host join the cluster, or become a mirror.
 #[derive(Debug, FromArgs, ArgsInfo)]

@@ -11,18 +11,18 @@ use pickbox_admin::client::Target;
 use pickbox_admin::table::{Side, bytes_words, table};
 use pickbox_admin::transfers::transfers_table;
 use pickbox_admin::{ClusterVerdict, StatusReport, json};
+use pickbox_client::ask::{self, Output};
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::duration::seconds;
+use pickbox_host::text::output::{OutputReader, Palette, harmless, offer, show, window};
 use pickbox_raft::clock;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use serde::Serialize;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGWINCH};
 
-use crate::client::ask::{self, Output};
-use crate::client::{Session, SharedFlags};
 use crate::commands::status::exit_of;
-use crate::exit::{CliError, Exit};
-use crate::text::duration::seconds;
-use crate::text::output::{OutputReader, Palette, harmless, offer, show, window};
 
 /// The default interval in seconds.
 const EVERY_S: u64 = 1;

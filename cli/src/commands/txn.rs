@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::txn;
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
 use pickbox_store::files::Step;
 
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::file_requests::{changed, in_words, tokens};
 use crate::shared::local_files;
 

@@ -4,6 +4,11 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::files::client::TreeWalk;
 use pickbox_admin::node::Freshness;
+use pickbox_client::moment::AtArgument;
+use pickbox_client::{Access, NodeClient, Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::say;
+use pickbox_host::text::time_text;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
@@ -12,14 +17,9 @@ use pickbox_trees::put_back::PAUSE_MS;
 use pickbox_trees::undo::{Undo, Undone};
 use pickbox_trees::{ChangeReader, LeftReason, NotedChange, Plan};
 
-use crate::client::moment::AtArgument;
-use crate::client::{Access, NodeClient, Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::revert::hindrances::{Concern, Unsent};
 use crate::shared::revert::job::{JobId, JobRequest, JobRun};
 use crate::shared::revert::summary::counted;
-use crate::text::output::say;
-use crate::text::time_text;
 
 /// Take back changes of every kind: edits, new files, deletions, renames, modes and owners. Later work of others is
 /// left alone, and listed. Without --since or --job, it changes nothing and prints the command that takes back the

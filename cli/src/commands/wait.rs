@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::Scope;
+use pickbox_client::SharedFlags;
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::duration::seconds;
 use pickbox_raft::clock;
 
-use crate::client::SharedFlags;
-use crate::exit::{CliError, Exit};
 use crate::shared::waiting::{Receivers, TIMEOUT_SECONDS, in_folder, show_index};
-use crate::text::duration::seconds;
 
 /// Wait until changes have arrived in this folder, or in all. Returns when every change up to an index is written
 /// to this host's folder, or with --all to the folders of all nodes. Prints that index.

@@ -3,14 +3,14 @@
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::files::{WatchLine, WatchedChange};
 use pickbox_admin::node::Freshness;
+use pickbox_client::{Access, NodeClient, Session, SharedFlags, failed};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::show;
+use pickbox_host::text::time_text;
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
 
-use crate::client::{Access, NodeClient, Session, SharedFlags, failed};
-use crate::exit::{CliError, Exit};
 use crate::shared::file_requests::show_json;
-use crate::text::output::show;
-use crate::text::time_text;
 
 /// Print changes as they happen. The command runs until you stop it, and reconnects if the node restarts. With
 /// --json it prints a line for each change, and a line with "upto" once all changes up to that index are printed.

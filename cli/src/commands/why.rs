@@ -3,13 +3,13 @@
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::Freshness;
 use pickbox_admin::why::text;
+use pickbox_client::ask::{Output, ask_ok, parse, path_argument};
+use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{show_json, show_text};
 use pickbox_store::why::{Disk, FileOnDisk, Reason, WhyReport};
 
-use crate::client::ask::{Output, ask_ok, parse, path_argument};
-use crate::client::{Access, Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::open_files;
-use crate::text::output::{show_json, show_text};
 
 /// Explain whether a path is up to date, and if not, why. Shows the version that the cluster has agreed on, what
 /// each node has, and what the path is waiting for.

@@ -3,12 +3,11 @@
 use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::table::bytes_words;
+use pickbox_client::StatusPoll;
+use pickbox_client::ask::{Output, ask_ok};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{Progress, show_json, show_text};
 use pickbox_store::scrub::{Findings, ScrubReport};
-
-use crate::client::StatusPoll;
-use crate::client::ask::{Output, ask_ok};
-use crate::exit::{CliError, Exit};
-use crate::text::output::{Progress, show_json, show_text};
 
 pub(crate) fn check(request: &str, target: &Target, output: Output) -> Result<Exit, CliError> {
     ask_ok(target.clone(), request)?;

@@ -3,13 +3,12 @@
 //! A command under `pickbox lock` finds the token of the lock in its environment ([`TOKENS`]), and sends it with each change.
 
 use pickbox_admin::files::Terms;
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{self, say};
 use pickbox_store::files::{Expect, Index, Step};
+use pickbox_supervisor::TOKENS;
 use serde::Serialize;
-
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
-use crate::supervision::TOKENS;
-use crate::text::output::{self, say};
 
 /// The conditions from `--if-version`, and the locks of the environment.
 pub(crate) fn terms(if_version: Option<&str>) -> Result<Terms, CliError> {

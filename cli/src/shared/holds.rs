@@ -7,17 +7,17 @@ mod hold_rules;
 use pickbox_admin::holds::{HoldReport, PathPage, ReportedPath};
 use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::{Code, StatusReport, path_text};
+use pickbox_client::ask::{Output, ask, ask_ok, parse};
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{show_json, show_text, table};
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::ignored::line_for;
 use pickbox_store::name::RelPath;
 use pickbox_store::node_status::{HeldOverwrites, Hold};
 use serde::Serialize;
 
-use crate::client::ask::{Output, ask, ask_ok, parse};
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::path_reports;
-use crate::text::output::{show_json, show_text, table};
 
 /// The holds of some nodes.
 #[derive(Debug, Default, PartialEq, Eq)]

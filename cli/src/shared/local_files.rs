@@ -6,9 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use pickbox_admin::limits::LINE_BYTES_MAX;
+use pickbox_host::exit::CliError;
 use rustix::fs::Mode;
-
-use crate::exit::CliError;
 
 /// Content to read.
 pub(crate) struct Input {

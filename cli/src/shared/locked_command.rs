@@ -5,9 +5,8 @@ use std::process::{ExitCode, ExitStatus};
 use std::time::Duration;
 
 use pickbox_admin::Code;
+use pickbox_host::exit::CliError;
 use pickbox_store::files::LOCK_TTL_MS;
-
-use crate::exit::CliError;
 
 /// The value of `--ttl`. The node would refuse a wrong one only when it is this client's turn.
 pub(crate) fn checked_ttl(seconds: u64) -> Result<Duration, CliError> {

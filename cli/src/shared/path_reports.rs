@@ -1,10 +1,9 @@
 //! Asks a node whether a path is ignored or absent.
 
 use pickbox_admin::client::Target;
+use pickbox_client::ask::{ask_ok, parse, path_argument};
 use pickbox_store::name::RelPath;
 use pickbox_store::why::{Disk, Reason, WhyReport};
-
-use crate::client::ask::{ask_ok, parse, path_argument};
 
 /// The ignore file that keeps a path from being replicated. `None` also if the node does not tell this user.
 pub(crate) fn ignored_by(target: &Target, path: &RelPath) -> Option<String> {

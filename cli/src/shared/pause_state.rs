@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use pickbox_admin::client::Target;
 use pickbox_admin::node_report::{NodeReport, Reached};
+use pickbox_client::StatusPoll;
+use pickbox_client::ask::Output;
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{show_json, show_text};
 use pickbox_raft::clock;
 use serde::Serialize;
-
-use crate::client::StatusPoll;
-use crate::client::ask::Output;
-use crate::exit::{CliError, Exit};
-use crate::text::output::{show_json, show_text};
 
 /// How long the nodes may take to show that they follow an order.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(5);

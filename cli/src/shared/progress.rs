@@ -3,9 +3,8 @@
 use crossbeam_channel::{RecvTimeoutError, bounded};
 use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
-
-use crate::client::ask::with_client;
-use crate::text::output::Progress;
+use pickbox_client::ask::with_client;
+use pickbox_host::text::output::Progress;
 
 /// Runs `wait`. Meanwhile a terminal shows what the node still has to do.
 pub(crate) fn with_progress<T>(target: &Target, wait: impl FnOnce() -> T) -> T {

@@ -8,6 +8,10 @@ use std::time::{Duration, Instant};
 use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::node::Scope;
+use pickbox_client::ask::with_client;
+use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{harmless, say, show};
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
@@ -15,11 +19,7 @@ use serde::Serialize;
 
 use self::for_hooks::HookGoal;
 use self::for_mirrors::MirrorGoal;
-use crate::client::ask::with_client;
-use crate::client::{Access, Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::progress::with_progress;
-use crate::text::output::{harmless, say, show};
 
 /// The default timeout in seconds.
 pub(crate) const TIMEOUT_SECONDS: u64 = 30;

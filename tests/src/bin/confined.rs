@@ -14,7 +14,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use pickbox_cli::daemon::sandbox::{self, Policy};
+use pickbox_daemon::sandbox::{self, Policy};
 use pickbox_raft::credentials::{is_self_or_root, peer_of};
 use rustix::process::{DumpableBehavior, Resource, dumpable_behavior, getppid, getrlimit};
 use rustix::thread::{CapabilitySet, capabilities, set_capabilities};

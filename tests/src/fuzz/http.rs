@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use pickbox_admin::http::HEAD_BYTES_MAX;
 use pickbox_admin::http::head::{HostNames, Method, read};
-use pickbox_cli::daemon::dashboard::{FolderRequest, Rights};
+use pickbox_daemon::dashboard::{FolderRequest, Rights};
 
 /// Any bytes. What is let in names this host, and nothing is let in before it is whole.
 pub(super) fn head(bytes: &[u8]) {

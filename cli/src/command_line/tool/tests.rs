@@ -2,15 +2,14 @@
 
 use std::net::TcpListener;
 
+use pickbox_host::exit::CliError;
 use proptest::prelude::*;
 
 use super::{convert, run};
 use crate::command_line::arguments::described;
-use crate::command_line::commands;
 use crate::command_line::description::{Command, subcommands};
 use crate::command_line::scan::{Scanned, scan};
-use crate::command_line::{catalog, help};
-use crate::exit::CliError;
+use crate::command_line::{catalog, commands, help};
 
 /// Commands whose output is no answer about anything: there is no JSON of it.
 const NO_JSON: [&str; 11] = [

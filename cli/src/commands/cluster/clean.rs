@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{say, show_json};
+use pickbox_host::text::question;
+
 use super::layout::Layout;
 use super::{Form, process};
-use crate::exit::{CliError, Exit};
-use crate::text::output::{say, show_json};
-use crate::text::question;
 
 /// Whether the user agreed on the command line.
 #[derive(Clone, Copy)]

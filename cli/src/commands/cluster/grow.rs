@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use pickbox_admin::members::NodeName;
 use pickbox_admin::status::StatusReport;
+use pickbox_client::ask;
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::settings::options::ADMIN_PORT_ABOVE;
+use pickbox_host::text::output::say;
 
 use super::layout::{Layout, LocalNode, Ports, admin_host};
 use super::process::{self, LaunchMode};
 use super::{ClusterArguments, Form, ready, runs, start_node, status, status_of};
-use crate::client::ask;
 use crate::commands::member;
-use crate::exit::{CliError, Exit};
-use crate::settings::options::ADMIN_PORT_ABOVE;
-use crate::text::output::say;
 
 /// How long to wait while finding out whether an address is a peer port or an admin port.
 const GREETING: Duration = Duration::from_secs(2);

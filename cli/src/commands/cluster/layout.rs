@@ -5,13 +5,13 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
+use pickbox_host::exit::CliError;
+use pickbox_host::settings::options::{ADMIN_PORT_ABOVE, default_state_dir};
+use pickbox_host::text::text_input;
 use pickbox_raft::terminal::shell_path;
 use serde::{Deserialize, Serialize};
 
 use super::settings::Settings;
-use crate::exit::CliError;
-use crate::settings::options::{ADMIN_PORT_ABOVE, default_state_dir};
-use crate::text::text_input;
 
 /// The default root directory.
 const ROOT_DEFAULT: &str = "data";

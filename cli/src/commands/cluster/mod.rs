@@ -15,13 +15,13 @@ use std::time::Duration;
 use argh::{ArgsInfo, FromArgValue, FromArgs};
 use pickbox_admin::client::{Address, Target};
 use pickbox_admin::{ClusterVerdict, StatusReport, json};
+use pickbox_client::ask;
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{say, show, show_json, table};
+use pickbox_host::text::suggest;
 use serde::Serialize;
 
-use crate::client::ask;
 use crate::commands::status::{self, exit_of};
-use crate::exit::{CliError, Exit};
-use crate::text::output::{say, show, show_json, table};
-use crate::text::suggest;
 use clean::Consent;
 use layout::{Layout, LocalNode};
 use process::LaunchMode;
@@ -144,7 +144,7 @@ pub(crate) fn run(arguments: &ClusterArguments) -> Result<Exit, CliError> {
     if let Some(addr) = &arguments.addr {
         return match arguments.action {
             ClusterAction::Status => {
-                status::status(&crate::client::SharedFlags::for_address(addr, arguments.json))
+                status::status(&pickbox_client::SharedFlags::for_address(addr, arguments.json))
             }
             _ => Err(CliError::Usage(
                 "Only `pickbox cluster status` takes --addr. To choose the admin ports of a local \

@@ -11,13 +11,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use pickbox_host::exit::CliError;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 use rustix::net::sockopt::socket_peercred;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use super::layout::LocalNode;
-use crate::exit::CliError;
 use crate::program::Program;
 
 /// How long a daemon may take to end after SIGTERM.
@@ -60,7 +60,7 @@ pub(crate) fn spawn(node: &LocalNode, mode: LaunchMode) -> Result<Started, CliEr
     let mut command = Command::new(&program);
     command.args(arguments(&program, node, mode));
     // Such a variable would give all nodes the same value.
-    for name in crate::settings::config::Variables::names() {
+    for name in pickbox_host::settings::config::Variables::names() {
         command.env_remove(name);
     }
     // Its own process group, so that Ctrl-C in this terminal does not reach it.

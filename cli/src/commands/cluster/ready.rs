@@ -4,15 +4,15 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use pickbox_admin::status::Role;
+use pickbox_client::ask;
+use pickbox_host::exit::CliError;
+use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::problem_kind::ProblemKind;
 
 use super::layout::LocalNode;
 use super::process::{Started, last_log_lines};
-use crate::client::ask;
-use crate::exit::CliError;
-use crate::text::output::say;
 
 /// How long a cluster may take to become ready.
 const PATIENCE: Duration = Duration::from_mins(1);

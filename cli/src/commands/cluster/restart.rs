@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use pickbox_admin::StatusReport;
 use pickbox_admin::status::Role;
+use pickbox_client::ask;
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 
 use super::layout::{Layout, LocalNode};
 use super::process::{self, LaunchMode, Started};
 use super::{Form, bring_up, ready, say_removed, start_node, status};
-use crate::client::ask;
-use crate::exit::{CliError, Exit};
-use crate::text::output::say;
 
 /// How long a restarted node may take to catch up.
 const PATIENCE: Duration = Duration::from_mins(10);

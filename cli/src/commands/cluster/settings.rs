@@ -7,10 +7,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use pickbox_host::exit::CliError;
+use pickbox_host::text::{suggest, text_input};
 use serde::{Deserialize, Serialize};
-
-use crate::exit::CliError;
-use crate::text::{suggest, text_input};
 
 /// Each key of a file with an example.
 const KEYS: [(&str, &str); 9] = [

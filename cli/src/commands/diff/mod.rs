@@ -9,6 +9,13 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::holds::ReportedPath;
 use pickbox_admin::node::Freshness;
+use pickbox_client::ask::freshness;
+use pickbox_client::moment::AtArgument;
+use pickbox_client::{Access, NodeClient, Session, SharedFlags, failed};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{
+    OutputReader, Palette, Progress, harmless, is_terminal, offer, say, show_json,
+};
 use pickbox_raft::terminal::escaped;
 use pickbox_store::past::PastEntry;
 use pickbox_store::record::Body;
@@ -17,16 +24,9 @@ use serde::Serialize;
 
 use self::changes::{PathEntry, TreeChange, by_identity, by_path};
 use self::patch::{PatchSection, sections};
-use crate::client::ask::freshness;
-use crate::client::moment::AtArgument;
-use crate::client::{Access, NodeClient, Session, SharedFlags, failed};
-use crate::exit::{CliError, Exit};
 use crate::shared::history::difference::{EntryAt, in_words};
 use crate::shared::history::look::FullReport;
 use crate::shared::history::view::PastView;
-use crate::text::output::{
-    OutputReader, Palette, Progress, harmless, is_terminal, offer, say, show_json,
-};
 
 /// Larger files are only named, since both texts and their lines are held in memory.
 const TEXT_BYTES_MAX: u64 = 8 << 20;

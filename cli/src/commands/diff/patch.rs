@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
 
+use pickbox_host::text::unified_diff::hunks;
 use pickbox_raft::terminal::is_misleading;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::PastEntry;
@@ -10,7 +11,6 @@ use pickbox_store::record::{Body, FileId};
 
 use super::changes::PathDifference;
 use crate::shared::history::difference::EntryAt;
-use crate::text::unified_diff::hunks;
 
 /// The part of a patch about one file or symlink. It has at least one side.
 #[derive(Clone, Copy, Debug)]

@@ -6,6 +6,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::path::PathBuf;
 
 use pickbox_admin::node::Freshness;
+use pickbox_client::NodeClient;
 use pickbox_copies::GrowingFile;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::{File, Folder, free_bytes};
@@ -14,7 +15,6 @@ use pickbox_store::name::Name;
 use pickbox_store::past::{ChangeOrder, ChangeQuery};
 use pickbox_store::record::Body;
 
-use crate::client::NodeClient;
 use crate::shared::history::view::PastView;
 
 /// Pages of changes that are searched, and files that are kept open.

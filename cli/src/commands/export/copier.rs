@@ -11,6 +11,10 @@ use pickbox_admin::Code;
 use pickbox_admin::files::client::FileError;
 use pickbox_admin::node::Freshness;
 use pickbox_admin::table::bytes_words;
+use pickbox_client::local_copy::{LocalCopies, PIECE_BYTES, VerifiedFile};
+use pickbox_client::{NodeClient, Session, failed};
+use pickbox_host::exit::CliError;
+use pickbox_host::text::output::Progress;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::folder::File;
 use pickbox_store::name::RelPath;
@@ -22,11 +26,7 @@ use pickbox_trees::part::Part;
 use serde::Serialize;
 
 use super::sink::TreeSink;
-use crate::client::local_copy::{LocalCopies, PIECE_BYTES, VerifiedFile};
-use crate::client::{NodeClient, Session, failed};
-use crate::exit::CliError;
 use crate::shared::history::view::PastView;
-use crate::text::output::Progress;
 
 /// Batches that wait between two threads.
 const BATCHES_AHEAD: usize = 2;

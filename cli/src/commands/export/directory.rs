@@ -6,6 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use pickbox_copies::{HostUser, Shortfalls, TreeWriter, WriteError};
+use pickbox_host::exit::CliError;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::folder::{Accounts, Folder};
 use pickbox_store::name::RelPath;
@@ -14,7 +15,6 @@ use pickbox_store::record::{Attributes, Body};
 use pickbox_trees::holes::DataParts;
 
 use super::sink::TreeSink;
-use crate::exit::CliError;
 
 #[derive(Debug)]
 pub(super) struct ExportDirectory<'a> {

@@ -13,7 +13,12 @@ use std::path::{Path, PathBuf};
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::table::bytes_words;
+use pickbox_client::ask::freshness;
+use pickbox_client::moment::AtArgument;
+use pickbox_client::{Session, SharedFlags};
 use pickbox_copies::Shortfalls;
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{StandardOutput, is_terminal, is_watched, say, show_json};
 use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
@@ -22,12 +27,7 @@ use serde::Serialize;
 
 use self::copier::{CopyTally, TreeCopy};
 use self::directory::ExportDirectory;
-use crate::client::ask::freshness;
-use crate::client::moment::AtArgument;
-use crate::client::{Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::history::view::PastView;
-use crate::text::output::{StandardOutput, is_terminal, is_watched, say, show_json};
 
 /// The archive is written in pieces of this size, which is that of a pipe.
 const BUFFER_BYTES: usize = 64 * 1024;

@@ -2,12 +2,11 @@
 
 use std::io::{self, Write};
 
+use pickbox_host::exit::CliError;
 use pickbox_store::name::RelPath;
 use pickbox_store::record::{Attributes, Body};
 use pickbox_trees::archive::Archive;
 use pickbox_trees::holes::DataParts;
-
-use crate::exit::CliError;
 
 /// Receives the entries of a tree, each directory directly before its contents. After an error it gets no
 /// further call.

@@ -7,24 +7,24 @@ use std::path::{Path, PathBuf};
 use pickbox_admin::client::{Address, Target};
 use pickbox_admin::node::Freshness;
 use pickbox_admin::status::Role;
+use pickbox_client::ask::fetch_status;
+use pickbox_client::{Access, Session, SharedFlags, hook_reports, physical};
+use pickbox_hooks::definition::HookDefinition;
+use pickbox_hooks::hook::HookJob;
+use pickbox_hooks::journal::first_status;
+use pickbox_hooks::live_link::{LiveLink, absolute_link};
+use pickbox_hooks::registry::{HookFiles, HookRegistry};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::installed::installed_nodes;
+use pickbox_host::text::output::{say, show_json, show_text};
 use pickbox_raft::terminal::{shell_path, shell_word};
+use pickbox_setup::start_hook_runner;
 use pickbox_store::hook_status::HOOKS_MAX;
 use pickbox_store::name::RelPath;
 use serde::Serialize;
 
 use super::arguments::AddHook;
 use super::manage::{await_replaced, folder_of};
-use crate::client::ask::fetch_status;
-use crate::client::{Access, Session, SharedFlags, hook_reports, physical};
-use crate::commands::hooks::definition::HookDefinition;
-use crate::commands::hooks::hook::HookJob;
-use crate::commands::hooks::journal::first_status;
-use crate::commands::hooks::live_link::{LiveLink, absolute_link};
-use crate::commands::hooks::registry::{HookFiles, HookRegistry};
-use crate::commands::setup::start_hook_runner;
-use crate::exit::{CliError, Exit};
-use crate::installed::installed_nodes;
-use crate::text::output::{say, show_json, show_text};
 
 /// The output of `--json`.
 #[derive(Serialize)]

@@ -4,9 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_host::text::duration::parse;
 use pickbox_store::hook_status::is_hook_name;
-
-use crate::text::duration::parse;
 
 /// Run commands on this host when files change or the cluster needs attention. Root defines hooks on each host; they
 /// are never replicated.

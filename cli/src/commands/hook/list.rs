@@ -5,18 +5,17 @@ use std::path::PathBuf;
 
 use pickbox_admin::client::Target;
 use pickbox_admin::node_report::Reached;
+use pickbox_client::ask::fetch_status;
+use pickbox_client::{Session, SharedFlags, physical};
+use pickbox_hooks::definition::{HookDefinition, path_word};
+use pickbox_hooks::registry::{HookFiles, HookRegistry, target_of};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::installed::installed_nodes;
+use pickbox_host::text::output::{say, show_json, show_text, table};
+use pickbox_host::text::time_text;
 use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_store::hook_status::{HookState, HookStatus, HookTrigger};
 use serde::Serialize;
-
-use crate::client::ask::fetch_status;
-use crate::client::{Session, SharedFlags, physical};
-use crate::commands::hooks::definition::{HookDefinition, path_word};
-use crate::commands::hooks::registry::{HookFiles, HookRegistry, target_of};
-use crate::exit::{CliError, Exit};
-use crate::installed::installed_nodes;
-use crate::text::output::{say, show_json, show_text, table};
-use crate::text::time_text;
 
 /// The hooks of one folder.
 #[derive(Serialize)]

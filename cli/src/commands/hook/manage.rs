@@ -4,24 +4,24 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use pickbox_admin::Code;
+use pickbox_client::ask::fetch_status;
+use pickbox_client::{Session, SharedFlags, hook_reports, physical};
+use pickbox_hooks::inbox::StopOrder;
+use pickbox_hooks::journal::wall_ms;
+use pickbox_hooks::recipients::owners;
+use pickbox_hooks::registry::{HookFiles, HookRegistry, target_of};
+use pickbox_hooks::serve::{GRACE, RunningHook};
+use pickbox_hooks::state_directory::LoggedRun;
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::installed::installed_nodes;
+use pickbox_host::signals::stop_signals;
+use pickbox_host::text::output::{say, show_json, show_text};
+use pickbox_host::text::time_text;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
 use serde::Serialize;
 
 use super::arguments::LogHook;
-use crate::client::ask::fetch_status;
-use crate::client::{Session, SharedFlags, hook_reports, physical};
-use crate::commands::hooks::inbox::StopOrder;
-use crate::commands::hooks::journal::wall_ms;
-use crate::commands::hooks::recipients::owners;
-use crate::commands::hooks::registry::{HookFiles, HookRegistry, target_of};
-use crate::commands::hooks::serve::{GRACE, RunningHook};
-use crate::commands::hooks::state_directory::LoggedRun;
-use crate::exit::{CliError, Exit};
-use crate::installed::installed_nodes;
-use crate::signals::stop_signals;
-use crate::text::output::{say, show_json, show_text};
-use crate::text::time_text;
 
 /// How often the runner's files are looked at.
 const LOOK: Duration = Duration::from_millis(100);

@@ -7,10 +7,11 @@ mod manage;
 
 use std::ffi::OsString;
 
+use pickbox_client::SharedFlags;
+use pickbox_hooks::serve;
+use pickbox_host::exit::{CliError, Exit};
+
 use self::arguments::{HookAction, HookArguments};
-use crate::client::SharedFlags;
-use crate::commands::hooks::serve;
-use crate::exit::{CliError, Exit};
 
 /// Runs a subcommand of `pickbox hook`. `command` has the words after `--`.
 pub(crate) fn hook(

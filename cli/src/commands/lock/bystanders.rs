@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::files::client::PartialFlush;
+use pickbox_client::Session;
+use pickbox_client::barrier::{Barrier, TIMEOUT_MIN};
+use pickbox_host::exit::CliError;
 use pickbox_raft::clock;
 use pickbox_store::name::RelPath;
 use pickbox_watch::CloseWatch;
 
-use crate::client::Session;
-use crate::client::barrier::{Barrier, TIMEOUT_MIN};
-use crate::exit::CliError;
 use crate::shared::open_files::{lineage, written_below};
 
 /// The node reports a file as open from its first write on, which may come between two questions.

@@ -10,16 +10,16 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::bounded;
 use pickbox_admin::client::Target;
 use pickbox_admin::{Code, StatusReport};
+use pickbox_client::ask::fetch_status;
+use pickbox_client::barrier::{Barrier, PAUSE, TIMEOUT_MIN, is_about_files};
+use pickbox_client::is_older;
+use pickbox_host::exit::CliError;
 use pickbox_raft::clock;
 use pickbox_store::agreed::level::Version;
 use pickbox_store::name::RelPath;
+use pickbox_supervisor::start_without_signals;
 
 use super::bystanders::Bystanders;
-use crate::client::ask::fetch_status;
-use crate::client::barrier::{Barrier, PAUSE, TIMEOUT_MIN, is_about_files};
-use crate::client::is_older;
-use crate::exit::CliError;
-use crate::supervision::start_without_signals;
 
 /// How long the node may show no progress before the files outside the locked path are given up.
 const STALLED: Duration = Duration::from_secs(3);

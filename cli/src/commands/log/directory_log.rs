@@ -2,10 +2,10 @@
 
 use pickbox_admin::files::{Ended, HistoryPage};
 use pickbox_admin::node::{Freshness, VersionReport};
+use pickbox_client::NodeClient;
+use pickbox_host::exit::CliError;
 use pickbox_store::name::RelPath;
 
-use crate::client::NodeClient;
-use crate::exit::CliError;
 use crate::shared::history::tree::{DIRECTORY, Past, Reading, Tree, version_line};
 
 /// The wanted changes in a directory, newest first, also if it was deleted; `None` if it is no directory.

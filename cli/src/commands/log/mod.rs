@@ -14,6 +14,12 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
 use pickbox_admin::files::client::NoPast;
 use pickbox_admin::node::{Freshness, VersionReport, VersionState};
+use pickbox_client::ask::freshness;
+use pickbox_client::moment::AtArgument;
+use pickbox_client::{Access, NodeClient, Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{is_terminal, say, show, show_json, table};
+use pickbox_host::text::time_text;
 use pickbox_raft::terminal::escaped;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
@@ -25,14 +31,8 @@ use pickbox_trees::NotedChange;
 use self::directory_log::{directory_log, lost_versions};
 use self::exact::ChangeSearch;
 use self::line::LogLine;
-use crate::client::ask::freshness;
-use crate::client::moment::AtArgument;
-use crate::client::{Access, NodeClient, Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::history::times::Times;
 use crate::shared::history::versions::{VERSION_HEAD, say_older, shown_times, version_row};
-use crate::text::output::{is_terminal, say, show, show_json, table};
-use crate::text::time_text;
 
 /// Most lines to list without `--since`.
 const LINES_MAX: usize = 1_000;

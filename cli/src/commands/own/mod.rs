@@ -4,7 +4,6 @@
 //! that crashed keeps its unsent changes unless another one has taken over, and then they never go live.
 
 mod standby;
-mod unit;
 
 use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt;
@@ -12,21 +11,21 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_client::ask::fetch_status;
+use pickbox_client::barrier::Barrier;
+use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_host::exit::CliError;
+use pickbox_host::text::duration::seconds;
+use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::pattern::Pattern;
+use pickbox_supervisor::{
+    HeldLock, Leftovers, LockedEnd, Reaper, SignalInbox, TOKENS, grace_of, run_while_held, unit,
+};
 
 use self::standby::Standby;
-use crate::client::ask::fetch_status;
-use crate::client::barrier::Barrier;
-use crate::client::{Access, Session, SharedFlags};
-use crate::exit::CliError;
 use crate::shared::locked_command::{checked_ttl, exit_code};
-use crate::supervision::{
-    HeldLock, Leftovers, LockedEnd, Reaper, SignalInbox, TOKENS, grace_of, run_while_held,
-};
-use crate::text::duration::seconds;
-use crate::text::output::say;
 
 /// How long the last changes may take. The lock is renewed meanwhile.
 const LAST_FLUSH: Duration = Duration::from_mins(2);

@@ -11,18 +11,17 @@ use pickbox_admin::client::Target;
 use pickbox_admin::files::LockReport;
 use pickbox_admin::files::client::Client;
 use pickbox_admin::{Code, rules};
+use pickbox_client::NodeClient;
+use pickbox_client::ask::{ask_ok, fetch_status};
+use pickbox_client::barrier::Barrier;
+use pickbox_host::exit::CliError;
+use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::pattern::Pattern;
 use pickbox_store::rules::RuleChange;
 use pickbox_store::writers::{standby_node, standbys_path};
-
-use crate::client::NodeClient;
-use crate::client::ask::{ask_ok, fetch_status};
-use crate::client::barrier::Barrier;
-use crate::exit::CliError;
-use crate::supervision::{HeldLock, LockName, SignalInbox};
-use crate::text::output::say;
+use pickbox_supervisor::{HeldLock, LockName, SignalInbox};
 
 /// The pause between two looks at the locks.
 const LOOK_EVERY: Duration = Duration::from_millis(100);

@@ -6,6 +6,10 @@ use std::collections::BTreeSet;
 use pickbox_admin::Code;
 use pickbox_admin::files::HistoryPage;
 use pickbox_admin::node::{Freshness, VersionReport};
+use pickbox_client::NodeClient;
+use pickbox_host::exit::CliError;
+use pickbox_host::text::output::say;
+use pickbox_host::text::time_text;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::files::{Index, Source, Step};
 use pickbox_store::name::RelPath;
@@ -16,12 +20,8 @@ use pickbox_trees::{LeftPath, LeftReason, PathChange, Plan, Task, Verb};
 
 use super::not_found;
 use super::selection::{self, FoundVersion, Moment, Selection};
-use crate::client::NodeClient;
-use crate::exit::CliError;
 use crate::shared::history::times::Times;
 use crate::shared::history::tree::{DIRECTORY, Past, Reading, Tree};
-use crate::text::output::say;
-use crate::text::time_text;
 
 /// How far apart the clocks of nodes may be.
 const CLOCKS_APART_MS: u64 = 60 * 60 * 1000;

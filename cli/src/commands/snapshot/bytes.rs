@@ -7,6 +7,10 @@ use pickbox_admin::node::Freshness;
 use pickbox_admin::node_report::NodeReport;
 use pickbox_admin::table::bytes_words;
 use pickbox_admin::{Code, StatusReport};
+use pickbox_client::ask::fetch_status;
+use pickbox_client::{Session, StatusPoll};
+use pickbox_host::exit::CliError;
+use pickbox_host::text::output::Progress;
 use pickbox_raft::clock;
 use pickbox_store::history_status::{HistoryStatus, SnapshotGap};
 use pickbox_store::name::RelPath;
@@ -14,11 +18,6 @@ use pickbox_store::past::{At, Depth, ForgottenFiles};
 use pickbox_store::record::Body;
 use pickbox_store::snapshots::{NamedSnapshot, SnapshotName};
 use serde::Serialize;
-
-use crate::client::ask::fetch_status;
-use crate::client::{Session, StatusPoll};
-use crate::exit::CliError;
-use crate::text::output::Progress;
 
 /// How long `list` waits for nodes that have not checked the newest snapshot yet.
 const LIST_WAIT: Duration = Duration::from_secs(2);

@@ -5,11 +5,10 @@ use std::time::Instant;
 use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::node_report::{NodeReport, Reached};
+use pickbox_client::StatusPoll;
+use pickbox_host::exit::CliError;
 use pickbox_store::name::RelPath;
 use pickbox_store::problem_kind::ProblemKind;
-
-use crate::client::StatusPoll;
-use crate::exit::CliError;
 
 /// Looks for such files at or below a path, in reports that include the entry `index`.
 pub(crate) fn check(

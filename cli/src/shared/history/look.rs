@@ -7,6 +7,9 @@ use pickbox_admin::Code;
 use pickbox_admin::files::client::{FileError, Opened, TreeWalk};
 use pickbox_admin::files::{EntryReport, NamedEntry};
 use pickbox_admin::node::Freshness;
+use pickbox_client::moment::AtArgument;
+use pickbox_client::{NodeClient, Session};
+use pickbox_host::exit::CliError;
 use pickbox_raft::terminal::{escaped, shell_word};
 use pickbox_store::content_id::ContentId;
 use pickbox_store::files::{Entry, Index};
@@ -17,9 +20,6 @@ use serde::Serialize;
 
 use super::rights::RightsReport;
 use super::view::PastView;
-use crate::client::moment::AtArgument;
-use crate::client::{NodeClient, Session};
-use crate::exit::CliError;
 
 /// An entry with the fields of `STAT`, and its rights.
 #[derive(Debug, Serialize)]

@@ -6,10 +6,9 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use pickbox_admin::Code;
 use pickbox_admin::files::{Ended, EntryReport, HistoryPage, PastReport};
 use pickbox_admin::node::{Freshness, VersionReport, VersionState};
+use pickbox_client::NodeClient;
+use pickbox_host::exit::CliError;
 use pickbox_store::name::{Name, RelPath};
-
-use crate::client::NodeClient;
-use crate::exit::CliError;
 
 /// A directory with its history.
 #[derive(Debug, Default)]

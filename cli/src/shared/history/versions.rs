@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 
 use pickbox_admin::node::{VersionReport, VersionState};
+use pickbox_host::text::output::say;
+use pickbox_host::text::time_text;
 
 use crate::shared::history::times::Times;
-use crate::text::output::say;
-use crate::text::time_text;
 
 /// The columns of a list of versions.
 pub(crate) const VERSION_HEAD: [&str; 7] =

@@ -2,13 +2,12 @@
 
 use pickbox_admin::Code;
 use pickbox_admin::node::Freshness;
+use pickbox_client::moment::AtArgument;
+use pickbox_client::{Access, NodeClient, Session, WrittenPath};
+use pickbox_host::exit::CliError;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::{Moment, PastEntry};
 use pickbox_store::record::Body;
-
-use crate::client::moment::AtArgument;
-use crate::client::{Access, NodeClient, Session, WrittenPath};
-use crate::exit::CliError;
 
 /// What a path of the command line named at a moment.
 #[derive(Debug)]

@@ -6,6 +6,10 @@ use std::time::Duration;
 use pickbox_admin::node::{Freshness, Scope};
 use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::{Code, StatusReport};
+use pickbox_client::NodeClient;
+use pickbox_client::ask::fetch_status;
+use pickbox_host::exit::CliError;
+use pickbox_host::text::output::{harmless, say};
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::node_status::Hold;
@@ -14,12 +18,8 @@ use pickbox_trees::batches::Achieved;
 use pickbox_trees::{ChangeReader, Task, Verb};
 
 use super::job::JobRun;
-use crate::client::NodeClient;
-use crate::client::ask::fetch_status;
-use crate::exit::CliError;
 use crate::shared::holds::all_paths;
 use crate::shared::waiting::wait_with_progress;
-use crate::text::output::{harmless, say};
 
 /// How long to wait for this host's edits before a job, and for progress of its folder afterwards.
 pub(super) const BARRIER: Duration = Duration::from_secs(10);

@@ -11,6 +11,12 @@ use std::time::Duration;
 use pickbox_admin::Code;
 use pickbox_admin::files::client::NoPast;
 use pickbox_admin::node::Freshness;
+use pickbox_client::ask::fetch_status;
+use pickbox_client::moment::AtArgument;
+use pickbox_client::{NodeClient, Session, SharedFlags};
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::say;
+use pickbox_host::text::time_text;
 use pickbox_raft::clock;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::files::Index;
@@ -24,13 +30,7 @@ use super::hindrances::{self, BARRIER, Concern};
 use super::sending::send_all;
 use super::space::SpaceCheck;
 use super::summary::JobSummary;
-use crate::client::ask::fetch_status;
-use crate::client::moment::AtArgument;
-use crate::client::{NodeClient, Session, SharedFlags};
-use crate::exit::{CliError, Exit};
 use crate::shared::waiting::flush_with_progress;
-use crate::text::output::say;
-use crate::text::time_text;
 
 /// An unfinished job is known for so long after its last change, and while no more changes of jobs have followed.
 const REMEMBERED: Duration = Duration::from_hours(12);

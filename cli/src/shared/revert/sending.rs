@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use pickbox_admin::Code;
+use pickbox_client::NodeClient;
+use pickbox_host::exit::CliError;
+use pickbox_host::text::output::{Progress, say};
 use pickbox_store::files::{Index, Step, Transaction};
 use pickbox_store::record::Body;
 use pickbox_store::restoring::JobMark;
@@ -11,11 +14,8 @@ use pickbox_trees::batches::{
     Achieved, LARGE_BYTES_MAX, NotSent, TaskBatch, TaskRefusal, carry_out,
 };
 
-use crate::client::NodeClient;
-use crate::exit::CliError;
 use crate::shared::file_requests::tokens;
 use crate::shared::progress::with_progress;
-use crate::text::output::{Progress, say};
 
 /// A node that has refused a file removes old versions. It gets so many pauses for that.
 const SPACE_PAUSES: usize = 50;

@@ -5,14 +5,14 @@ use pickbox_admin::node_report::NodeReport;
 use pickbox_admin::status::MemberRole;
 use pickbox_admin::table::bytes_words;
 use pickbox_admin::{Code, StatusReport};
+use pickbox_client::NodeClient;
+use pickbox_host::exit::CliError;
+use pickbox_host::text::output::say;
 use pickbox_store::snapshots::SnapshotChange;
 use pickbox_trees::Task;
 use pickbox_trees::room::{Fit, NodeRoom, Shortage, WayBack, fit};
 
 use super::job::JobRun;
-use crate::client::NodeClient;
-use crate::exit::CliError;
-use crate::text::output::say;
 
 const NO_WAY_BACK: &str =
     "the disks have no room to keep all that this replaces, so it cannot be taken back completely.";

@@ -3,16 +3,15 @@
 use std::collections::BTreeSet;
 
 use pickbox_admin::holds::ReportedPath;
+use pickbox_client::Session;
+use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::{say, show_json, show_text, table};
+use pickbox_host::text::time_text;
 use pickbox_store::name::RelPath;
 use pickbox_store::record::Body;
 use pickbox_trees::batches::{Achieved, TaskRefusal};
 use pickbox_trees::{LeftPath, LeftReason, PathChange, Verb};
 use serde::Serialize;
-
-use crate::client::Session;
-use crate::exit::{CliError, Exit};
-use crate::text::output::{say, show_json, show_text, table};
-use crate::text::time_text;
 
 /// How many changed paths the output names.
 const NAMED_MAX: usize = 50;

@@ -11,14 +11,13 @@ use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::problems::of_hook;
 use pickbox_admin::status::Role;
 use pickbox_admin::{Code, StatusReport};
+use pickbox_client::StatusPoll;
+use pickbox_hooks::Route;
+use pickbox_host::exit::CliError;
+use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_store::hook_status::{HookState, HookStatus, HookStep, HookTrigger};
 use pickbox_store::name::RelPath;
-
-use crate::client::StatusPoll;
-use crate::commands::hooks::Route;
-use crate::exit::CliError;
-use crate::text::output::say;
 
 /// A node reuses the reports of the others for a moment. Even the shortest wait outlasts that.
 const SHORTEST: Duration = Duration::from_millis(400);

@@ -3,12 +3,11 @@
 use std::time::{Duration, Instant};
 
 use pickbox_admin::client::Target;
+use pickbox_client::StatusPoll;
+use pickbox_host::exit::CliError;
 use pickbox_raft::clock;
 use pickbox_store::mirror_status::MirrorStatus;
 use pickbox_store::name::RelPath;
-
-use crate::client::StatusPoll;
-use crate::exit::CliError;
 
 /// A node reuses the reports of the others for a moment. Even the shortest wait outlasts that.
 const SHORTEST: Duration = Duration::from_millis(400);

@@ -77,7 +77,7 @@ fn set(line: &str, directory: &Path) -> String {
 /// The names stand in the sources of the programs as whole texts.
 #[test]
 fn variables_of_the_environment_are_read_as_in_a_release() {
-    let top = Path::new(env!("CARGO_MANIFEST_DIR")).join("../cli/src");
+    let top = Path::new(env!("CARGO_MANIFEST_DIR")).join("../cli");
     let sources = sources(&top);
     let variables = List::read("environment.txt");
     let is_read = |name: &&str| sources.contains(&format!("\"{name}\""));

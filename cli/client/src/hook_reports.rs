@@ -1,0 +1,34 @@
+//! Tells the daemon the state of a hook, so that every host can show it.
+
+use std::time::Duration;
+
+use pickbox_admin::client::Target;
+use pickbox_host::exit::CliError;
+use pickbox_store::hook_status::HookStatus;
+
+use crate::ask::{ask_within, ok_of};
+
+/// A daemon that hangs must not delay a hook for long.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// Replaces the daemon's report of the hook with this name.
+///
+/// # Errors
+/// If the node cannot be reached, or refuses.
+pub fn send(target: &Target, status: &HookStatus) -> Result<(), CliError> {
+    let json =
+        serde_json::to_string(status).map_err(|error| CliError::Answer(error.to_string()))?;
+    tell(target, &format!("HOOK SET {json}"))
+}
+
+/// Makes the daemon forget a hook. An unknown name is not an error.
+///
+/// # Errors
+/// If the node cannot be reached, or refuses.
+pub fn clear(target: &Target, name: &str) -> Result<(), CliError> {
+    tell(target, &format!("HOOK CLEAR {name}"))
+}
+
+fn tell(target: &Target, line: &str) -> Result<(), CliError> {
+    ok_of(&ask_within(target.clone(), line, PATIENCE)?).map(drop)
+}

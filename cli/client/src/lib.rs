@@ -1,0 +1,33 @@
+//! How a command reaches a node: its address, the paths in its folder, and its answers.
+//!
+//! A command gets the [`SharedFlags`] and opens a [`Session`], which has chosen the folder and reads paths in it.
+
+pub mod ask;
+pub mod barrier;
+mod folders;
+pub mod hook_reports;
+mod links;
+pub mod local_copy;
+pub mod moment;
+mod node_client;
+mod past_reader;
+mod path_word;
+pub mod preview;
+mod reading;
+pub mod rules;
+mod running;
+mod session;
+mod shared_flags;
+mod status_poll;
+mod version;
+
+pub use self::past_reader::PastReader;
+pub use folders::{daemon_of, folder_around, running_daemons};
+pub use links::WrittenPath;
+pub use node_client::{NodeClient, failed};
+pub use path_word::physical;
+pub use reading::Access;
+pub use session::Session;
+pub use shared_flags::SharedFlags;
+pub use status_poll::StatusPoll;
+pub use version::is_older;

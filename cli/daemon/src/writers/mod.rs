@@ -1,0 +1,275 @@
+//! Lets users flush and wait who may write somewhere in the folder (docs/decisions/writers.md).
+//!
+//! The kernel cannot be asked on behalf of another user, so a thread looks at owners, modes and ACLs. It remembers
+//! one place for each user, and checks it again for each request. Only a user without such a place causes a search.
+
+mod permissions;
+mod search;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use pickbox_admin::limits::SHARED_REQUESTS_MAX;
+use pickbox_admin::{Code, GroupSource, Node, Refusal, Request, Ticket, engine_request};
+use pickbox_host::threads::start_detached;
+use pickbox_raft::clock;
+use pickbox_store::folder::Folder;
+use pickbox_store::name::RelPath;
+
+use self::permissions::LocalUser;
+use self::search::{SearchStep, WriteSearch, may_write_along, visible};
+use crate::accounts::HostGroups;
+
+/// The time between two requests that reach the node: all these users together get 500 a second.
+const SPACING: Duration = Duration::from_millis(2);
+/// How long the groups of a writer are remembered.
+const GROUPS_KNOWN_FOR: Duration = Duration::from_secs(5);
+/// After a search that found nothing, the next one for that user waits this many times as long as it took.
+const REST_FACTOR: u32 = 9;
+const REST_MAX: Duration = Duration::from_mins(1);
+/// If more than this is left of that rest, the user is denied at once.
+const REST_AWAITED_MAX: Duration = Duration::from_secs(2);
+/// A request waits this long for a search even if its timeout is shorter.
+const SEARCH_AWAITED_MIN: Duration = Duration::from_secs(5);
+/// Searches at a time. Each holds two descriptors, and the paths of one level of directories.
+const SEARCHES_MAX: usize = 8;
+/// Beyond this number of users, those are forgotten for whom nothing is being done.
+const USERS_MAX: usize = 256;
+
+/// A node that also serves the users who may write in its folder.
+pub(crate) struct WriterGate {
+    node: Arc<dyn Node + Send + Sync>,
+    requests: Sender<WriterRequest>,
+}
+
+impl WriterGate {
+    /// Starts the thread, which ends when the gate is dropped.
+    pub(crate) fn open(
+        node: Arc<dyn Node + Send + Sync>,
+        folder: Folder,
+        groups: HostGroups,
+    ) -> io::Result<Self> {
+        let (requests, received) = bounded(SHARED_REQUESTS_MAX);
+        let writers = Writers {
+            node: Arc::clone(&node),
+            folder,
+            groups,
+            users: BTreeMap::new(),
+            allowed: VecDeque::new(),
+            pass_at: clock::now(),
+        };
+        // It may hang in the name service, and it changes nothing.
+        start_detached("writers", move || writers.run(&received))?;
+        Ok(Self { node, requests })
+    }
+}
+
+impl Node for WriterGate {
+    fn submit(&self, request: Request, ticket: Ticket) {
+        self.node.submit(request, ticket);
+    }
+
+    fn submit_for_writer(&self, uid: u32, request: Request, ticket: Ticket) {
+        let request = WriterRequest { uid, request, ticket, arrived: clock::now() };
+        if let Err(error) = self.requests.try_send(request) {
+            error.into_inner().ticket.answer(Err(engine_request::busy()));
+        }
+    }
+}
+
+/// A flush or a wait of a user who is in no group of the node.
+struct WriterRequest {
+    uid: u32,
+    request: Request,
+    ticket: Ticket,
+    arrived: Instant,
+}
+
+impl WriterRequest {
+    /// Its path and its timeout.
+    fn terms(&self) -> (RelPath, Duration) {
+        match &self.request {
+            Request::Flush { below, timeout } | Request::Wait { below, timeout, .. } => {
+                (below.clone(), *timeout)
+            }
+            _ => (RelPath::root(), Duration::ZERO),
+        }
+    }
+
+    /// The request as the node gets it.
+    fn narrowed(mut self, folder: &Folder, user: &LocalUser) -> (Request, Ticket) {
+        if let Request::Flush { below, timeout } | Request::Wait { below, timeout, .. } =
+            &mut self.request
+        {
+            *below = visible(folder, user, below);
+            let waited = clock::now().saturating_duration_since(self.arrived);
+            *timeout = timeout.saturating_sub(Duration::from_secs(waited.as_secs()));
+        }
+        (self.request, self.ticket)
+    }
+
+    /// The server supplies the text.
+    fn deny(self) {
+        self.ticket.answer(Err(Refusal::new(Code::Denied, "")));
+    }
+}
+
+/// What is known about one user.
+struct WriterState {
+    /// The user's groups, and the time until which they are not looked up again.
+    known: Option<(LocalUser, Instant)>,
+    /// Where the user could last write.
+    place: RelPath,
+    search: Option<WriteSearch>,
+    /// The time that the search has taken.
+    work: Duration,
+    rest_until: Instant,
+    /// The requests that wait for a search.
+    waiting: Vec<WriterRequest>,
+}
+
+/// The thread behind a [`WriterGate`].
+struct Writers {
+    node: Arc<dyn Node + Send + Sync>,
+    folder: Folder,
+    groups: HostGroups,
+    users: BTreeMap<u32, WriterState>,
+    /// Requests that wait only for [`SPACING`].
+    allowed: VecDeque<(Request, Ticket)>,
+    pass_at: Instant,
+}
+
+impl Writers {
+    fn run(mut self, requests: &Receiver<WriterRequest>) {
+        loop {
+            let received = match self.due() {
+                Some(at) => requests.recv_deadline(at),
+                None => requests.recv().map_err(RecvTimeoutError::from),
+            };
+            match received {
+                Ok(request) => self.accept(request),
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+            self.advance_searches();
+            if clock::now() >= self.pass_at
+                && let Some((request, ticket)) = self.allowed.pop_front()
+            {
+                self.node.submit(request, ticket);
+                self.pass_at = clock::now() + SPACING;
+            }
+        }
+    }
+
+    /// When there is work without a new request. A search began after its rest, so it is always due.
+    fn due(&self) -> Option<Instant> {
+        let busy = self.users.values().filter(|state| state.is_busy());
+        busy.map(|state| state.rest_until).chain(self.allowed.front().map(|_| self.pass_at)).min()
+    }
+
+    fn accept(&mut self, request: WriterRequest) {
+        let now = clock::now();
+        if self.users.len() >= USERS_MAX {
+            self.users.retain(|_, state| state.is_busy());
+        }
+        let state = self.users.entry(request.uid).or_insert_with(|| WriterState::new(now));
+        match &state.known {
+            Some((user, until))
+                if now < *until && may_write_along(&self.folder, user, &state.place) =>
+            {
+                self.allowed.push_back(request.narrowed(&self.folder, user));
+            }
+            _ if state.rest_until > now + REST_AWAITED_MAX => request.deny(),
+            _ => state.waiting.push(request),
+        }
+    }
+
+    /// Gives each search one step, and answers the requests that waited for its end.
+    fn advance_searches(&mut self) {
+        let mut searches = self.users.values().filter(|state| state.search.is_some()).count();
+        for (uid, state) in self.users.iter_mut().filter(|(_, state)| state.is_busy()) {
+            let began = clock::now();
+            state.give_up_late(began);
+            let result = match state.search.take() {
+                Some(mut search) => (search.step(&self.folder), search),
+                None if began < state.rest_until => continue,
+                None => {
+                    let groups = [self.groups.groups_of(*uid), self.groups.of_processes(*uid)];
+                    let user = LocalUser { uid: *uid, groups: groups.concat() };
+                    let step = match state.likely_place(&self.folder, &user) {
+                        Some(place) => SearchStep::Found(place),
+                        None if searches >= SEARCHES_MAX => {
+                            state.refuse_waiting(&engine_request::busy());
+                            continue;
+                        }
+                        None => SearchStep::Unfinished,
+                    };
+                    searches += usize::from(step == SearchStep::Unfinished);
+                    (step, WriteSearch::new(&self.folder, user))
+                }
+            };
+            let now = clock::now();
+            state.work += now.saturating_duration_since(began);
+            match result {
+                (SearchStep::Unfinished, search) => state.search = Some(search),
+                (SearchStep::Nowhere, _) => {
+                    state.rest_until =
+                        now + REST_MAX.min(std::mem::take(&mut state.work) * REST_FACTOR);
+                    state.waiting.drain(..).for_each(WriterRequest::deny);
+                }
+                (SearchStep::Found(place), search) => {
+                    let user = search.user;
+                    let waiting = state.waiting.drain(..);
+                    self.allowed.extend(waiting.map(|it| it.narrowed(&self.folder, &user)));
+                    (state.place, state.work) = (place, Duration::ZERO);
+                    state.known = Some((user, now + GROUPS_KNOWN_FOR));
+                }
+            }
+        }
+    }
+}
+
+impl WriterState {
+    fn new(now: Instant) -> Self {
+        Self {
+            known: None,
+            place: RelPath::root(),
+            search: None,
+            work: Duration::ZERO,
+            rest_until: now,
+            waiting: Vec::new(),
+        }
+    }
+
+    fn is_busy(&self) -> bool {
+        self.search.is_some() || !self.waiting.is_empty()
+    }
+
+    /// The last place or the path of a request, if the user may write there. This saves the search.
+    fn likely_place(&self, folder: &Folder, user: &LocalUser) -> Option<RelPath> {
+        let asked = self.waiting.first().map(|request| visible(folder, user, &request.terms().0));
+        let mut places = [self.place.clone()].into_iter().chain(asked);
+        places.find(|place| may_write_along(folder, user, place))
+    }
+
+    /// Ends the requests whose time is over. The search goes on, for the next try.
+    fn give_up_late(&mut self, now: Instant) {
+        let is_late = |request: &mut WriterRequest| {
+            now > request.arrived + request.terms().1.max(SEARCH_AWAITED_MIN)
+        };
+        for request in self.waiting.extract_if(.., is_late) {
+            let text = "the node is still looking for a place in the folder where you may write: try \
+                        again in a moment";
+            request.ticket.answer(Err(Refusal::new(Code::Busy, text)));
+        }
+    }
+
+    fn refuse_waiting(&mut self, refusal: &Refusal) {
+        for request in self.waiting.drain(..) {
+            request.ticket.answer(Err(refusal.clone()));
+        }
+    }
+}

@@ -1,0 +1,308 @@
+//! The hooks that are defined on this host.
+//!
+//! A definition is a command that root runs. So it counts only if no other user and no daemon can have written it.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use pickbox_admin::client::{Address, Target};
+use pickbox_client::{ask, physical};
+use pickbox_host::exit::CliError;
+use pickbox_host::installed::nodes::InstalledNode;
+use pickbox_host::installed::{installed_mirrors, installed_nodes};
+use pickbox_raft::terminal::shell_path;
+use pickbox_store::hook_status::{HOOK_NAME_BYTES_MAX, is_hook_name};
+
+use crate::definition::HookDefinition;
+use crate::guards::{check_link, check_writers, refuse_within, replicated_folders};
+use crate::hook::{Hook, HookHost, short_hash};
+use crate::state_directory::{HookStateDirectory, create_private, replace_file};
+
+const DEFINITIONS: &str = "/etc/pickbox/hooks";
+/// Not below /var/lib/pickbox, which daemons may write.
+const STATES: &str = "/var/lib/pickbox-hooks";
+/// The variable that names another directory for both.
+const VARIABLE: &str = "PICKBOX_HOOKS";
+
+/// The files of one hook.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HookFiles {
+    /// The name of the hook.
+    pub name: String,
+    /// The file that defines it.
+    pub definition: PathBuf,
+    /// The directory with its progress.
+    pub state: HookStateDirectory,
+}
+
+/// The directories with the hooks of this host.
+#[derive(Debug)]
+pub struct HookRegistry {
+    definitions: PathBuf,
+    states: PathBuf,
+    /// Whether they are those of the service.
+    pub is_system: bool,
+}
+
+impl HookRegistry {
+    /// The registry, if this user may use it.
+    ///
+    /// # Errors
+    /// If this user may not use it.
+    pub fn open() -> Result<Self, CliError> {
+        if let Some(top) = std::env::var_os(VARIABLE).filter(|top| !top.is_empty()) {
+            let top = std::path::absolute(top)
+                .map_err(CliError::local(format!("Cannot use {VARIABLE}")))?;
+            return Ok(Self { states: top.join("state"), definitions: top, is_system: false });
+        }
+        if !rustix::process::geteuid().is_root() {
+            return Err(CliError::Cluster(
+                "Only root can manage the hooks of this host: run this command with sudo. `pickbox run` runs a \
+                 command after changes as your own user."
+                    .to_owned(),
+            ));
+        }
+        Ok(Self { definitions: DEFINITIONS.into(), states: STATES.into(), is_system: true })
+    }
+
+    pub(super) fn directory(&self) -> &Path {
+        &self.definitions
+    }
+
+    /// Stands for the hooks that are unknown because the directory cannot be listed.
+    pub(super) fn unlisted(&self) -> HookFiles {
+        self.files(Path::new(""), ".unlisted")
+    }
+
+    /// The place for a new hook. Each folder has a directory, so that two folders can have hooks of the same name.
+    pub fn files_for(&self, folder: &Path, name: &str) -> HookFiles {
+        let last = folder.file_name().unwrap_or_default().to_string_lossy();
+        let plain: String = last.chars().filter(char::is_ascii_alphanumeric).take(32).collect();
+        let hash = short_hash([folder.as_os_str().as_encoded_bytes()]);
+        self.files(Path::new(&format!("{plain}-{hash}")), name)
+    }
+
+    fn files(&self, group: &Path, name: &str) -> HookFiles {
+        HookFiles {
+            name: name.to_owned(),
+            definition: self.definitions.join(group).join(format!("{name}.toml")),
+            state: HookStateDirectory(self.states.join(group).join(name)),
+        }
+    }
+
+    /// All hooks: the files `NAME.toml` in the directory and in its subdirectories, except hidden ones.
+    ///
+    /// # Errors
+    /// If the directory cannot be listed.
+    pub fn all(&self) -> Result<Vec<HookFiles>, CliError> {
+        let list = || -> io::Result<Vec<HookFiles>> {
+            let mut all = Vec::new();
+            for group in [PathBuf::new()].into_iter().chain(names_in(&self.definitions)?) {
+                let names = names_in(&self.definitions.join(&group))?;
+                let names = names.iter().filter_map(|name| name.to_str()?.strip_suffix(".toml"));
+                all.extend(
+                    names
+                        .filter(|name| !name.is_empty() && !name.starts_with('.'))
+                        .map(|name| self.files(&group, name)),
+                );
+            }
+            Ok(all)
+        };
+        list().map_err(CliError::local(format!("Cannot list {}", shell_path(&self.definitions))))
+    }
+
+    /// The valid hooks.
+    ///
+    /// # Errors
+    /// If the directory cannot be listed.
+    pub fn definitions(&self) -> Result<Vec<(HookFiles, HookDefinition)>, CliError> {
+        let all = self.all()?.into_iter();
+        Ok(all
+            .filter_map(|files| files.read().ok().map(|definition| (files, definition)))
+            .collect())
+    }
+}
+
+/// The names in a directory, in order. What is missing or is no directory has none.
+fn names_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(directory) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return Ok(Vec::new());
+        }
+        entries => entries?,
+    };
+    let mut names =
+        entries.map(|entry| Ok(entry?.file_name().into())).collect::<io::Result<Vec<_>>>()?;
+    names.sort();
+    Ok(names)
+}
+
+impl HookFiles {
+    /// Whether the definition is there.
+    #[must_use]
+    pub fn exists(&self) -> bool {
+        self.definition.exists()
+    }
+
+    /// The content of the definition.
+    pub(super) fn bytes(&self) -> io::Result<Vec<u8>> {
+        // Opening a pipe would stop the runner.
+        if !fs::metadata(&self.definition)?.is_file() {
+            return Err(io::Error::other("it is not a regular file"));
+        }
+        fs::read(&self.definition)
+    }
+
+    /// Reads the definition.
+    ///
+    /// # Errors
+    /// If it cannot be read, or is not valid.
+    pub fn read(&self) -> Result<HookDefinition, CliError> {
+        let shown = shell_path(&self.definition);
+        let invalid = |why: &str| {
+            CliError::Cluster(format!("{shown} is not a valid hook: {}", why.trim_end()))
+        };
+        if !is_hook_name(&self.name) {
+            return Err(invalid(&format!(
+                "rename it, since a name has up to {HOOK_NAME_BYTES_MAX} letters, digits, dashes and underscores"
+            )));
+        }
+        let bytes = self.bytes().map_err(CliError::local(format!("Cannot read {shown}")))?;
+        let text = str::from_utf8(&bytes).map_err(|_| invalid("it must be saved as UTF-8"))?;
+        HookDefinition::parse(text).map_err(|why| invalid(&why))
+    }
+
+    /// Replaces the definition.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn write(&self, definition: &HookDefinition) -> Result<(), CliError> {
+        let text = definition.to_text()?;
+        let write = || -> io::Result<()> {
+            // A new /etc/pickbox must not be private, since daemons read their settings there.
+            if let Some(top) =
+                Path::new(DEFINITIONS).parent().filter(|_| self.definition.starts_with(DEFINITIONS))
+            {
+                fs::create_dir_all(top)?;
+            }
+            self.definition.parent().map_or(Ok(()), create_private)?;
+            replace_file(&self.definition, text.as_bytes())
+        };
+        write().map_err(CliError::local(format!("Cannot write {}", shell_path(&self.definition))))
+    }
+
+    /// Removes the definition.
+    ///
+    /// # Errors
+    /// If the file cannot be removed.
+    pub fn delete(&self) -> Result<(), CliError> {
+        fs::remove_file(&self.definition)
+            .map_err(CliError::local(format!("Cannot remove {}", shell_path(&self.definition))))
+    }
+
+    /// The hook with this definition, if it is safe to run.
+    ///
+    /// # Errors
+    /// If the definition is invalid or unsafe, or its daemon is unknown.
+    pub fn hook(&self, definition: &HookDefinition) -> Result<Hook, CliError> {
+        let job = definition.job().map_err(CliError::Usage)?;
+        let (folder, installed) = (physical(&definition.folder), installed_nodes());
+        let folders = replicated_folders(Some(&folder), &installed);
+        for place in [&self.definition, &self.state.0] {
+            refuse_within(&folders, place, "Hooks are never taken from a replicated folder")?;
+            check_writers(place)?;
+        }
+        if let Some(program) = job.command.first().map(Path::new).filter(|it| it.is_absolute()) {
+            let why = "Every member could change this program, and so run anything on this host. Copy it to a \
+                       directory such as /usr/local/bin";
+            refuse_within(&folders, program, why)?;
+        }
+        job.copy_to.as_deref().map_or(Ok(()), |link| check_link(&folders, link))?;
+        let target = target_of(definition, &installed)?;
+        Ok(Hook {
+            name: self.name.clone(),
+            target,
+            folder: Some(folder),
+            job,
+            host: HookHost::Service,
+        })
+    }
+}
+
+/// The daemon of a hook. Its socket is preferred: while the daemon is stopped, any user could listen on its TCP port.
+///
+/// # Errors
+/// If the definition leads to no daemon.
+pub fn target_of(
+    definition: &HookDefinition,
+    installed: &[InstalledNode],
+) -> Result<Target, CliError> {
+    if let Some(addr) = &definition.addr {
+        return ask::target(addr, None);
+    }
+    let folder = physical(&definition.folder);
+    let found = set_up_daemons(installed).into_iter().find(|(top, _)| *top == folder);
+    found.map(|(_, target)| target).ok_or_else(|| {
+        CliError::Cluster(format!(
+            "The folder {} is not set up on this host. Run `pickbox setup`, or remove the hook.",
+            shell_path(&folder)
+        ))
+    })
+}
+
+/// The folders and mirrors that are set up on this host, each with its daemon.
+pub(super) fn set_up_daemons(installed: &[InstalledNode]) -> Vec<(PathBuf, Target)> {
+    let nodes = installed.iter().map(|node| {
+        (
+            physical(&node.folder),
+            node.socket.clone().map_or(Address::Tcp(node.admin), Address::Unix),
+        )
+    });
+    let mirrors =
+        installed_mirrors().into_iter().map(|it| (it.folder.clone(), Address::Unix(it.socket())));
+    nodes.chain(mirrors).map(|(top, address)| (top, Target { address, token: None })).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt, symlink};
+
+    use super::super::hook::HookJob;
+    use super::*;
+
+    #[test]
+    fn a_hook_that_others_could_change_is_refused() {
+        let temporary = tempfile::tempdir().unwrap();
+        let top = temporary.path().canonicalize().unwrap();
+        let folder = top.join("www");
+        fs::create_dir(&folder).unwrap();
+        symlink(&folder, top.join("alias")).unwrap();
+        symlink("/bin/true", folder.join("link")).unwrap();
+        let refusal = |place: &str, job: &HookJob| {
+            let registry = HookRegistry {
+                definitions: top.join(place),
+                states: top.join("state"),
+                is_system: false,
+            };
+            let definition =
+                HookDefinition::new(folder.clone(), Some("unix:/a".into()), job).unwrap();
+            let files = registry.files_for(&folder, "a");
+            files.write(&definition).unwrap();
+            assert_eq!(registry.definitions().unwrap(), [(files.clone(), definition.clone())]);
+            files.hook(&definition).err().map(|error| error.to_string()).unwrap_or_default()
+        };
+        let job = HookJob::example("site");
+        fs::set_permissions(&top, fs::Permissions::from_mode(0o755)).unwrap();
+        assert_eq!(refusal("hooks", &job), "");
+        assert!(refusal("alias/hooks", &job).contains("never taken from a replicated folder"));
+        let command = vec![folder.join("link").into()];
+        assert!(refusal("hooks", &HookJob { command, ..job.clone() }).contains("Every member"));
+        let copy_to = Some(top.join("alias/live"));
+        assert!(
+            refusal("hooks", &HookJob { copy_to, ..job.clone() }).contains("outside of the folder")
+        );
+        fs::set_permissions(top.join("hooks"), fs::Permissions::from_mode(0o775)).unwrap();
+        assert!(refusal("hooks", &job).contains("Other users can write"));
+    }
+}

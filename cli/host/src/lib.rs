@@ -1,0 +1,13 @@
+//! What all programs of Pickbox need from their host: [`settings`], what is [`installed`], [`text`] for people,
+//! [`exit`] codes, [`threads`] and the log. It never talks to a node.
+
+pub mod exit;
+pub mod installed;
+pub mod logging;
+pub mod notify;
+pub mod private_directory;
+pub mod programs;
+pub mod settings;
+pub mod signals;
+pub mod text;
+pub mod threads;

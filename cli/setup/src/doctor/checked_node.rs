@@ -1,0 +1,151 @@
+//! Finds the node that `pickbox doctor` checks.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use pickbox_admin::StatusReport;
+use pickbox_client::ask::ADDRESS_DEFAULT;
+use pickbox_host::exit::CliError;
+use pickbox_host::installed;
+use pickbox_host::installed::nodes::InstalledNode;
+use pickbox_host::settings::config::{Configuration, Variables, holds_state};
+use pickbox_raft::terminal::shell_word;
+
+use super::DoctorArguments;
+
+/// The files and addresses of a node, which may not exist yet.
+#[derive(Debug)]
+pub(super) struct CheckedNode {
+    /// The folder and the state directory; `None` if nothing names a folder.
+    pub(super) directories: Option<(PathBuf, PathBuf)>,
+    pub(super) work_dir: Option<PathBuf>,
+    /// What an installed node should change; see [`crate::advice`].
+    pub(super) advice: Vec<(&'static str, String, String)>,
+    /// The admin address of its daemon.
+    pub(super) addr: String,
+    /// Where the other nodes reach it.
+    pub(super) peer_address: String,
+    /// The ports that it needs, each with its purpose.
+    pub(super) ports: Vec<(&'static str, SocketAddr)>,
+    /// The name of its service, if it has one.
+    pub(super) unit: String,
+    /// Settings that should be changed.
+    pub(super) warnings: Vec<String>,
+    /// Who has which rights according to its settings; empty if it has none.
+    pub(super) rights: Vec<String>,
+}
+
+impl CheckedNode {
+    /// Takes the flags, then the settings. Without either it is the first node of a local cluster, if that exists.
+    pub(super) fn find(arguments: &DoctorArguments) -> Result<Self, CliError> {
+        let DoctorArguments { folder, data_dir, state_dir, config, addr, .. } = arguments;
+        let has_flags =
+            data_dir.is_some() || state_dir.is_some() || config.is_some() || addr.is_some();
+        let installed = match folder {
+            None if has_flags => None,
+            _ => installed::chosen_node(folder.as_deref())?,
+        };
+        Self::of(arguments, installed.filter(|_| config.is_none()))
+    }
+
+    fn of(arguments: &DoctorArguments, installed: Option<InstalledNode>) -> Result<Self, CliError> {
+        let read = |words: &[String]| match &installed {
+            Some(node) => Configuration::read_as_service(words, &node.settings),
+            None => Configuration::read_with(
+                words,
+                arguments.config.as_deref(),
+                &Variables::of_this_process(),
+            ),
+        };
+        // `owners = "keep"` is only valid for root. The daemon may run as root while this command does not.
+        let mut words = ["--owners", "own"].map(str::to_owned).to_vec();
+        for (flag, path) in
+            [("--data-dir", &arguments.data_dir), ("--state-dir", &arguments.state_dir)]
+        {
+            words
+                .extend(path.iter().flat_map(|path| [flag.to_owned(), path.display().to_string()]));
+        }
+        let configuration = read(&words)?;
+        let is_named = ["port", "data-dir", "state-dir"].iter().any(|it| configuration.has(it));
+        let has_settings = configuration.has("port");
+        if !has_settings {
+            // Nothing is configured: these are the first values of `pickbox cluster start`.
+            words.extend(["--port", "8001"].map(str::to_owned));
+            if !configuration.has("node-id") {
+                words.extend(["--node-id", "node1"].map(str::to_owned));
+            }
+        }
+        let configuration = read(&words)?;
+        let options = configuration.check(&["pickbox"])?;
+        let admin = options.admin.local_address();
+        let addr = arguments.addr.clone().or(admin.map(|address| address.to_string()));
+        let ports = [("port for peers", Some(options.listen_address)), ("admin port", admin)];
+        let is_node = is_named || holds_state(&options.state_dir);
+        let dashboard = options.dashboard.map(|port| port.number);
+        Ok(Self {
+            advice: installed.as_ref().map(|it| crate::advice(it, dashboard)).unwrap_or_default(),
+            work_dir: options.work_dir.clone(),
+            peer_address: options.peer_address.to_string(),
+            warnings: configuration.warnings(&options),
+            rights: if has_settings { crate::rights_sentences(&options.admin) } else { Vec::new() },
+            directories: is_node.then_some((options.data_dir, options.state_dir)),
+            addr: addr.unwrap_or_else(|| ADDRESS_DEFAULT.to_owned()),
+            ports: ports.into_iter().filter_map(|(what, port)| Some((what, port?))).collect(),
+            unit: installed.map_or_else(|| "pickboxd".to_owned(), |node| node.unit),
+        })
+    }
+
+    /// Takes the directories from a running daemon, which knows best.
+    pub(super) fn take_directories(&mut self, report: &StatusReport) {
+        if let (Some(folder), Some(state)) = (&report.data_dir, &report.state_dir) {
+            self.directories = Some((folder.into(), state.into()));
+        }
+    }
+
+    /// The command that shows the status of this node, from any directory.
+    pub(super) fn status_command(&self) -> String {
+        format!("pickbox status --addr {}", shell_word(&self.addr))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use argh::FromArgs;
+
+    use super::*;
+
+    fn checked(line: &str, installed: Option<InstalledNode>) -> CheckedNode {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        CheckedNode::of(&DoctorArguments::from_args(&["doctor"], &words).unwrap(), installed)
+            .unwrap()
+    }
+
+    #[test]
+    fn without_settings_no_folder_is_made_up() {
+        assert_eq!(checked("--config none", None).directories, None);
+        let named = checked("--config none --data-dir /srv/a", None).directories;
+        assert_eq!(named, Some(("/srv/a".into(), "/srv/.a.pickbox".into())));
+    }
+
+    #[test]
+    fn the_settings_of_the_chosen_folder_are_used_and_flags_override_them() {
+        let root = tempfile::tempdir().unwrap();
+        let settings = root.path().join("www.toml");
+        std::fs::write(&settings, "port = 8002\ndata-dir = '/srv/www'\nowners = 'keep'").unwrap();
+        let www = InstalledNode {
+            name: Some("www".to_owned()),
+            folder: "/srv/www".into(),
+            state_dir: "/var/lib/pickbox/www/state".into(),
+            settings,
+            admin: ([127, 0, 0, 1], 9001).into(),
+            socket: None,
+            unit: "pickboxd@www.service".to_owned(),
+        };
+        let node = checked("", Some(www.clone()));
+        assert_eq!(node.directories.unwrap().0, PathBuf::from("/srv/www"));
+        assert_eq!([node.addr, node.unit], ["127.0.0.1:9002", "pickboxd@www.service"]);
+        let node = checked("--data-dir /mnt/x --addr 127.0.0.1:7", Some(www));
+        assert_eq!(node.directories.unwrap().0, PathBuf::from("/mnt/x"));
+        assert_eq!(node.addr, "127.0.0.1:7");
+    }
+}

@@ -1,0 +1,76 @@
+//! Stops and starts the service of an installed node, for commands that work on its state.
+
+use pickbox_admin::StatusReport;
+use pickbox_host::exit::CliError;
+use pickbox_host::installed::instance::Instance;
+use pickbox_host::installed::nodes::InstalledNode;
+
+use crate::host::Host;
+use crate::host_state::{self, ExistingNode};
+use crate::report;
+use crate::serving::{self, StartOutcome};
+use crate::steps::ServiceUser;
+use crate::unit::Unit;
+
+/// The service of a node.
+#[derive(Debug)]
+pub struct NodeService {
+    node: ExistingNode,
+    /// Its state when it was found.
+    unit: Unit,
+}
+
+impl NodeService {
+    /// `None` unless systemd knows the service and this user may control it.
+    #[must_use]
+    pub fn of(installed: &InstalledNode) -> Option<Self> {
+        let host = Host::real();
+        host_state::check(&host).ok().filter(|()| rustix::process::geteuid().is_root())?;
+        let instance = Instance::parse(installed.name.as_deref()).ok()?;
+        let unit = host_state::unit(&host, &instance).ok().filter(|unit| unit.is_there)?;
+        Some(Self { node: host_state::known(&host, instance).ok()?, unit })
+    }
+
+    /// Stops it, and waits for that.
+    ///
+    /// # Errors
+    /// If `systemctl` fails.
+    pub fn stop(&self) -> Result<(), CliError> {
+        Host::real().run("systemctl", &["stop", &self.node.instance.unit()]).map(drop)
+    }
+
+    /// Starts it again if it ran when it was found.
+    ///
+    /// # Errors
+    /// If `systemctl` fails.
+    pub fn resume(&self) -> Result<(), CliError> {
+        if self.unit.is_active { self.launch() } else { Ok(()) }
+    }
+
+    fn launch(&self) -> Result<(), CliError> {
+        let unit = self.node.instance.unit();
+        Host::real().run("systemctl", &["start", "--no-block", &unit]).map(drop)
+    }
+
+    /// Starts it, and waits until the node has a leader.
+    ///
+    /// # Errors
+    /// If the service fails, or is not ready in time.
+    pub fn start(&self) -> Result<Box<StatusReport>, CliError> {
+        self.launch()?;
+        let instance = &self.node.instance;
+        match serving::wait(&Host::real(), instance, &self.node.options)? {
+            StartOutcome::Serves(report) => Ok(report),
+            StartOutcome::Waits(why) | StartOutcome::Excluded(why) => Err(CliError::Cluster(
+                format!("The node is not ready yet: {why}. See `journalctl -u {instance}`."),
+            )),
+        }
+    }
+
+    /// The command that adds another host, with a new join token.
+    #[must_use]
+    pub fn command_for_next_host(&self, status: &StatusReport) -> Option<String> {
+        let owner = if self.unit.is_root { ServiceUser::Root } else { ServiceUser::Pickbox };
+        report::next(&self.node.options, owner, status, &self.node.instance)
+    }
+}

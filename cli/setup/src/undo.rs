@@ -1,0 +1,86 @@
+//! `pickbox setup --undo`: stops the node for good. All files remain.
+
+use std::fmt::Write;
+use std::path::Path;
+
+use pickbox_host::exit::CliError;
+use pickbox_host::installed::instance::Instance;
+use pickbox_raft::terminal::shell_path;
+
+use crate::host::Host;
+use crate::host_state::{self, ExistingNode};
+use crate::unit::Unit;
+
+/// Stops the selected node. Returns it, and whether it ran or would have started at boot.
+pub(super) fn undo(
+    host: &Host<'_>,
+    name: Option<&str>,
+    folder: Option<&Path>,
+    is_dry: bool,
+) -> Result<(ExistingNode, bool), CliError> {
+    host_state::check(host)?;
+    let node = select_node(host_state::nodes(host)?, name, folder)?;
+    let unit = host_state::unit(host, &node.instance)?;
+    let Unit { is_enabled, is_active, has_failed, .. } = unit;
+    let is_changed = is_enabled || is_active || has_failed;
+    if is_changed && !is_dry {
+        host.run("systemctl", &["disable", "--now", &node.instance.unit()])?;
+    }
+    Ok((node, is_changed))
+}
+
+/// The node with this name or folder; without either the only node.
+fn select_node(
+    mut nodes: Vec<ExistingNode>,
+    name: Option<&str>,
+    folder: Option<&Path>,
+) -> Result<ExistingNode, CliError> {
+    let all: Vec<String> = nodes.iter().map(description).collect();
+    let instance = name.map(|name| Instance::parse(Some(name))).transpose()?;
+    nodes.retain(|node| {
+        instance.as_ref().is_none_or(|instance| node.instance == *instance)
+            && folder.is_none_or(|folder| node.options.data_dir == folder)
+    });
+    match (nodes.pop(), nodes.is_empty()) {
+        (Some(node), true) => Ok(node),
+        (None, _) if all.is_empty() => {
+            Err(CliError::Usage("No node was set up on this host.".to_owned()))
+        }
+        (None, _) => Err(CliError::Usage(format!(
+            "No such folder is set up on this host. These are:\n{}",
+            all.join("\n")
+        ))),
+        _ => Err(CliError::Usage(format!(
+            "This host has several folders. Pass the one to stop:\n{}",
+            all.join("\n")
+        ))),
+    }
+}
+
+fn description(node: &ExistingNode) -> String {
+    let folder = shell_path(&node.options.data_dir);
+    format!("  pickbox setup {folder} --undo    # {}", node.instance)
+}
+
+/// Lists the files that remain.
+pub(super) fn text(node: &ExistingNode, is_changed: bool) -> String {
+    let ExistingNode { instance, options, .. } = node;
+    let (folder, state) = (options.data_dir.display(), options.state_dir.display());
+    let mut text = if is_changed {
+        format!("{instance} is stopped and will not start at boot.\n")
+    } else {
+        format!("Nothing to do: {instance} is stopped and will not start at boot.\n")
+    };
+    // Writing to a String cannot fail.
+    let _ = write!(
+        text,
+        "Nothing was deleted. Files: {folder}. State: {state}. Settings: {}.\n\
+         To start it again: pickbox setup {}{}\n\
+         To remove it from the cluster, run this in the folder on another host: pickbox member remove {}\n",
+        instance.settings().display(),
+        shell_path(&options.data_dir),
+        instance.flag(),
+        options.node_id
+    );
+    text
+}

@@ -1,0 +1,229 @@
+//! Runs a command for as long as a lock is certain to be held.
+//!
+//! The command has a process group of its own, so that all of it can be ended. For the user it must behave as if it were
+//! in the group of this process: signals are passed on, it gets the terminal when it needs it, and both stop together.
+
+use std::io::{self, IsTerminal};
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Command, ExitStatus};
+use std::time::Duration;
+
+use pickbox_host::text::output::{self, say};
+use pickbox_raft::clock;
+use rustix::process::{Signal, getpgid, getpid, kill_current_process_group, kill_process};
+
+use crate::command_group::CommandGroup;
+use crate::guard::kill_command;
+use crate::held_lock::HeldLock;
+use crate::processes::is_pending;
+use crate::signals::{FATAL, SignalInbox};
+use crate::terminal::LentTerminal;
+
+/// The longest time between SIGTERM and SIGKILL. It is a tenth of the lock's time.
+const GRACE_MAX: Duration = Duration::from_secs(10);
+/// The longest time until the guard learns of a renewal.
+const TICK_MAX: Duration = Duration::from_millis(250);
+
+/// How a command under a lock ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockedEnd {
+    /// By itself or by a user's signal, while the lock was held.
+    Exited(ExitStatus),
+    /// It was ended, because the lock was about to expire.
+    Killed,
+    /// The lock was about to expire before it started.
+    NotStarted,
+}
+
+/// What may be left of a command when it has ended.
+#[derive(Clone, Copy, Debug)]
+pub enum Leftovers<'a> {
+    /// The processes that it has put in the background stay.
+    Stay,
+    /// They are ended, and this shell command is run for what is outside its process group.
+    End(Option<&'a str>),
+}
+
+/// The time between SIGTERM and SIGKILL under a lock that lasts for `ttl`.
+#[must_use]
+pub fn grace_of(ttl: Duration) -> Duration {
+    (ttl / 10).min(GRACE_MAX)
+}
+
+/// Runs a command under a lock that lasts for `ttl` after each renewal. `signals` takes those for it, and for this process
+/// until it is dropped.
+///
+/// # Errors
+/// If the command cannot be started or watched.
+pub fn run_while_held(
+    command: &mut Command,
+    (lock, ttl): (&HeldLock, Duration),
+    signals: &mut SignalInbox,
+    leftovers: Leftovers<'_>,
+) -> io::Result<LockedEnd> {
+    let grace = grace_of(ttl);
+    let kill = if let Leftovers::End(kill) = leftovers { kill } else { None };
+    let mut job = ForegroundJob {
+        group: CommandGroup::with_kill(None, kill)?,
+        signals,
+        terminal: LentTerminal::open(),
+        // In a pipeline another program may need the terminal, so the command gets it only on demand.
+        wants_terminal: io::stdin().is_terminal() && output::is_terminal(),
+        is_stopping: false,
+    };
+    job.group.set_deadline_with_grace(lock.safe_until(), grace);
+    job.lend_terminal();
+    let started = job.group.spawn(command);
+    SignalInbox::block()?;
+    let end = match started {
+        Err(_) if job.group.is_overdue() => Ok(LockedEnd::NotStarted),
+        Err(error) => Err(error),
+        Ok(()) => job.supervise(lock, grace),
+    };
+    if job.take_terminal_back() {
+        job.finish_at_terminal(end.as_ref().ok().copied());
+    }
+    if let Leftovers::End(_) = leftovers {
+        let killer = kill.map(|script| kill_command(script).spawn()).transpose();
+        job.group.end(grace);
+        // The lock must not be released before it is done.
+        let status = killer?.map(|mut killer| killer.wait()).transpose()?;
+        // These are the shell's own codes. Others are normal when there is nothing left to end.
+        if let Some(126 | 127) = status.and_then(|it| it.code()) {
+            say(format_args!(
+                "pickbox: the command of --kill was not found or cannot be executed, so parts of the service may \
+                 still run on this host. Stop them, and correct the flag."
+            ));
+        }
+    }
+    end
+}
+
+/// The command and this process, which a shell sees as one job.
+#[derive(Debug)]
+struct ForegroundJob<'a> {
+    group: CommandGroup,
+    signals: &'a mut SignalInbox,
+    terminal: Option<LentTerminal>,
+    /// Whether the command has the terminal while the job is in the foreground.
+    wants_terminal: bool,
+    /// Whether this process was told to stop, and waits for the command to stop first.
+    is_stopping: bool,
+}
+
+impl ForegroundJob<'_> {
+    fn supervise(&mut self, lock: &HeldLock, grace: Duration) -> io::Result<LockedEnd> {
+        loop {
+            self.group.set_deadline_with_grace(lock.safe_until(), grace);
+            let was_overdue = self.group.is_overdue();
+            // This ends a group that is overdue.
+            let status = self.group.wait(Duration::ZERO)?;
+            match status {
+                _ if was_overdue => return Ok(LockedEnd::Killed),
+                _ if self.group.is_overdue() => continue,
+                Some(status) => return Ok(LockedEnd::Exited(status)),
+                None => {}
+            }
+            if let Some(signal) = self.group.stopped_by() {
+                self.follow_stop(signal, lock, grace)?;
+                continue;
+            }
+            self.lend_terminal();
+            for signal in self.signals.receive((grace / 4).min(TICK_MAX)) {
+                self.handle(signal);
+            }
+        }
+    }
+
+    fn handle(&mut self, signal: Signal) {
+        if is_for_terminal(signal) && (self.take_terminal_back() || self.is_in_foreground()) {
+            // Another program of the pipeline needs the terminal.
+            self.wants_terminal = false;
+            let _ = kill_current_process_group(Signal::CONT);
+        } else if is_for_terminal(signal) || signal == Signal::TSTP {
+            self.is_stopping = true;
+            self.group.signal(Signal::TSTP);
+        } else if signal == Signal::WINCH || FATAL.contains(&signal) {
+            self.group.signal(signal);
+        }
+    }
+
+    /// The command has stopped. Gives it the terminal if that is what it lacks, and otherwise stops with it.
+    fn follow_stop(&mut self, signal: Signal, lock: &HeldLock, grace: Duration) -> io::Result<()> {
+        let had_terminal = self.take_terminal_back();
+        let was_asked = std::mem::take(&mut self.is_stopping);
+        if is_for_terminal(signal) && self.terminal.is_some() {
+            self.wants_terminal = true;
+            if !self.is_in_foreground() {
+                kill_current_process_group(signal)?;
+                SignalInbox::admit(signal)?;
+                // Without a shell nothing stops this process, and the command would ask again at once.
+                std::thread::sleep(grace.min(TICK_MAX) / 4);
+            }
+        } else if had_terminal || was_asked {
+            let left = lock.safe_until().saturating_duration_since(clock::now());
+            say(format_args!(
+                "pickbox: the lock is not renewed while the command is suspended. Continue it within {} s, or it \
+                 will be killed.",
+                left.saturating_sub(grace).as_secs()
+            ));
+            if had_terminal {
+                kill_current_process_group(Signal::TSTP)?;
+            } else {
+                kill_process(getpid(), Signal::TSTP)?;
+            }
+            SignalInbox::admit(Signal::TSTP)?;
+        } else {
+            // Somebody stopped the command alone. It keeps the lock.
+            return Ok(());
+        }
+        if !self.group.is_overdue() {
+            self.lend_terminal();
+            self.group.signal(Signal::CONT);
+        }
+        Ok(())
+    }
+
+    /// Cleans up after a command that had the terminal. Ctrl-C went to it alone, and the calling script must get it too.
+    fn finish_at_terminal(&self, end: Option<LockedEnd>) {
+        match end {
+            Some(LockedEnd::Exited(status)) if !self.signals.has_seen_fatal() => {
+                // A command that catches the signal exits with 128 more, but so may one that got none. The guard is
+                // in its group and blocks signals, so it still has those that the terminal sent.
+                let caught = status
+                    .code()
+                    .map(|code| code - 128)
+                    .filter(|it| is_pending(self.group.id(), *it));
+                let number = status.signal().or(caught);
+                let mut keys = [Signal::INT, Signal::QUIT].into_iter();
+                if let Some(signal) = keys.find(|signal| number == Some(signal.as_raw())) {
+                    let _ = kill_current_process_group(signal);
+                }
+            }
+            Some(LockedEnd::Killed) => self.terminal.iter().for_each(LentTerminal::reset),
+            _ => {}
+        }
+    }
+
+    fn is_in_foreground(&self) -> bool {
+        self.terminal.as_ref().is_some_and(LentTerminal::is_ours)
+    }
+
+    fn lend_terminal(&mut self) {
+        if let Some(terminal) = self.terminal.as_mut().filter(|_| self.wants_terminal) {
+            // The command may have made a group of its own.
+            let own = self.group.command_id().and_then(|pid| getpgid(Some(pid)).ok());
+            terminal.lend(own.unwrap_or(self.group.id()));
+        }
+    }
+
+    fn take_terminal_back(&self) -> bool {
+        let groups: Vec<_> = self.group.command_id().into_iter().chain([self.group.id()]).collect();
+        self.terminal.as_ref().is_some_and(|terminal| terminal.take_back(&groups))
+    }
+}
+
+/// Whether a signal stops a group that uses the terminal from the background.
+fn is_for_terminal(signal: Signal) -> bool {
+    signal == Signal::TTIN || signal == Signal::TTOU
+}
