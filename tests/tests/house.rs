@@ -545,6 +545,30 @@ mod tests {
         }
     }
 
+    /// A simulator can drive the supervisor only while its decisions reach nothing outside.
+    #[test]
+    fn the_machine_of_the_supervisor_is_pure() {
+        let outside = [
+            "crate::",
+            "pickbox_client",
+            "clock",
+            "Instant",
+            "RandomState",
+            "rustix",
+            "say",
+            "Command",
+            "std::env",
+            "std::fs",
+            "std::io",
+            "std::thread",
+        ];
+        for path in sources("cli/supervisor/src/machine") {
+            for line in code(&read(&path)) {
+                assert!(!outside.iter().any(|word| has_word(&line, word)), "{path}: {line}");
+            }
+        }
+    }
+
     /// Source: no async runtime anywhere, and Raft is hand-written.
     #[test]
     fn no_runtime_and_no_consensus_library_comes_in() {

@@ -17,9 +17,7 @@ use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::name::RelPath;
-use pickbox_supervisor::{
-    HeldLock, Leftovers, LockedEnd, SignalInbox, TOKENS, run_while_held, take_in_turn,
-};
+use pickbox_supervisor::{HeldLock, LockedEnd, TOKENS, run_while_held, take_in_turn};
 
 use self::bystanders::Bystanders;
 use self::handover::Handover;
@@ -77,9 +75,7 @@ pub(crate) fn run_locked(
     let tokens = format!("{held} {}", turn.lock.token());
     let mut command = Command::new(program);
     command.args(words).env(TOKENS, tokens.trim());
-    let end = SignalInbox::open().and_then(|mut signals| {
-        run_while_held(&mut command, (&turn.lock, ttl), &mut signals, Leftovers::Stay)
-    });
+    let end = run_while_held(&mut command, &turn.lock, ttl);
     let status = match end.map_err(CliError::local(format!("Cannot run {}", program.display())))? {
         LockedEnd::Exited(status) => status,
         LockedEnd::Killed => {

@@ -6,7 +6,7 @@
 use std::io::{self, IsTerminal};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use pickbox_host::text::output::{self, say};
 use pickbox_raft::clock;
@@ -36,103 +36,133 @@ pub enum LockedEnd {
 }
 
 /// What may be left of a command when it has ended.
-#[derive(Clone, Copy, Debug)]
-pub enum Leftovers<'a> {
+#[derive(Debug)]
+pub(crate) enum Leftovers {
     /// The processes that it has put in the background stay.
     Stay,
     /// They are ended, and this shell command is run for what is outside its process group.
-    End(Option<&'a str>),
+    End(Option<String>),
 }
 
 /// The time between SIGTERM and SIGKILL under a lock that lasts for `ttl`.
-#[must_use]
-pub fn grace_of(ttl: Duration) -> Duration {
+pub(crate) fn grace_of(ttl: Duration) -> Duration {
     (ttl / 10).min(GRACE_MAX)
 }
 
-/// Runs a command under a lock that lasts for `ttl` after each renewal. `signals` takes those for it, and for this process
-/// until it is dropped.
+/// Runs a command under a lock that lasts for `ttl` after each renewal. Processes that it puts in the background stay.
 ///
 /// # Errors
 /// If the command cannot be started or watched.
 pub fn run_while_held(
     command: &mut Command,
-    (lock, ttl): (&HeldLock, Duration),
-    signals: &mut SignalInbox,
-    leftovers: Leftovers<'_>,
+    lock: &HeldLock,
+    ttl: Duration,
 ) -> io::Result<LockedEnd> {
-    let grace = grace_of(ttl);
-    let kill = if let Leftovers::End(kill) = leftovers { kill } else { None };
-    let mut job = ForegroundJob {
-        group: CommandGroup::with_kill(None, kill)?,
-        signals,
-        terminal: LentTerminal::open(),
-        // In a pipeline another program may need the terminal, so the command gets it only on demand.
-        wants_terminal: io::stdin().is_terminal() && output::is_terminal(),
-        is_stopping: false,
-    };
-    job.group.set_deadline_with_grace(lock.safe_until(), grace);
-    job.lend_terminal();
-    let started = job.group.spawn(command);
-    SignalInbox::block()?;
-    let end = match started {
-        Err(_) if job.group.is_overdue() => Ok(LockedEnd::NotStarted),
-        Err(error) => Err(error),
-        Ok(()) => job.supervise(lock, grace),
-    };
-    if job.take_terminal_back() {
-        job.finish_at_terminal(end.as_ref().ok().copied());
-    }
-    if let Leftovers::End(_) = leftovers {
-        let killer = kill.map(|script| kill_command(script).spawn()).transpose();
-        job.group.end(grace);
-        // The lock must not be released before it is done.
-        let status = killer?.map(|mut killer| killer.wait()).transpose()?;
-        // These are the shell's own codes. Others are normal when there is nothing left to end.
-        if let Some(126 | 127) = status.and_then(|it| it.code()) {
-            say(format_args!(
-                "pickbox: the command of --kill was not found or cannot be executed, so parts of the service may \
-                 still run on this host. Stop them, and correct the flag."
-            ));
+    let mut signals = SignalInbox::open()?;
+    let mut job = ForegroundJob::new(ttl, Leftovers::Stay)?;
+    let mut progress = job.start(command, lock.safe_until());
+    loop {
+        if let Some(end) = progress.transpose() {
+            job.finish(&signals)?;
+            return end;
         }
+        progress = job.watch(lock.safe_until(), &mut signals);
     }
-    end
 }
 
 /// The command and this process, which a shell sees as one job.
 #[derive(Debug)]
-struct ForegroundJob<'a> {
+pub(crate) struct ForegroundJob {
     group: CommandGroup,
-    signals: &'a mut SignalInbox,
+    grace: Duration,
+    leftovers: Leftovers,
     terminal: Option<LentTerminal>,
     /// Whether the command has the terminal while the job is in the foreground.
     wants_terminal: bool,
     /// Whether this process was told to stop, and waits for the command to stop first.
     is_stopping: bool,
+    end: Option<LockedEnd>,
 }
 
-impl ForegroundJob<'_> {
-    fn supervise(&mut self, lock: &HeldLock, grace: Duration) -> io::Result<LockedEnd> {
-        loop {
-            self.group.set_deadline_with_grace(lock.safe_until(), grace);
-            let was_overdue = self.group.is_overdue();
-            // This ends a group that is overdue.
-            let status = self.group.wait(Duration::ZERO)?;
-            match status {
-                _ if was_overdue => return Ok(LockedEnd::Killed),
-                _ if self.group.is_overdue() => continue,
-                Some(status) => return Ok(LockedEnd::Exited(status)),
-                None => {}
-            }
-            if let Some(signal) = self.group.stopped_by() {
-                self.follow_stop(signal, lock, grace)?;
-                continue;
-            }
+impl ForegroundJob {
+    /// Starts the guard for a command under a lock that lasts for `ttl`.
+    pub(crate) fn new(ttl: Duration, leftovers: Leftovers) -> io::Result<Self> {
+        let kill = if let Leftovers::End(kill) = &leftovers { kill.as_deref() } else { None };
+        Ok(Self {
+            group: CommandGroup::with_kill(None, kill)?,
+            grace: grace_of(ttl),
+            leftovers,
+            terminal: LentTerminal::open(),
+            // In a pipeline another program may need the terminal, so the command gets it only on demand.
+            wants_terminal: io::stdin().is_terminal() && output::is_terminal(),
+            is_stopping: false,
+            end: None,
+        })
+    }
+
+    /// Starts the command, which is gone by `deadline`. Returns `None` if it runs.
+    pub(crate) fn start(
+        &mut self,
+        command: &mut Command,
+        deadline: Instant,
+    ) -> io::Result<Option<LockedEnd>> {
+        self.group.set_deadline_with_grace(deadline, self.grace);
+        self.lend_terminal();
+        let started = self.group.spawn(command);
+        SignalInbox::block()?;
+        match started {
+            Err(_) if self.group.is_overdue() => self.end = Some(LockedEnd::NotStarted),
+            other => other?,
+        }
+        Ok(self.end)
+    }
+
+    /// Moves the deadline, and passes signals on for a moment. Returns `None` if it must be called again.
+    pub(crate) fn watch(
+        &mut self,
+        deadline: Instant,
+        signals: &mut SignalInbox,
+    ) -> io::Result<Option<LockedEnd>> {
+        self.group.set_deadline_with_grace(deadline, self.grace);
+        let was_overdue = self.group.is_overdue();
+        // This ends a group that is overdue.
+        let status = self.group.wait(Duration::ZERO)?;
+        if was_overdue {
+            self.end = Some(LockedEnd::Killed);
+        } else if self.group.is_overdue() {
+            // The next call ends the group.
+        } else if let Some(status) = status {
+            self.end = Some(LockedEnd::Exited(status));
+        } else if let Some(signal) = self.group.stopped_by() {
+            self.follow_stop(signal, deadline)?;
+        } else {
             self.lend_terminal();
-            for signal in self.signals.receive((grace / 4).min(TICK_MAX)) {
+            for signal in signals.receive((self.grace / 4).min(TICK_MAX)) {
                 self.handle(signal);
             }
         }
+        Ok(self.end)
+    }
+
+    /// Takes the terminal back, and deals with the leftovers.
+    pub(crate) fn finish(mut self, signals: &SignalInbox) -> io::Result<()> {
+        if self.take_terminal_back() {
+            self.finish_at_terminal(signals);
+        }
+        if let Leftovers::End(kill) = &self.leftovers {
+            let killer = kill.as_deref().map(|script| kill_command(script).spawn()).transpose();
+            self.group.end(self.grace);
+            // The lock must not be released before it is done.
+            let status = killer?.map(|mut killer| killer.wait()).transpose()?;
+            // These are the shell's own codes. Others are normal when there is nothing left to end.
+            if let Some(126 | 127) = status.and_then(|it| it.code()) {
+                say(format_args!(
+                    "pickbox: the command of --kill was not found or cannot be executed, so parts of the service may \
+                     still run on this host. Stop them, and correct the flag."
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn handle(&mut self, signal: Signal) {
@@ -149,7 +179,7 @@ impl ForegroundJob<'_> {
     }
 
     /// The command has stopped. Gives it the terminal if that is what it lacks, and otherwise stops with it.
-    fn follow_stop(&mut self, signal: Signal, lock: &HeldLock, grace: Duration) -> io::Result<()> {
+    fn follow_stop(&mut self, signal: Signal, deadline: Instant) -> io::Result<()> {
         let had_terminal = self.take_terminal_back();
         let was_asked = std::mem::take(&mut self.is_stopping);
         if is_for_terminal(signal) && self.terminal.is_some() {
@@ -158,14 +188,14 @@ impl ForegroundJob<'_> {
                 kill_current_process_group(signal)?;
                 SignalInbox::admit(signal)?;
                 // Without a shell nothing stops this process, and the command would ask again at once.
-                std::thread::sleep(grace.min(TICK_MAX) / 4);
+                std::thread::sleep(self.grace.min(TICK_MAX) / 4);
             }
         } else if had_terminal || was_asked {
-            let left = lock.safe_until().saturating_duration_since(clock::now());
+            let left = deadline.saturating_duration_since(clock::now());
             say(format_args!(
                 "pickbox: the lock is not renewed while the command is suspended. Continue it within {} s, or it \
                  will be killed.",
-                left.saturating_sub(grace).as_secs()
+                left.saturating_sub(self.grace).as_secs()
             ));
             if had_terminal {
                 kill_current_process_group(Signal::TSTP)?;
@@ -185,9 +215,9 @@ impl ForegroundJob<'_> {
     }
 
     /// Cleans up after a command that had the terminal. Ctrl-C went to it alone, and the calling script must get it too.
-    fn finish_at_terminal(&self, end: Option<LockedEnd>) {
-        match end {
-            Some(LockedEnd::Exited(status)) if !self.signals.has_seen_fatal() => {
+    fn finish_at_terminal(&self, signals: &SignalInbox) {
+        match self.end {
+            Some(LockedEnd::Exited(status)) if !signals.has_seen_fatal() => {
                 // A command that catches the signal exits with 128 more, but so may one that got none. The guard is
                 // in its group and blocks signals, so it still has those that the terminal sent.
                 let caught = status

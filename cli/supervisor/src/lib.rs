@@ -1,22 +1,31 @@
-//! Supervision of the commands that `pickbox` runs for its user: their processes, and the locks that they hold.
+//! Supervises the commands and services that `pickbox` runs: their processes, and the locks that they hold.
+//!
+//! [`machine`] makes the decisions about a service, so a simulator can run them. [`supervise`] carries them out on a
+//! real host. `pickbox lock` and the hook runner use the same parts: a [`HeldLock`] is renewed in the background, and the
+//! [`guard`] of a [`CommandGroup`] ends its processes by a deadline.
 
 mod command_group;
+mod driver;
 mod foreground;
 pub mod guard;
 mod held_lock;
 mod lock_queue;
+pub mod machine;
 mod marker;
 mod processes;
 mod queue_place;
 mod reaper;
+mod service;
 mod signals;
 mod terminal;
-pub mod unit;
+mod unit;
 
-pub use self::held_lock::TOKENS;
 pub use command_group::CommandGroup;
-pub use foreground::{Leftovers, LockedEnd, grace_of, run_while_held};
+pub use driver::supervise;
+pub use foreground::{LockedEnd, run_while_held};
+pub use held_lock::TOKENS;
 pub use held_lock::{HeldLock, LockName};
 pub use lock_queue::take_in_turn;
 pub use reaper::Reaper;
-pub use signals::{SignalInbox, start_without_signals};
+pub use service::Service;
+pub use signals::start_without_signals;

@@ -30,17 +30,16 @@ const NAME: &str = "pickbox-reaper";
 #[derive(Debug)]
 pub struct Reaper<'a> {
     /// The time between SIGTERM and SIGKILL for what the command leaves behind.
-    pub grace: Duration,
+    pub(crate) grace: Duration,
     /// The program of the command.
-    pub program: &'a OsString,
+    pub(crate) program: &'a OsString,
     /// Its arguments.
-    pub arguments: &'a [OsString],
+    pub(crate) arguments: &'a [OsString],
 }
 
 impl<'a> Reaper<'a> {
     /// What starts the reaper. It exits as a shell would report the command, once all descendants have ended.
-    #[must_use]
-    pub fn command(&self) -> Command {
+    pub(crate) fn command(&self) -> Command {
         let mut command = Command::new("/proc/self/exe");
         command.arg0(NAME).arg(ARGUMENT).arg(self.grace.as_millis().to_string());
         command.arg(self.program).args(self.arguments);

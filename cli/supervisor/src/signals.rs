@@ -24,7 +24,7 @@ const OTHERS: [Signal; 6] =
 /// The signals that this process has received. They are blocked and read from a descriptor, but only after the start of
 /// the command, which would inherit the mask. Until then, handlers note the fatal ones.
 #[derive(Debug)]
-pub struct SignalInbox {
+pub(crate) struct SignalInbox {
     descriptor: SignalFd,
     noted: Vec<(Signal, Arc<AtomicBool>)>,
     /// Lets the fatal signals end this process again.
@@ -35,10 +35,7 @@ pub struct SignalInbox {
 
 impl SignalInbox {
     /// Call it before the command starts.
-    ///
-    /// # Errors
-    /// If the handlers cannot be installed.
-    pub fn open() -> io::Result<Self> {
+    pub(crate) fn open() -> io::Result<Self> {
         let flags = SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC;
         let descriptor = SignalFd::with_flags(&all(), flags)?;
         let (is_closed, ignored) = (Arc::new(AtomicBool::new(false)), ignored());
@@ -75,16 +72,14 @@ impl SignalInbox {
         signals
     }
 
-    /// Waits up to `patience` while no command runs. Returns whether somebody has tried to end this process.
-    pub fn rest(&mut self, patience: Duration) -> bool {
+    /// Waits up to `patience` while no command runs.
+    pub(crate) fn rest(&mut self, patience: Duration) {
         self.receive(patience);
         self.receive(Duration::ZERO);
-        self.has_seen_fatal
     }
 
     /// Whether somebody has tried to end this process.
-    #[must_use]
-    pub fn has_seen_fatal(&self) -> bool {
+    pub(crate) fn has_seen_fatal(&self) -> bool {
         self.has_seen_fatal
     }
 

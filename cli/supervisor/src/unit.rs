@@ -7,25 +7,20 @@ use pickbox_host::text::output::say;
 use pickbox_raft::terminal::shell_word;
 
 /// The command that keeps the unit running.
-#[must_use]
-pub fn command(unit: &str) -> Command {
+pub(crate) fn command(unit: &str) -> Command {
     let mut command = Command::new("/bin/sh");
     command.args(["-c", include_str!("run-unit.sh"), "pickbox-own", unit]);
     command
 }
 
 /// The shell command that ends it at once. The stop comes first, or the unit would restart.
-#[must_use]
-pub fn kill_script(unit: &str) -> String {
+pub(crate) fn kill_script(unit: &str) -> String {
     let word = shell_word(unit);
     format!("systemctl stop --no-block -- {word}; systemctl kill --signal KILL -- {word}")
 }
 
 /// Stops the unit if somebody else has started it, as a boot does if it is enabled.
-///
-/// # Errors
-/// If it cannot be stopped.
-pub fn keep_stopped(unit: &str) -> Result<(), CliError> {
+pub(crate) fn keep_stopped(unit: &str) -> Result<(), CliError> {
     let succeeds = |verb| {
         let mut command = Command::new("systemctl");
         let status = command.args([verb, "--quiet", "--", unit]).stdin(Stdio::null()).status();

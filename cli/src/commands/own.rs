@@ -1,0 +1,91 @@
+//! `pickbox own`: runs a service on one host at a time, with its directory.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use argh::{ArgsInfo, FromArgs};
+use pickbox_client::ask::fetch_status;
+use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_host::exit::CliError;
+use pickbox_host::text::duration::seconds;
+use pickbox_raft::terminal::shell_word;
+use pickbox_store::pattern::Pattern;
+use pickbox_supervisor::machine::{Assignment, Outcome};
+use pickbox_supervisor::{Service, supervise};
+
+use crate::shared::locked_command::{checked_ttl, exit_code};
+
+/// Run a service on one host at a time, with its directory. Start this on each host: one runs the command, and the others
+/// wait to take over. Only the changes of that host count below the directory. Replication is asynchronous, so a takeover
+/// after a crash lacks the last changes; they are set aside on the former host. When the command ends, its changes are
+/// sent and another host takes over.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "own")]
+pub(crate) struct OwnArguments {
+    /// the directory in the folder that has the data of the service
+    #[argh(positional)]
+    path: String,
+
+    /// how long the other hosts wait for this one if it fails (default 10s)
+    #[argh(option, default = "10", arg_name = "duration", from_str_fn(seconds))]
+    ttl: u64,
+
+    /// a shell command that ends at once what the command has started elsewhere. A container needs one, such as
+    /// 'docker rm -f wiki'. It runs whenever the command ends, also if this process is killed
+    #[argh(option, arg_name = "command")]
+    kill: Option<String>,
+
+    /// start and stop this systemd unit instead of a command
+    #[argh(option, arg_name = "name")]
+    unit: Option<String>,
+}
+
+impl OwnArguments {
+    fn service(&self, words: &[OsString]) -> Result<Service, CliError> {
+        let kill = self.kill.clone();
+        match (&self.unit, words) {
+            (None, [program, arguments @ ..]) => {
+                Ok(Service::of_command(program, arguments, kill, Duration::from_secs(self.ttl)))
+            }
+            (Some(unit), []) => Ok(Service::of_unit(unit, kill)),
+            _ => Err(CliError::Usage(format!(
+                "Pass either a command or a unit: pickbox own {0} -- COMMAND..., or pickbox own {0} --unit NAME",
+                shell_word(&self.path)
+            ))),
+        }
+    }
+}
+
+/// Waits for this host's turn, and runs the service. Returns its exit code, or 0 if this process was told to stop.
+pub(crate) fn run_owned(
+    arguments: &OwnArguments,
+    shared: &SharedFlags,
+    words: &[OsString],
+) -> Result<ExitCode, CliError> {
+    let (service, ttl) = (arguments.service(words)?, checked_ttl(arguments.ttl)?);
+    let session = Session::open(shared, &[&arguments.path])?;
+    let path = session.path(&arguments.path, Access::Name)?;
+    session.refuse_stray(&arguments.path, &path)?;
+    let pattern = Pattern::of_path(&path).ok_or_else(|| {
+        CliError::Usage(
+            "A service needs a directory of its own inside the folder, with a name in UTF-8 and without control \
+             characters. It cannot have the whole folder."
+                .to_owned(),
+        )
+    })?;
+    let status = fetch_status(session.target())?;
+    if status.two_voters_words().is_some() {
+        return Err(CliError::Cluster(
+            "The command was not run, because the cluster has two voters. Both are needed for a majority, so the \
+             service would stop when either host fails. Add a third node, which need not run the service. Or choose \
+             the host by hand: pickbox rule set /DIRECTORY writer=NODE"
+                .to_owned(),
+        ));
+    }
+    let assignment = Assignment { node: status.node_id, path, ttl };
+    Ok(match supervise(session.target(), &assignment, &pattern, service)? {
+        Outcome::Stopped => ExitCode::SUCCESS,
+        Outcome::Exited(status) => exit_code(status),
+    })
+}

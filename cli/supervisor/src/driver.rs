@@ -1,0 +1,180 @@
+//! Carries out the decisions of the [`Supervisor`] with a real node, clock and processes.
+
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::time::{Duration, Instant};
+
+use pickbox_admin::client::Target;
+use pickbox_admin::files::client::Client;
+use pickbox_admin::rules;
+use pickbox_client::NodeClient;
+use pickbox_client::ask::{ask_ok, fetch_status};
+use pickbox_client::barrier::Barrier;
+use pickbox_host::exit::CliError;
+use pickbox_host::text::output::say;
+use pickbox_raft::clock;
+use pickbox_store::name::Name;
+use pickbox_store::pattern::Pattern;
+use pickbox_store::rules::RuleChange;
+use pickbox_store::writers::standbys_path;
+
+use crate::foreground::{ForegroundJob, Leftovers, LockedEnd};
+use crate::held_lock::{HeldLock, LockName, TOKENS};
+use crate::machine::{
+    Action, Assignment, Effect, Event, LockReading, Next, Outcome, Readings, Supervisor,
+};
+use crate::service::Service;
+use crate::signals::SignalInbox;
+
+/// Waits for this host's turn, and runs the service. `pattern` is its directory in the rule `writer`.
+///
+/// # Errors
+/// If this host can never take over, the service cannot be run, the lock runs out, or the last changes are not sent.
+pub fn supervise(
+    target: &Target,
+    assignment: &Assignment,
+    pattern: &Pattern,
+    service: Service,
+) -> Result<Outcome, CliError> {
+    let mut driver = Driver {
+        target,
+        assignment,
+        pattern,
+        service,
+        origin: clock::now(),
+        job: None,
+        lock: None,
+        ticket: None,
+        client: None,
+        signals: SignalInbox::open().map_err(CliError::local("Cannot receive signals"))?,
+    };
+    let (mut supervisor, mut action) = Supervisor::start(assignment.clone());
+    loop {
+        let event = driver.perform(action).unwrap_or_else(Event::Failed);
+        let step = supervisor.step(event, &driver.readings());
+        for effect in step.effects {
+            driver.apply(effect);
+        }
+        match step.next {
+            Next::Perform(next) => action = next,
+            Next::Exit(result) => return result,
+        }
+    }
+}
+
+struct Driver<'a> {
+    target: &'a Target,
+    assignment: &'a Assignment,
+    pattern: &'a Pattern,
+    service: Service,
+    /// The moment from which the machine counts time.
+    origin: Instant,
+    job: Option<ForegroundJob>,
+    lock: Option<HeldLock>,
+    ticket: Option<HeldLock>,
+    client: Option<NodeClient>,
+    signals: SignalInbox,
+}
+
+impl Driver<'_> {
+    fn readings(&self) -> Readings {
+        let read = |lock: &HeldLock| LockReading {
+            token: lock.token(),
+            safe_until: lock.safe_until().duration_since(self.origin),
+            trouble: lock.trouble(),
+        };
+        Readings {
+            now: clock::now().duration_since(self.origin),
+            lock: self.lock.as_ref().map(read),
+            ticket: self.ticket.as_ref().map(read),
+            is_told_to_stop: self.signals.has_seen_fatal(),
+        }
+    }
+
+    fn apply(&mut self, effect: Effect) {
+        match effect {
+            Effect::Say(message) => say(format_args!("pickbox: {message}")),
+            Effect::Disconnect => self.client = None,
+            Effect::ReleaseTicket => self.ticket = None,
+            Effect::ReleaseLock => self.lock = None,
+            Effect::AbandonLock => {
+                if let Some(lock) = self.lock.take() {
+                    lock.keep();
+                }
+            }
+        }
+    }
+
+    fn perform(&mut self, action: Action) -> Result<Event, CliError> {
+        let Self { target, origin, assignment: Assignment { node, path, ttl }, .. } = *self;
+        match action {
+            Action::Rest(pause) => self.signals.rest(pause),
+            Action::Connect => _ = self.client()?,
+            Action::KeepStopped => self.service.keep_stopped()?,
+            Action::CheckHealth => {
+                let mut problems = fetch_status(target)?.reasons.into_iter();
+                if let Some(problem) = problems.find(|problem| problem.bars_takeover_by(node)) {
+                    return Err(CliError::Cluster(problem.text));
+                }
+            }
+            Action::Refresh(until) => {
+                Barrier::Wait(None).pass_within(target, path, origin + until, Duration::ZERO)?;
+            }
+            Action::Flush(until) => Barrier::Flush.pass(target, path, origin + until)?,
+            Action::Wait(until) => Barrier::Wait(None).pass(target, path, origin + until)?,
+            Action::TakeTicket(ttl) => {
+                let number = format!("{:016x}", RandomState::new().hash_one(std::process::id()));
+                let ticket = standbys_path(path).join_all([node.clone(), number].map(Name::made));
+                self.ticket = HeldLock::try_take(target, &LockName::Path(ticket), ttl)?;
+            }
+            Action::ListLocks => return self.client()?.ask(Client::locks).map(Event::Locks),
+            Action::TakeLock(ttl) => {
+                self.lock = HeldLock::try_take(target, &LockName::Path(path.clone()), ttl)?;
+            }
+            Action::Claim(token) => {
+                ask_ok(target, &rules::line(&RuleChange::Claim(self.pattern.clone(), token)))?;
+                self.service.command.env(TOKENS, token.to_string());
+            }
+            Action::StartGuard => {
+                let job = ForegroundJob::new(*ttl, Leftovers::End(self.service.kill.clone()));
+                self.job = Some(job.map_err(|error| self.service.cannot_run(error))?);
+            }
+            Action::StartService(deadline) => {
+                let job = self.job.as_mut().ok_or_else(no_guard);
+                let end =
+                    job.and_then(|job| job.start(&mut self.service.command, origin + deadline));
+                return self.event_of(end);
+            }
+            Action::WatchService(deadline) => {
+                let job = self.job.as_mut().ok_or_else(no_guard);
+                let end = job.and_then(|job| job.watch(origin + deadline, &mut self.signals));
+                return self.event_of(end);
+            }
+            Action::EndService => {
+                if let Some(job) = self.job.take() {
+                    job.finish(&self.signals).map_err(|error| self.service.cannot_run(error))?;
+                }
+            }
+        }
+        Ok(Event::Done)
+    }
+
+    fn client(&mut self) -> Result<&mut NodeClient, CliError> {
+        match &mut self.client {
+            Some(client) => Ok(client),
+            none => Ok(none.insert(NodeClient::connect(self.target)?)),
+        }
+    }
+
+    fn event_of(&self, end: io::Result<Option<LockedEnd>>) -> Result<Event, CliError> {
+        Ok(match end.map_err(|error| self.service.cannot_run(error))? {
+            None => Event::Done,
+            Some(LockedEnd::Exited(status)) => Event::Exited(status),
+            Some(LockedEnd::Killed | LockedEnd::NotStarted) => Event::Overdue,
+        })
+    }
+}
+
+fn no_guard() -> io::Error {
+    io::Error::other("its guard was not started")
+}

@@ -1,0 +1,89 @@
+//! The decisions of the supervisor, as a state machine without I/O, clock or randomness.
+//!
+//! A driver performs one [`Action`] at a time, and passes its [`Event`] and fresh [`Readings`] to [`Supervisor::step`].
+//! The supervisor is first a standby (`standby.rs`), and then has at most one turn as the writer (`turn.rs`).
+//!
+//! The lock decides who runs the service, and the rule `writer` whose changes count. The rule outlives the lock. So a host
+//! that crashed keeps its unsent changes unless another one has taken over, and then they never go live.
+
+mod protocol;
+mod standby;
+#[cfg(test)]
+mod tests;
+mod turn;
+
+use std::time::Duration;
+
+use pickbox_host::exit::CliError;
+use pickbox_store::name::RelPath;
+
+use self::standby::Standby;
+use self::turn::Turn;
+
+pub use self::protocol::{Action, Effect, Event, LockReading, Next, Outcome, Readings, Step, Time};
+
+/// What a supervisor is responsible for.
+#[derive(Clone, Debug)]
+pub struct Assignment {
+    /// The name of this host's node.
+    pub node: String,
+    /// The directory of the service.
+    pub path: RelPath,
+    /// How long the lock lasts after each renewal.
+    pub ttl: Duration,
+}
+
+/// The supervisor of one service on one host.
+#[derive(Debug)]
+pub struct Supervisor {
+    assignment: Assignment,
+    /// `None` after the exit.
+    role: Option<Role>,
+}
+
+#[derive(Debug)]
+enum Role {
+    Standby(Standby),
+    Writer(Turn),
+}
+
+/// Where a step leads.
+enum Transition {
+    To(Role, Action),
+    Exit(Result<Outcome, CliError>),
+}
+
+/// What a role reads and writes during one step.
+struct Context<'a> {
+    assignment: &'a Assignment,
+    readings: &'a Readings,
+    effects: Vec<Effect>,
+}
+
+impl Supervisor {
+    /// A new supervisor, and its first action.
+    #[must_use]
+    pub fn start(assignment: Assignment) -> (Self, Action) {
+        (Self { assignment, role: Some(Role::Standby(Standby::default())) }, Action::KeepStopped)
+    }
+
+    /// Takes the result of the last action, and decides what follows. A step after the exit does nothing, and
+    /// reports a stop.
+    #[must_use]
+    pub fn step(&mut self, event: Event, readings: &Readings) -> Step {
+        let mut context = Context { assignment: &self.assignment, readings, effects: Vec::new() };
+        let transition = match self.role.take() {
+            Some(Role::Standby(standby)) => standby.step(event, &mut context),
+            Some(Role::Writer(turn)) => turn.step(event, &mut context),
+            None => Transition::Exit(Ok(Outcome::Stopped)),
+        };
+        let next = match transition {
+            Transition::To(role, action) => {
+                self.role = Some(role);
+                Next::Perform(action)
+            }
+            Transition::Exit(result) => Next::Exit(result),
+        };
+        Step { effects: context.effects, next }
+    }
+}
