@@ -38,6 +38,7 @@ mod old_disks;
 mod outages;
 mod people;
 mod races;
+mod receiver_cuts;
 mod replicated_log;
 mod rest;
 mod said;

@@ -21,6 +21,7 @@ pub(super) const KINDS: &[&str] = &[
     "trial: a swapped file",
     "trial: a restored ignore file",
     "trial: disposable files",
+    super::receiver_cuts::KIND,
     "trial: a copied snapshot and a power cut",
 ];
 /// The files of a site that is deleted.

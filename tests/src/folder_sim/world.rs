@@ -200,7 +200,14 @@ impl World {
             self.compare_mirror()?;
             self.sign_mirror_off()?;
         }
-        // Its power cuts come last, so that they excuse nothing.
+        // These power cuts come last, so that they excuse nothing.
+        if self.features.has(Feature::PowerCuts)
+            && self.conditions.is_upgraded
+            && self.hosts.len() > 1
+        {
+            let writer = self.random.below(self.hosts.len());
+            self.cut_receivers(writer)?;
+        }
         if self.features.has(Feature::Snapshots) && self.conditions.is_upgraded {
             self.copy_snapshot_and_cut()?;
         }
