@@ -159,6 +159,7 @@ impl Engine {
             self.ask_for_reads();
         }
         self.watch_databases();
+        self.retry_unread_rules()?;
         self.place_all()?;
         self.bring_ignored_home()?;
         self.end_snapshots()?;

@@ -77,7 +77,9 @@ impl Engine {
 
     /// Whether no work is pending for a row that the log has.
     pub(super) fn is_settled(&self, id: LocalId) -> bool {
-        self.lifecycle.suspects.is_empty() && !self.pending.is_unsettled(id)
+        // During the scan after a power cut, the suspect rows are pending themselves.
+        (self.lifecycle.suspects.is_empty() || self.is_recovering())
+            && !self.pending.is_unsettled(id)
     }
 
     pub(super) fn remember_data(&mut self, id: LocalId, data: Option<(ContentId, Vec<u8>)>) {

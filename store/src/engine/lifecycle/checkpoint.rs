@@ -197,6 +197,7 @@ impl Engine {
         if std::mem::take(&mut self.lifecycle.checkpoint.settles_cut) {
             self.drop_meta("cut")?;
             (self.lifecycle.cut, self.lifecycle.cut_span) = (None, None);
+            self.lifecycle.unfound.clear();
         } else if let Some(PowerCut { time, .. }) = self.lifecycle.cut {
             // Changes of checked files are edits again, even while other files are still suspect.
             let left = self.lifecycle.suspects.iter().copied().collect();

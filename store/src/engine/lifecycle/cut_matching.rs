@@ -108,7 +108,22 @@ impl Engine {
         self.lifecycle.recovered += u64::from(is_outdated);
         self.inbound.unplaced.insert(file);
         if is_outdated && is_ignore_file(&row.name) {
-            self.keep_rules_in(row.parent, |_, _| true)?;
+            self.keep_rules_in(row.parent)?;
+        }
+        Ok(())
+    }
+
+    /// Remembers the inodes at and below a row that is given up. They may be where the scan could not look, under names
+    /// that the exact past does not have.
+    pub(super) fn note_unfound(&mut self, top: LocalId) -> Result<(), Fatal> {
+        for id in
+            self.rows().below(top, usize::MAX / 2)?.unwrap_or_default().into_iter().chain([top])
+        {
+            if let Some((stat, file)) = self.seen_stat(id)?.zip(self.file_of(id)?)
+                && stat.btime != Time::default()
+            {
+                self.lifecycle.unfound.insert((stat.ino, stat.btime), file);
+            }
         }
         Ok(())
     }
@@ -152,7 +167,8 @@ impl Engine {
         {
             states.extend(self.versions_in(span, &HistoryFilter::Path(&path))?);
         }
-        states.extend(self.present_state(file_of_temporary(&row.name))?);
+        let by_inode = self.lifecycle.unfound.get(&(seen.stat.ino, seen.stat.btime)).copied();
+        states.extend(self.present_state(by_inode.or_else(|| file_of_temporary(&row.name)))?);
         if row.is_seen_directory() {
             states.retain(|it| it.explains(seen));
             return self.likeliest_directory(span, id, states);

@@ -1,5 +1,8 @@
 //! What a power cut leaves in quarantine: entries without their rows, and rows without their entries.
 
+use pickbox_raft::core::ids::Index as LogIndex;
+
+use super::cut_matching::CutSpan;
 use super::cut_verdict::Placement;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::displaced::former_file;
@@ -54,6 +57,7 @@ impl Engine {
         while let Some(page) = self.next_children(LocalId::QUARANTINE, &mut after)? {
             for (name, id) in page {
                 if self.disk.quarantine.look(&name) == Found::Absent {
+                    self.note_unfound(id)?;
                     self.drop_rows_from(id)?;
                 }
             }
@@ -75,6 +79,8 @@ impl Engine {
             return Ok(false);
         }
         let seen = seen.clone().with_stat(now);
+        // It may have left the folder before the last checkpoint.
+        let span = CutSpan { since: LogIndex::ZERO, ..span };
         let mut states = self.versions_in(span, &HistoryFilter::File(file))?;
         states.extend(self.present_state(Some(file))?);
         let is_known =

@@ -86,9 +86,12 @@ impl Engine {
         // The files of rows that are gone become free for the entries that were found.
         for &(_, id) in &rows {
             if let Some(row) = self.row(id)?
-                && self.pending.is_missing(id)
+                && (self.pending.is_missing(id) || self.is_suspect_directory(&row))
                 && self.look_for(&row) == Found::Absent
             {
+                if self.is_suspect_directory(&row) {
+                    self.note_unfound(id)?;
+                }
                 self.vanished(id)?;
             }
         }
@@ -103,6 +106,11 @@ impl Engine {
             self.has_unreached_entries()? || !self.sightings.lookups.is_empty();
         log::info!("event=power_cut_scanned rows={}", rows.len());
         rows.into_iter().try_for_each(|(_, id)| self.settle(id))
+    }
+
+    fn is_suspect_directory(&self, row: &Placed) -> bool {
+        row.is_seen_directory()
+            && row.base.as_ref().is_some_and(|base| self.lifecycle.suspects.contains(&base.id))
     }
 
     /// Whether a walk has reached all places where the cut may have left something. If the last of them has just come

@@ -102,6 +102,8 @@ pub(super) struct Lifecycle {
     cut_span: Option<cut_matching::CutSpan>,
     /// Whether a part of the folder was out of reach of the last walk after that cut.
     has_unscanned: bool,
+    /// The files whose inodes were not found after that cut, by inode number and birth time.
+    unfound: BTreeMap<(u64, Time), FileId>,
     pub(super) recovered: u64,
     pub(super) unsynced: Unsynced,
     pub(super) bytes_since_checkpoint: u64,

@@ -109,6 +109,8 @@ pub(in crate::engine) struct IgnoreRules {
     pinned: PinnedPaths,
     departures: Departures,
     gaps: Gaps,
+    /// Directories whose outdated ignore files could not be read. Nothing below them is sent meanwhile.
+    unread: BTreeSet<LocalId>,
     /// Ignore files that were deleted here and that the log still has, by their rows.
     deleted: BTreeSet<LocalId>,
     untracking: Untracking,

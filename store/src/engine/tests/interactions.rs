@@ -726,6 +726,7 @@ fn what_stood_below_a_thing_that_lost_its_name_is_no_more() {
     let mut file = engine.row(above).unwrap().unwrap();
     let stat = engine.disk.folder.dir(&RelPath::root()).unwrap().stat(&file.name).unwrap();
     (file.base, file.seen.as_mut().unwrap().stat) = (None, stat);
+    file.seen.as_mut().unwrap().body = None;
     let other = engine.rows.new_id();
     engine.set_row(other, Some(&file)).unwrap();
     // As after a kill: nobody remembers that it is in doubt.

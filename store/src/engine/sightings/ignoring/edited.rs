@@ -68,6 +68,9 @@ impl Engine {
                 files.insert(path, rules);
             }
         }
+        for id in &self.sightings.ignoring.unread {
+            files.extend(self.path_of_row(*id)?.map(|path| (path, Arc::new(Rules::unknown()))));
+        }
         Ok(Ignored::new(files))
     }
 

@@ -14,7 +14,7 @@ use crate::engine::sightings::ignoring::RuleFile;
 use crate::engine::sightings::ignoring::departures::Pinning;
 use crate::engine::sightings::ignoring::pins::RuleEdit;
 use crate::engine::state::Engine;
-use crate::folder::Stat;
+use crate::folder::FolderError;
 use crate::history_rows::HistoryFilter;
 use crate::ignored::{IGNORE_BYTES_MAX, IGNORE_FILE, Ignored, Rules, is_ignore_file};
 use crate::name::Name;
@@ -67,27 +67,33 @@ impl Engine {
         Ok(rows.iter().any(|row| row.path.split().is_some_and(|(_, name)| is_ignore_file(&name))))
     }
 
+    /// Tries again to read the outdated ignore files, before they are replaced.
+    pub(in crate::engine) fn retry_unread_rules(&mut self) -> Result<(), Fatal> {
+        std::mem::take(&mut self.sightings.ignoring.unread)
+            .into_iter()
+            .try_for_each(|id| self.keep_rules_in(id))
+    }
+
     /// Pins what the ignore file in a directory of a former folder ignores. The log may have replaced, moved or deleted
     /// that file since. Call it before the entries of the directory are taken in.
     pub(in crate::engine) fn keep_former_rules(&mut self, id: LocalId) -> Result<(), Fatal> {
-        if self.adopts_former() { self.keep_rules_in(id, Self::precedes_adoption) } else { Ok(()) }
+        if self.adopts_former() { self.keep_rules_in(id) } else { Ok(()) }
     }
 
     /// Pins what the ignore file in a directory ignores, if that file is about to be replaced by the log's.
-    pub(in crate::engine) fn keep_rules_in(
-        &mut self,
-        id: LocalId,
-        is_outdated: fn(&Self, &Stat) -> bool,
-    ) -> Result<(), Fatal> {
+    pub(in crate::engine) fn keep_rules_in(&mut self, id: LocalId) -> Result<(), Fatal> {
         if !self.protects_ignored() {
             return Ok(());
         }
         let name = Name::made(IGNORE_FILE.to_owned());
         let read = self.dir(id).and_then(|dir| dir.read_small(&name, IGNORE_BYTES_MAX));
+        if let Err(FolderError::Blocked { .. } | FolderError::Other { .. }) = read {
+            self.sightings.ignoring.unread.insert(id);
+        }
         let (Ok((stat, Some(text))), Some(path)) = (read, self.path_of_row(id)?) else {
             return Ok(());
         };
-        if !is_outdated(self, &stat) {
+        if self.adopts_former() && !self.precedes_adoption(&stat) {
             return Ok(());
         }
         self.refresh_rules()?;

@@ -64,7 +64,10 @@ fn an_index_and_a_deletion_wait_for_the_package_however_long_it_takes() {
         );
         assert_eq!(fleet.hosts[2].read("repo/Packages"), "app1", "{slow} {restarts}");
         let waiting = fleet.hosts[slow].engine().store_status().unwrap().waiting;
-        assert!(waiting.iter().any(|line| line.ends_with("(rule order=strict)")), "{waiting:?}");
+        assert!(
+            waiting.iter().any(|line| line.ends_with("(rule order=strict): repo/app2")),
+            "{waiting:?}"
+        );
         assert_ends_with(&mut fleet, 2);
     }
 }
