@@ -1,5 +1,5 @@
 # For `promtool test rules`: two nodes, one on which everything is wrong and one on which all is well.
-rule_files: [../../../packaging/monitoring/alerts.yml]
+rule_files: [../../../../packaging/monitoring/alerts.yml]
 evaluation_interval: 1m
 tests:
   - name: each alert tells of its trouble
