@@ -16,7 +16,7 @@ use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::ports::{Answer, Channels, Event, Outgoing, Reached, Taken};
 use crate::engine::sightings::owed_walk::Walk;
 use crate::engine::state::Engine;
-use crate::name::{Name, RelPath};
+use crate::name::RelPath;
 use crate::observation::{Hint, Seen, Sighting};
 
 /// Events of one channel that are taken before those of the others.
@@ -382,9 +382,8 @@ impl Engine {
                 Ok(())
             }
             Sighting::Looked { dir, ino, looks } => self.looked(dir, ino, looks),
-            Sighting::Listed { dir, ino, names } => {
+            Sighting::Listed { dir, ino, mut names } => {
                 self.deletions.held.gather();
-                let mut names: Vec<Name> = names;
                 names.sort_unstable();
                 self.listed(dir, ino, &names)
             }
@@ -408,6 +407,7 @@ impl Engine {
             }
             Sighting::WalkDone { top, complete } => {
                 if top.is_root() {
+                    self.end_missed_directories()?;
                     self.sightings.after_loss.ended();
                     self.sightings.ignoring.walk.ended();
                     self.sightings.review.walk_done();

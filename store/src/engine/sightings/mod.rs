@@ -31,7 +31,7 @@ use self::left_out::AllLeftOut;
 use self::pending_lookups::PendingLookups;
 use self::renamed_away::RenamedAway;
 use crate::folder::Stat;
-use crate::name::RelPath;
+use crate::name::{Name, RelPath};
 use crate::observation::Hint;
 use crate::placed::LocalId;
 use crate::time::Time;
@@ -47,6 +47,8 @@ pub(super) struct Sightings {
     /// Directories whose contents must be listed again, by inode and birth time.
     pub(super) given_up: BTreeSet<(u64, Time)>,
     pub(super) lookups: PendingLookups,
+    /// Directories that a walk has missed, and may still find under another name.
+    missed_by_walk: BTreeSet<(LocalId, Name)>,
     /// The directory that was last asked for because an entry's look did not find it, and when. The answer ends that.
     missed_directory: Option<(RelPath, u64)>,
     /// The walk that makes up for lost events.

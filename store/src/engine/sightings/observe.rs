@@ -358,13 +358,26 @@ impl Engine {
         }
         let mut after = None;
         while let Some(page) = self.next_children(parent, &mut after)? {
-            for (name, _) in page {
-                if names.binary_search(&name).is_err() {
+            for (name, id) in page {
+                if names.binary_search(&name).is_ok() {
+                    continue;
+                }
+                if !self.knows_order() && self.is_directory(id)? {
+                    // If it was renamed, the rows below must stay: the walk may be unable to read their files.
+                    self.sightings.missed_by_walk.insert((parent, name));
+                } else {
                     self.gone_at(parent, &name)?;
                 }
             }
         }
         Ok(())
+    }
+
+    /// A walk of the folder has ended: the directories that it has found nowhere are gone.
+    pub(in crate::engine) fn end_missed_directories(&mut self) -> Result<(), Fatal> {
+        std::mem::take(&mut self.sightings.missed_by_walk)
+            .into_iter()
+            .try_for_each(|(parent, name)| self.gone_at(parent, &name))
     }
 
     /// Forgets what was left out at or below a name that the watcher has missed, unless something has that name by now.
