@@ -117,6 +117,10 @@ impl Engine {
 
     /// Moves a file to quarantine until its own name is free. Cycles of renames are resolved this way.
     pub(in crate::engine) fn evict(&mut self, local: LocalId, row: Placed) -> Placing<()> {
+        if self.is_suspect(&row) && self.path_of_row(local)?.is_some() {
+            // The rename would change the times by which it is judged.
+            self.decided(local, &row)?;
+        }
         let dir = self.dir_step(row.parent)?;
         self.await_databases_below(local, &row)?;
         let _database = self.hold_for_eviction(local, &row)?;

@@ -14,7 +14,7 @@ use crate::engine::row_view::place_in_log;
 use crate::engine::state::Engine;
 use crate::folder::{Dir, Found, Kind};
 use crate::name::Name;
-use crate::placed::{LocalId, Placed, Seen};
+use crate::placed::{LocalId, Placed, RowState, Seen};
 use crate::record::{Body, FileId, Record};
 
 /// How long a name from which a directory was renamed on this host stays free for its successor.
@@ -142,7 +142,9 @@ impl Engine {
         // The rule `follow` decides about the ignored files of a deleted directory, and their pins go with them.
         let stays_apart = there.base.is_some()
             && (self.sightings.ignoring.has_pins() || self.holds_only_ignored(other, &there)?);
-        match if stays_apart { Fit::Never } else { self.fit(other, local)? } {
+        // What a power cut has left is recognised only in its own directory.
+        let is_left_by_cut = self.lifecycle.cut.is_some() && there.state() == RowState::Superseded;
+        match if stays_apart || is_left_by_cut { Fit::Never } else { self.fit(other, local)? } {
             Fit::Now => {}
             Fit::Later => return Ok(None),
             Fit::Never => {

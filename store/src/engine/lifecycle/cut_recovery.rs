@@ -15,7 +15,7 @@ use crate::engine::outbound::wall_clock::wall_time;
 use crate::engine::row_view::Actual;
 use crate::engine::state::Engine;
 use crate::folder::Kind;
-use crate::placed::{LocalId, Placed};
+use crate::placed::{LocalId, Placed, RowState};
 use crate::reconcile::Base;
 use crate::record::{Body, FileId};
 use crate::time::Time;
@@ -104,6 +104,9 @@ impl Engine {
             let is_young = base.version.counters().any(|(_, made)| floor < made && made <= over);
             if is_young || base.is_superseded() {
                 self.mark_suspect(base.id)?;
+            } else if self.index.record(base.id)?.is_none() {
+                // Its own bytes were synced, but the disk may have a later version.
+                self.lifecycle.suspects.insert(base.id);
             }
         }
         let mut after = None;
@@ -151,6 +154,10 @@ impl Engine {
         if let Some(seen) = &mut row.seen {
             // Links and directories too: if the cut removed one, it must not count as deleted.
             seen.body = None;
+        }
+        if row.state() == RowState::Evicted {
+            // It is moved before it is read, and that must not pass for a user's change.
+            row.base = row.base.map(|base| Base::superseded(id, base.view));
         }
         self.set_row(local, Some(&row))?;
         self.awaits_scan(local, &row).map(drop)
@@ -217,17 +224,27 @@ impl Engine {
         }
         let ids: Vec<_> = self.lifecycle.suspects.iter().copied().collect();
         for id in ids {
-            if !self.exists_on_disk(id)? || self.is_asleep(id)? || self.is_deleted_directory(id)? {
+            if !self.exists_on_disk(id)? || self.is_asleep(id)? {
                 self.lifecycle.suspects.remove(&id);
             }
         }
         Ok(self.has_scanned_all()? && self.lifecycle.suspects.is_empty())
     }
 
-    /// Such a directory is never sent by itself, and may stay for its ignored files.
-    fn is_deleted_directory(&self, id: FileId) -> Result<bool, Fatal> {
-        let Some(local) = self.row_of(id)? else { return Ok(false) };
-        Ok(self.is_directory(local)? && self.index.record(id)?.is_none())
+    /// Whether a row has yet to be judged after a power cut.
+    pub(in crate::engine) fn is_suspect(&self, row: &Placed) -> bool {
+        row.base.as_ref().is_some_and(|base| self.lifecycle.suspects.contains(&base.id))
+    }
+
+    /// Judges a suspect directory that the log has deleted. Another directory may take it over, and its attributes are no edit of that.
+    pub(in crate::engine) fn give_up_suspect(
+        &mut self,
+        id: LocalId,
+        row: Placed,
+        file: FileId,
+    ) -> Result<(), Fatal> {
+        self.lifecycle.suspects.remove(&file);
+        self.place_anew(id, row, file)
     }
 
     /// Whether a file of the log is on this disk, or a file without a base at its name.

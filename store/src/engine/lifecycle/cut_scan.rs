@@ -47,7 +47,8 @@ impl Engine {
             return Ok(false);
         }
         let both = self.actual(row)?.known().zip(row.base.as_ref());
-        let waits = both.is_none_or(|(actual, base)| actual != base.view);
+        let waits =
+            both.is_none_or(|(actual, base)| actual != base.view) || !self.is_logged(row)?;
         if waits {
             self.pending.await_look(id, Look { at_ms: u64::MAX, delays_adoption: true });
         }
@@ -108,9 +109,8 @@ impl Engine {
         rows.into_iter().try_for_each(|(_, id)| self.settle(id))
     }
 
-    fn is_suspect_directory(&self, row: &Placed) -> bool {
-        row.is_seen_directory()
-            && row.base.as_ref().is_some_and(|base| self.lifecycle.suspects.contains(&base.id))
+    pub(in crate::engine) fn is_suspect_directory(&self, row: &Placed) -> bool {
+        row.is_seen_directory() && self.is_suspect(row)
     }
 
     /// Whether a walk has reached all places where the cut may have left something. If the last of them has just come

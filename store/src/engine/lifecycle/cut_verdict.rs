@@ -79,9 +79,10 @@ impl CutTimes {
             && !(is_late && placement == Placement::Survived)
     }
 
-    /// Whether an inode was made after that run had ended. Without a reboot, only the journal's time can tell.
+    /// Whether an inode was made after that run had ended. Without a reboot, only the journal's time can tell: each
+    /// entry is made before the intent to place it is written.
     pub(super) fn is_born_later(self, born: Time) -> bool {
-        self.is_ordered && !self.has_rebooted() && self.is_after_last_step(born)
+        self.is_ordered && !self.has_rebooted() && born > self.last_write
     }
 
     fn has_rebooted(self) -> bool {
@@ -115,7 +116,7 @@ mod tests {
             let end = if boot > 100 { boot } else { 400 };
             assert_eq!(cut.may_be_daemons(at(changed), Unknown), changed < end);
             assert_eq!(cut.may_be_daemons(at(changed), Survived), changed < if boot > 100 { boot.min(103) } else { 101 });
-            assert_eq!(cut.is_born_later(at(changed)), boot <= 100 && changed > 102);
+            assert_eq!(cut.is_born_later(at(changed)), boot <= 100 && changed > 100);
         }
     }
 

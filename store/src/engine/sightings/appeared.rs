@@ -352,7 +352,7 @@ impl Engine {
             }
             // A file that was not read when the former run ended is read now.
             let is_known = row.base.is_some() && old.body.is_some();
-            let settled = is_known && self.is_settled(id);
+            let settled = is_known && !self.pending.is_unsettled(id) && !self.is_suspect(&row);
             if !settled {
                 self.settle(id)?;
             }

@@ -136,6 +136,12 @@ impl Engine {
                     self.is_to_be_proposed(id, row)?;
                 }
             }
+            Decision::Remove
+                if self.is_suspect_directory(&row)
+                    && let Some(file) = self.file_of(id)? =>
+            {
+                self.give_up_suspect(id, row, file)?;
+            }
             Decision::Place(_) | Decision::Remove => {
                 if let Some(base) = &row.base {
                     self.inbound.unplaced.insert(base.id);

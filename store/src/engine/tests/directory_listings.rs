@@ -274,3 +274,32 @@ fn a_stale_list_deletes_nothing_when_its_check_fails() {
     fleet.settle();
     assert!(fleet.hosts[1].path("d/file").exists());
 }
+
+#[test]
+fn a_renamed_directory_that_the_first_scan_cannot_list_keeps_its_files() {
+    use crate::observation::Sighting::{Listed, Unlisted, WalkDone, WalkStarted};
+    let mut fleet = Fleet::new(2);
+    fs::create_dir(fleet.hosts[0].path("old")).unwrap();
+    share(&mut fleet, 0, "old/f", "text");
+    fleet.kill(0);
+    fs::rename(fleet.hosts[0].path("old"), fleet.hosts[0].path("new")).unwrap();
+    fleet.start(0);
+    fleet.commit(0);
+    while fleet.deliver(0) {}
+    let ino = fleet.hosts[0].engine().disk.folder.identity().ino;
+    for sighting in [
+        WalkStarted(rel("")),
+        Listed { dir: rel(""), ino, names: rel("new").names().collect() },
+        fleet.see(0, &rel("new")).unwrap(),
+        Unlisted { dir: rel("new"), errno: rustix::io::Errno::ACCESS },
+        WalkDone { top: rel(""), complete: true },
+    ] {
+        fleet.tell(0, sighting);
+    }
+    for _ in 0..4 {
+        fleet.pass(0, 5_000);
+        fleet.commit(0);
+        while fleet.deliver(0) || fleet.deliver(1) {}
+    }
+    assert_eq!(fleet.hosts[1].read("new/f"), "text");
+}

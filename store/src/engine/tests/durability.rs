@@ -1062,6 +1062,7 @@ fn what_a_power_cut_brings_back_stays_deleted() {
             let file = std::fs::File::options().write(true).open(fleet.hosts[1].path("f"));
             file.unwrap().set_modified(former).unwrap();
         }
+        shift_journals(&fleet.hosts[1], 5);
         fleet.start(1);
         fleet.converge();
         assert_eq!(fleet.hosts[0].path("f").exists(), written);

@@ -94,3 +94,38 @@ fn nothing_is_placed_or_proposed_before_the_scan_has_ended() {
     fleet.converge();
     assert_eq!(fleet.hosts[0].read("mine"), "written during the scan");
 }
+
+/// After a crash under systemd the folder is mounted anew, which looks like a power cut.
+#[test]
+fn what_is_made_again_after_a_crash_is_a_users() {
+    let mut fleet = Fleet::of(2, NEWEST);
+    fleet.raise(0);
+    fs::create_dir(fleet.hosts[0].path("lock")).unwrap();
+    fleet.converge();
+    fs::remove_dir(fleet.hosts[0].path("lock")).unwrap();
+    fleet.converge();
+    cut_power(&mut fleet, 1);
+    shift_journals(&fleet.hosts[1], -1);
+    fs::create_dir(fleet.hosts[1].path("lock")).unwrap();
+    let has_birth_time = fleet.hosts[1].path("lock").metadata().unwrap().created().is_ok();
+    fleet.start(1);
+    fleet.converge();
+    let disk = &fleet.hosts[1].engine().disk;
+    let can_tell = has_birth_time && disk.folder.root().is_ordered_with(&disk.state.dir().unwrap());
+    assert_eq!(fleet.hosts[0].path("lock").exists(), can_tell);
+}
+
+/// Archives give all versions one time, so nothing shows that the disk has a later one than the row.
+#[test]
+fn a_torn_version_with_the_time_of_a_deleted_one_is_not_sent() {
+    let mut fleet = Fleet::new(2);
+    share(&mut fleet, 0, "f", "synced");
+    fleet.checkpoint(1);
+    cut_power(&mut fleet, 1);
+    tear(&fleet.hosts[1], "f", "");
+    fs::remove_file(fleet.hosts[0].path("f")).unwrap();
+    fleet.converge();
+    fleet.start(1);
+    fleet.converge();
+    assert!(fleet.hosts.iter().all(|host| host.tree().is_empty()));
+}
