@@ -122,3 +122,50 @@ fn a_large_file_that_was_only_renamed_does_not_hold_back_what_takes_its_name() {
     fleet.assert_same();
     assert_eq!(fleet.hosts[2].read("repo/app2/data").trim(), "new");
 }
+
+/// The deletion waits for the rename because of order, and the rename needs the deletion.
+#[test]
+fn a_deletion_does_not_wait_for_the_rename_that_needs_it() {
+    let mut fleet = repository();
+    mkdir(&fleet, 0, "repo/old");
+    share(&mut fleet, 0, "repo/old/key", "deleted");
+    fleet.has_slow_offers = true;
+    fleet.hosts[0].write("repo/app2", &large("new"));
+    fleet.look(0);
+    fs::remove_file(fleet.hosts[0].path("repo/old/key")).unwrap();
+    fs::rename(fleet.hosts[0].path("repo/old"), fleet.hosts[0].path("repo/new")).unwrap();
+    fleet.look(0);
+    wait_long(&mut fleet);
+    assert!(fleet.hosts[2].path("repo/old/key").exists());
+    fleet.finish_offers(0);
+    (0..12).for_each(|_| wait_long(&mut fleet));
+    fleet.assert_same();
+}
+
+/// The large file cannot be sent before its directory has its new name, which the later file has.
+#[test]
+fn a_change_does_not_wait_for_a_file_in_a_directory_that_needs_its_name() {
+    let mut fleet = repository();
+    for name in ["repo/a", "repo/b"] {
+        mkdir(&fleet, 0, name);
+    }
+    fleet.converge();
+    fleet.has_slow_offers = true;
+    fleet.hosts[0].write("repo/a/app2", &large("new"));
+    fleet.look(0);
+    fleet.pass(0, 1);
+    share(&mut fleet, 0, "repo/c", "later");
+    for (from, to) in [("repo/a", "repo/c"), ("repo/b", "repo/a")] {
+        fs::rename(fleet.hosts[1].path(from), fleet.hosts[1].path(to)).unwrap();
+    }
+    fleet.look(1);
+    wait_long(&mut fleet);
+    fleet.kill(0);
+    fleet.told.clear();
+    fleet.has_slow_offers = false;
+    fleet.start(0);
+    wait_long(&mut fleet);
+    fleet.converge();
+    fleet.assert_same();
+    assert_eq!(fleet.hosts[2].read("repo/c/app2").trim(), "new");
+}
