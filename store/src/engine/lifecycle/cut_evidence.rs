@@ -1,5 +1,7 @@
 //! Collects the facts about a suspect file for [`CutTimes::is_edit`].
 
+use pickbox_raft::core::ids::Index as LogIndex;
+
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::VERSIONS_MAX;
 use crate::engine::lifecycle::cut_matching::CutSpan;
@@ -47,13 +49,19 @@ impl Engine {
         file: FileId,
     ) -> Result<bool, Fatal> {
         let Some(detected) = self.lifecycle.cut_time else { return Ok(false) };
+        let times = self.cut_times(detected)?;
+        if !row.is_seen_directory()
+            && row.seen.as_ref().is_some_and(|it| times.is_written_since(&it.stat))
+        {
+            return Ok(true);
+        }
         let agreed = self.agreed(file)?;
         let (difference, changed) = match &row.seen {
             Some(seen) => (self.difference(row, seen, file, agreed.as_ref())?, seen.stat.ctime),
             None => (Difference::Entry, self.changed_above(row.parent)?),
         };
         let placement = self.placement(row, agreed.as_ref())?;
-        Ok(self.cut_times(detected)?.is_edit(difference, changed, placement))
+        Ok(times.is_edit(difference, changed, placement))
     }
 
     fn difference(
@@ -73,8 +81,14 @@ impl Engine {
         }
         let mtime = seen.attributes().mtime;
         let versions = self.index.newest_history(&HistoryFilter::File(file), VERSIONS_MAX)?;
-        let has_old_time = views.iter().any(|view| view.attributes.mtime == mtime)
-            || versions.iter().any(|version| version.attributes.mtime == mtime)
+        // A later version may have the time of a user's write by chance.
+        let over = self.cut_over()?.unwrap_or(LogIndex::MAX);
+        let has_old_time = base.is_some_and(|view| view.attributes.mtime == mtime)
+            || self
+                .index
+                .record(file)?
+                .is_some_and(|it| it.made() <= over && it.attributes.mtime == mtime)
+            || versions.iter().any(|it| it.made <= over && it.attributes.mtime == mtime)
             || self.is_former_occupant(seen)?;
         Ok(match (matches!(seen.body, Some(Body::File { size: 0, .. })), has_old_time) {
             (false, false) => Difference::NewContent,

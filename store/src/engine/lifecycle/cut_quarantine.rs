@@ -75,14 +75,19 @@ impl Engine {
         else {
             return Ok(false);
         };
-        if !row.is_displaced() || !matches!(now.kind, Kind::File | Kind::Symlink) {
+        if !row.is_displaced()
+            || span.times.is_written_since(&now)
+            || !matches!(now.kind, Kind::File | Kind::Symlink)
+        {
             return Ok(false);
         }
         let seen = seen.clone().with_stat(now);
         // It may have left the folder before the last checkpoint.
         let span = CutSpan { since: LogIndex::ZERO, ..span };
         let mut states = self.versions_in(span, &HistoryFilter::File(file))?;
-        states.extend(self.present_state(Some(file))?);
+        if self.index.record(file)?.is_some_and(|it| it.made() <= span.over) {
+            states.extend(self.present_state(Some(file))?);
+        }
         let is_known =
             now.size == 0 || states.iter().any(|it| Some(&it.body) == seen.body.as_ref());
         Ok(is_known && span.times.may_be_daemons(now.mtime, Placement::Unknown)

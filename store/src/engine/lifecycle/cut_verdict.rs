@@ -5,6 +5,7 @@
 //! unknown, but the daemon writes its journal around each change of the folder: changes after the last write are a
 //! user's, apart from the one step that was under way.
 
+use crate::folder::Stat;
 use crate::time::Time;
 
 /// How long after its last journal write the daemon may have changed the folder.
@@ -63,18 +64,18 @@ impl CutTimes {
             Difference::Emptied(mtime) => self.is_after_reboot(mtime),
             Difference::EmptyWithOldTime => false,
             Difference::ContentWithOldTime | Difference::Entry => is_touched,
-            Difference::Metadata => is_touched || self.is_after_last_step(changed),
+            Difference::Metadata => is_touched || changed > self.last_step(),
         }
     }
 
     /// Whether the run before the cut can have made a change of this time.
     pub(super) fn may_be_daemons(self, changed: Time, placement: Placement) -> bool {
         let is_late = if self.has_rebooted() {
-            self.is_after_last_step(changed)
+            changed > self.last_step()
         } else {
             changed > self.last_write
         };
-        changed < self.detected
+        changed < self.latest()
             && !self.is_after_reboot(changed)
             && !(is_late && placement == Placement::Survived)
     }
@@ -85,12 +86,23 @@ impl CutTimes {
         self.is_ordered && !self.has_rebooted() && born > self.last_write
     }
 
+    /// Whether a file was made, or written, when the cut was over. It is a user's even if a version has the same time.
+    pub(super) fn is_written_since(self, stat: &Stat) -> bool {
+        let is_since = |time| time > self.latest() || self.is_after_reboot(time);
+        is_since(stat.btime) || stat.mtime == stat.ctime && is_since(stat.ctime)
+    }
+
     fn has_rebooted(self) -> bool {
         self.boot.is_some_and(|boot| self.last_write < boot)
     }
 
-    fn is_after_last_step(self, time: Time) -> bool {
-        time > Time { secs: self.last_write.secs.saturating_add(LAST_STEP_SECS), ..self.last_write }
+    /// A time by which the cut was over. A host without a battery may boot with its clock behind.
+    fn latest(self) -> Time {
+        if self.detected < self.last_write { self.last_step() } else { self.detected }
+    }
+
+    fn last_step(self) -> Time {
+        Time { secs: self.last_write.secs.saturating_add(LAST_STEP_SECS), ..self.last_write }
     }
 
     /// Whether the host has booted since the cut, and a time is after that.
@@ -118,6 +130,13 @@ mod tests {
             assert_eq!(cut.may_be_daemons(at(changed), Survived), changed < if boot > 100 { boot.min(103) } else { 101 });
             assert_eq!(cut.is_born_later(at(changed)), boot <= 100 && changed > 100);
         }
+    }
+
+    #[test]
+    fn a_clock_that_is_behind_makes_no_old_change_a_users() {
+        let cut =
+            CutTimes { last_write: at(100), detected: at(20), is_ordered: true, boot: Some(at(0)) };
+        assert!(cut.may_be_daemons(at(99), Unknown) && !cut.may_be_daemons(at(103), Unknown));
     }
 
     #[test]
