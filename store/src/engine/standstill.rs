@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use crate::engine::clients::explain::PendingItem;
+use crate::engine::order::WAIT_MS;
 use crate::engine::order::chains::Tie;
 use crate::engine::state::Engine;
 
@@ -16,6 +17,7 @@ const TICKS: u32 = 20;
 pub(super) struct Standstill {
     ticks: u32,
     last_tick_ms: u64,
+    first_tick_ms: Option<u64>,
 }
 
 impl Standstill {
@@ -28,41 +30,46 @@ impl Standstill {
             return Ok(());
         }
         self.ticks += 1;
-        if self.ticks != TICKS {
+        let first_ms = *self.first_tick_ms.get_or_insert(tick_ms);
+        if !self.ticks.is_multiple_of(TICKS) {
             return Ok(());
         }
-        let mut ended = BTreeSet::new();
+        let are_bounds_over = tick_ms > first_ms + 2 * WAIT_MS;
+        let mut search =
+            Search { engine, are_bounds_over, chain: Vec::new(), ended: BTreeSet::new() };
         for (item, _) in engine.pending_items(usize::MAX) {
-            follow(engine, item, &mut Vec::new(), &mut ended)?;
+            search.follow(item)?;
         }
         Ok(())
     }
 }
 
-/// Fails if a chain from an item leads back into `chain`, or to a placing that is not pending.
-fn follow(
-    engine: &Engine,
-    item: PendingItem,
-    chain: &mut Vec<PendingItem>,
-    ended: &mut BTreeSet<PendingItem>,
-) -> Result<(), String> {
-    if chain.contains(&item) {
-        return Err(format!("a chain of waits has no end: {chain:?} wait for {item:?}"));
+struct Search<'a> {
+    engine: &'a Engine,
+    /// Whether every wait that a time ends would have ended by now.
+    are_bounds_over: bool,
+    chain: Vec<PendingItem>,
+    ended: BTreeSet<PendingItem>,
+}
+
+impl Search<'_> {
+    /// Fails if the waits of an item lead back into the chain, or to a placing that is not pending.
+    fn follow(&mut self, item: PendingItem) -> Result<(), String> {
+        let Self { engine, chain, .. } = &*self;
+        if chain.contains(&item)
+            || matches!(item, PendingItem::File(_)) && engine.explain(item).is_none()
+        {
+            return Err(format!("a chain of waits has no end: {chain:?} wait for {item:?}"));
+        }
+        let (tie, awaited) = engine.awaited_by(item).map_err(|error| error.to_string())?;
+        // A sweep brings a directory from quarantine to where the watcher can look.
+        let awaits_look = matches!(item, PendingItem::Row(id) if engine.pending.awaits_look(id));
+        if awaits_look || tie == Tie::Bounded && !self.are_bounds_over || !self.ended.insert(item) {
+            return Ok(());
+        }
+        self.chain.push(item);
+        awaited.into_iter().try_for_each(|next| self.follow(next))?;
+        self.chain.pop();
+        Ok(())
     }
-    if matches!(item, PendingItem::File(_)) && engine.explain(item).is_none() {
-        return Err(format!(
-            "a chain of waits has no end: {chain:?} wait for {item:?}, which is not pending"
-        ));
-    }
-    let (tie, awaited) = engine.awaited_by(item).map_err(|error| error.to_string())?;
-    // A time ends a bounded wait, and a sweep brings a directory from quarantine to where the watcher can look.
-    let has_own_end = tie == Tie::Bounded
-        || matches!(item, PendingItem::Row(id) if engine.pending.awaits_look(id));
-    if has_own_end || !ended.insert(item) {
-        return Ok(());
-    }
-    chain.push(item);
-    awaited.into_iter().try_for_each(|next| follow(engine, next, chain, ended))?;
-    chain.pop();
-    Ok(())
 }

@@ -130,7 +130,7 @@ fn a_deletion_does_not_wait_for_the_rename_that_needs_it() {
     mkdir(&fleet, 0, "repo/old");
     share(&mut fleet, 0, "repo/old/key", "deleted");
     fleet.has_slow_offers = true;
-    fleet.hosts[0].write("repo/app2", &large("new"));
+    fleet.hosts[0].write("video", &large("new"));
     fleet.look(0);
     fs::remove_file(fleet.hosts[0].path("repo/old/key")).unwrap();
     fs::rename(fleet.hosts[0].path("repo/old"), fleet.hosts[0].path("repo/new")).unwrap();
