@@ -2,6 +2,7 @@
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
+use super::cut_matching::STATES_MAX;
 use crate::engine::fatal::Fatal;
 use crate::engine::lifecycle::adoption::VERSIONS_MAX;
 use crate::engine::lifecycle::cut_matching::CutSpan;
@@ -11,6 +12,7 @@ use crate::engine::state::Engine;
 use crate::folder::{Found, Kind};
 use crate::history_rows::HistoryFilter;
 use crate::name::DEPTH_MAX;
+use crate::past::FileState;
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::{Agreed, View};
 use crate::record::{Body, FileId};
@@ -126,9 +128,23 @@ impl Engine {
         let is_current = both.is_some_and(|(base, agreed)| {
             base.version == agreed.version && base.view == agreed.view
         });
-        let survived =
-            is_current && self.disk.folder.root().is_ordered_with(&self.disk.state.dir()?);
+        let survived = is_current
+            && !self.may_be_from_before(row)?
+            && self.disk.folder.root().is_ordered_with(&self.disk.state.dir()?);
         Ok(if survived { Placement::Survived } else { Placement::Unknown })
+    }
+
+    /// Whether the log had the present state of a row's file once before since the last checkpoint, as after a rename
+    /// and back. The row may be of that time, and the disk of any moment between.
+    fn may_be_from_before(&self, row: &Placed) -> Result<bool, Fatal> {
+        let (Some(span), Some(base)) = (self.lifecycle.cut_span, &row.base) else {
+            return Ok(false);
+        };
+        let Some(now) = self.index.record(base.id)?.map(FileState::from) else { return Ok(false) };
+        let states = self.index.ended_under(now.parent, &now.name, span.since, STATES_MAX)?;
+        Ok(states.iter().any(|(file, it)| {
+            *file == base.id && it.made == now.made && it.attributes == now.attributes
+        }))
     }
 
     /// The change time of a directory, or of the nearest one above it that still exists.

@@ -25,7 +25,7 @@ use crate::record::{Attributes, Body, FileId};
 use crate::time::Time;
 
 /// The most states of one name that are read. The oldest come first, and those are the ones from before the cut.
-const STATES_MAX: usize = 65_536;
+pub(super) const STATES_MAX: usize = 65_536;
 /// The most files or directories that are followed for one name.
 const HOLDERS_MAX: usize = 256;
 /// The entries by which a directory is recognised.

@@ -129,3 +129,22 @@ fn a_torn_version_with_the_time_of_a_deleted_one_is_not_sent() {
     fleet.converge();
     assert!(fleet.hosts.iter().all(|host| host.tree().is_empty()));
 }
+
+/// The row equals the log, but may be from before both renames.
+#[test]
+fn a_file_that_was_renamed_and_back_is_not_deleted() {
+    let mut fleet = Fleet::of(2, NEWEST);
+    fleet.raise(0);
+    share(&mut fleet, 0, "a", "text");
+    fleet.checkpoint(1);
+    for (from, to) in [("a", "b"), ("b", "a")] {
+        fs::rename(fleet.hosts[0].path(from), fleet.hosts[0].path(to)).unwrap();
+        fleet.converge();
+    }
+    cut_power(&mut fleet, 1);
+    shift_journals(&fleet.hosts[1], -1);
+    fs::remove_file(fleet.hosts[1].path("a")).unwrap();
+    fleet.start(1);
+    fleet.converge();
+    assert_eq!(fleet.hosts[1].read("a"), "text");
+}

@@ -138,7 +138,10 @@ fn a_deletion_does_not_wait_for_the_rename_that_needs_it() {
     wait_long(&mut fleet);
     assert!(fleet.hosts[2].path("repo/old/key").exists());
     fleet.finish_offers(0);
-    (0..12).for_each(|_| wait_long(&mut fleet));
+    for _ in 0..30 {
+        fleet.pass(0, 200);
+        fleet.settle();
+    }
     fleet.assert_same();
 }
 
