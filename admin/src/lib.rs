@@ -49,11 +49,14 @@ pub use protocol::node::{Node, Reply, Request, Ticket};
 pub use protocol::refusal::{Code, Refusal};
 pub use protocol::{
     conflicts, engine_request, forward, holds, join_tokens, members, mirrors, node, probe, rules,
+    services,
 };
 pub use report::mirrors as mirror_report;
 pub use report::status::StatusReport;
 pub use report::verdict::ClusterVerdict;
-pub use report::{history, hooks, node_report, problems, serving, status, transfers, verdict, why};
+pub use report::{
+    history, hooks, node_report, problems, service_words, serving, status, transfers, verdict, why,
+};
 pub use server::admin_group::{GroupSource, SystemGroups, user_number};
 pub use server::denial::{DEFAULT_ADMIN_GROUP, READER_GRANT, admin_grant};
 pub use server::limits::Limits;

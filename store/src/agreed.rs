@@ -38,6 +38,7 @@ mod recreated;
 mod remove;
 pub(crate) mod repository;
 mod resolve;
+mod services;
 pub(crate) mod swaps;
 mod transact;
 pub(crate) mod tree;

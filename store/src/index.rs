@@ -53,6 +53,7 @@ use crate::once::{KeyHash, TakenKey};
 use crate::placed::schema::PlacedCache;
 use crate::record::{FileId, Record};
 use crate::rules::RuleSet;
+use crate::services::Services;
 use crate::sessions::Sessions;
 
 pub use self::past_times::OwnClock;
@@ -213,6 +214,12 @@ impl Index {
     #[must_use]
     pub fn mirrors(&self) -> &std::sync::Arc<MirrorSet> {
         &self.state.mirrors
+    }
+
+    /// The records of the services.
+    #[must_use]
+    pub fn services(&self) -> &Services {
+        &self.state.services
     }
 
     /// How many records there are.

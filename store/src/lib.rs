@@ -48,8 +48,8 @@ pub use pickbox_types::{
     access_list, breaker, bytes, content_id, counters, data_loss, digest, directory_time, files,
     git_index, hasher, history_rows, history_status, ignored, interim, locks, name, node_status,
     observation, once, op, owner, past, pattern, reconcile, record, reftable, requests, restoring,
-    rules, scrub, series, sessions, snapshots, status, thinning, time, transfers, why, writers,
-    xattr,
+    rules, scrub, series, services, sessions, snapshots, status, thinning, time, transfers, why,
+    writers, xattr,
 };
 pub use pickbox_types::{
     alarm, brake, forget, hook_status, mirror_contact, mirror_status, mirrors, problem_kind,

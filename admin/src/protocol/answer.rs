@@ -50,6 +50,8 @@ REJECT id|all             undo held changes and restore the files
 RULE LIST [json]          list the rules by pattern
 RULE SET key=value pattern  set a rule for all nodes: RULE SET conflicts=hidden /site
 RULE UNSET key|all pattern  remove rules
+SERVICE LIST [local]      list the services as JSON
+SERVICE CHANGE {json}     start, stop or move a service: {\"directory\":\"wiki\",\"action\":\"stop\"}
 PAUSE [all] [why]         stop replication on this node, or on all, until RESUME; the folders stay usable
 RESUME [all]              resume replication
 SCRUB, FSCK               start checking this node's files (FSCK: its state too); STATUS json shows the result
@@ -146,6 +148,7 @@ fn render_reply(reply: &Reply, form: Form) -> Result<String, Refusal> {
         (Reply::Holds(list), Form::Text) => Ok(holds::list_text(list)),
         (Reply::Holds(list), _) => json(list).map(|text| format!("{text}\n")),
         (Reply::Paths(page), _) => json(page).map(|text| format!("OK {text}\n")),
+        (Reply::Services(list), _) => json(list).map(|text| format!("OK {text}\n")),
         (Reply::Rules(list), Form::Text) => Ok(rules::list_text(list)),
         (Reply::Rules(list), _) => json(list).map(|text| format!("OK {text}\n")),
         (Reply::Paused(before), _) => {

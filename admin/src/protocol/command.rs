@@ -10,7 +10,6 @@ use pickbox_types::scrub::ScrubKind;
 
 use crate::files::{self, FileCommand};
 use crate::protocol::arguments::{parse_number, parse_path, split_word};
-use crate::protocol::conflicts;
 use crate::protocol::content_hash::ContentHash;
 use crate::protocol::forward::Forward;
 use crate::protocol::holds::{self, HoldDecision};
@@ -18,6 +17,7 @@ use crate::protocol::join_tokens::{self, TokenRequest};
 use crate::protocol::mirrors::{self, MirrorRequest};
 use crate::protocol::node::{AbsentMembers, Freshness, Lookup, PauseReason, Request, Scope, Take};
 use crate::protocol::refusal::{Code, Refusal, bad};
+use crate::protocol::{conflicts, services};
 use crate::protocol::{hooks, members, rules};
 use crate::server::authority::Need;
 use crate::server::token::SentToken;
@@ -90,6 +90,8 @@ impl AdminCommand {
             Self::Ask(Request::Held, _) => "HELD",
             Self::Ask(Request::HeldFiles(..), _) => "HELD FILES",
             Self::Ask(Request::IgnoredFiles(_), _) => "IGNORED",
+            Self::Ask(Request::Services(_), _) => "SERVICE LIST",
+            Self::Ask(Request::ChangeService(_), _) => "SERVICE CHANGE",
             Self::Ask(Request::Rules, _) => "RULE LIST",
             Self::Ask(Request::ChangeRules(RuleChange::Set(..)), _) => "RULE SET",
             Self::Ask(Request::ChangeRules(RuleChange::Unset(..)), _) => "RULE UNSET",
@@ -135,6 +137,7 @@ pub(crate) fn parse(line: &[u8]) -> Result<AdminCommand, Refusal> {
         b"MIRROR" => ask(Request::Mirror(mirrors::parse(rest)?)),
         b"HELD" => parse_held(rest),
         b"IGNORED" => ask(Request::IgnoredFiles(holds::parse_skip(rest)?)),
+        b"SERVICE" => ask(services::parse(rest)?),
         b"RULE" => parse_rule(rest),
         b"APPROVE" => ask(parse_decision(HoldDecision::Approve, rest)?),
         b"REJECT" => ask(parse_decision(HoldDecision::Reject, rest)?),

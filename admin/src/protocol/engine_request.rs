@@ -11,7 +11,9 @@ use pickbox_types::content_id::ContentId;
 use pickbox_types::files::{FileAnswer, FileQuery, FileRefusal, Index};
 use pickbox_types::hook_status::HOOKS_MAX;
 use pickbox_types::ignored::IGNORE_BYTES_MAX;
+use pickbox_types::name::RelPath;
 use pickbox_types::op::Refusal as Cannot;
+use pickbox_types::op::Take;
 use pickbox_types::record::Body;
 use pickbox_types::requests::HeldFiles;
 use pickbox_types::requests::{
@@ -25,7 +27,7 @@ use crate::protocol::forward::Operation;
 use crate::protocol::holds::{HoldDecision, HoldReport, PathPage, ReportedPath};
 use crate::protocol::node::{Lookup, Piece, Reply, Request, VersionReport, VersionState};
 use crate::protocol::refusal::{Code, Refusal};
-use crate::protocol::{mirrors, rules};
+use crate::protocol::{mirrors, rules, services};
 
 /// Turns an answer of the engine into a reply.
 type Read = Box<dyn FnOnce(Answer) -> Result<Reply, Refusal> + Send>;
@@ -74,12 +76,13 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         }
         Request::FinishUpgrade => (Query::RaiseLevel, committed()),
         Request::ChangeRules(change) => (Query::ChangeRules(change), committed()),
-        Request::Rules => (Query::Rules, Box::new(rule_list)),
-        Request::Resolve { path, take, seen } => {
-            let seen = seen.map(|(file, copy)| (Index::new(file), Index::new(copy)));
-            let read = read!(Answer::Committed(index) => Reply::Committed { index: index.get() }, else unresolved);
-            (Query::Resolve { path, take, seen }, read)
+        Request::ChangeService(change) => (Query::ChangeService(change), committed()),
+        Request::Services(freshness) => {
+            wanted = freshness;
+            (Query::Services, read!(Answer::Services(all) => Reply::Services(all), else refusal))
         }
+        Request::Rules => (Query::Rules, Box::new(rule_list)),
+        Request::Resolve { path, take, seen } => resolution(path, take, seen),
         Request::Read(look, freshness) => {
             wanted = freshness;
             question(look)
@@ -125,6 +128,13 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         | Request::RotateKey(_) => return None,
     };
     Some(EngineRequest { query, freshness: wanted, read })
+}
+
+fn resolution(path: RelPath, take: Take, seen: Option<(u64, u64)>) -> (Query, Read) {
+    let seen = seen.map(|(file, copy)| (Index::new(file), Index::new(copy)));
+    let read =
+        read!(Answer::Committed(index) => Reply::Committed { index: index.get() }, else unresolved);
+    (Query::Resolve { path, take, seen }, read)
 }
 
 fn file_question(query: FileQuery) -> (Query, Read) {
@@ -258,6 +268,7 @@ pub fn refusal(answer: Answer) -> Refusal {
             ),
         ),
         Answer::NotFound => Refusal::new(Code::NotFound, "no such file, version or content"),
+        Answer::ServiceRefused(reason) => services::refusal(reason),
         Answer::RuleRefused(reason) => rules::refusal(reason),
         Answer::MirrorRefused(reason) => mirrors::refusal(&reason),
         Answer::NoHold(why) => Refusal::new(Code::NotFound, why),

@@ -17,3 +17,4 @@ pub mod node;
 pub mod probe;
 pub(crate) mod refusal;
 pub mod rules;
+pub mod services;

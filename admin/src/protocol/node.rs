@@ -12,6 +12,7 @@ use pickbox_types::name::RelPath;
 use pickbox_types::requests::{ConflictKey, HoldChoice};
 use pickbox_types::rules::RuleChange;
 use pickbox_types::scrub::ScrubKind;
+use pickbox_types::services::{ServiceChange, ServiceRecord};
 use pickbox_types::why::{RuleLine, WhyReport};
 use serde::{Deserialize, Serialize};
 
@@ -124,6 +125,10 @@ pub enum Request {
     Rules,
     /// Change the rules by pattern; answered when the change is committed.
     ChangeRules(RuleChange),
+    /// Lists the services.
+    Services(Freshness),
+    /// Changes a service.
+    ChangeService(ServiceChange),
     /// Forget the old versions of a path.
     Forget(RelPath, ForgetMode),
     /// Keep the latest report of a hook on this host.
@@ -216,6 +221,7 @@ impl Request {
             | Self::Why(_)
             | Self::Forget(_, ForgetMode::DryRun)
             | Self::Rules
+            | Self::Services(_)
             | Self::Token(TokenRequest::List) => false,
             Self::Forward(_)
             | Self::Change(_)
@@ -228,6 +234,7 @@ impl Request {
             | Self::Scrub(_)
             | Self::Resolve { .. }
             | Self::ChangeRules(_)
+            | Self::ChangeService(_)
             | Self::Forget(_, ForgetMode::Remove)
             | Self::SetHook(_)
             | Self::ClearHook(_)
@@ -317,6 +324,8 @@ pub enum Reply {
     OverwritesDecided(HoldDecision, u64),
     /// What forgetting a path concerns.
     Forgotten(Box<ForgetReport>),
+    /// To [`Request::Services`].
+    Services(Vec<ServiceRecord>),
     /// To [`Request::Rules`], the oldest first.
     Rules(Vec<RuleLine>),
     /// To [`Request::SetHook`] and [`Request::ClearHook`].

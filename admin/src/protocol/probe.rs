@@ -162,6 +162,8 @@ fn say(request: &Request, form: Form) -> String {
         Request::IgnoredFiles(skip) => format!("IGNORED {skip}"),
         Request::Rules if form == Form::Json => "RULE LIST json".into(),
         Request::Rules => "RULE LIST".into(),
+        Request::Services(freshness) => crate::protocol::services::list_line(*freshness).into(),
+        Request::ChangeService(change) => crate::protocol::services::line(change),
         Request::ChangeRules(change) => crate::protocol::rules::line(change),
         Request::Decide(verdict, HoldChoice::All) => format!("{} all", verdict.word()),
         Request::Decide(verdict, HoldChoice::One(id)) => format!("{} {id}", verdict.word()),

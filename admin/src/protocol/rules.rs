@@ -122,6 +122,10 @@ pub(crate) fn refusal(reason: RuleRefusal) -> Refusal {
             Code::Conflict,
             format!("this directory cannot fail over with its service, because {why}"),
         ),
+        RuleRefusal::ServiceStopped => Refusal::new(
+            Code::Blocked,
+            "the service is not to run now: `pickbox service list` shows its state",
+        ),
         RuleRefusal::NeedsUpgrade => Refusal::new(
             Code::Blocked,
             "the cluster still uses the format of an earlier version, which does not have this rule: upgrade all nodes, then run \

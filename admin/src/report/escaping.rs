@@ -33,6 +33,9 @@ impl StatusReport {
         }
         for it in &mut self.writers {
             escape(it.standbys.iter_mut().chain([&mut it.directory, &mut it.writer]));
+            if let Some(record) = &mut it.service {
+                escape(record.turns.iter_mut().map(|turn| &mut turn.node).chain(&mut record.name));
+            }
         }
         for transfer in &mut self.transfers {
             escape(&mut transfer.nodes);

@@ -1,11 +1,16 @@
 //! The directories with a writer in a status report, and their problems.
 
+use pickbox_types::services::HostTrouble;
 use pickbox_types::writers::WriterStatus;
 
 use crate::report::node_report::Reached;
-use crate::report::problems::{Problem, ProblemKind};
+use crate::report::problems::{Problem, ProblemKind, of_service};
+use crate::report::service_words::{lag_words, state_word, turn_words};
 use crate::report::status::StatusReport;
 use crate::table::table;
+
+/// The turns that the status names, the newest first.
+const TURNS_SHOWN: usize = 3;
 
 impl Problem {
     /// Whether it keeps a node from taking over a service, because the node could not send the service's changes.
@@ -21,6 +26,11 @@ impl Problem {
 impl StatusReport {
     /// Drops the standbys that cannot be reached, or cannot take over. They may be unable to release their locks.
     pub(super) fn drop_lost_standbys(&mut self, problems: &[Problem]) {
+        for WriterStatus { service, standbys, .. } in &mut self.writers {
+            let trouble = |node: &String| service.as_ref()?.trouble_on(node);
+            standbys
+                .retain(|node| matches!(trouble(node), None | Some(HostTrouble::FailedToStart)));
+        }
         let lost = self.nodes.iter().filter(|node| {
             node.reached != Reached::Yes
                 || problems.iter().any(|problem| problem.bars_takeover_by(&node.node_id))
@@ -32,55 +42,57 @@ impl StatusReport {
 
     /// The problems of the writers and the services.
     pub(super) fn writer_problems(&self) -> Vec<Problem> {
-        let of = |it: &WriterStatus| {
-            let (kind, text) = self.problem_of(it)?;
-            let directory = Some(it.directory.clone());
-            Some(Problem { directory, ..Problem::new(kind, &self.node_id, text) })
-        };
-        self.writers.iter().filter_map(of).collect()
+        let mut all = Vec::new();
+        for status in &self.writers {
+            let mut found = if status.is_service { of_service(self, status) } else { Vec::new() };
+            if found.is_empty() {
+                found.extend(self.missing_writer(status));
+            }
+            all.extend(
+                found
+                    .into_iter()
+                    .map(|it| Problem { directory: Some(status.directory.clone()), ..it }),
+            );
+        }
+        all
     }
 
-    fn problem_of(&self, status: &WriterStatus) -> Option<(ProblemKind, String)> {
-        let WriterStatus { directory, writer, is_service, is_running, standbys } = status;
+    fn missing_writer(&self, status: &WriterStatus) -> Option<Problem> {
+        let WriterStatus { directory, writer, .. } = status;
+        let text = format!(
+            "no host can change {directory}, because its writer {writer} is no member: choose another one with \
+             `pickbox rule set`, or remove the rule"
+        );
         let is_member = self.members.iter().any(|member| member.node_id == *writer);
-        Some(if *is_service && !is_running {
-            let text = format!(
-                "no host runs the service in {directory}: start `pickbox own` on the hosts and read its messages, or \
-                 remove its rule `writer` if the service is retired"
-            );
-            (ProblemKind::ServiceDown, text)
-        } else if *is_service && standbys.is_empty() {
-            let text = format!(
-                "the service in {directory} runs on {writer}, but no other host could take it over: start `pickbox \
-                 own` on another host, or read its messages there"
-            );
-            (ProblemKind::NoStandby, text)
-        } else {
-            let text = format!(
-                "no host can change {directory}, because its writer {writer} is no member: choose another one with \
-                 `pickbox rule set`, or remove the rule"
-            );
-            (!is_member).then_some((ProblemKind::WriterMissing, text))?
-        })
+        (!is_member).then(|| Problem::new(ProblemKind::WriterMissing, &self.node_id, text))
     }
 
     /// The table of the directories with a writer; `None` if there are none.
     #[must_use]
     pub fn writers_text(&self) -> Option<String> {
         let row = |it: &WriterStatus| {
-            let state = match (it.is_service, it.is_running) {
-                (false, _) => "-",
-                (true, true) => "running",
-                (true, false) => "down",
-            };
             let standbys =
                 if it.standbys.is_empty() { "-".to_owned() } else { it.standbys.join(",") };
-            vec![it.directory.clone(), it.writer.clone(), state.to_owned(), standbys]
+            vec![it.directory.clone(), it.writer.clone(), state_word(it).to_owned(), standbys]
         };
         let head = ["DIRECTORY", "WRITER", "SERVICE", "STANDBY"].map(str::to_owned).to_vec();
         let rows: Vec<_> = [head].into_iter().chain(self.writers.iter().map(row)).collect();
-        (rows.len() > 1 && !self.is_removed).then(|| table(&rows, &[]))
+        let details: String = self.writers.iter().map(details).collect();
+        (rows.len() > 1 && !self.is_removed).then(|| table(&rows, &[]) + &details)
     }
+}
+
+/// The lines about the standbys and the recent turns of a service.
+fn details(status: &WriterStatus) -> String {
+    let turns = status.service.iter().flat_map(|it| it.turns.iter().rev());
+    let turns = turns.filter(|turn| turn.end.is_some() || turn.crashes > 0).take(TURNS_SHOWN);
+    let turns = turns.map(|turn| format!("on {} it {}", turn.node, turn_words(turn)));
+    let turns = turns.reduce(|all, next| format!("{all}; {next}"));
+    let lag = if status.lag_ms.is_empty() { None } else { lag_words(status) };
+    let lines = [("standbys", lag), ("last turns", turns)].into_iter();
+    lines
+        .filter_map(|(what, text)| Some(format!("{what} of {}: {}\n", status.label(), text?)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -97,6 +109,7 @@ mod tests {
             is_service: service.is_some(),
             is_running: service == Some(true),
             standbys: standbys.iter().map(ToString::to_string).collect(),
+            ..WriterStatus::default()
         }];
         let reasons = report.judged().reasons.into_iter().filter(|it| it.directory.is_some());
         reasons.map(|it| it.id().to_string()).collect()

@@ -36,6 +36,7 @@ impl Request {
             | Self::HeldFiles(..)
             | Self::IgnoredFiles(_)
             | Self::Rules
+            | Self::Services(_)
             | Self::Why(_) => Need::Read,
             // Listing join tokens too: who may join, and for how long, concerns only those who decide it.
             Self::Forward(_)
@@ -50,6 +51,7 @@ impl Request {
             | Self::Resolve { .. }
             | Self::File(..)
             | Self::ChangeRules(_)
+            | Self::ChangeService(_)
             | Self::Forget(..)
             | Self::SetHook(_)
             | Self::ClearHook(_)
@@ -233,6 +235,8 @@ mod tests {
         ("HOOK CLEAR a", "omt-----"),
         ("APPROVE node1-1", "omt-----"),
         ("REJECT all", "omt-----"),
+        ("SERVICE LIST", "omtr----"),
+        (r#"SERVICE CHANGE {"directory":"a","action":"stop"}"#, "omt-----"),
         ("RULE LIST", "omtr----"),
         ("RULE SET open=skip a", "omt-----"),
         ("RULE UNSET all a", "omt-----"),

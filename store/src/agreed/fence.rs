@@ -15,7 +15,7 @@ use crate::writers::{Fence, Fences, Reach, Writer};
 
 impl Namespace<'_, '_> {
     /// The name of the origin as a writer.
-    fn origin_node(&self) -> String {
+    pub(super) fn origin_node(&self) -> String {
         let origin = self.state.members.members.iter().find(|it| it.id == self.context.origin);
         origin.map_or(&self.context.origin_name, |it| &it.name).clone()
     }
@@ -87,7 +87,12 @@ impl Namespace<'_, '_> {
         }
         let rules = if let RuleChange::Claim(pattern, token) = change {
             let locked = self.locks().get(*token).map(|lock| lock.path.clone());
-            locked.filter(|it| Some(it) == pattern.path().as_ref()).ok_or(RuleRefusal::NoLock)?;
+            let locked = locked
+                .filter(|it| Some(it) == pattern.path().as_ref())
+                .ok_or(RuleRefusal::NoLock)?;
+            if self.state.services.at(&locked).is_some_and(|it| it.order.bar().is_some()) {
+                return Err(RuleRefusal::ServiceStopped);
+            }
             let writer =
                 Assignment::Writer(Writer { node: self.origin_node(), lock: Some(*token) });
             self.rules().changed(&RuleChange::Set(pattern.clone(), vec![writer]))?
@@ -98,6 +103,7 @@ impl Namespace<'_, '_> {
         };
         self.state.rules = Arc::new(rules);
         self.set_fences();
+        self.services_follow_rules();
         Ok(())
     }
 
@@ -109,9 +115,13 @@ impl Namespace<'_, '_> {
         if changed.any(|(path, _)| self.locks().is_free(path, &[]).is_err()) {
             return Err(RuleRefusal::Locked);
         }
-        let members = &self.state.members.members;
-        let is_known = |node: &String| members.iter().any(|member| member.name == *node);
-        let are_known = members.is_empty() || added.all(|(_, writer)| is_known(&writer.node));
+        let are_known = added.all(|(_, writer)| self.is_member(&writer.node));
         are_known.then_some(()).ok_or(RuleRefusal::NoSuchNode)
+    }
+
+    /// Whether a member has this name. Until the log names members, any node counts.
+    pub(super) fn is_member(&self, node: &str) -> bool {
+        let members = &self.state.members.members;
+        members.is_empty() || members.iter().any(|member| member.name == node)
     }
 }

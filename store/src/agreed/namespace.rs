@@ -20,6 +20,7 @@ use crate::name::{Name, RelPath};
 use crate::op::{Change, Note, Op, Outcome, Refusal};
 use crate::record::{Body, FileId, Record};
 use crate::rules::RuleSet;
+use crate::services::TurnEnd;
 use crate::time::Time;
 use crate::writers::Fences;
 
@@ -135,6 +136,7 @@ impl<'a, 't> Namespace<'a, 't> {
                 Ok(Outcome::Nothing)
             }
             Op::Mirror(change) => Ok(Outcome::Mirrors(self.change_mirrors(change)?)),
+            Op::Service(change) => Ok(self.change_service(change)),
             Op::Snapshot(change) => self.change_snapshots(change),
             Op::PruneChanges { before_wall_ms, rows_max } => {
                 Ok(self.prune_changes(*before_wall_ms, *rows_max)?)
@@ -146,6 +148,7 @@ impl<'a, 't> Namespace<'a, 't> {
             Op::Once(_) => Err(Stop::Not(FileRefusal::KeysNeedUpgrade)),
             Op::Raise(to) => {
                 self.state.raise(*to, self.context.index, self.context.wall_ms);
+                self.services_follow_rules();
                 Ok(Outcome::Raised)
             }
         }
@@ -307,6 +310,8 @@ impl<'a, 't> Namespace<'a, 't> {
 
     fn lock(&mut self, asked: &LockOp) -> Result<Outcome, Stop> {
         let held = self.state.locks.apply(asked, self.context.index).map_err(Stop::Not)?;
+        let has_expired = matches!(asked, LockOp::Expire { .. });
+        self.services_follow_locks(if has_expired { TurnEnd::Lost } else { TurnEnd::Released });
         Ok(held.map_or(Outcome::Transacted, |token| Outcome::Locked { token }))
     }
 

@@ -448,6 +448,7 @@ impl Engine {
         self.lifecycle_tick()?;
         self.outbound_tick()?;
         self.clients_tick()?;
+        self.last_changes_tick()?;
         self.scrub_tick()?;
         self.forgetting_tick()?;
         if std::mem::take(&mut self.lifecycle.index_changed) {
@@ -469,6 +470,7 @@ impl Engine {
             self.lifecycle_deadline(),
             self.outbound_deadline(),
             self.clients_deadline(),
+            self.last_changes_deadline(),
             self.guard_deadline(),
             self.scrubs.deadline(),
             self.forgetting_deadline(),

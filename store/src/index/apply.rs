@@ -97,6 +97,7 @@ impl Index {
     fn set_members(&mut self, members: &Members) -> EntryResult {
         self.state.members = members.clone();
         self.state.sessions.retain(members);
+        self.state.services.keep_hosts(|node| members.members.iter().any(|it| it.name == node));
         self.state.epoch = u32::try_from(members.epoch.get()).unwrap_or(u32::MAX);
         EntryResult::Members
     }
@@ -104,7 +105,11 @@ impl Index {
     fn proposal(&mut self, entry: &Entry, proposal: &Proposal) -> Result<EntryResult, IndexError> {
         let Proposal { origin, incarnation, serial, .. } = *proposal;
         match self.state.sessions.admit(proposal, &self.state.members) {
-            Verdict::Opened => return Ok(EntryResult::Opened { node: origin, incarnation }),
+            Verdict::Opened => {
+                let name = self.state.sessions.name_of(origin, &self.state.members);
+                self.state.services.note_restart(&name);
+                return Ok(EntryResult::Opened { node: origin, incarnation });
+            }
             Verdict::Duplicate => return Ok(EntryResult::Duplicate { origin, serial }),
             Verdict::Stale => return Ok(EntryResult::Stale { origin, incarnation, serial }),
             Verdict::Next => {}

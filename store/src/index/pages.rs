@@ -15,6 +15,7 @@ use super::tables::{self, LIVE, STATE};
 use super::{Index, STATE_ROW, state::State};
 use crate::mirrors::MIRRORS_BYTES_MAX;
 use crate::record::FileId;
+use crate::services::SERVICES_BYTES_MAX;
 
 /// Maximum size of a page.
 pub const PAGE_BYTES_MAX: usize = 1024 * 1024;
@@ -24,8 +25,8 @@ pub(crate) const PAGE_MAGIC: [u8; 4] = *b"PBNP";
 pub(crate) const PAGE_FORMAT: u16 = 3;
 /// Length of the magic bytes, the format and the checksum.
 pub(crate) const PAGE_HEAD_BYTES: usize = 10;
-/// Maximum size of a row. The largest is the state row with its locks, rules, snapshots and mirrors.
-pub(crate) const ROW_BYTES_MAX: usize = 256 * 1024 + MIRRORS_BYTES_MAX;
+/// Maximum size of a row. The largest is the state row with its locks, rules, snapshots, services and mirrors.
+pub(crate) const ROW_BYTES_MAX: usize = 256 * 1024 + MIRRORS_BYTES_MAX + SERVICES_BYTES_MAX;
 /// Upper bound for the size of a [`PageInfo`].
 const PAGE_INFO_BYTES_MAX: usize = 64;
 

@@ -16,6 +16,7 @@ use crate::mirrors::MirrorSet;
 use crate::past::PastExtent;
 use crate::record::{Body, Record};
 use crate::rules::RuleSet;
+use crate::services::Services;
 use crate::sessions::Sessions;
 use crate::snapshots::SnapshotSet;
 
@@ -25,6 +26,8 @@ const FIRST_FORMAT: u16 = 8;
 const SINCE_FORMAT: u16 = 9;
 /// The first format whose state row has the rules by pattern, the extent of the exact past and the snapshots.
 const RULES_FORMAT: u16 = 10;
+/// The first format whose state row has the services.
+const SERVICES_FORMAT: u16 = 12;
 
 /// The number of records by kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,6 +118,9 @@ pub(crate) struct State {
     /// The last entry that ordered something to be forgotten.
     #[serde(skip)]
     pub(crate) last_forget: Index,
+    /// The records of the services.
+    #[serde(skip)]
+    pub(crate) services: Services,
     /// The mirrors and their tokens; see [`State::set_mirrors`].
     #[serde(skip)]
     pub(crate) mirrors: Arc<MirrorSet>,
@@ -143,6 +149,7 @@ impl Default for State {
             last_forget: Index::ZERO,
             mirrors: Arc::default(),
             mirrors_hash: None,
+            services: Services::default(),
         }
     }
 }
@@ -181,6 +188,9 @@ impl State {
         if self.format >= RULES_FORMAT {
             row.extend(encode(&(self.rules.as_ref(), self.past, self.snapshots.as_ref()))?);
             row.extend(encode(&self.last_forget)?);
+            if self.format >= SERVICES_FORMAT {
+                row.extend(encode(&self.services)?);
+            }
             if self.mirrors_hash.is_some() {
                 row.extend(encode(self.mirrors.as_ref())?);
             }
@@ -202,8 +212,12 @@ impl State {
             return Err(IndexError::Level { found: state.level });
         }
         if format >= RULES_FORMAT {
-            let ((raised, rules, past, snapshots, last_forget), rest) =
+            let ((raised, rules, past, snapshots, last_forget), mut rest) =
                 postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
+            if format >= SERVICES_FORMAT {
+                (state.services, rest) =
+                    postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
+            }
             if !rest.is_empty() {
                 state.set_mirrors(decode(rest, WHAT)?)?;
             }

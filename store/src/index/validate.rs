@@ -36,6 +36,7 @@ pub(super) fn check_head(head: &State) -> Result<(), ImportError> {
     let epoch = u32::try_from(head.members.epoch.get()).unwrap_or(u32::MAX);
     require(head.epoch == epoch, "the epoch")?;
     require(head.sessions.are_sound(&head.members), "the runs")?;
+    require(head.services.fits(), "the services")?;
     require(head.rules.fits(), "the rules")?;
     require(head.last_forget <= position.index, "the last entry that forgot something")?;
     require(head.snapshots.is_sound(position.index), "the snapshots")?;

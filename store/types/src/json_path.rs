@@ -68,3 +68,26 @@ pub(crate) mod optional {
         RelPath::new(bytes).map(Some).map_err(D::Error::custom)
     }
 }
+
+/// The same for a path that is always there.
+pub(crate) mod required {
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use crate::name::RelPath;
+
+    pub(crate) fn serialize<S: Serializer>(path: &RelPath, out: S) -> Result<S::Ok, S::Error> {
+        if out.is_human_readable() {
+            super::encode(path.as_bytes()).serialize(out)
+        } else {
+            path.serialize(out)
+        }
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<RelPath, D::Error> {
+        if !from.is_human_readable() {
+            return RelPath::deserialize(from);
+        }
+        super::optional::deserialize(from)?.ok_or_else(|| D::Error::custom("a path is missing"))
+    }
+}

@@ -32,6 +32,8 @@ impl Level {
     /// Ignored files leave the tree, the rules have the keys `hold` and `follow`, and the past has the times of
     /// directories.
     pub const UNTRACK: Self = Self(9);
+    /// The log has a record of each service.
+    pub const SERVICES: Self = Self(10);
 
     /// The level after this one.
     #[must_use]

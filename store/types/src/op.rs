@@ -19,6 +19,7 @@ use crate::name::{Name, PATH_BYTES_MAX, RelPath};
 use crate::once::KeyClaim;
 use crate::record::{Attributes, Body, FileId, VersionVector};
 use crate::rules::{RuleChange, RuleRefusal};
+use crate::services::{ServiceChange, ServiceRefusal};
 use crate::snapshots::SnapshotChange;
 use crate::time::Time;
 
@@ -268,6 +269,8 @@ pub enum Op {
         /// The file.
         id: FileId,
     },
+    /// Changes the record of a service.
+    Service(ServiceChange),
 }
 
 /// What the origin of an operation knows, and the log cannot find out.
@@ -294,6 +297,7 @@ impl Op {
     pub fn level(&self) -> Level {
         match self {
             Self::Raise(to) => *to,
+            Self::Service(_) => Level::SERVICES,
             Self::Rule(change) => change.level(),
             Self::Untrack { .. } | Self::Note(Note::MovedIn | Note::Existing(_)) => Level::UNTRACK,
             Self::KeepIgnored { .. }
@@ -422,6 +426,8 @@ pub enum Outcome {
     Rules(Result<(), RuleRefusal>),
     /// The mirrors were changed, or not for this reason.
     Mirrors(Result<(), MirrorRefusal>),
+    /// A service was changed, or not for this reason.
+    Service(Result<(), ServiceRefusal>),
     /// The snapshots were changed. A new one has this index.
     SnapshotsChanged(Index),
     /// The old versions of this path are forgotten.

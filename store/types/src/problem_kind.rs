@@ -98,6 +98,18 @@ problem_kinds! {
     ServiceDown = "service-down",
     /// No other host could take a service over.
     NoStandby = "no-standby",
+    /// A service has failed repeatedly.
+    ServiceFailing = "service-failing",
+    /// The node could not run a service that it stands by for.
+    StandbyUnfit = "standby-unfit",
+    /// A service was taken over without the node's last changes.
+    ServiceDataLeft = "service-data-left",
+    /// A service stops if either of two voters fails.
+    ServiceTwoVoters = "service-two-voters",
+    /// The node's copy of a service's data is far behind.
+    ServiceLagging = "service-lagging",
+    /// A service keeps writing to an open file, which its standbys get late.
+    ServiceOpenFile = "service-open-file",
     /// The hook's file cannot be read, or the runner refuses it.
     HookInvalid = "hook-invalid",
     /// The hook's runner does not report.
@@ -127,6 +139,7 @@ impl ProblemKind {
     pub fn is_cluster_wide(self) -> bool {
         matches!(self, Self::ClocksDiffer | Self::LostRefs | Self::SnapshotIncomplete)
             || matches!(self, Self::WriterMissing | Self::ServiceDown | Self::NoStandby)
+            || matches!(self, Self::ServiceFailing | Self::ServiceTwoVoters)
     }
 }
 

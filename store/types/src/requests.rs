@@ -19,6 +19,7 @@ pub use crate::past::Availability;
 use crate::record::{Body, FileId};
 use crate::rules::{Rule, RuleChange, RuleRefusal};
 use crate::scrub::ScrubKind;
+use crate::services::{ServiceChange, ServiceRecord, ServiceRefusal};
 use crate::status::{HoldLine, StoreStatus};
 use crate::time::Time;
 use crate::why::WhyReport;
@@ -155,6 +156,10 @@ pub enum Query {
     Rules,
     /// Change the rules by pattern.
     ChangeRules(RuleChange),
+    /// The records of the services.
+    Services,
+    /// Changes one of them.
+    ChangeService(ServiceChange),
     /// Forget the old versions of all that was ever at a path or below it.
     Forget(RelPath, ForgetMode),
     /// Keep the latest report of a hook.
@@ -280,6 +285,10 @@ pub enum Answer {
     File(FileAnswer),
     /// To a flush of a path that only another node may change. Nothing is pending there.
     Fenced(crate::writers::Fence),
+    /// To [`Query::Services`].
+    Services(Vec<ServiceRecord>),
+    /// To [`Query::ChangeService`]: nothing was changed.
+    ServiceRefused(ServiceRefusal),
     /// To [`Query::Rules`].
     Rules(Vec<Rule>),
     /// To [`Query::ChangeRules`]: nothing was changed.

@@ -349,6 +349,8 @@ pub enum RuleRefusal {
     NoLock,
     /// The node that claims a directory does not replicate it.
     Unreplicated(Unreplicated),
+    /// The service of a claim is not to run.
+    ServiceStopped,
 }
 
 /// All rules of a folder, in the order in which they were set.

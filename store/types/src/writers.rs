@@ -1,6 +1,6 @@
 //! Directories that only one node may change: the rule `writer`, and the services of `pickbox own` that build on it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use pickbox_raft::core::ids::Index;
@@ -11,6 +11,7 @@ use crate::ignored::OWN;
 use crate::locks::Locks;
 use crate::name::{Name, RelPath};
 use crate::rules::RuleSet;
+use crate::services::{ServiceRecord, ServiceState, Services};
 
 /// The longest name of a node.
 const NODE_BYTES_MAX: usize = 64;
@@ -132,18 +133,31 @@ pub struct WriterStatus {
     pub directory: String,
     /// The name of its writer.
     pub writer: String,
-    /// Whether `pickbox own` has set the rule.
+    /// Whether the directory is that of a service.
     pub is_service: bool,
-    /// Whether that `pickbox own` still holds its lock.
+    /// Whether its supervisor still holds its lock.
     pub is_running: bool,
     /// The nodes that are ready to take the service over.
     pub standbys: Vec<String>,
+    /// The record of its service, from level 10 on.
+    pub service: Option<ServiceRecord>,
+    /// The state that follows from that record.
+    pub state: Option<ServiceState>,
+    /// For each standby, the age in milliseconds of the oldest change of the service that it lacks.
+    pub lag_ms: BTreeMap<String, u64>,
 }
 
 impl WriterStatus {
+    /// The word by which commands find its service.
+    #[must_use]
+    pub fn label(&self) -> String {
+        let name = self.service.as_ref().and_then(|it| it.name.as_ref());
+        name.unwrap_or(&self.directory).clone()
+    }
+
     /// One for each rule `writer`, by path.
     #[must_use]
-    pub fn all(rules: &RuleSet, locks: &Locks) -> Vec<Self> {
+    pub fn all(rules: &RuleSet, locks: &Locks, services: &Services) -> Vec<Self> {
         let status = |(path, writer): (RelPath, &Writer)| {
             let (is_running, of_standbys) =
                 (writer.lock.is_some_and(|token| locks.get(token).is_some()), standbys_path(&path));
@@ -153,7 +167,10 @@ impl WriterStatus {
             Self {
                 directory: if path.is_root() { ".".to_owned() } else { path.to_string() },
                 writer: writer.node.clone(),
-                is_service: writer.lock.is_some(),
+                is_service: writer.lock.is_some() || services.at(&path).is_some(),
+                service: services.at(&path).cloned(),
+                state: services.at(&path).map(ServiceRecord::state),
+                lag_ms: BTreeMap::new(),
                 is_running,
                 standbys: standbys.into_iter().collect(),
             }
@@ -214,7 +231,7 @@ mod tests {
         let change = RuleChange::Set(Pattern::of_path(&path).unwrap(), vec![writer]);
         let rules = RuleSet::default().changed(&change).unwrap();
         let state = |locks: &Locks| {
-            let status = WriterStatus::all(&rules, locks).remove(0);
+            let status = WriterStatus::all(&rules, locks, &Services::default()).remove(0);
             (status.is_running, status.standbys.join(","))
         };
         assert_eq!(state(&locks), (true, "b".to_owned()));

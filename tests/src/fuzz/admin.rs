@@ -69,6 +69,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         "TOKEN CREATE for node4 ttl 30m".to_owned(),
         "TOKEN LIST json".to_owned(),
         r"RULE SET conflicts=hidden,order=strict /a b/**/[!x-z[:digit:]]?\*/".to_owned(),
+        r#"SERVICE CHANGE {"directory":"a/b","action":{"report":[7,{"crashed":2}]}}"#.to_owned(),
         "RULE UNSET open,ignored *.conf".to_owned(),
         "TOKEN REVOKE 0123456789abcdef".to_owned(),
         "ROTATE_KEY".to_owned(),
@@ -81,6 +82,5 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         "GET / HTTP/1.1".to_owned(),
     ];
     let all = lines.join("\n");
-    let streams = lines.iter().chain([&all]);
-    streams.map(|text| [&[32], text.as_bytes()].concat()).collect()
+    lines.iter().chain([&all]).map(|text| [&[32], text.as_bytes()].concat()).collect()
 }

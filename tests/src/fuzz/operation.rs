@@ -78,6 +78,7 @@ fn check(change: &Change) {
             | Op::Resolve { .. }
             | Op::Note(_)
             | Op::Rule(_)
+            | Op::Service(_)
             | Op::Snapshot(_)
             | Op::Forget(_)
             | Op::PruneChanges { .. }

@@ -6,6 +6,7 @@
 mod hooks;
 mod members;
 mod mirrors;
+mod services;
 
 use std::fmt;
 
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 pub use self::hooks::of_hook;
 pub(super) use self::members::of_members;
 pub use self::mirrors::of_mirrors;
+pub(super) use self::services::of_service;
 
 /// Something that needs attention. Daemons up to 0.3.0 send only the first three fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

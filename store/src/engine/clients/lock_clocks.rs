@@ -40,8 +40,12 @@ impl LockClocks {
             locks.get(*token).is_some_and(|lock| lock.renewed == *renewed)
         });
         let new = locks.iter().filter(|(token, _)| !self.running.contains_key(token));
-        self.starting =
-            new.map(|(token, Lock { renewed, ttl_ms, .. })| (token, (*renewed, *ttl_ms))).collect();
+        let former = std::mem::take(&mut self.starting);
+        let clock = |(token, Lock { renewed, ttl_ms, .. }): (Index, &Lock)| {
+            let noted = former.get(&token).filter(|(since, _)| since == renewed);
+            (token, noted.copied().unwrap_or((*renewed, *ttl_ms)))
+        };
+        self.starting = new.map(clock).collect();
     }
 
     /// Starts the clocks that were noted before the time was read.
@@ -49,6 +53,17 @@ impl LockClocks {
         while let Some((token, (renewed, ttl_ms))) = self.starting.pop_first() {
             self.running.insert(token, (renewed, now_ms.saturating_add(ttl_ms)));
         }
+    }
+
+    /// Gives a clock that waits for the next turn at least so much time.
+    pub(super) fn prolong(&mut self, token: Index, least_ms: u64) {
+        if let Some((_, ttl_ms)) = self.starting.get_mut(&token) {
+            *ttl_ms = least_ms.max(*ttl_ms);
+        }
+    }
+
+    pub(super) fn is_cleared(&self) -> bool {
+        self.running.is_empty() && self.starting.is_empty()
     }
 
     pub(super) fn clear(&mut self) {

@@ -3,13 +3,22 @@
 
 use crate::engine::state::Engine;
 use crate::op::Op;
+use crate::services::ServiceRecord;
 
 impl Engine {
     /// Updates the clocks of the locks from the applied entries.
     pub(in crate::engine) fn count_locks(&mut self) {
         let clocks = &mut self.clients.lock_clocks;
         if self.cluster.quorum.leads {
+            let is_elected = clocks.is_cleared();
             clocks.update(self.index.locks());
+            if is_elected {
+                // A writer with a short lock must not pass for dead only because two others have reconnected first.
+                let grace_ms = self.cluster.quorum.reconnecting_for_ms(self.clock.now_ms);
+                for turn in self.index.services().all().iter().filter_map(ServiceRecord::running) {
+                    clocks.prolong(turn.token, grace_ms);
+                }
+            }
         } else {
             clocks.clear();
         }

@@ -143,6 +143,9 @@ impl Engine {
                 (request.reply)(Answer::Conflicts(self.conflicts(*after)?));
                 return Ok(());
             }
+            Query::Services | Query::ChangeService(_) => {
+                return self.answer_service_request(request);
+            }
             Query::Forget(..) => return self.forget_request(request),
             Query::Resolve { .. } => return self.resolve(request),
             // A change waits for the read too, because another node may have raised the level a moment ago.

@@ -8,7 +8,7 @@ use crate::engine::outbound::api_write::ApiWrite;
 use crate::engine::ports::{Answer, Freshness, HoldChoice, Query, Request};
 use crate::engine::state::Engine;
 use crate::files::{FileAnswer, FileRefusal, Source, Step, Transaction};
-use crate::op::Refusal;
+use crate::op::{Op, Refusal};
 
 impl Engine {
     /// Accepts a request of a client.
@@ -58,9 +58,11 @@ impl Engine {
             | Query::Find(_)
             | Query::Conflicts(_)
             | Query::Rules
+            | Query::Services
             | Query::Forget(..)
             | Query::ChangeRules(_)
             | Query::Resolve { .. } => self.read(request)?,
+            Query::ChangeService(_) => self.service_change_request(request)?,
             Query::Mirrors(query) => self.mirror_request(request, query)?,
             Query::Why(path) => self.why(request, &path)?,
             Query::SetHook(status) => (request.reply)(self.set_hook(*status)),
@@ -95,9 +97,9 @@ impl Engine {
 
     /// Queues a write for the next proposal.
     pub(in crate::engine) fn take_write(&mut self, write: ApiWrite) {
-        // A pause must not cost a running command its lock.
-        let is_exempt =
-            write.keeps_lock() && self.gates().check(Activity::Write) == Err(Halt::Paused);
+        // A pause must not cost a running command its lock, nor keep a service from being stopped.
+        let is_exempt = (write.keeps_lock() || matches!(write.op, Op::Service(_)))
+            && self.gates().check(Activity::Write) == Err(Halt::Paused);
         if let Some(refusal) = self.halted_answer(Activity::Write).filter(|_| !is_exempt) {
             self.end_write(write, refusal);
             return;

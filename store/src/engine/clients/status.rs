@@ -94,7 +94,11 @@ impl Engine {
             scrub: self.scrub_report(),
             hooks: hook_statuses,
             mirrors: self.mirror_statuses(),
-            writers: crate::writers::WriterStatus::all(self.index.rules(), self.index.locks()),
+            writers: crate::writers::WriterStatus::all(
+                self.index.rules(),
+                self.index.locks(),
+                self.index.services(),
+            ),
             mirror_contacts: self.clients.mirrors.contacts(self.clock.now_ms),
         })
     }

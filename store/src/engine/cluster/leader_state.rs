@@ -9,6 +9,11 @@ pub(super) const UNKNOWN_AFTER_MS: u64 = 10_000;
 /// change of the leader takes less, so clients do not notice it.
 pub(in crate::engine) const REFUSED_AFTER_MS: u64 = 1_000;
 
+/// So long without a leader is an outage, and no election.
+const OUTAGE_MS: u64 = 5_000;
+/// The time that the other nodes get to reconnect after an outage.
+const RECONNECT_MS: u64 = 10_000;
+
 const _: () = assert!(REFUSED_AFTER_MS < UNKNOWN_AFTER_MS);
 
 /// The leader and its loss.
@@ -21,6 +26,8 @@ pub(in crate::engine) struct LeaderState {
     pub(in crate::engine) leads: bool,
     /// The time at which the last leader was lost.
     lost_ms: u64,
+    /// The time until which nodes may still be reconnecting after an outage.
+    reconnecting_until_ms: u64,
 }
 
 impl LeaderState {
@@ -28,7 +35,15 @@ impl LeaderState {
         if self.leader.is_some() && leader.is_none() {
             self.lost_ms = now_ms;
         }
+        if self.leader.is_none() && leader.is_some() && self.lost_for_ms(now_ms) >= OUTAGE_MS {
+            self.reconnecting_until_ms = now_ms + RECONNECT_MS;
+        }
         self.leader = leader;
+    }
+
+    /// How much longer a silent node may just be reconnecting after an outage.
+    pub(in crate::engine) fn reconnecting_for_ms(&self, now_ms: u64) -> u64 {
+        self.reconnecting_until_ms.saturating_sub(now_ms)
     }
 
     pub(super) fn is_known(&self) -> bool {

@@ -380,6 +380,7 @@ fn api_answer(index: Index, outcome: &Outcome) -> Answer {
         Outcome::Transacted => Answer::File(FileAnswer::Done(index)),
         Outcome::Locked { token } => Answer::File(FileAnswer::Locked { token: *token }),
         Outcome::SnapshotsChanged(at) => Answer::File(FileAnswer::Done(*at)),
+        Outcome::Service(Err(refusal)) => Answer::ServiceRefused(*refusal),
         Outcome::Rules(Err(refusal)) => Answer::RuleRefused(*refusal),
         Outcome::Mirrors(Err(refusal)) => Answer::MirrorRefused(refusal.clone()),
         Outcome::Not(refusal) => Answer::File(FileAnswer::Not(refusal.clone())),

@@ -9,6 +9,7 @@ use crate::files::Step;
 use crate::locks::LockOp;
 use crate::name::RelPath;
 use crate::op::{self, Op};
+use crate::services::SERVICE_NAME_BYTES_MAX;
 use crate::snapshots::SNAPSHOT_NAME_BYTES_MAX;
 
 /// A client's write, from its arrival to its answer.
@@ -53,6 +54,7 @@ impl ApiWrite {
             Op::Lock(asked) => asked.path().map_or(0, |path| path.as_bytes().len()),
             Op::Forget(path) => path.as_bytes().len(),
             Op::Rule(change) => change.pattern().as_str().len(),
+            Op::Service(change) => change.directory.as_bytes().len() + SERVICE_NAME_BYTES_MAX,
             Op::Snapshot(_) => SNAPSHOT_NAME_BYTES_MAX,
             Op::Resolve { .. } | Op::Delete { .. } | Op::Mirror(_) => VERSIONS_BYTES,
             _ => 0,

@@ -3,18 +3,22 @@
 //! - In a directory of another writer, `put_back` takes local changes back, and `set_aside` keeps their bytes.
 //! - In a directory of this node, `commit_order` keeps databases and the files beside them in step. `needed_files` deals
 //!   with files that are deleted before they are sent, and `reused_names` with those that take their names.
-//! - In the directory of a service, `coverage` checks that its data is replicated at all.
+//! - In the directory of a service, `coverage` checks that its data is replicated at all, and `last_changes` tells the
+//!   standbys when a turn is sent. `service_requests` reads and changes the records of the services.
 
 mod commit_order;
 mod coverage;
+mod last_changes;
 mod needed_files;
 mod put_back;
 mod reused_names;
+mod service_requests;
 mod set_aside;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::commit_order::CommitOrder;
+use self::last_changes::LastChanges;
 use self::needed_files::NeededFiles;
 use self::reused_names::ReusedNames;
 use self::set_aside::OpenSet;
@@ -42,6 +46,7 @@ pub(super) struct Writers {
     order: CommitOrder,
     needed: NeededFiles,
     reused: ReusedNames,
+    last_changes: LastChanges,
 }
 
 impl Writers {

@@ -75,6 +75,8 @@ requests! {
     Query::IgnoredFiles { .. }, "ignored files" => Drawn(Reports, 1, |_| Some(Query::IgnoredFiles { skip: 0 }));
     Query::Approve(_), "approve" => Drawn(Holds, 4, |it| Some(Query::Approve(it.hold())));
     Query::Reject(_), "reject" => Drawn(Holds, 4, |it| Some(Query::Reject(it.hold())));
+    Query::Services, "services" => Drawn(Rules, 2, |_| Some(Query::Services));
+    Query::ChangeService(_), "change a service" => NotDrawn("it needs a supervisor");
     Query::Rules, "rules" => Drawn(Rules, 2, |_| Some(Query::Rules));
     Query::ChangeRules(_), "change rules" => Drawn(Rules, 10, |it| it.change_rules());
     Query::Conflicts(_), "conflicts" => Drawn(Conflicts, 2, |_| Some(Query::Conflicts(None)));

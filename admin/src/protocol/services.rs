@@ -1,0 +1,106 @@
+//! The request `SERVICE`: lists and changes the records of the services.
+
+use pickbox_types::requests::Freshness;
+use pickbox_types::services::{
+    SERVICE_NAME_BYTES_MAX, SERVICES_MAX, ServiceAction, ServiceChange, ServiceRefusal,
+    is_service_name,
+};
+
+use crate::protocol::arguments::split_word;
+use crate::protocol::node::Request;
+use crate::protocol::refusal::{Code, Refusal, bad};
+use crate::protocol::rules;
+
+/// Parses what follows `SERVICE`.
+pub(super) fn parse(text: &[u8]) -> Result<Request, Refusal> {
+    let (word, rest) = split_word(text);
+    match word.to_ascii_uppercase().as_slice() {
+        b"LIST" if rest.is_empty() => Ok(Request::Services(Freshness::Fresh)),
+        b"LIST" if rest.eq_ignore_ascii_case(b"local") => Ok(Request::Services(Freshness::Local)),
+        b"CHANGE" => parse_change(rest).map(Request::ChangeService),
+        _ => Err(bad("usage: SERVICE LIST [local] or SERVICE CHANGE {json}")),
+    }
+}
+
+fn parse_change(json: &[u8]) -> Result<ServiceChange, Refusal> {
+    let change: ServiceChange = serde_json::from_slice(json)
+        .map_err(|error| bad(format!("the change of the service is invalid: {error}")))?;
+    match &change.action {
+        ServiceAction::Add(name) | ServiceAction::Stand { name: Some(name), .. }
+            if !is_service_name(name) =>
+        {
+            Err(refusal(ServiceRefusal::BadName))
+        }
+        ServiceAction::Move(node) if node.len() > SERVICE_NAME_BYTES_MAX => {
+            Err(refusal(ServiceRefusal::NoSuchNode))
+        }
+        _ => Ok(change),
+    }
+}
+
+/// The request line that lists the services.
+#[must_use]
+pub fn list_line(freshness: Freshness) -> &'static str {
+    match freshness {
+        Freshness::Fresh => "SERVICE LIST",
+        Freshness::Local => "SERVICE LIST local",
+    }
+}
+
+/// The request line for a change.
+#[must_use]
+pub fn line(change: &ServiceChange) -> String {
+    // Encoding plain values does not fail.
+    format!("SERVICE CHANGE {}", serde_json::to_string(change).unwrap_or_default())
+}
+
+/// Why a service was not changed.
+pub(crate) fn refusal(reason: ServiceRefusal) -> Refusal {
+    let (code, text) = match reason {
+        ServiceRefusal::Rule(reason) => return rules::refusal(reason),
+        ServiceRefusal::BadName => {
+            return bad(format!(
+                "the name of a service is that of its unit, with 1 to {SERVICE_NAME_BYTES_MAX} letters, digits and the \
+                 characters :-_.@"
+            ));
+        }
+        ServiceRefusal::TooMany => {
+            let text = format!(
+                "a folder can have at most {SERVICES_MAX} services: remove one, or use another folder"
+            );
+            return Refusal::new(Code::TooLarge, text);
+        }
+        ServiceRefusal::NeedsUpgrade => (
+            Code::Blocked,
+            "the cluster still uses the format of an earlier version, which has no services: upgrade all nodes, then \
+             run `pickbox finish-upgrade`",
+        ),
+        ServiceRefusal::NoSuchService => (
+            Code::NotFound,
+            "no service has this directory: `pickbox service list` shows the services",
+        ),
+        ServiceRefusal::NameTaken => (
+            Code::Conflict,
+            "another service has this name or this directory: `pickbox service list` shows it",
+        ),
+        ServiceRefusal::NoSuchNode => {
+            (Code::NotFound, "no member has this name: `pickbox member list` shows the names")
+        }
+        ServiceRefusal::Adding => (
+            Code::Blocked,
+            "the data of the service is not complete yet: let `pickbox service add` finish on its first host, or run \
+             it again there",
+        ),
+        ServiceRefusal::Stopped => {
+            (Code::Blocked, "the service is stopped: run `pickbox service start` first")
+        }
+        ServiceRefusal::NotStopped => {
+            (Code::Blocked, "the service is not stopped: run `pickbox service stop` first")
+        }
+        ServiceRefusal::Removed => (
+            Code::Blocked,
+            "the service was removed from the cluster: run `pickbox service remove` on its remaining hosts",
+        ),
+    };
+    Refusal::new(code, text)
+}

@@ -1,0 +1,85 @@
+//! The state of a service, in words for people.
+
+use pickbox_types::services::{HostTrouble, MoveFailure, ServiceState, Turn, TurnEnd};
+use pickbox_types::writers::WriterStatus;
+
+/// The state of the service in a directory; a dash if it has none.
+#[must_use]
+pub fn state_word(status: &WriterStatus) -> &'static str {
+    let by_lock = if status.is_running { ServiceState::Running } else { ServiceState::Down };
+    match status.state.unwrap_or(by_lock) {
+        _ if !status.is_service => "-",
+        ServiceState::Adding => "adding",
+        ServiceState::Starting => "starting",
+        ServiceState::Running => "running",
+        ServiceState::Failing => "failing",
+        ServiceState::Moving => "moving",
+        ServiceState::Stopping => "stopping",
+        ServiceState::Stopped => "stopped",
+        ServiceState::Down => "down",
+        ServiceState::Removed => "removed",
+    }
+}
+
+/// The standbys, and how far behind each is; `None` if there are none.
+#[must_use]
+pub fn lag_words(status: &WriterStatus) -> Option<String> {
+    let of = |node: &String| match status.lag_ms.get(node) {
+        Some(ms) => format!("{node} ({} s behind)", ms / 1_000),
+        None => node.clone(),
+    };
+    status.standbys.iter().map(of).reduce(|all, next| format!("{all}, {next}"))
+}
+
+/// How a turn went. It completes a sentence whose subject is the service.
+#[must_use]
+pub fn turn_words(turn: &Turn) -> String {
+    let crashes = match turn.crashes {
+        0 => None,
+        1 => Some("crashed once".to_owned()),
+        count => Some(format!("crashed {count} times")),
+    };
+    let end = turn.end.map(|end| match end {
+        TurnEnd::Moved => "was moved".to_owned(),
+        TurnEnd::Stopped => "was stopped".to_owned(),
+        TurnEnd::Terminated | TurnEnd::Released => "was handed over".to_owned(),
+        TurnEnd::Exited => "exited".to_owned(),
+        TurnEnd::Failed(0) => "exited just after its start".to_owned(),
+        TurnEnd::Failed(code) => format!("failed with exit code {code}"),
+        TurnEnd::FailedToStart(code) => format!("failed to start, with exit code {code}"),
+        TurnEnd::Lost => "lost its lock".to_owned(),
+    });
+    crashes.into_iter().chain(end).collect::<Vec<_>>().join(" and ")
+}
+
+/// What is wrong with a service on a host.
+#[must_use]
+pub fn trouble_words(trouble: HostTrouble) -> &'static str {
+    match trouble {
+        HostTrouble::NoUnit => "the unit is missing, masked or invalid there",
+        HostTrouble::NoProgram => "the program is missing there",
+        HostTrouble::NoAccount => "the service's account is missing there",
+        HostTrouble::NotReady => "the directory cannot be brought up to date there",
+        HostTrouble::FailedToStart => "the last start there failed",
+        HostTrouble::LeftBehind => "it has not caught up since it ran the service",
+    }
+}
+
+/// Why a move failed, and what to do.
+#[must_use]
+pub fn move_failure_words(failure: MoveFailure) -> &'static str {
+    match failure {
+        MoveFailure::Held => {
+            "some of its changes are held or unreadable. Approve or reject what `pickbox held` lists, and try again"
+        }
+        MoveFailure::Open => {
+            "another program has some of its files open for writing. Stop that program, and try again"
+        }
+        MoveFailure::Unsent => {
+            "its changes could not be sent. Try again when `pickbox flush` succeeds there"
+        }
+        MoveFailure::NotTaken => {
+            "the destination did not take it. Read the messages of `pickbox own` there"
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! The records of the services in the log. They follow the locks and the rules, and carry orders and reports.
+
+use super::level::Level;
+use super::namespace::Namespace;
+use crate::op::Outcome;
+use crate::pattern::Pattern;
+use crate::rules::{Assignment, RuleChange, RuleKey, RuleRefusal};
+use crate::services::{
+    ServiceAction, ServiceChange, ServiceEntry, ServiceOrder, ServiceRefusal, TurnEnd,
+};
+use crate::writers::Writer;
+
+impl Namespace<'_, '_> {
+    /// The rules or the level have changed.
+    pub(super) fn services_follow_rules(&mut self) {
+        if self.state.level >= Level::SERVICES {
+            self.state.services.follow_rules(&self.state.rules, self.context.wall_ms);
+            self.services_follow_locks(TurnEnd::Released);
+        }
+    }
+
+    /// The locks have changed. A turn whose lock is gone ends as `end`.
+    pub(super) fn services_follow_locks(&mut self, end: TurnEnd) {
+        let (node, index, wall_ms) =
+            (&self.context.origin_name, self.context.index, self.context.wall_ms);
+        self.state.services.follow_locks(
+            &self.state.locks,
+            end,
+            ServiceEntry { node, index, wall_ms },
+        );
+    }
+
+    /// The outcome is one of the rules if they have changed too, so that every node takes them up.
+    pub(super) fn change_service(&mut self, change: &ServiceChange) -> Outcome {
+        let former = self.state.services.clone();
+        self.try_service_change(change).unwrap_or_else(|refusal| {
+            self.state.services = former;
+            Outcome::Service(Err(refusal))
+        })
+    }
+
+    fn try_service_change(&mut self, change: &ServiceChange) -> Result<Outcome, ServiceRefusal> {
+        if self.context.level < Level::SERVICES {
+            return Err(ServiceRefusal::NeedsUpgrade);
+        }
+        if matches!(&change.action, ServiceAction::Move(to) if !self.is_member(to)) {
+            return Err(ServiceRefusal::NoSuchNode);
+        }
+        let record = self.state.services.at(&change.directory);
+        let existed = record.is_some_and(|it| it.order != ServiceOrder::Removed);
+        let (node, index, wall_ms) = (self.origin_node(), self.context.index, self.context.wall_ms);
+        self.state.services.apply(change, ServiceEntry { node: &node, index, wall_ms })?;
+        let no_path = ServiceRefusal::Rule(RuleRefusal::NotOnePath);
+        let rule = match change.action {
+            ServiceAction::Add(_) if !existed => {
+                let writer = Assignment::Writer(Writer { node, lock: None });
+                RuleChange::Set(Pattern::of_path(&change.directory).ok_or(no_path)?, vec![writer])
+            }
+            ServiceAction::Remove if existed => {
+                let mut writers =
+                    self.rules().all().iter().filter(|it| it.assignment.key() == RuleKey::Writer);
+                let rule = writers.find(|it| it.pattern.path().as_ref() == Some(&change.directory));
+                RuleChange::Unset(rule.ok_or(no_path)?.pattern.clone(), vec![RuleKey::Writer])
+            }
+            _ => return Ok(Outcome::Service(Ok(()))),
+        };
+        self.change_rules(&rule).map_err(ServiceRefusal::Rule)?;
+        Ok(Outcome::Rules(Ok(())))
+    }
+}

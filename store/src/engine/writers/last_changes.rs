@@ -1,0 +1,86 @@
+//! Tells the standbys when the last changes of a turn are in the log.
+//!
+//! A supervisor reports that itself if it can. But it may be dead, or may have run out of time. So the daemon flushes the
+//! directory of each turn that has ended here without that report, as a client would, and then makes the report.
+
+use std::collections::BTreeMap;
+
+use crossbeam_channel::{Receiver, TryRecvError, bounded};
+
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::files::Index;
+use crate::name::RelPath;
+use crate::requests::{Answer, Freshness, Query, Request};
+use crate::services::{ServiceAction, ServiceChange, TurnReport};
+
+/// The timeout of one flush.
+const FLUSH_MS: u64 = 30_000;
+/// The pause after an attempt that failed.
+const AGAIN_MS: u64 = 1_000;
+
+/// The attempts, by the tokens of their turns.
+#[derive(Debug, Default)]
+pub(super) struct LastChanges(BTreeMap<Index, Attempt>);
+
+#[derive(Debug)]
+enum Attempt {
+    /// The next one begins at this time.
+    Due(u64),
+    /// The flush or the report is under way.
+    Asked(Receiver<Answer>),
+}
+
+impl Engine {
+    /// Takes the next step for each turn of this node that has ended and is not sent.
+    pub(in crate::engine) fn last_changes_tick(&mut self) -> Result<(), Fatal> {
+        let mut attempts = std::mem::take(&mut self.writers.last_changes.0);
+        let turns: Vec<_> =
+            self.unsent_turns().map(|(token, path)| (token, path.clone())).collect();
+        for (token, directory) in turns {
+            let next = match attempts.remove(&token) {
+                Some(Attempt::Due(at_ms)) if self.clock.now_ms < at_ms => Attempt::Due(at_ms),
+                None | Some(Attempt::Due(_)) => {
+                    self.ask_as_client(Query::Flush { below: directory, timeout_ms: FLUSH_MS })?
+                }
+                Some(Attempt::Asked(answer)) => match answer.try_recv() {
+                    Err(TryRecvError::Empty) => Attempt::Asked(answer),
+                    Ok(Answer::Flushed(_)) => {
+                        let action = ServiceAction::Report(token, TurnReport::Sent);
+                        self.ask_as_client(Query::ChangeService(ServiceChange {
+                            directory,
+                            action,
+                        }))?
+                    }
+                    _ => Attempt::Due(self.clock.now_ms + AGAIN_MS),
+                },
+            };
+            self.writers.last_changes.0.insert(token, next);
+        }
+        Ok(())
+    }
+
+    /// The time when the next tick is needed.
+    pub(in crate::engine) fn last_changes_deadline(&self) -> Option<u64> {
+        let has_attempts = !self.writers.last_changes.0.is_empty();
+        self.next_tick(has_attempts || self.unsent_turns().next().is_some())
+    }
+
+    fn unsent_turns(&self) -> impl Iterator<Item = (Index, &RelPath)> {
+        self.index.services().all().iter().filter_map(|record| {
+            let turn = record.unsent()?;
+            let is_due = turn.end.is_some()
+                && self.is_live()
+                && self.writers.own.contains(&record.directory);
+            is_due.then_some((turn.token, &record.directory))
+        })
+    }
+
+    fn ask_as_client(&mut self, query: Query) -> Result<Attempt, Fatal> {
+        let (sender, receiver) = bounded(1);
+        // Nobody listens if the turn is sent by then.
+        let reply = Box::new(move |answer| drop(sender.try_send(answer)));
+        self.request(Request { query, freshness: Freshness::Local, reply })?;
+        Ok(Attempt::Asked(receiver))
+    }
+}

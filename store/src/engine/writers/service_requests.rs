@@ -1,0 +1,51 @@
+//! The requests that read and change the records of the services.
+
+use crate::agreed::level::Level;
+use crate::engine::fatal::Fatal;
+use crate::engine::outbound::api_write::ApiWrite;
+use crate::engine::state::Engine;
+use crate::op::Op;
+use crate::requests::{Answer, Query, Request};
+use crate::rules::RuleRefusal;
+use crate::services::{ServiceAction, ServiceChange, ServiceRefusal};
+
+impl Engine {
+    /// Accepts a change. A refusal for the level needs a fresh read, since another node may just have raised it.
+    pub(in crate::engine) fn service_change_request(
+        &mut self,
+        request: Request,
+    ) -> Result<(), Fatal> {
+        if self.index.level() < Level::SERVICES {
+            return self.read(request);
+        }
+        self.answer_service_request(request)
+    }
+
+    /// Lists the services, or proposes a change.
+    pub(in crate::engine) fn answer_service_request(
+        &mut self,
+        request: Request,
+    ) -> Result<(), Fatal> {
+        match request.query.clone() {
+            Query::ChangeService(change) => match self.local_service_refusal(&change)? {
+                Some(refusal) => (request.reply)(Answer::ServiceRefused(refusal)),
+                None => self.take_write(ApiWrite::new(request, Op::Service(change))),
+            },
+            _ => (request.reply)(Answer::Services(self.index.services().all().to_vec())),
+        }
+        Ok(())
+    }
+
+    /// Why this node does not propose a change. The log checks everything else.
+    fn local_service_refusal(
+        &mut self,
+        change: &ServiceChange,
+    ) -> Result<Option<ServiceRefusal>, Fatal> {
+        if self.index.level() < Level::SERVICES {
+            return Ok(Some(ServiceRefusal::NeedsUpgrade));
+        }
+        let ServiceAction::Add(_) = change.action else { return Ok(None) };
+        let why = self.why_unreplicated(&change.directory)?;
+        Ok(why.map(|why| ServiceRefusal::Rule(RuleRefusal::Unreplicated(why))))
+    }
+}

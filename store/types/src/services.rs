@@ -1,0 +1,187 @@
+//! What the cluster knows of each service: its name, its directory and its state, but never a command.
+//!
+//! The lock and the rule `writer` keep a service safe without these records. The records tell the standbys whose turn it
+//! is, carry the admin's orders to the supervisors, and let the status say how a service has fared.
+
+mod change;
+mod record;
+#[cfg(test)]
+mod tests;
+
+use serde::{Deserialize, Serialize};
+
+use crate::files::Index;
+use crate::locks::Locks;
+use crate::name::RelPath;
+use crate::rules::RuleSet;
+
+pub use self::change::{ServiceAction, ServiceChange, ServiceRefusal, TurnReport};
+pub use self::record::{
+    HostTrouble, MoveFailure, ServiceOrder, ServiceRecord, ServiceState, Turn, TurnEnd, TurnPhase,
+};
+
+/// The most services that `pickbox service add` puts into one folder.
+pub const SERVICES_MAX: usize = 100;
+/// The most bytes of all records. A service for which there is no room runs without one.
+pub const SERVICES_BYTES_MAX: usize = 88 * 1024;
+/// The longest name of a service.
+pub const SERVICE_NAME_BYTES_MAX: usize = 128;
+
+/// Whether a service may have this name. These are the characters of a systemd unit.
+#[must_use]
+pub fn is_service_name(name: &str) -> bool {
+    (1..=SERVICE_NAME_BYTES_MAX).contains(&name.len())
+        && !name.starts_with(['-', '.'])
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || ":-_.@\\".contains(it))
+}
+
+/// The entry of the log that changes a record.
+#[derive(Clone, Copy, Debug)]
+pub struct ServiceEntry<'a> {
+    /// The name of the node that has proposed it.
+    pub node: &'a str,
+    /// Its index.
+    pub index: Index,
+    /// Its time, in milliseconds since 1970.
+    pub wall_ms: u64,
+}
+
+/// The services of a folder, the oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Services(Vec<ServiceRecord>);
+
+impl Services {
+    /// All records.
+    #[must_use]
+    pub fn all(&self) -> &[ServiceRecord] {
+        &self.0
+    }
+
+    /// The record of the service that has this directory.
+    #[must_use]
+    pub fn at(&self, directory: &RelPath) -> Option<&ServiceRecord> {
+        self.0.iter().find(|it| it.directory == *directory)
+    }
+
+    /// Whether the records are within their limit.
+    #[must_use]
+    pub fn fits(&self) -> bool {
+        postcard::to_allocvec(self).is_ok_and(|bytes| bytes.len() <= SERVICES_BYTES_MAX)
+    }
+
+    /// Takes up changed rules: a claim begins a turn, and a service ends with its rule.
+    pub fn follow_rules(&mut self, rules: &RuleSet, wall_ms: u64) {
+        let writers: Vec<_> = rules.writers().collect();
+        for (directory, writer) in &writers {
+            if writer.lock.is_some() && self.at(directory).is_none() {
+                self.0.push(ServiceRecord::new(directory.clone()));
+            }
+        }
+        self.0.retain_mut(|record| {
+            let writer = writers.iter().find(|(path, _)| *path == record.directory);
+            record.follow_writer(writer.map(|(_, writer)| *writer), wall_ms)
+        });
+        self.trim();
+    }
+
+    /// Takes up changed locks. A turn whose lock is gone ends as `end`.
+    pub fn follow_locks(&mut self, locks: &Locks, end: TurnEnd, entry: ServiceEntry<'_>) {
+        let mut has_grown = false;
+        for record in &mut self.0 {
+            match record.running().map(|turn| locks.get(turn.token)) {
+                Some(None) => {
+                    record.end_turn(end, entry.wall_ms);
+                    has_grown = true;
+                }
+                Some(Some(lock)) if lock.renewed == entry.index => record.renew(entry.wall_ms),
+                _ => {}
+            }
+        }
+        if has_grown {
+            self.trim();
+        }
+    }
+
+    /// The daemon of a node has started.
+    pub fn note_restart(&mut self, node: &str) {
+        for record in self.0.iter_mut().filter(|it| it.unsent().is_some()) {
+            record.restarted.insert(node.to_owned());
+        }
+        self.trim();
+    }
+
+    /// Forgets the hosts that have left the cluster.
+    pub fn keep_hosts(&mut self, is_member: impl Fn(&str) -> bool) {
+        for record in &mut self.0 {
+            record.hosts.retain(|node, _| is_member(node));
+            record.restarted.retain(|node| is_member(node));
+        }
+        self.trim();
+    }
+
+    /// Applies an order of the admin, or a report of a host.
+    ///
+    /// # Errors
+    /// If the service does not exist, or is in a state that does not allow it. Nothing is changed then.
+    pub fn apply(
+        &mut self,
+        change: &ServiceChange,
+        entry: ServiceEntry<'_>,
+    ) -> Result<(), ServiceRefusal> {
+        let ServiceChange { directory, action } = change;
+        let name = match action {
+            ServiceAction::Add(name) => {
+                self.check_name(name, directory)?;
+                self.make_record(directory, entry.node)?;
+                Some(name)
+            }
+            ServiceAction::Stand { name: Some(name), .. } => {
+                self.check_name(name, directory).is_ok().then_some(name)
+            }
+            _ => None,
+        };
+        let record = self.0.iter_mut().find(|it| it.directory == *directory);
+        let record = record.ok_or(ServiceRefusal::NoSuchService)?;
+        record.apply(action, entry)?;
+        record.name = record.name.take().or_else(|| name.cloned());
+        self.trim();
+        Ok(())
+    }
+
+    fn check_name(&self, name: &str, directory: &RelPath) -> Result<(), ServiceRefusal> {
+        if !is_service_name(name) {
+            return Err(ServiceRefusal::BadName);
+        }
+        let mut present = self.0.iter().filter(|it| it.order != ServiceOrder::Removed);
+        let clashes = |it: &ServiceRecord| {
+            it.name.as_ref().is_some_and(|other| (other == name) != (it.directory == *directory))
+        };
+        if present.any(clashes) { Err(ServiceRefusal::NameTaken) } else { Ok(()) }
+    }
+
+    fn make_record(&mut self, directory: &RelPath, node: &str) -> Result<(), ServiceRefusal> {
+        if self.at(directory).is_some_and(|it| it.order != ServiceOrder::Removed) {
+            return Ok(());
+        }
+        let mut grown = self.clone();
+        grown.0.retain(|it| it.directory != *directory);
+        let order = ServiceOrder::Adding(node.to_owned());
+        grown.0.push(ServiceRecord { order, ..ServiceRecord::new(directory.clone()) });
+        if grown.0.len() > SERVICES_MAX || !grown.fits() {
+            return Err(ServiceRefusal::TooMany);
+        }
+        *self = grown;
+        Ok(())
+    }
+
+    /// Drops the records that no host needs any more. If room is short, past turns go first, and then the newest records.
+    fn trim(&mut self) {
+        self.0.retain(|it| it.order != ServiceOrder::Removed || !it.hosts.is_empty());
+        if !self.fits() {
+            for record in &mut self.0 {
+                record.turns.drain(..record.turns.len().saturating_sub(1));
+            }
+            while !self.fits() && self.0.pop().is_some() {}
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! The orders of the admin and the reports of the hosts, as the log has them.
+
+use serde::{Deserialize, Serialize};
+
+use super::{HostTrouble, MoveFailure, TurnEnd};
+use crate::files::Index;
+use crate::name::RelPath;
+use crate::rules::RuleRefusal;
+
+/// A change of one service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceChange {
+    /// The directory of the service.
+    #[serde(with = "crate::json_path::required")]
+    pub directory: RelPath,
+    /// What happens to it.
+    pub action: ServiceAction,
+}
+
+/// What happens to a service. "This host" is the one that proposes it. Each action is safe to repeat.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ServiceAction {
+    /// This host gets the service of this name. If that is new, this host becomes its writer, and brings the data.
+    Add(String),
+    /// The data that this host has brought is complete, so the service may start.
+    Added,
+    /// Run it. This also cancels a move, and clears the troubles of its hosts.
+    Start,
+    /// Run it nowhere.
+    Stop,
+    /// Run it on this node.
+    Move(String),
+    /// Take a stopped service out of the cluster, with its rule `writer`.
+    Remove,
+    /// This host no longer has the service.
+    Leave,
+    /// This host has a supervisor for it.
+    Stand {
+        /// A name for a service that has none yet.
+        name: Option<String>,
+        /// Why this host could not run it.
+        trouble: Option<HostTrouble>,
+    },
+    /// News of the turn with this token. It is ignored if another turn has begun since.
+    Report(Index, TurnReport),
+}
+
+/// What the writer reports of its turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TurnReport {
+    /// It has waited in vain for the last changes of the former writer.
+    GaveUpWaiting,
+    /// It is starting the service.
+    Starting,
+    /// The service has started.
+    Started,
+    /// The service has failed so often in this turn, and its manager restarts it.
+    Crashed(u32),
+    /// It keeps the service, in spite of the move that the entry with this index has ordered.
+    MoveFailed(Index, MoveFailure),
+    /// No process of the service is left.
+    Ended {
+        /// The reason.
+        how: TurnEnd,
+        /// Whether all its changes are in the log.
+        is_sent: bool,
+    },
+    /// All changes of a turn that has ended are in the log.
+    Sent,
+}
+
+/// Why a service was not changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServiceRefusal {
+    /// The cluster's level has no services.
+    NeedsUpgrade,
+    /// No service has this directory.
+    NoSuchService,
+    /// The name is not one of a unit.
+    BadName,
+    /// Another service has the name, or this one has another name.
+    NameTaken,
+    /// There is no room for another service.
+    TooMany,
+    /// No member has the name of the destination.
+    NoSuchNode,
+    /// Its first host has not brought all the data yet.
+    Adding,
+    /// It is stopped.
+    Stopped,
+    /// It has to be stopped first.
+    NotStopped,
+    /// It was taken out of the cluster.
+    Removed,
+    /// Its rule `writer` cannot be changed.
+    Rule(RuleRefusal),
+}

@@ -1,0 +1,406 @@
+//! The record of one service, and how the entries of the log change it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{ServiceAction, ServiceEntry, ServiceRefusal, TurnReport};
+use crate::files::Index;
+use crate::name::RelPath;
+use crate::writers::Writer;
+
+/// The turns that a record keeps.
+const TURNS_KEPT: usize = 8;
+/// So many failures within [`FAILURES_WITHIN_MS`] are a problem.
+const FAILURES_MAX: usize = 3;
+const FAILURES_WITHIN_MS: u64 = 30 * 60_000;
+/// A service that has run for so long works.
+const STEADY_MS: u64 = 60_000;
+
+/// One service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceRecord {
+    /// Its directory.
+    #[serde(with = "crate::json_path::required")]
+    pub directory: RelPath,
+    /// The name of its unit. A command has none.
+    pub name: Option<String>,
+    /// What the admin wants.
+    pub order: ServiceOrder,
+    /// Why the latest move failed, if it did.
+    pub move_failure: Option<MoveFailure>,
+    /// The nodes that have it, and what is wrong with it on each.
+    pub hosts: BTreeMap<String, Option<HostTrouble>>,
+    /// Its latest turns, the oldest first.
+    pub turns: Vec<Turn>,
+    /// The times of its latest failures, in milliseconds since 1970.
+    pub failures_ms: Vec<u64>,
+    /// The nodes whose daemons have started since the writer last renewed its lock.
+    pub restarted: BTreeSet<String>,
+}
+
+/// What the admin wants of a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ServiceOrder {
+    /// It runs on any host.
+    #[default]
+    Run,
+    /// It runs nowhere.
+    Stop,
+    /// Its next turn is on another host.
+    Move {
+        /// That node.
+        to: String,
+        /// The entry of this order.
+        index: Index,
+    },
+    /// It runs nowhere until this node has brought its data.
+    Adding(String),
+    /// It is a plain service again. The record keeps the remaining supervisors from starting a second one.
+    Removed,
+}
+
+/// Why a service stayed where it was, or went to a third host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum MoveFailure {
+    /// Changes on the writer are held, or cannot be read.
+    Held,
+    /// A program outside the service has files open for writing.
+    Open,
+    /// The writer could not send its changes in time.
+    Unsent,
+    /// The destination did not take the service.
+    NotTaken,
+}
+
+/// What is wrong with a service on one host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum HostTrouble {
+    /// Its unit is missing, masked or invalid.
+    NoUnit,
+    /// Its program is missing.
+    NoProgram,
+    /// Its account is missing.
+    NoAccount,
+    /// The directory cannot be brought up to date.
+    NotReady,
+    /// Its last start there failed.
+    FailedToStart,
+    /// Another host has taken over without this one's last changes.
+    LeftBehind,
+}
+
+/// The time for which one host had a service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Turn {
+    /// The name of the node.
+    pub node: String,
+    /// The token of its lock.
+    pub token: Index,
+    /// When it began, in milliseconds since 1970.
+    pub began_ms: u64,
+    /// How far the start has come.
+    pub phase: TurnPhase,
+    /// How often the service failed and was restarted by its manager.
+    pub crashes: u32,
+    /// How it ended, if it has.
+    pub end: Option<TurnEnd>,
+    /// When it ended.
+    pub ended_ms: Option<u64>,
+    /// Whether it has ended, and all its changes are in the log.
+    pub is_sent: bool,
+}
+
+/// How far the start of a service has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TurnPhase {
+    /// Nothing was reported. A supervisor of 0.4.0 never reports, and takes no orders.
+    #[default]
+    Claimed,
+    /// The service is starting.
+    Starting,
+    /// It has started.
+    Started,
+}
+
+/// How a turn ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TurnEnd {
+    /// By `pickbox service move`.
+    Moved,
+    /// By `pickbox service stop`.
+    Stopped,
+    /// Its supervisor was told to stop, as at a shutdown.
+    Terminated,
+    /// The service ended without an error.
+    Exited,
+    /// The service failed, with this exit code as a shell reports it.
+    Failed(u8),
+    /// The same, at its start.
+    FailedToStart(u8),
+    /// The lock expired.
+    Lost,
+    /// The lock was released without a report.
+    Released,
+}
+
+/// The state of a service in one word.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ServiceState {
+    /// Its first host is bringing the data.
+    Adding,
+    /// A host is starting it.
+    Starting,
+    /// It runs.
+    Running,
+    /// It has failed repeatedly, and has not run for long since.
+    Failing,
+    /// It is on its way to another host.
+    Moving,
+    /// It was told to stop, and still runs.
+    Stopping,
+    /// It is stopped on purpose.
+    Stopped,
+    /// It should run, but no host has it.
+    Down,
+    /// It was taken out of the cluster.
+    Removed,
+}
+
+impl ServiceOrder {
+    /// Why no turn may begin.
+    #[must_use]
+    pub fn bar(&self) -> Option<ServiceRefusal> {
+        match self {
+            Self::Run | Self::Move { .. } => None,
+            Self::Stop => Some(ServiceRefusal::Stopped),
+            Self::Adding(_) => Some(ServiceRefusal::Adding),
+            Self::Removed => Some(ServiceRefusal::Removed),
+        }
+    }
+}
+
+impl ServiceRecord {
+    /// A service that has never run.
+    #[must_use]
+    pub fn new(directory: RelPath) -> Self {
+        Self { directory, ..Self::default() }
+    }
+
+    /// The word by which commands find it: its name, or else its directory.
+    #[must_use]
+    pub fn label(&self) -> String {
+        self.name.clone().unwrap_or_else(|| self.directory.to_string())
+    }
+
+    /// The turn that has not ended.
+    #[must_use]
+    pub fn running(&self) -> Option<&Turn> {
+        self.turns.last().filter(|turn| turn.end.is_none())
+    }
+
+    /// The latest turn, if its host may have changes that the log lacks.
+    #[must_use]
+    pub fn unsent(&self) -> Option<&Turn> {
+        self.turns.last().filter(|turn| !turn.is_sent)
+    }
+
+    /// What is wrong with it on a node.
+    #[must_use]
+    pub fn trouble_on(&self, node: &str) -> Option<HostTrouble> {
+        self.hosts.get(node).copied().flatten()
+    }
+
+    /// Whether it has failed repeatedly, and has not run for long since.
+    #[must_use]
+    pub fn is_failing(&self) -> bool {
+        self.failures_ms.len() >= FAILURES_MAX
+    }
+
+    /// Its state.
+    #[must_use]
+    pub fn state(&self) -> ServiceState {
+        match (&self.order, self.running().map(|turn| turn.phase)) {
+            (ServiceOrder::Adding(_), _) => ServiceState::Adding,
+            (ServiceOrder::Removed, _) => ServiceState::Removed,
+            (ServiceOrder::Stop, Some(_)) => ServiceState::Stopping,
+            (ServiceOrder::Stop, None) => ServiceState::Stopped,
+            _ if self.is_failing() => ServiceState::Failing,
+            (ServiceOrder::Move { .. }, _) => ServiceState::Moving,
+            (ServiceOrder::Run, None) => ServiceState::Down,
+            (ServiceOrder::Run, Some(TurnPhase::Starting)) => ServiceState::Starting,
+            (ServiceOrder::Run, Some(_)) => ServiceState::Running,
+        }
+    }
+
+    /// Takes up the rule of the directory. Returns whether the record stays.
+    pub(super) fn follow_writer(&mut self, writer: Option<&Writer>, wall_ms: u64) -> bool {
+        let Some(Writer { node, lock }) = writer else {
+            return self.order == ServiceOrder::Removed;
+        };
+        match *lock {
+            Some(token) if self.turns.last().is_some_and(|turn| turn.token == token) => {}
+            Some(token) => self.begin_turn(Turn {
+                node: node.clone(),
+                token,
+                began_ms: wall_ms,
+                ..Turn::default()
+            }),
+            None if self.turns.is_empty() => {}
+            // The admin has chosen a writer, so the former one's changes no longer count.
+            None => {
+                self.turns.clear();
+                return self.order.bar().is_some();
+            }
+        }
+        true
+    }
+
+    fn begin_turn(&mut self, turn: Turn) {
+        if let ServiceOrder::Move { to, .. } = std::mem::take(&mut self.order) {
+            self.move_failure = (to != turn.node).then_some(MoveFailure::NotTaken);
+        }
+        self.restarted.clear();
+        self.turns.push(turn);
+        self.turns.drain(..self.turns.len().saturating_sub(TURNS_KEPT));
+    }
+
+    /// The writer has renewed its lock.
+    pub(super) fn renew(&mut self, wall_ms: u64) {
+        self.restarted.clear();
+        let Some(turn) = self.running().filter(|it| it.phase != TurnPhase::Starting) else {
+            return;
+        };
+        let since_ms = self.failures_ms.iter().copied().fold(turn.began_ms, u64::max);
+        if wall_ms.saturating_sub(since_ms) < self.steady_after_ms() {
+            return;
+        }
+        // It works where it had failed to start, so the cause was not the host. That excuses the others too.
+        if self.trouble_on(&turn.node) == Some(HostTrouble::FailedToStart) {
+            for trouble in self.hosts.values_mut() {
+                trouble.take_if(|it| *it == HostTrouble::FailedToStart);
+            }
+        }
+        if self.is_failing() {
+            self.failures_ms.clear();
+        }
+    }
+
+    /// A service that fails every few minutes has not recovered after one.
+    fn steady_after_ms(&self) -> u64 {
+        let pairs = self.failures_ms.iter().zip(self.failures_ms.iter().skip(1));
+        let gap = pairs.map(|(one, next)| next.saturating_sub(*one)).min().unwrap_or(0);
+        (2 * gap.min(FAILURES_WITHIN_MS)).max(STEADY_MS)
+    }
+
+    pub(super) fn end_turn(&mut self, how: TurnEnd, wall_ms: u64) {
+        let Some(turn) = self.turns.last_mut().filter(|it| it.end.is_none()) else { return };
+        (turn.end, turn.ended_ms) = (Some(how), Some(wall_ms));
+        if let TurnEnd::FailedToStart(_) = how {
+            self.hosts
+                .entry(turn.node.clone())
+                .or_default()
+                .get_or_insert(HostTrouble::FailedToStart);
+        }
+        if let TurnEnd::Failed(_) | TurnEnd::FailedToStart(_) = how {
+            self.count_failure(wall_ms);
+        }
+    }
+
+    fn count_failure(&mut self, wall_ms: u64) {
+        if self.is_failing() {
+            self.failures_ms.remove(0);
+        } else {
+            self.failures_ms.retain(|at_ms| wall_ms.saturating_sub(*at_ms) < FAILURES_WITHIN_MS);
+        }
+        self.failures_ms.push(wall_ms);
+    }
+
+    pub(super) fn apply(
+        &mut self,
+        action: &ServiceAction,
+        entry: ServiceEntry<'_>,
+    ) -> Result<(), ServiceRefusal> {
+        match (action, self.order.bar()) {
+            (ServiceAction::Add(_), _) => _ = self.hosts.entry(entry.node.to_owned()).or_default(),
+            (ServiceAction::Added, _) => {
+                if self.order == ServiceOrder::Adding(entry.node.to_owned()) {
+                    self.order = ServiceOrder::Run;
+                }
+            }
+            (ServiceAction::Leave, _) => _ = self.hosts.remove(entry.node),
+            (ServiceAction::Stand { trouble, .. }, _) => {
+                self.hosts.insert(entry.node.to_owned(), *trouble);
+            }
+            (ServiceAction::Report(token, report), _) => {
+                self.report(*token, *report, entry.wall_ms);
+            }
+            (ServiceAction::Remove, Some(_)) if self.running().is_none() => {
+                self.order = ServiceOrder::Removed;
+                self.turns.clear();
+            }
+            (ServiceAction::Remove, _) => return Err(ServiceRefusal::NotStopped),
+            (ServiceAction::Start, None | Some(ServiceRefusal::Stopped)) => self.start(),
+            (ServiceAction::Stop, None | Some(ServiceRefusal::Stopped)) => {
+                self.order = ServiceOrder::Stop;
+            }
+            (ServiceAction::Move(to), None) => {
+                self.move_failure = None;
+                self.order = match self.running() {
+                    Some(turn) if turn.node == *to => ServiceOrder::Run,
+                    _ => ServiceOrder::Move { to: to.clone(), index: entry.index },
+                };
+            }
+            (_, Some(refusal)) => return Err(refusal),
+        }
+        Ok(())
+    }
+
+    fn start(&mut self) {
+        if std::mem::take(&mut self.order) == ServiceOrder::Stop {
+            self.failures_ms.clear();
+            // The admin may have changed the data on the writer meanwhile.
+            if let Some(turn) = self.turns.last_mut().filter(|it| it.is_sent) {
+                turn.is_sent = false;
+                self.restarted.clear();
+            }
+        }
+        self.hosts.values_mut().for_each(|trouble| *trouble = None);
+    }
+
+    fn report(&mut self, token: Index, report: TurnReport, wall_ms: u64) {
+        let Some((turn, earlier)) = self.turns.split_last_mut() else { return };
+        match report {
+            _ if turn.token != token => {}
+            TurnReport::Sent => turn.is_sent = turn.end.is_some(),
+            _ if turn.end.is_some() => {}
+            TurnReport::GaveUpWaiting => {
+                if let Some(former) = earlier.last().filter(|it| !it.is_sent) {
+                    self.hosts.insert(former.node.clone(), Some(HostTrouble::LeftBehind));
+                }
+            }
+            TurnReport::Starting => turn.phase = TurnPhase::Starting,
+            TurnReport::Started => turn.phase = TurnPhase::Started,
+            TurnReport::Crashed(count) => {
+                let new = turn.crashes..count;
+                turn.crashes = turn.crashes.max(count);
+                new.take(FAILURES_MAX).for_each(|_| self.count_failure(wall_ms));
+            }
+            TurnReport::MoveFailed(of, why) => {
+                if matches!(self.order, ServiceOrder::Move { index, .. } if index == of) {
+                    (self.order, self.move_failure) = (ServiceOrder::Run, Some(why));
+                }
+            }
+            TurnReport::Ended { how, is_sent } => {
+                turn.is_sent = is_sent;
+                self.end_turn(how, wall_ms);
+            }
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! The records follow the rules, the locks and the reports.
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::locks::LockOp;
+use crate::pattern::Pattern;
+use crate::rules::{Assignment, Rule};
+use crate::writers::Writer;
+
+/// A log with one service.
+#[derive(Default)]
+struct Log {
+    services: Services,
+    locks: Locks,
+    index: u64,
+    token: Index,
+    wall_ms: u64,
+}
+
+fn path() -> RelPath {
+    RelPath::new("app").unwrap()
+}
+
+impl Log {
+    fn entry(&mut self, node: &'static str) -> ServiceEntry<'static> {
+        self.index += 1;
+        ServiceEntry { node, index: Index::new(self.index), wall_ms: self.wall_ms }
+    }
+
+    fn lock(&mut self, op: &LockOp) {
+        let entry = self.entry("a");
+        self.token = self.locks.apply(op, entry.index).unwrap().unwrap_or(self.token);
+        self.services.follow_locks(&self.locks, TurnEnd::Lost, entry);
+    }
+
+    fn claim(&mut self, node: &str) {
+        self.lock(&LockOp::Release { path: path(), token: self.token });
+        self.lock(&LockOp::Take { path: path(), ttl_ms: 1 });
+        let assignment = Assignment::Writer(Writer { node: node.into(), lock: Some(self.token) });
+        let rules = vec![Rule { pattern: Pattern::of_path(&path()).unwrap(), assignment }];
+        self.services.follow_rules(&rules.into(), self.wall_ms);
+    }
+
+    fn run_for(&mut self, seconds: u64) {
+        self.wall_ms += seconds * 1_000;
+        self.lock(&LockOp::Renew { path: path(), token: self.token, ttl_ms: 1 });
+    }
+
+    fn act(&mut self, node: &'static str, action: ServiceAction) -> Result<(), ServiceRefusal> {
+        let entry = self.entry(node);
+        self.services.apply(&ServiceChange { directory: path(), action }, entry)
+    }
+
+    fn end(&mut self, how: TurnEnd) {
+        let report = TurnReport::Ended { how, is_sent: true };
+        self.act("a", ServiceAction::Report(self.token, report)).unwrap();
+    }
+
+    fn record(&self) -> &ServiceRecord {
+        self.services.at(&path()).unwrap()
+    }
+}
+
+proptest! {
+    #[test]
+    fn regular_failures_are_a_problem_without_a_break_until_they_end(period in 1..800_u64) {
+        let mut log = Log::default();
+        for round in 0..20 {
+            log.claim("a");
+            log.run_for(period);
+            prop_assert_eq!(log.record().is_failing(), round >= 3);
+            log.end(TurnEnd::Failed(1));
+        }
+        log.claim("a");
+        log.run_for((2 * period).max(60));
+        prop_assert_eq!(log.record().state(), ServiceState::Running);
+    }
+}
+
+#[test]
+fn a_host_that_failed_to_start_is_marked_until_such_a_host_works() {
+    let mut log = Log::default();
+    for node in ["a", "b"] {
+        log.claim(node);
+        log.end(TurnEnd::FailedToStart(1));
+    }
+    for (node, marked) in [("c", 2), ("a", 0)] {
+        log.claim(node);
+        log.run_for(60);
+        assert_eq!(log.record().hosts.values().flatten().count(), marked);
+    }
+}
+
+#[test]
+fn only_a_turn_that_has_ended_counts_as_sent() {
+    let mut log = Log::default();
+    log.claim("a");
+    let former = log.token;
+    log.claim("a");
+    log.act("a", ServiceAction::Report(log.token, TurnReport::Sent)).unwrap();
+    log.lock(&LockOp::Release { path: path(), token: log.token });
+    for (token, is_sent) in [(former, false), (log.token, true)] {
+        log.act("a", ServiceAction::Report(token, TurnReport::Sent)).unwrap();
+        assert_eq!(log.record().unsent().is_none(), is_sent);
+    }
+}
+
+#[test]
+fn a_service_runs_only_between_its_first_hosts_addition_and_its_removal() {
+    let mut log = Log::default();
+    for node in ["a", "b"] {
+        log.act(node, ServiceAction::Add("wiki".into())).unwrap();
+    }
+    assert_eq!(log.act("b", ServiceAction::Add("blog".into())), Err(ServiceRefusal::NameTaken));
+    log.act("b", ServiceAction::Added).unwrap();
+    assert_eq!(log.act("b", ServiceAction::Start), Err(ServiceRefusal::Adding));
+    log.act("a", ServiceAction::Added).unwrap();
+    assert_eq!(log.act("a", ServiceAction::Remove), Err(ServiceRefusal::NotStopped));
+    for action in [ServiceAction::Stop, ServiceAction::Remove, ServiceAction::Leave] {
+        log.act("a", action).unwrap();
+    }
+    assert_eq!(log.act("b", ServiceAction::Start), Err(ServiceRefusal::Removed));
+    log.act("b", ServiceAction::Leave).unwrap();
+    assert_eq!(log.services.all(), []);
+}
