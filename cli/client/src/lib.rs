@@ -16,6 +16,7 @@ pub mod preview;
 mod reading;
 pub mod rules;
 mod running;
+pub mod services;
 mod session;
 mod shared_flags;
 mod status_poll;

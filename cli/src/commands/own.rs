@@ -31,6 +31,10 @@ pub(crate) struct OwnArguments {
     #[argh(option, default = "10", arg_name = "duration", from_str_fn(seconds))]
     ttl: u64,
 
+    /// how long the service may take to stop before it is killed (default 90s)
+    #[argh(option, arg_name = "duration", from_str_fn(seconds))]
+    stop_timeout: Option<u64>,
+
     /// a shell command that ends at once what the command has started elsewhere. A container needs one, such as
     /// 'docker rm -f wiki'. It runs whenever the command ends, also if this process is killed
     #[argh(option, arg_name = "command")]
@@ -75,7 +79,8 @@ pub(crate) fn run_owned(
         )
     })?;
     let status = fetch_status(session.target())?;
-    if status.two_voters_words().is_some() {
+    let exists = status.writers.iter().any(|it| it.is_service && it.directory == path.to_string());
+    if status.two_voters_words().is_some() && !exists {
         return Err(CliError::Cluster(
             "The command was not run, because the cluster has two voters. Both are needed for a majority, so the \
              service would stop when either host fails. Add a third node, which need not run the service. Or choose \
@@ -83,7 +88,9 @@ pub(crate) fn run_owned(
                 .to_owned(),
         ));
     }
-    let assignment = Assignment { node: status.node_id, path, ttl };
+    let stop_timeout = Duration::from_secs(arguments.stop_timeout.unwrap_or(90));
+    let assignment =
+        Assignment { node: status.node_id, path, ttl, name: service.name(), stop_timeout };
     Ok(match supervise(session.target(), &assignment, &pattern, service)? {
         Outcome::Stopped => ExitCode::SUCCESS,
         Outcome::Exited(status) => exit_code(status),

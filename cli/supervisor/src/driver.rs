@@ -4,24 +4,32 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::time::{Duration, Instant};
 
+use crossbeam_channel::{Receiver, Sender, never};
 use pickbox_admin::client::Target;
 use pickbox_admin::files::client::Client;
+use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::rules;
+use pickbox_admin::status::MemberRole;
 use pickbox_client::NodeClient;
 use pickbox_client::ask::{ask_ok, fetch_status};
 use pickbox_client::barrier::Barrier;
+use pickbox_client::services::{change_service, fetch_service};
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_store::name::Name;
 use pickbox_store::pattern::Pattern;
+use pickbox_store::requests::{Freshness, Scope};
 use pickbox_store::rules::RuleChange;
+use pickbox_store::services::{ServiceAction, ServiceRecord};
 use pickbox_store::writers::standbys_path;
 
+use crate::background::{Directory, RecordFeed};
 use crate::foreground::{ForegroundJob, Leftovers, LockedEnd};
 use crate::held_lock::{HeldLock, LockName, TOKENS};
 use crate::machine::{
-    Action, Assignment, Effect, Event, LockReading, Next, Outcome, Readings, Supervisor,
+    Action, Assignment, Effect, Event, LockReading, MemberReading, Next, Outcome, Readings,
+    SendFailure, Supervisor, Time,
 };
 use crate::service::Service;
 use crate::signals::SignalInbox;
@@ -36,6 +44,7 @@ pub fn supervise(
     pattern: &Pattern,
     service: Service,
 ) -> Result<Outcome, CliError> {
+    let directory = Directory { target: target.clone(), path: assignment.path.clone() };
     let mut driver = Driver {
         target,
         assignment,
@@ -46,6 +55,12 @@ pub fn supervise(
         lock: None,
         ticket: None,
         client: None,
+        reporter: directory.clone().start_reporter()?,
+        directory,
+        record: None,
+        feed: None,
+        sending: never(),
+        sent: None,
         signals: SignalInbox::open().map_err(CliError::local("Cannot receive signals"))?,
     };
     let (mut supervisor, mut action) = Supervisor::start(assignment.clone());
@@ -73,11 +88,21 @@ struct Driver<'a> {
     lock: Option<HeldLock>,
     ticket: Option<HeldLock>,
     client: Option<NodeClient>,
+    directory: Directory,
+    reporter: Sender<ServiceAction>,
+    record: Option<ServiceRecord>,
+    feed: Option<RecordFeed>,
+    sending: Receiver<Result<(), SendFailure>>,
+    sent: Option<Result<(), SendFailure>>,
     signals: SignalInbox,
 }
 
 impl Driver<'_> {
-    fn readings(&self) -> Readings {
+    fn readings(&mut self) -> Readings {
+        if let Some(record) = self.feed.as_ref().and_then(|feed| feed.readings.try_iter().last()) {
+            self.record = record;
+        }
+        self.sent = self.sending.try_recv().ok().or(self.sent.take());
         let read = |lock: &HeldLock| LockReading {
             token: lock.token(),
             safe_until: lock.safe_until().duration_since(self.origin),
@@ -88,6 +113,10 @@ impl Driver<'_> {
             lock: self.lock.as_ref().map(read),
             ticket: self.ticket.as_ref().map(read),
             is_told_to_stop: self.signals.has_seen_fatal(),
+            is_terminated: self.signals.is_terminated(),
+            record: self.record.clone(),
+            progress: self.service.progress(),
+            sent: self.sent.clone(),
         }
     }
 
@@ -96,7 +125,14 @@ impl Driver<'_> {
             Effect::Say(message) => say(format_args!("pickbox: {message}")),
             Effect::Disconnect => self.client = None,
             Effect::ReleaseTicket => self.ticket = None,
-            Effect::ReleaseLock => self.lock = None,
+            Effect::ReleaseLock => (self.lock, self.feed) = (None, None),
+            Effect::Report(action) => _ = self.reporter.try_send(action),
+            Effect::SendAhead(until) => self.send(Scope::All, until),
+            Effect::SendRest(until) => self.send(Scope::Here, until),
+            Effect::StopService => {
+                self.signals.forget_reloads();
+                self.job.iter_mut().for_each(ForegroundJob::terminate);
+            }
             Effect::AbandonLock => {
                 if let Some(lock) = self.lock.take() {
                     lock.keep();
@@ -105,12 +141,27 @@ impl Driver<'_> {
         }
     }
 
+    fn send(&mut self, scope: Scope, until: Time) {
+        self.sending = self.directory.clone().send(scope, self.origin + until);
+        self.sent = None;
+    }
+
     fn perform(&mut self, action: Action) -> Result<Event, CliError> {
-        let Self { target, origin, assignment: Assignment { node, path, ttl }, .. } = *self;
+        let Self { target, origin, assignment: Assignment { node, path, ttl, .. }, .. } = *self;
         match action {
             Action::Rest(pause) => self.signals.rest(pause),
             Action::Connect => _ = self.client()?,
             Action::KeepStopped => self.service.keep_stopped()?,
+            Action::Inspect => return Ok(Event::Inspected(self.service.inspect())),
+            Action::ReadRecord => self.record = fetch_service(target, path, Freshness::Local)?,
+            Action::Survey => {
+                return Ok(Event::Members(
+                    fetch_status(target)?.nodes.iter().map(member).collect(),
+                ));
+            }
+            Action::Report(token, report) => {
+                change_service(target, path, ServiceAction::Report(token, report))?;
+            }
             Action::CheckHealth => {
                 let mut problems = fetch_status(target)?.reasons.into_iter();
                 if let Some(problem) = problems.find(|problem| problem.bars_takeover_by(node)) {
@@ -134,8 +185,10 @@ impl Driver<'_> {
             Action::Claim(token) => {
                 ask_ok(target, &rules::line(&RuleChange::Claim(self.pattern.clone(), token)))?;
                 self.service.command.env(TOKENS, token.to_string());
+                self.feed = Some(self.directory.clone().follow_record()?);
             }
             Action::StartGuard => {
+                self.signals.unblock().map_err(|error| self.service.cannot_run(error))?;
                 let job = ForegroundJob::new(*ttl, Leftovers::End(self.service.kill.clone()));
                 self.job = Some(job.map_err(|error| self.service.cannot_run(error))?);
             }
@@ -172,6 +225,19 @@ impl Driver<'_> {
             Some(LockedEnd::Exited(status)) => Event::Exited(status),
             Some(LockedEnd::Killed | LockedEnd::NotStarted) => Event::Overdue,
         })
+    }
+}
+
+fn member(node: &NodeReport) -> MemberReading {
+    let silent_for = match node.reached {
+        Reached::Yes => Some(Duration::ZERO),
+        Reached::Silent => node.heard_ms_ago.map(Duration::from_millis),
+        Reached::No => None,
+    };
+    MemberReading {
+        node: node.node_id.clone(),
+        is_voter: node.member == MemberRole::Voter,
+        silent_for,
     }
 }
 

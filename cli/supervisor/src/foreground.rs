@@ -144,6 +144,11 @@ impl ForegroundJob {
         Ok(self.end)
     }
 
+    /// Asks the command to stop.
+    pub(crate) fn terminate(&mut self) {
+        self.handle(Signal::TERM);
+    }
+
     /// Takes the terminal back, and deals with the leftovers.
     pub(crate) fn finish(mut self, signals: &SignalInbox) -> io::Result<()> {
         if self.take_terminal_back() {

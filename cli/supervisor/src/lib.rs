@@ -4,6 +4,7 @@
 //! real host. `pickbox lock` and the hook runner use the same parts: a [`HeldLock`] is renewed in the background, and the
 //! [`guard`] of a [`CommandGroup`] ends its processes by a deadline.
 
+mod background;
 mod command_group;
 mod driver;
 mod foreground;

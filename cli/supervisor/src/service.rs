@@ -2,12 +2,15 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use pickbox_host::exit::CliError;
+use pickbox_store::services::{HostTrouble, is_service_name};
 
 use crate::foreground::grace_of;
+use crate::machine::Progress;
 use crate::reaper::Reaper;
 use crate::unit;
 
@@ -49,6 +52,25 @@ impl Service {
         let program = command.get_program().to_owned();
         let scripts: Vec<_> = [unit::kill_script(name)].into_iter().chain(kill).collect();
         Self { command, kill: Some(scripts.join("\n")), program, unit: Some(name.to_owned()) }
+    }
+
+    /// The name of its unit, without `.service`.
+    #[must_use]
+    pub fn name(&self) -> Option<String> {
+        let unit = self.unit.as_deref()?;
+        let name = unit.strip_suffix(".service").unwrap_or(unit);
+        is_service_name(name).then(|| name.to_owned())
+    }
+
+    /// What this host lacks to run it.
+    pub(crate) fn inspect(&mut self) -> Option<HostTrouble> {
+        let program = Path::new(&self.program);
+        (program.is_absolute() && !program.exists()).then_some(HostTrouble::NoProgram)
+    }
+
+    /// What it has done since its start.
+    pub(crate) fn progress(&mut self) -> Progress {
+        Progress { has_started: self.inspect().is_none(), crashes: 0 }
     }
 
     pub(crate) fn keep_stopped(&self) -> Result<(), CliError> {

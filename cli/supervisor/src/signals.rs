@@ -31,6 +31,7 @@ pub(crate) struct SignalInbox {
     is_closed: Arc<AtomicBool>,
     former_mask: SigSet,
     has_seen_fatal: bool,
+    is_terminated: bool,
 }
 
 impl SignalInbox {
@@ -48,12 +49,24 @@ impl SignalInbox {
             noted.push((signal, has_come));
         }
         let former_mask = SigSet::thread_get_mask()?;
-        Ok(Self { descriptor, noted, is_closed, former_mask, has_seen_fatal: false })
+        Ok(Self {
+            descriptor,
+            noted,
+            is_closed,
+            former_mask,
+            has_seen_fatal: false,
+            is_terminated: false,
+        })
     }
 
     /// Call it when the command has started.
     pub(super) fn block() -> io::Result<()> {
         Ok(all().thread_block()?)
+    }
+
+    /// Call it before another command starts.
+    pub(crate) fn unblock(&self) -> io::Result<()> {
+        Ok(self.former_mask.thread_set_mask()?)
     }
 
     /// Waits up to `patience` for signals.
@@ -69,6 +82,7 @@ impl SignalInbox {
             signals.extend(i32::try_from(info.ssi_signo).ok().and_then(Signal::from_named_raw));
         }
         self.has_seen_fatal |= signals.iter().any(|signal| FATAL.contains(signal));
+        self.is_terminated |= signals.contains(&Signal::TERM) || signals.contains(&Signal::INT);
         signals
     }
 
@@ -81,6 +95,16 @@ impl SignalInbox {
     /// Whether somebody has tried to end this process.
     pub(crate) fn has_seen_fatal(&self) -> bool {
         self.has_seen_fatal
+    }
+
+    /// Whether that was SIGTERM or SIGINT.
+    pub(crate) fn is_terminated(&self) -> bool {
+        self.is_terminated
+    }
+
+    /// The command has survived the other signals, so they were not meant to end anything.
+    pub(crate) fn forget_reloads(&mut self) {
+        self.has_seen_fatal = self.is_terminated;
     }
 
     /// Lets a pending stop signal take effect. Returns when this process is continued, or at once if no shell could

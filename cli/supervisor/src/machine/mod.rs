@@ -1,12 +1,15 @@
 //! The decisions of the supervisor, as a state machine without I/O, clock or randomness.
 //!
 //! A driver performs one [`Action`] at a time, and passes its [`Event`] and fresh [`Readings`] to [`Supervisor::step`].
-//! The supervisor is first a standby (`standby.rs`), and then has at most one turn as the writer (`turn.rs`).
+//! The supervisor is first a standby (`standby.rs`), and then has a turn as the writer (`turn.rs`). It stands by again
+//! after a turn that the admin has ended with `pickbox service`, and exits after any other.
 //!
 //! The lock decides who runs the service, and the rule `writer` whose changes count. The rule outlives the lock. So a host
 //! that crashed keeps its unsent changes unless another one has taken over, and then they never go live.
 
+mod precedence;
 mod protocol;
+mod reports;
 mod standby;
 #[cfg(test)]
 mod tests;
@@ -20,7 +23,11 @@ use pickbox_store::name::RelPath;
 use self::standby::Standby;
 use self::turn::Turn;
 
-pub use self::protocol::{Action, Effect, Event, LockReading, Next, Outcome, Readings, Step, Time};
+pub use self::precedence::WRITER_PATIENCE;
+pub use self::protocol::{
+    Action, Effect, Event, LockReading, MemberReading, Next, Outcome, Progress, Readings,
+    SendFailure, Step, Time,
+};
 
 /// What a supervisor is responsible for.
 #[derive(Clone, Debug)]
@@ -31,6 +38,10 @@ pub struct Assignment {
     pub path: RelPath,
     /// How long the lock lasts after each renewal.
     pub ttl: Duration,
+    /// The name of the service, if it has one.
+    pub name: Option<String>,
+    /// How long the service may take to stop while the lock is safe.
+    pub stop_timeout: Duration,
 }
 
 /// The supervisor of one service on one host.
@@ -43,8 +54,8 @@ pub struct Supervisor {
 
 #[derive(Debug)]
 enum Role {
-    Standby(Standby),
-    Writer(Turn),
+    Standby(Box<Standby>),
+    Writer(Box<Turn>),
 }
 
 /// Where a step leads.
@@ -60,11 +71,17 @@ struct Context<'a> {
     effects: Vec<Effect>,
 }
 
+impl Context<'_> {
+    fn say(&mut self, message: String) {
+        self.effects.push(Effect::Say(message));
+    }
+}
+
 impl Supervisor {
     /// A new supervisor, and its first action.
     #[must_use]
     pub fn start(assignment: Assignment) -> (Self, Action) {
-        (Self { assignment, role: Some(Role::Standby(Standby::default())) }, Action::KeepStopped)
+        (Self { assignment, role: Some(Role::Standby(Box::default())) }, Action::KeepStopped)
     }
 
     /// Takes the result of the last action, and decides what follows. A step after the exit does nothing, and

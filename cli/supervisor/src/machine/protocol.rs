@@ -3,9 +3,12 @@
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use pickbox_admin::Code;
 use pickbox_admin::files::LockReport;
+use pickbox_admin::files::client::PartialFlush;
 use pickbox_host::exit::CliError;
 use pickbox_store::files::Index;
+use pickbox_store::services::{HostTrouble, MoveFailure, ServiceAction, ServiceRecord, TurnReport};
 
 /// The time since a moment that the driver chooses, on a monotonic clock.
 pub type Time = Duration;
@@ -21,6 +24,57 @@ pub struct Readings {
     pub ticket: Option<LockReading>,
     /// Whether somebody has tried to end the supervisor. It stays true.
     pub is_told_to_stop: bool,
+    /// Whether that was SIGTERM or SIGINT. A service may take the other signals as requests to reload.
+    pub is_terminated: bool,
+    /// The cluster's record of the service, as it was last read. During a turn, the driver keeps it up to date.
+    pub record: Option<ServiceRecord>,
+    /// What the service has done since [`Action::StartService`].
+    pub progress: Progress,
+    /// The result of the latest [`Effect::SendAhead`] or [`Effect::SendRest`], once it has one.
+    pub sent: Option<Result<(), SendFailure>>,
+}
+
+/// What a running service has done.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// Whether its start is complete.
+    pub has_started: bool,
+    /// How often it has failed, if its manager restarts it.
+    pub crashes: u32,
+}
+
+/// Why a flush has left changes out.
+#[derive(Clone, Debug)]
+pub struct SendFailure {
+    /// The kind of these changes.
+    pub kind: MoveFailure,
+    /// The node's explanation.
+    pub text: String,
+}
+
+impl From<CliError> for SendFailure {
+    fn from(error: CliError) -> Self {
+        let kind = match &error {
+            CliError::Refused { code: Code::Partial, text } => match PartialFlush::parse(text) {
+                Some(partial) if partial.others == 0 => MoveFailure::Open,
+                _ => MoveFailure::Held,
+            },
+            _ => MoveFailure::Unsent,
+        };
+        Self { kind, text: error.to_string() }
+    }
+}
+
+/// A member of the cluster, as this host sees it.
+#[derive(Clone, Debug)]
+pub struct MemberReading {
+    /// Its name.
+    pub node: String,
+    /// Whether it votes.
+    pub is_voter: bool,
+    /// Zero if it has just answered, and otherwise the age of its last answer. `None` if it is not connected, or has never
+    /// answered.
+    pub silent_for: Option<Duration>,
 }
 
 /// A lock that the driver renews.
@@ -65,6 +119,14 @@ pub enum Effect {
     ReleaseLock,
     /// Stop renewing the lock, and let it expire.
     AbandonLock,
+    /// Tell the cluster about the service, in the background and in order. It may fail.
+    Report(ServiceAction),
+    /// Ask the service to stop, as SIGTERM to the supervisor does.
+    StopService,
+    /// Flush the directory of a running service by this time, in the background, and give the other hosts time to catch up.
+    SendAhead(Time),
+    /// Flush the directory by this time, in the background.
+    SendRest(Time),
 }
 
 /// Work that ends with an [`Event`]: `Done` or `Failed`, unless it names another one.
@@ -74,8 +136,14 @@ pub enum Action {
     Rest(Duration),
     /// Connect to the node, unless there is a connection.
     Connect,
-    /// Stop the service if somebody else has started it.
+    /// Stop the service if somebody else has started it, and keep others from starting it.
     KeepStopped,
+    /// Find out whether this host has what the service needs, as [`Event::Inspected`].
+    Inspect,
+    /// Read the record of the service from the node's own state into the [`Readings`].
+    ReadRecord,
+    /// Ask the members whether they are there, as [`Event::Members`].
+    Survey,
     /// Fail if the node could not send the changes of the service, although none may be waiting yet.
     CheckHealth,
     /// Give the node a moment to apply the latest entries. A node that is away has until this time to return.
@@ -101,6 +169,8 @@ pub enum Action {
     WatchService(Time),
     /// End all processes that are left of the service, and then the guard.
     EndService,
+    /// Tell the cluster about the turn with this token.
+    Report(Index, TurnReport),
 }
 
 /// The result of an [`Action`].
@@ -112,7 +182,11 @@ pub enum Event {
     Failed(CliError),
     /// The cluster has these locks.
     Locks(Vec<LockReport>),
-    /// The command of the service ended before its deadline.
+    /// The cluster has these members.
+    Members(Vec<MemberReading>),
+    /// This is wrong with the service on this host, if anything.
+    Inspected(Option<HostTrouble>),
+    /// All processes of the service ended before its deadline.
     Exited(ExitStatus),
     /// The service was ended or not started, because of its deadline.
     Overdue,

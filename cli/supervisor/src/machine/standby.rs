@@ -1,19 +1,24 @@
 //! Waits until this host may run a service, and makes it the writer of the directory.
 //!
 //! A standby that could take over holds a *ticket*, a lock from which the status knows of it. When the service is free,
-//! the older tickets go first. So a service that fails here moves on, although this host comes back at once.
+//! `precedence.rs` decides who goes first.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pickbox_admin::Code;
 use pickbox_admin::files::LockReport;
 use pickbox_host::exit::CliError;
 use pickbox_store::files::Index;
+use pickbox_store::services::{
+    HostTrouble, ServiceAction, ServiceOrder, ServiceRecord, TurnReport,
+};
 use pickbox_store::writers::{standby_node, standbys_path};
 
+use super::precedence::{Sight, Tickets, Vacancy, Verdict, WRITER_PATIENCE};
 use super::turn::Turn;
-use super::{Action, Assignment, Context, Effect, Event, Outcome, Role, Time, Transition};
+use super::{
+    Action, Assignment, Context, Effect, Event, MemberReading, Outcome, Role, Time, Transition,
+};
 
 /// The pause between two looks at the locks.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -23,16 +28,21 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 const CATCH_UP: Duration = Duration::from_secs(10);
 /// How long a ticket outlasts its standby. Each renewal is an entry of the log.
 const TICKET_TTL: Duration = Duration::from_mins(1);
-/// The head start of each older ticket. Its standby may be dead.
-const HEAD_START: Duration = Duration::from_millis(400);
+/// A directory that cannot catch up for so long is reported.
+const NOT_READY: Duration = Duration::from_secs(30);
 
 /// This host, while it does not run the service.
 #[derive(Debug, Default)]
 pub(super) struct Standby {
     state: State,
     check_at: Time,
-    /// Since when no lock has been in the way.
-    free_since: Option<Time>,
+    tickets: Tickets,
+    /// The latest time without a turn.
+    vacancy: Option<Vacancy>,
+    /// What the host lacks for the service.
+    lack: Option<HostTrouble>,
+    /// Since when the directory has not been able to catch up.
+    behind_since: Option<Time>,
     /// The last message, which is not repeated.
     said: String,
 }
@@ -44,10 +54,14 @@ enum State {
     Starting,
     Resting,
     Connecting,
-    KeepingStopped,
+    Inspecting,
+    ReadingRecord(Goal),
     CatchingUp(CatchUp, Goal),
     TakingTicket,
     ListingLocks,
+    /// No lock is in the way.
+    ReadingOrders,
+    Surveying,
     TakingLock,
     Claiming,
     /// The former writer may have sent changes until the rule was set.
@@ -92,18 +106,35 @@ impl Standby {
             }
             (State::Resting, _) => self.enter(State::Connecting, Action::Connect),
             (State::Connecting, _) if self.check_at <= readings.now => {
-                self.enter(State::KeepingStopped, Action::KeepStopped)
+                self.enter(State::Inspecting, Action::Inspect)
             }
             (State::Connecting, _) => self.enter(State::ListingLocks, Action::ListLocks),
-            (State::KeepingStopped, _) => self.begin_catch_up(Goal::Ticket),
+            (State::Inspecting, Event::Inspected(lack)) => {
+                Self { lack, ..self }.enter(State::ReadingRecord(Goal::Ticket), Action::ReadRecord)
+            }
+            (State::ReadingRecord(goal), _) => self.begin_catch_up(goal, context),
             (State::TakingTicket, _) => self.end_check(readings.now),
             (State::ListingLocks, Event::Locks(locks)) => self.consider(&locks, context),
-            (State::ListingLocks, _) => self.rest(LOOK_EVERY),
+            (State::ReadingOrders, _) => self.follow_orders(context),
+            (State::Surveying, Event::Members(members)) => self.contend(&members, context),
+            (State::Inspecting | State::ListingLocks | State::Surveying, _) => {
+                self.rest(LOOK_EVERY)
+            }
             (State::TakingLock, _) => match &readings.lock {
-                Some(lock) => self.begin_catch_up(Goal::Claim(lock.token)),
+                Some(lock) => {
+                    self.enter(State::ReadingRecord(Goal::Claim(lock.token)), Action::ReadRecord)
+                }
                 None => self.rest(LOOK_EVERY),
             },
             (State::Claiming, _) => {
+                if let Some(lock) = &readings.lock
+                    && self.vacancy.as_ref().is_some_and(Vacancy::has_given_up)
+                {
+                    context.effects.push(Effect::Report(ServiceAction::Report(
+                        lock.token,
+                        TurnReport::GaveUpWaiting,
+                    )));
+                }
                 self.enter(State::AwaitingLastChanges, Action::Wait(readings.now + CATCH_UP))
             }
             (State::AwaitingLastChanges, _) => {
@@ -117,14 +148,21 @@ impl Standby {
     }
 
     fn enter(self, state: State, action: Action) -> Transition {
-        Transition::To(Role::Standby(Self { state, ..self }), action)
+        Transition::To(Role::Standby(Box::new(Self { state, ..self })), action)
     }
 
-    fn rest(self, pause: Duration) -> Transition {
+    pub(super) fn rest(self, pause: Duration) -> Transition {
         self.enter(State::Resting, Action::Rest(pause))
     }
 
-    fn begin_catch_up(self, goal: Goal) -> Transition {
+    fn begin_catch_up(self, goal: Goal, context: &mut Context<'_>) -> Transition {
+        // A whole turn may have passed between the decision and the lock.
+        if let (Goal::Claim(_), Some(record)) = (goal, &context.readings.record)
+            && !self.vacancy.as_ref().is_some_and(|vacancy| vacancy.lasts(record))
+        {
+            context.effects.push(Effect::ReleaseLock);
+            return self.rest(LOOK_EVERY);
+        }
         self.enter(State::CatchingUp(CatchUp::CheckingHealth, goal), Action::CheckHealth)
     }
 
@@ -135,8 +173,11 @@ impl Standby {
         event: Event,
         context: &mut Context<'_>,
     ) -> Transition {
+        let unsent = context.readings.record.as_ref().and_then(ServiceRecord::unsent);
+        // The last writer has the newest data, whether it is sent or not.
+        let is_ahead = unsent.is_some_and(|turn| turn.node == context.assignment.node);
         if let Event::Failed(error) = event
-            && !stage.tolerates(&error)
+            && !stage.tolerates(&error, is_ahead)
         {
             return self.fail(error, context);
         }
@@ -145,9 +186,10 @@ impl Standby {
                 let until = context.readings.now + CATCH_UP;
                 (CatchUp::Refreshing { until }, Action::Refresh(until))
             }
-            (CatchUp::Refreshing { until }, _) => {
-                (CatchUp::Flushing { until }, Action::Flush(until))
-            }
+            (CatchUp::Refreshing { until }, _) => (
+                CatchUp::Flushing { until },
+                Action::Flush(if is_ahead { context.readings.now } else { until }),
+            ),
             (CatchUp::Flushing { until }, _) => (CatchUp::Waiting, Action::Wait(until)),
             (CatchUp::Waiting, Goal::Ticket) => return self.hold_ticket(context),
             (CatchUp::Waiting, Goal::Claim(token)) => {
@@ -157,7 +199,9 @@ impl Standby {
         self.enter(State::CatchingUp(stage, goal), action)
     }
 
-    fn hold_ticket(self, context: &mut Context<'_>) -> Transition {
+    fn hold_ticket(mut self, context: &mut Context<'_>) -> Transition {
+        self.behind_since = None;
+        self.report_trouble(context);
         let now = context.readings.now;
         if context.readings.ticket.as_ref().is_some_and(|ticket| now < ticket.safe_until) {
             return self.end_check(now);
@@ -171,20 +215,79 @@ impl Standby {
         self.enter(State::ListingLocks, Action::ListLocks)
     }
 
-    /// Asks for the lock if the service is free, and the older tickets have had their head start.
+    /// Tells the cluster whether this host could run the service, if the record says otherwise.
+    fn report_trouble(&self, context: &mut Context<'_>) {
+        let Assignment { node, name, .. } = context.assignment;
+        let Some(record) = &context.readings.record else { return };
+        let trouble = match (record.trouble_on(node), self.behind_since) {
+            (Some(HostTrouble::LeftBehind), Some(_)) => return,
+            (_, Some(since)) if context.readings.now < since + NOT_READY => return,
+            _ if self.lack.is_some() => self.lack,
+            // Only a start can show that this is over.
+            (Some(HostTrouble::FailedToStart), _) => return,
+            (_, behind) => behind.and(Some(HostTrouble::NotReady)),
+        };
+        if record.hosts.get(node) != Some(&trouble) && record.order != ServiceOrder::Removed {
+            context
+                .effects
+                .push(Effect::Report(ServiceAction::Stand { name: name.clone(), trouble }));
+        }
+    }
+
     fn consider(mut self, locks: &[LockReport], context: &mut Context<'_>) -> Transition {
-        let Assignment { node, path, ttl } = context.assignment;
+        let Assignment { node, path, .. } = context.assignment;
         if locks.iter().any(|lock| lock.path.overlaps(path)) {
-            self.free_since = None;
+            self.vacancy.iter_mut().for_each(Vacancy::interrupt);
             self.tell(format!("{node} stands by for {path}."), context);
             return self.rest(LOOK_EVERY);
         }
-        let now = context.readings.now;
-        let ahead = u32::try_from(nodes_ahead(locks, context)).unwrap_or(u32::MAX);
-        if now < *self.free_since.get_or_insert(now) + HEAD_START.saturating_mul(ahead) {
-            return self.rest(LOOK_EVERY);
+        self.tickets = tickets(locks, context);
+        self.enter(State::ReadingOrders, Action::ReadRecord)
+    }
+
+    fn follow_orders(mut self, context: &mut Context<'_>) -> Transition {
+        let Some(record) = &context.readings.record else { return self.contend(&[], context) };
+        let state = match record.order {
+            ServiceOrder::Run | ServiceOrder::Move { .. } => {
+                // The survey can take a second, which counts towards the head starts.
+                self.vacancy = Some(self.take_vacancy(record, context.readings.now));
+                return self.enter(State::Surveying, Action::Survey);
+            }
+            ServiceOrder::Stop => "is stopped. `pickbox service start` starts it",
+            ServiceOrder::Adding(_) => "waits for `pickbox service add` on its first host",
+            ServiceOrder::Removed => "was removed. Run `pickbox service remove` on this host too",
+        };
+        self.vacancy = None;
+        self.tell(format!("the service {} {state}.", record.label()), context);
+        self.rest(CHECK_EVERY / 4)
+    }
+
+    fn take_vacancy(&mut self, record: &ServiceRecord, now: Time) -> Vacancy {
+        self.vacancy
+            .take()
+            .filter(|it| it.lasts(record))
+            .unwrap_or_else(|| Vacancy::new(record, now))
+    }
+
+    /// Asks for the lock, unless another host goes first.
+    fn contend(mut self, members: &[MemberReading], context: &mut Context<'_>) -> Transition {
+        let (assignment, now, unknown) =
+            (context.assignment, context.readings.now, ServiceRecord::default());
+        let record = context.readings.record.as_ref().unwrap_or(&unknown);
+        let vacancy = self.take_vacancy(record, now);
+        let sight = Sight { assignment, now, record, members, tickets: &self.tickets };
+        match self.vacancy.insert(vacancy).judge(&sight) {
+            Verdict::Take => self.enter(State::TakingLock, Action::TakeLock(assignment.ttl)),
+            Verdict::Defer => self.rest(LOOK_EVERY),
+            Verdict::AwaitWriter(node) => {
+                let (seconds, path) = (WRITER_PATIENCE.as_secs(), &assignment.path);
+                self.tell(
+                    format!("waiting up to {seconds} s for the last changes of {node} in {path}."),
+                    context,
+                );
+                self.rest(CHECK_EVERY / 4)
+            }
         }
-        self.enter(State::TakingLock, Action::TakeLock(*ttl))
     }
 
     fn fail(mut self, error: CliError, context: &mut Context<'_>) -> Transition {
@@ -195,6 +298,8 @@ impl Standby {
         // A restart of the daemon is no reason to lose the place.
         if !error.is_transient() {
             context.effects.push(Effect::ReleaseTicket);
+            self.behind_since.get_or_insert(context.readings.now);
+            self.report_trouble(context);
         }
         context.effects.push(Effect::Disconnect);
         self.check_at = context.readings.now;
@@ -211,10 +316,13 @@ impl Standby {
 }
 
 impl CatchUp {
-    fn tolerates(self, error: &CliError) -> bool {
+    fn tolerates(self, error: &CliError, is_ahead: bool) -> bool {
         match self {
             Self::Refreshing { .. } => true,
-            Self::Flushing { .. } => error.code() == Some(Code::NotWriter),
+            Self::Flushing { .. } => match error.code() {
+                Some(Code::Partial | Code::TimedOut) => is_ahead,
+                code => code == Some(Code::NotWriter),
+            },
             Self::CheckingHealth | Self::Waiting => false,
         }
     }
@@ -225,13 +333,18 @@ fn exit(result: Result<Outcome, CliError>, context: &mut Context<'_>) -> Transit
     Transition::Exit(result)
 }
 
-/// The number of other hosts with an older ticket.
-fn nodes_ahead(locks: &[LockReport], context: &Context<'_>) -> usize {
-    let standbys = standbys_path(&context.assignment.path);
-    let own = context.readings.ticket.as_ref();
-    let older = locks.iter().filter(|lock| own.is_none_or(|own| lock.token < own.token));
-    let nodes = older.filter_map(|lock| standby_node(&standbys, &lock.path));
-    nodes.filter(|node| *node != context.assignment.node).collect::<BTreeSet<_>>().len()
+/// The tickets of the other hosts.
+fn tickets(locks: &[LockReport], context: &Context<'_>) -> Tickets {
+    let (standbys, mut tickets) = (standbys_path(&context.assignment.path), Tickets::default());
+    for lock in locks {
+        let node = standby_node(&standbys, &lock.path);
+        let Some(node) = node.filter(|node| *node != context.assignment.node) else { continue };
+        if context.readings.ticket.as_ref().is_none_or(|own| lock.token < own.token) {
+            tickets.older.insert(node.clone());
+        }
+        tickets.all.insert(node);
+    }
+    tickets
 }
 
 /// Whether waiting cannot help: the rights or the version are lacking, or another rule is in the way.

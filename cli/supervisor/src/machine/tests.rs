@@ -7,6 +7,7 @@ use pickbox_admin::Code;
 use pickbox_admin::files::LockReport;
 use pickbox_store::files::Index;
 use pickbox_store::name::Name;
+use pickbox_store::services::TurnReport;
 use pickbox_store::writers::standbys_path;
 use twox_hash::XxHash3_64;
 
@@ -53,11 +54,18 @@ impl Run {
         let mut run = Self { seed, ..Self::default() };
         run.ahead = run.pick(&[0, 1, 2]);
         let stop_at = run.draw(STOP_WITHIN);
-        let assignment = Assignment { node: "here".to_owned(), path: path(), ttl: TTL };
+        let assignment = Assignment {
+            node: "here".to_owned(),
+            path: path(),
+            ttl: TTL,
+            name: None,
+            stop_timeout: TTL,
+        };
         let (mut supervisor, mut action) = Supervisor::start(assignment);
         for number in 0..STOP_WITHIN * 2 {
             let before = run.readings.clone();
             run.readings.is_told_to_stop = number >= stop_at;
+            run.readings.is_terminated = number >= stop_at;
             run.pass_time();
             let event = run.perform(action);
             let failure = if let Event::Failed(error) = &event { error.code() } else { None };
@@ -66,7 +74,12 @@ impl Run {
                 match effect {
                     Effect::ReleaseLock | Effect::AbandonLock => run.readings.lock = None,
                     Effect::ReleaseTicket => run.readings.ticket = None,
-                    Effect::Say(_) | Effect::Disconnect => {}
+                    Effect::SendRest(_) => {
+                        let failure = CliError::Cluster(String::new()).into();
+                        run.readings.sent =
+                            Some(if run.draw(4) == 0 { Err(failure) } else { Ok(()) });
+                    }
+                    _ => {}
                 }
             }
             run.records.push(Record { action, before, failure, effects });
@@ -110,6 +123,7 @@ impl Run {
                     self.pick(&[Code::NoQuorum, Code::TimedOut, Code::NotWriter, Code::Denied]);
                 return Event::Failed(CliError::Refused { code, text: String::new() });
             }
+            Action::Inspect => return Event::Inspected(None),
             Action::ListLocks => return Event::Locks(self.locks()),
             Action::TakeTicket(ttl) => self.readings.ticket = granted(ttl),
             Action::TakeLock(ttl) if self.draw(4) > 0 => {
@@ -183,6 +197,7 @@ fn the_service_starts_only_on_a_healthy_writer_that_has_caught_up_under_the_lock
         Some(matches!(
             results[..],
             [
+                (Action::ReadRecord, None),
                 (Action::CheckHealth, None),
                 (Action::Refresh(_), _),
                 (Action::Flush(_), None | Some(Code::NotWriter)),
@@ -202,7 +217,7 @@ fn a_request_to_stop_ends_the_supervisor_and_begins_no_turn() {
     check(|run| {
         let late: Vec<_> = run.records.iter().filter(|it| it.before.is_told_to_stop).collect();
         let begins_turn = late.iter().any(|it| it.action == Action::StartGuard);
-        Some(run.result.is_some() && late.len() <= 15 && !begins_turn)
+        Some(run.result.is_some() && late.len() <= 18 && !begins_turn)
     });
 }
 
@@ -219,14 +234,17 @@ fn the_changes_of_a_service_that_has_ended_are_flushed_before_the_release() {
     check(|run| {
         run.exited?;
         let is_ended = |it: &Record| it.action == Action::EndService && it.failure.is_none();
-        let [flush] = &run.records[run.records.iter().position(is_ended)? + 1..] else {
+        let [end, .., last] = &run.records[run.records.iter().position(is_ended)?..] else {
             return Some(false);
         };
+        let is_sent = run.readings.sent.as_ref().is_some_and(Result::is_ok);
+        let lies = matches!(last.action, Action::Report(_, TurnReport::Ended { is_sent: said, .. }) if said != is_sent);
         Some(
-            matches!(flush.action, Action::Flush(_))
-                && flush.before.lock.is_some()
-                && flush.effects.contains(&Effect::ReleaseLock)
-                && flush.failure.is_some() == run.result.as_ref()?.is_err(),
+            matches!(end.effects[..], [Effect::SendRest(_)])
+                && last.before.lock.is_some()
+                && last.effects.contains(&Effect::ReleaseLock)
+                && !lies
+                && is_sent == run.result.as_ref()?.is_ok(),
         )
     });
 }

@@ -1,84 +1,289 @@
-//! One turn as the writer: runs the service while the lock is safe, and sends its last changes.
+//! One turn as the writer: runs the service while the lock is safe, obeys the admin, and sends the last changes.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
 use pickbox_host::exit::CliError;
+use pickbox_store::files::Index;
+use pickbox_store::services::{MoveFailure, ServiceOrder, TurnEnd, TurnReport};
 
-use super::{Action, Assignment, Context, Effect, Event, Outcome, Role, Time, Transition};
+use super::reports::Reports;
+use super::standby::Standby;
+use super::{
+    Action, Assignment, Context, Effect, Event, Outcome, Progress, Readings, Role, SendFailure,
+    Time, Transition,
+};
 
-/// How long the last changes may take. The lock is renewed meanwhile.
+/// How long the last changes may take when the supervisor ends. The lock is renewed meanwhile.
 const LAST_FLUSH: Duration = Duration::from_mins(2);
+/// How long the changes may take before a move stops the service, and again afterwards.
+const MOVE_FLUSH: Duration = Duration::from_mins(1);
+/// The time for the answer of a flush that has timed out.
+const ANSWER: Duration = Duration::from_secs(3);
+/// The pause between two looks at the last flush.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// A service that ends so soon after its start has not worked.
+const EARLY: Duration = Duration::from_secs(10);
+/// The code of a shell for a command that cannot be run.
+const CANNOT_RUN: u8 = 127;
+/// The code of a shell for a command that got SIGKILL.
+const KILLED: u8 = 137;
 
-/// What the writer is doing.
-#[derive(Debug)]
-pub(super) enum Turn {
+/// This host, while it has the service.
+#[derive(Debug, Default)]
+pub(super) struct Turn {
+    stage: Stage,
+    reports: Reports,
+    /// The crashes before a failed move has started the service again.
+    former_crashes: u32,
+    started_at: Option<Time>,
+    /// Whether the service has outlasted its start without a failure.
+    has_worked: bool,
+    /// The move for which the changes are being sent ahead.
+    preparing: Option<Index>,
+    stop: Option<Stop>,
+}
+
+#[derive(Debug, Default)]
+enum Stage {
+    #[default]
     StartingGuard,
     Running,
     /// The processes that are left of the service are being ended.
-    Ending(Cause),
-    Flushing(ExitStatus),
+    Ending(Result<ExitStatus, CliError>),
+    /// The same, because the lock is running out.
+    Abandoning,
+    Flushing {
+        end: Result<ExitStatus, CliError>,
+        until: Time,
+    },
+    /// The supervisor then exits with this result, or stands by.
+    Reporting(Option<Result<Outcome, CliError>>),
 }
 
-/// Why a turn ends.
-#[derive(Debug)]
-pub(super) enum Cause {
-    Exited(ExitStatus),
-    LockRanOut,
-    /// The command could not be started or watched.
-    Failed(CliError),
+/// The service was asked to stop.
+#[derive(Clone, Copy, Debug)]
+struct Stop {
+    reason: Reason,
+    /// When it is killed.
+    deadline: Time,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reason {
+    Signal,
+    Order,
+    /// The move that the entry with this index has ordered.
+    Move(Index),
 }
 
 impl Turn {
     pub(super) fn begin(context: &mut Context<'_>) -> Transition {
         let Assignment { node, path, .. } = context.assignment;
-        let message = format!("{node} is the writer of {path} now, and starts the service.");
-        context.effects.push(Effect::Say(message));
-        Self::StartingGuard.with(Action::StartGuard)
+        context.say(format!("{node} is the writer of {path} now, and starts the service."));
+        Self::default().enter(Stage::StartingGuard, Action::StartGuard)
     }
 
-    pub(super) fn step(self, event: Event, context: &mut Context<'_>) -> Transition {
-        let readings = context.readings;
-        let deadline = readings.lock.as_ref().map_or(Time::ZERO, |lock| lock.safe_until);
-        let end = |cause| Self::Ending(cause).with(Action::EndService);
-        match (self, event) {
-            (Self::StartingGuard | Self::Ending(_), Event::Failed(error))
-            | (Self::Ending(Cause::Failed(error)), _) => release(Err(error), context),
-            (Self::StartingGuard, _) => Self::Running.with(Action::StartService(deadline)),
-            (Self::Running, Event::Exited(status)) => end(Cause::Exited(status)),
-            (Self::Running, Event::Overdue) => end(Cause::LockRanOut),
-            (Self::Running, Event::Failed(error)) => end(Cause::Failed(error)),
-            (Self::Running, _) => Self::Running.with(Action::WatchService(deadline)),
-            (Self::Ending(Cause::LockRanOut), _) => abandon(context),
-            (Self::Ending(Cause::Exited(status)), _) => {
-                Self::Flushing(status).with(Action::Flush(readings.now + LAST_FLUSH))
+    pub(super) fn step(mut self, event: Event, context: &mut Context<'_>) -> Transition {
+        match (std::mem::take(&mut self.stage), event) {
+            (Stage::StartingGuard | Stage::Ending(_), Event::Failed(error)) => {
+                self.flush(Err(error), context)
             }
-            (Self::Flushing(_), Event::Failed(error)) => {
-                context.effects.push(Effect::Say(format!(
-                    "the service has ended, but not all of its changes in {} were sent. If another host takes \
-                     over, they are set aside on this one.",
-                    context.assignment.path
-                )));
-                release(Err(error), context)
+            (Stage::StartingGuard, _) => {
+                self.enter(Stage::Running, Action::StartService(safe_until(context.readings)))
             }
-            (Self::Flushing(status), _)
-                if readings.is_told_to_stop && is_by_stop_signal(status) =>
-            {
-                release(Ok(Outcome::Stopped), context)
-            }
-            (Self::Flushing(status), _) => release(Ok(Outcome::Exited(status)), context),
+            (Stage::Running, Event::Exited(status)) => self.end(Ok(status)),
+            (Stage::Running, Event::Failed(error)) => self.end(Err(error)),
+            (Stage::Running, Event::Overdue) => self.enter(Stage::Abandoning, Action::EndService),
+            (Stage::Running, _) => self.watch(context),
+            (Stage::Abandoning, _) => abandon(context),
+            (Stage::Ending(end), _) => self.flush(end, context),
+            (Stage::Flushing { end, until }, _) => match flush_result(until, context.readings) {
+                Some(sent) => self.conclude(end, sent, context),
+                None => self.enter(Stage::Flushing { end, until }, Action::Rest(LOOK_EVERY)),
+            },
+            (Stage::Reporting(result), _) => release(result, context),
         }
     }
 
-    fn with(self, action: Action) -> Transition {
-        Transition::To(Role::Writer(self), action)
+    fn enter(self, stage: Stage, action: Action) -> Transition {
+        Transition::To(Role::Writer(Box::new(Self { stage, ..self })), action)
+    }
+
+    fn end(self, end: Result<ExitStatus, CliError>) -> Transition {
+        self.enter(Stage::Ending(end), Action::EndService)
+    }
+
+    fn watch(mut self, context: &mut Context<'_>) -> Transition {
+        let Readings { now, progress, .. } = *context.readings;
+        let stop_timeout = context.assignment.stop_timeout;
+        if progress.has_started && progress.crashes == 0 {
+            self.has_worked |= now >= *self.started_at.get_or_insert(now) + EARLY;
+        }
+        match self.stop {
+            Some(stop) if now >= stop.deadline => {
+                return self.end(Err(CliError::Cluster(format!(
+                    "The service was killed, because it had not stopped after {} s. If it needs longer, pass \
+                     --stop-timeout.",
+                    stop_timeout.as_secs()
+                ))));
+            }
+            Some(_) => {}
+            None => {
+                let deadline = now.saturating_add(stop_timeout);
+                self.stop = self.reason_to_stop(context).map(|reason| Stop { reason, deadline });
+                // A signal was passed on already.
+                if self.stop.is_some_and(|stop| stop.reason != Reason::Signal) {
+                    context.say("stopping the service, as `pickbox service` has asked.".to_owned());
+                    context.effects.push(Effect::StopService);
+                }
+            }
+        }
+        let crashes = self.former_crashes.saturating_add(progress.crashes);
+        self.reports.update(Progress { crashes, ..progress }, context);
+        self.enter(Stage::Running, Action::WatchService(safe_until(context.readings)))
+    }
+
+    fn reason_to_stop(&mut self, context: &mut Context<'_>) -> Option<Reason> {
+        let readings = context.readings;
+        if readings.is_terminated {
+            // Nothing is sent ahead: if all hosts are shutting down, the service needs what time the lock has left.
+            return Some(Reason::Signal);
+        }
+        let record = readings.record.as_ref()?;
+        // An older record may still have the order that has brought the service here.
+        if record.running()?.token != readings.lock.as_ref()?.token {
+            return None;
+        }
+        match record.order {
+            ServiceOrder::Stop => Some(Reason::Order),
+            ServiceOrder::Move { index, .. } if !self.reports.has_refused(index) => {
+                self.prepare_move(index, context).then_some(Reason::Move(index))
+            }
+            _ => None,
+        }
+    }
+
+    /// Sends what it can while the service runs. Returns whether the service may stop now.
+    fn prepare_move(&mut self, order: Index, context: &mut Context<'_>) -> bool {
+        if self.preparing.replace(order) != Some(order) {
+            context.effects.push(Effect::SendAhead(context.readings.now + MOVE_FLUSH));
+            return false;
+        }
+        match &context.readings.sent {
+            // The service closes its files when it stops.
+            Some(Ok(()) | Err(SendFailure { kind: MoveFailure::Open, .. })) => return true,
+            Some(Err(failure)) => self.refuse_move(order, failure, context),
+            None => {}
+        }
+        false
+    }
+
+    fn refuse_move(&mut self, order: Index, failure: &SendFailure, context: &mut Context<'_>) {
+        context.say(format!(
+            "the service stays here, because its changes were not sent: {}",
+            failure.text
+        ));
+        self.reports.refuse_move(order, failure.kind);
+    }
+
+    fn flush(self, end: Result<ExitStatus, CliError>, context: &mut Context<'_>) -> Transition {
+        let is_move = matches!(self.reason(context.readings), Some(Reason::Move(_)));
+        let until = context.readings.now + if is_move { MOVE_FLUSH } else { LAST_FLUSH };
+        context.effects.push(Effect::SendRest(until));
+        self.enter(Stage::Flushing { end, until }, Action::Rest(LOOK_EVERY))
+    }
+
+    /// Why the service has ended; `None` if it did so by itself.
+    fn reason(&self, readings: &Readings) -> Option<Reason> {
+        if readings.is_terminated { Some(Reason::Signal) } else { self.stop.map(|it| it.reason) }
+    }
+
+    fn conclude(
+        mut self,
+        end: Result<ExitStatus, CliError>,
+        sent: Result<(), SendFailure>,
+        context: &mut Context<'_>,
+    ) -> Transition {
+        let readings = context.readings;
+        let lock = readings.lock.as_ref().filter(|lock| readings.now < lock.safe_until);
+        let how = match (self.reason(readings), &sent) {
+            (Some(Reason::Move(order)), Err(failure)) if lock.is_some() => {
+                self.refuse_move(order, failure, context);
+                let former_crashes = self.former_crashes.saturating_add(readings.progress.crashes);
+                let again = Self { reports: self.reports, former_crashes, ..Self::default() };
+                return again.enter(Stage::StartingGuard, Action::StartGuard);
+            }
+            (Some(Reason::Move(_)), _) => TurnEnd::Moved,
+            (Some(Reason::Order), _) => TurnEnd::Stopped,
+            (Some(Reason::Signal), _) => TurnEnd::Terminated,
+            (None, _) => self.own_end(end.as_ref().ok().copied(), readings),
+        };
+        let report = TurnReport::Ended { how, is_sent: sent.is_ok() };
+        let result = result_of(end, sent, context);
+        let exit = if matches!(how, TurnEnd::Moved | TurnEnd::Stopped) {
+            context.effects.extend(result.err().map(|error| Effect::Say(error.to_string())));
+            None
+        } else {
+            Some(result)
+        };
+        match lock {
+            Some(lock) => self.enter(Stage::Reporting(exit), Action::Report(lock.token, report)),
+            None => release(exit, context),
+        }
+    }
+
+    /// The end of a service that nobody here has asked to stop.
+    fn own_end(&self, status: Option<ExitStatus>, readings: &Readings) -> TurnEnd {
+        let code = status.and_then(|it| it.code().or(it.signal().map(|signal| 128 + signal)));
+        let code = code.and_then(|code| u8::try_from(code).ok()).unwrap_or(CANNOT_RUN);
+        let was_signalled = status.is_some_and(is_by_stop_signal);
+        match code {
+            _ if was_signalled && readings.is_told_to_stop => TurnEnd::Terminated,
+            0 if self.has_worked || readings.is_told_to_stop => TurnEnd::Exited,
+            // These say nothing about the host.
+            0 | KILLED => TurnEnd::Failed(code),
+            _ if self.has_worked || was_signalled => TurnEnd::Failed(code),
+            _ => TurnEnd::FailedToStart(code),
+        }
     }
 }
 
-fn release(result: Result<Outcome, CliError>, context: &mut Context<'_>) -> Transition {
+fn safe_until(readings: &Readings) -> Time {
+    readings.lock.as_ref().map_or(Time::ZERO, |lock| lock.safe_until)
+}
+
+/// The result of the last flush. Without the lock there is no majority to send to, and a shutdown must go on.
+fn flush_result(until: Time, readings: &Readings) -> Option<Result<(), SendFailure>> {
+    if readings.sent.is_some() || readings.now < safe_until(readings).min(until + ANSWER) {
+        return readings.sent.clone();
+    }
+    let text = "The daemon does not answer, or reaches no majority.".to_owned();
+    Some(Err(SendFailure { kind: MoveFailure::Unsent, text }))
+}
+
+fn result_of(
+    end: Result<ExitStatus, CliError>,
+    sent: Result<(), SendFailure>,
+    context: &mut Context<'_>,
+) -> Result<Outcome, CliError> {
+    if sent.is_err() {
+        context.say(format!(
+            "the service has ended, but not all of its changes in {} were sent. The daemon keeps trying. If another \
+             host takes over first, they are set aside on this one.",
+            context.assignment.path
+        ));
+    }
+    let status = end?;
+    sent.map_err(|failure| CliError::Cluster(failure.text))?;
+    let was_stopped = context.readings.is_told_to_stop && is_by_stop_signal(status);
+    Ok(if was_stopped { Outcome::Stopped } else { Outcome::Exited(status) })
+}
+
+fn release(exit: Option<Result<Outcome, CliError>>, context: &mut Context<'_>) -> Transition {
     context.effects.push(Effect::ReleaseLock);
-    Transition::Exit(result)
+    exit.map_or_else(|| Standby::default().rest(Duration::ZERO), Transition::Exit)
 }
 
 /// Gives up a lock that was not renewed in time. A release would only wait for the same daemon.

@@ -1,0 +1,49 @@
+//! Reads and changes the records of a folder's services.
+
+use pickbox_admin::client::Target;
+use pickbox_admin::{Code, services};
+use pickbox_host::exit::CliError;
+use pickbox_store::name::RelPath;
+use pickbox_store::requests::Freshness;
+use pickbox_store::services::{ServiceAction, ServiceChange, ServiceRecord};
+
+use crate::ask::{ask_ok, parse};
+
+/// The records. There are none below level 10, or on a daemon up to 0.4.0.
+///
+/// # Errors
+/// If the node cannot be reached, or refuses.
+pub fn fetch_services(
+    target: &Target,
+    freshness: Freshness,
+) -> Result<Vec<ServiceRecord>, CliError> {
+    match ask_ok(target, services::list_line(freshness)) {
+        Err(error) if error.code() == Some(Code::UnknownCommand) => Ok(Vec::new()),
+        answer => parse(&answer?),
+    }
+}
+
+/// The record of the service that has this directory.
+///
+/// # Errors
+/// If the node cannot be reached, or refuses.
+pub fn fetch_service(
+    target: &Target,
+    directory: &RelPath,
+    freshness: Freshness,
+) -> Result<Option<ServiceRecord>, CliError> {
+    Ok(fetch_services(target, freshness)?.into_iter().find(|it| it.directory == *directory))
+}
+
+/// Changes a service. It does not wait for the supervisors.
+///
+/// # Errors
+/// If the node cannot be reached, or refuses.
+pub fn change_service(
+    target: &Target,
+    directory: &RelPath,
+    action: ServiceAction,
+) -> Result<(), CliError> {
+    ask_ok(target, &services::line(&ServiceChange { directory: directory.clone(), action }))
+        .map(drop)
+}

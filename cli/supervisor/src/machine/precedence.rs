@@ -1,0 +1,232 @@
+//! Decides when a standby may ask for a service that no host runs.
+//!
+//! The last writer goes first while it has unsent changes, then the host that the admin has chosen, and then the older
+//! tickets. Each of them only has a head start, so none can keep the service down for ever.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use pickbox_store::files::Index;
+use pickbox_store::services::{ServiceOrder, ServiceRecord, Turn, TurnEnd};
+
+use super::{Assignment, MemberReading, Time};
+
+/// How long the standbys wait for a writer that may have unsent changes.
+pub const WRITER_PATIENCE: Duration = Duration::from_secs(90);
+/// A writer that was alive after its turn counts as dead after so long a silence.
+const SILENCE: Duration = Duration::from_secs(10);
+/// The head start of the destination of a move.
+const MOVE_HEAD_START: Duration = Duration::from_secs(20);
+/// The head start of the last writer if it did not leave by itself, and of all hosts over one that is in trouble.
+const PREFERENCE: Duration = Duration::from_secs(3);
+/// The head start of each older ticket. Its standby may be dead.
+const HEAD_START: Duration = Duration::from_millis(400);
+
+/// What a standby sees of a service that no host runs.
+#[derive(Debug)]
+pub(super) struct Sight<'a> {
+    pub(super) assignment: &'a Assignment,
+    pub(super) now: Time,
+    pub(super) record: &'a ServiceRecord,
+    pub(super) members: &'a [MemberReading],
+    pub(super) tickets: &'a Tickets,
+}
+
+/// The other hosts that have tickets.
+#[derive(Debug, Default)]
+pub(super) struct Tickets {
+    pub(super) all: BTreeSet<String>,
+    /// Those that have waited longer than this host.
+    pub(super) older: BTreeSet<String>,
+}
+
+/// What a standby does about a service that no host runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// It waits for the changes of this node.
+    AwaitWriter(String),
+    /// Other hosts have a head start.
+    Defer,
+    Take,
+}
+
+/// The time between two turns, as one standby has watched it.
+#[derive(Debug)]
+pub(super) struct Vacancy {
+    /// The token of the turn before it.
+    after: Option<Index>,
+    order: ServiceOrder,
+    since: Time,
+    /// When the last writer was last known to be alive after its turn.
+    writer_seen: Option<Time>,
+    /// Since when neither that writer nor a lock has been in the way.
+    free_since: Option<Time>,
+    /// Whether the wait for that writer has run out.
+    has_given_up: bool,
+}
+
+impl Vacancy {
+    pub(super) fn new(record: &ServiceRecord, now: Time) -> Self {
+        let last = record.turns.last();
+        let has_released = last.is_some_and(|turn| turn.end != Some(TurnEnd::Lost));
+        Self {
+            after: last.map(|turn| turn.token),
+            order: record.order.clone(),
+            since: now,
+            writer_seen: has_released.then_some(now),
+            free_since: Some(now),
+            has_given_up: false,
+        }
+    }
+
+    /// Whether the record has no newer turn or order.
+    pub(super) fn lasts(&self, record: &ServiceRecord) -> bool {
+        self.after == record.turns.last().map(|turn| turn.token) && self.order == record.order
+    }
+
+    /// Somebody holds the lock. The head starts begin again, but the wait for the writer does not.
+    pub(super) fn interrupt(&mut self) {
+        self.free_since = None;
+    }
+
+    pub(super) fn has_given_up(&self) -> bool {
+        self.has_given_up
+    }
+
+    pub(super) fn judge(&mut self, sight: &Sight<'_>) -> Verdict {
+        self.has_given_up = false;
+        if let Some(turn) = sight.record.unsent() {
+            let is_own = turn.node == sight.assignment.node;
+            if is_own && !sight.record.is_failing() {
+                let delay = if sight.keeps_losing() { PREFERENCE } else { Duration::ZERO };
+                return if sight.now < self.since + delay { Verdict::Defer } else { Verdict::Take };
+            }
+            if self.may_yet_send(turn, sight) {
+                if sight.now < self.since + WRITER_PATIENCE {
+                    self.free_since = None;
+                    return Verdict::AwaitWriter(turn.node.clone());
+                }
+                self.has_given_up = !is_own;
+            }
+        }
+        let free_since = *self.free_since.get_or_insert(sight.now);
+        if sight.now < self.earliest(sight, free_since) { Verdict::Defer } else { Verdict::Take }
+    }
+
+    fn may_yet_send(&mut self, turn: &Turn, sight: &Sight<'_>) -> bool {
+        if sight.is_alive(&turn.node) {
+            self.writer_seen = Some(sight.now);
+        }
+        let is_alive = self.writer_seen.is_some_and(|at| sight.now < at + SILENCE);
+        let is_member = sight.members.iter().any(|it| it.node == turn.node);
+        is_member && (is_alive || !sight.majority_went_on(&turn.node))
+    }
+
+    /// The end of the other hosts' head starts.
+    fn earliest(&self, sight: &Sight<'_>, mut from: Time) -> Time {
+        let Sight { assignment: Assignment { node: me, .. }, record, tickets, .. } = *sight;
+        if let ServiceOrder::Move { to, .. } = &record.order {
+            if to == me {
+                return from;
+            } else if sight.is_alive(to) {
+                from = from.max(self.since + MOVE_HEAD_START);
+            }
+        }
+        if let Some(node) = sight.returning_writer() {
+            if node == me {
+                return from;
+            } else if tickets.all.contains(node) && sight.is_alive(node) {
+                from += PREFERENCE;
+            }
+        }
+        let is_fit = |node: &String| record.trouble_on(node).is_none();
+        if !is_fit(me) && tickets.all.iter().any(is_fit) {
+            from += PREFERENCE;
+        }
+        let ahead = u32::try_from(tickets.older.len()).unwrap_or(u32::MAX);
+        from + HEAD_START.saturating_mul(ahead)
+    }
+}
+
+impl Sight<'_> {
+    /// A dead writer has been silent for nearly the time of its lock. A busy one answers late, but more often.
+    fn is_alive(&self, node: &str) -> bool {
+        let member = self.members.iter().find(|it| it.node == node);
+        member.and_then(|it| it.silent_for).is_some_and(|time| time < self.assignment.ttl * 7 / 10)
+    }
+
+    /// Whether the writer could have reached a majority all the time since it fell silent. If not, as after a start of
+    /// all hosts, its silence does not show that it has failed.
+    fn majority_went_on(&self, writer: &str) -> bool {
+        let voters = || self.members.iter().filter(|it| it.is_voter);
+        let stayed = |it: &&MemberReading| {
+            it.node == writer
+                || it.silent_for.is_some() && !self.record.restarted.contains(&it.node)
+        };
+        self.record.restarted.is_empty() || 2 * voters().filter(stayed).count() > voters().count()
+    }
+
+    /// The last writer, unless it has failed or has left by itself.
+    fn returning_writer(&self) -> Option<&String> {
+        let turn = self.record.turns.last()?;
+        let is_blameless = matches!(turn.end?, TurnEnd::Moved | TurnEnd::Stopped | TurnEnd::Lost);
+        (is_blameless && !self.keeps_losing() && !self.record.is_failing()).then_some(&turn.node)
+    }
+
+    /// Whether the last writer has lost its lock twice in a row. Another host may do better.
+    fn keeps_losing(&self) -> bool {
+        matches!(self.record.turns.as_slice(), [.., one, next]
+            if one.node == next.node && [one.end, next.end] == [Some(TurnEnd::Lost); 2])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pickbox_store::name::RelPath;
+    use proptest::prelude::*;
+    use proptest::sample::subsequence;
+
+    use super::*;
+
+    /// The second at which a node takes the service after `a` has lost its lock, and whether it gave up waiting.
+    fn takeover(me: &str, restarted: &[&str], dies_at: u64, sent_at: u64) -> (u64, bool) {
+        let (ttl, path) = (Duration::from_secs(10), RelPath::root());
+        let assignment = &Assignment { node: me.into(), path, ttl, name: None, stop_timeout: ttl };
+        let mut record = ServiceRecord {
+            turns: vec![Turn { node: "a".into(), end: Some(TurnEnd::Lost), ..Turn::default() }],
+            restarted: restarted.iter().map(ToString::to_string).collect(),
+            ..ServiceRecord::default()
+        };
+        let mut vacancy = Vacancy::new(&record, Time::ZERO);
+        let second = (0..1_000).find(|&second| {
+            record.turns[0].is_sent = second >= sent_at;
+            let members = &["a", "b", "c"].map(|node| MemberReading {
+                node: node.into(),
+                is_voter: true,
+                silent_for: Some(if node == "a" && second >= dies_at { ttl } else { Time::ZERO }),
+            });
+            let (now, tickets) = (Time::from_secs(second), &Tickets::default());
+            vacancy.interrupt();
+            vacancy.judge(&Sight { assignment, now, record: &record, members, tickets })
+                == Verdict::Take
+        });
+        (second.unwrap(), vacancy.has_given_up())
+    }
+
+    proptest! {
+        #[test]
+        fn standbys_wait_only_while_the_writer_may_yet_send(
+            restarted in subsequence(&["a", "b", "c"], 0..=3),
+            dies_at in prop_oneof![Just(0), 0..200_u64],
+            sent_at in 0..200_u64,
+        ) {
+            let hope = match dies_at {
+                _ if restarted.ends_with(&["b", "c"]) => sent_at,
+                0 => 0,
+                _ => sent_at.min(dies_at + 9),
+            };
+            prop_assert_eq!(takeover("b", &restarted, dies_at, sent_at), (hope.min(90), hope > 90));
+            prop_assert_eq!(takeover("a", &restarted, u64::MAX, sent_at), (0, false));
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Keeps the cluster's record of a turn true. A report can be lost, so it is repeated until the record shows it.
+
+use std::time::Duration;
+
+use pickbox_store::files::Index;
+use pickbox_store::services::{
+    MoveFailure, ServiceAction, ServiceOrder, ServiceRecord, TurnPhase, TurnReport,
+};
+
+use super::{Context, Effect, Progress, Time};
+
+/// The pause before a report is repeated.
+const AGAIN: Duration = Duration::from_secs(2);
+
+/// The reports of one turn.
+#[derive(Debug, Default)]
+pub(super) struct Reports {
+    /// The latest move that this host has refused.
+    refused: Option<(Index, MoveFailure)>,
+    /// The latest reports, and their time.
+    made: Vec<ServiceAction>,
+    made_at: Time,
+}
+
+impl Reports {
+    pub(super) fn refuse_move(&mut self, order: Index, why: MoveFailure) {
+        self.refused = Some((order, why));
+    }
+
+    pub(super) fn has_refused(&self, order: Index) -> bool {
+        self.refused.is_some_and(|(refused, _)| refused == order)
+    }
+
+    /// Reports what the record lacks.
+    pub(super) fn update(&mut self, progress: Progress, context: &mut Context<'_>) {
+        let Some(record) = &context.readings.record else { return };
+        let Some(lock) = &context.readings.lock else { return };
+        let news = self.news(record, lock.token, progress);
+        let mut due: Vec<_> =
+            news.into_iter().map(|it| ServiceAction::Report(lock.token, it)).collect();
+        if !record.hosts.contains_key(&context.assignment.node) {
+            due.push(ServiceAction::Stand { name: context.assignment.name.clone(), trouble: None });
+        }
+        if context.readings.now >= self.made_at + AGAIN {
+            self.made.clear();
+        }
+        for report in due.iter().filter(|it| !self.made.contains(it)) {
+            context.effects.push(Effect::Report(report.clone()));
+            self.made_at = context.readings.now;
+        }
+        self.made = due;
+    }
+
+    fn news(&self, record: &ServiceRecord, token: Index, progress: Progress) -> Vec<TurnReport> {
+        let mut news = Vec::new();
+        let Some(turn) = record.running().filter(|it| it.token == token) else { return news };
+        match (turn.phase, progress.has_started) {
+            (TurnPhase::Starting, false) | (TurnPhase::Started, true) => {}
+            (_, false) => news.push(TurnReport::Starting),
+            (_, true) => news.push(TurnReport::Started),
+        }
+        if turn.crashes < progress.crashes {
+            news.push(TurnReport::Crashed(progress.crashes));
+        }
+        if let Some((order, why)) = self.refused
+            && matches!(record.order, ServiceOrder::Move { index, .. } if index == order)
+        {
+            news.push(TurnReport::MoveFailed(order, why));
+        }
+        news
+    }
+}
