@@ -55,6 +55,7 @@ use crate::commands::rule::RuleArguments;
 use crate::commands::run::RunArguments;
 use crate::commands::script::ScriptArguments;
 use crate::commands::scrub::ScrubArguments;
+use crate::commands::service::ServiceArguments;
 use crate::commands::setup::SetupArguments;
 use crate::commands::snapshot::SnapshotArguments;
 use crate::commands::stat::StatArguments;
@@ -104,6 +105,7 @@ pub(crate) enum ToolCommand {
     Transact(TransactArguments),
     Lock(LockArguments),
     Own(OwnArguments),
+    Service(ServiceArguments),
     Once(OnceArguments),
     Watch(WatchArguments),
     Run(RunArguments),

@@ -20,8 +20,8 @@ use crate::commands::{
     approve, cat, cluster, completions, conflicts, diff, doctor, export, find_content,
     finish_upgrade, flush, forget, fsck, get, held, hook, lock, log, ls, manual, member, mirror,
     mirrors, mkdir, mv, once, own, pause, put, recover, reject, resolve, restore, resume, rm, rule,
-    run, script, scrub, setup, snapshot, stat, status, sync, token, top, transfers, txn, undo,
-    wait, watch, why,
+    run, script, scrub, service, setup, snapshot, stat, status, sync, token, top, transfers, txn,
+    undo, wait, watch, why,
 };
 
 /// Runs `pickbox` with these arguments (without the program's name).
@@ -131,6 +131,7 @@ fn dispatch(
         ToolCommand::Flush(it) => flush::flush(&it, shared),
         ToolCommand::Wait(it) => wait::wait(&it, shared),
         ToolCommand::Why(it) => why::why(&it, shared),
+        ToolCommand::Service(it) => service::run(&it, shared),
         ToolCommand::Member(it) => member::run(&it, shared),
         ToolCommand::Mirrors(it) => mirrors::run(&it, shared),
         ToolCommand::Rule(it) => rule::run(&it, shared),

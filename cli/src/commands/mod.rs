@@ -40,6 +40,7 @@ pub(crate) mod rule;
 pub(crate) mod run;
 pub(crate) mod script;
 pub(crate) mod scrub;
+pub(crate) mod service;
 pub(crate) mod setup;
 pub(crate) mod snapshot;
 pub(crate) mod stat;

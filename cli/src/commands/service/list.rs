@@ -1,0 +1,98 @@
+//! `pickbox service list`.
+
+use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::service_words::{lag_words, state_word, turn_words};
+use pickbox_client::{Session, SharedFlags};
+use pickbox_host::exit::CliError;
+use pickbox_host::text::output::{show_json, show_text, table};
+use pickbox_host::text::time_text;
+use pickbox_store::problem_kind::ProblemKind;
+use pickbox_store::writers::WriterStatus;
+use serde::Serialize;
+
+use super::lookup;
+
+/// List the services in all folders of this host: where each runs, how far its standbys are behind, and how its recent turns
+/// ended.
+#[derive(Debug, FromArgs, ArgsInfo)]
+#[argh(subcommand, name = "list")]
+pub(super) struct ListServices {}
+
+/// One service, also for programs.
+#[derive(Serialize)]
+struct Listed {
+    name: String,
+    folder: String,
+    #[serde(flatten)]
+    status: WriterStatus,
+    problems: Vec<String>,
+}
+
+pub(super) fn run(shared: &SharedFlags) -> Result<(), CliError> {
+    let (mut all, mut failure) = (Vec::new(), None);
+    for session in lookup::folders(shared)? {
+        match services_of(&session) {
+            Ok(services) => all.extend(services),
+            Err(error) => failure = Some(error),
+        }
+    }
+    if shared.json {
+        show_json(&all)?;
+    } else if !all.is_empty() {
+        show_text(&for_people(&all))?;
+    } else if failure.is_none() {
+        show_text(
+            "There are no services. `pickbox service add NAME --data DIRECTORY` adds one.\n",
+        )?;
+    }
+    failure.map_or(Ok(()), Err)
+}
+
+fn services_of(session: &Session) -> Result<Vec<Listed>, CliError> {
+    let report = session.status()?;
+    let listed = |status: &WriterStatus| {
+        let problems = report.reasons.iter().filter(|it| {
+            it.directory.as_ref() == Some(&status.directory) || it.kind == ProblemKind::NoQuorum
+        });
+        Listed {
+            name: status.label(),
+            folder: session.folder_name(),
+            status: status.clone(),
+            problems: problems.map(ToString::to_string).collect(),
+        }
+    };
+    Ok(report.writers.iter().filter(|it| it.is_service).map(listed).collect())
+}
+
+fn for_people(all: &[Listed]) -> String {
+    let head = |words: &[&str]| vec![words.iter().map(ToString::to_string).collect::<Vec<_>>()];
+    let mut services = head(&["NAME", "STATE", "HOST", "STANDBY", "DIRECTORY"]);
+    let mut turns = head(&["TURN OF", "HOST", "BEGAN", "END"]);
+    for Listed { name, folder, status, .. } in all {
+        let standbys = lag_words(status).unwrap_or_else(|| "-".to_owned());
+        let (state, directory) =
+            (state_word(status).to_owned(), format!("{folder}/{}", status.directory));
+        services.push(vec![name.clone(), state, status.writer.clone(), standbys, directory]);
+        for turn in status
+            .service
+            .iter()
+            .flat_map(|it| it.turns.iter().rev())
+            .filter(|it| it.end.is_some() || it.crashes > 0)
+        {
+            turns.push(vec![
+                name.clone(),
+                turn.node.clone(),
+                time_text::local(turn.began_ms),
+                turn_words(turn),
+            ]);
+        }
+    }
+    let mut text = table(&services);
+    if turns.len() > 1 {
+        text.extend(["\n", &table(&turns)]);
+    }
+    for problem in all.iter().flat_map(|it| &it.problems) {
+        text.extend(["\n", problem, "\n"]);
+    }
+    text
+}
