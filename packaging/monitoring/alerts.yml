@@ -68,7 +68,7 @@ groups:
       - alert: PickboxAlarm
         expr: >-
           max by (cluster, kind, member, mirror, directory) (pickbox_problem{
-            kind!~"no-quorum|digests-differ|disk-full|held|unreachable|blocked|unwatched|hook-.*|mirror-failing|mirror-offline|service-down|no-standby"
+            kind!~"no-quorum|digests-differ|disk-full|held|unreachable|blocked|unwatched|hook-.*|mirror-failing|mirror-offline|service-down|service-failing|no-standby"
           })
         for: 5m
         labels: {severity: warning}
@@ -76,12 +76,12 @@ groups:
           summary: '{{ or $labels.member $labels.mirror "The cluster" }} needs attention: {{ $labels.kind }}'
           description: "`pickbox status` describes the problem."
       - alert: PickboxServiceDown
-        expr: max by (cluster, directory) (pickbox_problem{kind="service-down"})
+        expr: max by (cluster, directory) (pickbox_problem{kind=~"service-down|service-failing"})
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No host runs the service in {{ $labels.directory }}"
-          description: "Start `pickbox own` on the hosts, and read its messages."
+          summary: "The service in {{ $labels.directory }} is down or keeps failing"
+          description: "`pickbox service list` shows how its last turns ended."
       - alert: PickboxNoStandby
         expr: max by (cluster, directory) (pickbox_problem{kind="no-standby"})
         for: 5m

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use pickbox_types::hook_status::HookStatus;
 use pickbox_types::mirror_status::MirrorStatus;
+use pickbox_types::writers::WriterStatus;
 
 use crate::report::node_report::Reached;
 use crate::report::problems::{Problem, ProblemId, ProblemKind};
@@ -422,13 +423,31 @@ const REPORT_METRICS: &[ReportMetric] = &[
         name: "pickbox_service_running",
         kind: MetricKind::Gauge,
         help: "Whether the member runs the service of `pickbox own` in the directory.",
-        values: |report| of_services(report, |it, member| it.is_running && it.writer == *member),
+        values: |report| {
+            of_services(report, |it, member| {
+                Some(Value::Count((it.is_running && it.writer == *member).into()))
+            })
+        },
     },
     ReportMetric {
         name: "pickbox_service_standby",
         kind: MetricKind::Gauge,
         help: "Whether the member is ready to take the service in the directory over.",
-        values: |report| of_services(report, |it, member| it.standbys.contains(member)),
+        values: |report| {
+            of_services(report, |it, member| {
+                Some(Value::Count(it.standbys.contains(member).into()))
+            })
+        },
+    },
+    ReportMetric {
+        name: "pickbox_service_lag_seconds",
+        kind: MetricKind::Gauge,
+        help: "Age of the oldest change of the service in the directory that the member lacks.",
+        values: |report| {
+            of_services(report, |it, member| {
+                Some(Value::Time(Duration::from_millis(*it.lag_ms.get(member)?)))
+            })
+        },
     },
     ReportMetric {
         name: "pickbox_threads",
@@ -501,14 +520,14 @@ fn of_mirrors(
 /// A value for each service and member.
 fn of_services(
     report: &StatusReport,
-    is_so: fn(&pickbox_types::writers::WriterStatus, &String) -> bool,
+    value: fn(&WriterStatus, &String) -> Option<Value>,
 ) -> Vec<(String, Value)> {
     let mut values = Vec::new();
     for service in report.writers.iter().filter(|it| it.is_service) {
         let directory = service.directory.replace('\\', r"\\").replace('"', "\\\"");
         for name in report.members.iter().map(|member| &member.node_id) {
             let labels = format!("{{member=\"{name}\",directory=\"{directory}\"}}");
-            values.push((labels, Value::Count(is_so(service, name).into())));
+            values.extend(value(service, name).map(|value| (labels, value)));
         }
     }
     values
@@ -600,8 +619,11 @@ mod tests {
         let counters = counted.iter().map(|metric| (metric.key.to_owned(), 7)).collect();
         let mut report = healthy();
         report.nodes[1].vitals.as_mut().unwrap().hooks = vec![failing()];
-        let service =
-            pickbox_types::writers::WriterStatus { is_service: true, ..Default::default() };
+        let service = WriterStatus {
+            is_service: true,
+            lag_ms: [("node2".to_owned(), 7)].into(),
+            ..Default::default()
+        };
         report.writers = vec![service];
         let name = "edge".to_owned();
         report.mirrors = vec![MirrorStatus { name, behind: Some(2), ..MirrorStatus::default() }];

@@ -21,6 +21,7 @@ tests:
       - {series: 'pickbox_problem{instance="a",cluster="c",kind="mirror-failing",mirror="edge"}', values: '1x120'}
       - {series: 'pickbox_problem{instance="a",cluster="c",kind="mirror-offline",mirror="far"}', values: '1x120'}
       - {series: 'pickbox_problem{instance="a",cluster="c",kind="service-down",directory="wiki"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="service-failing",directory="blog"}', values: '1x120'}
       - {series: 'pickbox_problem{instance="a",cluster="c",kind="no-standby",directory="shop"}', values: '1x120'}
       - {series: 'pickbox_ready', values: '0x120'}
       - {series: 'pickbox_commit_index', values: '9x120'}
@@ -49,7 +50,7 @@ tests:
           - {labels: '{alertname="PickboxNoLeader"}', value: 1}
           - {labels: '{alertname="PickboxNoStandby"}', value: 1}
           - {labels: '{alertname="PickboxNotReady"}', value: 1}
-          - {labels: '{alertname="PickboxServiceDown"}', value: 1}
+          - {labels: '{alertname="PickboxServiceDown"}', value: 2}
           - {labels: '{alertname="PickboxRefusedConnections"}', value: 1}
           - {labels: '{alertname="PickboxSlowDisk"}', value: 1}
           - {labels: '{alertname="PickboxStuck"}', value: 1}
