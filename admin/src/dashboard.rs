@@ -65,6 +65,7 @@ pub const ROUTES: &[Route] = &[
     script!("views/files.js"),
     script!("views/folders.js"),
     script!("views/overview.js"),
+    script!("views/services.js"),
     script!("views/timeline.js"),
     page(
         "/icon.svg",

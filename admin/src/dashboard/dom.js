@@ -80,6 +80,9 @@ export function table(columns, rows) {
   return make('div', { class: 'table' }, make('table', {}, make('thead', {}, top), make('tbody', {}, ...body)));
 }
 
+/** A table with its heading, if it has rows. @param {string} title @param {Record<string, string>} columns @param {Child[][]} rows */
+export const titledTable = (title, columns, rows) => (rows.length > 0 ? [make('h2', {}, title), table(columns, rows)] : []);
+
 /** @param {Record<string, Child>} values @param {string} kind */
 export function facts(values, kind) {
   const pairs = Object.entries(values).map(([name, value]) => make('div', {}, make('dt', {}, name), make('dd', {}, value)));

@@ -34,7 +34,11 @@ interface Hook {
   runs: number; failures: number; last_run_ms: number | null;
 }
 
-interface Writer { directory: string; writer: string; is_service: boolean; is_running: boolean; standbys: string[] }
+interface Writer {
+  directory: string; writer: string; is_service: boolean; is_running: boolean; standbys: string[];
+  state?: string | null; lag_ms?: Record<string, number>; service?: { name: string | null; turns: Turn[] } | null;
+}
+interface Turn { node: string; began_ms: number; ended_ms: number | null; end: string | Record<string, number> | null }
 
 interface Mirror { name: string; directory: string | null; served_by: string | null; behind: number | null; problem: string | null }
 

@@ -3,10 +3,11 @@
 import { actionButton, snapshotButton } from '../actions.js';
 import { link } from '../address.js';
 import { changes, folder } from '../api.js';
-import { badge, draw, facts, make, note, notice, refill, row, table, titleBar } from '../dom.js';
+import { badge, draw, facts, make, note, notice, refill, row, titleBar, titledTable } from '../dom.js';
 import { bytes, changeWords, counted, duration, number, pathText, sum, time, verdict } from '../text.js';
 import { delayChart, rateChart } from './charts.js';
 import { folderFigures } from './folders.js';
+import { turnsTable, writersTable } from './services.js';
 import { changeLink } from './timeline.js';
 
 const RECENT_MAX = 6;
@@ -120,9 +121,6 @@ function allTransfers(nodes) {
   return merged;
 }
 
-/** @param {string} title @param {Record<string, string>} columns @param {Child[][]} rows */
-const titledTable = (title, columns, rows) => (rows.length > 0 ? [make('h2', {}, title), table(columns, rows)] : []);
-
 /** @param {Status} status */
 function transfersTable({ nodes }) {
   const rows = allTransfers(nodes).map(({ path, from, to, size, done_bytes: done, bytes_per_second: rate }) => [
@@ -172,19 +170,6 @@ function mirrorsTable({ mirrors = [], reasons }) {
   return titledTable('Mirrors', { Mirror: 'name', State: 'long', Receives: 'long labelled', From: 'labelled' }, rows);
 }
 
-/** @param {Writer} writer */
-function serviceState({ is_service: isService, is_running: isRunning, standbys }) {
-  if (!isService) return '–';
-  if (!isRunning) return badge('down', 'bad');
-  return standbys.length ? badge('running', 'ok') : badge('no standby', 'warn');
-}
-
-/** @param {Status} status */
-function writersTable({ writers = [] }) {
-  const rows = writers.map((it) => [it.directory, serviceState(it), it.writer, it.standbys.join(', ') || '–']);
-  return titledTable('Services and writers', { Directory: 'name', Service: '', Writer: 'labelled', Standby: 'long labelled' }, rows);
-}
-
 /** @param {Status} status */
 function decisionsNotice({ conflicts, nodes }) {
   const held = sum(nodes.map((node) => (node.holds?.length ? (node.held ?? 0) : 0)));
@@ -207,13 +192,13 @@ function recentChanges(element) {
 
 /** @returns {View} */
 export function overviewView() {
-  const ids = ['verdict', 'writers', 'transfers', 'changes', 'mirrors', 'hooks'];
-  const [top, writers, transfers, recent, mirrors, hooks] = ids.map((id) => make('section', { id, class: 'stack' }));
+  const ids = ['verdict', 'writers', 'turns', 'transfers', 'changes', 'mirrors', 'hooks'];
+  const [top, writers, turns, transfers, recent, mirrors, hooks] = ids.map((id) => make('section', { id, class: 'stack' }));
   const [buttons, hosts, charts] = [row(), make('ul', { class: 'nodes' }), make('div', { class: 'pair' })];
   const hostsPart = make('section', { class: 'stack' }, titleBar(make('h2', {}, 'Hosts'), buttons), hosts);
   const [drawRate, showRecent] = [rateChart(), recentChanges(recent)];
   return {
-    parts: [top, hostsPart, writers, transfers, recent, mirrors, hooks, charts],
+    parts: [top, hostsPart, writers, turns, transfers, recent, mirrors, hooks, charts],
     update(status) {
       refill(top, verdictCard(status), decisionsNotice(status), status.upgrade && notice(status.upgrade));
       // A removed host reaches none of the others, which says nothing about them.
@@ -221,6 +206,7 @@ export function overviewView() {
       refill(buttons, snapshotButton(), ...pauseButtons(status));
       refill(hosts, ...status.nodes.map((node) => hostCard(status, node)));
       refill(writers, ...writersTable(status));
+      refill(turns, ...turnsTable(status));
       refill(transfers, ...transfersTable(status));
       refill(mirrors, ...mirrorsTable(status));
       refill(hooks, ...hooksTable(status));

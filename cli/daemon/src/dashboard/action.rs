@@ -82,6 +82,12 @@ impl ActionOrder {
                 line.operand = query.optional("why")?;
                 PreviewSource::Arguments
             }
+            "service" => {
+                line.words.push("move".to_owned());
+                line.path = Some(query.path("path")?);
+                line.operand = Some(query.required("node")?);
+                PreviewSource::Arguments
+            }
             "snapshot" => {
                 let name: String = query.optional("name")?.unwrap_or_default();
                 name.parse::<SnapshotName>().map_err(|why| CliError::Usage(why.to_owned()))?;

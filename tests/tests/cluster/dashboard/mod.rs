@@ -25,7 +25,7 @@ fn cluster(flag: &str) -> (Cluster, u16) {
 const ENTER: &str = "\u{e007}";
 
 /// Uses the first link or button whose text begins so, by keyboard, once the view has loaded.
-fn press(browser: &Browser, label: &str) {
+pub(crate) fn press(browser: &Browser, label: &str) {
     browser.await_that(&format!(
         "!document.querySelector('[aria-busy]') && [...document.querySelectorAll('a, button')].some((it) =>
             it.textContent.startsWith({}) && (it.focus(), document.activeElement === it))",
@@ -38,7 +38,7 @@ fn press(browser: &Browser, label: &str) {
 }
 
 /// Confirms the open dialog, and closes its result.
-fn confirm(browser: &Browser, verb: &str) {
+pub(crate) fn confirm(browser: &Browser, verb: &str) {
     press(browser, verb);
     browser.await_text("Done.");
     press(browser, "Close");

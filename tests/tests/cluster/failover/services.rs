@@ -9,6 +9,7 @@ use pickbox_tests::service_failover::{self, FAULTS, Setting};
 use pickbox_tests::sqlite_transactions::SqliteShell;
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::dashboard::{confirm, press};
 use crate::locks::{await_file, finish, start};
 
 /// A service that adds the name of its node to `app/turns`, and then runs `rest`.
@@ -22,7 +23,7 @@ pub(crate) fn stop(owner: Child) {
     finish(owner, 0, "");
 }
 
-fn await_service(cluster: &Cluster, writer: &str, standbys: &[&str]) {
+pub(super) fn await_service(cluster: &Cluster, writer: &str, standbys: &[&str]) {
     cluster.await_that("the service and its standbys", |cluster| {
         let writers = cluster.status(0).map(|it| it.writers).unwrap_or_default();
         writers.iter().any(|it| it.is_running && it.writer == writer && it.standbys == standbys)
@@ -143,19 +144,25 @@ fn a_host_that_is_behind_takes_over_only_when_it_has_caught_up() {
 
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
-fn the_dashboard_shows_where_a_service_runs() {
+fn the_dashboard_shows_where_a_service_runs_and_moves_it() {
     let (port, _) = free_pair();
     let cluster = Cluster::start_with(3, &[&format!("--dashboard-port={port}")]);
     let browser = Browser::start(&[]);
     browser.open(&format!("http://localhost:{port}/"));
     let await_row = |cells: &str| {
-        let row = "[...document.querySelectorAll('#writers td')].map((it) => it.textContent)";
+        let row = "[...document.querySelectorAll('#writers td:not(:last-child)')].map((it) => it.textContent)";
         browser.await_that(&format!("{row}.join() === '{cells}'"));
     };
     let first = own(&cluster, 1, "", "sleep 600");
     await_row("app,no standby,node2,–");
     let second = own(&cluster, 2, "", "sleep 600");
     await_row("app,running,node2,node3");
+    press(&browser, "Move to node3");
+    browser.await_text("pickbox service move /");
+    confirm(&browser, "Move the service");
+    await_row("app,running,node3,node2");
+    browser.await_text("node2 → node3");
+    browser.picture("services");
     stop(first);
     await_row("app,no standby,node3,–");
     stop(second);

@@ -1,0 +1,67 @@
+// The services of a folder: where each runs, its standbys, and its latest moves.
+
+import { actionButton } from '../actions.js';
+import { badge, row, titledTable } from '../dom.js';
+import { duration, time } from '../text.js';
+
+const MOVES_MAX = 6;
+
+/** @type {Record<string, string>} */
+const TONES = { running: 'ok', down: 'bad', failing: 'bad', stopped: 'warn' };
+
+/** The words and the tone for each end of a turn. @type {Record<string, [string, string?]>} */
+const ENDS = {
+  terminated: ['handed over'],
+  released: ['handed over'],
+  failed: ['failed', 'bad'],
+  'failed-to-start': ['failed to start', 'bad'],
+  lost: ['lost its lock', 'warn'],
+};
+
+/** @param {Writer} writer */
+const label = ({ service, directory }) => service?.name ?? directory;
+
+/** A cluster whose upgrade is not finished knows only the lock. @param {Writer} writer */
+function serviceState({ is_service: isService, is_running: isRunning, standbys, state }) {
+  if (!isService) return '–';
+  const word = state ?? (isRunning ? 'running' : 'down');
+  return word === 'running' && standbys.length === 0 ? badge('no standby', 'warn') : badge(word, TONES[word]);
+}
+
+/** @param {Writer} writer */
+function standbyWords({ standbys, lag_ms: lags = {} }) {
+  return standbys.map((node) => (lags[node] >= 1000 ? `${node} (${duration(lags[node])} behind)` : node)).join(', ') || '–';
+}
+
+/** @param {Writer} writer */
+function moveButtons(writer) {
+  return writer.state === 'running' && row(...writer.standbys.map((node) => actionButton(`Move to ${node}`, {
+    title: `Move ${label(writer)} to ${node}`,
+    text: `The service stops on ${writer.writer}, and starts on ${node} with all its data. If its changes cannot be sent, it stays where it is.`,
+    verb: 'Move the service',
+    fields: { action: 'service', path: writer.directory, node },
+  })));
+}
+
+/** @param {Status} status */
+export function writersTable({ writers = [] }) {
+  const rows = writers.map((it) => [it.directory, serviceState(it), it.writer, standbyWords(it), moveButtons(it)]);
+  return titledTable('Services and writers', { Directory: 'name', Service: '', Writer: 'labelled', Standby: 'long labelled', Actions: 'long' }, rows);
+}
+
+/** @param {NonNullable<Turn['end']>} end */
+function endBadge(end) {
+  const kind = typeof end === 'string' ? end : Object.keys(end)[0];
+  const [words, tone] = ENDS[kind] ?? [kind];
+  return badge(words, tone);
+}
+
+/** The turns that have ended, each with the host that came next. @param {Status} status */
+export function turnsTable({ writers = [] }) {
+  const moves = writers.flatMap((writer) => (writer.service?.turns ?? []).flatMap(({ node, end, ended_ms: ms }, at, turns) => {
+    const hosts = turns[at + 1] ? `${node} → ${turns[at + 1].node}` : node;
+    return end ? [{ ms: ms ?? 0, cells: [label(writer), hosts, endBadge(end), time(ms)] }] : [];
+  }));
+  const rows = moves.sort((one, other) => other.ms - one.ms).slice(0, MOVES_MAX).map((it) => it.cells);
+  return titledTable('Latest moves', { Service: 'name', Hosts: '', Reason: '', Time: 'figure' }, rows);
+}
