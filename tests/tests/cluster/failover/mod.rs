@@ -1,3 +1,4 @@
 //! A service that fails over: `docs/failover.md`.
 
+mod orders;
 pub(crate) mod services;
