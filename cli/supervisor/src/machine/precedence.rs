@@ -3,7 +3,7 @@
 //! The last writer goes first while it has unsent changes, then the host that the admin has chosen, and then the older
 //! tickets. Each of them only has a head start, so none can keep the service down for ever.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use pickbox_store::files::Index;
@@ -35,7 +35,8 @@ pub(super) struct Sight<'a> {
 /// The other hosts that have tickets.
 #[derive(Debug, Default)]
 pub(super) struct Tickets {
-    pub(super) all: BTreeSet<String>,
+    /// Each with the token of its newest ticket.
+    pub(super) all: BTreeMap<String, Index>,
     /// Those that have waited longer than this host.
     pub(super) older: BTreeSet<String>,
 }
@@ -114,7 +115,7 @@ impl Vacancy {
     }
 
     fn may_yet_send(&mut self, turn: &Turn, sight: &Sight<'_>) -> bool {
-        if sight.is_alive(&turn.node) {
+        if sight.is_alive(&turn.node) || sight.has_come_back(turn) {
             self.writer_seen = Some(sight.now);
         }
         let is_alive = self.writer_seen.is_some_and(|at| sight.now < at + SILENCE);
@@ -135,12 +136,12 @@ impl Vacancy {
         if let Some(node) = sight.returning_writer() {
             if node == me {
                 return from;
-            } else if tickets.all.contains(node) && sight.is_alive(node) {
+            } else if tickets.all.contains_key(node) && sight.is_alive(node) {
                 from += PREFERENCE;
             }
         }
         let is_fit = |node: &String| record.trouble_on(node).is_none();
-        if !is_fit(me) && tickets.all.iter().any(is_fit) {
+        if !is_fit(me) && tickets.all.keys().any(is_fit) {
             from += PREFERENCE;
         }
         let ahead = u32::try_from(tickets.older.len()).unwrap_or(u32::MAX);
@@ -153,6 +154,13 @@ impl Sight<'_> {
     fn is_alive(&self, node: &str) -> bool {
         let member = self.members.iter().find(|it| it.node == node);
         member.and_then(|it| it.silent_for).is_some_and(|time| time < self.assignment.ttl * 7 / 10)
+    }
+
+    /// Whether the host of a turn has taken a ticket since, and is still connected. Its answers share a link with its
+    /// contents, so the log can show sooner that it lives.
+    fn has_come_back(&self, turn: &Turn) -> bool {
+        self.tickets.all.get(&turn.node).is_some_and(|ticket| *ticket > turn.token)
+            && self.members.iter().any(|it| it.node == turn.node && it.silent_for.is_some())
     }
 
     /// Whether the writer could have reached a majority all the time since it fell silent. If not, as after a start of

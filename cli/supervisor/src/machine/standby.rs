@@ -342,7 +342,7 @@ fn tickets(locks: &[LockReport], context: &Context<'_>) -> Tickets {
         if context.readings.ticket.as_ref().is_none_or(|own| lock.token < own.token) {
             tickets.older.insert(node.clone());
         }
-        tickets.all.insert(node);
+        tickets.all.insert(node, lock.token);
     }
     tickets
 }
