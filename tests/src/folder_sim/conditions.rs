@@ -11,12 +11,17 @@ use super::people::lock;
 use crate::raft_sim::Random;
 use pickbox_store::owner::OwnerRule;
 
-/// Of a thousand seeds, so many begin at any level, and the others at the newest.
-const ANY_LEVEL: u64 = 320;
+/// Of a thousand seeds, so many begin at a former level, and the others at the newest.
+const FORMER_LEVEL: u64 = 320;
 
 /// What a run counts for the level at which it begins, in the order of [`level::EDITIONS`].
-pub(super) const KINDS: [&str; 4] =
-    ["a start at level 6", "a start at level 7", "a start at level 8", "a start at level 9"];
+pub(super) const KINDS: [&str; level::EDITIONS.len()] = [
+    "a start at level 6",
+    "a start at level 7",
+    "a start at level 8",
+    "a start at level 9",
+    "a start at level 10",
+];
 
 /// The conditions of all hosts of a world. Chances are per thousand.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +38,7 @@ pub(super) struct Conditions {
     pub(super) rounds: u64,
     /// The level at which the cluster begins.
     pub(super) level: Level,
-    /// Whether that is the newest one.
+    /// Whether that level treats files as the newest one does.
     pub(super) is_upgraded: bool,
     /// Events that inotify queues.
     queue: usize,
@@ -59,8 +64,9 @@ impl Conditions {
     };
 
     pub(super) fn draw(random: &mut Random, features: &Features) -> Self {
-        let any_level = random.pick(level::EDITIONS).map_or(Level::FIRST, |edition| edition.level);
-        let level = if random.per_mille(ANY_LEVEL) { any_level } else { level::NEWEST };
+        let editions = &level::EDITIONS[..level::EDITIONS.len() - 1];
+        let former = random.pick(editions).map_or(Level::FIRST, |edition| edition.level);
+        let level = if random.per_mille(FORMER_LEVEL) { former } else { level::NEWEST };
         let has_kills = features.has(Feature::Kills) || features.has(Feature::PowerCuts);
         Self {
             users: random.pick(&[0, 0, 2, 10, 40]).unwrap_or(0),
@@ -69,7 +75,7 @@ impl Conditions {
             lost_messages: if features.has(Feature::LostMessages) { 50 } else { 0 },
             rounds: random.pick(&[0, 30, 100]).unwrap_or(0),
             level,
-            is_upgraded: level == level::NEWEST,
+            is_upgraded: level >= Level::UNTRACK,
             queue: random.pick(&[8, 16, 64, 64]).unwrap_or(64),
             watches: if features.has(Feature::FewWatches) { 6 } else { usize::MAX },
             stamp_ns: random.pick(&[1, 1, 4_000_000]).unwrap_or(1),

@@ -147,7 +147,7 @@ pub(super) struct People {
     pub(super) presence: Presence,
     /// Whether nobody works in the shared areas on this host.
     pub(super) is_reader: bool,
-    /// Whether the cluster has the newest level.
+    /// Whether the cluster's level treats files as the newest one does.
     pub(super) is_upgraded: bool,
     /// Where the present deed takes place.
     area: Area,
