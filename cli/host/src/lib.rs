@@ -9,5 +9,6 @@ pub mod private_directory;
 pub mod programs;
 pub mod settings;
 pub mod signals;
+pub mod systemd;
 pub mod text;
 pub mod threads;
