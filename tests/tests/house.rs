@@ -179,7 +179,7 @@ mod tests {
     }
 
     /// The code of clients. The doors are the daemon's, which runs for long, in a sandbox and in simulations.
-    const CLIENTS: [&str; 12] = [
+    const CLIENTS: [&str; 13] = [
         "admin/src/client/",
         "admin/src/files/client/",
         "cli/copies/",
@@ -187,6 +187,7 @@ mod tests {
         "cli/hooks/",
         "cli/host/src/installed/",
         "cli/host/src/programs.rs",
+        "cli/host/src/systemd.rs",
         "cli/mirror/",
         "cli/setup/",
         "cli/src/commands/",

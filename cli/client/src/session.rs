@@ -248,6 +248,19 @@ impl Session {
         if is_stray { Err(self.outside(text)) } else { Ok(()) }
     }
 
+    /// Refuses an absolute path that neither leads into the folder nor exists as `path` from its top.
+    ///
+    /// # Errors
+    /// For such a path, or if the node cannot be asked.
+    pub fn refuse_unknown(&self, text: &str, path: &RelPath) -> Result<(), CliError> {
+        let word = PathWord::parse(text)?;
+        let is_unknown = word.is_absolute()
+            && word.counted_from_top().as_ref() == Some(path)
+            && !self.is_on_disk(path)
+            && self.client()?.kind_at(path, Freshness::Fresh)?.1.is_none();
+        if is_unknown { Err(self.outside(text)) } else { Ok(()) }
+    }
+
     fn outside(&self, text: &str) -> CliError {
         CliError::Usage(format!(
             "'{text}' is not in {}. Pass an absolute path in that folder, or a path from its top such as \

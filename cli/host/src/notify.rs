@@ -68,6 +68,11 @@ impl Notifier {
         self.tell("STOPPING=1\nSTATUS=stopping");
     }
 
+    /// Asks for at least this much time for the start or the stop that is under way.
+    pub fn extend_timeout(&self, time: Duration) {
+        self.tell(&format!("EXTEND_TIMEOUT_USEC={}", time.as_micros()));
+    }
+
     /// Reports that it is at work.
     pub fn alive(&self) {
         self.tell("WATCHDOG=1");

@@ -9,12 +9,21 @@ use crate::exit::CliError;
 /// The name of the drop-in files that keep a service from starting on a standby.
 pub const STANDBY_DROP_IN: &str = "pickbox-own.conf";
 
+/// `systemctl` without arguments or input.
+#[must_use]
+pub fn systemctl_command() -> Command {
+    let mut command = Command::new("systemctl");
+    // Newer versions would report their exit status as that of the calling unit.
+    command.env_remove("NOTIFY_SOCKET").stdin(Stdio::null());
+    command
+}
+
 /// Runs `systemctl` with these arguments, and returns its output.
 ///
 /// # Errors
 /// If it cannot be run, or fails.
 pub fn systemctl(words: &[&str]) -> Result<String, CliError> {
-    let output = Command::new("systemctl").args(words).stdin(Stdio::null()).output();
+    let output = systemctl_command().args(words).output();
     let output = output.map_err(CliError::local("Cannot run systemctl"))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
@@ -44,6 +53,15 @@ impl UnitProperties {
     #[must_use]
     pub fn get(&self, name: &str) -> &str {
         self.all(name).next().unwrap_or_default()
+    }
+
+    /// The units that a property names, such as `Wants`. `systemctl` quotes those with a backslash.
+    #[must_use]
+    pub fn list(&self, name: &str) -> Vec<String> {
+        self.get(name)
+            .split_whitespace()
+            .map(|it| it.trim_matches('"').replace(r"\\", r"\"))
+            .collect()
     }
 
     /// The values of a property that has one line for each, such as `ExecStart`.

@@ -7,6 +7,7 @@ use pickbox_daemon::{accounts, start};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::settings::options::DaemonArguments;
 use pickbox_host::text::{output, words};
+use pickbox_supervisor::stop_order;
 
 use crate::command_line::arguments::{self, Parsed};
 
@@ -15,6 +16,9 @@ pub(crate) fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     let words: Vec<OsString> = words.collect();
     if accounts::is_asked_for(&words) {
         return accounts::serve();
+    }
+    if stop_order::is_asked_for(&words) {
+        return stop_order::serve();
     }
     run(&["pickboxd"], &words::split(words.into_iter())).unwrap_or_else(|error| {
         output::say(format_args!("pickboxd: {error}"));

@@ -10,7 +10,7 @@ use pickbox_daemon::accounts;
 use pickbox_host::exit::CliError;
 use pickbox_host::installed;
 use pickbox_host::text::{output, words};
-use pickbox_supervisor::{Reaper, guard};
+use pickbox_supervisor::{Reaper, UnitRunner, guard};
 
 use crate::command_line::arguments::{self, Parsed};
 use crate::command_line::mistakes::usage_error;
@@ -34,7 +34,11 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     if guard::is_asked_for(&words) {
         return guard::serve();
     }
-    let result = Reaper::asked_for(&words).map_or_else(|| run(&words), |reaper| reaper.serve());
+    let result = match (Reaper::asked_for(&words), UnitRunner::asked_for(&words)) {
+        (Some(reaper), _) => reaper.serve(),
+        (_, Some(runner)) => runner.serve(),
+        (None, None) => run(&words),
+    };
     result.unwrap_or_else(|error| {
         output::say(format_args!("pickbox: {error}{}", where_to_look(&error)));
         error.exit().into()

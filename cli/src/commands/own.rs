@@ -1,20 +1,31 @@
 //! `pickbox own`: runs a service on one host at a time, with its directory.
 
 use std::ffi::OsString;
+use std::ops::RangeInclusive;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_client::ask::fetch_status;
+use pickbox_admin::{Code, rules};
+use pickbox_client::ask::ask_ok;
 use pickbox_client::{Access, Session, SharedFlags};
 use pickbox_host::exit::CliError;
 use pickbox_host::text::duration::seconds;
+use pickbox_host::text::output::say;
 use pickbox_raft::terminal::shell_word;
+use pickbox_store::files::Index;
+use pickbox_store::name::RelPath;
 use pickbox_store::pattern::Pattern;
+use pickbox_store::rules::RuleChange;
 use pickbox_supervisor::machine::{Assignment, Outcome};
-use pickbox_supervisor::{Service, supervise};
+use pickbox_supervisor::{Service, StopOptions, supervise};
 
 use crate::shared::locked_command::{checked_ttl, exit_code};
+
+/// The range of `--stop-timeout`, in seconds.
+const STOP_TIMEOUT_S: RangeInclusive<u64> = 1..=86_400;
+/// The pause before `pickbox-own@` looks for its daemon again.
+const DAEMON_PAUSE: Duration = Duration::from_millis(250);
 
 /// Run a service on one host at a time, with its directory. Start this on each host: one runs the command, and the others
 /// wait to take over. Only the changes of that host count below the directory. Replication is asynchronous, so a takeover
@@ -31,7 +42,7 @@ pub(crate) struct OwnArguments {
     #[argh(option, default = "10", arg_name = "duration", from_str_fn(seconds))]
     ttl: u64,
 
-    /// how long the service may take to stop before it is killed (default 90s)
+    /// how long the service may take to stop before it is killed (default 90s; a unit gets its own stop timeout)
     #[argh(option, arg_name = "duration", from_str_fn(seconds))]
     stop_timeout: Option<u64>,
 
@@ -47,17 +58,55 @@ pub(crate) struct OwnArguments {
 
 impl OwnArguments {
     fn service(&self, words: &[OsString]) -> Result<Service, CliError> {
-        let kill = self.kill.clone();
+        if self.stop_timeout.is_some_and(|it| !STOP_TIMEOUT_S.contains(&it)) {
+            return Err(CliError::Usage("--stop-timeout must be between 1s and 24h.".to_owned()));
+        }
+        let stop = StopOptions {
+            kill: self.kill.clone(),
+            timeout: self.stop_timeout.map(Duration::from_secs),
+        };
         match (&self.unit, words) {
-            (None, [program, arguments @ ..]) => {
-                Ok(Service::of_command(program, arguments, kill, Duration::from_secs(self.ttl)))
-            }
-            (Some(unit), []) => Ok(Service::of_unit(unit, kill)),
+            (None, [program, arguments @ ..]) => Ok(Service::of_command(program, arguments, stop)),
+            (Some(unit), []) => Service::of_unit(unit, stop),
             _ => Err(CliError::Usage(format!(
                 "Pass either a command or a unit: pickbox own {0} -- COMMAND..., or pickbox own {0} --unit NAME",
                 shell_word(&self.path)
             ))),
         }
+    }
+
+    /// Finds the node and the directory.
+    fn locate(&self, shared: &SharedFlags) -> Result<(Session, RelPath), CliError> {
+        let session = Session::open(shared, &[&self.path])?;
+        let path = session.path(&self.path, Access::Name)?;
+        session.refuse_unknown(&self.path, &path)?;
+        session.status()?;
+        Ok((session, path))
+    }
+
+    /// The same for `pickbox-own@`, which starts beside the daemon at a boot.
+    fn await_daemon(&self, shared: &SharedFlags) -> Result<(Session, RelPath), CliError> {
+        let mut said = String::new();
+        loop {
+            match self.locate(shared) {
+                Err(error) if error.is_transient() => {
+                    if said != error.to_string() {
+                        said = error.to_string();
+                        say(format_args!("pickbox: waiting for the daemon: {said}"));
+                    }
+                    std::thread::sleep(DAEMON_PAUSE);
+                }
+                other => return other,
+            }
+        }
+    }
+}
+
+/// Fails if the node would refuse the directory. A claim without a lock gets the node's checks, and changes nothing.
+fn try_claim(session: &Session, pattern: &Pattern) -> Result<(), CliError> {
+    match ask_ok(session.target(), &rules::line(&RuleChange::Claim(pattern.clone(), Index::ZERO))) {
+        Err(error) if matches!(error.code(), Some(Code::Conflict | Code::Denied)) => Err(error),
+        _ => Ok(()),
     }
 }
 
@@ -68,9 +117,11 @@ pub(crate) fn run_owned(
     words: &[OsString],
 ) -> Result<ExitCode, CliError> {
     let (service, ttl) = (arguments.service(words)?, checked_ttl(arguments.ttl)?);
-    let session = Session::open(shared, &[&arguments.path])?;
-    let path = session.path(&arguments.path, Access::Name)?;
-    session.refuse_stray(&arguments.path, &path)?;
+    let (session, path) = if service.has_packaged_supervisor() {
+        arguments.await_daemon(shared)?
+    } else {
+        arguments.locate(shared)?
+    };
     let pattern = Pattern::of_path(&path).ok_or_else(|| {
         CliError::Usage(
             "A service needs a directory of its own inside the folder, with a name in UTF-8 and without control \
@@ -78,7 +129,7 @@ pub(crate) fn run_owned(
                 .to_owned(),
         )
     })?;
-    let status = fetch_status(session.target())?;
+    let status = session.status()?;
     let exists = status.writers.iter().any(|it| it.is_service && it.directory == path.to_string());
     if status.two_voters_words().is_some() && !exists {
         return Err(CliError::Cluster(
@@ -88,9 +139,13 @@ pub(crate) fn run_owned(
                 .to_owned(),
         ));
     }
-    let stop_timeout = Duration::from_secs(arguments.stop_timeout.unwrap_or(90));
+    if arguments.unit.is_some() && !exists {
+        // The unit may still be a plain service, and the supervisor begins by stopping it.
+        try_claim(&session, &pattern)?;
+    }
+    let stop_timeout = service.stop_timeout();
     let assignment =
-        Assignment { node: status.node_id, path, ttl, name: service.name(), stop_timeout };
+        Assignment { node: status.node_id.clone(), path, ttl, name: service.name(), stop_timeout };
     Ok(match supervise(session.target(), &assignment, &pattern, service)? {
         Outcome::Stopped => ExitCode::SUCCESS,
         Outcome::Exited(status) => exit_code(status),

@@ -13,7 +13,7 @@ use rustix::time::Timespec;
 
 use crate::guard::{Deadlines, GroupGuard};
 use crate::marker::GroupMarker;
-use crate::processes::ProcessGroups;
+use crate::processes::{ProcessGroups, ProcessStat};
 
 /// The time between SIGTERM and SIGKILL when a running command is dropped.
 const DROP_GRACE: Duration = Duration::from_secs(1);
@@ -28,6 +28,8 @@ pub struct CommandGroup {
     command: Option<Child>,
     deadlines: Option<Deadlines>,
     marker: Option<GroupMarker>,
+    /// The groups at the last [`Self::survey`].
+    surveyed: Option<ProcessGroups>,
 }
 
 impl CommandGroup {
@@ -45,7 +47,13 @@ impl CommandGroup {
         marker.map(GroupMarker::end_former).transpose()?;
         let guard = GroupGuard::start(kill)?;
         let marker = marker.map(|path| GroupMarker::write(path, guard.pid().as_raw_pid()));
-        Ok(Self { marker: marker.transpose()?, guard, command: None, deadlines: None })
+        Ok(Self {
+            marker: marker.transpose()?,
+            guard,
+            command: None,
+            deadlines: None,
+            surveyed: None,
+        })
     }
 
     /// Starts the command in the group.
@@ -122,7 +130,7 @@ impl CommandGroup {
 
     /// Sends SIGTERM to the group, and SIGKILL after `grace`. Returns when it is gone.
     pub fn end(&mut self, grace: Duration) {
-        if !self.groups().end(grace) {
+        if !self.all_groups().end(grace) {
             // The file stays, so the next run does not start beside this one.
             self.marker = None;
         }
@@ -131,6 +139,20 @@ impl CommandGroup {
     /// Sends a signal to the group.
     pub fn signal(&self, signal: Signal) {
         self.groups().signal(signal);
+    }
+
+    /// Notes the groups of all descendants, which cannot be found once their parents have ended. Returns whether any
+    /// process is left.
+    pub(super) fn survey(&mut self) -> bool {
+        let (groups, all) = (self.all_groups(), ProcessStat::all());
+        let groups = self.surveyed.insert(groups);
+        groups.forget_ended(&all);
+        groups.find_members(&all)
+    }
+
+    /// The groups that [`Self::signal`] reaches, and those that a survey has found.
+    pub(super) fn all_groups(&self) -> ProcessGroups {
+        self.surveyed.clone().unwrap_or_else(|| self.groups())
     }
 
     /// The signal that has stopped the command since the last call.
@@ -150,7 +172,8 @@ impl CommandGroup {
         self.command.as_ref().map(Pid::from_child)
     }
 
-    fn groups(&self) -> ProcessGroups {
+    /// The groups that [`Self::signal`] reaches.
+    pub(super) fn groups(&self) -> ProcessGroups {
         ProcessGroups::new(self.id().as_raw_pid(), self.command_id().map(Pid::as_raw_pid))
     }
 }

@@ -15,6 +15,7 @@ use pickbox_client::ask::{ask_ok, fetch_status};
 use pickbox_client::barrier::Barrier;
 use pickbox_client::services::{change_service, fetch_service};
 use pickbox_host::exit::CliError;
+use pickbox_host::notify::Notifier;
 use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use pickbox_store::name::Name;
@@ -25,7 +26,7 @@ use pickbox_store::services::{ServiceAction, ServiceRecord};
 use pickbox_store::writers::standbys_path;
 
 use crate::background::{Directory, RecordFeed};
-use crate::foreground::{ForegroundJob, Leftovers, LockedEnd};
+use crate::foreground::{ForegroundJob, LockedEnd};
 use crate::held_lock::{HeldLock, LockName, TOKENS};
 use crate::machine::{
     Action, Assignment, Effect, Event, LockReading, MemberReading, Next, Outcome, Readings,
@@ -33,6 +34,9 @@ use crate::machine::{
 };
 use crate::service::Service;
 use crate::signals::SignalInbox;
+
+/// The time from the stop timeout to the exit: for killing the service, the last flush, and the release of the lock.
+const AFTER_STOP: Duration = Duration::from_mins(3);
 
 /// Waits for this host's turn, and runs the service. `pattern` is its directory in the rule `writer`.
 ///
@@ -64,8 +68,13 @@ pub fn supervise(
         signals: SignalInbox::open().map_err(CliError::local("Cannot receive signals"))?,
     };
     let (mut supervisor, mut action) = Supervisor::start(assignment.clone());
+    let manager = Notifier::from_environment();
     loop {
         let event = driver.perform(action).unwrap_or_else(Event::Failed);
+        // This is repeated, because the stop may begin later for systemd. The machine bounds the time.
+        if driver.signals.is_terminated() {
+            manager.extend_timeout(assignment.stop_timeout.saturating_add(AFTER_STOP));
+        }
         let step = supervisor.step(event, &driver.readings());
         for effect in step.effects {
             driver.apply(effect);
@@ -184,18 +193,15 @@ impl Driver<'_> {
             }
             Action::Claim(token) => {
                 ask_ok(target, &rules::line(&RuleChange::Claim(self.pattern.clone(), token)))?;
-                self.service.command.env(TOKENS, token.to_string());
                 self.feed = Some(self.directory.clone().follow_record()?);
             }
             Action::StartGuard => {
                 self.signals.unblock().map_err(|error| self.service.cannot_run(error))?;
-                let job = ForegroundJob::new(*ttl, Leftovers::End(self.service.kill.clone()));
+                let job = ForegroundJob::new(*ttl, self.service.leftovers());
                 self.job = Some(job.map_err(|error| self.service.cannot_run(error))?);
             }
             Action::StartService(deadline) => {
-                let job = self.job.as_mut().ok_or_else(no_guard);
-                let end =
-                    job.and_then(|job| job.start(&mut self.service.command, origin + deadline));
+                let end = self.start_service(origin + deadline);
                 return self.event_of(end);
             }
             Action::WatchService(deadline) => {
@@ -206,10 +212,18 @@ impl Driver<'_> {
             Action::EndService => {
                 if let Some(job) = self.job.take() {
                     job.finish(&self.signals).map_err(|error| self.service.cannot_run(error))?;
+                    self.service.confirm_end()?;
                 }
             }
         }
         Ok(Event::Done)
+    }
+
+    fn start_service(&mut self, deadline: Instant) -> io::Result<Option<LockedEnd>> {
+        let job = self.job.as_mut().ok_or_else(no_guard)?;
+        let mut command = self.service.prepare_start()?;
+        command.envs(self.lock.as_ref().map(|lock| (TOKENS, lock.token().to_string())));
+        job.start(&mut command, deadline)
     }
 
     fn client(&mut self) -> Result<&mut NodeClient, CliError> {

@@ -15,7 +15,7 @@ use rustix::process::{Signal, getpgid, getpid, kill_current_process_group, kill_
 use crate::command_group::CommandGroup;
 use crate::guard::kill_command;
 use crate::held_lock::HeldLock;
-use crate::processes::is_pending;
+use crate::processes::{PAUSE, ProcessGroups, is_pending};
 use crate::signals::{FATAL, SignalInbox};
 use crate::terminal::LentTerminal;
 
@@ -23,6 +23,8 @@ use crate::terminal::LentTerminal;
 const GRACE_MAX: Duration = Duration::from_secs(10);
 /// The longest time until the guard learns of a renewal.
 const TICK_MAX: Duration = Duration::from_millis(250);
+/// How long systemd may take to signal all processes of a unit.
+const BROADCAST_MAX: Duration = Duration::from_millis(100);
 
 /// How a command under a lock ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,12 +42,12 @@ pub enum LockedEnd {
 pub(crate) enum Leftovers {
     /// The processes that it has put in the background stay.
     Stay,
-    /// They are ended, and this shell command is run for what is outside its process group.
-    End(Option<String>),
+    /// They get SIGTERM, and `patience` to end. Then the shell command `kill` is run for what is elsewhere.
+    End { kill: Option<String>, patience: Duration },
 }
 
 /// The time between SIGTERM and SIGKILL under a lock that lasts for `ttl`.
-pub(crate) fn grace_of(ttl: Duration) -> Duration {
+fn grace_of(ttl: Duration) -> Duration {
     (ttl / 10).min(GRACE_MAX)
 }
 
@@ -81,13 +83,18 @@ pub(crate) struct ForegroundJob {
     wants_terminal: bool,
     /// Whether this process was told to stop, and waits for the command to stop first.
     is_stopping: bool,
+    /// The groups that have got SIGTERM. Many programs take a second one as an order to quit without saving.
+    terminated: Option<ProcessGroups>,
+    /// Since when the command has been gone, but not all of its processes.
+    lingering_since: Option<Instant>,
     end: Option<LockedEnd>,
 }
 
 impl ForegroundJob {
     /// Starts the guard for a command under a lock that lasts for `ttl`.
     pub(crate) fn new(ttl: Duration, leftovers: Leftovers) -> io::Result<Self> {
-        let kill = if let Leftovers::End(kill) = &leftovers { kill.as_deref() } else { None };
+        let kill =
+            if let Leftovers::End { kill, .. } = &leftovers { kill.as_deref() } else { None };
         Ok(Self {
             group: CommandGroup::with_kill(None, kill)?,
             grace: grace_of(ttl),
@@ -96,6 +103,8 @@ impl ForegroundJob {
             // In a pipeline another program may need the terminal, so the command gets it only on demand.
             wants_terminal: io::stdin().is_terminal() && output::is_terminal(),
             is_stopping: false,
+            terminated: None,
+            lingering_since: None,
             end: None,
         })
     }
@@ -131,22 +140,62 @@ impl ForegroundJob {
             self.end = Some(LockedEnd::Killed);
         } else if self.group.is_overdue() {
             // The next call ends the group.
-        } else if let Some(status) = status {
+        } else if let Some(status) = status
+            && !self.awaits_leftovers()
+        {
+            // A signal that came just before the end explains it.
+            signals.receive(Duration::ZERO);
             self.end = Some(LockedEnd::Exited(status));
         } else if let Some(signal) = self.group.stopped_by() {
             self.follow_stop(signal, deadline)?;
         } else {
             self.lend_terminal();
             for signal in signals.receive((self.grace / 4).min(TICK_MAX)) {
-                self.handle(signal);
+                match (signal, &self.leftovers) {
+                    (Signal::TERM, Leftovers::End { .. }) => self.pass_on_termination(signals),
+                    _ => self.handle(signal),
+                }
             }
         }
         Ok(self.end)
     }
 
-    /// Asks the command to stop.
+    /// Asks the command to stop, once.
     pub(crate) fn terminate(&mut self) {
-        self.handle(Signal::TERM);
+        if self.terminated.is_none() {
+            self.group.survey();
+            self.terminated = Some(self.group.groups());
+            if self.lingering_since.is_none() {
+                self.group.groups().terminate_rest(None);
+            }
+        }
+    }
+
+    fn pass_on_termination(&mut self, signals: &SignalInbox) {
+        let until = clock::now() + BROADCAST_MAX.min(self.grace);
+        while self.terminated.is_none() && signals.is_terminated_by_init() && clock::now() < until {
+            self.group.survey();
+            std::thread::sleep(PAUSE);
+            // The guard blocks signals, so it shows whether systemd has sent this one to the others too.
+            if is_pending(self.group.id(), Signal::TERM.as_raw()) {
+                self.terminated = Some(self.group.all_groups());
+            }
+        }
+        self.terminate();
+    }
+
+    /// The command has ended. Asks its other processes to stop, and returns whether to wait for them.
+    fn awaits_leftovers(&mut self) -> bool {
+        let Leftovers::End { patience, .. } = self.leftovers else { return false };
+        if !self.group.survey() {
+            return false;
+        }
+        let since = *self.lingering_since.get_or_insert_with(|| {
+            self.group.all_groups().terminate_rest(self.terminated.as_ref());
+            clock::now()
+        });
+        // The caller keeps the time of a stop that it has asked for.
+        self.terminated.is_some() || clock::now().duration_since(since) < patience
     }
 
     /// Takes the terminal back, and deals with the leftovers.
@@ -154,7 +203,7 @@ impl ForegroundJob {
         if self.take_terminal_back() {
             self.finish_at_terminal(signals);
         }
-        if let Leftovers::End(kill) = &self.leftovers {
+        if let Leftovers::End { kill, .. } = &self.leftovers {
             let killer = kill.as_deref().map(|script| kill_command(script).spawn()).transpose();
             self.group.end(self.grace);
             // The lock must not be released before it is done.

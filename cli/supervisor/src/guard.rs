@@ -158,7 +158,7 @@ pub fn serve() -> ExitCode {
 /// The command that ends what a group has started outside itself, such as a container. It outlives the group.
 pub(super) fn kill_command(script: &str) -> Command {
     let mut command = Command::new("/bin/sh");
-    command.args(["-c", script]).process_group(0).current_dir("/");
+    command.args(["-c", script]).env_remove("NOTIFY_SOCKET").process_group(0).current_dir("/");
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command
 }

@@ -18,6 +18,7 @@ mod queue_place;
 mod reaper;
 mod service;
 mod signals;
+pub mod stop_order;
 mod terminal;
 mod unit;
 
@@ -28,5 +29,6 @@ pub use held_lock::TOKENS;
 pub use held_lock::{HeldLock, LockName};
 pub use lock_queue::take_in_turn;
 pub use reaper::Reaper;
-pub use service::Service;
+pub use service::{Service, StopOptions};
 pub use signals::start_without_signals;
+pub use unit::UnitRunner;

@@ -17,7 +17,7 @@ const GROUP_MIN: RawPid = 2;
 /// A process, as `proc_pid_stat(5)` describes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProcessStat {
-    pid: RawPid,
+    pub(super) pid: RawPid,
     parent: RawPid,
     pub(super) group: RawPid,
     pub(super) session: RawPid,
@@ -50,6 +50,11 @@ impl ProcessStat {
         found
     }
 
+    /// Whether it still runs.
+    pub(super) fn is_alive(&self) -> bool {
+        Self::of(self.pid).is_some_and(|now| now.started == self.started && !now.is_zombie)
+    }
+
     /// Sends it a signal, unless it is gone.
     pub(super) fn signal(&self, signal: Signal) {
         let _ = Pid::from_raw(self.pid).map(|pid| kill_process(pid, signal));
@@ -79,7 +84,7 @@ pub(super) fn is_pending(pid: Pid, signal: i32) -> bool {
 }
 
 /// The process group of a command, and the groups that its descendants made, as `timeout` and shells do.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ProcessGroups {
     /// The group that the guard leads.
     guard: RawPid,
@@ -94,11 +99,16 @@ impl ProcessGroups {
 
     /// Signals the guard's group last, because the guard itself may be the caller.
     pub(super) fn signal(&self, signal: Signal) {
-        let groups = self.others.iter().chain([&self.guard]).copied();
-        for group in groups.filter(|group| *group >= GROUP_MIN).filter_map(Pid::from_raw) {
-            // It fails if the group is gone.
-            let _ = kill_process_group(group, signal);
+        signal_groups(self.others.iter().chain([&self.guard]), signal);
+    }
+
+    /// Sends SIGTERM to the groups that are not among `done`, and continues all.
+    pub(super) fn terminate_rest(&self, done: Option<&Self>) {
+        match done {
+            Some(done) => signal_groups(self.others.difference(&done.others), Signal::TERM),
+            None => self.signal(Signal::TERM),
         }
+        self.signal(Signal::CONT);
     }
 
     /// Sends SIGTERM, and SIGKILL to what is left after `grace`. Returns whether all processes have ended.
@@ -107,8 +117,7 @@ impl ProcessGroups {
         let passed = || clock::now().duration_since(start);
         // A descendant is found only as long as its parent lives, or a reaper.
         self.find_members(&ProcessStat::all());
-        self.signal(Signal::TERM);
-        self.signal(Signal::CONT);
+        self.terminate_rest(None);
         while self.find_members(&ProcessStat::all()) && passed() < grace {
             std::thread::sleep(PAUSE.min(grace.saturating_sub(passed())));
         }
@@ -122,8 +131,13 @@ impl ProcessGroups {
         }
     }
 
+    /// Forgets the groups that have ended, because their numbers can be given out again.
+    pub(super) fn forget_ended(&mut self, all: &[ProcessStat]) {
+        self.others.retain(|group| all.iter().any(|it| it.group == *group));
+    }
+
     /// Adds the groups of the members' children. Returns whether there is a member besides the guard.
-    fn find_members(&mut self, all: &[ProcessStat]) -> bool {
+    pub(super) fn find_members(&mut self, all: &[ProcessStat]) -> bool {
         loop {
             let is_member =
                 |it: &&ProcessStat| it.group == self.guard || self.others.contains(&it.group);
@@ -136,6 +150,13 @@ impl ProcessGroups {
             }
             self.others.extend(groups);
         }
+    }
+}
+
+fn signal_groups<'a>(groups: impl Iterator<Item = &'a RawPid>, signal: Signal) {
+    for group in groups.copied().filter(|group| *group >= GROUP_MIN).filter_map(Pid::from_raw) {
+        // It fails if the group is gone.
+        let _ = kill_process_group(group, signal);
     }
 }
 

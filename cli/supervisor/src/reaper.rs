@@ -14,8 +14,8 @@ use pickbox_host::exit::CliError;
 use pickbox_host::text::output::say;
 use pickbox_raft::clock;
 use rustix::process::{
-    Pid, Signal, WaitOptions, WaitStatus, getpgrp, getpid, kill_process, kill_process_group,
-    set_child_subreaper, wait,
+    Pid, Signal, WaitOptions, WaitStatus, getpgrp, getpid, getppid, kill_process,
+    kill_process_group, set_child_subreaper, wait,
 };
 
 use crate::processes::{KILLED_MAX, PAUSE, ProcessStat};
@@ -25,6 +25,8 @@ use crate::signals::{FATAL, SignalInbox};
 const ARGUMENT: &str = "--reap-command";
 /// Its name in lists of processes.
 const NAME: &str = "pickbox-reaper";
+/// After a signal the owner keeps the time and reports a timeout, so the reaper waits this much longer.
+const OWNER_FIRST: Duration = Duration::from_secs(5);
 
 /// A command below a reaper.
 #[derive(Debug)]
@@ -80,31 +82,41 @@ impl<'a> Reaper<'a> {
             ));
         }
         for process in left {
-            process.signal(Signal::TERM);
+            let is_in_reach = [getpgrp(), command].map(Pid::as_raw_pid).contains(&process.group);
+            let has_got_it = is_broadcast(&signals) || (is_in_reach && signals.has_seen_sigterm());
+            if !has_got_it {
+                process.signal(Signal::TERM);
+            }
             process.signal(Signal::CONT);
         }
-        self.await_descendants().map(|()| status)
+        let extra = if signals.is_terminated() { OWNER_FIRST } else { Duration::ZERO };
+        await_descendants(self.grace + extra).map(|()| status)
     }
+}
 
-    fn await_descendants(&self) -> io::Result<()> {
-        let kill_at = clock::now() + self.grace;
-        // It fails when no child is left.
-        while let Ok(ended) = wait(WaitOptions::NOHANG) {
-            if ended.is_some() {
-                continue;
-            }
-            if clock::now() >= kill_at + KILLED_MAX {
-                return Err(io::Error::other("a process that it left behind cannot be killed"));
-            }
-            if clock::now() >= kill_at {
-                for process in ProcessStat::descendants_of(getpid()) {
-                    process.signal(Signal::KILL);
-                }
-            }
-            std::thread::sleep(PAUSE);
+fn await_descendants(grace: Duration) -> io::Result<()> {
+    let kill_at = clock::now() + grace;
+    // It fails when no child is left.
+    while let Ok(ended) = wait(WaitOptions::NOHANG) {
+        if ended.is_some() {
+            continue;
         }
-        Ok(())
+        if clock::now() >= kill_at + KILLED_MAX {
+            return Err(io::Error::other("a process that it left behind cannot be killed"));
+        }
+        if clock::now() >= kill_at {
+            for process in ProcessStat::descendants_of(getpid()) {
+                process.signal(Signal::KILL);
+            }
+        }
+        std::thread::sleep(PAUSE);
     }
+    Ok(())
+}
+
+/// Whether systemd has sent SIGTERM to all processes. In a container, process 1 may be the owner instead.
+fn is_broadcast(signals: &SignalInbox) -> bool {
+    signals.is_terminated_by_init() && getppid() != Some(Pid::INIT)
 }
 
 /// Reaps children until the command has ended. To the owner, this process stands for the command.
@@ -130,6 +142,9 @@ fn supervise(command: Pid, signals: &mut SignalInbox) -> io::Result<WaitStatus> 
             }
         }
         for signal in signals.receive(Duration::MAX).into_iter().filter(|it| *it != Signal::CHILD) {
+            if signal == Signal::TERM && is_broadcast(signals) {
+                continue;
+            }
             // It fails unless the command has made a group of its own, which has missed the signal.
             let _ = kill_process_group(command, signal);
         }

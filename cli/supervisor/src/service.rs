@@ -1,86 +1,166 @@
 //! How a service is started and ended.
 
-use std::ffi::OsString;
-use std::io;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
+use std::{env, io};
 
 use pickbox_host::exit::CliError;
 use pickbox_store::services::{HostTrouble, is_service_name};
 
-use crate::foreground::grace_of;
+use crate::foreground::Leftovers;
 use crate::machine::Progress;
 use crate::reaper::Reaper;
-use crate::unit;
+use crate::unit::Unit;
+
+/// How long a command may take to stop. It is also the default of systemd.
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(90);
+/// Where a program is looked for without `PATH` (exec(3)).
+const DEFAULT_PATH: &str = "/bin:/usr/bin";
 
 /// A command or a systemd unit that runs on one host at a time.
 #[derive(Debug)]
 pub struct Service {
-    pub(crate) command: Command,
-    /// The shell command that ends the parts outside the command's process group.
-    pub(crate) kill: Option<String>,
-    /// The program that messages name.
-    program: OsString,
-    unit: Option<String>,
+    kind: Kind,
+    stop_timeout: Duration,
+}
+
+#[derive(Debug)]
+enum Kind {
+    Command { program: OsString, arguments: Vec<OsString>, kill: Option<String> },
+    Unit(Box<Unit>),
+}
+
+/// How the admin wants a service to be ended.
+#[derive(Debug)]
+pub struct StopOptions {
+    /// The shell command that ends what the service has started elsewhere.
+    pub kill: Option<String>,
+    /// How long the service may take to stop, if not its default.
+    pub timeout: Option<Duration>,
 }
 
 impl Service {
-    /// A command under a lock that lasts for `ttl`. The shell command `kill` ends what it has started elsewhere.
+    /// A command.
     #[must_use]
-    pub fn of_command(
-        program: &OsString,
-        arguments: &[OsString],
-        kill: Option<String>,
-        ttl: Duration,
-    ) -> Self {
-        // A container engine detaches helpers that other containers share, so only `--kill` knows what to end.
-        let command = if kill.is_some() {
-            let mut command = Command::new(program);
-            command.args(arguments);
-            command
-        } else {
-            Reaper { grace: grace_of(ttl), program, arguments }.command()
+    pub fn of_command(program: &OsStr, arguments: &[OsString], stop: StopOptions) -> Self {
+        let kind = Kind::Command {
+            program: program.to_owned(),
+            arguments: arguments.to_vec(),
+            kill: stop.kill,
         };
-        Self { command, kill, program: program.clone(), unit: None }
+        Self { kind, stop_timeout: stop.timeout.unwrap_or(STOP_TIMEOUT) }
     }
 
-    /// A systemd unit. The shell command `kill` runs after the unit was killed.
-    #[must_use]
-    pub fn of_unit(name: &str, kill: Option<String>) -> Self {
-        let command = unit::command(name);
-        let program = command.get_program().to_owned();
-        let scripts: Vec<_> = [unit::kill_script(name)].into_iter().chain(kill).collect();
-        Self { command, kill: Some(scripts.join("\n")), program, unit: Some(name.to_owned()) }
+    /// A systemd unit, which need not exist yet.
+    ///
+    /// # Errors
+    /// If the name is not valid, or systemd does not answer.
+    pub fn of_unit(name: &str, stop: StopOptions) -> Result<Self, CliError> {
+        let unit = Box::new(Unit::read(name, stop.kill)?);
+        Ok(Self {
+            stop_timeout: stop.timeout.unwrap_or(unit.stop_timeout()),
+            kind: Kind::Unit(unit),
+        })
     }
 
     /// The name of its unit, without `.service`.
     #[must_use]
     pub fn name(&self) -> Option<String> {
-        let unit = self.unit.as_deref()?;
-        let name = unit.strip_suffix(".service").unwrap_or(unit);
+        let Kind::Unit(unit) = &self.kind else { return None };
+        let name = unit.name().strip_suffix(".service").unwrap_or(unit.name());
         is_service_name(name).then(|| name.to_owned())
+    }
+
+    /// How long it may take to stop while the lock is safe.
+    #[must_use]
+    pub fn stop_timeout(&self) -> Duration {
+        self.stop_timeout
+    }
+
+    /// Whether this process is its `pickbox-own@`.
+    #[must_use]
+    pub fn has_packaged_supervisor(&self) -> bool {
+        matches!(&self.kind, Kind::Unit(unit) if unit.has_packaged_supervisor())
     }
 
     /// What this host lacks to run it.
     pub(crate) fn inspect(&mut self) -> Option<HostTrouble> {
-        let program = Path::new(&self.program);
-        (program.is_absolute() && !program.exists()).then_some(HostTrouble::NoProgram)
+        match &mut self.kind {
+            Kind::Command { program, .. } => {
+                let search_path = env::var_os("PATH").unwrap_or_else(|| DEFAULT_PATH.into());
+                (!is_installed(program, &search_path)).then_some(HostTrouble::NoProgram)
+            }
+            Kind::Unit(unit) => unit.inspect(),
+        }
     }
 
-    /// What it has done since its start.
+    /// What it has done since its latest start.
     pub(crate) fn progress(&mut self) -> Progress {
-        Progress { has_started: self.inspect().is_none(), crashes: 0 }
+        match &mut self.kind {
+            Kind::Command { .. } => Progress { has_started: true, crashes: 0 },
+            Kind::Unit(unit) => unit.progress(),
+        }
     }
 
-    pub(crate) fn keep_stopped(&self) -> Result<(), CliError> {
-        match &self.unit {
-            Some(name) => unit::keep_stopped(name),
-            None => Ok(()),
+    pub(crate) fn keep_stopped(&mut self) -> Result<(), CliError> {
+        match &mut self.kind {
+            Kind::Command { .. } => Ok(()),
+            Kind::Unit(unit) => unit.keep_stopped(),
+        }
+    }
+
+    pub(crate) fn leftovers(&self) -> Leftovers {
+        let kill = match &self.kind {
+            Kind::Command { kill, .. } => kill.clone(),
+            Kind::Unit(unit) => Some(unit.kill_script()),
+        };
+        Leftovers::End { kill, patience: self.stop_timeout }
+    }
+
+    /// The command for one start. Call it when the guard runs.
+    pub(crate) fn prepare_start(&mut self) -> io::Result<Command> {
+        match &mut self.kind {
+            Kind::Command { program, arguments, kill: None } => {
+                Ok(Reaper { grace: self.stop_timeout, program, arguments }.command())
+            }
+            // A container engine detaches helpers that other containers share, so only `--kill` knows what to end.
+            Kind::Command { program, arguments, kill: Some(_) } => {
+                let mut command = Command::new(program);
+                command.args(arguments);
+                Ok(command)
+            }
+            Kind::Unit(unit) => unit.prepare_start(),
+        }
+    }
+
+    /// Call it when the leftovers were ended.
+    pub(crate) fn confirm_end(&self) -> Result<(), CliError> {
+        match &self.kind {
+            Kind::Command { .. } => Ok(()),
+            Kind::Unit(unit) => unit.confirm_end(),
         }
     }
 
     pub(crate) fn cannot_run(&self, source: io::Error) -> CliError {
-        CliError::Local { doing: format!("Cannot run {}", self.program.display()), source }
+        let name = match &self.kind {
+            Kind::Command { program, .. } => program.as_os_str(),
+            Kind::Unit(unit) => OsStr::new(unit.name()),
+        };
+        CliError::Local { doing: format!("Cannot run {}", name.display()), source }
     }
+}
+
+/// Whether a program is an executable file. A unit may find one where this user is not allowed to look.
+pub(crate) fn is_installed(program: &OsStr, search_path: &OsStr) -> bool {
+    let check = |path: &Path| {
+        path.metadata().map(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
+    };
+    if program.as_encoded_bytes().contains(&b'/') {
+        return check(Path::new(program))
+            .unwrap_or_else(|it| it.kind() == io::ErrorKind::PermissionDenied);
+    }
+    env::split_paths(search_path).any(|directory| check(&directory.join(program)).unwrap_or(false))
 }

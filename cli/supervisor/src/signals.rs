@@ -32,6 +32,8 @@ pub(crate) struct SignalInbox {
     former_mask: SigSet,
     has_seen_fatal: bool,
     is_terminated: bool,
+    /// Who has sent the first SIGTERM, if that is known.
+    terminator: Option<u32>,
 }
 
 impl SignalInbox {
@@ -56,6 +58,7 @@ impl SignalInbox {
             former_mask,
             has_seen_fatal: false,
             is_terminated: false,
+            terminator: None,
         })
     }
 
@@ -79,7 +82,11 @@ impl SignalInbox {
             let _ = poll(&mut fds, Timespec::try_from(patience).ok().as_ref());
         }
         while let Ok(Some(info)) = self.descriptor.read_signal() {
-            signals.extend(i32::try_from(info.ssi_signo).ok().and_then(Signal::from_named_raw));
+            let signal = i32::try_from(info.ssi_signo).ok().and_then(Signal::from_named_raw);
+            if signal == Some(Signal::TERM) {
+                self.terminator.get_or_insert(info.ssi_pid);
+            }
+            signals.extend(signal);
         }
         self.has_seen_fatal |= signals.iter().any(|signal| FATAL.contains(signal));
         self.is_terminated |= signals.contains(&Signal::TERM) || signals.contains(&Signal::INT);
@@ -100,6 +107,16 @@ impl SignalInbox {
     /// Whether that was SIGTERM or SIGINT.
     pub(crate) fn is_terminated(&self) -> bool {
         self.is_terminated
+    }
+
+    /// Whether SIGTERM has come since the start of the command.
+    pub(super) fn has_seen_sigterm(&self) -> bool {
+        self.terminator.is_some()
+    }
+
+    /// Whether SIGTERM came from process 1. By default, systemd sends it to all processes of a unit.
+    pub(super) fn is_terminated_by_init(&self) -> bool {
+        self.terminator == Some(1)
     }
 
     /// The command has survived the other signals, so they were not meant to end anything.

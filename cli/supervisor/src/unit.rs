@@ -1,38 +1,190 @@
 //! A systemd unit as the service of `pickbox own`.
 
-use std::process::{Command, Stdio};
+mod course;
+mod definition;
+mod gate;
+mod runner;
+mod sockets;
+mod state;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::process::Command;
+use std::time::{Duration, Instant, SystemTime};
 
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::say;
+use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_word;
+use pickbox_store::services::HostTrouble;
 
-/// The command that keeps the unit running.
-pub(crate) fn command(unit: &str) -> Command {
-    let mut command = Command::new("/bin/sh");
-    command.args(["-c", include_str!("run-unit.sh"), "pickbox-own", unit]);
-    command
+use self::definition::Definition;
+use self::gate::Gate;
+use self::runner::ProgressFeed;
+use self::sockets::Sockets;
+use self::state::{UnitState, stop_within};
+use crate::machine::Progress;
+use crate::processes::KILLED_MAX;
+use crate::stop_order::units_around;
+
+pub use self::runner::UnitRunner;
+
+/// The kinds of units that can be started. `systemctl` takes any other name for a service.
+const KINDS: [&str; 9] =
+    ["service", "socket", "target", "timer", "path", "mount", "automount", "swap", "slice"];
+/// The first changes at each `daemon-reload`, and the second when the admin adds a unit.
+const WATCHED: [&str; 2] = ["/run/systemd", "/etc/systemd/system"];
+/// A standby reads the unit this often, even if [`WATCHED`] shows no change.
+const READ_EVERY: Duration = Duration::from_secs(30);
+
+/// A unit and its sockets.
+#[derive(Debug)]
+pub(crate) struct Unit {
+    name: String,
+    /// The shell command of `--kill`.
+    kill: Option<String>,
+    definition: Definition,
+    sockets: Sockets,
+    /// `None` if this process may not configure systemd.
+    gate: Option<Gate>,
+    feed: Option<ProgressFeed>,
+    read_at: Instant,
+    /// The times of [`WATCHED`] when the sockets were found.
+    stamps: Option<[Option<SystemTime>; 2]>,
 }
 
-/// The shell command that ends it at once. The stop comes first, or the unit would restart.
-pub(crate) fn kill_script(unit: &str) -> String {
-    let word = shell_word(unit);
-    format!("systemctl stop --no-block -- {word}; systemctl kill --signal KILL -- {word}")
-}
-
-/// Stops the unit if somebody else has started it, as a boot does if it is enabled.
-pub(crate) fn keep_stopped(unit: &str) -> Result<(), CliError> {
-    let succeeds = |verb| {
-        let mut command = Command::new("systemctl");
-        let status = command.args([verb, "--quiet", "--", unit]).stdin(Stdio::null()).status();
-        status.map(|it| it.success()).map_err(CliError::local("Cannot run systemctl"))
-    };
-    if !succeeds("is-active")? {
-        return Ok(());
+impl Unit {
+    /// Reads a unit, which need not exist yet. It changes nothing.
+    pub(crate) fn read(name: &str, kill: Option<String>) -> Result<Self, CliError> {
+        let name = full_name(name)?;
+        Ok(Self {
+            definition: Definition::read(&name)?,
+            name,
+            kill,
+            sockets: Sockets::default(),
+            gate: None,
+            feed: None,
+            read_at: clock::now(),
+            stamps: None,
+        })
     }
-    say(format_args!(
-        "pickbox: stopping {unit}, which may only run while this host is the writer."
-    ));
-    succeeds("stop")?
-        .then_some(())
-        .ok_or_else(|| CliError::Cluster(format!("{unit} cannot be stopped.")))
+
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub(crate) fn stop_timeout(&self) -> Duration {
+        self.definition.stop_timeout()
+    }
+
+    /// Whether this process is the `pickbox-own@` of the unit.
+    pub(crate) fn has_packaged_supervisor(&self) -> bool {
+        units_around("self").contains(&gate::supervisor_of(&self.name))
+    }
+
+    /// Makes systemd refuse the unit and its sockets, and stops them if they run.
+    pub(crate) fn keep_stopped(&mut self) -> Result<(), CliError> {
+        self.gate = Gate::take(&self.name, self.has_packaged_supervisor())?;
+        self.refresh()
+    }
+
+    pub(crate) fn inspect(&mut self) -> Option<HostTrouble> {
+        let is_due = self.stamps != Some(stamps()) || clock::now() >= self.read_at + READ_EVERY;
+        if (is_due || self.gate.is_none())
+            && let Err(error) = self.refresh()
+        {
+            say(format_args!("pickbox: {error}"));
+        }
+        self.definition.lack()
+    }
+
+    fn refresh(&mut self) -> Result<(), CliError> {
+        let stamps = Some(stamps());
+        self.read_at = clock::now();
+        self.definition = Definition::read(&self.name)?;
+        if stamps != self.stamps {
+            self.sockets.find(&self.name, &self.definition)?;
+            if let Some(gate) = &mut self.gate {
+                gate.install(&self.sockets)?;
+            }
+            self.stamps = stamps;
+        }
+        for unit in self.with(&self.sockets.all) {
+            if !UnitState::read(unit)?.is_down() {
+                say(format_args!(
+                    "pickbox: stopping {unit}, which may only run while this host is the writer."
+                ));
+                stop_within(&[unit], self.stop_timeout())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the unit start, and returns the command that runs it. The guard must be there to undo that.
+    pub(crate) fn prepare_start(&mut self) -> io::Result<Command> {
+        let sockets = self.sockets.used.iter().map(String::as_str).collect();
+        let (command, feed) = UnitRunner { unit: &self.name, sockets }.command()?;
+        self.feed = Some(feed);
+        self.gate.iter().try_for_each(|gate| gate.open(&self.kill_script()))?;
+        Ok(command)
+    }
+
+    pub(crate) fn progress(&mut self) -> Progress {
+        self.feed.as_mut().map(ProgressFeed::latest).unwrap_or_default()
+    }
+
+    /// The shell command that ends it at once. The stop comes before the signal, or the unit would restart.
+    pub(crate) fn kill_script(&self) -> String {
+        let all: Vec<_> = self.with(&self.sockets.all).into_iter().map(shell_word).collect();
+        format!(
+            "{}\nsystemctl stop --no-block -- {}\nsystemctl kill --signal KILL -- {}\n{}\n",
+            gate::close_script(&self.name),
+            all.join(" "),
+            shell_word(&self.name),
+            self.kill.as_deref().unwrap_or_default()
+        )
+    }
+
+    /// Waits for the effect of the kill script.
+    pub(crate) fn confirm_end(&self) -> Result<(), CliError> {
+        stop_within(&[&self.name], KILLED_MAX)?;
+        self.gate.iter().for_each(Gate::forget_kill_script);
+        Ok(())
+    }
+
+    /// These sockets, and then the unit.
+    fn with<'a>(&'a self, sockets: &'a BTreeSet<String>) -> Vec<&'a str> {
+        sockets.iter().chain([&self.name]).map(String::as_str).collect()
+    }
+}
+
+fn stamps() -> [Option<SystemTime>; 2] {
+    WATCHED.map(|path| std::fs::metadata(path).and_then(|it| it.modified()).ok())
+}
+
+/// The name with its kind, if it has only the characters that systemd.unit(5) allows.
+fn full_name(name: &str) -> Result<String, CliError> {
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || ":-_.\\@".contains(it);
+    if name.is_empty() || !name.chars().all(is_allowed) {
+        return Err(CliError::Usage(format!(
+            "'{}' is not the name of a unit. Pass a name such as wiki.service.",
+            name.escape_debug()
+        )));
+    }
+    let has_kind = name.rsplit_once('.').is_some_and(|(_, kind)| KINDS.contains(&kind));
+    Ok(if has_kind { name.to_owned() } else { format!("{name}.service") })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_read_as_systemctl_reads_it() {
+        assert_eq!(full_name("php8.2-fpm").unwrap(), "php8.2-fpm.service");
+        assert_eq!(full_name("app@a.target").unwrap(), "app@a.target");
+        for name in ["", "../wiki", "wiki*", "a b", "a%i", "a\nb"] {
+            assert!(full_name(name).is_err(), "{name}");
+        }
+    }
 }

@@ -2,3 +2,4 @@
 
 mod orders;
 pub(crate) mod services;
+mod stopping;

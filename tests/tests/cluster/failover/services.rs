@@ -196,7 +196,8 @@ const DETACH: &str =
 fn a_detached_process_ends_before_the_takeover_whatever_happens_to_its_owner() {
     let cluster = Cluster::start(3);
     for signal in [Signal::TERM, Signal::KILL, Signal::STOP] {
-        let mut owner = own(&cluster, 0, "--ttl 5", &format!("{DETACH}; sleep 600"));
+        let mut owner =
+            own(&cluster, 0, "--ttl 5 --stop-timeout 1", &format!("{DETACH}; sleep 600"));
         await_file(&cluster, "held");
         kill_process(Pid::from_child(&owner), signal).unwrap();
         let next = own(&cluster, 1, "", "rm held; flock -n busy true").wait().unwrap();
@@ -211,7 +212,7 @@ fn a_detached_process_ends_before_the_takeover_whatever_happens_to_its_owner() {
 fn a_command_that_goes_into_the_background_is_stopped_and_told_why() {
     let cluster = Cluster::start(3);
     let service = format!("{DETACH}; until [ -e held ]; do sleep 0.1; done; exit 3");
-    finish(own(&cluster, 0, "", &service), 3, "must stay in the foreground");
+    finish(own(&cluster, 0, "--stop-timeout 1", &service), 3, "must stay in the foreground");
     finish(own(&cluster, 1, "", "flock -n busy true"), 0, "");
     finish(own(&cluster, 1, "--kill misspelt", "exit 3"), 3, "--kill was not found");
 }
@@ -303,7 +304,7 @@ fn no_host_takes_over_while_the_directory_is_ignored() {
 #[ignore = "needs built daemons: make test-cluster"]
 fn a_stop_succeeds_if_the_service_reports_the_signal_as_its_exit_code() {
     let cluster = Cluster::start(3);
-    let owner = own(&cluster, 0, "", r#"trap "exit 143" TERM; touch runs; sleep 600 & wait"#);
+    let owner = own(&cluster, 0, "", r#"trap "exit 143" TERM; (>runs; exec sleep 600) & wait"#);
     await_file(&cluster, "runs");
     stop(owner);
     finish(own(&cluster, 0, "", "exit 143"), 143, "");

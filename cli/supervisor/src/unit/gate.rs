@@ -1,0 +1,220 @@
+//! Makes systemd refuse a unit and its sockets, except while this host is the writer.
+//!
+//! The refusal is a condition, so a start is skipped and a package's `systemctl restart` does not fail. The rule is
+//! "this host is the writer, or the unit has no supervisor". It cannot be written with `|`, because systemd would merge
+//! that with the unit's own triggering conditions (systemd.unit(5)). So there are two drop-in files:
+//!
+//! - The one in `/etc` refuses while `pickbox-own@` is enabled. It covers a boot, until the supervisor runs.
+//! - The one in `/run` replaces it, and refuses while a symlink in the directory `standby` leads somewhere. One leads to
+//!   the enabled `pickbox-own@`, and one to the living supervisor. The writer renames that directory, so a takeover
+//!   needs no `daemon-reload`.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File, TryLockError};
+use std::io::{self, ErrorKind, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, symlink};
+use std::path::{Path, PathBuf};
+
+use pickbox_host::exit::CliError;
+use pickbox_host::systemd::{STANDBY_DROP_IN, systemctl};
+use pickbox_host::text::output::say;
+use pickbox_raft::terminal::shell_path;
+
+use super::sockets::Sockets;
+
+/// It has a directory for each unit. With a dash, it would be that of a daemon named `own`.
+const GATES: &str = "/run/pickbox.own";
+/// The name of the directory with the symlinks while the gate is closed.
+const CLOSED: &str = "standby";
+/// Its name while the gate is open.
+const OPEN: &str = "writer";
+/// The names of the symlinks.
+const LINKS: [&str; 2] = ["enabled", "supervisor"];
+/// The script that `pickbox-own@` runs if the supervisor dies during a turn.
+const KILL_SCRIPT: &str = "kill";
+/// This file exists if systemd has read the drop-in files.
+const LOADED: &str = "loaded";
+
+/// The gate of one unit. Dropping it removes the drop-in files, unless `pickbox-own@` is enabled.
+#[derive(Debug)]
+pub(super) struct Gate {
+    unit: String,
+    /// The locked directory.
+    handle: File,
+    covers_boot: bool,
+    /// The units that have a drop-in file.
+    covered: BTreeSet<String>,
+}
+
+impl Gate {
+    /// Takes the gate of a unit, and closes it. `None` if this process may not.
+    pub(super) fn take(unit: &str, covers_boot: bool) -> Result<Option<Self>, CliError> {
+        let directory = directory_of(unit);
+        let failure = || CliError::local(format!("Cannot prepare {}", directory.display()));
+        // Anybody who can open the directory could lock it.
+        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory);
+        let handle = match made.and_then(|()| File::open(&directory)) {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem
+                ) =>
+            {
+                say(format_args!(
+                    "pickbox: systemd will not refuse {unit} on a standby, because {GATES} cannot be written. The \
+                     unit is only stopped soon after a start. To prevent the start, run this command as root."
+                ));
+                return Ok(None);
+            }
+            other => other.map_err(failure())?,
+        };
+        handle.try_lock().map_err(|error| match error {
+            TryLockError::Error(error) => failure()(error),
+            TryLockError::WouldBlock => CliError::Cluster(format!(
+                "Another `pickbox own` supervises {unit} on this host. Stop that one first."
+            )),
+        })?;
+        let gate = Self { unit: unit.to_owned(), handle, covers_boot, covered: BTreeSet::new() };
+        gate.make_links().map_err(failure())?;
+        Ok(Some(gate))
+    }
+
+    fn make_links(&self) -> io::Result<()> {
+        close(&self.unit);
+        fs::create_dir_all(self.at(CLOSED))?;
+        // Unlike `/proc/PID`, this path does not return when another process gets the number.
+        let alive = format!("/proc/{}/fd/{}/{CLOSED}", std::process::id(), self.handle.as_raw_fd());
+        for (name, target) in LINKS.into_iter().zip([enablement_of(&self.unit), alive.into()]) {
+            let new = self.at("link");
+            let _ = fs::remove_file(&new);
+            symlink(target, &new)?;
+            fs::rename(new, self.at(CLOSED).join(name))?;
+        }
+        Ok(())
+    }
+
+    /// Gives the unit and its sockets their conditions.
+    pub(super) fn install(&mut self, sockets: &Sockets) -> Result<(), CliError> {
+        let text = self.drop_in_text(&LINKS.map(|name| self.at(CLOSED).join(name)));
+        self.covered.extend(sockets.all.iter().chain([&self.unit]).cloned());
+        for path in self.covered.iter().map(|it| live_drop_in(it)).filter(|it| !has_text(it, &text))
+        {
+            let _ = fs::remove_file(self.at(LOADED));
+            write(&path, &text, 0o644)
+                .map_err(CliError::local(format!("Cannot write {}", path.display())))?;
+        }
+        if self.covers_boot
+            && let Err(error) = self.cover_boot(sockets)
+        {
+            self.covers_boot = false;
+            say(format_args!(
+                "pickbox: cannot write a drop-in file in /etc/systemd/system: {error}. Keep {} and its sockets \
+                 disabled, or they run for a moment at each boot.",
+                self.unit
+            ));
+        }
+        if !self.at(LOADED).exists() {
+            systemctl(&["daemon-reload"])?;
+            File::create(self.at(LOADED))
+                .map_err(CliError::local(format!("Cannot write in {GATES}")))?;
+        }
+        Ok(())
+    }
+
+    fn cover_boot(&self, sockets: &Sockets) -> io::Result<()> {
+        let text = self.drop_in_text(&[enablement_of(&self.unit)]);
+        let paths = sockets.used.iter().chain([&self.unit]).map(|it| boot_drop_in(it));
+        paths.filter(|it| !has_text(it, &text)).try_for_each(|it| write(&it, &text, 0o644))
+    }
+
+    fn drop_in_text(&self, obstacles: &[PathBuf]) -> String {
+        let head = format!(
+            "# Written by `pickbox own`: only the writer runs this unit. To end that: systemctl disable --now {}\n[Unit]\n",
+            supervisor_of(&self.unit)
+        );
+        let conditions =
+            obstacles.iter().map(|it| format!("ConditionPathExists=!{}\n", it.display()));
+        [head].into_iter().chain(conditions).collect()
+    }
+
+    /// Lets the units start.
+    pub(super) fn open(&self, kill_script: &str) -> io::Result<()> {
+        write(&self.at(KILL_SCRIPT), kill_script, 0o600)?;
+        fs::rename(self.at(CLOSED), self.at(OPEN))
+    }
+
+    /// The unit has ended, so it is not killed when this process exits.
+    pub(super) fn forget_kill_script(&self) {
+        let _ = fs::remove_file(self.at(KILL_SCRIPT));
+    }
+
+    fn at(&self, name: &str) -> PathBuf {
+        directory_of(&self.unit).join(name)
+    }
+}
+
+impl Drop for Gate {
+    fn drop(&mut self) {
+        close(&self.unit);
+        if enablement_of(&self.unit).exists() || self.covered.is_empty() {
+            return;
+        }
+        // This only tidies up. The conditions hold as soon as this process is gone.
+        for path in self.covered.iter().flat_map(|it| [boot_drop_in(it), live_drop_in(it)]) {
+            let _ = fs::remove_file(&path);
+            let _ = path.parent().map(fs::remove_dir);
+        }
+        let _ = systemctl(&["daemon-reload"]);
+    }
+}
+
+/// Closes the gate of a unit, if it has one that is open.
+pub(super) fn close(unit: &str) {
+    let _ = fs::rename(directory_of(unit).join(OPEN), directory_of(unit).join(CLOSED));
+}
+
+/// The same as a shell command.
+pub(super) fn close_script(unit: &str) -> String {
+    let [open, closed] = [OPEN, CLOSED].map(|name| shell_path(directory_of(unit).join(name)));
+    format!("mv -T {open} {closed} 2>/dev/null")
+}
+
+/// The instance of `pickbox-own@` for a unit.
+pub(super) fn supervisor_of(unit: &str) -> String {
+    format!("pickbox-own@{unit}")
+}
+
+/// The drop-in file that lasts. A socket has one only if it is in use.
+pub(super) fn boot_drop_in(unit: &str) -> PathBuf {
+    format!("/etc/systemd/system/{unit}.d/{STANDBY_DROP_IN}").into()
+}
+
+/// Unlike `/run/systemd/system`, this directory takes precedence over `/etc/systemd/system`.
+fn live_drop_in(unit: &str) -> PathBuf {
+    format!("/run/systemd/system.control/{unit}.d/{STANDBY_DROP_IN}").into()
+}
+
+/// The symlink that `systemctl enable` makes. It leads nowhere once Pickbox is removed.
+fn enablement_of(unit: &str) -> PathBuf {
+    Path::new("/etc/systemd/system/multi-user.target.wants").join(supervisor_of(unit))
+}
+
+fn directory_of(unit: &str) -> PathBuf {
+    Path::new(GATES).join(unit)
+}
+
+fn has_text(path: &Path, text: &str) -> bool {
+    fs::read_to_string(path).is_ok_and(|it| it == text)
+}
+
+/// Writes a file in one step, and durably.
+fn write(path: &Path, text: &str, mode: u32) -> io::Result<()> {
+    let (directory, new) = (path.with_file_name(""), path.with_extension("new"));
+    fs::create_dir_all(&directory)?;
+    let mut file = File::options().write(true).create(true).truncate(true).mode(mode).open(&new)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(new, path)?;
+    File::open(directory)?.sync_all()
+}

@@ -1,0 +1,102 @@
+//! The state of a unit. Only this shows whether it has stopped: `systemctl stop` also returns when another job replaces
+//! its own, or when it loses its connection.
+
+use std::time::Duration;
+
+use pickbox_host::exit::CliError;
+use pickbox_host::systemd::{UnitProperties, systemctl};
+use pickbox_raft::clock;
+use rustix::io::Errno;
+use rustix::process::{Pid, test_kill_process};
+
+const PROPERTIES: &str =
+    "ActiveState,SubState,Job,MainPID,NRestarts,Result,ExecMainCode,ExecMainStatus";
+/// The shortest pause between two readings.
+pub(super) const PAUSE_MIN: Duration = Duration::from_millis(40);
+/// The longest one while a unit starts or stops.
+pub(super) const PAUSE_MAX: Duration = Duration::from_millis(400);
+
+/// One reading.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct UnitState(pub(super) UnitProperties);
+
+impl UnitState {
+    pub(super) fn read(unit: &str) -> Result<Self, CliError> {
+        UnitProperties::read(unit, PROPERTIES).map(Self)
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        matches!(self.0.get("ActiveState"), "active" | "reloading" | "refreshing")
+    }
+
+    pub(super) fn is_down(&self) -> bool {
+        matches!(self.0.get("ActiveState"), "inactive" | "failed")
+    }
+
+    /// Whether systemd is about to start, restart or stop it.
+    pub(super) fn has_job(&self) -> bool {
+        !matches!(self.0.get("Job"), "" | "0")
+    }
+
+    /// The automatic restarts since somebody has started it, including one that waits for `RestartSec=`.
+    pub(super) fn restarts(&self) -> u32 {
+        let done: u32 = self.0.get("NRestarts").parse().unwrap_or(0);
+        done.saturating_add((self.0.get("SubState") == "auto-restart").into())
+    }
+
+    /// Whether its main process has ended since the reading.
+    pub(super) fn is_outdated(&self) -> bool {
+        let main = self.0.get("MainPID").parse().ok().and_then(Pid::from_raw);
+        main.is_some_and(|pid| test_kill_process(pid) == Err(Errno::SRCH))
+    }
+
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.0.get("Result") == "timeout"
+    }
+
+    /// If its latest run has failed, the exit code as a shell reports it.
+    pub(super) fn failure(&self) -> Option<u8> {
+        let status: u8 = self.0.get("ExecMainStatus").parse().unwrap_or(0);
+        match (self.0.get("Result"), self.0.get("ExecMainCode")) {
+            ("" | "success", _) => None,
+            // These are `CLD_KILLED` and `CLD_DUMPED`. After other results, the signal came from systemd.
+            ("signal" | "core-dump" | "oom-kill", "2" | "3") => Some(status.saturating_add(128)),
+            (_, "1") => Some(status.max(1)),
+            _ => Some(1),
+        }
+    }
+
+    /// Asks systemd to stop the unit. A second request would cancel the `systemctl restart` of somebody else.
+    fn push_down(&self, unit: &str) -> Result<(), CliError> {
+        if self.is_down() || (self.0.get("ActiveState") == "deactivating" && self.has_job()) {
+            return Ok(());
+        }
+        systemctl(&["stop", "--no-block", "--no-ask-password", "--", unit]).map(drop)
+    }
+}
+
+/// Stops units, and waits until all are down. It outlasts a systemd that does not answer, as during `daemon-reexec`.
+pub(super) fn stop_within(units: &[&str], patience: Duration) -> Result<(), CliError> {
+    let (start, mut pause) = (clock::now(), PAUSE_MIN);
+    loop {
+        let mut obstacle = None;
+        for unit in units {
+            match UnitState::read(unit).and_then(|it| it.push_down(unit).map(|()| it.is_down())) {
+                Ok(true) => {}
+                Ok(false) => {
+                    let text = format!(
+                        "{unit} does not stop. `systemctl status {unit}` shows what is left of it."
+                    );
+                    obstacle = Some(CliError::Cluster(text));
+                }
+                Err(error) => obstacle = Some(error),
+            }
+        }
+        match obstacle {
+            None => return Ok(()),
+            Some(error) if clock::now().duration_since(start) >= patience => return Err(error),
+            Some(_) => std::thread::sleep(pause),
+        }
+        pause = (pause * 2).min(PAUSE_MAX);
+    }
+}
