@@ -21,6 +21,7 @@ use pickbox_host::settings::options::default_state_dir;
 use pickbox_raft::credentials::{self, Uid};
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::files::Index;
+use pickbox_store::folder::bind_sources;
 use pickbox_store::name::RelPath;
 
 use crate::ask::{self, is_person};
@@ -82,6 +83,15 @@ impl Folders {
         // From the top down: whatever looks like a folder inside of one is only its content.
         let above: Vec<&Path> = place.ancestors().collect();
         above.into_iter().rev().find_map(|top| recognise(top).transpose()).transpose()
+    }
+
+    /// The path in a folder of a directory that is bind-mounted from there. Any other directory stays as it is.
+    pub(super) fn unmounted(&self, directory: PathBuf) -> PathBuf {
+        let is_in_folder = |place: &PathBuf| !matches!(self.containing(place), Ok(None));
+        match bind_sources(&directory).into_iter().find(is_in_folder) {
+            Some(source) if !is_in_folder(&directory) => source,
+            _ => directory,
+        }
     }
 
     /// The folder of the daemon at this address, which shows it only to users who may read.

@@ -6,6 +6,7 @@ use std::path::{Component, Path, PathBuf};
 
 use pickbox_admin::path_text;
 use pickbox_host::exit::CliError;
+use pickbox_store::folder::bind_sources;
 use pickbox_store::name::RelPath;
 
 /// A path from the command line, with its escapes (`\\`, `\xNN`) decoded.
@@ -51,14 +52,20 @@ impl PathWord {
     }
 
     /// The places that a shell in this directory can mean, the most exact first: with the symlinks that lead
-    /// to it followed, as it is written, and with a symlink at its end followed too.
-    pub(super) fn places(&self, directory: &Path) -> [PathBuf; 3] {
+    /// to it followed, as it is written, and with a symlink at its end followed too. The sources of a bind mount come last.
+    pub(super) fn places(&self, directory: &Path) -> Vec<PathBuf> {
         let whole = directory.join(&self.0);
         let entry = match (whole.parent(), whole.file_name()) {
             (Some(above), Some(name)) => physical(above).join(name),
             _ => physical(&whole),
         };
-        [entry, lexical(&whole), physical(&whole)]
+        let sources = [&entry, &physical(&whole)].map(|it| bind_sources(it)).concat();
+        [entry, lexical(&whole), physical(&whole)].into_iter().chain(sources).collect()
+    }
+
+    /// The path in a folder of this host that an absolute path in a bind mount shows.
+    pub(super) fn mounted_from(&self, folder: &Path) -> Option<RelPath> {
+        bind_sources(&self.0).iter().find_map(|it| below(&physical(folder), it))
     }
 
     /// The path in a folder that a shell in this directory means. Only the symlinks on the way into the folder are
@@ -168,7 +175,7 @@ mod tests {
         symlink("releases/3", root.join("current")).unwrap();
         let places = |word: &str| {
             let places = PathWord::parse(word).unwrap().places(&root);
-            places.map(|place| below(&root, &place).unwrap().to_string())
+            places[..3].iter().map(|it| below(&root, it).unwrap().to_string()).collect::<Vec<_>>()
         };
         assert_eq!(places("current"), ["current", "current", "releases/3"]);
         assert_eq!(places("current/gone/f")[..2], ["releases/3/gone/f", "current/gone/f"]);

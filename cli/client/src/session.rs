@@ -54,6 +54,9 @@ impl Session {
         }
         let directory = path_word::working_directory().unwrap_or_else(|| PathBuf::from("/"));
         let folders = Folders::of_this_host();
+        // A bind mount has another parent than its source.
+        let goes_up = paths.iter().any(|path| path.split('/').any(|name| name == ".."));
+        let directory = if goes_up { directory } else { folders.unmounted(directory) };
         let chosen = choose_folder(&folders, flags.folder.as_deref(), paths, &directory)?;
         let Some(folder) = chosen.or_else(|| folders.only_mirror()) else {
             return at_address(ADDRESS_DEFAULT);
@@ -190,7 +193,10 @@ impl Session {
             }
             None if word.is_absolute() && is_deep => {
                 self.status()?;
-                self.folder().and_then(|folder| word.written_below(&folder))
+                self.folder().and_then(|folder| match word.written_below(&folder) {
+                    None if self.is_local() => word.mounted_from(&folder),
+                    path => path,
+                })
             }
             _ => None,
         };

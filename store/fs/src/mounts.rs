@@ -1,6 +1,9 @@
-//! The mount points inside a folder. Mounting raises no inotify event, so only the kernel's table is up to date.
+//! The mounts in a folder and of its parts. Mounting raises no inotify event, so only the kernel's table is up to date.
 
-use std::os::unix::ffi::OsStrExt;
+use std::ffi::OsString;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 
 use pickbox_types::name::RelPath;
 use rustix::io::Errno;
@@ -22,21 +25,78 @@ impl Folder {
     }
 }
 
-/// The fifth field of a line, from `top` on. It has octal escapes (`proc_pid_mountinfo(5)`).
+/// The original paths of a place in a bind mount. `place` is absolute and has no symlinks, but need not exist.
+#[must_use]
+pub fn bind_sources(place: &Path) -> Vec<PathBuf> {
+    let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
+    let mounts: Vec<_> = table.split(|byte| *byte == b'\n').filter_map(MountLine::parse).collect();
+    let around = mounts.iter().filter(|it| place.starts_with(&it.point));
+    let Some(bind) = around.max_by_key(|it| it.point.as_os_str().len()) else { return Vec::new() };
+    let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    let through = |other: &MountLine| {
+        let mut source = bind.source_in(other)?;
+        // A later mount may hide either of the two.
+        let is_same = inode(&source)? == inode(&bind.point)?;
+        source.extend(place.strip_prefix(&bind.point).ok()?);
+        is_same.then_some(source)
+    };
+    mounts.iter().filter_map(through).collect()
+}
+
+/// One mount of the table.
+struct MountLine {
+    device: Vec<u8>,
+    /// The directory that it shows, from the top of its file system.
+    root: PathBuf,
+    point: PathBuf,
+}
+
+impl MountLine {
+    fn parse(line: &[u8]) -> Option<Self> {
+        let path = |number| field(line, number).map(|bytes| OsString::from_vec(bytes).into());
+        Some(Self { device: field(line, 2)?, root: path(3)?, point: path(4)? })
+    }
+
+    /// The path of this mount's directory in a mount that shows more of the same file system.
+    fn source_in(&self, other: &Self) -> Option<PathBuf> {
+        let rest = self.root.strip_prefix(&other.root).ok()?;
+        (self.device == other.device && self.root != other.root).then(|| other.point.join(rest))
+    }
+}
+
+/// The mount point of a line, from `top` on.
 fn mount_point(line: &[u8], top: &[u8]) -> Option<RelPath> {
-    let mut pieces = line.split(|byte| *byte == b' ').nth(4)?.split(|byte| *byte == b'\\');
+    RelPath::new(field(line, 4)?.strip_prefix(top)?.strip_prefix(b"/")?).ok()
+}
+
+/// A field of a line, without its octal escapes (`proc_pid_mountinfo(5)`).
+fn field(line: &[u8], number: usize) -> Option<Vec<u8>> {
+    let mut pieces = line.split(|byte| *byte == b' ').nth(number)?.split(|byte| *byte == b'\\');
     let mut path = pieces.next()?.to_vec();
     for piece in pieces {
         let (digits, rest) = piece.split_at_checked(3)?;
         path.push(u8::from_str_radix(str::from_utf8(digits).ok()?, 8).ok()?);
         path.extend(rest);
     }
-    RelPath::new(path.strip_prefix(top)?.strip_prefix(b"/")?).ok()
+    Some(path)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_bind_mount_has_its_source_in_a_wider_mount_of_its_device() {
+        let mount = |line: &str| MountLine::parse(line.as_bytes()).unwrap();
+        let bind = mount(r"40 1 8:1 /@srv/my\040site/wiki /var/lib/wiki rw");
+        assert_eq!(
+            bind.source_in(&mount("2 1 8:1 /@srv /srv rw")),
+            Some("/srv/my site/wiki".into())
+        );
+        for other in [&mount("2 1 8:2 / / rw"), &mount("2 1 8:1 /@ / rw"), &bind] {
+            assert_eq!(bind.source_in(other), None);
+        }
+    }
 
     #[test]
     fn only_a_mount_below_the_top_has_a_path() {
