@@ -94,6 +94,11 @@ pub(crate) fn refusal(reason: ServiceRefusal) -> Refusal {
         ServiceRefusal::Stopped => {
             (Code::Blocked, "the service is stopped: run `pickbox service start` first")
         }
+        ServiceRefusal::Restoring => (
+            Code::Blocked,
+            "a restore of the service's directory has not finished: let it finish, or run it again. `pickbox status` \
+             shows how to take it back",
+        ),
         ServiceRefusal::NotStopped => {
             (Code::Blocked, "the service is not stopped: run `pickbox service stop` first")
         }

@@ -16,6 +16,7 @@ pub fn state_word(status: &WriterStatus) -> &'static str {
         ServiceState::Moving => "moving",
         ServiceState::Stopping => "stopping",
         ServiceState::Stopped => "stopped",
+        ServiceState::Restoring => "restoring",
         ServiceState::Down => "down",
         ServiceState::Removed => "removed",
     }

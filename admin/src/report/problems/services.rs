@@ -1,7 +1,7 @@
 //! The problems of a service that follow from its lock, its standbys and its record.
 
 use pickbox_raft::terminal::shell_word;
-use pickbox_types::services::{HostTrouble, ServiceRecord, ServiceState, TurnEnd};
+use pickbox_types::services::{HostTrouble, ServiceOrder, ServiceRecord, ServiceState, TurnEnd};
 use pickbox_types::writers::WriterStatus;
 
 use super::{Problem, ProblemKind};
@@ -54,6 +54,11 @@ fn down_text(status: &WriterStatus) -> Option<String> {
         _ if status.is_running => return None,
         Some(ServiceState::Stopped) => return None,
         Some(ServiceState::Adding) => format!("let `pickbox service add` finish on {writer}, or run it again there"),
+        _ if let Some(ServiceOrder::Restoring { whole_at, .. }) = status.service.as_ref().map(|it| &it.order) => format!(
+            "a restore has not finished. If it was interrupted, run it again on {writer}, or take it back in the \
+             folder there with `pickbox restore {} --at @{whole_at} --exact`",
+            shell_word(format!("./{directory}"))
+        ),
         _ if is_unsent && !status.standbys.is_empty() => {
             format!("its standbys wait up to 90 s for the last changes of {writer}; start that host, or solve its problems")
         }

@@ -70,6 +70,10 @@ pub(super) struct StartService {
     /// how long to wait (default 10m)
     #[argh(option, default = "TIMEOUT", arg_name = "duration", from_str_fn(duration::parse))]
     timeout: Duration,
+
+    /// start it on its directory as it is, although a restore of that has not finished
+    #[argh(switch)]
+    force: bool,
 }
 
 impl MoveService {
@@ -86,7 +90,11 @@ impl StopService {
 
 impl StartService {
     pub(super) fn run(&self, shared: &SharedFlags) -> Result<(), CliError> {
-        show(&find(shared, &self.name)?.start(self.timeout)?, shared)
+        let service = find(shared, &self.name)?;
+        if self.force {
+            service.order(ServiceAction::Restored)?;
+        }
+        show(&service.start(self.timeout)?, shared)
     }
 }
 
@@ -121,7 +129,7 @@ impl FoundService {
         }
         let record = self.watch(after(REACTION), |it| Ok(it.unsent().is_none()))?;
         match record.unsent() {
-            _ if record.order != ServiceOrder::Stop => {
+            _ if !matches!(record.order, ServiceOrder::Stop | ServiceOrder::Restoring { .. }) => {
                 Err(self.failure("got another order meanwhile"))
             }
             Some(turn) => Err(self.failure(&format!(

@@ -255,6 +255,7 @@ impl Standby {
             }
             ServiceOrder::Stop => "is stopped. `pickbox service start` starts it",
             ServiceOrder::Adding(_) => "waits for `pickbox service add` on its first host",
+            ServiceOrder::Restoring { .. } => "waits for a restore of its directory to finish",
             ServiceOrder::Removed => "was removed. Run `pickbox service remove` on this host too",
         };
         self.vacancy = None;

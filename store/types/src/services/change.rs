@@ -44,6 +44,10 @@ pub enum ServiceAction {
     },
     /// News of the turn with this token. It is ignored if another turn has begun since.
     Report(Index, TurnReport),
+    /// A restore begins to change its directory, which is whole at this index.
+    Restore(Index),
+    /// Its directory is whole again.
+    Restored,
 }
 
 /// What the writer reports of its turn.
@@ -90,6 +94,8 @@ pub enum ServiceRefusal {
     Adding,
     /// It is stopped.
     Stopped,
+    /// A restore of its directory has not finished.
+    Restoring,
     /// It has to be stopped first.
     NotStopped,
     /// It was taken out of the cluster.

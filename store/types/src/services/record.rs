@@ -59,6 +59,13 @@ pub enum ServiceOrder {
     Adding(String),
     /// It is a plain service again. The record keeps the remaining supervisors from starting a second one.
     Removed,
+    /// It runs nowhere, because a restore may have changed only a part of its directory.
+    Restoring {
+        /// The directory was whole at this index.
+        whole_at: Index,
+        /// Whether it stays stopped afterwards.
+        is_stopped: bool,
+    },
 }
 
 /// Why a service stayed where it was, or went to a third host.
@@ -167,6 +174,8 @@ pub enum ServiceState {
     Stopping,
     /// It is stopped on purpose.
     Stopped,
+    /// A restore of its directory has not finished.
+    Restoring,
     /// It should run, but no host has it.
     Down,
     /// It was taken out of the cluster.
@@ -182,7 +191,20 @@ impl ServiceOrder {
             Self::Stop => Some(ServiceRefusal::Stopped),
             Self::Adding(_) => Some(ServiceRefusal::Adding),
             Self::Removed => Some(ServiceRefusal::Removed),
+            Self::Restoring { .. } => Some(ServiceRefusal::Restoring),
         }
+    }
+
+    /// Only the end of a restore lifts its bar. A further restore keeps the index of the first.
+    fn apply_to_restoring(&mut self, action: &ServiceAction) -> Result<(), ServiceRefusal> {
+        let Self::Restoring { is_stopped, .. } = self else { return Ok(()) };
+        match action {
+            ServiceAction::Restore(_) => {}
+            ServiceAction::Stop => *is_stopped = true,
+            ServiceAction::Restored => *self = if *is_stopped { Self::Stop } else { Self::Run },
+            _ => return Err(ServiceRefusal::Restoring),
+        }
+        Ok(())
     }
 }
 
@@ -229,6 +251,7 @@ impl ServiceRecord {
         match (&self.order, self.running().map(|turn| turn.phase)) {
             (ServiceOrder::Adding(_), _) => ServiceState::Adding,
             (ServiceOrder::Removed, _) => ServiceState::Removed,
+            (ServiceOrder::Restoring { .. }, _) => ServiceState::Restoring,
             (ServiceOrder::Stop, Some(_)) => ServiceState::Stopping,
             (ServiceOrder::Stop, None) => ServiceState::Stopped,
             _ if self.is_failing() => ServiceState::Failing,
@@ -341,6 +364,15 @@ impl ServiceRecord {
             (ServiceAction::Report(token, report), _) => {
                 self.report(*token, *report, entry.wall_ms);
             }
+            (ServiceAction::Restore(_), _) if self.running().is_some() => {
+                return Err(ServiceRefusal::NotStopped);
+            }
+            (ServiceAction::Restore(index), bar @ (None | Some(ServiceRefusal::Stopped))) => {
+                self.order =
+                    ServiceOrder::Restoring { whole_at: *index, is_stopped: bar.is_some() };
+            }
+            (_, Some(ServiceRefusal::Restoring)) => return self.order.apply_to_restoring(action),
+            (ServiceAction::Restored, _) => {}
             (ServiceAction::Remove, Some(_)) if self.running().is_none() => {
                 self.order = ServiceOrder::Removed;
                 self.turns.clear();

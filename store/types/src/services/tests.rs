@@ -93,6 +93,30 @@ fn a_host_that_failed_to_start_is_marked_until_such_a_host_works() {
 }
 
 #[test]
+fn only_the_end_of_a_restore_lets_the_service_start() {
+    let mut log = Log::default();
+    let restore = |index| ServiceAction::Restore(Index::new(index));
+    log.claim("a");
+    assert_eq!(log.act("a", restore(1)), Err(ServiceRefusal::NotStopped));
+    log.end(TurnEnd::Terminated);
+    for (meanwhile, afterwards) in
+        [(restore(3), ServiceOrder::Run), (ServiceAction::Stop, ServiceOrder::Stop)]
+    {
+        log.act("a", restore(2)).unwrap();
+        log.act("a", meanwhile).unwrap();
+        for action in [ServiceAction::Start, ServiceAction::Move("b".into()), ServiceAction::Remove]
+        {
+            assert_eq!(log.act("b", action), Err(ServiceRefusal::Restoring));
+        }
+        assert!(
+            matches!(log.record().order, ServiceOrder::Restoring { whole_at, .. } if whole_at.get() == 2)
+        );
+        log.act("a", ServiceAction::Restored).unwrap();
+        assert_eq!(log.record().order, afterwards);
+    }
+}
+
+#[test]
 fn only_a_turn_that_has_ended_counts_as_sent() {
     let mut log = Log::default();
     log.claim("a");
