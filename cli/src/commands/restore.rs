@@ -112,7 +112,14 @@ pub(crate) fn restore(
     job.finish(
         &mut node,
         plan,
-        JobRequest { concern, nothing, command, shortfalls, is_dry_run: arguments.dry_run },
+        JobRequest {
+            concern,
+            nothing,
+            later_command: command.clone(),
+            command,
+            shortfalls,
+            is_dry_run: arguments.dry_run,
+        },
     )
 }
 

@@ -99,6 +99,7 @@ pub(crate) fn undo(arguments: &UndoArguments, shared: &SharedFlags) -> Result<Ex
     }
     session.mention_link(&top, Access::Revert);
     words.extend(name.map(|name| format!("--node {}", shell_word(name))));
+    let until_then = format!("{} --since @{}", words.join(" "), job.mark.after);
     words.push(match arguments.job {
         Some(id) => format!("--job {id}"),
         None => format!("--since @{} --until @{}", job.mark.after, job.mark.upto),
@@ -113,6 +114,7 @@ pub(crate) fn undo(arguments: &UndoArguments, shared: &SharedFlags) -> Result<Ex
         },
         nothing: format!("Nothing to undo in {}: {why}.", session.name(&top)),
         command: words.join(" "),
+        later_command: if has_end { words.join(" ") } else { until_then },
         shortfalls: repository_offers(&session, &job, &plan),
         is_dry_run: arguments.dry_run,
     };

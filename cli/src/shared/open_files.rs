@@ -34,6 +34,21 @@ pub(crate) fn writers(dev: u64, ino: u64) -> (Vec<Program>, bool) {
 
 /// The files below a directory that are open for writing, each with its processes.
 pub(crate) fn written_below(directory: &Path) -> BTreeMap<PathBuf, BTreeSet<u32>> {
+    written(|descriptor| fs::read_link(descriptor).ok().filter(|it| it.starts_with(directory)))
+}
+
+/// Those of these files that are open for writing, by whatever path, each with its processes.
+pub(crate) fn written_among(
+    files: impl Iterator<Item = PathBuf>,
+) -> BTreeMap<PathBuf, BTreeSet<u32>> {
+    let inode = |file: fs::Metadata| (file.dev(), file.ino());
+    let paths: BTreeMap<_, _> =
+        files.filter_map(|path| Some((inode(path.symlink_metadata().ok()?), path))).collect();
+    written(|descriptor| paths.get(&inode(descriptor.metadata().ok()?)).cloned())
+}
+
+/// `wanted` returns the path of a descriptor's file, if that is of interest.
+fn written(wanted: impl Fn(&Path) -> Option<PathBuf>) -> BTreeMap<PathBuf, BTreeSet<u32>> {
     let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten();
     let mut files = BTreeMap::<_, BTreeSet<_>>::new();
     for process in entries(Path::new("/proc")) {
@@ -41,8 +56,7 @@ pub(crate) fn written_below(directory: &Path) -> BTreeMap<PathBuf, BTreeSet<u32>
             continue;
         };
         for descriptor in entries(&process.path().join("fd")) {
-            if let Ok(path) = fs::read_link(descriptor.path())
-                && path.starts_with(directory)
+            if let Some(path) = wanted(&descriptor.path())
                 && let Ok(info) =
                     fs::read_to_string(process.path().join("fdinfo").join(descriptor.file_name()))
                 && is_for_writing(&info)

@@ -2,7 +2,7 @@
 
 use pickbox_admin::client::Target;
 use pickbox_client::ask::{ask_ok, parse, path_argument};
-use pickbox_store::name::RelPath;
+use pickbox_store::name::{Name, RelPath};
 use pickbox_store::why::{Disk, Reason, WhyReport};
 
 /// The ignore file that keeps a path from being replicated. `None` also if the node does not tell this user.
@@ -11,6 +11,16 @@ pub(crate) fn ignored_by(target: &Target, path: &RelPath) -> Option<String> {
         Reason::Ignored { file, .. } => Some(file),
         _ => None,
     })
+}
+
+/// Whether a rule for directories only would ignore one at a path. The node takes a missing path for a file, so this
+/// asks about a file in it.
+pub(crate) fn is_ignored_as_directory(target: &Target, path: &RelPath) -> bool {
+    let report = report_of(target, &path.join(&Name::made("any".to_owned())));
+    let mut reasons = report.into_iter().flat_map(|it| it.here.reasons);
+    reasons.any(
+        |it| matches!(it, Reason::Ignored { pattern, .. } if pattern.trim_end().ends_with('/')),
+    )
 }
 
 /// Whether a node says that its folder has nothing at a path.

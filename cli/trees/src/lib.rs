@@ -7,6 +7,8 @@
 //! moment, [`put_back`] for one version or one deletion, and [`undo`] for selected changes. The one `planner` orders the
 //! steps from the present tree to that one, [`room`] works out their space, and [`batches`] sends them. A later run
 //! compares the trees anew, so it does only what is left.
+//!
+//! The directory of a service is taken back [`whole`], and [`nearby`] finds the moments at which that is possible.
 
 pub mod archive;
 pub mod batches;
@@ -17,6 +19,7 @@ mod ledger;
 pub mod links;
 #[cfg(test)]
 mod model;
+pub mod nearby;
 pub mod part;
 mod picture;
 mod plan;
@@ -32,6 +35,7 @@ mod tests;
 pub mod trail;
 pub mod undo;
 mod undone_tree;
+pub mod whole;
 
 pub use plan::{LeftPath, LeftReason, PathChange, Plan, Task, Verb};
 pub use source::{ChangeReader, NotedChange, Obstacle, PastSource};

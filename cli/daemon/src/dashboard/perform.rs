@@ -23,6 +23,12 @@ struct PlannedPaths {
     left: Shortlist,
 }
 
+impl PlannedPaths {
+    fn fingerprint(&self) -> String {
+        format!("{:x}-{:x}", self.back.fingerprint(), self.removed.fingerprint())
+    }
+}
+
 /// Returns the preview of an action, or carries it out if its preview is still the one that was confirmed.
 pub(super) fn act(
     daemon: SocketAddr,
@@ -68,10 +74,12 @@ fn preview(
                 .into_iter()
                 .chain(is_restore.then_some("--brief"))
                 .collect();
-            let (paths, note): (PlannedPaths, _) =
-                tool.run(&flags, serde_json::from_reader)?.parsed()?;
-            let plan = format!("{:x}-{:x}", paths.back.fingerprint(), paths.removed.fingerprint());
-            Ok((plan, json!({ "paths": paths, "note": note })))
+            let mut result = tool.run(&flags, serde_json::from_reader::<_, PlannedPaths>)?;
+            // A dry run fails if it leaves out a service. Its note says so, and the rest can still be done.
+            let nothing = PlannedPaths::default().fingerprint();
+            result.is_success |= result.output.as_ref().is_ok_and(|it| it.fingerprint() != nothing);
+            let (paths, note) = result.parsed()?;
+            Ok((paths.fingerprint(), json!({ "paths": paths, "note": note })))
         }
         PreviewSource::Hold(id) => {
             let mut holds =

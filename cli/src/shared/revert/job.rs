@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use pickbox_admin::Code;
@@ -24,12 +25,14 @@ use pickbox_store::name::RelPath;
 use pickbox_store::past::{At, ChangeOrder, ChangeQuery, ChangeScope};
 use pickbox_store::restoring::JobMark;
 use pickbox_trees::batches::Achieved;
-use pickbox_trees::{ChangeReader, LeftPath, NotedChange, Plan};
+use pickbox_trees::{ChangeReader, NotedChange, Plan};
 
 use super::hindrances::{self, BARRIER, Concern};
-use super::sending::send_all;
+use super::sending::{SendTerms, send_all};
+use super::services::{ServiceReview, StartBars};
 use super::space::SpaceCheck;
 use super::summary::JobSummary;
+use crate::shared::file_requests::tokens;
 use crate::shared::waiting::flush_with_progress;
 
 /// An unfinished job is known for so long after its last change, and while no more changes of jobs have followed.
@@ -77,6 +80,8 @@ pub(crate) struct JobRequest<'a> {
     pub(crate) nothing: String,
     /// The command without its program, with indices in place of times.
     pub(crate) command: String,
+    /// The same for a later run, which also takes back what has happened until then.
+    pub(crate) later_command: String,
     /// Why the folder will not be as asked, as far as the command knows; a sentence each.
     pub(crate) shortfalls: Vec<String>,
     pub(crate) is_dry_run: bool,
@@ -161,59 +166,72 @@ impl<'a> JobRun<'a> {
     pub(crate) fn finish(
         mut self,
         node: &mut NodeClient,
-        Plan { tasks, left }: Plan,
+        mut plan: Plan,
         request: JobRequest<'_>,
     ) -> Result<Exit, CliError> {
-        let JobRequest { concern, nothing, command, mut shortfalls, is_dry_run } = request;
         let is_full = |error: &mut CliError| error.code() == Some(Code::NoSpace);
-        if let Some(error) = self.unflushed.take_if(is_full).filter(|_| !is_dry_run) {
+        if let Some(error) = self.unflushed.take_if(is_full).filter(|_| !request.is_dry_run) {
             return Err(error);
         }
         let status = fetch_status(self.session.target())?;
+        let services = ServiceReview { job: &self, request: &request, status: &status }
+            .sift(node, &mut plan)?;
+        let JobRequest { concern, nothing, command, mut shortfalls, is_dry_run, .. } = request;
+        let Plan { tasks, left } = plan;
         let space = SpaceCheck::of(&self, node, &status, &tasks)?;
-        shortfalls.extend(hindrances::before(&self, node, &status, &concern)?);
+        let is_all_refused = tasks.is_empty() && !services.refusals.is_empty();
+        if !is_all_refused {
+            shortfalls.extend(hindrances::before(&self, node, &status, &concern)?);
+        }
         hindrances::mention_top(&self, concern.top, &tasks);
+        let has_services = !services.admitted.is_empty() || !services.refusals.is_empty();
+        shortfalls.extend(services.refusals);
+        let mut summary = JobSummary {
+            session: self.session,
+            achieved: Achieved::default(),
+            left,
+            withheld: services.withheld,
+            undo: None,
+            retry: self.suggestion(&command),
+        };
         if is_dry_run {
+            // Only with a service has everything been checked, so that the exit code can be foretold.
+            let would_fail = has_services && (space.verdict()?.is_some() || !shortfalls.is_empty());
             for sentence in space.forecast().into_iter().chain(shortfalls) {
                 say(format_args!("pickbox: {sentence}"));
             }
-            let done = tasks.into_iter().flat_map(|task| task.changes).collect();
-            let summary = self.summary(Achieved { done, ..Achieved::default() }, left, &command);
-            if self.shared.json { summary.show_json() } else { summary.show_plan() }?;
-            return Ok(Exit::Ok);
+            summary.achieved.done = tasks.into_iter().flat_map(|task| task.changes).collect();
+            if self.shared.json {
+                summary.show_json()?;
+            } else if !is_all_refused {
+                summary.show_plan()?;
+            }
+            return Ok(if would_fail { Exit::Failed } else { Exit::Ok });
         }
         shortfalls.extend(space.prepare(&self, node)?);
         let mark = self.no_past.is_none().then_some(self.mark);
-        let achieved = send_all(node, &tasks, mark, space.batch_bytes());
-        if achieved.stopped.is_none() {
-            shortfalls.extend(hindrances::await_folder(&self, &achieved));
+        let mut terms = SendTerms {
+            mark,
+            batch_bytes: space.batch_bytes(),
+            tokens: tokens(),
+            is_interrupted: Arc::default(),
+        };
+        let bars = StartBars::raise(&self, node, services.admitted, &mut terms)?;
+        summary.achieved = send_all(node, &tasks, &terms);
+        if summary.achieved.stopped.is_none() {
+            shortfalls.extend(hindrances::await_folder(&self, &summary.achieved));
         }
-        let has_changed = self.is_continued || !achieved.done.is_empty();
-        let mut summary = self.summary(achieved, left, &command);
-        summary.undo = mark
-            .filter(|_| has_changed)
-            .map(|it| self.suggestion(&format!("undo --job {}", JobId::from(it))));
+        shortfalls.extend(bars.settle(node, terms, &mut summary));
+        if self.is_continued || !summary.achieved.done.is_empty() {
+            summary.undo =
+                mark.map(|it| self.suggestion(&format!("undo --job {}", JobId::from(it))));
+        }
         if self.shared.json {
             summary.show_json()
         } else {
             summary.show_result(&nothing, &shortfalls)
         }?;
         summary.end(&shortfalls)
-    }
-
-    fn summary(
-        &self,
-        achieved: Achieved<CliError>,
-        left: Vec<LeftPath>,
-        command: &str,
-    ) -> JobSummary<'a> {
-        JobSummary {
-            session: self.session,
-            achieved,
-            left,
-            undo: None,
-            retry: self.suggestion(command),
-        }
     }
 }
 

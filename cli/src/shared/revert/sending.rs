@@ -1,5 +1,7 @@
 //! Commits the tasks of a job.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use pickbox_admin::Code;
@@ -14,28 +16,40 @@ use pickbox_trees::batches::{
     Achieved, LARGE_BYTES_MAX, NotSent, TaskBatch, TaskRefusal, carry_out,
 };
 
-use crate::shared::file_requests::tokens;
 use crate::shared::progress::with_progress;
 
 /// A node that has refused a file removes old versions. It gets so many pauses for that.
 const SPACE_PAUSES: usize = 50;
 const SPACE_PAUSE: Duration = Duration::from_millis(100);
 
-/// Sends the tasks, as a part of a job if there is one, and shows the progress.
+/// What all transactions of a run have in common.
+pub(super) struct SendTerms {
+    /// The job, if the cluster records jobs.
+    pub(super) mark: Option<JobMark>,
+    pub(super) batch_bytes: u64,
+    /// The locks that this process holds or has inherited.
+    pub(super) tokens: Vec<Index>,
+    /// Once this is set, no further transaction begins.
+    pub(super) is_interrupted: Arc<AtomicBool>,
+}
+
+/// Sends the tasks, and shows the progress.
 pub(super) fn send_all(
     node: &mut NodeClient,
     tasks: &[Task],
-    mark: Option<JobMark>,
-    batch_bytes: u64,
+    terms: &SendTerms,
 ) -> Achieved<CliError> {
     let mut meter = JobMeter::new(tasks.iter().filter(|task| !task.changes.is_empty()).count());
     let mut pauses = SPACE_PAUSES;
-    carry_out(tasks, batch_bytes, |batch| {
+    carry_out(tasks, terms.batch_bytes, |batch| {
+        if terms.is_interrupted.load(Ordering::Relaxed) {
+            return Err(NotSent::Stopped(CliError::Cluster("Interrupted.".to_owned())));
+        }
         if (batch.before > 0 || !batch.is_last) && batch.before < meter.all {
             meter.tell(batch.before);
         }
         loop {
-            match send(node, batch, mark) {
+            match send(node, batch, terms) {
                 Err(error)
                     if error.code() == Some(Code::NoSpace)
                         && batch.tasks.len() == 1
@@ -54,16 +68,14 @@ pub(super) fn send_all(
     })
 }
 
-/// Sends one transaction, with the locks of the environment.
-fn send(
-    node: &mut NodeClient,
-    batch: TaskBatch<'_>,
-    mark: Option<JobMark>,
-) -> Result<Index, CliError> {
-    let mark = mark.map(|mark| Step::Job(JobMark { is_last: batch.is_last, ..mark }));
+/// Sends one transaction.
+fn send(node: &mut NodeClient, batch: TaskBatch<'_>, terms: &SendTerms) -> Result<Index, CliError> {
+    let mark = terms.mark.map(|mark| Step::Job(JobMark { is_last: batch.is_last, ..mark }));
     let steps = mark.into_iter().chain(batch.steps()).collect();
-    let (target, transaction) =
-        (node.target.clone(), Transaction { steps, tokens: tokens(), ..Transaction::default() });
+    let (target, transaction) = (
+        node.target.clone(),
+        Transaction { steps, tokens: terms.tokens.clone(), ..Transaction::default() },
+    );
     let send = || node.ask(|client| client.transact(transaction));
     if batch.large_bytes > LARGE_BYTES_MAX { with_progress(&target, send) } else { send() }
 }

@@ -70,18 +70,24 @@ impl SpaceCheck {
         job: &JobRun<'_>,
         node: &mut NodeClient,
     ) -> Result<Option<String>, CliError> {
-        if let Some(text) = self.shortages().filter(|_| !self.0.is_possible) {
-            return Err(CliError::Refused {
-                code: Code::NoSpace,
-                text: format!("nothing was changed, because {text}"),
-            });
-        }
+        let shortages = self.verdict()?;
         match self.0.way_back {
             WayBack::History => {}
             WayBack::Snapshot => take_snapshot(job, node)?,
             WayBack::Incomplete => say(format_args!("pickbox: {NO_WAY_BACK}")),
         }
-        Ok(self.shortages())
+        Ok(shortages)
+    }
+
+    /// The result of [`Self::prepare`], without its effects.
+    pub(super) fn verdict(&self) -> Result<Option<String>, CliError> {
+        match self.shortages() {
+            Some(text) if !self.0.is_possible => Err(CliError::Refused {
+                code: Code::NoSpace,
+                text: format!("nothing was changed, because {text}"),
+            }),
+            shortages => Ok(shortages),
+        }
     }
 
     fn shortages(&self) -> Option<String> {

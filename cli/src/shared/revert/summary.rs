@@ -15,6 +15,7 @@ use serde::Serialize;
 
 /// How many changed paths the output names.
 const NAMED_MAX: usize = 50;
+const WITHHELD: &str = "the directory of its service is left as it is";
 
 /// What to report.
 pub(super) struct JobSummary<'a> {
@@ -22,6 +23,8 @@ pub(super) struct JobSummary<'a> {
     /// With `--dry-run`, all changes count as done.
     pub(super) achieved: Achieved<CliError>,
     pub(super) left: Vec<LeftPath>,
+    /// The changes in the directories of services that stay as they are. Only JSON lists them.
+    pub(super) withheld: Vec<PathChange>,
     /// The command that takes the job back.
     pub(super) undo: Option<String>,
     /// The command that tries the missing paths again.
@@ -77,6 +80,8 @@ impl JobSummary<'_> {
             from: change.from.clone().map(ReportedPath),
         };
         let reason = |path: &RelPath, why| ReasonOutput { path: ReportedPath(path.clone()), why };
+        let missing = missing.iter().map(|(it, why)| reason(&it.path, why.to_string()));
+        let withheld = self.withheld.iter().map(|it| reason(&it.path, WITHHELD.to_owned()));
         show_json(&JobOutput {
             indices,
             folder: self.session.folder().map(|folder| folder.display().to_string()),
@@ -87,7 +92,7 @@ impl JobSummary<'_> {
                 .iter()
                 .map(|left| reason(&left.path, why(&left.reason).to_owned()))
                 .collect(),
-            missing: missing.iter().map(|(it, why)| reason(&it.path, why.to_string())).collect(),
+            missing: missing.chain(withheld).collect(),
             undo: self.undo.as_deref(),
         })
     }
@@ -247,7 +252,7 @@ fn why(reason: &LeftReason) -> &'static str {
 }
 
 /// The reason for people; `None` if the path is not worth a line.
-fn explanation(LeftPath { reason, by, .. }: &LeftPath) -> Option<String> {
+pub(super) fn explanation(LeftPath { reason, by, .. }: &LeftPath) -> Option<String> {
     Some(match (reason, by) {
         (LeftReason::Same, _) => return None,
         (LeftReason::Newer, _) => "added later".to_owned(),

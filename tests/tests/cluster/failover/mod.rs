@@ -1,5 +1,6 @@
 //! A service that fails over: `docs/failover.md`.
 
 mod orders;
+mod restoring;
 pub(crate) mod services;
 mod stopping;

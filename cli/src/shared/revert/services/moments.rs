@@ -1,0 +1,125 @@
+//! Searches for the moments to which all of a service's directory can be returned.
+//!
+//! The writer orders its changes so that no index has a row without its file. So a moment works if all its contents can
+//! be read, unless an earlier restore was under way.
+
+use pickbox_admin::Code;
+use pickbox_admin::node::Freshness;
+use pickbox_client::NodeClient;
+use pickbox_client::moment::AtArgument;
+use pickbox_host::exit::CliError;
+use pickbox_store::files::Index;
+use pickbox_store::name::RelPath;
+use pickbox_store::past::At;
+use pickbox_trees::nearby::{Towards, kept_versions};
+use pickbox_trees::restore::LaterItems;
+use pickbox_trees::whole::WholeDirectory;
+
+use super::contents::ContentProbe;
+use super::ignored::leave_out_ignored;
+
+/// How many versions each try of one direction skips. A full history has long gaps, so the strides grow.
+const STRIDES: [usize; 12] = [0, 0, 0, 0, 0, 1, 3, 7, 15, 63, 255, 1_023];
+/// The most snapshots that are tried in one direction.
+const SNAPSHOTS_MAX: usize = 4;
+
+/// A moment whose contents have all been read.
+pub(super) struct WorkingMoment {
+    /// Its index, or the name of its snapshot.
+    pub(super) name: String,
+    pub(super) wall_ms: u64,
+}
+
+enum Trial {
+    Works,
+    Lacks(RelPath),
+    /// A restore had begun after this index, and had not finished.
+    Torn(Index),
+    /// The directory did not exist, is not known, or was as it is now.
+    Pointless,
+}
+
+pub(super) struct MomentSearch<'a> {
+    pub(super) node: &'a mut NodeClient,
+    pub(super) directory: WholeDirectory<'a>,
+    /// The beginning of a restore that has still not finished.
+    pub(super) torn_after: Option<Index>,
+    pub(super) probe: ContentProbe,
+}
+
+impl MomentSearch<'_> {
+    /// The moment itself if it works, and else the nearest before it and after it that were found.
+    pub(super) fn around(mut self, at: Index) -> Result<Vec<WorkingMoment>, CliError> {
+        let mut snapshots = self.node.ask(|client| client.snapshots(Freshness::Local))?.snapshots;
+        let distance = |index: Index| index.get().abs_diff(at.get());
+        snapshots.sort_by_key(|it| distance(it.index));
+        let mut moments = Vec::new();
+        'sides: for towards in [Towards::Earlier, Towards::Later] {
+            let found = self.walk(at, towards)?;
+            let nearer = snapshots.iter().filter(|it| {
+                (it.index > at) == (towards == Towards::Later)
+                    && found.is_none_or(|index| distance(it.index) < distance(index))
+            });
+            for snapshot in nearer.take(SNAPSHOTS_MAX) {
+                if let Trial::Works = self.trial(snapshot.index)? {
+                    moments.push(WorkingMoment {
+                        name: snapshot.name.to_string(),
+                        wall_ms: snapshot.wall_ms,
+                    });
+                    continue 'sides;
+                }
+            }
+            if let Some(index) = found {
+                let moment = AtArgument(At::Index(index)).resolve(self.node, Freshness::Local)?;
+                moments.push(WorkingMoment { name: index.to_string(), wall_ms: moment.wall_ms });
+            }
+        }
+        moments.dedup_by(|one, other| one.name == other.name);
+        Ok(moments)
+    }
+
+    /// Goes from one lost content to another version of its file, until nothing is lost.
+    fn walk(&mut self, mut at: Index, towards: Towards) -> Result<Option<Index>, CliError> {
+        let mut beginnings = Vec::new();
+        for stride in STRIDES {
+            match self.trial(at)? {
+                Trial::Works => {
+                    // The other files are closest to a version of a database when it has just arrived.
+                    return Ok(Some(match beginnings.into_iter().filter(|it| *it <= at).max() {
+                        Some(began) if matches!(self.trial(began)?, Trial::Works) => began,
+                        _ => at,
+                    }));
+                }
+                Trial::Lacks(path) => {
+                    let spans = kept_versions(&mut self.node.watched_past(), &path, at, towards)?;
+                    let Some(span) = spans.get(stride.min(spans.len() / 2)) else { break };
+                    beginnings.extend(span.began);
+                    at = span.nearest;
+                }
+                Trial::Torn(began) if towards == Towards::Earlier => at = began,
+                Trial::Torn(_) | Trial::Pointless => break,
+            }
+        }
+        Ok(None)
+    }
+
+    fn trial(&mut self, at: Index) -> Result<Trial, CliError> {
+        let Self { node, directory, torn_after, probe } = self;
+        match node.ask(|client| client.entry_at(directory.path, at)) {
+            Ok(entry) if entry.is_some() || directory.path.is_root() => {}
+            Err(error) if error.code() != Some(Code::Compacted) => return Err(error),
+            _ => return Ok(Trial::Pointless),
+        }
+        let job = directory.job_under_way(&mut node.watched_past(), at)?;
+        if let Some(began) = torn_after.filter(|it| *it < at).or(job.map(|it| it.began)) {
+            return Ok(Trial::Torn(began));
+        }
+        let mut plan = directory.plan(&mut node.watched_past(), at, LaterItems::Remove)?;
+        leave_out_ignored(node, *directory, &mut plan, at)?;
+        let changes = directory.changes(&plan);
+        if changes.is_empty() && torn_after.is_none() {
+            return Ok(Trial::Pointless);
+        }
+        Ok(probe.first_lost(node, changes)?.map_or(Trial::Works, |it| Trial::Lacks(it.path)))
+    }
+}

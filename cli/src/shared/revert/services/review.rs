@@ -1,0 +1,264 @@
+//! Decides for each service whether all that a plan does to its directory can be done.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+
+use pickbox_admin::node::Scope;
+use pickbox_admin::{Code, StatusReport};
+use pickbox_client::NodeClient;
+use pickbox_host::exit::CliError;
+use pickbox_host::text::output::say;
+use pickbox_host::text::time_text;
+use pickbox_store::services::ServiceOrder;
+use pickbox_trees::whole::Likeness;
+use pickbox_trees::{PathChange, Plan};
+
+use super::bars::{await_unlocked, is_locked_by_caller};
+use super::contents::{ContentProbe, LostContent};
+use super::ignored::leave_out_ignored;
+use super::moments::{MomentSearch, WorkingMoment};
+use super::subject::{SubjectService, WriterPlace};
+use crate::shared::open_files::written_among;
+use crate::shared::revert::hindrances::BARRIER;
+use crate::shared::revert::job::{JobRequest, JobRun};
+use crate::shared::revert::summary::{counted, explanation};
+use crate::shared::waiting::{flush_with_progress, wait_with_progress};
+
+/// The services that a plan concerns.
+#[derive(Default)]
+pub(crate) struct ServiceVerdicts {
+    /// Those whose changes stay in the plan.
+    pub(crate) admitted: Vec<SubjectService>,
+    /// A message for each of the others.
+    pub(crate) refusals: Vec<String>,
+    /// The changes of the others.
+    pub(crate) withheld: Vec<PathChange>,
+}
+
+pub(crate) struct ServiceReview<'a> {
+    pub(crate) job: &'a JobRun<'a>,
+    pub(crate) request: &'a JobRequest<'a>,
+    pub(crate) status: &'a StatusReport,
+}
+
+impl ServiceReview<'_> {
+    /// Takes the services out of a plan whose changes cannot all be made. It changes nothing in the folder.
+    pub(crate) fn sift(
+        &self,
+        node: &mut NodeClient,
+        plan: &mut Plan,
+    ) -> Result<ServiceVerdicts, CliError> {
+        let mut verdicts = ServiceVerdicts::default();
+        for service in SubjectService::all(self.job.session, self.status)? {
+            // A service may restore its own files, as it may write them.
+            if !self.concerns(&service, plan)
+                || service.is_active && is_locked_by_caller(node, &service.directory)?
+            {
+                continue;
+            }
+            match self.refusal(node, &service, plan)? {
+                Some(why) => {
+                    verdicts.refusals.push(format!(
+                        "{} is left as it is, because {why}",
+                        service.title(self.job)
+                    ));
+                    verdicts.withheld.extend(service.whole(self.job.now).withhold(plan));
+                }
+                None => verdicts.admitted.push(service),
+            }
+        }
+        Ok(verdicts)
+    }
+
+    fn concerns(&self, service: &SubjectService, plan: &Plan) -> bool {
+        let (directory, top) = (service.whole(self.job.now), self.request.concern.top);
+        let flush = self.job.unflushed.as_ref().and_then(CliError::code);
+        !directory.changes(plan).is_empty()
+            || directory.skipped(plan).is_some()
+            || top.overlaps(directory.path) && service.torn_after().is_some()
+            || top.is_within(directory.path)
+                && matches!(flush, Some(Code::Partial | Code::TimedOut))
+    }
+
+    /// The reason and the advice, if the service is refused. The moment is checked even while the service runs, so that
+    /// nobody stops it in vain.
+    fn refusal(
+        &self,
+        node: &mut NodeClient,
+        service: &SubjectService,
+        plan: &mut Plan,
+    ) -> Result<Option<String>, CliError> {
+        let (job, mut probe) = (self.job, ContentProbe::default());
+        let (directory, at) = (service.whole(job.now), job.mark.after);
+        if let Some(ServiceOrder::Adding(host)) = service.order() {
+            return Ok(Some(format!(
+                "`pickbox service add` has not finished. Run it again on {host}."
+            )));
+        }
+        let obstacle = host_obstacle(service);
+        if obstacle.is_none()
+            && let Some(why) = self.local_obstacle(node, service, plan)?
+        {
+            return Ok(Some(why));
+        }
+        let likeness = directory.likeness(&mut node.watched_past(), plan, at)?;
+        let ignored = leave_out_ignored(node, directory, plan, at)?;
+        let flaw = match self.incoherence(node, service, plan, likeness)? {
+            None => probe.first_lost(node, directory.changes(plan))?.map(|it| self.loss_words(&it)),
+            flaw => flaw,
+        };
+        if let Some(flaw) = flaw {
+            let moments = MomentSearch { node, directory, torn_after: service.torn_after(), probe }
+                .around(at)?;
+            let also = obstacle.map(|it| format!(" Also, {it}.")).unwrap_or_default();
+            return Ok(Some(format!("{flaw}.{also}\n{}", self.offer(service, &moments))));
+        }
+        if let Some(obstacle) = obstacle {
+            let command = service.command(job, &self.request.later_command);
+            return Ok(Some(format!(
+                "{obstacle}. {}",
+                service.steps(job, &self.status.node_id, command)
+            )));
+        }
+        if let Some(first) = ignored.first() {
+            let (paths, first) =
+                (counted(ignored.len(), "path is", "paths are"), job.session.name(first));
+            say(format_args!(
+                "pickbox: {paths} ignored now and therefore not restored, starting with {first}."
+            ));
+        }
+        self.mention(service, likeness);
+        Ok(None)
+    }
+
+    /// What is in the way on the writer of a stopped service, with the advice.
+    fn local_obstacle(
+        &self,
+        node: &mut NodeClient,
+        service: &SubjectService,
+        plan: &Plan,
+    ) -> Result<Option<String>, CliError> {
+        let (session, directory) = (self.job.session, &service.directory);
+        if !await_unlocked(node, directory)? {
+            return Ok(Some("another restore or `pickbox lock` has locked it. Run this again when that has ended.".to_owned()));
+        }
+        if session.is_local()
+            && let Some(folder) = session.folder()
+        {
+            let changes = service.whole(self.job.now).changes(plan);
+            let paths = changes.iter().map(|it| it.from.as_ref().unwrap_or(&it.path));
+            let open = written_among(paths.map(|it| folder.join(OsStr::from_bytes(it.as_bytes()))));
+            if let Some((path, pids)) = open.first_key_value()
+                && let Some(pid) = pids.first()
+            {
+                let path = path.display();
+                return Ok(Some(format!(
+                    "process {pid} has {path} open for writing. Stop it, and run this again."
+                )));
+            }
+        }
+        let settled = flush_with_progress(session.target(), directory, BARRIER).and_then(|_| {
+            wait_with_progress(session.target(), None, Scope::Here, directory, BARRIER)
+        });
+        match settled {
+            Err(error) if error.is_transient() => Err(error),
+            Err(error) => Ok(Some(format!(
+                "it is not in sync on {}: {error} Run this again when that is solved.",
+                service.writer
+            ))),
+            Ok(_) => Ok(None),
+        }
+    }
+
+    /// Why the files would not belong together afterwards, though the admin has not asked for a part of them.
+    fn incoherence(
+        &self,
+        node: &mut NodeClient,
+        service: &SubjectService,
+        plan: &Plan,
+        likeness: Likeness,
+    ) -> Result<Option<String>, CliError> {
+        let (mark, directory) = (self.job.mark, service.whole(self.job.now));
+        if let Some(left) = directory.skipped(plan) {
+            let (path, why) =
+                (self.job.session.name(&left.path), explanation(left).unwrap_or_default());
+            return Ok(Some(format!("{path} would not be taken back with the rest ({why})")));
+        }
+        if let Some(whole_at) = service.torn_after()
+            && mark.began != whole_at
+            && (likeness == Likeness::Partial || mark.after > whole_at)
+        {
+            return Ok(Some(
+                "an earlier restore has not finished, and this would not make it whole".to_owned(),
+            ));
+        }
+        let is_torn = likeness != Likeness::Partial
+            && directory.job_under_way(&mut node.watched_past(), mark.after)?.is_some();
+        Ok(is_torn.then(|| "an earlier restore was half done at that moment".to_owned()))
+    }
+
+    fn loss_words(&self, LostContent { path, why }: &LostContent) -> String {
+        format!("that version of {} cannot be read: {why}", self.job.session.name(path))
+    }
+
+    /// The commands for the moments that work.
+    fn offer(&self, service: &SubjectService, moments: &[WorkingMoment]) -> String {
+        let command = |it: &WorkingMoment| service.restore_command(self.job, &it.name);
+        let Some((first, others)) = moments.split_first() else {
+            let advice = match service.torn_after() {
+                Some(_) => format!(
+                    "To run the service on the directory as it is: {} --force",
+                    service.order_command(self.job, "start")
+                ),
+                None => "`pickbox export --at` saves the files that are left.".to_owned(),
+            };
+            return format!(
+                "No moment nearby was found that can be restored whole. Start any node that is offline, or try an \
+                 older snapshot. {advice}"
+            );
+        };
+        let mut lines = vec![format!(
+            "The whole directory can be restored as it was at {}. {}",
+            time_text::local(first.wall_ms),
+            service.steps(self.job, &self.status.node_id, command(first))
+        )];
+        lines.extend(others.iter().map(|it| {
+            format!(
+                "Or as it was at {}, with this restore instead:\n  {}",
+                time_text::local(it.wall_ms),
+                command(it)
+            )
+        }));
+        lines.join("\n")
+    }
+
+    /// Warns if the admin has asked for a state that the service has never seen.
+    fn mention(&self, service: &SubjectService, likeness: Likeness) {
+        let title = service.title(self.job);
+        match likeness {
+            Likeness::Exact => {}
+            Likeness::WithLaterItems => say(format_args!(
+                "pickbox: files that were added later stay in {title}. A program that reads every file, as with \
+                 journals or index segments, needs them removed: {}",
+                service.restore_command(self.job, self.job.mark.after)
+            )),
+            Likeness::Partial => say(format_args!(
+                "pickbox: this takes back only a part of {title}, so a database there may not match the files beside \
+                 it. To keep them together, restore that directory with --at and --exact."
+            )),
+        }
+    }
+}
+
+/// Why this node cannot change the directory at present.
+fn host_obstacle(service: &SubjectService) -> Option<String> {
+    let writer = &service.writer;
+    match service.place {
+        _ if service.is_active => Some("the service has to be stopped first".to_owned()),
+        WriterPlace::Here => None,
+        WriterPlace::Elsewhere => Some(format!("only its writer {writer} may change it")),
+        WriterPlace::Offline => Some(format!(
+            "its writer {writer} is offline. If you choose another writer, {writer} sets aside what it has not sent"
+        )),
+    }
+}
