@@ -121,6 +121,7 @@ mod tests {
             &[
                 "pickbox-admin",
                 "pickbox-cli",
+                "pickbox-client",
                 "pickbox-copies",
                 "pickbox-daemon",
                 "pickbox-host",

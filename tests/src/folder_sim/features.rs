@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use pickbox_store::agreed::level::Level;
+
 use crate::raft_sim::Random;
 
 /// Something that happens in some seeds.
@@ -57,6 +59,8 @@ pub(super) enum Feature {
     Owners,
     /// Directories get a writer, which changes.
     Writers,
+    /// Supervisors run a service at the end, under faults of its own.
+    Services,
     /// A host is cut off or down for minutes, and its users go on.
     Outages,
     /// The folder of a host goes back to a snapshot, or is replaced by a copy of one.
@@ -119,6 +123,10 @@ const FAULTS: [(Feature, u64); 12] = [
 const ORDINARY: u64 = 700;
 const FEW_FAULTS: usize = 2;
 
+/// Of a thousand seeds, so many have a service. More do at the last level without records, where few seeds begin.
+const SERVICES: u64 = 100;
+const SERVICES_BEFORE_RECORDS: u64 = 400;
+
 /// The features of one seed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Features(BTreeSet<Feature>);
@@ -135,6 +143,14 @@ impl Features {
             }
         }
         Self(features.into_iter().chain(faults).collect())
+    }
+
+    /// Draws [`Feature::Services`] from numbers of its own, so a seed runs the same up to that trial with and without it.
+    pub(super) fn draw_services(&mut self, seed: u64, level: Level) {
+        let chance = if level == Level::UNTRACK { SERVICES_BEFORE_RECORDS } else { SERVICES };
+        if Random::new(seed ^ 0x5e71_1ce5).per_mille(chance) {
+            self.0.insert(Feature::Services);
+        }
     }
 
     pub(super) fn has(&self, feature: Feature) -> bool {

@@ -451,6 +451,11 @@ impl Host {
         self.up.as_ref().is_some_and(Up::takes_sightings)
     }
 
+    /// Whether the next turn of the watcher takes a request of the engine.
+    pub(super) fn watcher_has_requests(&self) -> bool {
+        self.up.as_ref().is_some_and(|up| !up.asks.is_empty() && !up.watch.is_backed_up())
+    }
+
     /// Whether the engine knows all that the watcher has noticed. `status` counts the rest as pending.
     pub(super) fn has_seen_all(&self) -> bool {
         let Some(up) = &self.up else { return true };

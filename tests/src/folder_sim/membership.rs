@@ -35,9 +35,10 @@ pub(super) fn founders(hosts: &[Host]) -> Members {
 }
 
 impl World {
-    /// The member that leads. Raft has a simulator of its own, so here it is the oldest one.
+    /// The member that leads. Raft has a simulator of its own, so here it is the oldest one, unless a trial elects another.
     pub(super) fn leader(&self) -> NodeId {
-        self.log.members().members.first().map_or(NodeId::new(1), |member| member.id)
+        let oldest = self.log.members().members.first().map_or(NodeId::new(1), |member| member.id);
+        self.elected.unwrap_or(oldest)
     }
 
     /// Draws one of the changes that this seed has.
@@ -53,7 +54,7 @@ impl World {
         }
     }
 
-    fn join(&mut self) -> Result<(), String> {
+    pub(super) fn join(&mut self) -> Result<(), String> {
         let at = self.hosts.len();
         let mut host = Host::new(at, self.random.next(), self.written.clone());
         (host.id, host.existing_files) = (self.log.members().next_id, ExistingFilesPolicy::Ask);

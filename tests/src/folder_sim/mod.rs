@@ -16,6 +16,8 @@
 //! user wrote and closed is in some folder, or in the log and a history, unless it was forgotten or a user who had it
 //! before him overwrote or deleted it. On each host one works in a directory where nobody else does: it is everywhere
 //! as a plain one to which the same was done.
+//!
+//! Some seeds end with a service that fails over between their hosts (`services`).
 
 mod admin;
 mod adoption;
@@ -42,6 +44,7 @@ mod receiver_cuts;
 mod replicated_log;
 mod rest;
 mod said;
+mod services;
 mod tally;
 mod trials;
 mod world;

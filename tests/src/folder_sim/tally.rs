@@ -48,7 +48,12 @@ pub fn kinds() -> impl Iterator<Item = &'static str> {
         super::admin::JOB_KINDS,
         super::admin::MIRROR_KINDS,
     ];
-    lists.into_iter().flatten().copied().chain(admin::drawn_requests())
+    lists
+        .into_iter()
+        .flatten()
+        .copied()
+        .chain(super::services::kinds())
+        .chain(admin::drawn_requests())
 }
 
 /// How often each kind of thing happened.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
-use pickbox_raft::core::ids::Serial;
+use pickbox_raft::core::ids::{NodeId, Serial};
 use pickbox_raft::core::log::{Content, Payload, Proposal};
 use pickbox_store::agreed::level::{self, Level};
 use pickbox_store::agreed::payload;
@@ -41,6 +41,8 @@ pub(super) struct World {
     pub(super) conditions: Conditions,
     pub(super) hosts: Vec<Host>,
     pub(super) log: ReplicatedLog,
+    /// The winner of the last election, if there was one.
+    pub(super) elected: Option<NodeId>,
     pub(super) admin: Admin,
     /// The contents that a majority has: in the log, or after an offer.
     pub(super) held: HashMap<ContentId, Vec<u8>>,
@@ -89,8 +91,9 @@ impl World {
         let count = random.pick(&[1, 2, 2, 3, 3, 3]).unwrap_or(3);
         let mut hosts: Vec<_> =
             (0..count).map(|at| Host::new(at, random.next(), written.clone())).collect();
-        let features = Features::draw(&mut random);
+        let mut features = Features::draw(&mut random);
         let conditions = Conditions::draw(&mut random, &features);
+        features.draw_services(seed, conditions.level);
         for host in &mut hosts {
             conditions.apply(host, &features);
         }
@@ -120,6 +123,7 @@ impl World {
             conditions: Conditions::CALM,
             hosts,
             log,
+            elected: None,
             admin: Admin::default(),
             held: HashMap::new(),
             committed: BTreeMap::new(),
@@ -210,6 +214,9 @@ impl World {
         }
         if self.features.has(Feature::Snapshots) && self.conditions.is_upgraded {
             self.copy_snapshot_and_cut()?;
+        }
+        if self.features.has(Feature::Services) {
+            self.run_service()?;
         }
         self.note();
         for host in &self.hosts {

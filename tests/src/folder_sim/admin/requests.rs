@@ -18,6 +18,8 @@ use crate::folder_sim::world::World;
 enum Use {
     /// With this feature and this weight. The function makes one, if the world allows it.
     Drawn(Feature, usize, fn(&mut Drawer<'_>) -> Option<Query>),
+    /// Only in a trial, which provides what it needs.
+    InTrial,
     NotDrawn(&'static str),
 }
 
@@ -36,7 +38,7 @@ macro_rules! requests {
 use Feature::{
     Barriers, Conflicts, FileApi, Forget, Holds, Jobs, Locks, Pause, Reports, Rules, Snapshots,
 };
-use Use::{Drawn, NotDrawn};
+use Use::{Drawn, InTrial, NotDrawn};
 
 requests! {
     Query::Flush { .. }, "flush" => Drawn(Barriers, 20, |it| Some(it.flush()));
@@ -75,8 +77,8 @@ requests! {
     Query::IgnoredFiles { .. }, "ignored files" => Drawn(Reports, 1, |_| Some(Query::IgnoredFiles { skip: 0 }));
     Query::Approve(_), "approve" => Drawn(Holds, 4, |it| Some(Query::Approve(it.hold())));
     Query::Reject(_), "reject" => Drawn(Holds, 4, |it| Some(Query::Reject(it.hold())));
-    Query::Services, "services" => Drawn(Rules, 2, |_| Some(Query::Services));
-    Query::ChangeService(_), "change a service" => NotDrawn("it needs a supervisor");
+    Query::Services, "services" => InTrial;
+    Query::ChangeService(_), "change a service" => InTrial;
     Query::Rules, "rules" => Drawn(Rules, 2, |_| Some(Query::Rules));
     Query::ChangeRules(_), "change rules" => Drawn(Rules, 10, |it| it.change_rules());
     Query::Conflicts(_), "conflicts" => Drawn(Conflicts, 2, |_| Some(Query::Conflicts(None)));
@@ -108,14 +110,14 @@ requests! {
 
 /// The names of the requests that are drawn.
 pub(in crate::folder_sim) fn drawn_requests() -> impl Iterator<Item = &'static str> {
-    REQUESTS.iter().filter(|(_, used)| matches!(used, Drawn(..))).map(|(name, _)| *name)
+    REQUESTS.iter().filter(|(_, used)| matches!(used, Drawn(..) | InTrial)).map(|(name, _)| *name)
 }
 
 /// The names of the other requests, each with the reason.
 pub(in crate::folder_sim) fn undrawn_requests() -> impl Iterator<Item = (&'static str, &'static str)>
 {
     REQUESTS.iter().filter_map(|(name, used)| match used {
-        Drawn(..) => None,
+        Drawn(..) | InTrial => None,
         NotDrawn(why) => Some((*name, *why)),
     })
 }

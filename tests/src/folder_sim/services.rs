@@ -1,0 +1,191 @@
+//! The trial of failover: each host of a seed runs the real state machine of the supervisor against its real engine.
+//!
+//! A service (`program`) goes through a few episodes of `incidents`, while users work elsewhere in the folder. At most one
+//! service runs at any time, and none while it is stopped. Each start finds all earlier writes, unless the `ledger` has an
+//! excuse. After each episode the service runs again, and at the end all nodes have the same record of it.
+
+mod client;
+mod driver;
+mod held_lock;
+mod incidents;
+mod ledger;
+mod manager;
+mod network;
+mod program;
+mod site;
+mod system;
+
+use std::time::Duration;
+
+use pickbox_store::agreed::level::Level;
+use pickbox_store::name::{Name, RelPath};
+use pickbox_store::requests::Query;
+use pickbox_store::rules::RuleKey;
+use pickbox_store::services::{ServiceOrder, ServiceRecord, TurnPhase};
+use pickbox_supervisor::machine::Time;
+
+use self::incidents::{HINDRANCES, INTERRUPTIONS};
+use self::site::Site;
+use super::world::World;
+
+/// The directory of the service on each disk.
+const TOP: &str = "folder/service";
+const EPISODES: usize = 4;
+/// Longer than any incident.
+const INCIDENT_MAX: Duration = Duration::from_mins(10);
+/// The service must run steadily so long after the last fault. That leaves no room to wait for a writer in vain.
+const RECOVERY: Duration = Duration::from_secs(75);
+const RAISE: &str = "service: a raise of the level";
+
+/// What a run counts of this.
+pub(super) fn kinds() -> impl Iterator<Item = &'static str> {
+    let incidents = HINDRANCES.into_iter().chain(INTERRUPTIONS).map(|(kind, _)| kind);
+    incidents.chain([RAISE]).chain(ledger::KINDS)
+}
+
+fn directory() -> RelPath {
+    RelPath::root().join_all(TOP.split('/').skip(1).map(|name| Name::made(name.to_owned())))
+}
+
+impl World {
+    pub(super) fn run_service(&mut self) -> Result<(), String> {
+        self.tell("--- trial: a service".to_owned());
+        self.settle(1)?;
+        // Fewer hosts have no majority without the writer.
+        while self.hosts.len() < 3 && self.random.per_mille(850) {
+            self.join()?;
+            self.settle(1)?;
+        }
+        if self.log.state().level() < RuleKey::Writer.level() {
+            self.ask(0, Query::RaiseLevel)?;
+            self.settle(1)?;
+        }
+        let mut site = Site::new(self);
+        site.recover()?;
+        for _ in 0..EPISODES {
+            if site.world.log.state().level() < Level::SERVICES && site.world.random.per_mille(600)
+            {
+                site.raise_level()?;
+            }
+            site.episode()?;
+        }
+        site.shut_down()?;
+        // The locks that could not be released expire.
+        self.settle(1)?;
+        self.pass(100_000_000);
+        self.come_to_rest()?;
+        self.check_service_records()?;
+        self.check_rest()
+    }
+
+    fn check_service_records(&mut self) -> Result<(), String> {
+        let agreed = self.service_record().cloned();
+        for host in &mut self.hosts {
+            let mut records =
+                host.status(self.now_us)?.writers.into_iter().filter_map(|it| it.service);
+            let own = records.find(|it| it.directory == directory());
+            if own != agreed {
+                return Err(format!("host {} has {own:?}, and the log gives {agreed:?}", host.at));
+            }
+        }
+        match agreed.as_ref().and_then(ServiceRecord::unsent) {
+            Some(turn) => Err(format!("at rest, the record still awaits {turn:?}")),
+            None => Ok(()),
+        }
+    }
+
+    /// The record that the whole log gives.
+    fn service_record(&self) -> Option<&ServiceRecord> {
+        self.log.state().services().at(&directory())
+    }
+
+    fn now(&self) -> Time {
+        Time::from_micros(self.now_us)
+    }
+
+    /// Draws a duration of at most so many seconds.
+    fn up_to(&mut self, seconds: u64) -> Duration {
+        Duration::from_millis(self.random.between(0, seconds * 1_000))
+    }
+
+    /// Draws a time within the next seconds.
+    fn within(&mut self, seconds: u64) -> Time {
+        self.now() + self.up_to(seconds)
+    }
+
+    fn tell_timed(&mut self, line: &str) {
+        self.tell(format!("at {:.2?}: {line}", self.now()));
+    }
+}
+
+impl Site<'_> {
+    /// One or two interruptions, often while changes cannot be sent.
+    fn episode(&mut self) -> Result<(), String> {
+        let [is_hindered, has_second] =
+            [550, 450].map(|chance| self.world.random.per_mille(chance));
+        if is_hindered {
+            self.suffer(&HINDRANCES, false)?;
+            self.idle(4)?;
+        }
+        self.suffer(&INTERRUPTIONS, !is_hindered && !has_second)?;
+        if has_second {
+            self.idle(15)?;
+            self.suffer(&INTERRUPTIONS, false)?;
+        }
+        // Nothing more would happen to a service that runs in spite of the faults.
+        let since = self.world.now();
+        self.expect("the faults end", INCIDENT_MAX, |it| it.is_healed() || it.is_steady(since))?;
+        self.recover()?;
+        self.ledger.check_reports()
+    }
+
+    /// Ends all faults, and waits for the service.
+    fn recover(&mut self) -> Result<(), String> {
+        self.world.tell_timed("all is healed");
+        self.attended_from = Time::ZERO;
+        for (link, manager) in self.network.links.iter_mut().zip(&mut self.managers) {
+            (link.cut_until, link.slow_until) = (Time::ZERO, Time::ZERO);
+            (manager.daemon_at, manager.supervisor_at) = (Time::ZERO, Time::ZERO);
+        }
+        self.expect("all hosts are back", INCIDENT_MAX, Self::is_healed)?;
+        let since = self.world.now();
+        self.expect("the service runs", RECOVERY, |it| it.is_steady(since) && it.is_recorded())
+    }
+
+    /// The upgrade is finished while the service runs. It gets a record, and is not interrupted.
+    fn raise_level(&mut self) -> Result<(), String> {
+        self.world.report.tally.note(RAISE);
+        self.world.ask(0, Query::RaiseLevel)?;
+        let raised = self.world.now();
+        self.expect("the running service gets a record", RECOVERY, |it| {
+            let goes_on = it.program.as_ref().is_some_and(|program| program.started < raised);
+            goes_on && it.world.service_record().is_some() && it.is_recorded()
+        })
+    }
+
+    fn is_healed(&self) -> bool {
+        let now = self.world.now();
+        now >= self.attended_from
+            && self.paused.is_none()
+            && self.managers.iter().all(|it| it.is_well(now))
+            && self.network.links.iter().all(|it| now >= it.cut_until.max(it.slow_until))
+    }
+
+    /// Whether the service has run for the time of a lock after `since`, and is meant to stay.
+    fn is_steady(&self, since: Time) -> bool {
+        let Some(program) = &self.program else { return false };
+        self.world.now() >= program.started.max(since) + self.ttl
+            && !program.is_stopping()
+            && self.has_order(&ServiceOrder::Run)
+    }
+
+    /// Whether the record, if there is one, says where the service runs.
+    fn is_recorded(&self) -> bool {
+        let node = self.world.hosts[self.ledger.host].name();
+        self.world.service_record().is_none_or(|record| {
+            record
+                .running()
+                .is_some_and(|turn| turn.node == node && turn.phase == TurnPhase::Started)
+        })
+    }
+}

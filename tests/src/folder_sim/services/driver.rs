@@ -1,0 +1,215 @@
+//! Carries out the decisions of the real [`Supervisor`], as its `driver.rs` and `background.rs` do on a real host.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use pickbox_admin::Request;
+use pickbox_client::barrier::Barrier;
+use pickbox_host::exit::CliError;
+use pickbox_store::name::Name;
+use pickbox_store::pattern::Pattern;
+use pickbox_store::requests::Scope;
+use pickbox_store::rules::RuleChange;
+use pickbox_store::services::{MoveFailure, ServiceAction, ServiceRecord};
+use pickbox_store::writers::standbys_path;
+use pickbox_supervisor::machine::{
+    Action, Assignment, Effect, Event, Next, Readings, SendFailure, Supervisor, Time,
+};
+
+use super::client::unexpected;
+use super::directory;
+use super::held_lock::HeldLock;
+use super::program::Job;
+use super::system::System;
+
+const READ_EVERY: Duration = Duration::from_millis(250);
+const WATCH: Duration = Duration::from_millis(250);
+const REPORTS_MAX: usize = 16;
+const CATCH_UP: Duration = Duration::from_secs(30);
+
+/// What one thread passes to another.
+type Queue<T> = RefCell<VecDeque<T>>;
+
+/// The main thread of a supervisor.
+pub(super) async fn supervise(system: Rc<System>, assignment: Assignment) {
+    let mut driver = Driver { system: system.clone(), ..Driver::default() };
+    system.spawn(send_reports(system.clone(), driver.reports.clone()));
+    let (mut supervisor, mut action) = Supervisor::start(assignment.clone());
+    loop {
+        let event = driver.perform(action, &assignment).await.unwrap_or_else(Event::Failed);
+        let step = supervisor.step(event, &driver.readings());
+        for effect in step.effects {
+            driver.apply(effect).await;
+        }
+        match step.next {
+            Next::Perform(next) => action = next,
+            Next::Exit(result) => {
+                system.say(format!("exits with {result:?}"));
+                return system.has_exited.set(true);
+            }
+        }
+    }
+}
+
+#[derive(Default)]
+struct Driver {
+    system: Rc<System>,
+    job: Rc<Job>,
+    lock: Option<Rc<HeldLock>>,
+    ticket: Option<Rc<HeldLock>>,
+    reports: Rc<Queue<ServiceAction>>,
+    record: Option<ServiceRecord>,
+    /// The readings of the record during a turn. They end when this is replaced.
+    feed: Rc<Queue<Option<ServiceRecord>>>,
+    sent: Rc<RefCell<Option<Result<(), SendFailure>>>>,
+}
+
+impl Driver {
+    fn readings(&mut self) -> Readings {
+        if let Some(record) = self.feed.take().pop_back() {
+            self.record = record;
+        }
+        Readings {
+            now: self.system.now(),
+            lock: self.lock.as_deref().map(HeldLock::reading),
+            ticket: self.ticket.as_deref().map(HeldLock::reading),
+            is_told_to_stop: self.system.is_terminated.get(),
+            is_terminated: self.system.is_terminated.get(),
+            record: self.record.clone(),
+            progress: self.job.progress(),
+            sent: self.sent.borrow().clone(),
+        }
+    }
+
+    async fn apply(&mut self, effect: Effect) {
+        match effect {
+            Effect::Say(message) => self.system.say(message),
+            Effect::Disconnect => {}
+            Effect::ReleaseTicket => release(self.ticket.take()).await,
+            Effect::ReleaseLock => {
+                release(self.lock.take()).await;
+                self.feed = Rc::default();
+            }
+            Effect::AbandonLock => self.lock.take().iter().for_each(|lock| lock.abandon()),
+            Effect::Report(action) => {
+                let mut reports = self.reports.borrow_mut();
+                reports.push_back(action);
+                reports.truncate(REPORTS_MAX);
+            }
+            Effect::SendAhead(until) => self.send(Scope::All, until),
+            Effect::SendRest(until) => self.send(Scope::Here, until),
+            Effect::StopService => self.job.terminate(),
+        }
+    }
+
+    fn send(&mut self, scope: Scope, until: Time) {
+        self.sent = Rc::default();
+        let (system, result) = (self.system.clone(), self.sent.clone());
+        self.system.spawn(async move {
+            let sent = system.pass(Barrier::Flush, until).await.map_err(SendFailure::from);
+            if scope == Scope::All && !sent.as_ref().is_err_and(|it| it.kind != MoveFailure::Open) {
+                let wait =
+                    Request::Wait { index: None, scope, below: directory(), timeout: CATCH_UP };
+                let _ = system.ask(wait).await;
+            }
+            result.replace(Some(sent));
+        });
+    }
+
+    async fn perform(
+        &mut self,
+        action: Action,
+        assignment: &Assignment,
+    ) -> Result<Event, CliError> {
+        let (system, Assignment { node, path, ttl, .. }) = (self.system.clone(), assignment);
+        match action {
+            Action::Rest(pause) => system.sleep(pause).await,
+            Action::Connect => system.connect()?,
+            Action::KeepStopped => {}
+            Action::Inspect => return Ok(Event::Inspected(None)),
+            Action::ReadRecord => self.record = system.record().await?,
+            Action::Survey => return system.survey(node).await.map(Event::Members),
+            Action::Report(token, report) => {
+                system.report(ServiceAction::Report(token, report)).await?;
+            }
+            Action::CheckHealth => {
+                if system.status().await?.0.is_paused() {
+                    return Err(CliError::Cluster("it is paused".to_owned()));
+                }
+            }
+            Action::Refresh(until) => {
+                system.pass_within(Barrier::Wait(None), until, Duration::ZERO).await?;
+            }
+            Action::Flush(until) => system.pass(Barrier::Flush, until).await?,
+            Action::Wait(until) => system.pass(Barrier::Wait(None), until).await?,
+            Action::TakeTicket(ttl) => {
+                let number = format!("{:016x}", system.now().as_micros());
+                let ticket = standbys_path(path).join_all([node.clone(), number].map(Name::made));
+                self.ticket = HeldLock::try_take(system, ticket, ttl).await?;
+            }
+            Action::ListLocks => return system.locks().await.map(Event::Locks),
+            Action::TakeLock(ttl) => {
+                self.lock = HeldLock::try_take(system, path.clone(), ttl).await?;
+            }
+            Action::Claim(token) => {
+                let pattern = Pattern::of_path(path).ok_or_else(|| unexpected(path))?;
+                system.ask(Request::ChangeRules(RuleChange::Claim(pattern, token))).await?;
+                system.spawn(follow_record(system.clone(), Rc::downgrade(&self.feed)));
+            }
+            Action::StartGuard => self.job = Rc::new(Job::under_lock(*ttl)),
+            Action::StartService(deadline) => {
+                if !self.job.start(system.now(), deadline) {
+                    return Ok(Event::Overdue);
+                }
+                system.started.set(Some(self.job.clone()));
+            }
+            Action::WatchService(deadline) => return Ok(self.watch(deadline).await),
+            Action::EndService => {
+                self.job.end_soon(system.now());
+                system.wait(Duration::MAX, || !self.job.is_running()).await;
+            }
+        }
+        Ok(Event::Done)
+    }
+
+    async fn watch(&self, deadline: Time) -> Event {
+        if !self.job.move_deadline(self.system.now(), deadline) {
+            return Event::Overdue;
+        }
+        if let Some(status) = self.job.status() {
+            return Event::Exited(status);
+        }
+        self.system.wait(WATCH, || !self.job.is_running()).await;
+        if self.system.is_terminated.get() {
+            self.job.terminate();
+        }
+        Event::Done
+    }
+}
+
+async fn release(lock: Option<Rc<HeldLock>>) {
+    if let Some(lock) = lock {
+        lock.release().await;
+    }
+}
+
+async fn send_reports(system: Rc<System>, reports: Rc<Queue<ServiceAction>>) {
+    loop {
+        system.wait(Duration::MAX, || !reports.borrow().is_empty()).await;
+        let Some(report) = reports.borrow_mut().pop_front() else { return };
+        let _ = system.report(report).await;
+    }
+}
+
+async fn follow_record(system: Rc<System>, feed: Weak<Queue<Option<ServiceRecord>>>) {
+    while feed.strong_count() > 0 {
+        if let Ok(record) = system.record().await
+            && let Some(feed) = feed.upgrade()
+        {
+            feed.borrow_mut().push_back(record);
+        }
+        system.sleep(READ_EVERY).await;
+    }
+}

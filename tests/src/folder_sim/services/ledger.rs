@@ -1,0 +1,143 @@
+//! What the service has written, and whether its next start may lack any of it.
+//!
+//! The ledger knows the disks, the log and the faults. It takes nothing from a supervisor as an excuse.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use pickbox_store::agreed::level::Level;
+use pickbox_store::content_id::ContentId;
+use pickbox_store::files::Index;
+use pickbox_store::services::{HostTrouble, TurnEnd};
+use pickbox_supervisor::machine::Time;
+
+use super::network::Network;
+use super::{TOP, directory};
+use crate::folder_sim::disk::bodies;
+use crate::folder_sim::replicated_log::content_of;
+use crate::folder_sim::world::World;
+
+const SAME_HOST: &str = "judged: a service finds all writes on the same host";
+const OTHER_HOST: &str = "judged: a service finds all writes on another host";
+const CRASHED: &str = "excused: a service lacks writes of a host that crashed";
+const ABSENT: &str = "excused: a service lacks writes of a host that the majority lost";
+const OVERDUE: &str = "excused: a service lacks writes that were awaited for 90 s";
+const NO_RECORD: &str = "excused: a service lacks writes at level 9";
+/// What a run counts of this.
+pub(super) const KINDS: [&str; 6] = [SAME_HOST, OTHER_HOST, CRASHED, ABSENT, OVERDUE, NO_RECORD];
+
+/// How long the standbys wait for a living writer, as the manual states it.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    last_number: u64,
+    /// The directory as the service has left it.
+    files: BTreeMap<String, ContentId>,
+    /// The host on which it ran last, and until when.
+    pub(super) host: usize,
+    pub(super) ran_until: Time,
+    /// Whether that host has lost its power since the start.
+    has_crashed: bool,
+    /// The latest lock of the service before another host took over, and why that host need not have waited.
+    lock: Option<Index>,
+    excuse: Option<&'static str>,
+    is_taken_over: bool,
+    /// The nodes that the record has called left behind, and those that it has to.
+    reported: BTreeSet<String>,
+    left_behind: BTreeSet<String>,
+}
+
+impl Ledger {
+    pub(super) fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    pub(super) fn note_write(&mut self, name: &str, bytes: &[u8]) {
+        self.files.insert(name.to_owned(), ContentId::of(bytes));
+    }
+
+    pub(super) fn note_deletion(&mut self, name: &str) {
+        self.files.remove(name);
+    }
+
+    pub(super) fn note_power_cut(&mut self, at: usize) {
+        self.has_crashed |= at == self.host;
+    }
+
+    /// Looks at the log after an entry. A takeover is judged by the moment at which its lock was granted.
+    pub(super) fn note_entry(&mut self, world: &World, network: &Network) {
+        let (state, directory) = (world.log.state(), directory());
+        let troubles = world.service_record().into_iter().flat_map(|it| &it.hosts);
+        let left = troubles.filter(|(_, trouble)| **trouble == Some(HostTrouble::LeftBehind));
+        self.reported.extend(left.map(|(node, _)| node.clone()));
+        if self.is_taken_over {
+            return;
+        }
+        if let Some((token, _)) = state.locks().iter().find(|(_, it)| it.path == directory)
+            && self.lock.replace(token) != Some(token)
+        {
+            self.excuse = self.excuse_for_takeover(world, network);
+        }
+        let node = world.hosts[self.host].name();
+        self.is_taken_over =
+            state.rules().writers().any(|(path, it)| path == directory && it.node != node);
+    }
+
+    fn excuse_for_takeover(&self, world: &World, network: &Network) -> Option<&'static str> {
+        if world.log.state().level() < Level::SERVICES {
+            Some(NO_RECORD)
+        } else if world.service_record()?.turns.last()?.end == Some(TurnEnd::Moved) {
+            None
+        } else if network.went_on_without(self.host, world.now()) {
+            Some(ABSENT)
+        } else {
+            (world.now() >= self.ran_until + PATIENCE).then_some(OVERDUE)
+        }
+    }
+
+    /// Compares the directory on which the service starts with the one that it has left.
+    pub(super) fn judge_start(&mut self, world: &mut World, at: usize) -> Result<(), String> {
+        let found = bodies(&world.hosts[at].fs, TOP).into_iter();
+        let found: BTreeMap<_, _> =
+            found.filter_map(|(name, body)| Some((name, content_of(&body)?))).collect();
+        let excuse = match self.excuse {
+            _ if self.has_crashed => Some(CRASHED),
+            excuse if self.is_taken_over => excuse,
+            _ => None,
+        };
+        let mut kind = if at == self.host { SAME_HOST } else { OTHER_HOST };
+        for name in self.files.keys().chain(found.keys()) {
+            let (wanted, actual) = (self.files.get(name), found.get(name));
+            // A power cut leaves many empty files. All other contents are unique.
+            let is_committed = |it: &ContentId| *it != ContentId::of(b"") && world.log.has_had(*it);
+            match excuse {
+                _ if wanted == actual => {}
+                Some(excuse) if !wanted.is_some_and(is_committed) => kind = excuse,
+                _ => {
+                    return Err(format!(
+                        "the service left {name} as {wanted:?} on host {}, and finds {actual:?} on host {at}",
+                        self.host
+                    ));
+                }
+            }
+        }
+        if kind == OVERDUE {
+            self.left_behind.insert(world.hosts[self.host].name());
+        }
+        world.report.tally.note(kind);
+        (self.files, self.host, self.excuse) = (found, at, None);
+        (self.has_crashed, self.is_taken_over) = (false, false);
+        Ok(())
+    }
+
+    /// The record has named each host whose writes were given up since the last call.
+    pub(super) fn check_reports(&mut self) -> Result<(), String> {
+        let reported = std::mem::take(&mut self.reported);
+        match std::mem::take(&mut self.left_behind).difference(&reported).next() {
+            Some(node) => Err(format!("the writes of {node} were given up without a report")),
+            None => Ok(()),
+        }
+    }
+}
