@@ -156,7 +156,8 @@ impl<'a> UnitRunner<'a> {
             return 0;
         }
         say(format_args!(
-            "pickbox: systemd has killed {}, because it timed out. If it needs longer to stop, raise its TimeoutStopSec=.",
+            "pickbox: systemd has killed {}, because it timed out. If it needs longer to stop, raise its \
+             TimeoutStopSec=, and restart `pickbox own`.",
             self.unit
         ));
         KILLED

@@ -15,6 +15,8 @@ const PROPERTIES: &str =
 pub(super) const PAUSE_MIN: Duration = Duration::from_millis(40);
 /// The longest one while a unit starts or stops.
 pub(super) const PAUSE_MAX: Duration = Duration::from_millis(400);
+/// How long a stop may wait for the units that are ordered after it. The supervisor itself can be one of them.
+const QUEUED_MAX: Duration = Duration::from_secs(30);
 
 /// One reading.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,11 +69,16 @@ impl UnitState {
     }
 
     /// Asks systemd to stop the unit. A second request would cancel the `systemctl restart` of somebody else.
-    fn push_down(&self, unit: &str) -> Result<(), CliError> {
+    fn push_down(&self, unit: &str, waited: Duration) -> Result<(), CliError> {
         if self.is_down() || (self.0.get("ActiveState") == "deactivating" && self.has_job()) {
             return Ok(());
         }
-        systemctl(&["stop", "--no-block", "--no-ask-password", "--", unit]).map(drop)
+        // A shutdown closes sockets only after all services, so after the supervisor.
+        let skips_queue =
+            waited >= QUEUED_MAX || matches!(unit.rsplit_once('.'), Some((_, "socket")));
+        let mode = if skips_queue { "ignore-dependencies" } else { "replace" };
+        systemctl(&["stop", "--job-mode", mode, "--no-block", "--no-ask-password", "--", unit])
+            .map(drop)
     }
 }
 
@@ -79,9 +86,10 @@ impl UnitState {
 pub(super) fn stop_within(units: &[&str], patience: Duration) -> Result<(), CliError> {
     let (start, mut pause) = (clock::now(), PAUSE_MIN);
     loop {
-        let mut obstacle = None;
+        let (mut obstacle, waited) = (None, clock::now().duration_since(start));
         for unit in units {
-            match UnitState::read(unit).and_then(|it| it.push_down(unit).map(|()| it.is_down())) {
+            let state = UnitState::read(unit);
+            match state.and_then(|it| it.push_down(unit, waited).map(|()| it.is_down())) {
                 Ok(true) => {}
                 Ok(false) => {
                     let text = format!(
@@ -94,7 +102,7 @@ pub(super) fn stop_within(units: &[&str], patience: Duration) -> Result<(), CliE
         }
         match obstacle {
             None => return Ok(()),
-            Some(error) if clock::now().duration_since(start) >= patience => return Err(error),
+            Some(error) if waited >= patience => return Err(error),
             Some(_) => std::thread::sleep(pause),
         }
         pause = (pause * 2).min(PAUSE_MAX);
