@@ -265,6 +265,7 @@ impl Bulk {
         let is_end = |event: &mio::event::Event| event.is_read_closed() || event.is_error();
         let ready: Vec<(Token, bool)> =
             self.events.iter().map(|event| (event.token(), is_end(event))).collect();
+        self.give_up_lost_links();
         self.events.clear();
         if self.take_requests() == Some(End::Asked) {
             return Ok(Some(End::Asked));
@@ -280,6 +281,17 @@ impl Bulk {
         self.note(&changes);
         self.write();
         Ok(self.send_events().or_else(|| self.read()))
+    }
+
+    /// An incoming connection notices an outage within seconds. The outgoing one has to be patient with a slow reader.
+    fn give_up_lost_links(&mut self) {
+        let failed = self.events.iter().filter(|event| event.is_error());
+        let peers = failed.filter_map(|event| Some(self.readers.get(&event.token())?.from));
+        for peer in peers.collect::<Vec<_>>() {
+            let (links, mut cx) = self.links_and_context();
+            let change = links.get_mut(peer).and_then(|link| link.give_up(&mut cx));
+            self.note(change.as_slice());
+        }
     }
 
     fn timeout(&self) -> Option<Duration> {
@@ -305,6 +317,7 @@ impl Bulk {
             queue.frames.is_empty() || !self.links.wants_frames(*id)
         };
         queues.arrivals.is_empty()
+            && queues.heard.is_empty()
             && queues.trust.is_none()
             && queues.oldest.is_none()
             && !queues.stop
@@ -316,6 +329,7 @@ impl Bulk {
         let mut queues = self.queues.lock();
         let (trust, arrivals) = (queues.trust.take(), std::mem::take(&mut queues.arrivals));
         let (oldest, stop) = (queues.oldest.take(), queues.stop);
+        let heard = std::mem::take(&mut queues.heard);
         drop(queues);
         if stop {
             return Some(End::Asked);
@@ -325,6 +339,11 @@ impl Bulk {
         }
         if let Some(oldest) = oldest {
             self.require(oldest);
+        }
+        for peer in heard {
+            if let Some(link) = self.links.get_mut(peer) {
+                link.hurry(clock::now());
+            }
         }
         for arrival in arrivals {
             self.adopt(arrival);

@@ -1,6 +1,6 @@
 //! The queues by which the consensus thread and the state machine pass data to the bulk thread.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -40,6 +40,8 @@ pub(crate) struct PeerQueue {
 #[derive(Debug, Default)]
 pub(crate) struct BulkQueues {
     pub(crate) arrivals: VecDeque<IncomingBulk>,
+    /// The peers that have connected for consensus, until they are taken.
+    pub(crate) heard: BTreeSet<NodeId>,
     /// A new list of trusted members, until it is taken.
     pub(crate) trust: Option<Arc<Trust>>,
     /// A new oldest protocol, until it is taken.
@@ -53,6 +55,7 @@ impl BulkQueues {
     /// Whether the bulk thread has nothing to do here.
     pub(crate) fn is_idle(&self) -> bool {
         self.arrivals.is_empty()
+            && self.heard.is_empty()
             && self.trust.is_none()
             && self.oldest.is_none()
             && !self.stop
@@ -106,6 +109,12 @@ impl BulkControl {
             queues.arrivals.push_back(arrival);
         }
         drop(queues);
+        self.waker.wake();
+    }
+
+    /// A peer has connected for consensus, so it can be dialed for contents too.
+    pub(crate) fn heard(&self, peer: NodeId) {
+        self.queues.lock().heard.insert(peer);
         self.waker.wake();
     }
 

@@ -31,6 +31,8 @@ const PATIENCE_CONSENSUS_MS: u32 = 5_000;
 const PATIENCE_BULK_MS: u32 = 60_000;
 /// The pause before the next address of a peer is dialed.
 const NEXT_ADDRESS_WAIT: Duration = Duration::from_millis(50);
+/// A host that has not answered a dial after this time has missed it. The kernel repeats it ever more rarely.
+const DIAL_MISSED: Duration = Duration::from_millis(500);
 /// Bytes written to one link before the next one is served.
 const FLUSH_BYTES: usize = 8 * 1024 * 1024;
 
@@ -121,6 +123,8 @@ enum LinkError {
     Closed,
     Slow,
     Moved,
+    /// The connection from the peer has failed.
+    Lost,
     Untrusted,
     /// The peer does not support this protocol, which is required.
     Outdated(Protocol),
@@ -144,6 +148,7 @@ impl std::fmt::Display for LinkError {
             Self::Closed => write!(f, "closed by the peer"),
             Self::Slow => write!(f, "the handshake timed out"),
             Self::Moved => write!(f, "the address changed"),
+            Self::Lost => write!(f, "the connection from the peer failed"),
             Self::Untrusted => write!(f, "the key no longer belongs to a member"),
             Self::Outdated(oldest) => write!(
                 f,
@@ -322,11 +327,29 @@ impl PeerLink {
     /// address may change from run to run (checklist 138).
     pub(crate) fn heard(&mut self, cx: &mut Context<'_>, address: &str) -> Option<LinkChange> {
         let change = self.readdress(cx, address);
-        if let State::Waiting(until) = &mut self.state {
-            self.backoff.reset();
-            *until = cx.now;
-        }
+        self.hurry(cx.now);
         change
+    }
+
+    /// The peer can be reached, so the link waits neither for its next attempt nor for one that was missed.
+    pub(crate) fn hurry(&mut self, now: Instant) {
+        let is_idle = match self.state {
+            State::Waiting(_) => true,
+            State::Open(Conn { stage: DialStage::Connecting { deadline }, .. }) => {
+                now + HANDSHAKE_MAX >= deadline + DIAL_MISSED
+            }
+            State::Open(_) => false,
+        };
+        if is_idle {
+            self.backoff.reset();
+            self.state = State::Waiting(now);
+        }
+    }
+
+    /// The connection in the other direction has failed, so the peer has probably given up this one. TCP would find that
+    /// out only with its next retransmission, which after an outage can take as long again.
+    pub(crate) fn give_up(&mut self, cx: &mut Context<'_>) -> Option<LinkChange> {
+        if self.is_up() { self.fail(cx, &LinkError::Lost) } else { None }
     }
 
     fn readdress(&mut self, cx: &mut Context<'_>, address: &str) -> Option<LinkChange> {

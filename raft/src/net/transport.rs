@@ -531,6 +531,7 @@ impl Transport {
 
     /// A member that has connected to us can be dialed.
     fn greet_back(&mut self, hello: &Hello, incoming: &mut Vec<TransportEvent>) {
+        self.bulk.heard(hello.from);
         let (links, mut cx) = self.links_and_context();
         let change = links.greeted(&mut cx, hello);
         Self::tell(change.as_slice(), incoming);
