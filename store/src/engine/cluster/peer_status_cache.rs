@@ -11,7 +11,9 @@ use crate::node_status::NodeStatus;
 pub(in crate::engine) const FRESH_MS: u64 = 250;
 /// Clients wait for the status of a node for so long.
 pub(in crate::engine) const ANSWER_MS: u64 = 1_000;
-/// A node that did not answer is asked again after this.
+/// An unanswered request is repeated after this: it may be lost, and standbys judge by the answers whether a writer lives.
+const RESEND_MS: u64 = 1_500;
+/// Clients wait again for a node that did not answer after this.
 pub(in crate::engine) const ASK_AGAIN_MS: u64 = 5_000;
 /// Clients that may wait for the other nodes; one more is answered with what is known.
 pub(in crate::engine) const STATUS_REQUESTS_MAX: usize = 64;
@@ -21,6 +23,8 @@ pub(in crate::engine) const STATUS_REQUESTS_MAX: usize = 64;
 struct CachedStatus {
     /// The time of the request that is not answered yet.
     asked_ms: Option<u64>,
+    /// When that request was last sent.
+    sent_ms: u64,
     /// The last answer and its time.
     heard: Option<(u64, Box<NodeStatus>)>,
     /// Whether a message could not be sent to it since then.
@@ -59,18 +63,23 @@ impl PeerStatusCache {
     pub(in crate::engine) fn ask(&mut self, peer: NodeId, now_ms: u64) -> bool {
         let is_due = self.is_due(peer, now_ms);
         if is_due {
-            self.known.entry(peer).or_default().asked_ms = Some(now_ms);
+            let known = self.known.entry(peer).or_default();
+            known.asked_ms =
+                known.asked_ms.filter(|it| now_ms < it + ASK_AGAIN_MS).or(Some(now_ms));
+            known.sent_ms = now_ms;
         }
         is_due
     }
 
     fn is_due(&self, peer: NodeId, now_ms: u64) -> bool {
         let is_within = |since_ms: u64, ms| now_ms.saturating_sub(since_ms) < ms;
-        let Some(CachedStatus { asked_ms, heard, is_outdated, .. }) = self.known.get(&peer) else {
+        let Some(CachedStatus { asked_ms, sent_ms, heard, is_outdated, .. }) =
+            self.known.get(&peer)
+        else {
             return true;
         };
         match (asked_ms, heard) {
-            (Some(asked_ms), _) => !is_within(*asked_ms, ASK_AGAIN_MS),
+            (Some(_), _) => !is_within(*sent_ms, RESEND_MS),
             (None, Some((heard_ms, _))) => *is_outdated || !is_within(*heard_ms, FRESH_MS),
             (None, None) => true,
         }

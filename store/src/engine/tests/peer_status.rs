@@ -126,6 +126,19 @@ fn who_is_dead_or_silent_does_not_keep_the_answer() {
     assert!(asked.iter().all(|answers| answers.try_recv().is_ok()), "no more than so many wait");
 }
 
+#[test]
+fn a_request_that_was_lost_is_repeated_soon() {
+    let mut fleet = Fleet::new(2);
+    share(&mut fleet, 0, "f", "one");
+    fleet.wire = Some(VecDeque::new());
+    let answers = fleet.ask_only(0, Query::Cluster);
+    fleet.pass(0, 2 * ANSWER_MS);
+    assert!(look(&answers).1[0].silent);
+    fleet.wire = None;
+    glance(&mut fleet);
+    assert!(!glance(&mut fleet).1[0].silent);
+}
+
 /// What goes its way is never late, however much of it there is.
 #[test]
 fn ordinary_work_is_not_late() {
