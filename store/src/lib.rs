@@ -49,7 +49,7 @@ pub use pickbox_types::{
     git_index, hasher, history_rows, history_status, ignored, interim, locks, name, node_status,
     observation, once, op, owner, past, pattern, reconcile, record, reftable, requests, restoring,
     rules, scrub, series, services, sessions, snapshots, status, thinning, time, transfers, why,
-    writers, xattr,
+    writers, xattr, zones,
 };
 pub use pickbox_types::{
     alarm, brake, forget, hook_status, mirror_contact, mirror_status, mirrors, problem_kind,

@@ -3,12 +3,17 @@
 use std::time::Instant;
 
 use crossbeam_channel::Sender;
+use pickbox_types::name::RelPath;
 
+use crate::services::ServiceFlush;
 use crate::watcher::Watcher;
 
 /// The barriers that are not passed yet.
 #[derive(Debug, Default)]
-pub(crate) struct Barriers(Vec<Barrier>);
+pub(crate) struct Barriers {
+    of_folder: Vec<Barrier>,
+    of_services: Vec<ServiceFlush>,
+}
 
 /// Whether paths that the store asked for are still to be taken. A barrier waits for them too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,25 +52,31 @@ impl Barriers {
         self.push(Waiter::Flush(id), watcher);
     }
 
+    /// Adds an [`Ask::FlushService`](crate::Ask::FlushService).
+    pub(crate) fn flush_service(&mut self, id: u64, directory: RelPath, watcher: &mut Watcher) {
+        self.of_services.push(ServiceFlush::begin(id, directory, watcher));
+    }
+
     fn push(&mut self, reply: Waiter, watcher: &Watcher) {
         let sweep = watcher.walks.next_sweep_number();
-        self.0.push(Barrier { sweep, noted_up_to: None, hurried_walk: None, reply });
+        self.of_folder.push(Barrier { sweep, noted_up_to: None, hurried_walk: None, reply });
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.of_folder.is_empty() && self.of_services.is_empty()
     }
 
     /// Hurries what flushes wait for, and answers the barriers that are passed.
     pub(crate) fn pass(&mut self, watcher: &mut Watcher, asks: Asks, now: Instant) {
-        if self.is_empty() || !watcher.outbox.is_empty() {
+        self.of_services.retain_mut(|flush| !flush.pass(watcher, asks, now));
+        if self.of_folder.is_empty() || !watcher.outbox.is_empty() {
             return;
         }
-        if self.0.iter().any(|barrier| matches!(barrier.reply, Waiter::Flush(_))) {
+        if self.of_folder.iter().any(|barrier| matches!(barrier.reply, Waiter::Flush(_))) {
             watcher.dirty.hurry_deletes(now);
             watcher.walks.hurry();
         }
-        self.0.retain_mut(|barrier| {
+        self.of_folder.retain_mut(|barrier| {
             // A walk ends only when its marks are reported, also those of temporary names.
             if let (Waiter::Flush(_), None, Some(walk)) =
                 (&barrier.reply, barrier.noted_up_to, watcher.walks.listed_at())

@@ -53,7 +53,7 @@ impl Watcher {
         self.hot.shared().writers().map(|(directory, _)| directory).find(is_meant)
     }
 
-    fn path_of(&self, key: &Key) -> Option<RelPath> {
+    pub(crate) fn path_of(&self, key: &Key) -> Option<RelPath> {
         self.tree.path(key.dir).map(|(_, dir)| dir.join(&key.name))
     }
 

@@ -14,6 +14,7 @@ use pickbox_fs::Stat;
 use pickbox_types::ignored::is_ignore_file;
 use pickbox_types::observation::Hint;
 use pickbox_types::time::Time;
+use pickbox_types::zones::{Zone, ZonedQueue};
 
 use crate::lane::{TRIES_MAX, retry_pause};
 use crate::transient::is_transient;
@@ -21,6 +22,8 @@ use crate::tree::Key;
 
 /// Hints about the inode and not the name: they follow a file when it is renamed.
 const CHANGED: Hint = Hint::WROTE.with(Hint::ATTRIBUTES).with(Hint::PRECEDES_COPY);
+/// The order of a file of ignore rules among marks that are due together.
+const RULES_ORDER: u64 = 0;
 /// Most marks. One more counts as a queue overflow: the whole folder is walked instead.
 pub(crate) const MARKS_MAX: usize = 262_144;
 /// Deleted names wait until there was no other deletion for this long...
@@ -86,6 +89,7 @@ pub(crate) struct Mark {
     pub(crate) id: u64,
     pub(crate) key: Key,
     pub(crate) hint: Hint,
+    pub(crate) zone: Zone,
     pub(crate) first: Instant,
     /// When it was created; `None` once a writer closed it.
     created: Option<Instant>,
@@ -213,14 +217,18 @@ impl Mark {
 pub(crate) struct Marks {
     by_id: HashMap<u64, Mark>,
     by_key: HashMap<Key, u64>,
-    due: BTreeSet<(Instant, u64, u64)>,
+    due: ZonedQueue<(Instant, u64, u64)>,
+    /// The zone whose turn it was last.
+    served: Zone,
+    /// Whether the marks outside the services have to wait.
+    serves_services_only: bool,
     went: BTreeSet<(u64, u64)>,
     /// Number of deletions so far.
     went_count: u64,
     went_first: Option<Instant>,
     went_last: Option<Instant>,
     /// Files found in new directories, the oldest first.
-    found: BTreeSet<(Time, u64)>,
+    found: ZonedQueue<(Time, u64)>,
     /// Deletions that were released together and are not all examined yet.
     burst: BTreeSet<u64>,
     /// The marks that a flush waits for: all except files that stay open for writing.
@@ -288,7 +296,7 @@ impl Marks {
             self.owed.insert(mark.id);
         }
         let late: Vec<u64> =
-            self.due.range((now, u64::MAX, u64::MAX)..).map(|&(_, _, id)| id).collect();
+            self.due.all().range((now, u64::MAX, u64::MAX)..).map(|&(_, _, id)| id).collect();
         for id in late {
             let Some(mark) = self.by_id.get_mut(&id) else { continue };
             let Wait::Until(due, order) = mark.wait else { continue };
@@ -297,8 +305,8 @@ impl Marks {
             }
             let soon = mark.created.map_or(now, |created| (created + PROBE_WAIT).clamp(now, due));
             mark.wait = Wait::Until(soon, order);
-            self.due.remove(&(due, order, id));
-            self.due.insert((soon, order, id));
+            self.due.remove(mark.zone, (due, order, id));
+            self.due.insert(mark.zone, (soon, order, id));
         }
     }
 
@@ -371,6 +379,7 @@ impl Marks {
             id,
             key: key.clone(),
             hint: Hint::default(),
+            zone: Zone::Folder,
             first: now,
             created: None,
             unclosed: None,
@@ -457,8 +466,8 @@ impl Marks {
             && let Wait::Until(due, _) = mark.wait
             && due <= now
         {
-            let first = self.due.first().map_or(now, |(first, ..)| now.min(*first));
-            mark.wait = Wait::Until(first, 0);
+            let first = self.due.all().first().map_or(now, |(first, ..)| now.min(*first));
+            mark.wait = Wait::Until(first, RULES_ORDER);
         }
     }
 
@@ -470,6 +479,14 @@ impl Marks {
             return;
         };
         mark.hint = mark.hint.with(Hint::PAIRED).without(Hint::PRECEDES_COPY);
+        if let Some(zone) = self.named(to).map(|(new, _)| new.zone) {
+            // Only marks of one zone keep their order.
+            if zone.is_service() {
+                mark.zone = zone;
+            } else {
+                self.assign(to, mark.zone);
+            }
+        }
         if matches!(mark.wait, Wait::Deletes(_)) && !is_transient(to.name.as_bytes()) {
             mark.wait = Wait::Until(now, self.next_id());
         }
@@ -534,7 +551,7 @@ impl Marks {
 
     /// When the next mark is due; `None` if there are no marks.
     pub(crate) fn next_due(&self) -> Option<Instant> {
-        let due = self.due.first().map(|&(due, ..)| due);
+        let due = self.heads().map(|(_, (due, ..))| due).min();
         due.into_iter().chain(self.went_due()).min()
     }
 
@@ -545,13 +562,47 @@ impl Marks {
         Some((self.went_last? + DELETE_QUIET).min(self.went_first? + DELETE_WAIT_MAX))
     }
 
-    /// Takes the next mark that is due.
+    /// The first mark of each zone that is being served. Ignore rules apply to the services too.
+    fn heads(&self) -> impl Iterator<Item = (Zone, (Instant, u64, u64))> {
+        self.due.heads().filter(|(zone, (_, order, _))| {
+            !self.serves_services_only || zone.is_service() || *order == RULES_ORDER
+        })
+    }
+
+    /// Sets whether the marks outside the services have to wait.
+    pub(crate) fn serve_services_only(&mut self, is_so: bool) {
+        self.serves_services_only = is_so;
+    }
+
+    /// Lets the mark of a name take its turns with those of a service. No mark leaves the services again.
+    pub(crate) fn assign(&mut self, key: &Key, zone: Zone) {
+        if zone.is_service()
+            && let Some(mark) = self.by_key.get(key).copied().and_then(|id| self.remove(id))
+        {
+            self.put(Mark { zone, ..mark });
+        }
+    }
+
+    /// All marks, in no order.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Mark> {
+        self.by_id.values()
+    }
+
+    /// Whether a flush has to wait for a mark.
+    pub(crate) fn is_owed(&self, id: u64) -> bool {
+        self.owed.contains(&id)
+    }
+
+    /// Takes the next mark that is due. The zones take turns.
     pub(crate) fn take_ready(&mut self, now: Instant) -> Option<Mark> {
         if self.went_due().is_some_and(|due| due <= now) {
             self.release_deletes(now);
         }
-        let &(due, _, id) = self.due.first()?;
-        if due > now { None } else { self.remove(id) }
+        let ready = self.heads().filter(|(_, (due, ..))| *due <= now);
+        let (zone, (.., id)) = ready
+            .min_by_key(|(zone, (_, order, _))| (*order != RULES_ORDER, *zone <= self.served))?;
+        self.served = zone;
+        self.remove(id)
     }
 
     /// Number of deletions so far.
@@ -577,9 +628,10 @@ impl Marks {
     /// Takes the mark of a lone deletion before its time. Files in new directories may be older, so
     /// it stays while there are any.
     pub(crate) fn take_lone(&mut self, key: &Key) -> Option<Mark> {
-        let (mark, Wait::Deletes(_)) = self.named(key).filter(|_| self.found.is_empty())? else {
+        let (mark, Wait::Deletes(_)) = self.named(key)? else { return None };
+        if self.serves_services_only || !self.found.all().is_empty() {
             return None;
-        };
+        }
         self.remove(mark.id)
     }
 
@@ -592,13 +644,13 @@ impl Marks {
     }
 
     /// Whether one of these files existed at this time.
-    pub(crate) fn has_found(&self, upto: Time) -> bool {
-        self.found.first().is_some_and(|(time, _)| *time <= upto)
+    pub(crate) fn has_found(&self, zone: Zone, upto: Time) -> bool {
+        self.found.first(zone).is_some_and(|(time, _)| time <= upto)
     }
 
     /// Takes the oldest of these files, if it existed at this time.
-    pub(crate) fn take_found(&mut self, upto: Time) -> Option<Mark> {
-        let (time, id) = self.found.first().copied()?;
+    pub(crate) fn take_found(&mut self, zone: Zone, upto: Time) -> Option<Mark> {
+        let (time, id) = self.found.first(zone)?;
         let mark = if time <= upto { self.remove(id) } else { None };
         mark.map(|mark| Mark { found: None, ..mark })
     }
@@ -654,7 +706,7 @@ impl Marks {
                 && let Wait::Deletes(order) = mark.wait
             {
                 mark.wait = Wait::Until(now, order);
-                self.due.insert((now, order, id));
+                self.due.insert(mark.zone, (now, order, id));
             }
         }
         (self.went_first, self.went_last) = (None, None);
@@ -665,10 +717,10 @@ impl Marks {
         self.by_key.remove(&mark.key);
         self.owed.remove(&id);
         if let Some(time) = mark.found {
-            self.found.remove(&(time, id));
+            self.found.remove(mark.zone, (time, id));
         }
         match mark.wait {
-            Wait::Until(due, order) => self.due.remove(&(due, order, id)),
+            Wait::Until(due, order) => self.due.remove(mark.zone, (due, order, id)),
             Wait::Deletes(order) => self.went.remove(&(order, id)),
         };
         Some(mark)
@@ -676,14 +728,14 @@ impl Marks {
 
     fn put(&mut self, mark: Mark) {
         match mark.wait {
-            Wait::Until(due, order) => self.due.insert((due, order, mark.id)),
+            Wait::Until(due, order) => self.due.insert(mark.zone, (due, order, mark.id)),
             Wait::Deletes(order) => self.went.insert((order, mark.id)),
         };
         if mark.busy_since.is_none() || !mark.stays_open || mark.awaits_check {
             self.owed.insert(mark.id);
         }
         if let Some(time) = mark.found.filter(|_| !mark.deferred) {
-            self.found.insert((time, mark.id));
+            self.found.insert(mark.zone, (time, mark.id));
         }
         self.by_key.insert(mark.key.clone(), mark.id);
         self.by_id.insert(mark.id, mark);

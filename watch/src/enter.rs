@@ -58,6 +58,9 @@ impl Watcher {
     /// Enters and lists some new directories. Returns whether there was work.
     pub(crate) fn step_fresh(&mut self, entries_max: usize, now: Instant) -> bool {
         let mut lane = std::mem::take(&mut self.fresh);
+        if !self.zones.is_empty() {
+            lane.bring_forward(|key| self.path_of(key).is_some_and(|it| self.zones.overlaps(&it)));
+        }
         let worked = self.step_lane(&mut lane, entries_max, now);
         // More directories may have been queued meanwhile.
         lane.append(std::mem::take(&mut self.fresh));

@@ -217,6 +217,9 @@ impl Watcher {
                 if self.tree.relink(id, key.clone()) && kept_its_name {
                     why = EnterReason::MovedWithin;
                 }
+                if self.zone_of(&key) != self.zone_of(&half.from) {
+                    self.assign_zones();
+                }
                 if let Some((_, old)) = old
                     && self.old_paths.add(&mut self.tree, old, id, now)
                 {

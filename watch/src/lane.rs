@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use pickbox_fs::{Dir, Listing, Stat};
 use pickbox_types::name::Name;
 
-use crate::tree::{DirId, Key};
+use crate::tree::{DirId, Key, Tree};
 
 /// How often to look for a directory that is not where it should be. The event that explains this
 /// is queued a moment after the change is visible, and is read before the next try. All tries
@@ -98,6 +98,19 @@ impl Lane {
     /// Adds a job in front of all others: going depth first keeps the queue of a walk short.
     pub(crate) fn push_next(&mut self, job: Job) {
         self.jobs.push_front(job);
+    }
+
+    /// Moves some jobs to the front, in their order.
+    pub(crate) fn bring_forward(&mut self, is_urgent: impl Fn(&Key) -> bool) {
+        let jobs = self.jobs.make_contiguous();
+        jobs.sort_by_cached_key(|job| !job.at.as_ref().is_some_and(&is_urgent));
+    }
+
+    /// The directories below the top that are not fully listed.
+    pub(crate) fn unlisted(&self, tree: &Tree) -> impl Iterator<Item = Key> {
+        let jobs = self.jobs.iter().chain(self.later.iter().map(|(_, job)| job));
+        let current = self.current.as_ref().and_then(|current| tree.key(current.id));
+        jobs.filter_map(|job| job.at.clone()).chain(current)
     }
 
     /// Takes the next job.

@@ -57,6 +57,7 @@ mod recheck;
 #[cfg(test)]
 mod rename_tests;
 mod run;
+mod services;
 mod sightings;
 #[cfg(any(test, feature = "simulated"))]
 pub mod simulated;

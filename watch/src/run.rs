@@ -12,7 +12,7 @@ use pickbox_fs::Folder;
 use pickbox_raft::clock;
 use pickbox_types::ignored::Ignored;
 use pickbox_types::name::RelPath;
-use pickbox_types::observation::Sighting;
+use pickbox_types::observation::{Sighting, WatchFocus};
 use pickbox_types::rules::RuleSet;
 
 use crate::barriers::{Asks, Barriers};
@@ -53,6 +53,10 @@ pub enum Ask {
     /// directories without a watch are listed. The answer is a [`Sighting::Flushed`] after the
     /// sightings of everything written before.
     Flush(u64),
+    /// The same for the directory of a service only.
+    FlushService(u64, RelPath),
+    /// Report the changes of services ahead of others.
+    Focus(WatchFocus),
     /// Send the current counts.
     Status(Sender<Counts>),
     /// Ignore these paths from now on: do not watch or examine them. Paths that are no longer
@@ -115,6 +119,8 @@ impl Handle {
             Ask::Examine(_) | Ask::Walk(_) => &self.asks,
             Ask::Sync(_)
             | Ask::Flush(_)
+            | Ask::FlushService(..)
+            | Ask::Focus(_)
             | Ask::Status(_)
             | Ask::Ignore(_)
             | Ask::Rules(_)
@@ -272,6 +278,10 @@ impl Watch {
             }
             Ask::Sync(reply) => self.barriers.sync(reply, &self.watcher),
             Ask::Flush(id) => self.barriers.flush(id, &mut self.watcher, clock::now()),
+            Ask::FlushService(id, directory) => {
+                self.barriers.flush_service(id, directory, &mut self.watcher);
+            }
+            Ask::Focus(focus) => self.watcher.focus(focus),
             Ask::Examine(path) => self.watcher.answer(path, clock::now()),
             Ask::Walk(top) => self.watcher.walks.request(top),
             Ask::Ignore(ignored) => self.watcher.ignore(ignored),

@@ -9,6 +9,7 @@ use pickbox_types::ignored::is_ignore_file;
 use pickbox_types::name::{Name, RelPath};
 use pickbox_types::observation::{Flushed, Hint, Observation, Place, Seen, Sighting};
 use pickbox_types::time::Time;
+use pickbox_types::zones::Zone;
 use rustix::io::Errno;
 
 use crate::dirty::{DEFER_MAX, Mark, NameEvent};
@@ -176,7 +177,7 @@ impl Watcher {
             if self.is_replaced_again(&mark, now) {
                 return self.dirty.put_back(mark, Some(now + LINK_PAUSE));
             }
-            self.tell_found(stat.ctime, now);
+            self.tell_found(mark.zone, stat.ctime, now);
             if stat.kind == Kind::Symlink && self.is_early_link(&mark, stat.ctime, now) {
                 // New directories are listed between the looks, and other marks need not wait for that.
                 return self.dirty.put_back(mark, self.fresh.has_work().then(|| now + LINK_PAUSE));
@@ -299,13 +300,13 @@ impl Watcher {
     /// Reports files in new directories that existed at that time. No event says when they were
     /// created, and they are marked later than files that changed after them: a git ref would be
     /// reported before its object (P10).
-    fn tell_found(&mut self, upto: Time, now: Instant) {
+    fn tell_found(&mut self, zone: Zone, upto: Time, now: Instant) {
         if std::mem::replace(&mut self.tells_found, true) {
             // A call from below: these files are reported in order already.
             return;
         }
         for _ in 0..FOUND_MAX {
-            let Some(mark) = self.dirty.take_found(upto) else { break };
+            let Some(mark) = self.dirty.take_found(zone, upto) else { break };
             if self.tell_above(mark.key.dir, now) {
                 self.look_for(mark, now);
             } else {
@@ -331,7 +332,7 @@ impl Watcher {
             && mark.hint.has(Hint::CREATED.with(Hint::MOVED_HERE))
             && !mark.hint.has(Hint::FRESH)
             && now < mark.first + DEFER_MAX
-            && (self.fresh.has_work() || self.dirty.has_found(changed))
+            && (self.is_listing(mark.zone) || self.dirty.has_found(mark.zone, changed))
     }
 
     fn unreadable(&mut self, mark: &Mark, place: Place, dir: &RelPath, errno: Errno, now: Instant) {

@@ -39,6 +39,10 @@ impl Steps {
             WatchRequest::Ignore(ignored) => self.watcher.ignore(ignored),
             WatchRequest::Rules(rules) => self.watcher.hot.follow(rules),
             WatchRequest::ReportOpenDatabases => self.watcher.reports_open_databases = true,
+            WatchRequest::FlushService(id, directory) => {
+                self.barriers.flush_service(id, directory, &mut self.watcher);
+            }
+            WatchRequest::Focus(focus) => self.watcher.focus(focus),
             WatchRequest::Flush(id) => self.barriers.flush(id, &mut self.watcher, now),
         }
     }

@@ -168,6 +168,12 @@ impl Walks {
         running.is_some_and(Walk::is_of_everything) || self.waiting.iter().any(RelPath::is_root)
     }
 
+    /// Whether a running or waiting walk is to find something that was missed in or above a directory.
+    pub(crate) fn seeks_at(&self, directory: &RelPath) -> bool {
+        let running = self.running.iter().filter(|walk| walk.purpose == Purpose::Needed);
+        running.flat_map(|walk| &walk.tops).chain(&self.waiting).any(|top| top.overlaps(directory))
+    }
+
     fn is_scanning(&self) -> bool {
         self.running.as_ref().is_some_and(|walk| walk.purpose == Purpose::Scan)
     }

@@ -11,6 +11,7 @@ use pickbox_fs::{Dir, Folder, FolderError, Whereabouts};
 use pickbox_types::ignored::Ignored;
 use pickbox_types::name::RelPath;
 use pickbox_types::observation::{Place, Sighting};
+use pickbox_types::zones::Zones;
 
 use crate::dirty::{Marks, NameEvent, Noted};
 use crate::hot::{HotPolicy, HotRules};
@@ -185,6 +186,7 @@ pub(crate) struct Watcher {
     pub(crate) unreadable: Unreadable,
     pub(crate) notices: Notices,
     pub(crate) hot: HotRules,
+    pub(crate) zones: Zones,
     /// Whether SQLite databases are reported while they are open.
     pub(crate) reports_open_databases: bool,
     pub(crate) outbox: VecDeque<Sighting>,
@@ -236,6 +238,7 @@ impl Watcher {
             unreadable: Unreadable::default(),
             notices: Notices::of(folder.root()),
             hot: options.hot,
+            zones: Zones::default(),
             reports_open_databases: false,
             outbox: VecDeque::new(),
             has_reported_gone: false,
@@ -328,7 +331,10 @@ impl Watcher {
     /// Marks a name for an event, and keeps the node of its directory as long as the mark exists.
     pub(crate) fn note(&mut self, key: &Key, what: NameEvent, now: Instant) {
         match self.dirty.note(key, what, now) {
-            Noted::New => self.tree.hold(key.dir),
+            Noted::New => {
+                self.tree.hold(key.dir);
+                self.dirty.assign(key, self.zone_of(key));
+            }
             Noted::Merged => {}
             Noted::Vanished => self.tree.release(key.dir),
             Noted::Full => self.lost_events(),

@@ -213,6 +213,8 @@ fn spawn_store(
                 WatchRequest::Examine(path) => Ask::Examine(path.clone()),
                 WatchRequest::Rescan(path) => Ask::Walk(path.clone()),
                 WatchRequest::Flush(id) => Ask::Flush(*id),
+                WatchRequest::FlushService(id, path) => Ask::FlushService(*id, path.clone()),
+                WatchRequest::Focus(focus) => Ask::Focus(focus.clone()),
                 WatchRequest::Ignore(ignored) => Ask::Ignore(ignored.clone()),
                 WatchRequest::Rules(rules) => Ask::Rules(rules.clone()),
                 WatchRequest::ReportOpenDatabases => Ask::ReportOpenDatabases,

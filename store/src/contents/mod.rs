@@ -61,6 +61,7 @@ use crate::placed::LocalId;
 use crate::scrub::{ScrubKind, ScrubReport};
 use crate::time::Time;
 use crate::transfers::{Direction, TransferCounts};
+use crate::zones::{Zone, Zones};
 
 /// Bytes of one piece, at most.
 pub const PIECE_BYTES: usize = 1024 * 1024;
@@ -73,7 +74,7 @@ pub const OFFERS_ACTIVE_MAX: usize = 64;
 pub const CLASS_SLOTS: usize = 2;
 /// The size classes, as binary logarithms. Smaller and larger contents belong to the first and the last.
 const SIZE_CLASSES: RangeInclusive<u32> = 15..=38;
-/// Offers of one peer that this node accepts at a time.
+/// Offers of one peer that this node accepts at a time, and as many again for each service.
 pub const OFFERS_PER_PEER_MAX: usize = 2 * OFFERS_ACTIVE_MAX;
 /// Contents that are received at a time, each with an open file, besides [`CLASS_SLOTS`]. More wait.
 pub const PULLS_ACTIVE_MAX: usize = 32;
@@ -243,6 +244,10 @@ pub enum ContentCommand {
         /// How it may be delivered.
         form: FetchForm,
     },
+    /// A service needs a content that is being fetched.
+    Prefer(ContentId, Zone),
+    /// The services have changed. Each has slots of its own for transfers, and a fair share of the links.
+    Zones(Zones),
     /// The engine no longer wants this content in staging, or no longer wants it fetched. It is removed unless an offer
     /// of a peer still needs it. Sent only because of log entries.
     Release(ContentId),

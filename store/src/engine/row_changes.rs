@@ -119,6 +119,7 @@ impl Engine {
             && !holds_nothing
         {
             self.ask_again(former, row)?;
+            self.note_zone_crossing(former, row)?;
             if row.base.is_none() && exposes(former, row) {
                 self.pending.expose(id);
             }

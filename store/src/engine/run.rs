@@ -165,6 +165,7 @@ impl Engine {
         self.end_snapshots()?;
         self.queue_large_transactions();
         self.propose()?;
+        self.focus_watcher();
         self.flush_journal()?;
         send(self)?;
         self.tick()?;
@@ -232,7 +233,7 @@ impl Engine {
         take!(channels.contents, Event::Content);
         take!(channels.synced, Event::Synced);
         take!(channels.peers, |(from, bytes)| Event::Peer(from, bytes));
-        if self.takes_sightings() {
+        if self.reads_sightings() {
             // All that the channel holds: each placed file has an echo, and edits of users wait behind the echoes.
             for _ in 0..channels.sightings.len() {
                 if self.is_next_batch_full() {
@@ -253,11 +254,20 @@ impl Engine {
         self.is_live() && self.pending.queued_count() < OUTBOX_MAX
     }
 
+    /// Whether the watcher's channel is read. Services have room beyond a full outbox.
+    fn reads_sightings(&self) -> bool {
+        self.takes_sightings()
+            || self.is_live()
+                && self.order.services.is_focus_exclusive()
+                && self.pending.queued_count() < 2 * OUTBOX_MAX
+    }
+
     /// Whether the next proposal is full already. More rows and bytes would only be pushed out of memory
     /// before their turn, and be read again.
     fn is_next_batch_full(&self) -> bool {
         let Outbound { data, sent_ms, .. } = &self.outbound;
         self.pending.in_flight_count() > 0
+            && !self.order.services.is_focus_exclusive()
             && self.clock.now_ms < sent_ms + BATCH_WAIT_MS
             && (data.fills_next_proposal() || self.pending.queued_count() >= NEXT_BATCH_ROWS)
     }
@@ -275,7 +285,7 @@ impl Engine {
     fn wait(&self, channels: &Channels, sleep: Duration) -> ControlFlow<(), Option<Event>> {
         let (no_sightings, is_ahead) = (never(), self.is_next_batch_full());
         let sightings =
-            if self.takes_sightings() && !is_ahead { &channels.sightings } else { &no_sightings };
+            if self.reads_sightings() && !is_ahead { &channels.sightings } else { &no_sightings };
         ControlFlow::Continue(select_biased! {
             recv(channels.stop) -> stop => match stop {
                 Ok(()) => return ControlFlow::Break(()),

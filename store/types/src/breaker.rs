@@ -163,6 +163,15 @@ impl<T> Breaker<T> {
         earlier.max(latest)
     }
 
+    /// Whether some of the lost files would be too many by themselves.
+    pub fn is_mass_among(&self, rule: HoldRule, is_meant: impl Fn(&T) -> bool) -> bool {
+        let meant: Vec<_> = self.losses().filter(|(.., loss)| is_meant(loss)).collect();
+        self.moments.iter().chain(&self.latest).any(|moment| {
+            let lost = meant.iter().filter(|(file, at_ms, _)| moment.counts(*file, *at_ms));
+            rule.is_exceeded(count(lost.count()), moment.files)
+        })
+    }
+
     /// The lost files, each with the time of its deletion.
     pub fn losses(&self) -> impl Iterator<Item = (FileId, u64, &T)> {
         self.losses.iter().map(|(file, (at_ms, loss))| (*file, *at_ms, loss))

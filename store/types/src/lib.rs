@@ -86,5 +86,6 @@ pub mod unreleased;
 pub mod why;
 pub mod writers;
 pub mod xattr;
+pub mod zones;
 
 pub use pickbox_raft::terminal;

@@ -13,6 +13,7 @@ use crate::ignored::Ignored;
 use crate::name::{Name, RelPath};
 use crate::rules::RuleSet;
 use crate::stat::{Kind, Stat};
+use crate::zones::Zones;
 
 /// Which watched tree a path belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -320,6 +321,15 @@ impl Sighting {
     }
 }
 
+/// Which changes the watcher reports ahead of their turn.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WatchFocus {
+    /// The services.
+    pub zones: Zones,
+    /// Whether all other changes have to wait, because the engine has no room for them.
+    pub is_exclusive: bool,
+}
+
 /// A request of the engine to the watcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchRequest {
@@ -329,6 +339,10 @@ pub enum WatchRequest {
     Rescan(RelPath),
     /// Send [`Sighting::Flushed`] when everything written before has been reported (trap T28).
     Flush(u64),
+    /// The same for the directory of a service only.
+    FlushService(u64, RelPath),
+    /// Report the changes of services ahead of others.
+    Focus(WatchFocus),
     /// New ignore rules: ignored paths are neither watched nor observed.
     Ignore(Arc<Ignored>),
     /// New rules by pattern, for their key `open`.

@@ -129,6 +129,24 @@ impl Watcher {
         !self.unwatched.is_empty() || !self.doubted.is_empty()
     }
 
+    /// Has the part of a sweep listed that concerns one directory. A sweep itself would wait for the marks of all others.
+    pub(crate) fn sweep_at(&mut self, directory: &RelPath) {
+        let top = self.root().and_then(|root| self.tree.find(root, directory));
+        let is_below = |id: &DirId| top.is_some_and(|top| self.tree.is_within(*id, top));
+        let mut doubted: BTreeSet<_> = self.doubted.extract_if(.., is_below).collect();
+        if !doubted.is_empty() && self.tree.linked_count() <= DOUBTED_MAX {
+            doubted.extend(self.tree.linked().map(|(id, _)| id));
+            // The next sweep lists the rest.
+            self.doubted.extend(self.root());
+        }
+        let running = self.walks.running.iter().filter(|walk| walk.purpose == Purpose::Sweep);
+        let begun = running.flat_map(|walk| walk.lane.unlisted(&self.tree));
+        let keys = self.unwatched.union(&doubted).filter_map(|id| self.tree.key(*id)).chain(begun);
+        for key in keys.filter(|key| self.concerns(key, directory)).collect::<BTreeSet<_>>() {
+            self.push_fresh(key, EnterReason::Sweep);
+        }
+    }
+
     fn lane_to_sweep(&mut self) -> Lane {
         let mut lane = Lane::default();
         let mut doubted = std::mem::take(&mut self.doubted);

@@ -13,6 +13,7 @@ use crate::contents::{
     ContentEvent, FETCHES_MAX, FetchFailure, FetchForm, PULLS_ACTIVE_MAX, SMALL_BATCH_BYTES,
     SMALL_BATCH_COUNT,
 };
+use crate::zones::Zone;
 
 /// First pause after no peer had it; doubled up to [`BACKOFF_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
@@ -38,6 +39,17 @@ pub(super) struct Fetches {
 impl Fetches {
     pub(super) fn is_empty(&self) -> bool {
         self.wanted.is_empty()
+    }
+
+    pub(super) fn zone_of(&self, content: ContentId) -> Option<Zone> {
+        self.wanted.get(&content).map(|fetch| fetch.zone)
+    }
+
+    /// Queues a small content for a peer. Those of services go first.
+    fn queue_small(&mut self, peer: NodeId, content: ContentId) {
+        let is_urgent = self.zone_of(content).is_some_and(Zone::is_service);
+        let queue = self.small.entry(peer).or_default();
+        queue.insert(if is_urgent { 0 } else { queue.len() }, content);
     }
 
     /// The next contents to request from this peer.
@@ -71,6 +83,7 @@ struct SmallRequest {
 #[derive(Debug)]
 struct Fetch {
     size: u64,
+    zone: Zone,
     hints: Vec<NodeId>,
     /// Peers that do not have it, or sent other bytes.
     excluded: BTreeSet<NodeId>,
@@ -132,6 +145,27 @@ impl Machine {
         }
     }
 
+    /// A service needs a wanted content.
+    pub(super) fn prefer_fetch(&mut self, content: ContentId, zone: Zone) {
+        let fetch = self.fetches.wanted.get_mut(&content);
+        let Some(fetch) = fetch.filter(|it| !it.zone.is_service()) else { return };
+        fetch.zone = zone;
+        if fetch.is_small() {
+            // As a rule it was queued a moment ago.
+            let peer = self.fetches.small.iter_mut().find_map(|(peer, queue)| {
+                queue.pop_back_if(|last| *last == content).and(Some(*peer))
+            });
+            if let Some(peer) = peer {
+                self.fetches.queue_small(peer, content);
+            }
+        } else if fetch.state == FetchState::Queued {
+            self.queue_fetch(content);
+        }
+        for key in self.pulls.keys_where(|pull| pull.sealed == Some(content)) {
+            self.assign_pull(key, zone);
+        }
+    }
+
     /// Offers of peers need a content that was renamed away.
     pub(super) fn fetch_for_offers(&mut self, content: ContentId, size: u64) {
         if !self.fetches.wanted.contains_key(&content) {
@@ -148,6 +182,7 @@ impl Machine {
     ) {
         let fetch = Fetch {
             size,
+            zone: Zone::Folder,
             hints,
             excluded: BTreeSet::new(),
             state: FetchState::Queued,
@@ -167,7 +202,7 @@ impl Machine {
             return self.start_fetch(content, size);
         }
         fetch.state = FetchState::Queued;
-        self.fetches.large.push(content, fetch.size);
+        self.fetches.large.push(content, fetch.size, fetch.zone);
         self.start_queued_fetches();
     }
 
@@ -218,7 +253,7 @@ impl Machine {
         let size = fetch.size;
         self.set_state(content, FetchState::Requested);
         if small {
-            self.fetches.small.entry(peer).or_default().push_back(content);
+            self.fetches.queue_small(peer, content);
             self.request_small(peer);
         } else {
             self.pull_content(content, size, peer);
@@ -387,7 +422,7 @@ impl Machine {
             if gone.contains(&content) {
                 self.source_gone(content, from);
             } else if !answered.contains(&content) {
-                self.fetches.small.entry(from).or_default().push_back(content);
+                self.fetches.queue_small(from, content);
             } else if let Some(fetch) = self.fetches.wanted.get_mut(&content) {
                 // If the bytes turn out to be wrong, this peer is not asked again.
                 fetch.excluded.insert(from);

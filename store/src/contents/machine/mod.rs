@@ -3,6 +3,7 @@
 //!
 //! Time is a [`Duration`] since any fixed moment, and never goes back.
 
+mod fair_window;
 mod fetches;
 mod headroom;
 mod lanes;
@@ -14,6 +15,7 @@ mod progress;
 mod pull;
 mod pulls;
 mod requests;
+mod services;
 mod settled;
 mod staged;
 #[cfg(test)]
@@ -26,6 +28,7 @@ use std::time::Duration;
 
 use pickbox_raft::core::ids::{Incarnation, NodeId};
 
+use self::fair_window::FairWindow;
 use self::fetches::Fetches;
 use self::offers::Offers;
 pub use self::ports::{Action, Done, Durability, Input, PullFailure, PullKey, Transit};
@@ -35,6 +38,7 @@ use self::window::Window;
 use super::message::{Dialect, Message, PageForm, Source};
 use super::{ContentCommand, ContentEvent, EndedOffer};
 use crate::content_id::ContentId;
+use crate::zones::Zones;
 
 /// How often the machine looks for stalled transfers while anything is under way.
 pub const TICK: Duration = Duration::from_millis(500);
@@ -51,6 +55,7 @@ struct PeerState {
     up: bool,
     dialect: Dialect,
     window: Window,
+    fair_window: FairWindow,
     /// When its last piece came.
     last_piece: Duration,
     /// When it last reported progress with an offer of this node.
@@ -88,6 +93,7 @@ pub struct Machine {
     pulls: Pulls,
     fetches: Fetches,
     staged: StagedSet,
+    zones: Zones,
     actions: Vec<Action>,
 }
 
@@ -106,6 +112,7 @@ impl Machine {
             pulls: Pulls::default(),
             fetches: Fetches::default(),
             staged: StagedSet::recovered(staged),
+            zones: Zones::default(),
             actions: Vec::new(),
         }
     }
@@ -149,6 +156,8 @@ impl Machine {
             ContentCommand::Fetch { content, size, from, form } => {
                 self.fetch(content, size, from, form);
             }
+            ContentCommand::Prefer(content, zone) => self.prefer_fetch(content, zone),
+            ContentCommand::Zones(zones) => self.set_zones(zones),
             ContentCommand::Release(content) => self.release(content),
             ContentCommand::Adopted { content, author } => self.adopted(content, author),
             ContentCommand::Forget { origin, id } => self.forget_offer(origin, id),

@@ -8,6 +8,7 @@ use pickbox_raft::core::ids::NodeId;
 use super::lanes::Lanes;
 use super::meter::Meter;
 use super::offer::{Offer, OfferState, OwnCopy, PeerCopy, PeerProgress};
+use super::services::zone_of_offer;
 use super::{Action, Machine, PullFailure, PullKey, UNSENT_ENDS_MAX};
 use crate::content_id::ContentId;
 use crate::contents::message::{Message, OfferId, OfferRefusal, Source};
@@ -54,8 +55,24 @@ impl Machine {
     /// Starts an offer of the engine, or queues it. The queue needs no limit of its own: it has at most one offer for
     /// each pending file, and a refused one would only come again.
     pub(super) fn offer(&mut self, request: OfferRequest) {
-        self.offers.lanes.push(request.ticket, request.expect.size);
+        self.offers.lanes.push(
+            request.ticket,
+            request.expect.size,
+            zone_of_offer(&request, &self.zones),
+        );
         self.offers.queue.insert(request.ticket, request);
+        self.open_queued_offers();
+    }
+
+    /// Moves the queued offers to the zones that they have now.
+    pub(super) fn requeue_offers(&mut self) {
+        for (ticket, request) in &self.offers.queue {
+            self.offers.lanes.push(
+                *ticket,
+                request.expect.size,
+                zone_of_offer(request, &self.zones),
+            );
+        }
         self.open_queued_offers();
     }
 

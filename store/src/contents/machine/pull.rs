@@ -13,6 +13,7 @@ use crate::content_id::ContentId;
 use crate::contents::PIECE_BYTES_U64;
 use crate::contents::message::Source;
 use crate::name::RelPath;
+use crate::zones::Zone;
 
 /// Contents from this size on are fetched from all peers at once. A smaller one would only wait for the farthest.
 const SHARED_BYTES_MIN: u64 = 4 * PIECE_BYTES_U64;
@@ -24,6 +25,7 @@ pub(super) struct Pull {
     pub(super) from: NodeId,
     pub(super) source: Source,
     pub(super) size: u64,
+    pub(super) zone: Zone,
     pub(super) stage: PullStage,
     /// The content, according to the offering node.
     pub(super) sealed: Option<ContentId>,
@@ -76,6 +78,7 @@ impl Pull {
             from,
             source,
             size,
+            zone: Zone::Folder,
             stage: PullStage::Queued,
             sealed,
             path: None,

@@ -17,7 +17,7 @@ use crate::name::RelPath;
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
     pub(super) all: BTreeMap<PullKey, Pull>,
-    lanes: Lanes<PullKey, PULLS_ACTIVE_MAX>,
+    pub(super) lanes: Lanes<PullKey, PULLS_ACTIVE_MAX>,
     /// The number of the last request for a piece.
     pub(super) requests: u64,
     /// Sizes of contents whose chunks did not fit. The size is all that is known of an offer at its start.
@@ -76,7 +76,8 @@ impl Machine {
         }
         let is_its =
             |key: &&PullKey| matches!(key, PullKey::Offer { origin, .. } if *origin == from);
-        if self.pulls.all.keys().filter(is_its).count() >= OFFERS_PER_PEER_MAX {
+        let most = OFFERS_PER_PEER_MAX * (1 + self.zones.services().len());
+        if self.pulls.all.keys().filter(is_its).count() >= most {
             return self.send(from, Message::Failed { id, reason: OfferRefusal::Busy });
         }
         self.enqueue(key, Pull::new(from, Source::Offer(id), size, content));
@@ -99,13 +100,14 @@ impl Machine {
         self.enqueue(key, Pull::new(from, Source::Content(content), size, Some(content)));
     }
 
-    fn enqueue(&mut self, key: PullKey, pull: Pull) {
-        self.pulls.lanes.push(key, pull.size);
+    fn enqueue(&mut self, key: PullKey, mut pull: Pull) {
+        pull.zone = self.zone_of(key);
+        self.pulls.lanes.push(key, pull.size, pull.zone);
         self.pulls.all.insert(key, pull);
         self.start_queued();
     }
 
-    fn start_queued(&mut self) {
+    pub(super) fn start_queued(&mut self) {
         while let Some(key) = self.pulls.lanes.start_next() {
             self.start(key);
         }
@@ -128,9 +130,9 @@ impl Machine {
     /// Drops all bytes of a pull and begins again.
     pub(super) fn restart(&mut self, key: PullKey) {
         let Some(pull) = self.pulls.all.get_mut(&key) else { return };
-        let path = pull.path.take();
+        let (path, zone) = (pull.path.take(), pull.zone);
         *pull = Pull::new(pull.from, pull.source, pull.size, pull.sealed);
-        pull.path = path;
+        (pull.path, pull.zone) = (path, zone);
         self.act(Action::Abandon(key));
         self.start(key);
     }
@@ -144,8 +146,10 @@ impl Machine {
         basis: Option<ContentId>,
     ) {
         let Some(pull) = self.pulls.all.get_mut(&PullKey::Offer { origin, id }) else { return };
+        let zone = self.zones.at(&path);
         (pull.path, pull.basis) = (Some(path), basis);
         self.actions.extend(basis.map(Action::Index));
+        self.assign_pull(PullKey::Offer { origin, id }, zone);
     }
 
     /// The path of an offered file, if that had a version before, with the same permissions.

@@ -2,7 +2,7 @@
 //!
 //! Pieces may come in any order. Whenever a request may be lost, its bytes are wanted again, and a late answer is ignored.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use super::pull::{Pull, PullStage};
 use super::window::Sample;
 use super::{Action, Machine, PullKey, Transit};
 use crate::contents::message::{Dialect, Message, Source};
+use crate::zones::Zone;
 
 /// How long a peer may send no piece, or no page, before it is asked again.
 const REQUEST_STALL: Duration = Duration::from_secs(5);
@@ -21,6 +22,16 @@ const FAIR_REQUEST_EVERY: u64 = 4;
 const FETCH_WEIGHT: u64 = 8;
 /// If one chunk is damaged this often, its checksum is wrong, or the offered file changed unnoticed.
 const DAMAGES_MAX: u32 = 3;
+
+/// Among the services that want bytes from a peer, the one whose last request is the oldest.
+fn next_service(pulls: &BTreeMap<PullKey, Pull>, peer: NodeId) -> Option<Zone> {
+    let mut last_requests = BTreeMap::<_, u64>::new();
+    for pull in pulls.values().filter(|pull| pull.zone.is_service() && pull.wants_from(peer)) {
+        let last = last_requests.entry(pull.zone).or_default();
+        *last = pull.last_request.max(*last);
+    }
+    last_requests.into_iter().min_by_key(|(_, last)| *last).map(|(zone, _)| zone)
+}
 
 impl Machine {
     /// Requests the next page of the list. From a peer that has no lists, all bytes are wanted.
@@ -96,7 +107,8 @@ impl Machine {
         }
     }
 
-    /// Requests as much from the peer as its window allows. The pull that lacks least comes first.
+    /// Requests as much from the peer as its window allows. Services come first, in turn, and then the pull that lacks
+    /// least.
     fn request_pieces(&mut self, peer: NodeId) {
         while let Some(state) = self.peers.get_mut(&peer).filter(|state| state.up) {
             let (unanswered, number) = (self.pulls.unanswered_bytes(peer), self.pulls.requests + 1);
@@ -105,13 +117,26 @@ impl Machine {
                 (_, Source::Offer(_)) => pull.size - pull.present,
                 (_, Source::Content(_)) => (pull.size - pull.present).saturating_mul(FETCH_WEIGHT),
             };
+            let service = next_service(&self.pulls.all, peer);
+            let zone = if number.is_multiple_of(FAIR_REQUEST_EVERY) {
+                Zone::Folder
+            } else {
+                service.unwrap_or_default()
+            };
             let wanting = self.pulls.all.values_mut().filter(|pull| pull.wants_from(peer));
-            let Some(pull) = wanting.min_by_key(rank) else { return };
-            let len_max = state.window.admit(unanswered, self.now);
+            let Some(pull) = wanting.filter(|pull| zone.covers(pull.zone)).min_by_key(rank) else {
+                return;
+            };
+            let len_max = match service {
+                Some(_) => state.fair_window.admit(unanswered, self.now),
+                None => state.window.admit(unanswered, self.now),
+            };
             let Some(range) = len_max.and_then(|len| pull.request(peer, len, self.now)) else {
                 return;
             };
-            state.window.requested(range.end - range.start, self.now);
+            if service.is_none() {
+                state.window.requested(range.end - range.start, self.now);
+            }
             (pull.last_request, self.pulls.requests) = (number, number);
             let len = u32::try_from(range.end - range.start).unwrap_or(u32::MAX);
             let request = Message::Get { source: pull.source, offset: range.start, len };
@@ -136,7 +161,11 @@ impl Machine {
         // If it was held for longer, it answers an earlier request for the same bytes.
         if let Some(delay) = now.checked_sub(request.at + held) {
             let sample = Sample { len, wire_bytes, asked_at: request.at, delay, unanswered };
-            self.peer(from).window.answered(&sample, now);
+            let peer = self.peer(from);
+            // The queue that a service causes is gone when the other transfers go on.
+            if !peer.fair_window.take(&sample, now) {
+                peer.window.answered(&sample, now);
+            }
         }
         // First, so that the peer works while this node writes.
         self.request_pieces(from);

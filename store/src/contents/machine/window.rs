@@ -16,7 +16,7 @@ use crate::contents::{PIECE_BYTES_U64, WINDOW_PIECES};
 pub(super) const PIECE_BYTES_MIN: u64 = 4 * 1024;
 const WINDOW_BYTES_MIN: u64 = PIECE_BYTES_MIN;
 const WINDOW_BYTES_FIRST: u64 = 64 * 1024;
-const WINDOW_BYTES_MAX: u64 = WINDOW_PIECES * PIECE_BYTES_U64;
+pub(super) const WINDOW_BYTES_MAX: u64 = WINDOW_PIECES * PIECE_BYTES_U64;
 /// Most pieces into which the window is cut.
 const PIECES_MAX: u64 = 32;
 /// The queue that a transfer may cause, besides a quarter of the round trip.

@@ -77,6 +77,16 @@ impl ReadJob {
         matches!(self, Self::Copy { key, .. } if *key == pull)
     }
 
+    /// The transfer that waits for it.
+    fn transfer(&self) -> PullKey {
+        match *self {
+            Self::List { source: Source::Offer(id), .. } => PullKey::Own(id.ticket),
+            Self::List { source: Source::Content(content), .. } => PullKey::Content(content),
+            Self::Snapshot { ticket, .. } | Self::Database { ticket, .. } => PullKey::Own(ticket),
+            Self::Copy { key, .. } => key,
+        }
+    }
+
     fn size(&self) -> u64 {
         match self {
             Self::List { size, .. } | Self::Snapshot { size, .. } | Self::Database { size, .. } => {
@@ -100,11 +110,15 @@ impl ContentWorker {
     }
 
     /// Reads one piece for one job, and returns the size of its file. The oldest job and the shortest take turns, so that
-    /// small files do not wait behind a large one, and the large one does not wait for ever.
+    /// small files do not wait behind a large one, and the large one does not wait for ever. In half of the turns, the jobs
+    /// of services come first.
     fn step_next_job(&mut self) -> Option<u64> {
-        let shortest =
-            || (0..self.jobs.len()).min_by_key(|at| self.jobs.get(*at).map(ReadJob::size));
-        let at = if self.turns.is_multiple_of(2) { 0 } else { shortest().unwrap_or(0) };
+        let (prefers_short, prefers_services) = (self.turns % 2 == 1, self.turns % 4 >= 2);
+        let rank = |job: &ReadJob| {
+            let yields = prefers_services && !self.machine.zone_of(job.transfer()).is_service();
+            (yields, prefers_short.then(|| job.size()))
+        };
+        let (at, _) = self.jobs.iter().enumerate().min_by_key(|(_, job)| rank(job))?;
         let size = self.jobs.get(at)?.size();
         let job = self.jobs.remove(at);
         if self.step_job(&job) {

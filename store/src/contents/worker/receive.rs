@@ -122,7 +122,7 @@ impl ContentWorker {
         };
         let ready = self.assemblies.iter().filter(|(pull, assembly)| has_work(**pull, assembly));
         let mut ready: Vec<_> = ready.map(|(pull, assembly)| (assembly.rest(), *pull)).collect();
-        ready.sort_unstable();
+        ready.sort_by_cached_key(|(rest, pull)| (!self.machine.zone_of(*pull).is_service(), *rest));
         let mut budget = 2 * PIECE_BYTES_U64;
         if self.turns.is_multiple_of(4) {
             ready.reverse();
@@ -177,6 +177,7 @@ impl ContentWorker {
             && self.assemblies.iter().any(|(key, other)| {
                 matches!(key, PullKey::Offer { origin: same, .. } if *same == origin)
                     && other.partial.size() <= 2 * size
+                    && self.machine.zone_of(whole.key).covers(self.machine.zone_of(*key))
                     && other.search.next_chunk >= other.chunks.len().max(1)
             })
     }

@@ -9,7 +9,7 @@
 //! again, and the flush waits for the row that has the file then.
 //!
 //! One question to the watcher stands for all flushes that waited when it was asked, as with reads. A flush of one path
-//! waits only for the work that concerns it ([`super::awaited_files`]).
+//! waits only for the work that concerns it ([`super::awaited_files`]). Each service has questions of its own.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use pickbox_raft::core::ids::Serial;
 
 use crate::engine::clients::explain::PendingItem;
 use crate::engine::clients::flush_waits::{
-    Departed, FLUSHES_MAX, NO_LEADER_MS, PendingFlush, by_path, reply_all,
+    Departed, FLUSHES_MAX, NO_LEADER_MS, PendingFlush, WatcherQuestion, by_path, reply_all,
 };
 use crate::engine::fatal::Fatal;
 use crate::engine::gates::{Activity, Halt};
@@ -32,6 +32,7 @@ use crate::name::RelPath;
 use crate::observation::Flushed;
 use crate::placed::LocalId;
 use crate::writers::Reach;
+use crate::zones::Zone;
 
 /// Paths that an answer names of one kind.
 const NAMED_MAX: usize = 8;
@@ -39,7 +40,9 @@ const NAMED_MAX: usize = 8;
 impl Engine {
     /// Asks the watcher for a look. All such requests go through here, because a flush counts them.
     pub(in crate::engine) fn ask_watch(&mut self, ask: WatchRequest) {
-        self.clients.barriers.flushes.looks_asked += 1;
+        if let WatchRequest::Examine(path) | WatchRequest::Rescan(path) = &ask {
+            self.clients.barriers.flushes.look_asked(path, self.order.services.zones());
+        }
         self.out.push_back(Outgoing::Watch(ask));
     }
 
@@ -64,15 +67,16 @@ impl Engine {
             // Paths that the missing rules may ignore are left alone meanwhile, so the log may lack them.
             return;
         }
-        if let Some(id) = self.clients.barriers.flushes.next_question() {
-            self.out.push_back(Outgoing::Watch(WatchRequest::Flush(id)));
+        for (id, zone) in self.clients.barriers.flushes.next_questions(self.order.services.zones())
+        {
+            self.out.push_back(self.order.services.flush_request(id, zone));
         }
     }
 
     /// The watcher was too busy to take a request.
     pub(in crate::engine) fn not_taken(&mut self, ask: &WatchRequest) {
         match ask {
-            WatchRequest::Flush(id) => {
+            WatchRequest::Flush(id) | WatchRequest::FlushService(id, _) => {
                 self.round_not_taken(*id);
                 let flushes = &mut self.clients.barriers.flushes;
                 if let Some(question) = flushes.take_question(*id) {
@@ -80,6 +84,7 @@ impl Engine {
                 }
             }
             WatchRequest::Ignore(_) => self.sightings.ignoring.mark_unsent(),
+            WatchRequest::Focus(_) => self.order.services.focus_not_taken(),
             WatchRequest::Rules(_) => self.tell_watcher_rules(),
             WatchRequest::ReportOpenDatabases => self.databases.is_watcher_told = false,
             WatchRequest::Examine(_) | WatchRequest::Rescan(_) => {
@@ -89,31 +94,43 @@ impl Engine {
         }
     }
 
+    /// Takes the question that the watcher has answered, unless it has to be asked again.
+    fn close_question(&mut self, id: u64) -> Result<Option<WatcherQuestion>, Fatal> {
+        let Some(question) = self.clients.barriers.flushes.question(id) else { return Ok(None) };
+        let (zone, misses_rules) = (question.zone, self.misses_rules());
+        if !misses_rules {
+            // It stays out meanwhile, because these steps may ask for looks.
+            for below in question.waiting.iter().map(|it| it.below.clone()).collect::<Vec<_>>() {
+                self.end_lingering(&self.scope_of(&below)?)?;
+            }
+            self.end_waits_for_watcher(zone)?;
+        }
+        let flushes = &mut self.clients.barriers.flushes;
+        match flushes.take_question(id) {
+            Some(question) if misses_rules => flushes.ask_again(question.waiting),
+            Some(question) if question.is_outdated => {
+                let id = flushes.question_for(zone, question.waiting);
+                self.out.push_back(self.order.services.flush_request(id, zone));
+            }
+            question => return Ok(question),
+        }
+        Ok(None)
+    }
+
     /// The watcher has reported everything that was written before it was asked.
     pub(in crate::engine) fn flushed(&mut self, flushed: &Flushed) -> Result<(), Fatal> {
-        let Some(question) = self.clients.barriers.flushes.take_question(flushed.id) else {
-            return Ok(());
-        };
-        if self.misses_rules() {
-            self.clients.barriers.flushes.ask_again(question.waiting);
-            return Ok(());
+        let Some(question) = self.close_question(flushed.id)? else { return Ok(()) };
+        if question.zone.is_service() {
+            self.review_holds()?;
+        } else {
+            self.guard_flushed()?;
         }
-        for flush in &question.waiting {
-            self.end_lingering(&self.scope_of(&flush.below)?)?;
-        }
-        self.end_waits_for_watcher()?;
-        if self.clients.barriers.flushes.looks_asked > question.looks_asked {
-            let id = self.clients.barriers.flushes.question_for(question.waiting);
-            self.out.push_back(Outgoing::Watch(WatchRequest::Flush(id)));
-            return Ok(());
-        }
-        self.guard_flushed()?;
         let serial = self
             .outbound
             .in_flight
             .as_ref()
             .map_or(self.outbound.last_serial, |it| it.proposal.serial);
-        self.follow_departed(flushed.id, serial)?;
+        self.follow_departed(flushed.id, question.zone, serial)?;
         if question.waiting.is_empty() {
             return Ok(());
         }
@@ -122,6 +139,10 @@ impl Engine {
         let mut paths_of = Vec::new();
         for (below, waiting) in by_path(question.waiting) {
             let below = self.scope_of(&below)?;
+            if !question.zone.covers(self.order.services.zones().at(&below)) {
+                self.clients.barriers.flushes.widen(waiting);
+                continue;
+            }
             let mut items: BTreeSet<PendingItem> = BTreeSet::new();
             if below.is_root() {
                 items.extend(&pending);
@@ -143,7 +164,7 @@ impl Engine {
             let elsewhere = flushed.open.len() - paths.len();
             let open = PathSample { count: flushed.open_count.saturating_sub(elsewhere), paths };
             let unreadable = self.unreadable_at(&below).cloned().collect();
-            self.hurry(&items);
+            self.hurry(&items)?;
             let flush = PendingFlush {
                 waiting,
                 below,
@@ -165,10 +186,12 @@ impl Engine {
     }
 
     /// Decides what was put off in case the watcher had more to report.
-    fn end_waits_for_watcher(&mut self) -> Result<(), Fatal> {
+    fn end_waits_for_watcher(&mut self, zone: Zone) -> Result<(), Fatal> {
         // A file that left its place and was not found by now was deleted.
         for id in self.pending.missing_until(u64::MAX) {
-            self.end_missing(id)?;
+            if zone.covers(self.zone_of_row(id)?) {
+                self.end_missing(id)?;
+            }
         }
         self.claim_files()?;
         for id in self.pending.quarantined().collect::<Vec<_>>() {
@@ -183,10 +206,11 @@ impl Engine {
     }
 
     /// Lets the flushes that seek files wait for the rows that have them at the watcher's answer to `question`.
-    fn follow_departed(&mut self, question: u64, serial: Serial) -> Result<(), Fatal> {
+    fn follow_departed(&mut self, question: u64, zone: Zone, serial: Serial) -> Result<(), Fatal> {
         let mut landing = std::mem::take(&mut self.clients.barriers.flushes.landing);
         for flush in &mut landing {
-            if !flush.seeks_files() || question <= flush.departed.question {
+            let is_answered = zone.covers(self.order.services.zones().at(&flush.below));
+            if !is_answered || !flush.seeks_files() || question <= flush.departed.question {
                 continue;
             }
             for file in std::mem::take(&mut flush.departed).files {
@@ -197,21 +221,25 @@ impl Engine {
                 }
             }
             (flush.question, flush.serial) = (question, serial);
-            self.hurry(&flush.items);
+            self.hurry(&flush.items)?;
         }
         self.clients.barriers.flushes.landing = landing;
         Ok(())
     }
 
-    /// A flush waits for these: a series of deletions ends, and a locked database is tried again.
-    fn hurry(&mut self, items: &BTreeSet<PendingItem>) {
+    /// A flush waits for these: a series of deletions ends, and a database that rests or was locked is copied.
+    fn hurry(&mut self, items: &BTreeSet<PendingItem>) -> Result<(), Fatal> {
         for item in items {
             let PendingItem::Row(id) = *item else { continue };
             self.databases.retry(id, self.clock.now_ms);
             if self.pending.is_weighing(id) {
                 self.deletions.held.series.flush();
             }
+            if self.databases.has(id) && self.pending.awaits_look(id) {
+                self.look_again(id)?;
+            }
         }
+        Ok(())
     }
 
     /// Answers the flushes that are complete, and asks the watcher on behalf of new ones.

@@ -9,6 +9,7 @@ use crate::engine::ports::{Answer, PathSample, Request};
 use crate::folder::Stat;
 use crate::name::RelPath;
 use crate::placed::LocalId;
+use crate::zones::{Zone, Zones};
 
 /// Flushes that may wait; one more is answered `Busy`.
 pub(in crate::engine) const FLUSHES_MAX: usize = 256;
@@ -22,6 +23,14 @@ pub(super) struct FlushRequest {
     /// Only changes that concern this path count.
     pub(super) below: RelPath,
     until_ms: u64,
+    /// Whether its path may lead out of the service that it is in.
+    is_wide: bool,
+}
+
+impl FlushRequest {
+    fn zone(&self, zones: &Zones) -> Zone {
+        if self.is_wide { Zone::Folder } else { zones.at(&self.below) }
+    }
 }
 
 /// Groups flushes by their paths.
@@ -33,12 +42,14 @@ pub(super) fn by_path(flushes: Vec<FlushRequest>) -> BTreeMap<RelPath, Vec<Flush
     groups
 }
 
-/// The question that is out to the watcher.
+/// A question that is out to the watcher.
 #[derive(Debug)]
 pub(super) struct WatcherQuestion {
     id: u64,
-    /// How many looks had been requested before it.
-    pub(super) looks_asked: u64,
+    /// The part of the folder that it is about.
+    pub(super) zone: Zone,
+    /// Whether a look there was requested after it.
+    pub(super) is_outdated: bool,
     /// The flushes that it stands for.
     pub(super) waiting: Vec<FlushRequest>,
 }
@@ -90,46 +101,71 @@ impl PendingFlush {
 pub(in crate::engine) struct Flushes {
     /// Flushes for the next question to the watcher.
     waiting: Vec<FlushRequest>,
-    asked: Option<WatcherQuestion>,
+    /// At most one for each zone.
+    asked: Vec<WatcherQuestion>,
     pub(super) landing: Vec<PendingFlush>,
     last_id: u64,
     /// Looks requested from the watcher during this run.
+    #[cfg(test)]
     pub(in crate::engine) looks_asked: u64,
 }
 
 impl Flushes {
     pub(super) fn len(&self) -> usize {
-        let asked = self.asked.as_ref().map_or(0, |asked| asked.waiting.len());
+        let asked: usize = self.asked.iter().map(|asked| asked.waiting.len()).sum();
         let landing: usize = self.landing.iter().map(|landing| landing.waiting.len()).sum();
         self.waiting.len() + asked + landing
     }
 
     pub(super) fn push(&mut self, request: Request, below: RelPath, until_ms: u64) {
-        self.waiting.push(FlushRequest { request, below, until_ms });
+        self.waiting.push(FlushRequest { request, below, until_ms, is_wide: false });
     }
 
-    /// The number of the next question to the watcher. `None` if no flush needs one, or one is out.
-    pub(super) fn next_question(&mut self) -> Option<u64> {
-        let is_needed =
-            !self.waiting.is_empty() || self.landing.iter().any(PendingFlush::seeks_files);
-        if self.asked.is_some() || !is_needed {
-            return None;
-        }
-        let waiting = std::mem::take(&mut self.waiting);
-        Some(self.question_for(waiting))
+    /// Begins a question for each zone that needs one and has none out. Returns their numbers.
+    pub(super) fn next_questions(&mut self, zones: &Zones) -> Vec<(u64, Zone)> {
+        let seeking =
+            self.landing.iter().filter(|it| it.seeks_files()).map(|it| zones.at(&it.below));
+        let mut needed: BTreeSet<_> =
+            self.waiting.iter().map(|it| it.zone(zones)).chain(seeking).collect();
+        needed.retain(|zone| self.asked.iter().all(|it| it.zone != *zone));
+        let begin = |zone| {
+            let waiting = self.waiting.extract_if(.., |it| it.zone(zones) == zone).collect();
+            (self.question_for(zone, waiting), zone)
+        };
+        needed.into_iter().map(begin).collect()
     }
 
     /// The number of a new question for these flushes.
-    pub(super) fn question_for(&mut self, waiting: Vec<FlushRequest>) -> u64 {
+    pub(super) fn question_for(&mut self, zone: Zone, waiting: Vec<FlushRequest>) -> u64 {
         self.last_id += 1;
-        let (id, looks_asked) = (self.last_id, self.looks_asked);
-        self.asked = Some(WatcherQuestion { id, looks_asked, waiting });
-        id
+        self.asked.push(WatcherQuestion { id: self.last_id, zone, is_outdated: false, waiting });
+        self.last_id
+    }
+
+    /// The watcher is asked to look at a path, and may answer the questions before it has done so.
+    pub(super) fn look_asked(&mut self, path: &RelPath, zones: &Zones) {
+        #[cfg(test)]
+        {
+            self.looks_asked += 1;
+        }
+        for question in &mut self.asked {
+            question.is_outdated |= path.overlaps(&zones.directory(question.zone));
+        }
+    }
+
+    /// Lets flushes wait for the next question about the whole folder.
+    pub(super) fn widen(&mut self, flushes: Vec<FlushRequest>) {
+        self.waiting.extend(flushes.into_iter().map(|it| FlushRequest { is_wide: true, ..it }));
+    }
+
+    /// The question with this number, if it is out.
+    pub(super) fn question(&self, id: u64) -> Option<&WatcherQuestion> {
+        self.asked.iter().find(|asked| asked.id == id)
     }
 
     /// Takes the question with this number, if it is out.
     pub(super) fn take_question(&mut self, id: u64) -> Option<WatcherQuestion> {
-        self.asked.take_if(|asked| asked.id == id)
+        self.asked.extract_if(.., |asked| asked.id == id).next()
     }
 
     /// Lets flushes wait for the next question, which a later turn or tick puts.
@@ -154,7 +190,7 @@ impl Flushes {
         let late = self.take(|flush| flush.until_ms <= now_ms);
         if !late.is_empty() {
             // A question without flushes must not delay the next one.
-            self.asked.take_if(|asked| asked.waiting.is_empty());
+            self.asked.retain(|asked| !asked.waiting.is_empty());
         }
         late
     }
@@ -170,7 +206,7 @@ impl Flushes {
     /// Refuses all flushes.
     pub(super) fn give_up(&mut self, answer: &Answer) {
         reply_all(self.take(|_| true), answer);
-        self.asked = None;
+        self.asked.clear();
     }
 
     /// Whether flushes have passed the watcher and wait for the log.

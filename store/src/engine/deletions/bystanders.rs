@@ -97,20 +97,21 @@ impl Engine {
             && let Some(page) = self.next_children(directory, &mut after)?
         {
             for (_, id) in page {
-                count += usize::from(count < most && self.holds_file(id)?);
+                count += usize::from(count < most && self.holds_files(id, 1)?);
             }
         }
         Ok(count)
     }
 
-    /// Whether a row is a file or symlink on the disk, or a directory with one below it.
-    fn holds_file(&self, top: LocalId) -> Result<bool, Fatal> {
-        let mut stack = vec![(top, None)];
+    /// Whether the disk has so many files and symlinks at or below a row.
+    pub(super) fn holds_files(&self, top: LocalId, least: usize) -> Result<bool, Fatal> {
+        let (mut stack, mut count) = (vec![(top, None)], 0);
         while let Some((id, mut after)) = stack.pop() {
             if self.seen_stat(id)?.is_none() {
                 continue;
             }
-            if self.is_no_directory(id)? {
+            count += usize::from(self.is_no_directory(id)?);
+            if count >= least {
                 return Ok(true);
             }
             if let Some(page) = self.next_children(id, &mut after)? {

@@ -18,6 +18,7 @@ use crate::history_rows::{HistoryFilter, HistoryRow, Reason};
 use crate::name::RelPath;
 use crate::record::{Body, FileId};
 use crate::restoring::FileData;
+use crate::zones::Zones;
 
 /// The file in the state directory. Like the rows of a hold, it outlasts a restart.
 const ESCAPED_FILE: &str = "escaped";
@@ -42,14 +43,20 @@ impl Engine {
     }
 
     /// Adds the deletions to a hold that passed before it, and belong to the mass deletion of the files below `newest`.
-    /// A few earlier ones from directories that keep their other entries do not.
-    pub(super) fn note_escaped(&mut self, number: u32, newest: FileId) -> Result<(), Fatal> {
+    /// A few earlier ones from directories that keep their other entries do not, nor those of `spared` services.
+    pub(super) fn note_escaped(
+        &mut self,
+        number: u32,
+        newest: FileId,
+        spared: &Zones,
+    ) -> Result<(), Fatal> {
         let held = &self.deletions.held;
         let began_ms = held.series.began_ms();
         let has_passed = |loss: &Loss| matches!(loss.fate, Fate::Passed | Fate::Beside);
         let passed =
             held.breaker.losses().filter(|(file, _, loss)| has_passed(loss) && *file < newest);
         let mut passed: Vec<_> = passed.map(|(_, at_ms, loss)| (at_ms, loss.clone())).collect();
+        passed.retain(|(_, loss)| !spared.at(&loss.deletion.path).is_service());
         let may_be_apart = |at_ms: u64, loss: &Loss| at_ms < began_ms || loss.fate == Fate::Beside;
         let mut directories = BTreeMap::<_, DirectoryLosses>::new();
         for (_, loss) in passed.iter().filter(|(at_ms, loss)| may_be_apart(*at_ms, loss)) {
@@ -77,6 +84,7 @@ impl Engine {
             self.deletions.held.set_fate(deletion.file, Fate::Escaped(number));
             paths.insert(deletion.path);
         }
+        paths.retain(|path| !spared.at(path).is_service());
         if self.deletions.rejections.add_escaped(number, paths) {
             self.save_escaped();
         }

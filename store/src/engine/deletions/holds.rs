@@ -31,6 +31,7 @@ impl Engine {
         id: LocalId,
         row: &Placed,
     ) -> Result<(), Fatal> {
+        self.note_zone(id)?;
         match row.hold {
             Some(Hold::Approved | Hold::OverwriteApproved) => self.pending.approve_deletion(id),
             _ if self.is_never_held_row(row)? => self.pending.approve_deletion(id),

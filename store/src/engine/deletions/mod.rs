@@ -4,7 +4,8 @@
 //!   for the cluster's tree (`rule_holds`).
 //! - Bytes would be lost that no history can keep, whether they are deleted or overwritten (`overwrites`).
 //!
-//! `bystanders` keeps unrelated deletions out of a hold. `holds` decides it, and `escaped` restores what passed before.
+//! `bystanders` and `services` keep unrelated deletions out of a hold. `holds` decides it, and
+//! `escaped` restores what passed before.
 
 mod bystanders;
 mod emptied;
@@ -21,6 +22,7 @@ pub(super) mod rejections;
 mod replacements;
 mod repositories;
 mod rule_holds;
+mod services;
 mod vacancies;
 mod vanish;
 mod weigh;

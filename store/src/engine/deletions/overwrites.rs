@@ -181,14 +181,8 @@ impl Engine {
         if !open().any(HoldFacts::lacks_room) {
             self.deletions.overwrites.count.brake.expire(wall_ms(&self.disk.folder));
         }
-        let (room, mut draft) = (self.deletions.overwrites.count.room, DraftCount::default());
-        for deletion in fresh {
-            let DeletedKind::File(version, content) = deletion.kind else { continue };
-            match self.cost_of((version, content), room, &draft) {
-                _ if self.has_other_holder(deletion.file, content)? => {}
-                Some(cost) => self.count_drafted(cost, &mut draft),
-                None => return Ok(Some(newest)),
-            }
+        if !self.fit_into_histories(fresh.iter())? {
+            return Ok(Some(newest));
         }
         // The rest of a series that is held belongs to it, although it would fit by itself.
         let held = &self.deletions.held;
@@ -196,6 +190,26 @@ impl Engine {
             at_ms >= held.series.began_ms() && matches!(loss.fate, Fate::Held(_))
         };
         Ok(held_newest.filter(|_| held.breaker.losses().any(goes_on)))
+    }
+
+    /// Whether the histories have room for the files of these deletions, or need none.
+    pub(super) fn fit_into_histories<'a>(
+        &self,
+        deletions: impl Iterator<Item = &'a Deletion>,
+    ) -> Result<bool, Fatal> {
+        if !self.has_brake() {
+            return Ok(true);
+        }
+        let (room, mut draft) = (self.deletions.overwrites.count.room, DraftCount::default());
+        for deletion in deletions {
+            let DeletedKind::File(version, content) = deletion.kind else { continue };
+            match self.cost_of((version, content), room, &draft) {
+                _ if self.has_other_holder(deletion.file, content)? => {}
+                Some(cost) => self.count_drafted(cost, &mut draft),
+                None => return Ok(false),
+            }
+        }
+        Ok(true)
     }
 
     /// Whether another file still has a content.

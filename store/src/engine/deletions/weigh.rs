@@ -62,9 +62,11 @@ impl Engine {
         // New files make up for deleted ones only while the old bytes are kept.
         let (offset, overwritten) =
             if too_large.is_some() { (&[][..], &replaced[..]) } else { (&replaced[..], &[][..]) };
-        let passing = self.bystanders(&fresh, offset, (newest, end))?;
+        let mut passing = self.bystanders(&fresh, offset, (newest, end))?;
+        let spared = self.spared_services(&fresh, newest)?;
+        passing.extend(self.deletions_in(&spared, &fresh)?);
         if let Some(number) = self.hold_all_but(&fresh, passing, overwritten)? {
-            self.note_escaped(number, newest)?;
+            self.note_escaped(number, newest, &spared)?;
             if too_large.is_some() {
                 self.deletions.held.note_lack_of_room(number, newest);
             }

@@ -124,6 +124,8 @@ impl Engine {
     fn follow_settings(&mut self, outcomes: &[Outcome]) -> Result<(), Fatal> {
         if outcomes.contains(&Outcome::Rules(Ok(()))) {
             self.rules_changed()?;
+        } else if outcomes.contains(&Outcome::Service(Ok(()))) {
+            self.follow_services();
         }
         if outcomes.iter().any(|outcome| matches!(outcome, Outcome::SnapshotsChanged(_))) {
             self.snapshots_changed();

@@ -5,15 +5,19 @@
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
+use crate::contents::ContentCommand;
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
 use crate::engine::order::is_git;
 use crate::engine::order::lane::target;
+use crate::engine::outbound::transfers::content_of;
+use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::folder::Kind;
 use crate::name::DEPTH_MAX;
 use crate::placed::LocalId;
 use crate::record::{Body, FileId, Record};
+use crate::zones::Zone;
 
 /// Waiting changes that are looked at for one that comes after them.
 const EARLIER_MAX: usize = 64;
@@ -44,7 +48,13 @@ impl Engine {
         // A new file is missing since its creation, whatever versions it had since.
         let record = self.row_of(id)?.map_or(Ok(None), |_| self.index.record(id))?;
         let since = record.as_ref().map_or(id.index, Record::made);
-        self.order.coming_in.expect(id, since.get(), ());
+        let zone = self.zone_of_file(id)?;
+        self.order.coming_in.expect(id, since.get(), zone);
+        if zone.is_service()
+            && let Some(content) = content_of(self.index.record(id)?.as_ref())
+        {
+            self.out.push_back(Outgoing::Content(ContentCommand::Prefer(content, zone)));
+        }
         if !self.order.coming_in.is_under_way(id) {
             let above = self.files_above(id)?;
             self.order.coming_in.set_off(id, above, self.clock.now_ms);
@@ -57,6 +67,7 @@ impl Engine {
         &mut self,
         id: FileId,
     ) -> Result<Option<WaitReason>, Fatal> {
+        self.update_zones()?;
         if let Some(earlier) = self.strictly_before(id)? {
             return Ok(Some(WaitReason::StrictOrder(earlier)));
         }
@@ -106,14 +117,24 @@ impl Engine {
     /// A file that was changed earlier and still waits for its content, or for another such file.
     fn overtaken_by(&self, id: FileId) -> Result<Option<FileId>, Fatal> {
         let Some(own) = self.order_of(id)? else { return Ok(None) };
-        let first = self.order.coming_in.first(self.clock.now_ms).map(|(first, _)| first);
+        let zone = self.zone_of_file(id)?;
+        let mut recent = self.order.coming_in.recent(self.clock.now_ms).map(|(file, _)| file);
+        let first = recent.find(|file| self.comes_into(zone, *file));
         for earlier in first.into_iter().chain(self.inbound.stuck.later(1)) {
             // Within one change the order is not known.
-            if earlier != id && self.order_of(earlier)?.is_some_and(|earlier| earlier <= own) {
+            if earlier != id
+                && zone.covers(self.zone_of_file(earlier)?)
+                && self.order_of(earlier)?.is_some_and(|earlier| earlier <= own)
+            {
                 return Ok(Some(earlier));
             }
         }
         Ok(None)
+    }
+
+    /// Whether a zone covers a file that lacks its content.
+    fn comes_into(&self, zone: Zone, file: FileId) -> bool {
+        self.order.coming_in.get(file).is_some_and(|(_, its)| zone.covers(its))
     }
 
     /// Whether a file may still wait for earlier changes. A link always may.
@@ -152,6 +173,7 @@ impl Engine {
             let since = self.inbound.unplaced.since_of(id).filter(|it| *it > LogIndex::ZERO);
             (LogIndex::MAX, since.unwrap_or(LogIndex::MAX))
         };
+        let zone = self.zone_of_file(id)?;
         let (inbound, order) = (&self.inbound, &mut self.order);
         // Files that were not tried yet may turn out to lack their content.
         let next = inbound
@@ -159,21 +181,26 @@ impl Engine {
             .first(1)
             .pop()
             .filter(|it| inbound.unplaced.since_of(*it).is_some_and(|since| since <= entry));
-        if !order.strict.enter(id, turn) {
-            return Ok(order.strict.first());
+        if !order.strict.enter(id, turn, zone) {
+            return Ok(order.strict.first(zone));
         }
-        Ok(order.coming_in.up_to(entry.get()).find(|other| *other != id).or(next))
+        let mut earlier = self.order.coming_in.up_to(entry.get());
+        Ok(earlier.find(|other| *other != id && self.comes_into(zone, *other)).or(next))
     }
 
-    /// Places strict changes whose turn has come, up to `most`.
+    /// Places strict changes whose turn has come, up to `most` in each zone.
     pub(in crate::engine) fn place_strict(&mut self, most: usize) -> Result<(), Fatal> {
+        self.order.strict.zones().into_iter().try_for_each(|zone| self.place_strict_in(zone, most))
+    }
+
+    fn place_strict_in(&mut self, zone: Zone, most: usize) -> Result<(), Fatal> {
         for _ in 0..most {
-            let Some(id) = self.order.strict.first() else { break };
+            let Some(id) = self.order.strict.first(zone) else { break };
             if self.is_short_of_space() {
                 break;
             }
             self.try_place(id)?;
-            if self.order.strict.first() == Some(id) {
+            if self.order.strict.first(zone) == Some(id) {
                 break;
             }
         }

@@ -127,10 +127,10 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
         }
     }
 
-    /// The first file that later changes still wait for, and when its way began.
-    pub(super) fn first(&self, now_ms: u64) -> Option<(T, u64)> {
+    /// The files that later changes still wait for, in order, and when their ways began.
+    pub(super) fn recent(&self, now_ms: u64) -> impl Iterator<Item = (T, u64)> + '_ {
         let from = (now_ms + 1).saturating_sub(ORDER_MS);
-        self.order.range((from, 0)..).next().map(|((began_ms, _), id)| (*id, *began_ms))
+        self.order.range((from, 0)..).map(|((began_ms, _), id)| (*id, *began_ms))
     }
 
     /// Whether a change that leads here waits for a file that is on its way here or below. A file that changes again
@@ -156,6 +156,10 @@ impl<T: Copy + Ord, Detail: Copy> Lane<T, Detail> {
         let is_below = |file: &T| self.transfer(*file).is_some_and(|it| it.above.contains(&heir));
         let mut awaited = self.order.range(..(held.since_ms.saturating_add(WAIT_MS), 0));
         awaited.any(|(_, file)| (*file == heir || is_below(file)) && travels(*file))
+    }
+
+    pub(super) fn under_way(&self) -> impl Iterator<Item = T> + '_ {
+        self.order.values().copied()
     }
 
     pub(super) fn has_files(&self) -> bool {
@@ -238,9 +242,9 @@ mod tests {
         moving.expect(8, 2, ());
         moving.set_off(7, vec![2, 1], 100);
         moving.set_off(8, vec![1], 500);
-        assert_eq!(moving.first(500), Some((7, 100)));
-        assert_eq!(moving.first(100 + ORDER_MS), Some((8, 500)));
-        assert_eq!(moving.first(500 + ORDER_MS), None);
+        assert_eq!(moving.recent(500).next(), Some((7, 100)));
+        assert_eq!(moving.recent(100 + ORDER_MS).next(), Some((8, 500)));
+        assert_eq!(moving.recent(500 + ORDER_MS).next(), None);
         assert!(
             moving.holds_back(2, 100) && moving.holds_back(7, 100) && !moving.holds_back(3, 100)
         );

@@ -16,6 +16,8 @@
 //! After its bound it overtakes them, since a content that is not available must not hold back everything for ever. Each
 //! direction has one `lane` of large files, which `outgoing` and `incoming` ask. A change that a file needs never waits
 //! for that file because of order ([`chains`]).
+//!
+//! For a change in the directory of a service, only the files and renames of that directory come "before it" (`services`).
 
 pub(super) mod chains;
 mod incoming;
@@ -23,6 +25,7 @@ mod lane;
 mod links;
 mod outgoing;
 pub(super) mod renames;
+pub(super) mod services;
 mod strict_queue;
 mod vacated_names;
 
@@ -32,10 +35,12 @@ use pickbox_raft::core::ids::Index as LogIndex;
 
 use self::lane::Lane;
 use self::outgoing::LastWrite;
+use self::services::ServiceWork;
 use self::strict_queue::StrictQueue;
 use crate::name::Name;
 use crate::placed::LocalId;
 use crate::record::FileId;
+use crate::zones::Zone;
 
 /// How long later changes wait for a large file.
 pub(in crate::engine) const ORDER_MS: u64 = 1_000;
@@ -52,9 +57,10 @@ pub(in crate::engine) struct Order {
     /// Their turns are milliseconds of this run.
     going_out: Lane<LocalId, LastWrite>,
     /// Their turns are the entries since which they lack their content.
-    coming_in: Lane<FileId, ()>,
-    /// The last strict change other than a deletion that was queued behind large files, and when.
-    last_edit: Option<(LocalId, u64)>,
+    coming_in: Lane<FileId, Zone>,
+    pub(in crate::engine) services: ServiceWork,
+    /// For each zone, the last strict change other than a deletion that was queued behind large files, and when.
+    last_edit: BTreeMap<Zone, (LocalId, u64)>,
     strict: StrictQueue,
     /// Since when files wait for earlier changes.
     held_up: BTreeMap<FileId, u64>,

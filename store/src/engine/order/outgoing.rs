@@ -18,6 +18,7 @@ use crate::placed::LocalId;
 use crate::record::Body;
 use crate::rules::SendOrder;
 use crate::time::Time;
+use crate::zones::Zone;
 
 /// The most large files that wait for earlier ones while a majority has them. Each occupies a slot for offers, which
 /// the earlier ones need. The newest wait, because an index is written last.
@@ -34,6 +35,7 @@ impl Engine {
     /// Notes that the large file of a row is to be sent.
     pub(in crate::engine) fn note_unsent(&mut self, id: LocalId) -> Result<(), Fatal> {
         if let Some(stat) = self.seen_stat(id)?.filter(|stat| stat.size > INLINE_BYTES_MAX) {
+            self.note_zone(id)?;
             self.give_turn(id, stat);
         }
         Ok(())
@@ -50,6 +52,7 @@ impl Engine {
     /// From now on, changes with a bound wait for the file of a row too.
     pub(super) fn sets_off(&mut self, id: LocalId) -> Result<(), Fatal> {
         if let Some(stat) = self.seen_stat(id)? {
+            self.note_zone(id)?;
             self.give_turn(id, stat);
             let above = self.rows_above(id)?;
             self.order.going_out.set_off(id, above, self.clock.now_ms);
@@ -121,7 +124,8 @@ impl Engine {
 
     /// The large file on its way after which a row was changed, if it still has to wait for it.
     pub(in crate::engine) fn large_file_before(&self, id: LocalId) -> Option<LocalId> {
-        let (first, began_ms) = self.order.going_out.first(self.clock.now_ms)?;
+        let mut recent = self.order.going_out.recent(self.clock.now_ms);
+        let (first, began_ms) = recent.find(|(it, _)| self.order.services.follows(id, *it))?;
         (began_ms <= self.pending.queued_ms(id)?).then_some(first)
     }
 
@@ -169,14 +173,20 @@ impl Engine {
         let now_ms = self.clock.now_ms;
         let waits = self.order.going_out.expects_any() || !self.knows_order();
         if waits && self.is_strict_row(id)? {
-            self.order.last_edit = Some((id, now_ms));
+            for zone in [Zone::Folder, self.order.services.zone(id)] {
+                self.order.last_edit.insert(zone, (id, now_ms));
+            }
         }
         Ok(())
     }
 
+    fn last_edit_for(&self, id: LocalId) -> Option<(LocalId, u64)> {
+        self.order.last_edit.get(&self.order.services.scope(id)).copied()
+    }
+
     /// The strict edit that has to be proposed before the deletion of a row.
     pub(in crate::engine) fn edit_before(&self, id: LocalId) -> Result<Option<LocalId>, Fatal> {
-        let Some((edit, _)) = self.order.last_edit else { return Ok(None) };
+        let Some((edit, _)) = self.last_edit_for(id) else { return Ok(None) };
 
         let waits = self.pending.is_queued(edit)
             && self.seen_stat(edit)?.is_some()
@@ -214,12 +224,13 @@ impl Engine {
             return Ok(self.takes_sightings().then_some(Blocker::StrictOrder(None)));
         }
         let own = self.rank(id);
-        let turn = match (own, self.order.last_edit) {
+        let turn = match (own, self.last_edit_for(id)) {
             (Some((turn, ..)), _) => turn,
             (None, Some((_, edit_ms))) if self.seen_stat(id)?.is_none() => queued_ms.max(edit_ms),
             (None, _) => queued_ms,
         };
-        for other in lane.up_to(turn).filter(|other| own.is_none() || self.rank(*other) < own) {
+        let earlier = lane.up_to(turn).filter(|other| self.order.services.follows(id, *other));
+        for other in earlier.filter(|other| own.is_none() || self.rank(*other) < own) {
             if other != top
                 && self.is_on_its_way(other)
                 && !needs.has(self, other, id)?
@@ -240,7 +251,9 @@ impl Engine {
     /// The number of large files that a majority has, and that were written after the one of this row.
     fn later_offers(&self, id: LocalId) -> usize {
         let Some(own) = self.rank(id) else { return 0 };
-        self.pending.queued_with_majority().filter(|other| self.rank(*other) > Some(own)).count()
+        let later =
+            self.pending.queued_with_majority().filter(|other| self.rank(*other) > Some(own));
+        later.filter(|other| self.order.services.follows(id, *other)).count()
     }
 
     /// Whether a large file is complete and can be sent. One that is open, unreadable or keeps changing may never be.

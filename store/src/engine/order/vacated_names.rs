@@ -121,7 +121,10 @@ impl Engine {
             return Ok(true);
         }
         // A walk may take a moment to report the large files of a new directory.
-        if was_bulky && waited_ms < MISSING_MS && order.going_out.has_files() {
+        if was_bulky
+            && waited_ms < MISSING_MS
+            && order.going_out.under_way().any(|it| order.services.follows(id, it))
+        {
             return Ok(true);
         }
         let stat = match self.look(parent, name) {

@@ -51,6 +51,8 @@ pub(super) struct Outbound {
     pub(super) sent_ms: u64,
     /// No rows are drafted before this time.
     next_draft_ms: u64,
+    /// Whether services have left no room in the last draft. The next one then takes all rows in their order.
+    is_crowded: bool,
     pub(super) pace: BulkPace,
     /// The proposal that was in flight when the previous run ended, until this run is open.
     pub(super) former: Option<ProposalNote>,

@@ -1,7 +1,7 @@
 //! Proposes the rows that are ahead of the log.
 //!
 //! Only one proposal is in flight at a time. Rows that change meanwhile wait in the outbox, and the next proposal takes
-//! as many of them as fit. So a single edit leaves at once, and a burst forms batches.
+//! as many of them as fit. So a single edit leaves at once, and a burst forms batches. The rows of services go first.
 
 mod draft;
 mod draft_rows;
@@ -24,6 +24,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::gates::Activity;
 use crate::engine::order::chains::Tie;
 use crate::engine::order::renames::WaitingRenames;
+use crate::engine::order::services::ZoneRows;
 use crate::engine::outbound::in_flight::{Flight, InFlight};
 use crate::engine::outbound::write_set::WriteSet;
 use crate::engine::pending::reason::{Blocker, Delay};
@@ -31,6 +32,7 @@ use crate::engine::ports::Outgoing;
 use crate::engine::state::Engine;
 use crate::op::{Change, OPS_MAX, Op, Parent};
 use crate::placed::LocalId;
+use crate::zones::Zone;
 
 /// If so many rows wait while large files travel, the next draft waits a moment. Each draft looks at all of them again,
 /// and every file that arrives would cause one.
@@ -62,7 +64,8 @@ impl Engine {
         }
         let mut draft = Draft::default();
         let is_paced = self.outbound.pace.waits(self.clock.now_ms);
-        if self.may(Activity::Propose) && !self.awaits_first_level() && !is_paced {
+        let may_propose = self.may(Activity::Propose) && !self.awaits_first_level();
+        if may_propose && !is_paced {
             // They come first: a new file may need a name that one of them has.
             for id in self.files_to_untrack(OPS_MAX / 2)? {
                 draft.push(Op::Untrack { id }, Flight::Forgotten, 0);
@@ -74,6 +77,8 @@ impl Engine {
                     draft.push(op, Flight::Forgotten, bytes);
                 }
             }
+        } else if may_propose && !self.has_files_to_untrack() {
+            self.draft_between_batches(&mut draft)?;
         }
         if draft.has_room(0) {
             // If the log refuses one of these, its lock is late again.
@@ -93,12 +98,59 @@ impl Engine {
 
     /// Puts as many rows of the outbox into a draft as fit, and notes why the others have to wait.
     fn draft_rows(&mut self, draft: &mut Draft) -> Result<(), Fatal> {
+        let mut queues = self.service_queues()?;
+        if queues.first().is_some_and(|it| it.rows.len() < self.pending.queued_count()) {
+            // Otherwise the standbys would get a backlog to place before the next change of the service.
+            self.outbound.pace.share(self.clock.now_ms);
+        } else {
+            queues.clear();
+        }
+        if std::mem::take(&mut self.outbound.is_crowded) {
+            queues.clear();
+        }
+        queues.push(ZoneRows {
+            zone: Zone::Folder,
+            rows: self.pending.queued().take(OPS_MAX).collect(),
+        });
+        self.draft_queues(queues, draft)
+    }
+
+    /// Drafts the rows of services while the next batch has to wait, unless they are bulk work themselves.
+    fn draft_between_batches(&mut self, draft: &mut Draft) -> Result<(), Fatal> {
+        let mut queues = self.service_queues()?;
+        queues.retain(|it| it.rows.len() <= self.outbound.pace.ops_max(self.clock.now_ms));
+        if queues.is_empty() {
+            return Ok(());
+        }
+        self.draft_queues(queues, draft)?;
+        self.draft_directory_times(draft)
+    }
+
+    /// Drafts a batch of each queue, until the draft is full.
+    fn draft_queues(&mut self, queues: Vec<ZoneRows>, draft: &mut Draft) -> Result<(), Fatal> {
         self.begin_commit_order();
-        let mut ids = self.edited_rules();
-        // Large files that a majority holds go first, since other files may wait for them.
-        ids.extend(self.pending.queued_with_majority().chain(self.pending.queued()).take(OPS_MAX));
+        let edited_rules = self.edited_rules();
         draft.rules = self.rules_to_come()?;
-        let (mut waiting, ops_max) = (0, self.outbound.pace.ops_max(self.clock.now_ms));
+        let mut queues = queues.into_iter();
+        for ZoneRows { zone, rows } in queues.by_ref() {
+            // Large files that a majority holds go first, since other files may wait for them.
+            let held = self
+                .pending
+                .queued_with_majority()
+                .filter(|id| zone.covers(self.order.services.zone(*id)));
+            let ids = edited_rules.iter().copied().chain(held).chain(rows).collect();
+            if self.draft_batch(ids, draft)? == Drafted::Full {
+                break;
+            }
+        }
+        self.outbound.is_crowded = queues.next().is_some();
+        Ok(())
+    }
+
+    /// Drafts rows in this order, up to the size of a batch.
+    fn draft_batch(&mut self, ids: Vec<LocalId>, draft: &mut Draft) -> Result<Drafted, Fatal> {
+        let ops_max = self.outbound.pace.ops_max(self.clock.now_ms).saturating_add(draft.ops.len());
+        let (mut waiting, mut outcome) = (0, Drafted::Taken);
         let (mut renames, sees_all) = (WaitingRenames::default(), ids.len() < OPS_MAX);
         for id in ids.into_iter().take(OPS_MAX) {
             if draft.ops.len() >= ops_max && self.brings_file(id)? {
@@ -127,7 +179,10 @@ impl Engine {
                 self.draft_with_successors(id, is_large, draft)?
             };
             match drafted {
-                Drafted::Full => break,
+                Drafted::Full => {
+                    outcome = Drafted::Full;
+                    break;
+                }
                 // It keeps its place, unless rows behind it would never get their turn.
                 Drafted::Blocked(
                     blocker @ (Blocker::LargeFile(_) | Blocker::Needs(_, Delay::LargeFile)),
@@ -157,7 +212,7 @@ impl Engine {
         if waiting >= WAITING_ROWS_MANY && self.pending.has_offers() {
             self.outbound.next_draft_ms = self.clock.now_ms + TICK_MS / 2;
         }
-        Ok(())
+        Ok(outcome)
     }
 
     /// Puts a row into a draft. A database comes after the successors that it takes along, so those that do not fit into

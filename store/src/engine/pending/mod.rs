@@ -309,6 +309,11 @@ impl Pending {
         self.table.queue()
     }
 
+    /// Sorts some rows of the outbox into its order.
+    pub(super) fn sort_as_queued(&self, rows: &mut [LocalId]) {
+        rows.sort_by_cached_key(|id| self.place_in_outbox(*id).map(|slot| slot.place));
+    }
+
     pub(super) fn queued_count(&self) -> usize {
         self.table.queue_len()
     }

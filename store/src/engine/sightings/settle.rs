@@ -154,6 +154,7 @@ impl Engine {
     /// Queues a row to be proposed.
     fn is_to_be_proposed(&mut self, id: LocalId, row: Placed) -> Result<(), Fatal> {
         self.pending.queue(id);
+        self.note_zone(id)?;
         self.note_strict_edit(id)?;
         if row.seen.as_ref().is_some_and(|seen| seen.stat.kind == Kind::Symlink) {
             self.link_waits_out(id, true)?;

@@ -786,14 +786,16 @@ impl Fleet {
             match ask {
                 WatchRequest::Examine(path) => self.examine_asked(at, &path),
                 WatchRequest::Rescan(path) => self.rescan(at, &path),
-                WatchRequest::Flush(id) => {
+                WatchRequest::Flush(id) | WatchRequest::FlushService(id, _) => {
                     self.look(at);
                     let (open_count, open) = (0, Vec::new());
                     let flushed = Flushed { id, open_count, open };
                     self.give(at, Event::Sighting(Sighting::Flushed(flushed)));
                 }
                 WatchRequest::Ignore(ignored) => self.hosts[at].ignored = ignored,
-                WatchRequest::Rules(_) | WatchRequest::ReportOpenDatabases => {}
+                WatchRequest::Rules(_)
+                | WatchRequest::Focus(_)
+                | WatchRequest::ReportOpenDatabases => {}
             }
         }
         any

@@ -62,6 +62,7 @@ mod restore;
 mod reused_names;
 mod roots;
 mod rot;
+mod service_order;
 mod silent_changes;
 mod space;
 mod state_transfer;

@@ -12,7 +12,7 @@ use crate::observation::{CopyMoment, Hint, Observation, Sighting};
 use crate::rules::RuleChange;
 
 /// The host of a service that has sent `app/f`.
-fn service() -> Fleet {
+pub(super) fn service() -> Fleet {
     let mut fleet = app("first");
     let claim = RuleChange::Claim(Pattern::parse("/app").unwrap(), fleet.locked(0, "app"));
     assert!(matches!(fleet.ask(0, Query::ChangeRules(claim)), Answer::Committed(_)));

@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::content_id::ContentId;
 use crate::engine::fatal::Fatal;
 use crate::engine::pending::explanation::FlushRule;
-use crate::engine::ports::{Outgoing, WatchRequest};
 use crate::engine::state::Engine;
 use crate::name::RelPath;
 use crate::placed::{LocalId, Placed};
@@ -172,8 +171,9 @@ impl Engine {
         }
         let number = order.count;
         order.count += 1;
+        let zone = self.order.services.zones().at(&directory);
         order.rounds.insert(number, Round { directory, kind, unsent: None, precedes_draft: false });
-        self.out.push_back(Outgoing::Watch(WatchRequest::Flush(FIRST_ROUND + number)));
+        self.out.push_back(self.order.services.flush_request(FIRST_ROUND + number, zone));
         number
     }
 

@@ -88,6 +88,7 @@ impl Engine {
 
     /// Takes up the writers that the rules name now.
     pub(super) fn writers_changed(&mut self) -> Result<(), Fatal> {
+        self.follow_services();
         let (rules, members) = (self.index.rules(), &self.index.members().members);
         let name = members.iter().find(|it| it.id == self.me).map_or(&self.name, |it| &it.name);
         let own = rules.writers().filter(|(_, writer)| writer.node == *name);

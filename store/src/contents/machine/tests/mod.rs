@@ -1,2 +1,3 @@
 mod net;
 mod protocol;
+mod services;

@@ -1,0 +1,200 @@
+//! Knows which pending work is that of a service, and tells the watcher and the content worker where the services are.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use foldhash::HashMap;
+
+use crate::contents::ContentCommand;
+use crate::engine::fatal::Fatal;
+use crate::engine::ports::{Outgoing, WatchRequest};
+use crate::engine::state::Engine;
+use crate::name::RelPath;
+use crate::observation::WatchFocus;
+use crate::placed::{LocalId, Placed};
+use crate::record::FileId;
+use crate::zones::{Zone, Zones};
+
+/// The queued rows that a zone covers, in order.
+#[derive(Debug)]
+pub(in crate::engine) struct ZoneRows {
+    pub(in crate::engine) zone: Zone,
+    pub(in crate::engine) rows: Vec<LocalId>,
+}
+
+/// The services, and their changes on the way to the log.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct ServiceWork {
+    zones: Zones,
+    /// The rows of services. To look up all paths of a full outbox would take longer than a draft.
+    rows: HashMap<LocalId, Zone>,
+    /// The services below a directory whose own change is queued. It may make them private, so they keep their places.
+    behind_parents: BTreeSet<Zone>,
+    /// Whether pending work may have come into another zone without changing itself.
+    is_outdated: bool,
+    /// The last request to the watcher, and whether it was refused.
+    focus: WatchFocus,
+    is_focus_refused: bool,
+}
+
+impl ServiceWork {
+    pub(in crate::engine) fn zones(&self) -> &Zones {
+        &self.zones
+    }
+
+    /// The zone that a pending row is in.
+    pub(in crate::engine) fn zone(&self, id: LocalId) -> Zone {
+        self.rows.get(&id).copied().unwrap_or_default()
+    }
+
+    /// The zone whose earlier changes a pending row waits for.
+    pub(super) fn scope(&self, id: LocalId) -> Zone {
+        Some(self.zone(id)).filter(|zone| !self.behind_parents.contains(zone)).unwrap_or_default()
+    }
+
+    /// Whether a row keeps its place behind an earlier one.
+    pub(super) fn follows(&self, id: LocalId, earlier: LocalId) -> bool {
+        self.scope(id).covers(self.zone(earlier))
+    }
+
+    /// Whether the watcher reports only the changes of services.
+    pub(in crate::engine) fn is_focus_exclusive(&self) -> bool {
+        self.focus.is_exclusive
+    }
+
+    pub(in crate::engine) fn focus_not_taken(&mut self) {
+        self.is_focus_refused = true;
+    }
+
+    /// The question to the watcher that is answered when all earlier changes of a zone are reported.
+    pub(in crate::engine) fn flush_request(&self, id: u64, zone: Zone) -> Outgoing {
+        let directory = self.zones.directory(zone);
+        Outgoing::Watch(if directory.is_root() {
+            WatchRequest::Flush(id)
+        } else {
+            WatchRequest::FlushService(id, directory)
+        })
+    }
+}
+
+impl Engine {
+    /// Takes up the services that the rules and the records name now.
+    pub(in crate::engine) fn follow_services(&mut self) {
+        let services = self.index.rules().writers().filter(|(directory, writer)| {
+            writer.lock.is_some() || self.index.services().at(directory).is_some()
+        });
+        let zones: Zones = services.map(|(directory, _)| directory).collect();
+        let work = &mut self.order.services;
+        if zones != work.zones {
+            (work.zones, work.is_outdated) = (zones.clone(), true);
+            self.out.push_back(Outgoing::Content(ContentCommand::Zones(zones)));
+        }
+    }
+
+    /// Tells the watcher of new services, and whether the outbox has room for other changes.
+    pub(in crate::engine) fn focus_watcher(&mut self) {
+        let is_full = self.is_live() && !self.takes_sightings();
+        let work = &mut self.order.services;
+        let focus = WatchFocus {
+            zones: work.zones.clone(),
+            is_exclusive: is_full && !work.zones.is_empty(),
+        };
+        if std::mem::take(&mut work.is_focus_refused) || focus != work.focus {
+            work.focus = focus.clone();
+            self.out.push_back(Outgoing::Watch(WatchRequest::Focus(focus)));
+        }
+    }
+
+    /// The zone of a row. One that was moved into or out of a service counts as the service's.
+    pub(in crate::engine) fn zone_of_row(&self, id: LocalId) -> Result<Zone, Fatal> {
+        if self.order.services.zones.is_empty() {
+            return Ok(Zone::Folder);
+        }
+        let logged = self.file_of(id)?.map_or(Ok(None), |file| self.index.path_of(file))?;
+        Ok(self.zone_among([self.path_of_row(id)?, logged]))
+    }
+
+    /// The same for a file of the log.
+    pub(super) fn zone_of_file(&self, id: FileId) -> Result<Zone, Fatal> {
+        if self.order.services.zones.is_empty() {
+            return Ok(Zone::Folder);
+        }
+        let here = self.row_of(id)?.map_or(Ok(None), |row| self.path_of_row(row))?;
+        Ok(self.zone_among([self.index.path_of(id)?, here]))
+    }
+
+    fn zone_among(&self, paths: [Option<RelPath>; 2]) -> Zone {
+        let mut zones = paths.into_iter().flatten().map(|path| self.order.services.zones.at(&path));
+        zones.find(|zone| zone.is_service()).unwrap_or_default()
+    }
+
+    /// A row has a change to send.
+    pub(in crate::engine) fn note_zone(&mut self, id: LocalId) -> Result<(), Fatal> {
+        match self.zone_of_row(id)? {
+            Zone::Folder => self.order.services.rows.remove(&id),
+            zone @ Zone::Service(_) => self.order.services.rows.insert(id, zone),
+        };
+        Ok(())
+    }
+
+    /// The row of a directory has changed. If it was moved, it may have taken pending work into another zone.
+    pub(in crate::engine) fn note_zone_crossing(
+        &mut self,
+        before: &Placed,
+        now: &Placed,
+    ) -> Result<(), Fatal> {
+        let zones = &self.order.services.zones;
+        if zones.is_empty() || (before.parent, &before.name) == (now.parent, &now.name) {
+            return Ok(());
+        }
+        let zone = |row: &Placed| -> Result<_, Fatal> {
+            Ok(self.path_of_row(row.parent)?.map(|it| zones.at(&it.join(&row.name))))
+        };
+        let has_crossed = zone(before)? != zone(now)?;
+        self.order.services.is_outdated |= has_crossed;
+        Ok(())
+    }
+
+    /// Looks up the zones of all pending work, if they may have changed.
+    pub(super) fn update_zones(&mut self) -> Result<(), Fatal> {
+        if !std::mem::take(&mut self.order.services.is_outdated) {
+            return Ok(());
+        }
+        for id in self.pending.ids().collect::<Vec<_>>() {
+            self.note_zone(id)?;
+        }
+        for id in self.order.coming_in.up_to(u64::MAX).collect::<Vec<_>>() {
+            self.comes_in(id)?;
+        }
+        for (id, entry) in self.order.strict.entries().collect::<Vec<_>>() {
+            let zone = self.zone_of_file(id)?;
+            self.order.strict.enter(id, entry, zone);
+        }
+        Ok(())
+    }
+
+    /// Prepares a draft. Returns the queued rows of each service that may go ahead of the others, in order. The
+    /// service with the fewest is first.
+    pub(in crate::engine) fn service_queues(&mut self) -> Result<Vec<ZoneRows>, Fatal> {
+        self.update_zones()?;
+        let (work, pending) = (&mut self.order.services, &self.pending);
+        work.rows.retain(|id, _| pending.is_unsettled(*id));
+        work.behind_parents.clear();
+        let mut queues = BTreeMap::<_, Vec<_>>::new();
+        for (id, zone) in work.rows.iter().filter(|(id, _)| pending.is_queued(**id)) {
+            queues.entry(*zone).or_default().push(*id);
+        }
+        let mut free = Vec::new();
+        for (zone, mut rows) in queues {
+            let top = self.resolve_local(&self.order.services.zones.directory(zone))?;
+            let parents = top.map_or(Ok(Vec::new()), |top| self.rows_above(top))?;
+            if parents.iter().any(|id| self.pending.is_queued(*id)) {
+                self.order.services.behind_parents.insert(zone);
+            } else {
+                self.pending.sort_as_queued(&mut rows);
+                free.push(ZoneRows { zone, rows });
+            }
+        }
+        free.sort_by_key(|it| it.rows.len());
+        Ok(free)
+    }
+}
