@@ -7,7 +7,7 @@ mod tests {
     use std::path::Path;
 
     /// The first cell of a row, with the constants or fields whose values the row names.
-    const LIMITS: [(&str, &[(&str, &str)]); 47] = [
+    const LIMITS: [(&str, &[(&str, &str)]); 48] = [
         (
             "file name, path below the folder",
             &[
@@ -27,6 +27,10 @@ mod tests {
             &[("store/types/src/op.rs", "CHANGE_BYTES_MAX"), ("store/types/src/op.rs", "OPS_MAX")],
         ),
         ("edits waiting to be sent", &[("store/src/engine/run.rs", "OUTBOX_MAX")]),
+        (
+            "services that `pickbox service add` puts into one folder",
+            &[("store/types/src/services.rs", "SERVICES_MAX")],
+        ),
         ("conflict copies of one file", &[("store/src/agreed/conflict.rs", "LOSING_LINES_MAX")]),
         (
             "alternating edits of one file by several nodes",

@@ -643,7 +643,7 @@ mod tests {
             assert_eq!(name.ends_with("_total"), kind == MetricKind::Counter, "{name}");
             assert_eq!(
                 kind == MetricKind::Histogram,
-                name.ends_with("_seconds") && !name.contains("time"),
+                name.ends_with("_seconds") && !name.contains("time") && !name.contains("lag"),
                 "{name}"
             );
             assert!(name.starts_with("pickbox_") || name.starts_with("process_"), "{name}");
