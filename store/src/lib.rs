@@ -53,4 +53,5 @@ pub use pickbox_types::{
 };
 pub use pickbox_types::{
     alarm, brake, forget, hook_status, mirror_contact, mirror_status, mirrors, problem_kind,
+    service_lag,
 };

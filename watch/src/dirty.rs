@@ -17,6 +17,7 @@ use pickbox_types::time::Time;
 use pickbox_types::zones::{Zone, ZonedQueue};
 
 use crate::lane::{TRIES_MAX, retry_pause};
+use crate::service_files::Writes;
 use crate::transient::is_transient;
 use crate::tree::Key;
 
@@ -91,6 +92,7 @@ pub(crate) struct Mark {
     pub(crate) hint: Hint,
     pub(crate) zone: Zone,
     pub(crate) first: Instant,
+    pub(crate) writes: Writes,
     /// When it was created; `None` once a writer closed it.
     created: Option<Instant>,
     /// The last write that was not followed by a close.
@@ -243,6 +245,11 @@ impl Marks {
         self.by_id.len()
     }
 
+    /// The changes of a marked name.
+    pub(crate) fn writes_mut(&mut self, key: &Key) -> Option<&mut Writes> {
+        self.by_id.get_mut(self.by_key.get(key)?).map(|mark| &mut mark.writes)
+    }
+
     /// Number of marked files that are open for writing.
     pub(crate) fn open_count(&self) -> usize {
         self.open_marks().count()
@@ -381,6 +388,7 @@ impl Marks {
             hint: Hint::default(),
             zone: Zone::Folder,
             first: now,
+            writes: Writes::default(),
             created: None,
             unclosed: None,
             is_closed: false,
@@ -405,6 +413,7 @@ impl Marks {
     fn merge(&mut self, mark: &mut Mark, what: NameEvent, now: Instant) {
         let order = self.next_id();
         let at_once = Wait::Until(now, order);
+        mark.writes.note(what, now);
         if !matches!(what, NameEvent::Attributes | NameEvent::Found(_)) {
             mark.is_closed = what == NameEvent::Closed;
         }
@@ -544,6 +553,7 @@ impl Marks {
     /// Puts back the mark of a file after a snapshot: it is checked until it is closed.
     pub(crate) fn keep_hot(&mut self, mut mark: Mark, handed: Stat, now: Instant) {
         mark.handed = Some(Handed::As(handed));
+        mark.writes.reported();
         mark.born = false;
         (mark.busy_since, mark.unread_since) = (Some(now), Some(now));
         self.defer(mark, now);

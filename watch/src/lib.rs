@@ -57,6 +57,7 @@ mod recheck;
 #[cfg(test)]
 mod rename_tests;
 mod run;
+mod service_files;
 mod services;
 mod sightings;
 #[cfg(any(test, feature = "simulated"))]
@@ -79,4 +80,5 @@ pub use closes::CloseWatch;
 pub use hot::{BadHotRule, HotPolicy, HotRules};
 pub use limits::{Setting, WatchBudget, budget, instances_max};
 pub use run::{Ask, Handle, NotTaken, Watch};
+pub use service_files::ServiceFiles;
 pub use watcher::{Counts, OpenFile, WatchError, WatchOptions};

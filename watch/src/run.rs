@@ -12,7 +12,7 @@ use pickbox_fs::Folder;
 use pickbox_raft::clock;
 use pickbox_types::ignored::Ignored;
 use pickbox_types::name::RelPath;
-use pickbox_types::observation::{Sighting, WatchFocus};
+use pickbox_types::observation::{OwnService, Sighting, WatchFocus};
 use pickbox_types::rules::RuleSet;
 
 use crate::barriers::{Asks, Barriers};
@@ -66,6 +66,8 @@ pub enum Ask {
     Rules(Arc<RuleSet>),
     /// From now on, report SQLite databases without waiting for their close.
     ReportOpenDatabases,
+    /// From now on, these are the services whose writer is this node.
+    Services(Vec<OwnService>),
     /// Stop the thread.
     Stop,
 }
@@ -125,6 +127,7 @@ impl Handle {
             | Ask::Ignore(_)
             | Ask::Rules(_)
             | Ask::ReportOpenDatabases
+            | Ask::Services(_)
             | Ask::Stop => &self.controls,
         };
         queue.try_send(ask).map_err(|error| match error {
@@ -253,6 +256,7 @@ impl Watch {
             self.look_for(LOOK_SLICE);
             if self.watcher.outbox.is_empty() {
                 self.watcher.step_linked(clock::now());
+                self.watcher.step_search(clock::now());
                 self.watcher.step_walk(LIST_ENTRIES, clock::now());
             }
         }
@@ -274,7 +278,8 @@ impl Watch {
             // The sender may not wait for the answer any more.
             Ask::Status(reply) => {
                 let asked = self.asks.len();
-                let _ = reply.try_send(Counts { asked, ..self.watcher.counts() });
+                let services = self.watcher.service_files(clock::now());
+                let _ = reply.try_send(Counts { asked, services, ..self.watcher.counts() });
             }
             Ask::Sync(reply) => self.barriers.sync(reply, &self.watcher),
             Ask::Flush(id) => self.barriers.flush(id, &mut self.watcher, clock::now()),
@@ -287,6 +292,7 @@ impl Watch {
             Ask::Ignore(ignored) => self.watcher.ignore(ignored),
             Ask::Rules(rules) => self.watcher.hot.follow(rules),
             Ask::ReportOpenDatabases => self.watcher.reports_open_databases = true,
+            Ask::Services(own) => self.watcher.services.follow(own, clock::now()),
         }
         ThreadFlow::Go
     }
@@ -341,7 +347,8 @@ impl Watch {
         if self.watcher.has_work() || !self.asks.is_empty() || !self.controls.is_empty() {
             return Some(Duration::ZERO);
         }
-        self.watcher.next_due().map(|due| due.saturating_duration_since(now))
+        let due = self.watcher.next_due().into_iter().chain(self.watcher.search_due()).min();
+        due.map(|due| due.saturating_duration_since(now))
     }
 }
 

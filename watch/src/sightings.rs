@@ -192,6 +192,9 @@ impl Watcher {
         {
             mark.hint = mark.hint.with(Hint::INCOMPLETE);
         }
+        if let Seen::Busy(stat) = seen {
+            self.note_open(&mut mark, dir, stat, now);
+        }
         match seen {
             Seen::StatOnly(_) if newborn => self.dirty.defer_newborn(mark),
             Seen::Busy(stat) if mark.hint.has(Hint::ASKED) => {
@@ -217,7 +220,10 @@ impl Watcher {
                     self.done(&mark, place, dir.path(), seen);
                 }
             }
-            seen => self.done(&mark, place, dir.path(), seen),
+            seen => {
+                self.done(&mark, place, dir.path(), seen);
+                self.report_delay(&mark, place, dir, now);
+            }
         }
     }
 
@@ -366,8 +372,9 @@ impl Watcher {
             // The file changes all the time, or it is gone and its event will follow.
             return self.dirty.defer(mark, now);
         };
-        let (dir, stat) = (mark.key.dir, *stat);
-        self.saw((place, dir), path, seen, hint);
+        let stat = *stat;
+        self.saw((place, mark.key.dir), path, seen, hint);
+        self.report_delay(&mark, place, dir, now);
         self.dirty.keep_hot(mark, stat, now);
     }
 

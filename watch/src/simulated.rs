@@ -43,6 +43,7 @@ impl Steps {
                 self.barriers.flush_service(id, directory, &mut self.watcher);
             }
             WatchRequest::Focus(focus) => self.watcher.focus(focus),
+            WatchRequest::Services(own) => self.watcher.services.follow(own, now),
             WatchRequest::Flush(id) => self.barriers.flush(id, &mut self.watcher, now),
         }
     }

@@ -22,6 +22,7 @@ use crate::lone_deletion::LoneDeletion;
 use crate::moves::Moves;
 use crate::notices::Notices;
 use crate::old_paths::OldPaths;
+use crate::service_files::{ServiceFiles, Services};
 use crate::source::{AddError, EventSource, InotifyEvent};
 use crate::tree::{DirId, Key, Tree};
 use crate::unreadable::Unreadable;
@@ -136,6 +137,8 @@ pub struct Counts {
     pub linked: usize,
     /// Some of the files that are open for writing, those with snapshots first.
     pub open_files: Vec<OpenFile>,
+    /// The directories of the services whose writer is this node.
+    pub services: Vec<ServiceFiles>,
     /// The message about missing watches, if there are any.
     pub alarms: Vec<String>,
     /// Facts worth knowing that need no action, a sentence each.
@@ -187,6 +190,7 @@ pub(crate) struct Watcher {
     pub(crate) notices: Notices,
     pub(crate) hot: HotRules,
     pub(crate) zones: Zones,
+    pub(crate) services: Services,
     /// Whether SQLite databases are reported while they are open.
     pub(crate) reports_open_databases: bool,
     pub(crate) outbox: VecDeque<Sighting>,
@@ -239,6 +243,7 @@ impl Watcher {
             notices: Notices::of(folder.root()),
             hot: options.hot,
             zones: Zones::default(),
+            services: Services::default(),
             reports_open_databases: false,
             outbox: VecDeque::new(),
             has_reported_gone: false,
@@ -305,6 +310,7 @@ impl Watcher {
             hot: self.dirty.hot_count(),
             linked: self.linked.len(),
             open_files: self.open_files(),
+            services: Vec::new(),
             alarms: self.alarms(),
             notices: self.notices.lines(&self.tree, self.walks.scan_every()),
         }

@@ -33,6 +33,8 @@ impl StatusReport {
         }
         for it in &mut self.writers {
             escape(it.standbys.iter_mut().chain([&mut it.directory, &mut it.writer]));
+            it.lag_ms =
+                it.lag_ms.iter().map(|(node, ms)| (escaped(node).into_owned(), *ms)).collect();
             if let Some(record) = &mut it.service {
                 escape(record.turns.iter_mut().map(|turn| &mut turn.node).chain(&mut record.name));
             }

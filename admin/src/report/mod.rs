@@ -6,6 +6,7 @@ pub mod hooks;
 pub mod mirrors;
 pub mod node_report;
 pub mod problems;
+mod service_data;
 pub mod service_words;
 pub mod serving;
 pub mod status;

@@ -22,14 +22,16 @@ pub fn state_word(status: &WriterStatus) -> &'static str {
     }
 }
 
-/// The standbys, and how far behind each is; `None` if there are none.
+/// The standbys, then the hosts that cannot take over, and how far behind each is; `None` if there are none.
 #[must_use]
 pub fn lag_words(status: &WriterStatus) -> Option<String> {
     let of = |node: &String| match status.lag_ms.get(node) {
         Some(ms) => format!("{node} ({} s behind)", ms / 1_000),
         None => node.clone(),
     };
-    status.standbys.iter().map(of).reduce(|all, next| format!("{all}, {next}"))
+    let unready = status.lag_ms.iter().filter(|(node, _)| !status.standbys.contains(node));
+    let unready = unready.map(|(node, ms)| format!("{node} (not ready, {} s behind)", ms / 1_000));
+    status.standbys.iter().map(of).chain(unready).reduce(|all, next| format!("{all}, {next}"))
 }
 
 /// How a turn went. It completes a sentence whose subject is the service.

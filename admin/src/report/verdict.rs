@@ -56,6 +56,7 @@ impl StatusReport {
     /// The same, with problems of mirrors that the fields do not show.
     #[must_use]
     pub fn judged_with(mut self, of_mirrors: Vec<Problem>) -> Self {
+        let of_data = self.judge_service_data();
         self.reasons = if self.role == Role::Mirror {
             let hooks = self.nodes.iter().flat_map(NodeReport::hooks);
             let of_hooks = hooks.flat_map(|hook| of_hook(&self.node_id, hook));
@@ -65,7 +66,7 @@ impl StatusReport {
         } else {
             let of_members = of_members(&self);
             self.drop_lost_standbys(&of_members);
-            [of_members, self.writer_problems(), of_mirrors].concat()
+            [of_members, self.writer_problems(), of_data, of_mirrors].concat()
         };
         self.verdict = ClusterVerdict::of(self.reasons.iter().map(|problem| problem.kind));
         self.upgrade = self.upgrade_words();

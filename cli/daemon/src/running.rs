@@ -218,6 +218,7 @@ fn spawn_store(
                 WatchRequest::Ignore(ignored) => Ask::Ignore(ignored.clone()),
                 WatchRequest::Rules(rules) => Ask::Rules(rules.clone()),
                 WatchRequest::ReportOpenDatabases => Ask::ReportOpenDatabases,
+                WatchRequest::Services(own) => Ask::Services(own.clone()),
             };
             match watch.ask(ask) {
                 // One that has ended is the end of the node as well.

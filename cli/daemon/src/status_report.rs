@@ -23,6 +23,7 @@ use pickbox_store::mirror_status::{self, MirrorStatus};
 use pickbox_store::name::RelPath;
 use pickbox_store::node_status::{NodeStatus, Watcher};
 use pickbox_store::owner::AccountMapping;
+use pickbox_store::service_lag::{OPEN_NAMED_MAX, ServiceProgress};
 use pickbox_watch::{Ask, Counts, HotPolicy};
 
 use crate::member_admin::{alarms, member_report, stalled};
@@ -236,6 +237,7 @@ fn own_node_status(
         commit_index: log.map_or(store.applied, |log| log.commit).get(),
         pending: parts.total(),
         open: parts.open,
+        services: services(store, watch),
         watcher: match watch.map(|watch| &watch.counts) {
             None => Watcher::Silent,
             Some(counts) if counts.is_recovering => Watcher::Overflowed,
@@ -245,6 +247,21 @@ fn own_node_status(
         ..NodeStatus::of(store)
     }
     .with_alarms(stalls.chain(alarms).collect())
+}
+
+/// The store's report about the services, with what the watcher has not handed on.
+fn services(store: &StoreStatus, watch: Option<&WatcherState>) -> Vec<ServiceProgress> {
+    let mut all = store.services.clone();
+    for files in watch.iter().flat_map(|watch| &watch.counts.services) {
+        let found = all.iter_mut().find(|it| it.directory == files.directory);
+        if let Some(ServiceProgress { lag_ms, writer: Some(writer), .. }) = found {
+            *lag_ms = files.unreported_ms.max(*lag_ms);
+            writer.open_count = u64::try_from(files.kept_open.len()).unwrap_or(u64::MAX);
+            writer.open_files =
+                files.kept_open.iter().take(OPEN_NAMED_MAX).map(ToString::to_string).collect();
+        }
+    }
+    all
 }
 
 /// All members side by side.

@@ -31,6 +31,7 @@ mod inbound;
 #[cfg(any(test, feature = "simulated"))]
 mod invariants;
 mod keeping;
+mod lag;
 mod lifecycle;
 mod order;
 mod outbound;

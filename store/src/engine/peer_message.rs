@@ -60,7 +60,7 @@ pub(in crate::engine) enum PeerMessage {
 }
 
 /// Zeros in place of the fields that a later version adds at the end of a message.
-const LATER_FIELDS: [u8; 16] = [0; 16];
+const LATER_FIELDS: [u8; 32] = [0; 32];
 
 impl PeerMessage {
     /// Reads a message of this version or another one. Fields that a later version adds are ignored, fields that an

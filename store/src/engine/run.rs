@@ -17,7 +17,7 @@ use crate::engine::ports::{Answer, Channels, Event, Outgoing, Reached, Taken};
 use crate::engine::sightings::owed_walk::Walk;
 use crate::engine::state::Engine;
 use crate::name::RelPath;
-use crate::observation::{Hint, Seen, Sighting};
+use crate::observation::{Hint, Observation, Seen, Sighting};
 
 /// Events of one channel that are taken before those of the others.
 const EVENTS_PER_TURN: usize = 64;
@@ -184,6 +184,7 @@ impl Engine {
         self.path_reports_turn();
         self.peer_status_turn()?;
         self.directory_times_turn()?;
+        self.lags_turn()?;
         self.pending.end_turn();
         self.waits_turn()
     }
@@ -372,21 +373,23 @@ impl Engine {
         }
     }
 
+    fn take_observation(&mut self, observation: Observation) -> Result<(), Fatal> {
+        if matches!(observation.seen, Seen::Gone | Seen::ParentGone) {
+            self.deletions.held.gather();
+        }
+        let before = self.pending.queued().next_back();
+        if observation.hint.has(Hint::PRECEDES_COPY) {
+            self.observe_needed(observation)?;
+        } else {
+            self.observe(observation)?;
+        }
+        self.follow_edit(before);
+        Ok(())
+    }
+
     fn sighting(&mut self, sighting: Sighting) -> Result<(), Fatal> {
         match sighting {
-            Sighting::Saw(observation) => {
-                if matches!(observation.seen, Seen::Gone | Seen::ParentGone) {
-                    self.deletions.held.gather();
-                }
-                let before = self.pending.queued().next_back();
-                if observation.hint.has(Hint::PRECEDES_COPY) {
-                    self.observe_needed(observation)?;
-                } else {
-                    self.observe(observation)?;
-                }
-                self.follow_edit(before);
-                Ok(())
-            }
+            Sighting::Saw(observation) => self.take_observation(observation),
             Sighting::DeletionsComplete => {
                 self.deletions.held.end_gathering();
                 Ok(())
@@ -400,6 +403,7 @@ impl Engine {
             Sighting::Unlisted { dir, errno } => self.unlisted(dir, errno),
             Sighting::CopyMoment(moment) => self.copy_moment(&moment),
             Sighting::DeletedUnseen(path) => self.miss(&path),
+            Sighting::Delayed { path, by_ms } => self.change_was_delayed(&path, by_ms),
             Sighting::EventsLost => {
                 self.spoil_copies(&RelPath::root());
                 self.sightings.after_loss = Walk::Asked;

@@ -15,6 +15,7 @@ use crate::engine::forgetting::Forgetting;
 use crate::engine::git::LostLists;
 use crate::engine::inbound::Inbound;
 use crate::engine::keeping::Keeping;
+use crate::engine::lag::Lags;
 use crate::engine::lifecycle::{Lifecycle, StartPhase};
 use crate::engine::order::Order;
 use crate::engine::outbound::{Contents, Outbound};
@@ -56,6 +57,7 @@ pub struct Engine {
     pub(super) forgetting: Forgetting,
     pub(super) order: Order,
     pub(super) writers: Writers,
+    pub(super) lags: Lags,
     pub(super) metrics: Metrics,
 }
 

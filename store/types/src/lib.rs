@@ -72,6 +72,7 @@ pub mod restoring;
 pub mod rules;
 pub mod scrub;
 pub mod series;
+pub mod service_lag;
 pub mod services;
 pub mod sessions;
 mod short_bytes;

@@ -10,6 +10,7 @@ use crate::level::Level;
 use crate::mirror_contact::{self, MirrorContact};
 use crate::mirror_status::{self, MirrorStatus};
 use crate::problem_kind::ProblemKind;
+use crate::service_lag::{self, ServiceProgress};
 use crate::status::{HoldLine, StoreStatus};
 use crate::transfers::TransferLine;
 use crate::unreleased::{self, UnreleasedFiles};
@@ -105,6 +106,10 @@ pub struct NodeStatus {
     /// The files that it ignores although their rule is gone. Not reported up to 0.4.0.
     #[serde(default)]
     pub unreleased: Vec<UnreleasedFiles>,
+    /// How far it is with the data of each service. Not reported up to 0.4.0. A status report turns it into lags and
+    /// problems.
+    #[serde(default)]
+    pub services: Vec<ServiceProgress>,
 }
 
 /// The levels that a node uses and supports.
@@ -310,6 +315,7 @@ impl NodeStatus {
             mirror_contacts: store.mirror_contacts.clone(),
             mirror_sign_offs: store.mirror_contacts.iter().map(|it| it.has_signed_off).collect(),
             unreleased: store.unreleased.clone(),
+            services: store.services.clone(),
             ..Self::default()
         }
         .with_alarms(store.alarms.clone())
@@ -322,6 +328,7 @@ impl NodeStatus {
         mirror_contact::bound(&mut self.mirror_contacts);
         self.mirror_sign_offs.truncate(self.mirror_contacts.len());
         self.unreleased.truncate(unreleased::GROUPS_MAX);
+        service_lag::bound(&mut self.services);
         self.transfers = bounded_transfers(&self.transfers);
         hook_status::bound(&mut self.hooks);
         mirror_status::bound(&mut self.mirrors);

@@ -284,6 +284,13 @@ pub enum Sighting {
     CopyMoment(CopyMoment),
     /// A file of that moment was deleted before it could be examined.
     DeletedUnseen(RelPath),
+    /// The last observation shows a change of a service that the watcher had kept back.
+    Delayed {
+        /// The path of that observation.
+        path: RelPath,
+        /// The age of the change.
+        by_ms: u64,
+    },
     /// Events were lost. Until a later walk of the whole folder has ended, changes are reported in no order.
     EventsLost,
     /// A walk of this subtree begins, because events were lost or the store asked for it.
@@ -330,6 +337,15 @@ pub struct WatchFocus {
     pub is_exclusive: bool,
 }
 
+/// A service whose writer is this node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnService {
+    /// Its directory.
+    pub directory: RelPath,
+    /// When its turn began, in milliseconds since 1970.
+    pub began_ms: u64,
+}
+
 /// A request of the engine to the watcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchRequest {
@@ -349,4 +365,6 @@ pub enum WatchRequest {
     Rules(Arc<RuleSet>),
     /// From now on, observe SQLite databases without waiting for their close.
     ReportOpenDatabases,
+    /// The services whose writer is this node.
+    Services(Vec<OwnService>),
 }

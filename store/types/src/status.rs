@@ -137,6 +137,8 @@ pub struct StoreStatus {
     pub hindered: Option<Hindered>,
     /// The directories that have a writer.
     pub writers: Vec<crate::writers::WriterStatus>,
+    /// How far it is with the data of each service.
+    pub services: Vec<crate::service_lag::ServiceProgress>,
 }
 
 /// A folder that lacks changes because of a hold, or because programs use its databases.

@@ -143,11 +143,17 @@ pub struct WriterStatus {
     pub service: Option<ServiceRecord>,
     /// The state that follows from that record.
     pub state: Option<ServiceState>,
-    /// For each standby, the age in milliseconds of the oldest change of the service that it lacks.
+    /// For each other host of the service, the age in milliseconds of the oldest change that it lacks, if that is known.
     pub lag_ms: BTreeMap<String, u64>,
 }
 
 impl WriterStatus {
+    /// A path in the form of [`Self::directory`].
+    #[must_use]
+    pub fn directory_text(path: &RelPath) -> String {
+        if path.is_root() { ".".to_owned() } else { path.to_string() }
+    }
+
     /// The word by which commands find its service.
     #[must_use]
     pub fn label(&self) -> String {
@@ -165,7 +171,7 @@ impl WriterStatus {
             let standbys: BTreeSet<_> =
                 nodes.filter(|node| !is_running || *node != writer.node).collect();
             Self {
-                directory: if path.is_root() { ".".to_owned() } else { path.to_string() },
+                directory: Self::directory_text(&path),
                 writer: writer.node.clone(),
                 is_service: writer.lock.is_some() || services.at(&path).is_some(),
                 service: services.at(&path).cloned(),

@@ -18,7 +18,10 @@ const FEW_FILES: usize = 16;
 
 impl Engine {
     /// The paths of some work: on this disk, and for a row also in the log.
-    pub(super) fn paths_of_item(&self, item: PendingItem) -> Result<Vec<RelPath>, Fatal> {
+    pub(in crate::engine) fn paths_of_item(
+        &self,
+        item: PendingItem,
+    ) -> Result<Vec<RelPath>, Fatal> {
         let file = if let PendingItem::Row(id) = item { self.file_of(id)? } else { None };
         let in_log = file.map(|file| self.index.path_of(file)).transpose()?;
         Ok([self.path_of_item(item)?].into_iter().chain(in_log.flatten()).collect())

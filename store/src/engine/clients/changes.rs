@@ -32,6 +32,7 @@ impl Engine {
         by: NodeId,
         touched: &[Touched],
     ) {
+        self.note_service_changes(touched);
         self.clients.changes.note(index, by, touched);
         self.clients.hooks.note_entry(index, &self.clients.changes);
         self.clients.changes.shrink();
@@ -96,6 +97,7 @@ impl Engine {
     pub(in crate::engine) fn forget_changes(&mut self) -> Result<(), Fatal> {
         self.clients.changes.begin_at(self.index.position().index);
         self.clients.hooks.start_over(&self.clients.changes);
+        self.lags.skip_entries();
         let waiting = std::mem::take(&mut self.clients.changes.waiting);
         for LongPoll { below, after, request, .. } in waiting {
             self.watch_changes(request, below, after);

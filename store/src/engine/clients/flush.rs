@@ -86,6 +86,7 @@ impl Engine {
             WatchRequest::Ignore(_) => self.sightings.ignoring.mark_unsent(),
             WatchRequest::Focus(_) => self.order.services.focus_not_taken(),
             WatchRequest::Rules(_) => self.tell_watcher_rules(),
+            WatchRequest::Services(_) => self.tell_watcher_services(),
             WatchRequest::ReportOpenDatabases => self.databases.is_watcher_told = false,
             WatchRequest::Examine(_) | WatchRequest::Rescan(_) => {
                 let at_ms = self.clock.now_ms + LOOK_MS;

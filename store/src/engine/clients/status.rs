@@ -39,6 +39,7 @@ impl Engine {
         let (mut waiting, ignoring) = (self.waiting(NAMED_MAX)?, self.ignore_lines()?);
         let hook_statuses = self.hook_statuses();
         let holds = self.holds()?;
+        let services = self.service_progress()?;
         let mut alarms = self.alarms();
         let history_status = self.history_status()?;
         alarms.extend(self.history_alarms(&history_status));
@@ -99,6 +100,7 @@ impl Engine {
                 self.index.locks(),
                 self.index.services(),
             ),
+            services,
             mirror_contacts: self.clients.mirrors.contacts(self.clock.now_ms),
         })
     }

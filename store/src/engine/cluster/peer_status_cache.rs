@@ -123,6 +123,15 @@ impl PeerStatusCache {
         self.known.get(&id)?.heard.as_ref().map(|(_, status)| &**status)
     }
 
+    /// The statuses that have come since a time.
+    pub(in crate::engine) fn heard_since(
+        &self,
+        since_ms: u64,
+    ) -> impl Iterator<Item = &NodeStatus> {
+        let heard = self.known.values().filter_map(|known| known.heard.as_ref());
+        heard.filter(move |(at_ms, _)| *at_ms >= since_ms).map(|(_, status)| &**status)
+    }
+
     /// Another node reports its status.
     pub(in crate::engine) fn take_status(
         &mut self,

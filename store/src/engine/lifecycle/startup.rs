@@ -125,6 +125,7 @@ impl Engine {
             lifecycle: Lifecycle::new(adoption::under_way(&index)?),
             databases: Databases::default(),
             writers: crate::engine::writers::Writers::default(),
+            lags: crate::engine::lag::Lags::default(),
             scrubs: Scrubs::default(),
             forgetting: Forgetting::default(),
             order: Order::default(),

@@ -82,6 +82,24 @@ impl Pending {
     }
 }
 
+// The rows whose work has changed, for the lag of services.
+impl Pending {
+    /// Begins or ends the list. It begins with all rows that have work.
+    pub(super) fn list_changes(&mut self, is_wanted: bool) {
+        self.table.list_changes(is_wanted);
+    }
+
+    /// Empties the list.
+    pub(super) fn take_changed(&mut self) -> BTreeSet<LocalId> {
+        self.table.take_changed()
+    }
+
+    /// Puts a row back on the list.
+    pub(super) fn list_again(&mut self, id: LocalId) {
+        self.table.note_changed(id);
+    }
+}
+
 // What the reports read.
 impl Pending {
     /// The reason why a row waits; `None` if no work is pending for it.

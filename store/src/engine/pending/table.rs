@@ -31,6 +31,8 @@ pub(super) struct WorkTable {
     indexes: Indexes,
     /// Rows whose work ended in this turn.
     idle: Vec<LocalId>,
+    /// Rows whose record has changed, if they are listed.
+    changed: Option<BTreeSet<LocalId>>,
     now_us: u64,
 }
 
@@ -141,7 +143,23 @@ impl WorkTable {
         if work.reason().is_none() && self.idle.last() != Some(&id) {
             self.idle.push(id);
         }
+        self.note_changed(id);
         Some(result)
+    }
+
+    pub(super) fn list_changes(&mut self, is_wanted: bool) {
+        let listed = self.take_changed();
+        self.changed = is_wanted.then(|| self.ids().chain(listed).collect());
+    }
+
+    pub(super) fn note_changed(&mut self, id: LocalId) {
+        if let Some(changed) = &mut self.changed {
+            changed.insert(id);
+        }
+    }
+
+    pub(super) fn take_changed(&mut self) -> BTreeSet<LocalId> {
+        self.changed.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Drops the records without work.

@@ -795,7 +795,8 @@ impl Fleet {
                 WatchRequest::Ignore(ignored) => self.hosts[at].ignored = ignored,
                 WatchRequest::Rules(_)
                 | WatchRequest::Focus(_)
-                | WatchRequest::ReportOpenDatabases => {}
+                | WatchRequest::ReportOpenDatabases
+                | WatchRequest::Services(_) => {}
             }
         }
         any

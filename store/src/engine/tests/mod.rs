@@ -34,6 +34,7 @@ mod ignoring;
 mod interactions;
 mod keeping;
 mod kept_log;
+mod lag;
 mod late_edits;
 mod locks;
 mod lookups;

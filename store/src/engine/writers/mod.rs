@@ -98,6 +98,7 @@ impl Engine {
             // Otherwise a power cut could make this node forget which versions its programs began with.
             self.checkpoint_within(0);
         }
+        self.follow_lags(&own);
         self.writers.own = own;
         if fences == self.writers.fences {
             return Ok(());

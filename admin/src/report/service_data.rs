@@ -1,0 +1,174 @@
+//! How far the standbys of each service are behind, and the problems of its data.
+
+use pickbox_types::service_lag::{LONG_LAG_MS, REPORT_VALID_MS, ServiceProgress, WriterProgress};
+use pickbox_types::writers::WriterStatus;
+
+use crate::report::node_report::NodeReport;
+use crate::report::problems::{Problem, ProblemKind};
+use crate::report::status::StatusReport;
+
+impl StatusReport {
+    /// Fills in the lag of each service's hosts, and returns the problems. It needs the standbys that cannot take over
+    /// too.
+    pub(super) fn judge_service_data(&mut self) -> Vec<Problem> {
+        let mut all = Vec::new();
+        for status in &mut self.writers {
+            let found = judge(status, &self.nodes).into_iter();
+            all.extend(found.map(|it| Problem { directory: Some(status.directory.clone()), ..it }));
+        }
+        // No client needs what the figures were made of, and it has names of files.
+        for vitals in self.nodes.iter_mut().filter_map(|node| node.vitals.as_mut()) {
+            vitals.services.clear();
+        }
+        all
+    }
+}
+
+fn judge(status: &mut WriterStatus, nodes: &[NodeReport]) -> Vec<Problem> {
+    let writer = nodes.iter().find(|node| node.node_id == status.writer);
+    let writer = writer.and_then(|node| progress(node, status)).filter(|it| it.writer.is_some());
+    let mut problems = Vec::new();
+    for node in nodes {
+        let name = &node.node_id;
+        let is_host = status.standbys.contains(name)
+            || status.service.as_ref().is_some_and(|it| it.hosts.contains_key(name));
+        let Some(own) = progress(node, status) else { continue };
+        if !is_host || *name == status.writer {
+            continue;
+        }
+        let lag_ms = writer.map_or(own.lag_ms, |writer| own.behind_ms(writer));
+        // Without the writer's part, a small figure would promise too much.
+        if writer.is_some() {
+            status.lag_ms.insert(name.clone(), lag_ms);
+        }
+        if own.is_lagging || lag_ms >= LONG_LAG_MS {
+            problems.push(slow_standby(status, name, lag_ms));
+        }
+    }
+    if let Some(writer) = writer.filter(|it| it.is_problem()) {
+        problems = vec![slow_writer(status, writer.lag_ms)];
+    }
+    problems.extend(writer.and_then(|it| open_files(status, it.writer.as_ref()?)));
+    problems
+}
+
+/// What a node has recently reported about a service.
+fn progress<'a>(node: &'a NodeReport, status: &WriterStatus) -> Option<&'a ServiceProgress> {
+    if node.heard_ms_ago? > REPORT_VALID_MS {
+        return None;
+    }
+    let mut all = node.vitals.as_ref()?.services.iter();
+    all.find(|it| WriterStatus::directory_text(&it.directory) == status.directory)
+}
+
+/// It completes a sentence whose subject is a node.
+fn behind_words(lag_ms: u64) -> String {
+    let (seconds, limit) = (lag_ms / 1_000, LONG_LAG_MS / 1_000);
+    if lag_ms >= LONG_LAG_MS {
+        format!("is {seconds} s behind (the limit is {limit} s)")
+    } else {
+        format!("was recently over {limit} s behind (now {seconds} s)")
+    }
+}
+
+fn slow_standby(status: &WriterStatus, node: &str, lag_ms: u64) -> Problem {
+    let text = format!(
+        "{node} {} with the data of the service in {}, and has to catch up before it can take over: `pickbox status` \
+         there shows what it waits for",
+        behind_words(lag_ms),
+        status.directory
+    );
+    Problem::new(ProblemKind::ServiceLagging, node, text)
+}
+
+fn slow_writer(status: &WriterStatus, lag_ms: u64) -> Problem {
+    let WriterStatus { directory, writer, .. } = status;
+    let text = format!(
+        "the writer {writer} {} with sending the changes of the service in {directory}, so a takeover would lose \
+         them: `pickbox status` there shows what they wait for",
+        behind_words(lag_ms)
+    );
+    Problem::new(ProblemKind::ServiceLagging, writer, text)
+}
+
+fn open_files(status: &WriterStatus, writer: &WriterProgress) -> Option<Problem> {
+    let files = match writer.open_count {
+        _ if !status.is_running => return None,
+        0 => return None,
+        1 => "a file open and writes to it".to_owned(),
+        count => format!("{count} files open and writes to them"),
+    };
+    let text = format!(
+        "the service in {} keeps {files}. Standbys get open files late and out of step with the others, so the service \
+         may lose data or fail to start after a takeover: add logs and files that it can rebuild to .pickboxignore, \
+         and keep other data in SQLite",
+        status.directory
+    );
+    let (names, count) = (writer.open_files.join(", "), writer.open_count);
+    let detail = match u64::try_from(writer.open_files.len()).unwrap_or(count) {
+        0 => None,
+        shown if shown < count => Some(format!("{names} and {} more", count - shown)),
+        _ => Some(names),
+    };
+    Some(Problem::new(ProblemKind::ServiceOpenFile, &status.writer, text).with_detail(detail))
+}
+
+#[cfg(test)]
+mod tests {
+    use pickbox_types::service_lag::CommitAge;
+    use pickbox_types::services::ServiceRecord;
+
+    use super::*;
+    use crate::report::status::tests::healthy;
+
+    /// The writer is node1. node2 has its last entry; node3 lacks it, and is no standby any more.
+    fn report(unsent_ms: u64, writer: WriterProgress) -> StatusReport {
+        let (mut report, of) = (healthy(), |shown_index| ServiceProgress {
+            shown_index,
+            ..ServiceProgress::default()
+        });
+        let all =
+            [ServiceProgress { lag_ms: unsent_ms, writer: Some(writer), ..of(9) }, of(9), of(8)];
+        for (node, progress) in report.nodes.iter_mut().zip(all) {
+            node.vitals.as_mut().unwrap().services = vec![progress];
+        }
+        let hosts = ["node1", "node3"].map(|name| (name.to_owned(), None)).into();
+        report.writers = vec![WriterStatus {
+            directory: ".".to_owned(),
+            writer: "node1".to_owned(),
+            is_service: true,
+            is_running: true,
+            standbys: vec!["node2".to_owned()],
+            service: Some(ServiceRecord { hosts, ..ServiceRecord::default() }),
+            ..WriterStatus::default()
+        }];
+        report.judged()
+    }
+
+    #[test]
+    fn a_long_lag_is_one_problem_of_the_node_that_causes_it() {
+        for (unsent_ms, age_ms, blamed) in
+            [(0, 59_999, ""), (5, 60_000, "node3"), (60_000, 70_000, "node1")]
+        {
+            let commits = vec![CommitAge { index: 9, age_ms }];
+            let report = report(unsent_ms, WriterProgress { commits, ..WriterProgress::default() });
+            assert!(report.writers[0].lag_ms.values().eq(&[unsent_ms, age_ms]));
+            assert_eq!(
+                report.reasons.iter().map(|it| it.node_id.as_str()).collect::<String>(),
+                blamed
+            );
+        }
+    }
+
+    #[test]
+    fn open_files_are_named_safely_and_only_to_readers() {
+        let open_files = vec!["secret\x1b".to_owned()];
+        let report = report(0, WriterProgress { open_count: 3, open_files, commits: Vec::new() });
+        assert_eq!(
+            report.reasons[0].id().to_string(),
+            "service-open-file,member=node1,directory=."
+        );
+        assert_eq!(report.reasons[0].detail.as_deref(), Some("secret\\u{1b} and 2 more"));
+        assert!(!serde_json::to_string(&report.without_names()).unwrap().contains("secret"));
+    }
+}
