@@ -4,7 +4,7 @@
 //! But the rule by which the history gives them up is known, so they are skipped without asking.
 
 use pickbox_types::files::Index;
-use pickbox_types::interim::{TIMES_MAX, is_interim};
+use pickbox_types::interim::{PATCHED_BYTES_MIN, TIMES_MAX, is_interim};
 use pickbox_types::name::RelPath;
 use pickbox_types::past::{ChangeScope, PastChange};
 use pickbox_types::record::Body;
@@ -32,6 +32,8 @@ pub struct VersionSpan {
     /// Its index that is nearest to the moment. Going no further finds the time that the kept versions of several
     /// databases have in common.
     pub nearest: Index,
+    /// Whether it is the present version of a large file, which may go if the next one follows soon.
+    pub is_fleeting: bool,
 }
 
 /// The end of such a time.
@@ -93,7 +95,13 @@ fn kept_spans(ends: &[VersionEnd], at: Index, towards: Towards) -> Vec<VersionSp
         };
         let series = ends.iter().take(position + 1).rev().take(TIMES_MAX);
         let times: Vec<_> = series.take_while(|it| it.size > 0).map(|it| it.wall_ms).collect();
-        end.is_none_or(|it| !is_interim(it.size, &times)).then_some(VersionSpan { began, nearest })
+        let is_fleeting =
+            end.is_none() && ends.last().is_some_and(|it| it.size >= PATCHED_BYTES_MIN);
+        end.is_none_or(|it| !is_interim(it.size, &times)).then_some(VersionSpan {
+            began,
+            nearest,
+            is_fleeting,
+        })
     };
     let mut spans: Vec<_> = (0..=ends.len()).filter_map(span).collect();
     spans.sort_by_key(|it| it.nearest.get().abs_diff(at.get()));
@@ -132,6 +140,12 @@ mod tests {
                 prop_assert!(span.nearest.get().abs_diff(at) <= second.abs_diff(at));
             }
         }
+    }
+
+    #[test]
+    fn only_the_present_version_of_a_database_is_fleeting() {
+        let spans = kept_spans(&busy(1), Index::new(2_000), Towards::Later);
+        assert_eq!(spans.iter().map(|it| it.is_fleeting).collect::<Vec<_>>(), [false, true]);
     }
 
     #[test]

@@ -71,6 +71,7 @@ fn a_moment_that_cannot_come_back_whole_changes_nothing_and_the_named_ones_work(
     save(&cluster, &["app/rows", "app/later"], "3");
     cluster.assert_prints(0, &["forget", "app/upload"], 0, &[]);
     refused(&cluster, 0, &["undo", "--since", &first, "--until", &second], "with the rest");
+    refused(&cluster, 0, &["restore", "app/upload", "--at", &first, "--exact"], "may refer to it");
     let commands =
         refused(&cluster, 0, &["restore", "app", "--at", &second, "--exact"], "cannot be read");
     assert_eq!(cluster.read(0, "app/rows").unwrap(), b"3");

@@ -13,10 +13,10 @@ use pickbox_store::name::RelPath;
 use pickbox_store::past::At;
 use pickbox_trees::nearby::{Towards, kept_versions};
 use pickbox_trees::restore::LaterItems;
-use pickbox_trees::whole::WholeDirectory;
 
 use super::contents::ContentProbe;
 use super::ignored::leave_out_ignored;
+use super::subject::SubjectService;
 
 /// How many versions each try of one direction skips. A full history has long gaps, so the strides grow.
 const STRIDES: [usize; 12] = [0, 0, 0, 0, 0, 1, 3, 7, 15, 63, 255, 1_023];
@@ -41,9 +41,8 @@ enum Trial {
 
 pub(super) struct MomentSearch<'a> {
     pub(super) node: &'a mut NodeClient,
-    pub(super) directory: WholeDirectory<'a>,
-    /// The beginning of a restore that has still not finished.
-    pub(super) torn_after: Option<Index>,
+    pub(super) service: &'a SubjectService,
+    pub(super) now: Index,
     pub(super) probe: ContentProbe,
 }
 
@@ -91,7 +90,10 @@ impl MomentSearch<'_> {
                     }));
                 }
                 Trial::Lacks(path) => {
-                    let spans = kept_versions(&mut self.node.watched_past(), &path, at, towards)?;
+                    let mut spans =
+                        kept_versions(&mut self.node.watched_past(), &path, at, towards)?;
+                    // The moment must still work when the service has been stopped.
+                    spans.retain(|it| !(it.is_fleeting && self.service.is_active));
                     let Some(span) = spans.get(stride.min(spans.len() / 2)) else { break };
                     beginnings.extend(span.began);
                     at = span.nearest;
@@ -104,7 +106,8 @@ impl MomentSearch<'_> {
     }
 
     fn trial(&mut self, at: Index) -> Result<Trial, CliError> {
-        let Self { node, directory, torn_after, probe } = self;
+        let Self { node, service, now, probe } = self;
+        let (directory, torn_after) = (service.whole(*now), service.torn_after());
         match node.ask(|client| client.entry_at(directory.path, at)) {
             Ok(entry) if entry.is_some() || directory.path.is_root() => {}
             Err(error) if error.code() != Some(Code::Compacted) => return Err(error),
@@ -115,7 +118,7 @@ impl MomentSearch<'_> {
             return Ok(Trial::Torn(began));
         }
         let mut plan = directory.plan(&mut node.watched_past(), at, LaterItems::Remove)?;
-        leave_out_ignored(node, *directory, &mut plan, at)?;
+        leave_out_ignored(node, directory, &mut plan, at)?;
         let changes = directory.changes(&plan);
         if changes.is_empty() && torn_after.is_none() {
             return Ok(Trial::Pointless);

@@ -11,7 +11,7 @@ use pickbox_host::text::output::say;
 use pickbox_host::text::time_text;
 use pickbox_store::services::ServiceOrder;
 use pickbox_trees::whole::Likeness;
-use pickbox_trees::{PathChange, Plan};
+use pickbox_trees::{PathChange, Plan, Verb};
 
 use super::bars::{await_unlocked, is_locked_by_caller};
 use super::contents::{ContentProbe, LostContent};
@@ -108,8 +108,7 @@ impl ServiceReview<'_> {
             flaw => flaw,
         };
         if let Some(flaw) = flaw {
-            let moments = MomentSearch { node, directory, torn_after: service.torn_after(), probe }
-                .around(at)?;
+            let moments = MomentSearch { node, service, now: job.now, probe }.around(at)?;
             let also = obstacle.map(|it| format!(" Also, {it}.")).unwrap_or_default();
             return Ok(Some(format!("{flaw}.{also}\n{}", self.offer(service, &moments))));
         }
@@ -170,7 +169,7 @@ impl ServiceReview<'_> {
         }
     }
 
-    /// Why the files would not belong together afterwards, though the admin has not asked for a part of them.
+    /// Why the files would not belong together afterwards.
     fn incoherence(
         &self,
         node: &mut NodeClient,
@@ -191,6 +190,15 @@ impl ServiceReview<'_> {
             return Ok(Some(
                 "an earlier restore has not finished, and this would not make it whole".to_owned(),
             ));
+        }
+        let removes_file = |it: &&PathChange| it.verb == Verb::Remove && it.size().is_some();
+        if likeness == Likeness::Partial
+            && let Some(removal) = directory.changes(plan).into_iter().find(removes_file)
+        {
+            let path = self.job.session.name(&removal.path);
+            return Ok(Some(format!(
+                "this would remove {path}, but keep later changes that may refer to it"
+            )));
         }
         let is_torn = likeness != Likeness::Partial
             && directory.job_under_way(&mut node.watched_past(), mark.after)?.is_some();
