@@ -31,4 +31,4 @@ pub use lock_queue::take_in_turn;
 pub use reaper::Reaper;
 pub use service::{Service, StopOptions};
 pub use signals::start_without_signals;
-pub use unit::UnitRunner;
+pub use unit::{UnitRunner, keep_sockets_in_use, sockets_in_use};

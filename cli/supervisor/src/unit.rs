@@ -28,6 +28,7 @@ use crate::processes::KILLED_MAX;
 use crate::stop_order::units_around;
 
 pub use self::runner::UnitRunner;
+pub use self::sockets::{keep_sockets_in_use, sockets_in_use};
 
 /// The kinds of units that can be started. `systemctl` takes any other name for a service.
 const KINDS: [&str; 9] =

@@ -96,7 +96,7 @@ impl Gate {
 
     /// Gives the unit and its sockets their conditions.
     pub(super) fn install(&mut self, sockets: &Sockets) -> Result<(), CliError> {
-        let text = self.drop_in_text(&LINKS.map(|name| self.at(CLOSED).join(name)));
+        let text = drop_in_text(&self.unit, &LINKS.map(|name| self.at(CLOSED).join(name)));
         self.covered.extend(sockets.all.iter().chain([&self.unit]).cloned());
         for path in self.covered.iter().map(|it| live_drop_in(it)).filter(|it| !has_text(it, &text))
         {
@@ -105,7 +105,7 @@ impl Gate {
                 .map_err(CliError::local(format!("Cannot write {}", path.display())))?;
         }
         if self.covers_boot
-            && let Err(error) = self.cover_boot(sockets)
+            && let Err(error) = cover_boot(&self.unit, &sockets.used)
         {
             self.covers_boot = false;
             say(format_args!(
@@ -120,22 +120,6 @@ impl Gate {
                 .map_err(CliError::local(format!("Cannot write in {GATES}")))?;
         }
         Ok(())
-    }
-
-    fn cover_boot(&self, sockets: &Sockets) -> io::Result<()> {
-        let text = self.drop_in_text(&[enablement_of(&self.unit)]);
-        let paths = sockets.used.iter().chain([&self.unit]).map(|it| boot_drop_in(it));
-        paths.filter(|it| !has_text(it, &text)).try_for_each(|it| write(&it, &text, 0o644))
-    }
-
-    fn drop_in_text(&self, obstacles: &[PathBuf]) -> String {
-        let head = format!(
-            "# Written by `pickbox own`: only the writer runs this unit. To end that: systemctl disable --now {}\n[Unit]\n",
-            supervisor_of(&self.unit)
-        );
-        let conditions =
-            obstacles.iter().map(|it| format!("ConditionPathExists=!{}\n", it.display()));
-        [head].into_iter().chain(conditions).collect()
     }
 
     /// Lets the units start.
@@ -167,6 +151,22 @@ impl Drop for Gate {
         }
         let _ = systemctl(&["daemon-reload"]);
     }
+}
+
+/// Writes the drop-in files that last.
+pub(super) fn cover_boot(unit: &str, sockets: &BTreeSet<String>) -> io::Result<()> {
+    let text = drop_in_text(unit, &[enablement_of(unit)]);
+    let paths = sockets.iter().map(String::as_str).chain([unit]).map(boot_drop_in);
+    paths.filter(|it| !has_text(it, &text)).try_for_each(|it| write(&it, &text, 0o644))
+}
+
+fn drop_in_text(unit: &str, obstacles: &[PathBuf]) -> String {
+    let head = format!(
+        "# Written by `pickbox own`: only the writer runs this unit. To end that: systemctl disable --now {}\n[Unit]\n",
+        supervisor_of(unit)
+    );
+    let conditions = obstacles.iter().map(|it| format!("ConditionPathExists=!{}\n", it.display()));
+    [head].into_iter().chain(conditions).collect()
 }
 
 /// Closes the gate of a unit, if it has one that is open.

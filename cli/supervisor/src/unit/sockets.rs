@@ -6,7 +6,7 @@ use pickbox_host::exit::CliError;
 use pickbox_host::systemd::{UnitProperties, systemctl};
 
 use super::definition::Definition;
-use super::gate::boot_drop_in;
+use super::gate::{boot_drop_in, cover_boot};
 
 const PROPERTIES: &str = "--property=Id,Triggers,Accept,ActiveState,UnitFileState";
 
@@ -17,6 +17,25 @@ pub(super) struct Sockets {
     pub(super) all: BTreeSet<String>,
     /// Those that the writer starts. Packages also ship sockets that are off, and whose ports must stay closed.
     pub(super) used: BTreeSet<String>,
+}
+
+/// The sockets that the writer would start with a unit.
+///
+/// # Errors
+/// If systemd does not answer, or a socket cannot fail over.
+pub fn sockets_in_use(unit: &str) -> Result<BTreeSet<String>, CliError> {
+    let mut sockets = Sockets::default();
+    sockets.find(unit, &Definition::read(unit)?)?;
+    Ok(sockets.used)
+}
+
+/// Makes the unit's supervisor start these sockets, although they are disabled.
+///
+/// # Errors
+/// If their drop-in files cannot be written.
+pub fn keep_sockets_in_use(unit: &str, sockets: &BTreeSet<String>) -> Result<(), CliError> {
+    cover_boot(unit, sockets)
+        .map_err(CliError::local("Cannot write a drop-in file in /etc/systemd/system"))
 }
 
 impl Sockets {
