@@ -9,6 +9,7 @@ mod changes;
 mod confinement;
 pub mod doctor;
 mod existing_files;
+pub mod for_services;
 mod groups;
 mod hook_runner;
 mod host;
@@ -52,6 +53,7 @@ use serving::StartOutcome;
 use steps::SetupStep;
 
 pub use service::NodeService;
+pub use undo::{BeforeUndo, UndoneNode};
 
 /// Set up a replicated folder as a systemd service. This creates the user, the directories, the settings and
 /// the service, starts it, and enables it at boot. On the first host pass --bootstrap; the command then
@@ -138,7 +140,8 @@ pub struct SetupArguments {
     #[argh(switch)]
     rejoin: bool,
 
-    /// stop the service and disable it at boot; files, state and settings are kept
+    /// stop the service and disable it at boot; files, state and settings are kept. Services with a standby
+    /// are first taken off this host, as by `pickbox service withdraw`
     #[argh(switch)]
     undo: bool,
 
@@ -187,7 +190,7 @@ pub fn start_hook_runner() -> Result<bool, CliError> {
 ///
 /// # Errors
 /// If the request is refused, or a step fails.
-pub fn run(arguments: &SetupArguments) -> Result<Exit, CliError> {
+pub fn run(arguments: &SetupArguments, before_undo: BeforeUndo) -> Result<Exit, CliError> {
     if !arguments.dry_run && !rustix::process::geteuid().is_root() {
         return Err(CliError::Usage(
             "`pickbox setup` must run as root: use sudo. With --dry-run, any user can see what it would do."
@@ -196,22 +199,33 @@ pub fn run(arguments: &SetupArguments) -> Result<Exit, CliError> {
     }
     addresses::check_name(arguments.host.as_deref())?;
     let host = Host::real();
-    if arguments.undo { undo(&host, arguments) } else { set_up(&host, arguments) }
+    if arguments.undo { undo(&host, arguments, before_undo) } else { set_up(&host, arguments) }
 }
 
-fn undo(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError> {
+fn undo(
+    host: &Host<'_>,
+    arguments: &SetupArguments,
+    before_undo: BeforeUndo,
+) -> Result<Exit, CliError> {
     let SetupArguments { folder, name, dry_run, json, .. } = arguments;
     let folder = folder.as_deref().map(|path| request::folder(host, path)).transpose()?;
     if let Some(mirror) = folder.as_ref().and_then(|it| InstalledMirror::of_folder(host, it)) {
         return mirror::undo(host, arguments, &mirror);
     }
-    let (node, is_changed) = undo::undo(host, name.as_deref(), folder.as_deref(), *dry_run)?;
+    let mut earlier = Vec::new();
+    let prepare = |folder: &Path| {
+        before_undo(&UndoneNode { folder, is_dry: *dry_run, is_json: *json })
+            .map(|steps| earlier = steps)
+    };
+    let (node, is_changed) =
+        undo::undo(host, name.as_deref(), folder.as_deref(), *dry_run, prepare)?;
     let mut output = SetupReport::new(&node.instance, &node.options);
     if is_changed {
         output.steps.push(format!("run systemctl disable --now {}", node.instance));
     }
-    output.changed = is_changed && !dry_run;
     let text = if *dry_run { listed(&output.steps) } else { undo::text(&node, is_changed) };
+    output.steps.splice(..0, earlier);
+    output.changed = !output.steps.is_empty() && !dry_run;
     output.show(*json, &text)?;
     Ok(Exit::Ok)
 }

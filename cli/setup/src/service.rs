@@ -1,9 +1,13 @@
 //! Stops and starts the service of an installed node, for commands that work on its state.
 
+use std::path::PathBuf;
+
 use pickbox_admin::StatusReport;
+use pickbox_admin::mirror::ClusterOwners;
 use pickbox_host::exit::CliError;
 use pickbox_host::installed::instance::Instance;
 use pickbox_host::installed::nodes::InstalledNode;
+use pickbox_store::ignored::OWN;
 
 use crate::host::Host;
 use crate::host_state::{self, ExistingNode};
@@ -29,6 +33,22 @@ impl NodeService {
         let instance = Instance::parse(installed.name.as_deref()).ok()?;
         let unit = host_state::unit(&host, &instance).ok().filter(|unit| unit.is_there)?;
         Some(Self { node: host_state::known(&host, instance).ok()?, unit })
+    }
+
+    /// Whether it can read all files, and replicates their owners.
+    #[must_use]
+    pub fn keeps_owners(&self) -> bool {
+        self.unit.is_root && self.node.options.owners() != ClusterOwners::Own
+    }
+
+    /// A directory of the node that is not replicated, and from which files can be renamed into the folder.
+    #[must_use]
+    pub fn work_directory(&self) -> Option<PathBuf> {
+        let (host, node) = (Host::real(), &self.node.options);
+        let mount = host.mount_of(&host.without_links(&node.data_dir));
+        let own =
+            node.work_dir.iter().cloned().chain([node.state_dir.clone(), node.data_dir.join(OWN)]);
+        own.map(|it| host.without_links(&it)).find(|it| host.has(it) && host.mount_of(it) == mount)
     }
 
     /// Stops it, and waits for that.

@@ -127,15 +127,20 @@ fn a_node_is_stopped_and_keeps_its_files() {
     let (root, calls) = (root(), Calls::default());
     let programs = |program: &str, words: &[&str]| calls.run(program, words);
     let host = Host::in_directory(root.path(), &programs);
-    assert!(undo::undo(&host, None, None, false).unwrap_err().to_string().contains("No node"));
+    assert!(
+        undo::undo(&host, None, None, false, |_| Ok(()))
+            .unwrap_err()
+            .to_string()
+            .contains("No node")
+    );
     for line in ["/srv/a --bootstrap --node-id a", "/srv/b --bootstrap --node-id a --name b"] {
         carry_out(&host, &plan_of(&host, line).steps).unwrap();
     }
     let before = listing(root.path());
-    let several = undo::undo(&host, None, None, false).unwrap_err().to_string();
+    let several = undo::undo(&host, None, None, false, |_| Ok(())).unwrap_err().to_string();
     assert!(several.contains("/srv/a --undo") && several.contains("/srv/b --undo"), "{several}");
     let folder = Some(Path::new("/srv/b"));
-    let (node, is_changed) = undo::undo(&host, None, folder, false).unwrap();
+    let (node, is_changed) = undo::undo(&host, None, folder, false, |_| Ok(())).unwrap();
     assert!(is_changed && undo::text(&node, true).contains("Files: /srv/b."));
     assert_eq!(calls.all.borrow().last().unwrap(), "systemctl disable --now pickboxd@b.service");
     assert_eq!(listing(root.path()), before);

@@ -11,15 +11,31 @@ use crate::host::Host;
 use crate::host_state::{self, ExistingNode};
 use crate::unit::Unit;
 
-/// Stops the selected node. Returns it, and whether it ran or would have started at boot.
+/// A node that is about to be stopped.
+#[derive(Debug)]
+pub struct UndoneNode<'a> {
+    /// Its folder.
+    pub folder: &'a Path,
+    /// Whether the steps are only listed.
+    pub is_dry: bool,
+    /// Whether standard output is reserved for JSON.
+    pub is_json: bool,
+}
+
+/// Settles what depends on a node, and returns the steps. After an error the node keeps running.
+pub type BeforeUndo = fn(&UndoneNode<'_>) -> Result<Vec<String>, CliError>;
+
+/// Stops the selected node, after `prepare` has got its folder. Returns it, and whether it ran or would have started at boot.
 pub(super) fn undo(
     host: &Host<'_>,
     name: Option<&str>,
     folder: Option<&Path>,
     is_dry: bool,
+    prepare: impl FnOnce(&Path) -> Result<(), CliError>,
 ) -> Result<(ExistingNode, bool), CliError> {
     host_state::check(host)?;
     let node = select_node(host_state::nodes(host)?, name, folder)?;
+    prepare(&node.options.data_dir)?;
     let unit = host_state::unit(host, &node.instance)?;
     let Unit { is_enabled, is_active, has_failed, .. } = unit;
     let is_changed = is_enabled || is_active || has_failed;

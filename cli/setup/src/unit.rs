@@ -137,7 +137,8 @@ pub(super) fn access_of_node(
 }
 
 /// A path as a word of a command line, in which `$` begins a variable (systemd.service(5)).
-pub(super) fn command_word(path: &Path) -> String {
+#[must_use]
+pub fn command_word(path: &Path) -> String {
     quoted(path).replace('$', "$$")
 }
 
@@ -178,7 +179,8 @@ pub(super) fn access(
 }
 
 /// A path as a word of a unit: `systemd.syntax(7)`, and `%` begins a specifier.
-pub(super) fn quoted(path: &Path) -> String {
+#[must_use]
+pub fn quoted(path: &Path) -> String {
     let text = path.display().to_string();
     let text = text.replace('\\', "\\\\").replace('"', "\\\"").replace('%', "%%");
     let is_plain = |char: char| char.is_alphanumeric() || "-_./%@+,=".contains(char);

@@ -13,6 +13,7 @@ use pickbox_host::text::output::{say, show, show_json, table};
 use pickbox_raft::clock;
 use serde::Serialize;
 
+use crate::commands::service::{Departure, before_departure};
 use crate::shared::request_word::one_word;
 
 /// How long to wait for a member that makes no progress.
@@ -70,7 +71,8 @@ struct Add {
     wait: bool,
 }
 
-/// Remove a node from the cluster. The files in that node's folder stay.
+/// Remove a node from the cluster. The files in that node's folder stay. A service that runs there moves to a standby
+/// first.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "remove")]
 struct Remove {
@@ -169,14 +171,21 @@ pub(crate) fn run(arguments: &MemberArguments, shared: &SharedFlags) -> Result<E
             let command = if *learner { "ADD_LEARNER" } else { "ADD_VOTER" };
             change(command, &[name, address], (*wait && !*learner).then_some(name))
         }
-        MemberAction::Remove(Remove { name }) => change("REMOVE", &[name], None),
+        MemberAction::Remove(Remove { name }) => {
+            before_departure(&target, one_word(name)?, Departure::Removed)?;
+            change("REMOVE", &[name], None)
+        }
         MemberAction::Replace(Replace { old, node_id, node_addr, wait }) => {
+            before_departure(&target, one_word(old)?, Departure::Replaced)?;
             change("REPLACE", &[old, node_id, node_addr], wait.then_some(node_id))
         }
         MemberAction::Promote(Promote { name, wait }) => {
             change("PROMOTE", &[name], wait.then_some(name))
         }
-        MemberAction::Demote(Demote { name }) => change("DEMOTE", &[name], None),
+        MemberAction::Demote(Demote { name }) => {
+            before_departure(&target, one_word(name)?, Departure::Demoted)?;
+            change("DEMOTE", &[name], None)
+        }
         MemberAction::Move(Move { name, address }) => change("MOVE", &[name, address], None),
         MemberAction::Transfer(Transfer { name }) => transfer(name.as_deref(), target, output),
         MemberAction::RotateKey(RotateKey { anyway }) => {

@@ -1,3 +1,8 @@
 //! `pickbox setup`: installs a node or a mirror as a service.
 
-pub(crate) use pickbox_setup::{SetupArguments, run};
+use pickbox_host::exit::{CliError, Exit};
+pub(crate) use pickbox_setup::SetupArguments;
+
+pub(crate) fn run(arguments: &SetupArguments) -> Result<Exit, CliError> {
+    pickbox_setup::run(arguments, super::service::before_undo)
+}

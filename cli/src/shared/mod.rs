@@ -9,7 +9,7 @@ pub(crate) mod locked_command;
 pub(crate) mod open_files;
 pub(crate) mod path_reports;
 pub(crate) mod pause_state;
-mod progress;
+pub(crate) mod progress;
 pub(crate) mod request_word;
 pub(crate) mod revert;
 pub(crate) mod waiting;

@@ -26,7 +26,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// The time for a supervisor to report, or to stand by again after its turn.
 const REACTION: Duration = Duration::from_secs(10);
 /// A service counts as started when it has not failed for so long.
-const SETTLING: Duration = Duration::from_secs(2);
+pub(super) const SETTLING: Duration = Duration::from_secs(2);
 
 /// Move a service to one of its standbys. Its changes are sent first, and nothing is lost. If they cannot be sent, the
 /// service stays where it is.
@@ -110,7 +110,7 @@ fn show(record: &ServiceRecord, shared: &SharedFlags) -> Result<(), CliError> {
     }
 }
 
-fn after(time: Duration) -> Instant {
+pub(super) fn after(time: Duration) -> Instant {
     clock::now() + time.min(Duration::from_hours(24))
 }
 
@@ -186,7 +186,7 @@ impl FoundService {
     }
 
     /// Waits until the service runs. It is an error if it fails in a turn that `before` does not show as ended.
-    fn await_start(
+    pub(super) fn await_start(
         &self,
         before: &ServiceRecord,
         until: Instant,
@@ -267,7 +267,7 @@ impl FoundService {
         )))
     }
 
-    fn standbys(&self) -> Result<Vec<String>, CliError> {
+    pub(super) fn standbys(&self) -> Result<Vec<String>, CliError> {
         let mut writers = fetch_status(self.session.target())?.writers.into_iter();
         let own = writers
             .find(|it| it.service.as_ref().is_some_and(|it| it.directory == self.record.directory));
@@ -287,7 +287,7 @@ impl FoundService {
     }
 
     /// Returns the record when it is as wanted, or when the time is over. This outlasts an election.
-    fn watch(
+    pub(super) fn watch(
         &self,
         until: Instant,
         mut is_wanted: impl FnMut(&ServiceRecord) -> Result<bool, CliError>,

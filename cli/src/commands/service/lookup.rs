@@ -10,7 +10,7 @@ use pickbox_store::services::ServiceRecord;
 
 /// A service, and the node of its folder.
 #[derive(Debug)]
-pub(super) struct FoundService {
+pub(crate) struct FoundService {
     pub(super) session: Session,
     /// Its record when it was found.
     pub(super) record: ServiceRecord,

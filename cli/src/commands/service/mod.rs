@@ -1,12 +1,21 @@
 //! `pickbox service`: the services that run on one host at a time.
 
+mod add;
 mod control;
+mod dependents;
 mod list;
+mod local;
 mod lookup;
+mod remove;
+mod transcript;
+mod withdraw;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_client::SharedFlags;
 use pickbox_host::exit::{CliError, Exit};
+
+pub(crate) use self::dependents::{Departure, before_departure};
+pub(crate) use self::withdraw::before_undo;
 
 /// Give a service standbys, and list, move, stop or start such services. A service runs on one host at a time. If that host
 /// fails, another one starts it with the same data.
@@ -20,18 +29,24 @@ pub(crate) struct ServiceArguments {
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand)]
 enum ServiceCommand {
+    Add(add::AddService),
     List(list::ListServices),
     Move(control::MoveService),
     Stop(control::StopService),
     Start(control::StartService),
+    Remove(remove::RemoveService),
+    Withdraw(withdraw::WithdrawServices),
 }
 
 pub(crate) fn run(arguments: &ServiceArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     match &arguments.command {
+        ServiceCommand::Add(it) => it.run(shared),
         ServiceCommand::List(_) => list::run(shared),
         ServiceCommand::Move(it) => it.run(shared),
         ServiceCommand::Stop(it) => it.run(shared),
         ServiceCommand::Start(it) => it.run(shared),
+        ServiceCommand::Remove(it) => it.run(shared),
+        ServiceCommand::Withdraw(it) => it.run(shared),
     }?;
     Ok(Exit::Ok)
 }

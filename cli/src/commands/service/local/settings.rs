@@ -1,0 +1,91 @@
+//! The file from which `pickbox-own@NAME` takes its directory and its flags. An admin may have written it.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use pickbox_host::exit::CliError;
+use pickbox_store::name::RelPath;
+
+use super::node::LocalNode;
+
+pub(super) const DIRECTORY: &str = "/etc/pickbox/own";
+
+pub(crate) fn path_of(name: &str) -> PathBuf {
+    Path::new(DIRECTORY).join(name)
+}
+
+fn read(name: &str) -> String {
+    String::from_utf8_lossy(&fs::read(path_of(name)).unwrap_or_default()).into_owned()
+}
+
+/// The directory that the settings name, and its node.
+pub(super) fn directory(name: &str) -> Option<(LocalNode, RelPath)> {
+    let text = read(name);
+    let word = value(&text, "DIRECTORY")?;
+    let mut nodes = LocalNode::all();
+    let options = value(&text, "OPTIONS").unwrap_or_default();
+    if let Some(folder) = options.split([' ', '=']).skip_while(|it| *it != "--folder").nth(1) {
+        nodes.retain(|it| it.installed.is_called(folder));
+    }
+    let at = |node: &LocalNode, top: &Path| {
+        Some((node.clone(), node.directory_at(&top.join(word.trim_start_matches('/')))?))
+    };
+    // `pickbox own` also counts a path from the top of the folder.
+    let from_top = || nodes.first().and_then(|node| at(node, &node.folder));
+    nodes.iter().find_map(|node| at(node, Path::new("/"))).or_else(from_top)
+}
+
+/// The settings with this directory and `--ttl`. Everything else stays.
+pub(crate) fn text(name: &str, place: &Path, ttl: Option<u64>) -> String {
+    changed(&read(name), place, ttl)
+}
+
+pub(crate) fn delete(name: &str) -> Result<(), CliError> {
+    super::remove_file(&path_of(name))
+}
+
+fn changed(text: &str, place: &Path, ttl: Option<u64>) -> String {
+    let text = with_value(text, "DIRECTORY", &place.to_string_lossy());
+    let Some(ttl) = ttl else { return text };
+    let former = value(&text, "OPTIONS").unwrap_or_default();
+    let (before, rest) = former.split_once("--ttl").unwrap_or((&former, ""));
+    let after = rest.trim_start().split_once(' ').map_or("", |(_, after)| after);
+    with_value(&text, "OPTIONS", format!("{} --ttl {ttl}s {after}", before.trim()).trim())
+}
+
+fn assigned<'a>(line: &'a str, key: &str) -> Option<&'a str> {
+    Some(line.trim().strip_prefix(key)?.trim_start().strip_prefix('=')?.trim_start())
+}
+
+/// The last line counts, and quotes count only at the start of a value (systemd.exec(5)).
+fn value(text: &str, key: &str) -> Option<String> {
+    let raw = text.lines().rev().find_map(|line| assigned(line, key))?;
+    Some(if raw.starts_with(['"', '\'']) { shlex::split(raw)?.join(" ") } else { raw.to_owned() })
+}
+
+fn with_value(text: &str, key: &str, new: &str) -> String {
+    if value(text, key).as_deref() == Some(new) {
+        return text.to_owned();
+    }
+    let others = text.lines().filter(|line| assigned(line, key).is_none());
+    others.flat_map(|line| [line, "\n"]).chain([key, "=", new, "\n"]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_admins_other_settings_stay() {
+        let place = Path::new("/srv/a b");
+        assert_eq!(changed("", place, Some(5)), "DIRECTORY=/srv/a b\nOPTIONS=--ttl 5s\n");
+        for ttl in ["--ttl 3s", "--ttl=3s"] {
+            let text = format!("# mine\nDIRECTORY = '/srv/a b'\nOPTIONS=\"{ttl} --kill 'a  b'\"\n");
+            assert_eq!(changed(&text, place, None), text);
+            assert_eq!(
+                changed(&text, place, Some(5)),
+                "# mine\nDIRECTORY = '/srv/a b'\nOPTIONS=--ttl 5s --kill 'a  b'\n"
+            );
+        }
+    }
+}

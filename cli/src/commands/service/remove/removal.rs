@@ -1,0 +1,278 @@
+//! Carries out the removal of a service that this host has.
+
+use std::fs;
+use std::time::Duration;
+
+use pickbox_client::barrier::Barrier;
+use pickbox_host::exit::CliError;
+use pickbox_store::name::RelPath;
+use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceRecord};
+
+use super::course::{Contact, Course, Intent, Sight};
+use super::words;
+use crate::commands::service::local::data::{self, Staging};
+use crate::commands::service::local::node::LocalNode;
+use crate::commands::service::local::note::{Note, Stage, sync_units};
+use crate::commands::service::local::settings;
+use crate::commands::service::local::survey::Survey;
+use crate::commands::service::lookup::FoundService;
+use crate::commands::service::transcript::Transcript;
+
+impl Sight {
+    pub(super) fn of(node: &LocalNode, directory: &RelPath) -> Self {
+        let confirmed = node.records();
+        let Ok(status) = node.status() else { return Self::default() };
+        let contact = match confirmed {
+            _ if status.is_excluded() => Contact::Excluded,
+            Ok(_) => Contact::Majority,
+            Err(_) => Contact::Alone,
+        };
+        let records = confirmed.unwrap_or_else(|_| node.known_records());
+        let rule = status.writers.into_iter().find(|it| it.directory == directory.to_string());
+        let (writer, standbys) = rule.map(|it| (it.writer, it.standbys)).unzip();
+        Self {
+            contact,
+            me: status.node_id,
+            members: status.members.into_iter().map(|it| it.node_id).collect(),
+            writer,
+            standbys: standbys.unwrap_or_default(),
+            record: records.into_iter().find(|it| it.directory == *directory),
+        }
+    }
+}
+
+/// The removal of one service from this host.
+pub(crate) struct Removal {
+    note: Note,
+    node: Option<LocalNode>,
+    sight: Sight,
+    timeout: Duration,
+}
+
+impl Removal {
+    pub(crate) fn new(note: Note, timeout: Duration) -> Self {
+        let mut removal = Self { node: note.node(), note, sight: Sight::default(), timeout };
+        removal.look();
+        removal
+    }
+
+    fn look(&mut self) {
+        self.sight =
+            self.node.as_ref().map(|it| Sight::of(it, &self.note.directory)).unwrap_or_default();
+    }
+
+    pub(crate) fn run(
+        mut self,
+        intent: Intent,
+        transcript: &mut Transcript,
+    ) -> Result<(), CliError> {
+        let course = self.sight.course(self.note.stage, intent);
+        if course == Course::Refuse {
+            return Err(words::refusal(&self.note, &self.sight));
+        }
+        if matches!(course, Course::TakeBack | Course::Seize | Course::Park) {
+            self.check_whole()?;
+            self.check_room()?;
+        }
+        transcript.plan(
+            &format!("Plan to remove {}", self.note.units.name),
+            words::plan(&self.note, course),
+        );
+        if transcript.dry_run {
+            return Ok(());
+        }
+        match course {
+            Course::Forget | Course::Refuse => {}
+            Course::Resume | Course::Finish => self.note.reach(Stage::Returning)?,
+            Course::Leave => self.leave(intent)?,
+            Course::TakeBack => self.take_back(intent)?,
+            Course::Seize => self.copy_alone(Stage::Returning)?,
+            Course::Park => self.copy_alone(Stage::Parking)?,
+        }
+        if course != Course::Forget {
+            self.dismantle()?;
+        }
+        let started =
+            if self.note.stage == Stage::Returning { self.note.units.start() } else { Ok(()) };
+        let is_told = self.sign_off();
+        self.note.delete()?;
+        let name = &self.note.units.name;
+        started.map_err(|error| {
+            CliError::Cluster(format!(
+                "{name} is a plain service again and has its data, but: {error}"
+            ))
+        })?;
+        for line in words::results(&self.note, &self.sight) {
+            transcript.result(line);
+        }
+        if !is_told && matches!(intent, Intent::Remove | Intent::Force) {
+            transcript.warn(
+                "the cluster could not be told. If it works again, repeat this command.".to_owned(),
+            );
+        }
+        Ok(())
+    }
+
+    /// Whether the data has to be copied out of the folder.
+    fn needs_copy(&self) -> bool {
+        matches!(self.note.stage, Stage::Shared | Stage::Copied)
+    }
+
+    fn check_whole(&self) -> Result<(), CliError> {
+        let Some(ServiceOrder::Restoring { .. }) = self.sight.order() else { return Ok(()) };
+        Err(CliError::Cluster(format!(
+            "A restore of {} has not finished, so its data may be incomplete. `pickbox status` shows how to finish it.",
+            self.note.units.name
+        )))
+    }
+
+    fn check_room(&self) -> Result<(), CliError> {
+        let (Some(point), true) = (&self.note.mount, self.needs_copy()) else { return Ok(()) };
+        data::open_directory(&self.note.place())?;
+        let needed = Survey::of(&self.note.place(), &self.note)?.bytes;
+        let reusable = Survey::of(&Staging::beside(point).0, &self.note)?.bytes;
+        data::require_room(point.parent().unwrap_or(point), needed.saturating_sub(reusable))
+    }
+
+    fn leave(&mut self, intent: Intent) -> Result<(), CliError> {
+        if self.note.stage != Stage::Leaving && self.sight.contact == Contact::Majority {
+            self.note.reach(self.note.stage)?;
+            self.note.units.stop_supervisor()?;
+            // It may have taken over until its last moment.
+            self.look();
+            if self.sight.is_writer() && self.sight.course(self.note.stage, intent) != Course::Leave
+            {
+                self.note.units.start_supervisor()?;
+                return Err(self.changed_meanwhile());
+            }
+        }
+        self.note.units.stop_supervisor()?;
+        self.note.units.stop()?;
+        self.note.reach(Stage::Leaving)
+    }
+
+    /// Has the cluster stop the service and give it up. If its data cannot be copied, it runs as before.
+    fn take_back(&mut self, intent: Intent) -> Result<(), CliError> {
+        let node = self.node.clone().ok_or_else(|| self.changed_meanwhile())?;
+        let service = node.service(&self.note.directory)?;
+        // The record keeps supervisors idle only for as long as it lists a host.
+        service.order(ServiceAction::Stand {
+            name: Some(self.note.units.name.clone()),
+            trouble: None,
+        })?;
+        if let Err(error) = self.stop_and_copy(&node, &service, intent) {
+            if service.record.order.bar().is_none() {
+                // The first error says more.
+                let _ = service.order(ServiceAction::Start);
+            }
+            return Err(error);
+        }
+        self.note.reach(Stage::Copied)?;
+        node.order(&self.note.directory, &ServiceAction::Remove)?;
+        self.note.reach(Stage::Returning)
+    }
+
+    fn stop_and_copy(
+        &mut self,
+        node: &LocalNode,
+        service: &FoundService,
+        intent: Intent,
+    ) -> Result<(), CliError> {
+        let is_at_rest = |it: &ServiceRecord| {
+            it.running().is_none()
+                && matches!(it.order, ServiceOrder::Stop | ServiceOrder::Adding(_))
+        };
+        // Changes that stay unsent do no harm: they are in this host's copy.
+        if !is_at_rest(&service.record)
+            && let Err(error) = service.stop(self.timeout)
+            && !is_at_rest(&service.read()?)
+        {
+            return Err(error);
+        }
+        let writer = self.sight.writer.clone();
+        self.look();
+        let stopped = service.read()?;
+        if self.sight.writer != writer {
+            return Err(self.changed_meanwhile());
+        }
+        let unlisted = self.sight.standbys.iter().find(|it| !stopped.hosts.contains_key(*it));
+        if let Some(standby) = unlisted
+            && intent != Intent::Force
+        {
+            return Err(CliError::Cluster(format!(
+                "The supervisor on {standby} has not reported to the cluster, and would start the service again. Remove the service there first."
+            )));
+        }
+        if !self.sight.is_writer() || stopped.unsent().is_none() && !stopped.turns.is_empty() {
+            node.pass(Barrier::Wait(None), &self.note.directory, self.timeout)?;
+        }
+        self.copy_out()?;
+        let now = service.read()?;
+        let token = |record: &ServiceRecord| record.turns.last().map(|it| it.token);
+        if is_at_rest(&now) && token(&now) == token(&stopped) {
+            Ok(())
+        } else {
+            Err(self.changed_meanwhile())
+        }
+    }
+
+    fn copy_alone(&mut self, next: Stage) -> Result<(), CliError> {
+        if self.needs_copy() {
+            self.note.reach(Stage::Shared)?;
+            self.note.units.stop_supervisor()?;
+            self.copy_out()?;
+        }
+        self.note.reach(next)
+    }
+
+    fn copy_out(&mut self) -> Result<(), CliError> {
+        if self.note.stage == Stage::Copied {
+            self.note.reach(Stage::Shared)?;
+        }
+        self.note.units.stop()?;
+        let Some(point) = &self.note.mount else { return Ok(()) };
+        data::require_unused(point)?;
+        let staging = Staging::beside(point);
+        staging.fill(&self.note.place()).or_else(|error| staging.discard().and(Err(error)))
+    }
+
+    /// Takes away all that `add` has installed, and puts the copy, if there is one, in the place of the mount.
+    fn dismantle(&self) -> Result<(), CliError> {
+        let name = &self.note.units.name;
+        self.note.units.stop_supervisor()?;
+        self.note.unmount()?;
+        if let Some(point) = &self.note.mount {
+            let staging = Staging::beside(point);
+            if self.note.stage == Stage::Leaving {
+                // This removes only an empty mount point.
+                let _ = fs::remove_dir(point);
+            } else if staging.has_copy() {
+                data::set_aside(point)?;
+                staging.publish(point)?;
+            }
+            staging.discard()?;
+        }
+        self.node.iter().filter_map(|it| it.staging(name)).try_for_each(|it| it.discard())?;
+        settings::delete(name)?;
+        self.note.delete_drop_ins()?;
+        sync_units()
+    }
+
+    /// Takes this host out of the record. Returns whether the cluster knows all that it needs to.
+    fn sign_off(&self) -> bool {
+        let (Some(node), Contact::Majority) = (&self.node, self.sight.contact) else {
+            return self.sight.contact == Contact::Excluded;
+        };
+        let Some(record) = &self.sight.record else { return true };
+        let is_unfinished = record.order == ServiceOrder::Adding(self.sight.me.clone());
+        let actions = [is_unfinished.then_some(ServiceAction::Remove), Some(ServiceAction::Leave)];
+        actions.iter().flatten().all(|action| node.order(&self.note.directory, action).is_ok())
+    }
+
+    fn changed_meanwhile(&self) -> CliError {
+        CliError::Cluster(format!(
+            "{} has moved or was started meanwhile, so it was not removed. Run this command again.",
+            self.note.units.name
+        ))
+    }
+}
