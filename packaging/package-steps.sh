@@ -26,8 +26,23 @@ restart_running_services() {
 
 stop_services() {
   # These need the daemon for their last changes. An upgrade leaves them running.
+  pickbox service withdraw || true
   "$1" stop 'pickbox-own@*.service' >/dev/null || true
+  release_remaining_services
   # The runner comes before the nodes: its hooks would report the end of the nodes as a failure.
   "$1" stop pickbox-hooks.service >/dev/null || true
   "$1" stop pickboxd.service 'pickboxd@*.service' 'pickbox-mirror@*.service' >/dev/null || true
+}
+
+# For the services that could not be withdrawn. Their mounts stay, and work without Pickbox.
+release_remaining_services() {
+  for settings in /etc/pickbox/own/*; do
+    name=${settings##*/}
+    link=/etc/systemd/system/multi-user.target.wants/pickbox-own@$name.service
+    [ -L "$link" ] || [ -f "/etc/pickbox/services/$name.json" ] || continue
+    rm -f "$link"
+    echo "pickbox: $name is stopped on this host, and its data stays in $(sed -n 's/^DIRECTORY=//p' "$settings")." \
+      "If it ran here last, and no other host runs it or stands by, run: systemctl enable --now $name" >&2
+  done
+  rm -f /etc/systemd/system/*.d/pickbox-own.conf /run/systemd/system.control/*.d/pickbox-own.conf
 }

@@ -14,12 +14,12 @@ Summary: Keep one folder the same on several hosts
 License: MIT
 Requires: systemd
 Requires(post): coreutils, systemd
-Requires(preun): systemd
+Requires(preun): coreutils, sed, systemd
 
 %description
 Pickbox replicates a plain local directory between 3 to 7 hosts.
 Installing it starts nothing: see /usr/share/doc/pickbox/docs/installing.md.
-Removing it stops the services, and keeps folders, state and settings.
+Removing it stops and disables the services, and keeps folders, state and settings.
 
 %install
 cp -a "%{pickbox_root}/." "%{buildroot}"
@@ -42,6 +42,13 @@ fi
 
 if [ "$1" -eq 0 ] && [ -d /run/systemd/system ]; then
   stop_services systemctl
+fi
+if [ "$1" -eq 0 ]; then
+  # No purge follows that would remove these links.
+  for wants in /etc/systemd/system/*.wants; do
+    rm -f "$wants"/pickboxd.service "$wants"/pickboxd@*.service "$wants"/pickbox-hooks.service \
+      "$wants"/pickbox-mirror@*.service "$wants"/pickbox-own@*.service
+  done
 fi
 
 %postun
