@@ -251,6 +251,10 @@ test-wordpress: $(if $(PACKAGE),,build) ## follow docs/wordpress.md on four Debi
 test-service: $(if $(PACKAGE),,build) ## follow docs/failover.md with MediaWiki on Debian containers, as a unit and as a container; needs root
 	tests/system/service "$(DEB)" $(dir $(BIN))service
 
+.PHONY: test-service-add
+test-service-add: $(if $(PACKAGE),,build) ## add and remove services on Debian containers, with interruptions, and then remove the package; needs root
+	tests/system/service-add "$(DEB)" $(dir $(BIN))service-add
+
 test-package-managers: $(BUILT) ## upgrade packages with pip, npm and Composer in a replicated folder, and undo each upgrade
 	tests/system/package-managers $(or $(PROGRAMS),$(BIN))
 
