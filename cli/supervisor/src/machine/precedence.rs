@@ -15,6 +15,8 @@ use super::{Assignment, MemberReading, Time};
 pub const WRITER_PATIENCE: Duration = Duration::from_secs(90);
 /// A writer that was alive after its turn counts as dead after so long a silence.
 const SILENCE: Duration = Duration::from_secs(10);
+/// Of the time between two looks, only so much counts as that silence. A standby without a majority cannot look.
+const WATCHED_MAX: Duration = Duration::from_secs(1);
 /// The head start of the destination of a move.
 const MOVE_HEAD_START: Duration = Duration::from_secs(20);
 /// The head start of the last writer if it did not leave by itself, and of all hosts over one that is in trouble.
@@ -58,8 +60,10 @@ pub(super) struct Vacancy {
     after: Option<Index>,
     order: ServiceOrder,
     since: Time,
-    /// When the last writer was last known to be alive after its turn.
-    writer_seen: Option<Time>,
+    /// For how long the last writer was seen to be silent; `None` unless it was alive after its turn.
+    writer_silence: Option<Duration>,
+    /// When it was last looked for.
+    looked_at: Time,
     /// Since when neither that writer nor a lock has been in the way.
     free_since: Option<Time>,
     /// Whether the wait for that writer has run out.
@@ -74,7 +78,8 @@ impl Vacancy {
             after: last.map(|turn| turn.token),
             order: record.order.clone(),
             since: now,
-            writer_seen: has_released.then_some(now),
+            writer_silence: has_released.then_some(Duration::ZERO),
+            looked_at: now,
             free_since: Some(now),
             has_given_up: false,
         }
@@ -115,10 +120,12 @@ impl Vacancy {
     }
 
     fn may_yet_send(&mut self, turn: &Turn, sight: &Sight<'_>) -> bool {
+        let passed = sight.now.saturating_sub(std::mem::replace(&mut self.looked_at, sight.now));
+        self.writer_silence = self.writer_silence.map(|time| time + passed.min(WATCHED_MAX));
         if sight.is_alive(&turn.node) || sight.has_come_back(turn) {
-            self.writer_seen = Some(sight.now);
+            self.writer_silence = Some(Duration::ZERO);
         }
-        let is_alive = self.writer_seen.is_some_and(|at| sight.now < at + SILENCE);
+        let is_alive = self.writer_silence.is_some_and(|time| time < SILENCE);
         let is_member = sight.members.iter().any(|it| it.node == turn.node);
         is_member && (is_alive || !sight.majority_went_on(&turn.node))
     }
@@ -222,6 +229,23 @@ mod tests {
     }
 
     proptest! {
+        /// After an outage of the network, the standbys may reconnect before the writer does.
+        #[test]
+        fn time_without_a_look_is_no_silence_of_the_writer(outage in 0..70_u64) {
+            let (ttl, path) = (Duration::from_secs(10), RelPath::root());
+            let assignment =
+                &Assignment { node: "b".into(), path, ttl, name: None, stop_timeout: ttl };
+            let turn = Turn { node: "a".into(), end: Some(TurnEnd::Released), ..Turn::default() };
+            let record = &ServiceRecord { turns: vec![turn], ..ServiceRecord::default() };
+            let members = &[MemberReading { node: "a".into(), is_voter: true, silent_for: None }];
+            let (mut vacancy, tickets) = (Vacancy::new(record, Time::ZERO), &Tickets::default());
+            let looks = (1..100).find(|look| {
+                let now = Time::from_secs(outage + look);
+                vacancy.judge(&Sight { assignment, now, record, members, tickets }) == Verdict::Take
+            });
+            prop_assert_eq!(looks, Some(10));
+        }
+
         #[test]
         fn standbys_wait_only_while_the_writer_may_yet_send(
             restarted in subsequence(&["a", "b", "c"], 0..=3),
