@@ -122,14 +122,14 @@ impl Site<'_> {
     /// One or two interruptions, often while changes cannot be sent.
     fn episode(&mut self) -> Result<(), String> {
         let [is_hindered, has_second] =
-            [550, 450].map(|chance| self.world.random.per_mille(chance));
+            [550, 550].map(|chance| self.world.random.per_mille(chance));
         if is_hindered {
             self.suffer(&HINDRANCES, false)?;
             self.idle(4)?;
         }
         self.suffer(&INTERRUPTIONS, !is_hindered && !has_second)?;
         if has_second {
-            self.idle(15)?;
+            self.await_bad_moment()?;
             self.suffer(&INTERRUPTIONS, false)?;
         }
         // Nothing more would happen to a service that runs in spite of the faults.
@@ -139,13 +139,28 @@ impl Site<'_> {
         self.ledger.check_reports()
     }
 
+    /// A second fault matters most just after the end of the service or of its turn.
+    fn await_bad_moment(&mut self) -> Result<(), String> {
+        let has_come: fn(&Self) -> bool = match self.world.random.below(3) {
+            0 => return self.idle(15),
+            1 => |it| it.program.is_none(),
+            _ => |it| it.world.service_record().is_none_or(|record| record.running().is_none()),
+        };
+        let since = self.world.now();
+        self.expect("the turn ends or goes on", INCIDENT_MAX, |it| {
+            has_come(it) || it.is_steady(since)
+        })?;
+        let seconds = self.world.random.pick(&[0, 2, 2]).unwrap_or(0);
+        self.idle(seconds)
+    }
+
     /// Ends all faults, and waits for the service.
     fn recover(&mut self) -> Result<(), String> {
         self.world.tell_timed("all is healed");
         self.attended_from = Time::ZERO;
         for (link, manager) in self.network.links.iter_mut().zip(&mut self.managers) {
             (link.cut_until, link.slow_until) = (Time::ZERO, Time::ZERO);
-            (manager.daemon_at, manager.supervisor_at) = (Time::ZERO, Time::ZERO);
+            manager.heal();
         }
         self.expect("all hosts are back", INCIDENT_MAX, Self::is_healed)?;
         let since = self.world.now();

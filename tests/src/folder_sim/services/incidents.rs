@@ -74,6 +74,13 @@ impl Site<'_> {
         })
     }
 
+    /// Sometimes a supervisor stays away, so its daemon has to send the last changes alone.
+    fn draw_restart(&mut self, at: usize) {
+        if self.world.random.per_mille(600) {
+            self.managers[at].restart_at = self.hindrance_end();
+        }
+    }
+
     /// The end of a fault: well within the time of a lock, near it, or beyond it.
     fn fault_end(&mut self) -> Time {
         let seconds = self.world.random.pick(&[3, 15, 15, 40]).unwrap_or(0);
@@ -111,12 +118,14 @@ fn pause(site: &mut Site<'_>, Target { at, .. }: Target) -> Result<(), String> {
 }
 
 fn terminate_supervisor(site: &mut Site<'_>, Target { at, .. }: Target) -> Result<(), String> {
+    site.draw_restart(at);
     site.managers[at].terminate_supervisor(site.world.now());
     Ok(())
 }
 
 fn kill_supervisor(site: &mut Site<'_>, Target { at, .. }: Target) -> Result<(), String> {
     let now = site.world.now();
+    site.draw_restart(at);
     site.managers[at].kill_supervisor(now);
     site.program.iter().filter(|it| it.at == at).for_each(|it| it.job.end_soon(now));
     Ok(())
@@ -155,7 +164,7 @@ fn crash_host(site: &mut Site<'_>, Target { at, is_alone }: Target) -> Result<()
     site.managers[at].kill_supervisor(site.world.now());
     site.world.hosts[at].kill();
     site.world.cut_power(at);
-    site.ledger.note_power_cut(at);
+    site.ledger.note_power_cut(site.world, at);
     if is_alone && site.managers.len() > 2 {
         site.managers[at].boot_at(Time::MAX);
         site.expect("a dead writer is replaced", site.ttl + TAKEOVER, |it| it.program.is_some())?;

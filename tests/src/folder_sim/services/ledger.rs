@@ -39,6 +39,8 @@ pub(super) struct Ledger {
     pub(super) ran_until: Time,
     /// Whether that host has lost its power since the start.
     has_crashed: bool,
+    /// What such cuts have left of files, if the log never had it. The daemon cannot tell that from an edit.
+    torn: BTreeSet<ContentId>,
     /// The latest lock of the service before another host took over, and why that host need not have waited.
     lock: Option<Index>,
     excuse: Option<&'static str>,
@@ -62,8 +64,12 @@ impl Ledger {
         self.files.remove(name);
     }
 
-    pub(super) fn note_power_cut(&mut self, at: usize) {
-        self.has_crashed |= at == self.host;
+    pub(super) fn note_power_cut(&mut self, world: &World, at: usize) {
+        if at == self.host {
+            self.has_crashed = true;
+            let left = files_of(world, at).into_values();
+            self.torn.extend(left.filter(|it| !is_empty(*it) && !world.log.has_had(*it)));
+        }
     }
 
     /// Looks at the log after an entry. A takeover is judged by the moment at which its lock was granted.
@@ -99,9 +105,7 @@ impl Ledger {
 
     /// Compares the directory on which the service starts with the one that it has left.
     pub(super) fn judge_start(&mut self, world: &mut World, at: usize) -> Result<(), String> {
-        let found = bodies(&world.hosts[at].fs, TOP).into_iter();
-        let found: BTreeMap<_, _> =
-            found.filter_map(|(name, body)| Some((name, content_of(&body)?))).collect();
+        let found = files_of(world, at);
         let excuse = match self.excuse {
             _ if self.has_crashed => Some(CRASHED),
             excuse if self.is_taken_over => excuse,
@@ -110,10 +114,12 @@ impl Ledger {
         let mut kind = if at == self.host { SAME_HOST } else { OTHER_HOST };
         for name in self.files.keys().chain(found.keys()) {
             let (wanted, actual) = (self.files.get(name), found.get(name));
-            // A power cut leaves many empty files. All other contents are unique.
-            let is_committed = |it: &ContentId| *it != ContentId::of(b"") && world.log.has_had(*it);
+            let is_committed = |it: &ContentId| !is_empty(*it) && world.log.has_had(*it);
             match excuse {
                 _ if wanted == actual => {}
+                _ if self.has_crashed && actual.is_some_and(|it| self.torn.contains(it)) => {
+                    kind = CRASHED
+                }
                 Some(excuse) if !wanted.is_some_and(is_committed) => kind = excuse,
                 _ => {
                     return Err(format!(
@@ -140,4 +146,14 @@ impl Ledger {
             None => Ok(()),
         }
     }
+}
+
+fn files_of(world: &World, at: usize) -> BTreeMap<String, ContentId> {
+    let found = bodies(&world.hosts[at].fs, TOP).into_iter();
+    found.filter_map(|(name, body)| Some((name, content_of(&body)?))).collect()
+}
+
+/// A power cut leaves many empty files. All other contents are unique.
+fn is_empty(content: ContentId) -> bool {
+    content == ContentId::of(b"")
 }

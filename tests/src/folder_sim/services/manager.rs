@@ -27,6 +27,8 @@ pub(super) struct Manager {
     terminated_at: Option<Time>,
     /// The supervisor is neither started nor scheduled before this time.
     pub(super) supervisor_at: Time,
+    /// Nor is it restarted before this one, as after `systemctl stop`.
+    pub(super) restart_at: Time,
     /// The daemon is not started before this time.
     pub(super) daemon_at: Time,
     /// During a shutdown: how long the host will be off.
@@ -42,6 +44,7 @@ impl Manager {
             threads: Vec::new(),
             terminated_at: None,
             supervisor_at: Time::ZERO,
+            restart_at: Time::ZERO,
             daemon_at: Time::ZERO,
             downtime: None,
         }
@@ -49,9 +52,14 @@ impl Manager {
 
     /// Whether the daemon and the supervisor run, and are meant to.
     pub(super) fn is_well(&self, now: Time) -> bool {
-        now >= self.supervisor_at.max(self.daemon_at)
+        now >= self.supervisor_at.max(self.restart_at).max(self.daemon_at)
             && self.terminated_at.is_none()
             && !self.is_shutting_down()
+    }
+
+    /// Nothing stays down or suspended any longer. A shutdown goes on.
+    pub(super) fn heal(&mut self) {
+        [self.daemon_at, self.supervisor_at, self.restart_at] = [Time::ZERO; 3];
     }
 
     pub(super) fn is_shutting_down(&self) -> bool {
@@ -102,7 +110,7 @@ impl Manager {
             world.hosts[at].is_cut_off = true;
             world.start(at)?;
         }
-        if self.threads.is_empty() && now >= self.supervisor_at {
+        if self.threads.is_empty() && now >= self.supervisor_at.max(self.restart_at) {
             self.system = Rc::default();
             self.threads.push(Box::pin(supervise(self.system.clone(), self.assignment.clone())));
         }

@@ -8,7 +8,9 @@ use pickbox_supervisor::machine::Time;
 use super::system::Peer;
 use crate::folder_sim::world::World;
 
-/// The time that a host gets to reconnect after the cluster was without a majority.
+/// If all daemons run and have no majority for so long, the network is down.
+const OUTAGE: Duration = Duration::from_secs(5);
+/// The time that a host gets to reconnect after that.
 const RECONNECT: Duration = Duration::from_secs(9);
 /// The time in which the others may not have noticed that a host is back.
 const NOTICE: Duration = Duration::from_secs(2);
@@ -32,6 +34,8 @@ pub(super) struct Network {
     pub(super) links: Vec<Link>,
     leader: Option<usize>,
     election_ends: Time,
+    /// When there last was a majority, or a daemon that did not run.
+    worked_at: Time,
     /// How long a connection to a silent host stays open.
     linger: Duration,
     /// A shorter absence is no failure.
@@ -44,6 +48,7 @@ impl Network {
             links: vec![Link::default(); world.hosts.len()],
             leader: world.hosts.iter().position(|host| host.id == world.leader()),
             election_ends: Time::ZERO,
+            worked_at: world.now(),
             linger: Duration::from_secs(world.random.pick(&[0, 15]).unwrap_or(0)),
             // The standbys tolerate 7 tenths of a lock's time since the last answer, and ask only every few seconds.
             tolerated: (ttl * 7 / 10).saturating_sub(Duration::from_secs(3)),
@@ -59,10 +64,18 @@ impl Network {
         if !has_majority || self.leader.is_some_and(|at| !reached.contains(&at)) {
             (self.leader, self.election_ends) = (None, world.within(1));
         } else if self.leader.is_none() && now >= self.election_ends {
-            self.leader = world.random.pick(&reached);
+            // A host that lacks entries gets no votes.
+            self.leader = reached
+                .iter()
+                .copied()
+                .max_by_key(|at| (world.hosts[*at].next, world.random.next()));
             world.elected = self.leader.map(|at| world.hosts[at].id);
             world.tell_timed(&format!("of the hosts {reached:?}, {:?} leads", self.leader));
         }
+        if has_majority || running.len() < count {
+            self.worked_at = now;
+        }
+        let grace = if now > self.worked_at + OUTAGE { RECONNECT } else { self.tolerated };
         for (at, link) in self.links.iter_mut().enumerate() {
             if reached.contains(&at) {
                 (link.reached_at, link.missed_from) = (now, now + self.tolerated);
@@ -72,7 +85,7 @@ impl Network {
             } else if now >= link.missed_from {
                 link.missed_at = Some(now);
             } else if !has_majority {
-                link.missed_from = link.missed_from.max(now + RECONNECT);
+                link.missed_from = link.missed_from.max(now + grace);
             }
             world.set_cut_off(at, self.leader.is_none() || !reached.contains(&at))?;
         }
