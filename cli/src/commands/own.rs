@@ -17,6 +17,7 @@ use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::rules::RuleChange;
+use pickbox_store::writers::WriterStatus;
 use pickbox_supervisor::machine::{Assignment, Outcome};
 use pickbox_supervisor::{Service, StopOptions, supervise};
 
@@ -102,6 +103,23 @@ impl OwnArguments {
     }
 }
 
+/// Fails if the log would refuse the directory, because one above or below it has a writer.
+fn refuse_overlap(writers: &[WriterStatus], path: &RelPath) -> Result<(), CliError> {
+    let own = format!("{path}/");
+    let overlaps = |it: &&WriterStatus| {
+        let other = format!("{}/", it.directory);
+        other != own && (other == "./" || own.starts_with(&other) || other.starts_with(&own))
+    };
+    let Some(other) = writers.iter().find(overlaps) else { return Ok(()) };
+    Err(CliError::Refused {
+        code: Code::Conflict,
+        text: format!(
+            "{path} overlaps with {}, which has a writer already: give the service a directory of its own",
+            other.directory
+        ),
+    })
+}
+
 /// Fails if the node would refuse the directory. A claim without a lock gets the node's checks, and changes nothing.
 fn try_claim(session: &Session, pattern: &Pattern) -> Result<(), CliError> {
     match ask_ok(session.target(), &rules::line(&RuleChange::Claim(pattern.clone(), Index::ZERO))) {
@@ -141,6 +159,7 @@ pub(crate) fn run_owned(
     }
     if arguments.unit.is_some() && !exists {
         // The unit may still be a plain service, and the supervisor begins by stopping it.
+        refuse_overlap(&status.writers, &path)?;
         try_claim(&session, &pattern)?;
     }
     let stop_timeout = service.stop_timeout();
