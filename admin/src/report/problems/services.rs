@@ -1,7 +1,7 @@
 //! The problems of a service that follow from its lock, its standbys and its record.
 
-use pickbox_raft::terminal::shell_word;
 use pickbox_types::services::{HostTrouble, ServiceOrder, ServiceRecord, ServiceState, TurnEnd};
+use pickbox_types::terminal::shell_word;
 use pickbox_types::writers::WriterStatus;
 
 use super::{Problem, ProblemKind};

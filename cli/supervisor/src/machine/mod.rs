@@ -72,7 +72,7 @@ struct Context<'a> {
 }
 
 impl Context<'_> {
-    fn say(&mut self, message: String) {
+    fn announce(&mut self, message: String) {
         self.effects.push(Effect::Say(message));
     }
 }

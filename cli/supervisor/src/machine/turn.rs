@@ -81,7 +81,7 @@ enum Reason {
 impl Turn {
     pub(super) fn begin(context: &mut Context<'_>) -> Transition {
         let Assignment { node, path, .. } = context.assignment;
-        context.say(format!("{node} is the writer of {path} now, and starts the service."));
+        context.announce(format!("{node} is the writer of {path} now, and starts the service."));
         Self::default().enter(Stage::StartingGuard, Action::StartGuard)
     }
 
@@ -135,7 +135,9 @@ impl Turn {
                 self.stop = self.reason_to_stop(context).map(|reason| Stop { reason, deadline });
                 // A signal was passed on already.
                 if self.stop.is_some_and(|stop| stop.reason != Reason::Signal) {
-                    context.say("stopping the service, as `pickbox service` has asked.".to_owned());
+                    context.announce(
+                        "stopping the service, as `pickbox service` has asked.".to_owned(),
+                    );
                     context.effects.push(Effect::StopService);
                 }
             }
@@ -181,7 +183,7 @@ impl Turn {
     }
 
     fn refuse_move(&mut self, order: Index, failure: &SendFailure, context: &mut Context<'_>) {
-        context.say(format!(
+        context.announce(format!(
             "the service stays here, because its changes were not sent: {}",
             failure.text
         ));
@@ -269,7 +271,7 @@ fn result_of(
     context: &mut Context<'_>,
 ) -> Result<Outcome, CliError> {
     if sent.is_err() {
-        context.say(format!(
+        context.announce(format!(
             "the service has ended, but not all of its changes in {} were sent. The daemon keeps trying. If another \
              host takes over first, they are set aside on this one.",
             context.assignment.path
