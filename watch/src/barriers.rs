@@ -69,7 +69,7 @@ impl Barriers {
     /// Hurries what flushes wait for, and answers the barriers that are passed.
     pub(crate) fn pass(&mut self, watcher: &mut Watcher, asks: Asks, now: Instant) {
         self.of_services.retain_mut(|flush| !flush.pass(watcher, asks, now));
-        if self.of_folder.is_empty() || !watcher.outbox.is_empty() {
+        if self.is_empty() || !watcher.outbox.is_empty() {
             return;
         }
         if self.of_folder.iter().any(|barrier| matches!(barrier.reply, Waiter::Flush(_))) {

@@ -38,7 +38,7 @@ pub(in crate::engine) struct BulkPace {
 }
 
 impl BulkPace {
-    /// Another host has changed files, or a service has done so beside other work.
+    /// Another host has changed files, or a service may do so at any time.
     pub(in crate::engine) fn share(&mut self, now_ms: u64) {
         self.shared_until_ms = now_ms + SHARED_MS;
     }

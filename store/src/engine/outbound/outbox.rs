@@ -99,13 +99,13 @@ impl Engine {
     /// Puts as many rows of the outbox into a draft as fit, and notes why the others have to wait.
     fn draft_rows(&mut self, draft: &mut Draft) -> Result<(), Fatal> {
         let mut queues = self.service_queues()?;
-        if queues.first().is_some_and(|it| it.rows.len() < self.pending.queued_count()) {
-            // Otherwise the standbys would get a backlog to place before the next change of the service.
+        let is_alone =
+            queues.first().map_or(0, |first| first.rows.len()) == self.pending.queued_count();
+        if !is_alone && !self.order.services.zones().is_empty() {
+            // Otherwise standbys would get a backlog to place before a service's next change, or a takeover.
             self.outbound.pace.share(self.clock.now_ms);
-        } else {
-            queues.clear();
         }
-        if std::mem::take(&mut self.outbound.is_crowded) {
+        if std::mem::take(&mut self.outbound.is_crowded) || is_alone {
             queues.clear();
         }
         queues.push(ZoneRows {
