@@ -24,12 +24,13 @@ impl Problem {
 }
 
 impl StatusReport {
-    /// Drops the standbys that cannot be reached, or cannot take over. They may be unable to release their locks.
+    /// Drops the standbys that were removed, cannot be reached, or cannot take over. They may be unable to release their locks.
     pub(super) fn drop_lost_standbys(&mut self, problems: &[Problem]) {
         for WriterStatus { service, standbys, .. } in &mut self.writers {
             let trouble = |node: &String| service.as_ref()?.trouble_on(node);
             standbys
                 .retain(|node| matches!(trouble(node), None | Some(HostTrouble::FailedToStart)));
+            standbys.retain(|node| self.members.iter().any(|it| it.node_id == *node));
         }
         let lost = self.nodes.iter().filter(|node| {
             node.reached != Reached::Yes
