@@ -81,7 +81,10 @@ pub(super) fn services(status: &StatusReport) -> impl Iterator<Item = &WriterSta
 /// The standby that is best fit to take a service from its writer.
 pub(super) fn successor(service: &WriterStatus) -> Option<&String> {
     let record = service.service.as_ref().filter(|it| it.order.bar().is_none())?;
-    let others = service.standbys.iter().filter(|it| **it != service.writer);
+    let others = service
+        .standbys
+        .iter()
+        .filter(|it| **it != service.writer && record.hosts.contains_key(*it));
     others.min_by_key(|it| (record.trouble_on(it).is_some(), service.lag_ms.get(*it).copied()))
 }
 

@@ -47,7 +47,11 @@ impl Addition {
             self.check_mount_point(&survey)?;
         }
         if self.role == Role::Further {
-            return Ok(self.unused_data_warning().into_iter().collect());
+            return Ok(self
+                .unused_data_warning()
+                .into_iter()
+                .chain(self.owner_warning())
+                .collect());
         }
         let mut warnings = self.check_data(&survey)?;
         if self.note.mount.is_some() {
@@ -69,6 +73,17 @@ impl Addition {
         (self.note.mount.is_some() && has_entries(&self.data)).then(|| format!(
             "{} is not empty, and its files will NOT be used or merged: {} already has data in the cluster. They are kept in {}.",
             self.data.display(), self.note.units.name, next_aside(&self.data).display()
+        ))
+    }
+
+    /// Files that arrive before their account exists get another owner. For `StateDirectory=`, systemd corrects that.
+    fn owner_warning(&self) -> Option<String> {
+        let place = self.note.place();
+        let owner = place.metadata().ok()?.uid();
+        (![0, owner].contains(&self.unit.uid) && !self.unit.creates_data).then(|| format!(
+            "{} does not belong to the service's user on this host, perhaps because it arrived before that account \
+             existed. Compare its owners with those on the first host: the service may be unable to write here.",
+            place.display()
         ))
     }
 

@@ -204,7 +204,9 @@ impl Addition {
             Role::of(&self.status.node_id, Some(&service.record)),
         );
         if self.role == Role::Further {
-            self.note.units.expect_use();
+            if self.note.stage == Stage::Planned {
+                self.note.units.expect_use();
+            }
             if planned == Role::First {
                 transcript.warn(format!("another host has added {name} in the meantime."));
                 self.show_plan(transcript);

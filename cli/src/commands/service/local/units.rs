@@ -75,9 +75,7 @@ impl Units {
 
     /// For a host that did not run the plain service: if that ends up here, it has to start at boot.
     pub(crate) fn expect_use(&mut self) {
-        if self.enabled.is_empty() {
-            self.enabled = self.all().into_iter().collect();
-        }
+        self.enabled = self.all().into_iter().collect();
     }
 
     pub(crate) fn service(&self) -> String {

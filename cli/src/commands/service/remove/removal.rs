@@ -10,6 +10,7 @@ use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceRecord};
 
 use super::course::{Contact, Course, Intent, Sight};
 use super::words;
+use crate::commands::service::control::after;
 use crate::commands::service::local::data::{self, Staging};
 use crate::commands::service::local::node::LocalNode;
 use crate::commands::service::local::note::{Note, Stage, sync_units};
@@ -17,6 +18,9 @@ use crate::commands::service::local::settings;
 use crate::commands::service::local::survey::Survey;
 use crate::commands::service::lookup::FoundService;
 use crate::commands::service::transcript::Transcript;
+
+/// A little longer than the ticket of a standby outlasts its supervisor.
+const TICKET_END: Duration = Duration::from_secs(70);
 
 impl Sight {
     pub(super) fn of(node: &LocalNode, directory: &RelPath) -> Self {
@@ -160,7 +164,10 @@ impl Removal {
             name: Some(self.note.units.name.clone()),
             trouble: None,
         })?;
-        if let Err(error) = self.stop_and_copy(&node, &service, intent) {
+        if intent != Intent::Force {
+            require_listed_standbys(&service)?;
+        }
+        if let Err(error) = self.stop_and_copy(&node, &service) {
             if service.record.order.bar().is_none() {
                 // The first error says more.
                 let _ = service.order(ServiceAction::Start);
@@ -172,12 +179,7 @@ impl Removal {
         self.note.reach(Stage::Returning)
     }
 
-    fn stop_and_copy(
-        &mut self,
-        node: &LocalNode,
-        service: &FoundService,
-        intent: Intent,
-    ) -> Result<(), CliError> {
+    fn stop_and_copy(&mut self, node: &LocalNode, service: &FoundService) -> Result<(), CliError> {
         let is_at_rest = |it: &ServiceRecord| {
             it.running().is_none()
                 && matches!(it.order, ServiceOrder::Stop | ServiceOrder::Adding(_))
@@ -194,14 +196,6 @@ impl Removal {
         let stopped = service.read()?;
         if self.sight.writer != writer {
             return Err(self.changed_meanwhile());
-        }
-        let unlisted = self.sight.standbys.iter().find(|it| !stopped.hosts.contains_key(*it));
-        if let Some(standby) = unlisted
-            && intent != Intent::Force
-        {
-            return Err(CliError::Cluster(format!(
-                "The supervisor on {standby} has not reported to the cluster, and would start the service again. Remove the service there first."
-            )));
         }
         if !self.sight.is_writer() || stopped.unsent().is_none() && !stopped.turns.is_empty() {
             node.pass(Barrier::Wait(None), &self.note.directory, self.timeout)?;
@@ -275,4 +269,18 @@ impl Removal {
             self.note.units.name
         ))
     }
+}
+
+/// A supervisor of 0.4.0 is not in the record, so it would start the service again when that is gone.
+fn require_listed_standbys(service: &FoundService) -> Result<(), CliError> {
+    let mut unlisted = None;
+    service.watch(after(TICKET_END), |record| {
+        unlisted = service.standbys()?.into_iter().find(|it| !record.hosts.contains_key(it));
+        Ok(unlisted.is_none())
+    })?;
+    unlisted.map_or(Ok(()), |standby| {
+        Err(CliError::Cluster(format!(
+            "The supervisor on {standby} takes no orders, and would start a second service. Remove the service there first."
+        )))
+    })
 }
