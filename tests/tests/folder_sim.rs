@@ -88,10 +88,10 @@ mod tests {
         assert_eq!(failed, [0; 0], "these seeds fail");
         assert_eq!(sum.tally.unlisted(), [""; 0]);
         assert!(sum.in_between > 0, "no user ever acted in the middle of a step");
-        if next - first >= SEEDS_FOR_ALL {
+        if next - first >= SEEDS_FOR_ALL && std::env::var("FOLDER_WITH").is_err() {
             assert_eq!(sum.tally.never_drawn(), [""; 0], "these were never drawn");
         } else {
-            println!("the check of what was never drawn needs {SEEDS_FOR_ALL} seeds");
+            println!("the check of what was never drawn needs {SEEDS_FOR_ALL} unfiltered seeds");
         }
     }
 
