@@ -20,6 +20,8 @@ use crate::signals::start_without_signals;
 const READ_EVERY: Duration = Duration::from_millis(250);
 /// The reports that wait for a node that does not answer. Further ones are dropped.
 const REPORTS_MAX: usize = 16;
+/// With so many tries, a report outlasts an election or a restart of the daemon.
+const REPORT_TRIES: usize = 40;
 /// How long a move waits for the other hosts before it stops the service.
 const CATCH_UP: Duration = Duration::from_secs(30);
 
@@ -40,11 +42,16 @@ pub(crate) struct RecordFeed {
 impl Directory {
     /// Starts the thread that sends reports.
     pub(crate) fn start_reporter(self) -> Result<Sender<ServiceAction>, CliError> {
-        let (sender, reports) = bounded(REPORTS_MAX);
+        let (sender, reports) = bounded::<ServiceAction>(REPORTS_MAX);
         start_without_signals("report", move || {
             for report in reports {
-                // The machine repeats what the record lacks.
-                let _ = change_service(&self.target, &self.path, report);
+                // The machine repeats what the record lacks, but cannot tell that for every report.
+                for _ in 0..REPORT_TRIES {
+                    match change_service(&self.target, &self.path, report.clone()) {
+                        Err(error) if error.is_transient() => std::thread::sleep(READ_EVERY),
+                        _ => break,
+                    }
+                }
             }
         })?;
         Ok(sender)

@@ -37,6 +37,8 @@ use crate::signals::SignalInbox;
 
 /// The time from the stop timeout to the exit: for killing the service, the last flush, and the release of the lock.
 const AFTER_STOP: Duration = Duration::from_mins(3);
+/// A member that has answered so recently still counts as connected, because its daemon may just be restarting.
+const RESTART: Duration = Duration::from_secs(5);
 
 /// Waits for this host's turn, and runs the service. `pattern` is its directory in the rule `writer`.
 ///
@@ -243,10 +245,11 @@ impl Driver<'_> {
 }
 
 fn member(node: &NodeReport) -> MemberReading {
+    let age = node.heard_ms_ago.map(Duration::from_millis);
     let silent_for = match node.reached {
         Reached::Yes => Some(Duration::ZERO),
-        Reached::Silent => node.heard_ms_ago.map(Duration::from_millis),
-        Reached::No => None,
+        Reached::Silent => age,
+        Reached::No => age.filter(|age| *age < RESTART),
     };
     MemberReading {
         node: node.node_id.clone(),
