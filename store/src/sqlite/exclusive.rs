@@ -22,7 +22,9 @@ use pickbox_types::sqlite::{
 
 use super::comparison::committed_pages;
 use super::files::{DatabaseStamp, OpenDatabase};
-use super::journal::{page_count, read_padded, read_page, roll_back, save_pages, stands_alone};
+use super::journal::{
+    page_count, read_padded, read_page, roll_back, roll_back_abandoned, save_pages, stands_alone,
+};
 use crate::folder::{Dir, File, FolderError, Kind};
 use crate::lease::Lease;
 use crate::name::Name;
@@ -266,7 +268,7 @@ impl Exclusive {
         if !is_trusted || journal.lease() == Lease::Busy || !stands_alone(&journal) {
             return Err(NotWritten::HotJournal);
         }
-        roll_back(&journal, self.file())?;
+        roll_back_abandoned(&journal, self.file())?;
         self.file().sync_data()?;
         dir.unlink(&name)?;
         Ok(dir.sync()?)

@@ -63,15 +63,51 @@ pub(super) fn stands_alone(journal: &File) -> bool {
 
 /// Gives a database the size and the pages that a journal has for it. It is not synced.
 pub(super) fn roll_back(journal: &File, database: &File) -> io::Result<()> {
-    let header_at = |offset| {
-        let bytes = read_padded(journal, offset, u32::try_from(JOURNAL_HEADER_BYTES).unwrap_or(0))?;
-        io::Result::Ok(JournalHeader::parse(&bytes))
-    };
-    let Some(first) = header_at(0)? else { return Ok(()) };
+    let Some(first) = header_at(journal, 0)? else { return Ok(()) };
+    database.resize(former_bytes(first))?;
+    for_each_page(journal, first, |number, page| {
+        database.write_all_at(page, page_offset(number, first.page_bytes))
+    })
+}
+
+/// As [`roll_back`], for the journal of a program. If that ended before it wrote to the database, the file keeps its
+/// time: a new one would count as an edit, also on a host that is no longer the writer.
+pub(super) fn roll_back_abandoned(journal: &File, database: &File) -> io::Result<()> {
+    let Some(first) = header_at(journal, 0)? else { return Ok(()) };
+    let before = database.stat()?;
+    let mut is_unwritten = before.size == former_bytes(first);
+    for_each_page(journal, first, |number, page| {
+        is_unwritten = is_unwritten
+            && read_page(database, number, first.page_bytes).is_ok_and(|it| it == page);
+        Ok(())
+    })?;
+    // Equal pages are written too: after a failed sync, they may be equal only in memory.
+    roll_back(journal, database)?;
+    if is_unwritten {
+        // Only its owner may set the time, and the database is sound without that.
+        _ = database.set_mtime(before.mtime);
+    }
+    Ok(())
+}
+
+fn header_at(journal: &File, offset: u64) -> io::Result<Option<JournalHeader>> {
+    let bytes = read_padded(journal, offset, u32::try_from(JOURNAL_HEADER_BYTES).unwrap_or(0))?;
+    Ok(JournalHeader::parse(&bytes))
+}
+
+fn former_bytes(first: JournalHeader) -> u64 {
+    u64::from(first.former_pages) * u64::from(first.page_bytes)
+}
+
+/// Visits the pages that a rollback writes, each with its number.
+fn for_each_page(
+    journal: &File,
+    first: JournalHeader,
+    mut visit: impl FnMut(u32, &[u8]) -> io::Result<()>,
+) -> io::Result<()> {
     let (end, record_bytes) = (journal.stat()?.size, first.record_bytes());
-    database.resize(u64::from(first.former_pages) * u64::from(first.page_bytes))?;
     let mut offset = 0;
-    while let Some(segment) = header_at(offset)? {
+    while let Some(segment) = header_at(journal, offset)? {
         offset = first.first_record(offset);
         for _ in 0..segment.records {
             let record = read_padded(journal, offset, record_bytes)?;
@@ -80,10 +116,44 @@ pub(super) fn roll_back(journal: &File, database: &File) -> io::Result<()> {
                 return Ok(());
             };
             if number <= first.former_pages {
-                database.write_all_at(page, page_offset(number, first.page_bytes))?;
+                visit(number, page)?;
             }
         }
         offset = first.next_segment(offset);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use pickbox_types::sqlite::example_database;
+
+    use super::*;
+    use crate::folder::Folder;
+    use crate::name::Name;
+    use crate::time::Time;
+
+    /// Gitea exited inside a transaction during a move, and its former host then reported a change as set aside.
+    #[test]
+    fn a_rollback_changes_the_time_only_if_it_changes_the_bytes() {
+        let former = example_database(&[1, 2, 3]);
+        for left in
+            [former.clone(), example_database(&[1, 7, 3]), [former.clone(), vec![4; 512]].concat()]
+        {
+            let temporary = tempfile::tempdir().unwrap();
+            let folder = Folder::open(temporary.path()).unwrap();
+            let [database, journal] = ["db", "db-journal"]
+                .map(|it| folder.root().create_new(&Name::new(it).unwrap()).unwrap());
+            database.write_all_at(&former, 0).unwrap();
+            save_pages(&database, (&[2, 3], 3 * 512), (&journal, 1), 512).unwrap();
+            database.write_all_at(&left, 0).unwrap();
+            database.set_mtime(Time::default()).unwrap();
+
+            roll_back_abandoned(&journal, &database).unwrap();
+            assert_eq!(fs::read(temporary.path().join("db")).unwrap(), former);
+            assert_eq!(database.stat().unwrap().mtime == Time::default(), left == former);
+        }
+    }
 }
