@@ -107,9 +107,11 @@ fn a_flush_copies_a_database_at_once_that_was_just_sent() {
     let bytes = fs::read(fleet.hosts[0].path("app/db")).unwrap();
     fleet.give(0, Event::Content(ContentEvent::SmallSnapshot { ticket, stat, bytes }));
     while fleet.answer_asks(0) {}
-    exchange(&mut fleet);
+    while fleet.hosts[0].proposed.is_some() {
+        exchange(&mut fleet);
+    }
     fleet.hosts[0].write("app/db-wal", "a longer log");
-    report(&mut fleet, "app/db");
+    report(&mut fleet, "app/db-wal");
     while fleet.answer_asks(0) {}
     assert_eq!(offers(&fleet).len(), 1, "it rests");
     let _answer = fleet.ask_only(0, flush("app"));
