@@ -112,6 +112,10 @@ fn a_daemon_that_is_not_there_is_unreachable() {
         // A lock wants a command first, behind `--`.
         let is_local = command.path.starts_with("pickbox cluster")
             || command.path == "pickbox doctor"
+            || matches!(
+                command.path.strip_prefix("pickbox service "),
+                Some("add" | "remove" | "withdraw")
+            )
             || catalog::runs_command(&command.path);
         if is_local || !command.flags.iter().any(|flag| flag.long == "--addr") {
             continue;
