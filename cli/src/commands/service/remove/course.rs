@@ -39,7 +39,6 @@ pub(super) struct Sight {
     pub(super) members: Vec<String>,
     /// The node that the rule `writer` names.
     pub(super) writer: Option<String>,
-    pub(super) standbys: Vec<String>,
     pub(super) record: Option<ServiceRecord>,
 }
 
@@ -157,7 +156,7 @@ mod tests {
             let mut plain = Vec::new();
             for (number, me) in hosts.iter().enumerate() {
                 let contact = if number < with_majority { Contact::Majority } else { Contact::Alone };
-                let sight = Sight { contact, me: me.clone(), members: hosts.clone(), writer: Some("a".into()), standbys: Vec::new(), record: Some(record.clone()) };
+                let sight = Sight { contact, me: me.clone(), members: hosts.clone(), writer: Some("a".into()), record: Some(record.clone()) };
                 let course = sight.course(Stage::Shared, intents[number]);
                 prop_assert!(course != Course::Refuse || intents[number] == Intent::Remove);
                 prop_assert!(course != Course::Leave || me != "a" || is_sent);

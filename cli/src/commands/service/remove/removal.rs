@@ -33,13 +33,11 @@ impl Sight {
         };
         let records = confirmed.unwrap_or_else(|_| node.known_records());
         let rule = status.writers.into_iter().find(|it| it.directory == directory.to_string());
-        let (writer, standbys) = rule.map(|it| (it.writer, it.standbys)).unzip();
         Self {
             contact,
             me: status.node_id,
             members: status.members.into_iter().map(|it| it.node_id).collect(),
-            writer,
-            standbys: standbys.unwrap_or_default(),
+            writer: rule.map(|it| it.writer),
             record: records.into_iter().find(|it| it.directory == *directory),
         }
     }
