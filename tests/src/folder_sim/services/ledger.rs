@@ -118,7 +118,7 @@ impl Ledger {
             match excuse {
                 _ if wanted == actual => {}
                 _ if self.has_crashed && actual.is_some_and(|it| self.torn.contains(it)) => {
-                    kind = CRASHED
+                    kind = CRASHED;
                 }
                 Some(excuse) if !wanted.is_some_and(is_committed) => kind = excuse,
                 _ => {
