@@ -6,6 +6,19 @@
 : "${work:?the script that sources this file sets it}"
 declare -A nspawn   # the process that runs each host
 
+# Each host gets a control group below these, one for each hierarchy that systemd uses. In a common group, units of the
+# same name would count the processes of the other hosts as their own.
+cgroups=()
+while IFS=: read -r _ controllers path; do
+  case $controllers in
+    name=systemd) top=/sys/fs/cgroup/systemd ;;
+    '') top=$(findmnt --first-only --noheadings --types cgroup2 --output TARGET) || continue ;;
+    *) continue ;;
+  esac
+  cgroups+=("$top${path%/}/pbx$$")
+done </proc/self/cgroup
+unset controllers path top
+
 # The first process of a host; with it all others end.
 init() { pgrep -P "${nspawn[$1]}" -x systemd; }
 
@@ -14,6 +27,7 @@ end_all() {
   for host in "${!nspawn[@]}"; do
     if kill -KILL "$(init "$host")"; then wait "${nspawn[$host]}" || true; fi
   done
+  find "${cgroups[@]}" -type d -delete 2>/dev/null || true
 }
 trap end_all EXIT
 
@@ -59,11 +73,30 @@ new_host() {
 }
 
 # By default systemd-nspawn filters the calls of Landlock and fanotify, and the daemon would run without them.
-boot() {
-  systemd-nspawn -q -D "$work/$1" -M "$1" --register=no --keep-unit --console=pipe --link-journal=no \
+run_host() {
+  local group
+  for group in "${cgroups[@]/%//$1}"; do
+    # A group whose last boot has enabled controllers for its children takes no process.
+    [[ ! -d $group ]] || find "$group" -type d -delete
+    mkdir -p "$group"
+    echo "$BASHPID" >"$group/cgroup.procs"
+  done
+  exec systemd-nspawn -q -D "$work/$1" -M "$1" --register=no --keep-unit --console=pipe --link-journal=no \
     --system-call-filter='landlock_create_ruleset landlock_add_rule landlock_restrict_self fanotify_init fanotify_mark' \
-    "${NETWORK:---private-network}" -b >"$work/$1.console" 2>&1 </dev/null &
+    "${NETWORK:---private-network}" -b
+}
+
+power_on() {
+  run_host "$1" >"$work/$1.console" 2>&1 </dev/null &
   nspawn[$1]=$!
+}
+
+boot() {
+  power_on "$1"
+  await_boot "$1"
+}
+
+await_boot() {
   for _ in {1..600}; do
     on "$1" systemctl is-system-running 2>/dev/null | grep -qE 'running|degraded' && return
     sleep 0.2
@@ -80,10 +113,14 @@ on() {
   nsenter -t "$pid" -a env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin DEBIAN_FRONTEND=noninteractive LC_ALL=C.UTF-8 "$@"
 }
 
+# Shuts hosts down, all at once.
 shut_down() {
-  on "$1" systemctl poweroff
-  wait "${nspawn[$1]}" || true
-  unset "nspawn[$1]"
+  local host
+  for host; do on "$host" systemctl poweroff; done
+  for host; do
+    wait "${nspawn[$host]}" || true
+    unset "nspawn[$host]"
+  done
 }
 
 power_cut() {

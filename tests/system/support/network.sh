@@ -28,4 +28,25 @@ network() {
   done
 }
 
-start() { NETWORK=--network-namespace-path=/run/netns/$switch$1 boot "$1"; }
+# Boots hosts, all at once.
+start() {
+  local host
+  for host; do NETWORK=--network-namespace-path=/run/netns/$switch$host power_on "$host"; done
+  for host; do await_boot "$host"; done
+}
+
+unplug() { ip -n "$switch" link set "to-$1" nomaster; }
+
+plug_in() { ip -n "$switch" link set "to-$1" master lan; }
+
+# Sets a folder up on hosts that have the package: share 'HOST...' FOLDER FLAG...
+share() {
+  local host said=
+  for host in $1; do
+    if [[ $said ]]; then
+      said=$(grep -o 'pickbox-join-1/[^ ]*' <<<"$said" | on "$host" pickbox setup "${@:2}" --token-file -)
+    else
+      said=$(on "$host" pickbox setup "${@:2}" --bootstrap)
+    fi
+  done
+}
