@@ -228,7 +228,7 @@ year: $(BUILT) ## root: a compressed year of a small site, with a checked backup
 	$(TESTED) DAYS=$(or $(DAYS),365) cargo test -p pickbox-tests --test cluster -- --ignored --nocapture year::
 
 ##@ System tests (tests/system)
-.PHONY: test-hosts test-package test-rpm test-containers test-manual test-wordpress test-service test-package-managers test-receiver-cuts test-arm64 test-kernel
+.PHONY: test-hosts test-package test-rpm test-containers test-manual test-wordpress test-service test-gitea test-package-managers test-receiver-cuts test-arm64 test-kernel
 
 test-hosts: $(if $(PACKAGE),,build) ## test upgrading from the latest release (or FROM=COMMIT) and `pickbox setup` on three Debian containers; needs root
 	former=$$(scripts/build-release $(lastword $(FROM))) && tests/system/hosts "$(DEB)" "$${former%/*}" $(dir $(BIN))package
@@ -254,6 +254,9 @@ test-service: $(if $(PACKAGE),,build) ## follow docs/failover.md with MediaWiki 
 .PHONY: test-service-add
 test-service-add: $(if $(PACKAGE),,build) ## add and remove services on Debian containers, with interruptions, and then remove the package; needs root
 	tests/system/service-add "$(DEB)" $(dir $(BIN))service-add
+
+test-gitea: $(if $(PACKAGE),,build) ## give Gitea standbys on Debian containers, then reboot, upgrade and disconnect them (ROUNDS=10); needs root, and micromamba or GITEA=PROGRAM
+	ROUNDS=$(ROUNDS) GITEA=$(GITEA) tests/system/gitea "$(DEB)" $(dir $(BIN))gitea
 
 test-package-managers: $(BUILT) ## upgrade packages with pip, npm and Composer in a replicated folder, and undo each upgrade
 	tests/system/package-managers $(or $(PROGRAMS),$(BIN))
