@@ -39,6 +39,8 @@ HOSTS ?=
 # A directory with pickbox and pickboxd, and a Debian package, to test in place of a new build.
 PROGRAMS ?=
 PACKAGE ?=
+# The same for `make test-applications` and `make bench-cuts`, which need only the program pickbox.
+PICKBOX ?=
 # More arguments for cargo in `make build`.
 BUILD_FLAGS ?=
 
@@ -49,6 +51,7 @@ DESTDIR ?=
 BIN = $(or $(CARGO_TARGET_DIR),target)/release
 BUILT = $(if $(PROGRAMS),,build)
 TESTED = PICKBOXD=$(abspath $(or $(PROGRAMS),$(BIN))/pickboxd) PICKBOX=$(abspath $(or $(PROGRAMS),$(BIN))/pickbox)
+PROGRAM = $(or $(PICKBOX),$(or $(PROGRAMS),$(BIN))/pickbox)
 DEB = $(or $(PACKAGE),$$(packaging/pack-deb $(BIN) $(dir $(BIN))dist))
 OPTIMISED = --config tests/optimised.toml
 BENCH = $(if $(AGAINST),FORMER=$$(scripts/build-release $(AGAINST)) && export FORMER &&) \
@@ -105,7 +108,7 @@ check: lint doc test sim ## must pass before a commit: all of `pre-commit`, plus
 
 verify-all: check check-unused security test-cluster ## `check`, plus `check-unused`, `security` and `test-cluster`; needs the network, but not root
 
-ci: ## what each push runs: `check` without `sim`, plus `deny`, `demo` and short forms of `test-cluster`, `linearize`, `hammer` and `test-upgrade`; needs root
+ci: ## what each push runs: `check` without `sim`, plus `deny`, `demo` and short forms of `test-cluster`, `linearize`, `hammer`, `test-applications` and `test-upgrade`; needs root
 	.ci/run
 
 ##@ Formatting, lints and dependencies
@@ -228,7 +231,7 @@ year: $(BUILT) ## root: a compressed year of a small site, with a checked backup
 	$(TESTED) DAYS=$(or $(DAYS),365) cargo test -p pickbox-tests --test cluster -- --ignored --nocapture year::
 
 ##@ System tests (tests/system)
-.PHONY: test-hosts test-package test-rpm test-containers test-manual test-wordpress test-service test-gitea test-package-managers test-receiver-cuts test-arm64 test-kernel
+.PHONY: test-hosts test-package test-rpm test-containers test-manual test-wordpress test-service test-gitea test-applications test-package-managers test-receiver-cuts test-arm64 test-kernel
 
 test-hosts: $(if $(PACKAGE),,build) ## test upgrading from the latest release (or FROM=COMMIT) and `pickbox setup` on three Debian containers; needs root
 	former=$$(scripts/build-release $(lastword $(FROM))) && tests/system/hosts "$(DEB)" "$${former%/*}" $(dir $(BIN))package
@@ -258,6 +261,9 @@ test-service-add: $(if $(PACKAGE),,build) ## add and remove services on Debian c
 test-gitea: $(if $(PACKAGE),,build) ## give Gitea standbys on Debian containers, then reboot, upgrade and disconnect them (ROUNDS=10); needs root, and micromamba or GITEA=PROGRAM
 	ROUNDS=$(ROUNDS) GITEA=$(GITEA) tests/system/gitea "$(DEB)" $(dir $(BIN))gitea
 
+test-applications: $(if $(PICKBOX),,$(BUILT)) ## fail the host of Gitea, PostgreSQL, Redis and Prometheus under writes (APPS=redis FAULTS=25 FS="ext4 xfs" SEED=1 JOBS=2); needs root, and micromamba or GITEA=PROGRAM
+	PICKBOX=$(PROGRAM) tests/system/applications $(dir $(BIN))applications
+
 test-package-managers: $(BUILT) ## upgrade packages with pip, npm and Composer in a replicated folder, and undo each upgrade
 	tests/system/package-managers $(or $(PROGRAMS),$(BIN))
 
@@ -271,9 +277,9 @@ test-kernel: $(BUILT) ## run the short cluster test on Debian's kernel (6.1 on D
 	tests/system/kernel $(or $(PROGRAMS),$(BIN)) $(dir $(BIN))kernel $(T)
 
 ##@ Benchmarks
-.PHONY: bench bench-busy bench-catch-up bench-copies bench-costly bench-growth bench-hooks bench-mirrors bench-nodes bench-past bench-scan bench-transfers
+.PHONY: bench bench-busy bench-catch-up bench-copies bench-costly bench-cuts bench-growth bench-hooks bench-mirrors bench-nodes bench-past bench-scan bench-transfers
 
-bench: build ## run the benchmarks, some minutes; every bench target takes AGAINST=COMMIT ROUNDS=3
+bench: build ## run the benchmarks, some minutes; every bench target but bench-cuts takes AGAINST=COMMIT ROUNDS=3
 	$(BENCH)
 
 bench-busy: build ## measure the bytes that busy files write, and an edit beside a copy (ONLY=database,log,image,edit,journal); needs root and 8 GB
@@ -288,6 +294,9 @@ bench-copies: build ## measure copying photos, larger files and a source tree; S
 
 bench-costly: build ## measure a growing log, a sparse image, many ignore files and renames
 	$(BENCH) costly
+
+bench-cuts: $(if $(PICKBOX),,$(BUILT)) ## measure a service without and with cuts (ONLY=postgres-100,postgres-1000,sqlite-wal,sqlite-journal FS="ext4 xfs" RATE=200); needs root, 9 GB and 16 GB of memory
+	PICKBOX=$(PROGRAM) tests/system/bench-cuts
 
 bench-growth: build ## measure the cost of a file while three folders grow (FILES=1000000); needs 20 GB and 10 minutes
 	$(BENCH) growth

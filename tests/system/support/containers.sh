@@ -3,6 +3,9 @@
 
 [[ $(id -u) -eq 0 ]] || { echo "$0: only root can start a system in a container" >&2; exit 1; }
 
+# shellcheck source=tests/system/support/steps.sh
+. "$(dirname "$(realpath "${BASH_SOURCE[0]}")")/steps.sh"
+
 : "${work:?the script that sources this file sets it}"
 declare -A nspawn   # the process that runs each host
 
@@ -127,20 +130,6 @@ power_cut() {
   kill -KILL "$(init "$1")"
   wait "${nspawn[$1]}" || true
   unset "nspawn[$1]"
-}
-
-fail() { echo "FAIL: $*" >&2; exit 1; }
-
-step() { echo "=== $*"; }
-
-# Repeats a command until it succeeds: within SECONDS COMMAND...
-within() {
-  local end=$((SECONDS + $1))
-  shift
-  until "$@"; do
-    ((SECONDS < end)) || fail "this did not succeed in time: $*"
-    sleep 0.3
-  done
 }
 
 # Whether a unit is enabled or active: is HOST enabled UNIT disabled

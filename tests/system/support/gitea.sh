@@ -3,44 +3,49 @@
 
 data=/var/lib/gitea
 repository=$data/data/gitea-repositories/tester/notes.git
+gitea_query=(sqlite3 -readonly -cmd '.timeout 30000' "$data/data/gitea.db")
 
-# Sets GITEA to the program, unless it is set.
+# Sets GITEA to the program, unless it is set: fetch_gitea DIRECTORY
 fetch_gitea() {
   [[ ${GITEA:-} ]] && return
-  GITEA=$work/conda/bin/gitea
+  GITEA=$1/conda/bin/gitea
   [[ -x $GITEA ]] && return
   command -v micromamba >/dev/null || fail "Debian has no Gitea: install micromamba to fetch it, or pass GITEA=PROGRAM"
-  micromamba create -q -y -p "$work/conda" --override-channels -c conda-forge --no-deps gitea=1.25.5
+  micromamba create -q -y -p "$1/conda" --override-channels -c conda-forge --no-deps gitea=1.25.5
 }
 
 gitea_on() { on "$1" runuser -u git -- /usr/local/bin/gitea --config /etc/gitea/app.ini "${@:2}"; }
 
-# All hosts get the same settings and secrets. The search index and the queues are Gitea's defaults.
-install_gitea() {
-  local host token secret
-  token=$("$GITEA" generate secret INTERNAL_TOKEN)
-  secret=$("$GITEA" generate secret JWT_SECRET)
-  for host; do
-    install "$GITEA" "$work/$host/usr/local/bin/gitea"
-    on "$host" useradd --system --create-home git
-    install -D -m 644 /dev/stdin "$work/$host/etc/gitea/app.ini" <<END
+# Prints an app.ini with new secrets: gitea_settings DATABASE_SETTING...
+# The search index and the queues are Gitea's defaults.
+gitea_settings() {
+  cat <<END
 RUN_USER = git
 WORK_PATH = $data
 [server]
 DISABLE_SSH = true
 LOCAL_ROOT_URL = http://127.0.0.1:3000/
 [database]
-DB_TYPE = sqlite3
+$(printf '%s\n' "$@")
 [security]
 INSTALL_LOCK = true
-INTERNAL_TOKEN = $token
+INTERNAL_TOKEN = $("$GITEA" generate secret INTERNAL_TOKEN)
 [oauth2]
-JWT_SECRET = $secret
+JWT_SECRET = $("$GITEA" generate secret JWT_SECRET)
 [log]
 logger.router.MODE =
 [cron.update_checker]
 ENABLED = false
 END
+}
+
+install_gitea() {
+  local host settings
+  settings=$(gitea_settings 'DB_TYPE = sqlite3')
+  for host; do
+    install "$GITEA" "$work/$host/usr/local/bin/gitea"
+    on "$host" useradd --system --create-home git
+    install -D -m 644 /dev/stdin "$work/$host/etc/gitea/app.ini" <<<"$settings"
     cat >"$work/$host/etc/systemd/system/gitea.service" <<END
 [Unit]
 After=network.target
@@ -81,8 +86,6 @@ make_repository() {
   : >"$work/acknowledged"
 }
 
-acknowledge() { echo "$EPOCHREALTIME $*" >>"$work/acknowledged"; }
-
 write_issue() {
   local title="note $EPOCHREALTIME" number sum
   number=$(api "$1" repos/tester/notes/issues -d "title=$title" | jq -e .number) || return
@@ -105,9 +108,9 @@ write_commit() {
 # Prints what the data of a host has, in the words of the acknowledgements. It fails if a row lacks its file.
 stored_on() {
   on "$1" runuser -u git -- bash -e -o pipefail <<END | sort
-query() { sqlite3 -readonly -cmd '.timeout 30000' $data/data/gitea.db "\$1"; }
+query() { ${gitea_query[*]@Q} "\$1"; }
 cd $data/data/attachments
-query "SELECT printf('issue %d %s', [index], name) FROM issue"
+query "SELECT 'issue ' || \"index\" || ' ' || name FROM issue"
 query 'SELECT uuid FROM attachment' | sed -E 's,(.)(.),\1/\2/&,' | xargs -r md5sum | sed 's/ .*//; s/^/attachment /'
 git -C $repository for-each-ref --format 'commit %(objectname)'
 END
@@ -126,8 +129,11 @@ count_issues() { api "$1" "repos/tester/notes/issues?limit=1&q=$2" -o /dev/null 
 show_search() { echo "the search finds $(count_issues "$1" note) of $(count_issues "$1" '') issues"; }
 
 check_consistency() {
-  [[ $(on "$1" sqlite3 -readonly -cmd '.timeout 30000' $data/data/gitea.db 'PRAGMA integrity_check') == ok ]] ||
-    fail "the database is corrupt"
+  [[ $(on "$1" "${gitea_query[@]}" 'PRAGMA integrity_check') == ok ]] || fail "the database is corrupt"
+  check_repository_and_rows "$1"
+}
+
+check_repository_and_rows() {
   on "$1" runuser -u git -- git -C $repository fsck --no-dangling --no-progress
   # Most of its findings leave the exit code at 0.
   gitea_on "$1" doctor check --default --run check-db-consistency >"$work/doctor.log" || fail "$(<"$work/doctor.log")"

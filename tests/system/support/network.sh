@@ -1,5 +1,5 @@
-# A private network for the hosts of containers.sh. The script that sources both sets the array `hosts`, and defines
-# `address HOST`.
+# A private network for the hosts of containers.sh or bare-hosts.sh. The script that sources it sets the array `hosts`, and
+# defines `address HOST`.
 # shellcheck shell=bash disable=SC2154
 
 switch=pbx$$   # a network namespace with a bridge; each host has one of its own on it

@@ -1,0 +1,25 @@
+# PostgreSQL under two clients of pgbench, for cut-costs.
+# shellcheck shell=bash disable=SC2154,SC2034
+
+. tests/system/support/postgres.sh
+
+account=postgres
+service=("${postgres_server[@]}" -D "$directory")
+pgbench=(env PGDATABASE=postgres "$postgres_bin/pgbench" "${postgres_login[@]}")
+
+# One unit of the scale takes 15 MB. The settings keep the import from leaving as much again in the WAL.
+create_data() {
+  local control=(as_user postgres "$1" "$postgres_bin/pg_ctl" -D "$directory" --timeout "$patience_s")
+  create_postgres "$1" "$directory"
+  "${control[@]}" start -o '-h 127.0.0.1 -k /tmp -c wal_level=minimal -c max_wal_senders=0'
+  on "$1" "${pgbench[@]}" --initialize --quiet --scale $(((megabytes + 7) / 15)) 2>&1
+  "${control[@]}" stop
+}
+
+answers() { postgres_answers "$1"; }
+
+start_load() { launch "$1" load "${pgbench[@]}" --no-vacuum --client 2 --time 86400 ${RATE:+--rate "$RATE"}; }
+
+commits() { sql "$1" 'SELECT count(*) FROM pgbench_history'; }
+
+last_commit_time() { sql "$1" 'SELECT extract(epoch FROM max(mtime)::timestamptz) FROM pgbench_history'; }
