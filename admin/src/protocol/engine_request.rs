@@ -62,9 +62,6 @@ macro_rules! read {
 #[must_use]
 pub fn of(request: Request) -> Option<EngineRequest> {
     let mut wanted = Freshness::default();
-    let committed = || -> Read {
-        read!(Answer::Committed(index) => Reply::Committed { index: index.get() }, else refusal)
-    };
     let (query, read): (Query, Read) = match request {
         Request::Forward(forward) => {
             let path = forward.path;
@@ -80,6 +77,10 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         Request::Services(freshness) => {
             wanted = freshness;
             (Query::Services, read!(Answer::Services(all) => Reply::Services(all), else refusal))
+        }
+        Request::PauseService(message) => {
+            wanted = Freshness::Local;
+            (Query::PauseService(message), Box::new(pause_answer))
         }
         Request::Rules => (Query::Rules, Box::new(rule_list)),
         Request::Resolve { path, take, seen } => resolution(path, take, seen),
@@ -128,6 +129,17 @@ pub fn of(request: Request) -> Option<EngineRequest> {
         | Request::RotateKey(_) => return None,
     };
     Some(EngineRequest { query, freshness: wanted, read })
+}
+
+fn committed() -> Read {
+    read!(Answer::Committed(index) => Reply::Committed { index: index.get() }, else refusal)
+}
+
+fn pause_answer(answer: Answer) -> Result<Reply, Refusal> {
+    match answer {
+        Answer::PauseService(next) => Ok(Reply::PauseService(next)),
+        other => Err(refusal(other)),
+    }
 }
 
 fn resolution(path: RelPath, take: Take, seen: Option<(u64, u64)>) -> (Query, Read) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crossbeam_channel::Sender;
 use mio::{Token, Waker};
+use pickbox_types::cuts::{PauseAnswer, PauseMessage, PauseStep};
 use pickbox_types::files::{FileAnswer, FileQuery, Transaction};
 use pickbox_types::forget::{ForgetMode, ForgetReport};
 use pickbox_types::hook_status::HookStatus;
@@ -28,6 +29,7 @@ use crate::protocol::join_tokens::{JoinLine, TokenId, TokenReport, TokenRequest}
 use crate::protocol::members::{MemberChange, NodeName};
 use crate::protocol::mirrors::MirrorRequest;
 use crate::protocol::refusal::{Code, Refusal};
+use crate::protocol::services::PAUSE_ANSWER_MAX;
 use crate::report::status::StatusReport;
 use crate::text::path_text;
 
@@ -129,6 +131,8 @@ pub enum Request {
     Services(Freshness),
     /// Changes a service.
     ChangeService(ServiceChange),
+    /// The next step of a supervisor that pauses its service for cuts.
+    PauseService(PauseMessage),
     /// Forget the old versions of a path.
     Forget(RelPath, ForgetMode),
     /// Keep the latest report of a hook on this host.
@@ -186,6 +190,10 @@ impl Request {
             Self::File(FileQuery::Transact(transaction), _) => {
                 size_of::<Self>() + txn::held_bytes(transaction)
             }
+            Self::PauseService(PauseMessage {
+                step: PauseStep::Ready { open, .. } | PauseStep::Paused { open, .. },
+                ..
+            }) => size_of::<Self>() + size_of_val(open.as_slice()),
             _ => size_of::<Self>(),
         }
     }
@@ -194,6 +202,7 @@ impl Request {
     pub(crate) fn timeout(&self) -> Option<Duration> {
         match self {
             Self::Flush { timeout, .. } | Self::Wait { timeout, .. } => Some(*timeout),
+            Self::PauseService(_) => Some(PAUSE_ANSWER_MAX),
             Self::File(FileQuery::Changes { .. }, _) => {
                 Some(Duration::from_millis(FileQuery::CHANGES_MS))
             }
@@ -235,6 +244,7 @@ impl Request {
             | Self::Resolve { .. }
             | Self::ChangeRules(_)
             | Self::ChangeService(_)
+            | Self::PauseService(_)
             | Self::Forget(_, ForgetMode::Remove)
             | Self::SetHook(_)
             | Self::ClearHook(_)
@@ -326,6 +336,8 @@ pub enum Reply {
     Forgotten(Box<ForgetReport>),
     /// To [`Request::Services`].
     Services(Vec<ServiceRecord>),
+    /// To [`Request::PauseService`].
+    PauseService(PauseAnswer),
     /// To [`Request::Rules`], the oldest first.
     Rules(Vec<RuleLine>),
     /// To [`Request::SetHook`] and [`Request::ClearHook`].

@@ -164,6 +164,7 @@ fn say(request: &Request, form: Form) -> String {
         Request::Rules => "RULE LIST".into(),
         Request::Services(freshness) => crate::protocol::services::list_line(*freshness).into(),
         Request::ChangeService(change) => crate::protocol::services::line(change),
+        Request::PauseService(message) => crate::protocol::services::pause_line(message),
         Request::ChangeRules(change) => crate::protocol::rules::line(change),
         Request::Decide(verdict, HoldChoice::All) => format!("{} all", verdict.word()),
         Request::Decide(verdict, HoldChoice::One(id)) => format!("{} {id}", verdict.word()),

@@ -1,5 +1,8 @@
-//! The request `SERVICE`: lists and changes the records of the services.
+//! The request `SERVICE`: lists and changes the records of the services, and carries the messages about their pauses.
 
+use std::time::Duration;
+
+use pickbox_types::cuts::PauseMessage;
 use pickbox_types::requests::Freshness;
 use pickbox_types::services::{
     SERVICE_NAME_BYTES_MAX, SERVICES_MAX, ServiceAction, ServiceChange, ServiceRefusal,
@@ -11,6 +14,11 @@ use crate::protocol::node::Request;
 use crate::protocol::refusal::{Code, Refusal, bad};
 use crate::protocol::rules;
 
+/// So many open files fit into the line of a `SERVICE PAUSE`.
+pub const OPEN_INODES_MAX: usize = 32_000;
+/// How long its answer may take. The last cut of a service that has ended has no other limit.
+pub const PAUSE_ANSWER_MAX: Duration = Duration::from_mins(2);
+
 /// Parses what follows `SERVICE`.
 pub(super) fn parse(text: &[u8]) -> Result<Request, Refusal> {
     let (word, rest) = split_word(text);
@@ -18,7 +26,10 @@ pub(super) fn parse(text: &[u8]) -> Result<Request, Refusal> {
         b"LIST" if rest.is_empty() => Ok(Request::Services(Freshness::Fresh)),
         b"LIST" if rest.eq_ignore_ascii_case(b"local") => Ok(Request::Services(Freshness::Local)),
         b"CHANGE" => parse_change(rest).map(Request::ChangeService),
-        _ => Err(bad("usage: SERVICE LIST [local] or SERVICE CHANGE {json}")),
+        b"PAUSE" => serde_json::from_slice(rest)
+            .map(Request::PauseService)
+            .map_err(|error| bad(format!("the message about the pause is invalid: {error}"))),
+        _ => Err(bad("usage: SERVICE LIST [local], SERVICE CHANGE {json} or SERVICE PAUSE {json}")),
     }
 }
 
@@ -52,6 +63,11 @@ pub fn list_line(freshness: Freshness) -> &'static str {
 pub fn line(change: &ServiceChange) -> String {
     // Encoding plain values does not fail.
     format!("SERVICE CHANGE {}", serde_json::to_string(change).unwrap_or_default())
+}
+
+/// The request line for a step of a pause.
+pub(crate) fn pause_line(message: &PauseMessage) -> String {
+    format!("SERVICE PAUSE {}", serde_json::to_string(message).unwrap_or_default())
 }
 
 /// Why a service was not changed.
@@ -108,4 +124,28 @@ pub(crate) fn refusal(reason: ServiceRefusal) -> Refusal {
         ),
     };
     Refusal::new(code, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use pickbox_types::cuts::{OpenInode, PauseStep, WriteAccess};
+    use pickbox_types::files::Index;
+    use pickbox_types::name::RelPath;
+
+    use super::*;
+    use crate::server::limits::LINE_BYTES_MAX;
+
+    #[test]
+    fn the_longest_message_about_a_pause_fits_into_a_line() {
+        let open = vec![OpenInode { ino: u64::MAX, access: WriteAccess::Appends }; OPEN_INODES_MAX];
+        let directory = RelPath::new(vec!["\"".repeat(250); 16].join("/").as_str()).unwrap();
+        let message = PauseMessage {
+            directory,
+            token: Index::new(7),
+            step: PauseStep::Paused { number: u64::MAX, open },
+        };
+        let line = pause_line(&message);
+        assert!(line.len() <= LINE_BYTES_MAX);
+        assert_eq!(parse(split_word(line.as_bytes()).1).unwrap(), Request::PauseService(message));
+    }
 }

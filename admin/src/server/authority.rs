@@ -52,6 +52,7 @@ impl Request {
             | Self::File(..)
             | Self::ChangeRules(_)
             | Self::ChangeService(_)
+            | Self::PauseService(_)
             | Self::Forget(..)
             | Self::SetHook(_)
             | Self::ClearHook(_)
@@ -237,6 +238,7 @@ mod tests {
         ("REJECT all", "omt-----"),
         ("SERVICE LIST", "omtr----"),
         (r#"SERVICE CHANGE {"directory":"a","action":"stop"}"#, "omt-----"),
+        (r#"SERVICE PAUSE {"directory":"a","token":7,"step":"unable"}"#, "omt-----"),
         ("RULE LIST", "omtr----"),
         ("RULE SET open=skip a", "omt-----"),
         ("RULE UNSET all a", "omt-----"),

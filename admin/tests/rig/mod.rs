@@ -71,6 +71,7 @@ impl Node for FakeNode {
             | Request::FinishUpgrade
             | Request::ChangeRules(_)
             | Request::ChangeService(_)
+            | Request::PauseService(_)
             | Request::Mirror(_) => {
                 ticket.answer(Ok(Reply::Committed { index: 5 }));
             }

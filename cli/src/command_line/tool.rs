@@ -10,7 +10,7 @@ use pickbox_daemon::accounts;
 use pickbox_host::exit::CliError;
 use pickbox_host::installed;
 use pickbox_host::text::{output, words};
-use pickbox_supervisor::{Reaper, UnitRunner, guard};
+use pickbox_supervisor::{CgroupEntry, Reaper, UnitRunner, guard, resumer};
 
 use crate::command_line::arguments::{self, Parsed};
 use crate::command_line::mistakes::usage_error;
@@ -34,10 +34,17 @@ pub fn main(words: impl Iterator<Item = OsString>) -> ExitCode {
     if guard::is_asked_for(&words) {
         return guard::serve();
     }
-    let result = match (Reaper::asked_for(&words), UnitRunner::asked_for(&words)) {
-        (Some(reaper), _) => reaper.serve(),
-        (_, Some(runner)) => runner.serve(),
-        (None, None) => run(&words),
+    if resumer::is_asked_for(&words) {
+        return resumer::serve();
+    }
+    let result = if let Some(reaper) = Reaper::asked_for(&words) {
+        reaper.serve()
+    } else if let Some(runner) = UnitRunner::asked_for(&words) {
+        runner.serve()
+    } else if let Some(entry) = CgroupEntry::asked_for(&words) {
+        Err(entry.serve())
+    } else {
+        run(&words)
     };
     result.unwrap_or_else(|error| {
         output::say(format_args!("pickbox: {error}{}", where_to_look(&error)));

@@ -13,15 +13,17 @@ use pickbox_host::exit::CliError;
 use pickbox_host::text::duration::seconds;
 use pickbox_host::text::output::say;
 use pickbox_raft::terminal::shell_word;
+use pickbox_store::cuts::PAUSE_MAX_MS_DEFAULT;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::rules::RuleChange;
 use pickbox_store::writers::WriterStatus;
 use pickbox_supervisor::machine::{Assignment, Outcome};
-use pickbox_supervisor::{Service, StopOptions, supervise};
+use pickbox_supervisor::{CutOptions, Service, StopOptions, supervise};
 
 use crate::shared::locked_command::{checked_ttl, exit_code};
+use crate::shared::max_pause;
 
 /// The range of `--stop-timeout`, in seconds.
 const STOP_TIMEOUT_S: RangeInclusive<u64> = 1..=86_400;
@@ -31,7 +33,8 @@ const DAEMON_PAUSE: Duration = Duration::from_millis(250);
 /// Run a service on one host at a time, with its directory. Start this on each host: one runs the command, and the others
 /// wait to take over. Only the changes of that host count below the directory. Replication is asynchronous, so a takeover
 /// after a crash lacks the last changes; they are set aside on the former host. When the command ends, its changes are
-/// sent and another host takes over.
+/// sent and another host takes over. The service is paused briefly when it has changed files, so that the next host finds
+/// the directory as `kill -9` would have left it.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "own")]
 pub(crate) struct OwnArguments {
@@ -55,6 +58,21 @@ pub(crate) struct OwnArguments {
     /// start and stop this systemd unit instead of a command
     #[argh(option, arg_name = "name")]
     unit: Option<String>,
+
+    /// never pause the service, and send its files one by one. After a crash, a service that keeps other files than
+    /// SQLite databases open may then not start on the next host
+    #[argh(switch)]
+    no_cuts: bool,
+
+    /// how long the service may be paused for a cut, a consistent copy of its changed files (default 1s). A pause also
+    /// ends before --ttl is over
+    #[argh(option, arg_name = "duration", from_str_fn(max_pause::parse))]
+    max_pause: Option<Duration>,
+
+    /// declare that no program reads the directory on this host while it stands by, so that large files can be updated
+    /// with fewer writes
+    #[argh(switch)]
+    no_readers: bool,
 }
 
 impl OwnArguments {
@@ -165,7 +183,13 @@ pub(crate) fn run_owned(
     let stop_timeout = service.stop_timeout();
     let assignment =
         Assignment { node: status.node_id.clone(), path, ttl, name: service.name(), stop_timeout };
-    Ok(match supervise(session.target(), &assignment, &pattern, service)? {
+    let pause_max = arguments.max_pause.unwrap_or(Duration::from_millis(PAUSE_MAX_MS_DEFAULT));
+    let cuts = CutOptions {
+        pause_max: (!arguments.no_cuts).then_some(pause_max),
+        has_no_readers: arguments.no_readers,
+        folder: session.folder(),
+    };
+    Ok(match supervise(session.target(), &assignment, &pattern, service, &cuts)? {
         Outcome::Stopped => ExitCode::SUCCESS,
         Outcome::Exited(status) => exit_code(status),
     })

@@ -6,6 +6,7 @@ pub(crate) mod history;
 pub(crate) mod holds;
 pub(crate) mod local_files;
 pub(crate) mod locked_command;
+pub(crate) mod max_pause;
 pub(crate) mod open_files;
 pub(crate) mod path_reports;
 pub(crate) mod pause_state;

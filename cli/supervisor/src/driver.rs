@@ -32,6 +32,8 @@ use crate::machine::{
     Action, Assignment, Effect, Event, LockReading, MemberReading, Next, Outcome, Readings,
     SendFailure, Supervisor, Time,
 };
+use crate::pausing::{CommandCgroup, CutOptions, Pauser};
+use crate::readers::ReaderDeclaration;
 use crate::service::Service;
 use crate::signals::SignalInbox;
 
@@ -49,6 +51,7 @@ pub fn supervise(
     assignment: &Assignment,
     pattern: &Pattern,
     service: Service,
+    cuts: &CutOptions,
 ) -> Result<Outcome, CliError> {
     let directory = Directory { target: target.clone(), path: assignment.path.clone() };
     let mut driver = Driver {
@@ -58,6 +61,10 @@ pub fn supervise(
         service,
         origin: clock::now(),
         job: None,
+        cgroup: None,
+        cuts,
+        pauser: None,
+        readers: ReaderDeclaration::new(cuts.has_no_readers),
         lock: None,
         ticket: None,
         client: None,
@@ -96,6 +103,10 @@ struct Driver<'a> {
     /// The moment from which the machine counts time.
     origin: Instant,
     job: Option<ForegroundJob>,
+    cgroup: Option<CommandCgroup>,
+    cuts: &'a CutOptions,
+    pauser: Option<Pauser>,
+    readers: ReaderDeclaration,
     lock: Option<HeldLock>,
     ticket: Option<HeldLock>,
     client: Option<NodeClient>,
@@ -111,7 +122,7 @@ struct Driver<'a> {
 impl Driver<'_> {
     fn readings(&mut self) -> Readings {
         if let Some(record) = self.feed.as_ref().and_then(|feed| feed.readings.try_iter().last()) {
-            self.record = record;
+            self.note_record(record);
         }
         self.sent = self.sending.try_recv().ok().or(self.sent.take());
         let read = |lock: &HeldLock| LockReading {
@@ -131,12 +142,22 @@ impl Driver<'_> {
         }
     }
 
+    fn note_record(&mut self, record: Option<ServiceRecord>) {
+        let now = clock::now().duration_since(self.origin);
+        if let Some(report) =
+            record.as_ref().and_then(|it| self.readers.correction(it, &self.assignment.node, now))
+        {
+            self.apply(Effect::Report(report));
+        }
+        self.record = record;
+    }
+
     fn apply(&mut self, effect: Effect) {
         match effect {
             Effect::Say(message) => say(format_args!("pickbox: {message}")),
             Effect::Disconnect => self.client = None,
             Effect::ReleaseTicket => self.ticket = None,
-            Effect::ReleaseLock => (self.lock, self.feed) = (None, None),
+            Effect::ReleaseLock => (self.pauser, self.lock, self.feed) = (None, None, None),
             Effect::Report(action) => _ = self.reporter.try_send(action),
             Effect::SendAhead(until) => self.send(Scope::All, until),
             Effect::SendRest(until) => self.send(Scope::Here, until),
@@ -164,7 +185,7 @@ impl Driver<'_> {
             Action::Connect => _ = self.client()?,
             Action::KeepStopped => self.service.keep_stopped()?,
             Action::Inspect => return Ok(Event::Inspected(self.service.inspect())),
-            Action::ReadRecord => self.record = fetch_service(target, path, Freshness::Local)?,
+            Action::ReadRecord => self.note_record(fetch_service(target, path, Freshness::Local)?),
             Action::Survey => {
                 return Ok(Event::Members(
                     fetch_status(target)?.nodes.iter().map(member).collect(),
@@ -198,6 +219,7 @@ impl Driver<'_> {
                 self.feed = Some(self.directory.clone().follow_record()?);
             }
             Action::StartGuard => {
+                self.start_pauser()?;
                 self.signals.unblock().map_err(|error| self.service.cannot_run(error))?;
                 let job = ForegroundJob::new(*ttl, self.service.leftovers());
                 self.job = Some(job.map_err(|error| self.service.cannot_run(error))?);
@@ -207,25 +229,50 @@ impl Driver<'_> {
                 return self.event_of(end);
             }
             Action::WatchService(deadline) => {
-                let job = self.job.as_mut().ok_or_else(no_guard);
-                let end = job.and_then(|job| job.watch(origin + deadline, &mut self.signals));
+                let end = self.watch_service(origin + deadline);
                 return self.event_of(end);
             }
             Action::EndService => {
                 if let Some(job) = self.job.take() {
                     job.finish(&self.signals).map_err(|error| self.service.cannot_run(error))?;
                     self.service.confirm_end()?;
+                    self.pauser.iter().for_each(Pauser::note_end);
+                    self.cgroup = None;
                 }
             }
         }
         Ok(Event::Done)
     }
 
+    /// A service that starts again after a failed move has one already.
+    fn start_pauser(&mut self) -> Result<(), CliError> {
+        if let (None, Some(lock)) = (&self.pauser, &self.lock) {
+            self.pauser = Pauser::start(&self.directory, lock.token(), self.cuts)?;
+        }
+        Ok(())
+    }
+
     fn start_service(&mut self, deadline: Instant) -> io::Result<Option<LockedEnd>> {
         let job = self.job.as_mut().ok_or_else(no_guard)?;
-        let mut command = self.service.prepare_start()?;
+        if self.pauser.is_some() {
+            self.cgroup = self.service.make_cgroup();
+        }
+        let mut command = self.service.prepare_start(self.cgroup.as_ref())?;
         command.envs(self.lock.as_ref().map(|lock| (TOKENS, lock.token().to_string())));
-        job.start(&mut command, deadline)
+        let Some(pauser) = &self.pauser else { return job.start(&mut command, deadline) };
+        pauser.set_deadline(job.termination_before(deadline));
+        pauser.admit(|| {
+            let end = job.start(&mut command, deadline)?;
+            Ok((end, self.service.extent(job.group(), self.cgroup.as_ref())))
+        })
+    }
+
+    fn watch_service(&mut self, deadline: Instant) -> io::Result<Option<LockedEnd>> {
+        let job = self.job.as_mut().ok_or_else(no_guard)?;
+        if let Some(pauser) = &self.pauser {
+            pauser.set_deadline(job.termination_before(deadline));
+        }
+        job.watch(deadline, &mut self.signals)
     }
 
     fn client(&mut self) -> Result<&mut NodeClient, CliError> {

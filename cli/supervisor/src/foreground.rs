@@ -146,7 +146,9 @@ impl ForegroundJob {
             // A signal that came just before the end explains it.
             signals.receive(Duration::ZERO);
             self.end = Some(LockedEnd::Exited(status));
-        } else if let Some(signal) = self.group.stopped_by() {
+        } else if let Some(signal) = self.group.stopped_by()
+            && !self.may_be_pause(signal)
+        {
             self.follow_stop(signal, deadline)?;
         } else {
             self.lend_terminal();
@@ -158,6 +160,23 @@ impl ForegroundJob {
             }
         }
         Ok(self.end)
+    }
+
+    /// The process group of the command.
+    pub(crate) fn group(&self) -> &CommandGroup {
+        &self.group
+    }
+
+    /// When the command gets SIGTERM if it has this deadline.
+    pub(crate) fn termination_before(&self, deadline: Instant) -> Instant {
+        deadline.checked_sub(self.grace).unwrap_or(deadline)
+    }
+
+    /// Whether a service may have got this signal for a cut, which must not suspend the job.
+    fn may_be_pause(&self, signal: Signal) -> bool {
+        signal == Signal::STOP
+            && !self.is_stopping
+            && matches!(self.leftovers, Leftovers::End { .. })
     }
 
     /// Asks the command to stop, once.

@@ -164,6 +164,6 @@ pub(super) fn kill_command(script: &str) -> Command {
 }
 
 /// The clock of [`Instant`], as a number that means the same in another process.
-fn shared_clock() -> Duration {
+pub(super) fn shared_clock() -> Duration {
     clock_gettime(ClockId::Monotonic).try_into().unwrap_or_default()
 }

@@ -5,7 +5,8 @@ use std::fs;
 use std::time::Duration;
 
 use pickbox_raft::clock;
-use rustix::process::{Pid, RawPid, Signal, kill_process, kill_process_group};
+use rustix::process::{Pid, RawPid, Signal, kill_process, kill_process_group, test_kill_process};
+use rustix::time::{ClockId, clock_gettime};
 
 /// The pause between two looks at processes that are ending.
 pub(super) const PAUSE: Duration = Duration::from_millis(10);
@@ -18,12 +19,21 @@ const GROUP_MIN: RawPid = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ProcessStat {
     pub(super) pid: RawPid,
-    parent: RawPid,
+    pub(super) parent: RawPid,
     pub(super) group: RawPid,
     pub(super) session: RawPid,
     /// Clock ticks between the boot and its start.
     pub(super) started: u64,
-    is_zombie: bool,
+    /// The letter for the state of its first thread.
+    state: char,
+}
+
+/// Whether the threads of a process can run, from the least active state to the most active.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum RunState {
+    Ended,
+    Stopped,
+    Running,
 }
 
 impl ProcessStat {
@@ -35,7 +45,7 @@ impl ProcessStat {
     pub(super) fn all() -> Vec<Self> {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        pids.filter_map(Self::of).filter(|process| !process.is_zombie).collect()
+        pids.filter_map(Self::of).filter(|process| !process.is_zombie()).collect()
     }
 
     /// The children of a process, their children, and so on.
@@ -52,7 +62,45 @@ impl ProcessStat {
 
     /// Whether it still runs.
     pub(super) fn is_alive(&self) -> bool {
-        Self::of(self.pid).is_some_and(|now| now.started == self.started && !now.is_zombie)
+        Self::of(self.pid).is_some_and(|now| now.started == self.started && !now.is_zombie())
+    }
+
+    /// Whether a signal had stopped it when it was read.
+    pub(super) fn is_suspended(&self) -> bool {
+        self.state == 'T'
+    }
+
+    /// The present state of its most active thread.
+    pub(super) fn run_state(&self) -> RunState {
+        let state_of = |thread: Self| match thread.state {
+            _ if thread.is_zombie() => RunState::Ended,
+            'T' | 't' => RunState::Stopped,
+            _ => RunState::Running,
+        };
+        self.threads().map(state_of).max().unwrap_or(RunState::Ended)
+    }
+
+    /// A thread that has not ended. The first one can end before the others.
+    pub(super) fn living_thread(&self) -> Option<RawPid> {
+        if self.is_zombie() {
+            self.threads().find(|it| !it.is_zombie()).map(|it| it.pid)
+        } else {
+            Some(self.pid)
+        }
+    }
+
+    /// The time since its start.
+    pub(super) fn age(&self) -> Duration {
+        let uptime: Duration = clock_gettime(ClockId::Boottime).try_into().unwrap_or_default();
+        let started_ms =
+            self.started.saturating_mul(1_000) / rustix::param::clock_ticks_per_second().max(1);
+        uptime.saturating_sub(Duration::from_millis(started_ms))
+    }
+
+    /// Whether this process lacks the permission to signal it.
+    pub(super) fn refuses_signals(&self) -> bool {
+        Pid::from_raw(self.pid)
+            .is_some_and(|pid| test_kill_process(pid) == Err(rustix::io::Errno::PERM))
     }
 
     /// Sends it a signal, unless it is gone.
@@ -60,12 +108,25 @@ impl ProcessStat {
         let _ = Pid::from_raw(self.pid).map(|pid| kill_process(pid, signal));
     }
 
+    fn is_zombie(&self) -> bool {
+        matches!(self.state, 'Z' | 'X')
+    }
+
+    fn threads(&self) -> impl Iterator<Item = Self> {
+        let entries =
+            fs::read_dir(format!("/proc/{}/task", self.pid)).into_iter().flatten().flatten();
+        entries.filter_map(|entry| {
+            let line = fs::read(entry.path().join("stat")).ok()?;
+            Self::parse(entry.file_name().to_str()?.parse().ok()?, &String::from_utf8_lossy(&line))
+        })
+    }
+
     fn parse(pid: RawPid, line: &str) -> Option<Self> {
         // The name before these fields may contain spaces and parentheses.
         let mut fields = line.rsplit_once(')')?.1.split_ascii_whitespace();
         Some(Self {
             pid,
-            is_zombie: matches!(fields.next()?, "Z" | "X"),
+            state: fields.next()?.parse().ok()?,
             parent: fields.next()?.parse().ok()?,
             group: fields.next()?.parse().ok()?,
             session: fields.next()?.parse().ok()?,
@@ -167,14 +228,8 @@ mod tests {
     #[test]
     fn the_name_of_a_process_cannot_forge_its_fields() {
         let line = "7 (a) Z 1 1 1) S 4 5 6 0 -1 4194304 1 2 3 4 5 6 7 8 20 0 1 0 9876 100 200";
-        let expected = ProcessStat {
-            pid: 7,
-            parent: 4,
-            group: 5,
-            session: 6,
-            started: 9876,
-            is_zombie: false,
-        };
+        let expected =
+            ProcessStat { pid: 7, parent: 4, group: 5, session: 6, started: 9876, state: 'S' };
         assert_eq!(ProcessStat::parse(7, line), Some(expected));
         assert_eq!(ProcessStat::parse(7, "7 (a) S 4 5"), None);
     }
@@ -187,7 +242,7 @@ mod tests {
             group,
             session: 1,
             started: 0,
-            is_zombie: false,
+            state: 'S',
         };
         let all = [(9, 1, 9), (10, 9, 10), (11, 9, 10), (14, 13, 14), (13, 11, 13), (20, 9, 20)];
         let all = all.map(process);

@@ -24,7 +24,7 @@ use crate::signals::{FATAL, SignalInbox};
 /// The first argument of the process. The grace in milliseconds and the command follow.
 const ARGUMENT: &str = "--reap-command";
 /// Its name in lists of processes.
-const NAME: &str = "pickbox-reaper";
+pub(crate) const NAME: &str = "pickbox-reaper";
 /// After a signal the owner keeps the time and reports a timeout, so the reaper waits this much longer.
 const OWNER_FIRST: Duration = Duration::from_secs(5);
 

@@ -9,10 +9,13 @@ use std::{env, io};
 
 use pickbox_host::exit::CliError;
 use pickbox_store::services::{HostTrouble, is_service_name};
+use rustix::process::Pid;
 
+use crate::command_group::CommandGroup;
 use crate::foreground::Leftovers;
 use crate::machine::Progress;
-use crate::reaper::Reaper;
+use crate::pausing::{CommandCgroup, Extent};
+use crate::reaper::{self, Reaper};
 use crate::unit::Unit;
 
 /// How long a command may take to stop. It is also the default of systemd.
@@ -120,20 +123,51 @@ impl Service {
         Leftovers::End { kill, patience: self.stop_timeout }
     }
 
+    /// A cgroup for one start, if it needs one and can have one.
+    pub(crate) fn make_cgroup(&self) -> Option<CommandCgroup> {
+        match self.kind {
+            Kind::Command { .. } => CommandCgroup::make(),
+            Kind::Unit(_) => None,
+        }
+    }
+
+    /// Where its processes are after a start in this group and this cgroup.
+    pub(crate) fn extent(&self, group: &CommandGroup, cgroup: Option<&CommandCgroup>) -> Extent {
+        let has_containers = match &self.kind {
+            Kind::Command { kill, .. } => kill.is_some(),
+            Kind::Unit(unit) => return unit.extent(),
+        };
+        let child = group.command_id().map(Pid::as_raw_pid);
+        let (command, reaper) = if has_containers { (child, None) } else { (None, child) };
+        Extent {
+            cgroups: cgroup.iter().map(|it| it.path.clone()).collect(),
+            guard: Some(group.id().as_raw_pid()),
+            reaper,
+            command,
+            has_containers,
+            thaw_script: None,
+        }
+    }
+
     /// The command for one start. Call it when the guard runs.
-    pub(crate) fn prepare_start(&mut self) -> io::Result<Command> {
-        match &mut self.kind {
+    pub(crate) fn prepare_start(&mut self, cgroup: Option<&CommandCgroup>) -> io::Result<Command> {
+        let (name, command) = match &mut self.kind {
             Kind::Command { program, arguments, kill: None } => {
-                Ok(Reaper { grace: self.stop_timeout, program, arguments }.command())
+                let reaper = Reaper { grace: self.stop_timeout, program, arguments };
+                (OsStr::new(reaper::NAME), reaper.command())
             }
             // A container engine detaches helpers that other containers share, so only `--kill` knows what to end.
             Kind::Command { program, arguments, kill: Some(_) } => {
-                let mut command = Command::new(program);
+                let mut command = Command::new(&*program);
                 command.args(arguments);
-                Ok(command)
+                (program.as_os_str(), command)
             }
-            Kind::Unit(unit) => unit.prepare_start(),
-        }
+            Kind::Unit(unit) => return unit.prepare_start(),
+        };
+        Ok(match cgroup {
+            Some(cgroup) => cgroup.around(name, &command),
+            None => command,
+        })
     }
 
     /// Call it when the leftovers were ended.

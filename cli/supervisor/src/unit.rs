@@ -1,5 +1,6 @@
 //! A systemd unit as the service of `pickbox own`.
 
+mod cgroups;
 mod course;
 mod definition;
 mod gate;
@@ -9,13 +10,14 @@ mod state;
 
 use std::collections::BTreeSet;
 use std::io;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::say;
 use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_word;
+use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_store::services::HostTrouble;
 
 use self::definition::Definition;
@@ -24,6 +26,7 @@ use self::runner::ProgressFeed;
 use self::sockets::Sockets;
 use self::state::{UnitState, stop_within};
 use crate::machine::Progress;
+use crate::pausing::Extent;
 use crate::processes::KILLED_MAX;
 use crate::stop_order::units_around;
 
@@ -46,6 +49,8 @@ pub(crate) struct Unit {
     kill: Option<String>,
     definition: Definition,
     sockets: Sockets,
+    /// The cgroups that its processes get.
+    cgroups: Vec<PathBuf>,
     /// `None` if this process may not configure systemd.
     gate: Option<Gate>,
     feed: Option<ProgressFeed>,
@@ -63,6 +68,7 @@ impl Unit {
             name,
             kill,
             sockets: Sockets::default(),
+            cgroups: Vec::new(),
             gate: None,
             feed: None,
             read_at: clock::now(),
@@ -103,6 +109,7 @@ impl Unit {
         let stamps = Some(stamps());
         self.read_at = clock::now();
         self.definition = Definition::read(&self.name)?;
+        self.cgroups = cgroups::of_unit(&self.definition)?;
         if stamps != self.stamps {
             self.sockets.find(&self.name, &self.definition)?;
             if let Some(gate) = &mut self.gate {
@@ -130,6 +137,16 @@ impl Unit {
         Ok(command)
     }
 
+    /// Where its processes are while it runs.
+    pub(crate) fn extent(&self) -> Extent {
+        Extent {
+            cgroups: self.cgroups.clone(),
+            has_containers: self.kill.is_some(),
+            thaw_script: self.gate.is_some().then(|| gate::thaw_script(&self.name)),
+            ..Extent::default()
+        }
+    }
+
     pub(crate) fn progress(&mut self) -> Progress {
         self.feed.as_mut().map(ProgressFeed::latest).unwrap_or_default()
     }
@@ -138,8 +155,9 @@ impl Unit {
     pub(crate) fn kill_script(&self) -> String {
         let all: Vec<_> = self.with(&self.sockets.all).into_iter().map(shell_word).collect();
         format!(
-            "{}\nsystemctl stop --no-block -- {}\nsystemctl kill --signal KILL -- {}\n{}\n",
+            "{}\nsh {} 2>/dev/null\nsystemctl stop --no-block -- {}\nsystemctl kill --signal KILL -- {}\n{}\n",
             gate::close_script(&self.name),
+            shell_path(gate::thaw_script(&self.name)),
             all.join(" "),
             shell_word(&self.name),
             self.kill.as_deref().unwrap_or_default()

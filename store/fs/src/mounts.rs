@@ -28,8 +28,7 @@ impl Folder {
 /// The original paths of a place in a bind mount. `place` is absolute and has no symlinks, but need not exist.
 #[must_use]
 pub fn bind_sources(place: &Path) -> Vec<PathBuf> {
-    let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
-    let mounts: Vec<_> = table.split(|byte| *byte == b'\n').filter_map(MountLine::parse).collect();
+    let mounts = MountLine::table_of("self");
     let around = mounts.iter().filter(|it| place.starts_with(&it.point));
     let Some(bind) = around.max_by_key(|it| it.point.as_os_str().len()) else { return Vec::new() };
     let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
@@ -44,17 +43,47 @@ pub fn bind_sources(place: &Path) -> Vec<PathBuf> {
 }
 
 /// One mount of the table.
-struct MountLine {
-    device: Vec<u8>,
+#[derive(Debug)]
+pub struct MountLine {
+    /// Its number, which no other mount of the host has.
+    pub id: u64,
+    /// The number of the mount that contains its mount point.
+    pub parent: u64,
+    /// The device of its file system, as `major:minor`.
+    pub device: Vec<u8>,
     /// The directory that it shows, from the top of its file system.
-    root: PathBuf,
-    point: PathBuf,
+    pub root: PathBuf,
+    /// Where it is mounted.
+    pub point: PathBuf,
+    /// Whether it has the option `rw`.
+    pub is_writable: bool,
+    /// The type of its file system.
+    pub kind: Vec<u8>,
 }
 
 impl MountLine {
-    fn parse(line: &[u8]) -> Option<Self> {
+    /// The mounts of a process, which is a number or `self`. There are none if its table cannot be read.
+    #[must_use]
+    pub fn table_of(process: impl std::fmt::Display) -> Vec<Self> {
+        let table = std::fs::read(format!("/proc/{process}/mountinfo")).unwrap_or_default();
+        table.split(|byte| *byte == b'\n').filter_map(Self::parse).collect()
+    }
+
+    /// Reads one line of a table.
+    #[must_use]
+    pub fn parse(line: &[u8]) -> Option<Self> {
         let path = |number| field(line, number).map(|bytes| OsString::from_vec(bytes).into());
-        Some(Self { device: field(line, 2)?, root: path(3)?, point: path(4)? })
+        let id = |number| str::from_utf8(&field(line, number)?).ok()?.parse().ok();
+        let kind = line.split(|byte| *byte == b' ').skip_while(|it| *it != b"-").nth(1);
+        Some(Self {
+            id: id(0)?,
+            parent: id(1)?,
+            device: field(line, 2)?,
+            root: path(3)?,
+            point: path(4)?,
+            is_writable: field(line, 5)?.starts_with(b"rw"),
+            kind: kind.unwrap_or_default().to_vec(),
+        })
     }
 
     /// The path of this mount's directory in a mount that shows more of the same file system.

@@ -11,6 +11,13 @@ pub(super) fn lines(bytes: &[u8]) {
     let _commands = probe::stream(stream, usize::from(*piece), LINE_BYTES_MAX);
 }
 
+/// The requests of the programs that run beside a node.
+const REPORTS: [&str; 3] = [
+    r#"SERVICE CHANGE {"directory":"a/b","action":{"report":[7,{"crashed":2}]}}"#,
+    r#"SERVICE PAUSE {"directory":"a","token":7,"step":{"paused":{"number":1,"open":[{"ino":9,"access":"maps"}]}}}"#,
+    r#"HOOK SET {"name":"a","path":"b\u0000e9","failure":{"step":"check","index":7,"count":1,"text":"c"}}"#,
+];
+
 /// Every command.
 pub(super) fn examples() -> Vec<Vec<u8>> {
     let hash = "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824";
@@ -50,6 +57,7 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         "CHANGES . node web2 since 1 until 9 newest-first after 5.2".to_owned(),
         format!("CONTENT {hash} 5 0"),
         "SNAPSHOT CREATE a copy".to_owned(),
+        "SNAPSHOT KEEP-CUTS".to_owned(),
         "SNAPSHOT SCHEDULE hourly 24 daily 14".to_owned(),
         "PUT a/b 5 if-version absent\nhello".to_owned(),
         "DELETE a if-version 12 token 3 token 4".to_owned(),
@@ -69,18 +77,17 @@ pub(super) fn examples() -> Vec<Vec<u8>> {
         "TOKEN CREATE for node4 ttl 30m".to_owned(),
         "TOKEN LIST json".to_owned(),
         r"RULE SET conflicts=hidden,order=strict /a b/**/[!x-z[:digit:]]?\*/".to_owned(),
-        r#"SERVICE CHANGE {"directory":"a/b","action":{"report":[7,{"crashed":2}]}}"#.to_owned(),
         "RULE UNSET open,ignored *.conf".to_owned(),
         "TOKEN REVOKE 0123456789abcdef".to_owned(),
         "ROTATE_KEY".to_owned(),
         "WAIT 7 all timeout 5 path a b".to_owned(),
-        r#"HOOK SET {"name":"a","path":"b\u0000e9","failure":{"step":"check","index":7,"count":1,"text":"c"}}"#.to_owned(),
         "HOOK CLEAR a".to_owned(),
         "AUTH a-secret-of-sixteen".to_owned(),
         "SESSION".to_owned(),
         "HELP".to_owned(),
         "GET / HTTP/1.1".to_owned(),
     ];
+    let lines = [REPORTS.map(str::to_owned).as_slice(), &lines].concat();
     let all = lines.join("\n");
     lines.iter().chain([&all]).map(|text| [&[32], text.as_bytes()].concat()).collect()
 }

@@ -9,6 +9,7 @@
 mod error;
 mod node;
 mod past;
+mod pausing;
 mod watching;
 
 use std::io::{self, Read, Write};

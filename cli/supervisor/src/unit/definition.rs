@@ -12,7 +12,7 @@ use pickbox_store::services::HostTrouble;
 use crate::service::{STOP_TIMEOUT, is_installed};
 
 const PROPERTIES: &str = "Id,LoadState,Wants,Requires,BindsTo,TriggeredBy,ExecStart,ExecStop,ExecStopPost,\
-                          TimeoutStopUSec,User,Group,DynamicUser";
+                          TimeoutStopUSec,User,Group,DynamicUser,Slice,ConsistsOf";
 /// With one of these, the unit finds its program where this process cannot look.
 const OWN_VIEW: &str = "RootDirectory,RootImage,BindPaths,BindReadOnlyPaths,MountImages,ExtensionImages,\
                         ExtensionDirectories,ExecSearchPath";
@@ -33,6 +33,16 @@ impl Definition {
     /// The name by which other units refer to it, even if it was read by an alias.
     pub(super) fn id(&self) -> &str {
         self.0.get("Id")
+    }
+
+    /// The slice that contains it. It is empty for a kind of unit that has no processes.
+    pub(super) fn slice(&self) -> &str {
+        self.0.get("Slice")
+    }
+
+    /// The units that name it in `PartOf=`, and so stop with it.
+    pub(super) fn parts(&self) -> Vec<String> {
+        self.0.list("ConsistsOf")
     }
 
     /// The loaded units that can start it.

@@ -131,6 +131,7 @@ impl Gate {
     /// The unit has ended, so it is not killed when this process exits.
     pub(super) fn forget_kill_script(&self) {
         let _ = fs::remove_file(self.at(KILL_SCRIPT));
+        let _ = fs::remove_file(thaw_script(&self.unit));
     }
 
     fn at(&self, name: &str) -> PathBuf {
@@ -178,6 +179,11 @@ pub(super) fn close(unit: &str) {
 pub(super) fn close_script(unit: &str) -> String {
     let [open, closed] = [OPEN, CLOSED].map(|name| shell_path(directory_of(unit).join(name)));
     format!("mv -T {open} {closed} 2>/dev/null")
+}
+
+/// The script that ends a pause of the unit. Its `ExecStop=` could not run in a frozen cgroup.
+pub(super) fn thaw_script(unit: &str) -> PathBuf {
+    directory_of(unit).join("thaw")
 }
 
 /// The instance of `pickbox-own@` for a unit.

@@ -24,11 +24,13 @@ use self::unit_check::CheckedUnit;
 use super::control::{TIMEOUT, after};
 use super::local::node::LocalNode;
 use super::local::note::{Note, Stage};
+use super::local::settings::OwnFlags;
 use super::local::{self, data};
 use super::lookup::FoundService;
 use super::remove::{Intent, Removal};
 use super::transcript::Transcript;
 use crate::shared::locked_command::checked_ttl;
+use crate::shared::max_pause;
 
 /// How long another host or the supervisor may take to do its part.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -50,6 +52,16 @@ pub(super) struct AddService {
     /// how long the other hosts wait for this one if it fails (default 10s)
     #[argh(option, arg_name = "duration", from_str_fn(duration::seconds))]
     ttl: Option<u64>,
+
+    /// never pause the service, and send its files one by one. After a crash, a service that keeps other files than
+    /// SQLite databases open may then not start on the next host
+    #[argh(switch)]
+    no_cuts: bool,
+
+    /// how long the service may be paused for a cut, a consistent copy of its changed files (default 1s). A pause also
+    /// ends before --ttl is over
+    #[argh(option, arg_name = "duration", from_str_fn(max_pause::parse))]
+    max_pause: Option<Duration>,
 
     /// how long to wait for the data to be replicated, and for the start (default 10m)
     #[argh(option, default = "TIMEOUT", arg_name = "duration", from_str_fn(duration::parse))]
@@ -87,7 +99,7 @@ struct Addition {
     role: Role,
     /// `--data`, without symlinks.
     data: PathBuf,
-    ttl: Option<u64>,
+    flags: OwnFlags,
     timeout: Duration,
 }
 
@@ -137,7 +149,7 @@ impl AddService {
             unit,
             role,
             data,
-            ttl: self.ttl,
+            flags: OwnFlags { ttl: self.ttl, no_cuts: self.no_cuts, max_pause: self.max_pause },
             timeout: self.timeout,
         })
     }
@@ -156,9 +168,9 @@ impl Addition {
 
     fn carry_out(&mut self, transcript: &mut Transcript) -> Result<(), CliError> {
         let service = self.register(transcript)?;
-        if self.ttl.is_some() && self.note.units.is_supervised() {
+        if self.flags != OwnFlags::default() && self.note.units.is_supervised() {
             transcript.warn(format!(
-                "a changed --ttl applies when {} is restarted.",
+                "a changed --ttl, --no-cuts or --max-pause applies when {} is restarted.",
                 self.note.units.supervisor()
             ));
         }

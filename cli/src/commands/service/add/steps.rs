@@ -152,7 +152,7 @@ impl Addition {
         }
         write_file(
             &settings::path_of(&units.name),
-            &settings::text(&units.name, &self.note.place(), self.ttl),
+            &settings::text(&units.name, &self.note.place(), self.flags),
         )?;
         self.note.write_drop_in()?;
         units.disable()?;

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use pickbox_host::exit::CliError;
 use pickbox_store::name::RelPath;
@@ -9,6 +10,14 @@ use pickbox_store::name::RelPath;
 use super::node::LocalNode;
 
 pub(super) const DIRECTORY: &str = "/etc/pickbox/own";
+
+/// The flags that `service add` passes on to `pickbox own`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct OwnFlags {
+    pub(crate) ttl: Option<u64>,
+    pub(crate) no_cuts: bool,
+    pub(crate) max_pause: Option<Duration>,
+}
 
 pub(crate) fn path_of(name: &str) -> PathBuf {
     Path::new(DIRECTORY).join(name)
@@ -35,22 +44,36 @@ pub(super) fn directory(name: &str) -> Option<(LocalNode, RelPath)> {
     nodes.iter().find_map(|node| at(node, Path::new("/"))).or_else(from_top)
 }
 
-/// The settings with this directory and `--ttl`. Everything else stays.
-pub(crate) fn text(name: &str, place: &Path, ttl: Option<u64>) -> String {
-    changed(&read(name), place, ttl)
+/// The settings with this directory, these flags and `--no-readers`. Everything else stays.
+pub(crate) fn text(name: &str, place: &Path, flags: OwnFlags) -> String {
+    changed(&read(name), place, flags)
 }
 
 pub(crate) fn delete(name: &str) -> Result<(), CliError> {
     super::remove_file(&path_of(name))
 }
 
-fn changed(text: &str, place: &Path, ttl: Option<u64>) -> String {
+fn changed(text: &str, place: &Path, flags: OwnFlags) -> String {
     let text = with_value(text, "DIRECTORY", &place.to_string_lossy());
-    let Some(ttl) = ttl else { return text };
-    let former = value(&text, "OPTIONS").unwrap_or_default();
-    let (before, rest) = former.split_once("--ttl").unwrap_or((&former, ""));
+    let mut options = value(&text, "OPTIONS").unwrap_or_default();
+    if let Some(ttl) = flags.ttl {
+        options = with_option(&options, "--ttl", &format!("{ttl}s"));
+    }
+    if let Some(pause) = flags.max_pause {
+        options = with_option(&options, "--max-pause", &format!("{}ms", pause.as_millis()));
+    }
+    for switch in flags.no_cuts.then_some("--no-cuts").into_iter().chain(["--no-readers"]) {
+        if !options.split_whitespace().any(|it| it == switch) {
+            options = format!("{options} {switch}");
+        }
+    }
+    with_value(&text, "OPTIONS", options.trim())
+}
+
+fn with_option(options: &str, flag: &str, new: &str) -> String {
+    let (before, rest) = options.split_once(flag).unwrap_or((options, ""));
     let after = rest.trim_start().split_once(' ').map_or("", |(_, after)| after);
-    with_value(&text, "OPTIONS", format!("{} --ttl {ttl}s {after}", before.trim()).trim())
+    format!("{} {flag} {new} {after}", before.trim()).trim().to_owned()
 }
 
 fn assigned<'a>(line: &'a str, key: &str) -> Option<&'a str> {
@@ -76,15 +99,32 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_repeated_command_adds_no_flag_twice() {
+        let flags =
+            |ms| OwnFlags { ttl: None, no_cuts: true, max_pause: Some(Duration::from_millis(ms)) };
+        let first = changed("", Path::new("/a"), flags(2_000));
+        assert_eq!(
+            changed(&first, Path::new("/a"), flags(250)),
+            "DIRECTORY=/a\nOPTIONS=--max-pause 250ms --no-cuts --no-readers\n"
+        );
+    }
+
+    #[test]
     fn the_admins_other_settings_stay() {
         let place = Path::new("/srv/a b");
-        assert_eq!(changed("", place, Some(5)), "DIRECTORY=/srv/a b\nOPTIONS=--ttl 5s\n");
+        let flags = OwnFlags { ttl: Some(5), ..OwnFlags::default() };
+        assert_eq!(
+            changed("", place, flags),
+            "DIRECTORY=/srv/a b\nOPTIONS=--ttl 5s --no-readers\n"
+        );
         for ttl in ["--ttl 3s", "--ttl=3s"] {
-            let text = format!("# mine\nDIRECTORY = '/srv/a b'\nOPTIONS=\"{ttl} --kill 'a  b'\"\n");
-            assert_eq!(changed(&text, place, None), text);
+            let text = format!(
+                "# mine\nDIRECTORY = '/srv/a b'\nOPTIONS=\"{ttl} --no-readers --kill 'a  b'\"\n"
+            );
+            assert_eq!(changed(&text, place, OwnFlags::default()), text);
             assert_eq!(
-                changed(&text, place, Some(5)),
-                "# mine\nDIRECTORY = '/srv/a b'\nOPTIONS=--ttl 5s --kill 'a  b'\n"
+                changed(&text, place, flags),
+                "# mine\nDIRECTORY = '/srv/a b'\nOPTIONS=--ttl 5s --no-readers --kill 'a  b'\n"
             );
         }
     }

@@ -1,0 +1,127 @@
+//! Pauses a service for its cuts, when the daemon asks for that (`dialogue.rs`).
+//!
+//! A census finds the processes of the service. The cgroup of its command or unit is frozen, and the processes outside
+//! that get SIGSTOP. The [`resumer`] ends a pause if this process cannot.
+
+mod census;
+mod command_cgroup;
+mod data_place;
+mod dialogue;
+mod freezer;
+mod obstacle;
+mod open_files;
+mod pause;
+mod reach;
+pub mod resumer;
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use crossbeam_channel::{Sender, bounded};
+use pickbox_host::exit::CliError;
+use pickbox_store::files::Index;
+
+use self::dialogue::{Dialogue, TurnLink};
+use crate::background::Directory;
+use crate::signals::start_without_signals;
+
+pub(crate) use self::census::Extent;
+pub use self::command_cgroup::CgroupEntry;
+pub(crate) use self::command_cgroup::CommandCgroup;
+pub(crate) use self::freezer::Membership;
+
+/// How long the start of a service waits for the daemon to turn cuts on.
+const TURN_ON_MAX: Duration = Duration::from_secs(5);
+
+/// How the admin wants the directory of a service to be replicated.
+#[derive(Clone, Debug)]
+pub struct CutOptions {
+    /// The longest pause. `None` turns cuts off.
+    pub pause_max: Option<Duration>,
+    /// Whether nothing reads the directory on this host while it stands by.
+    pub has_no_readers: bool,
+    /// The top of the folder on this host, if it is known.
+    pub folder: Option<PathBuf>,
+}
+
+/// What the main thread knows of the service.
+#[derive(Clone, Debug, Default)]
+struct Run {
+    /// How often it was started in this turn.
+    starts: u64,
+    /// Where its processes are, unless it has ended.
+    extent: Option<Extent>,
+    /// When it is ended unless its lock is renewed. It must be able to handle signals then.
+    deadline: Option<Instant>,
+}
+
+impl Run {
+    fn has_ended(&self) -> bool {
+        self.starts > 0 && self.extent.is_none()
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+struct SharedRun(Arc<Mutex<Run>>);
+
+impl SharedRun {
+    fn lock(&self) -> MutexGuard<'_, Run> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The thread that pauses the service during one turn. It ends when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Pauser {
+    run: SharedRun,
+    _alive: Sender<()>,
+}
+
+impl Pauser {
+    /// Starts the thread unless cuts are off, and gives the daemon a moment to turn them on.
+    pub(crate) fn start(
+        directory: &Directory,
+        token: Index,
+        options: &CutOptions,
+    ) -> Result<Option<Self>, CliError> {
+        let Some(pause_max) = options.pause_max else { return Ok(None) };
+        let ((alive, ended), (unanswered, answered)) = (bounded(0), bounded(0));
+        let run = SharedRun::default();
+        let turn = TurnLink {
+            directory: directory.clone(),
+            token,
+            run: run.clone(),
+            ended,
+            unanswered: Some(unanswered),
+        };
+        let dialogue = Dialogue::new(turn, options.folder.as_deref(), pause_max);
+        start_without_signals("pause", move || dialogue.run())?;
+        let _ = answered.recv_timeout(TURN_ON_MAX);
+        Ok(Some(Self { run, _alive: alive }))
+    }
+
+    /// Starts the service with `start`, so that no pause can miss its first process.
+    pub(crate) fn admit<T>(
+        &self,
+        start: impl FnOnce() -> io::Result<(T, Extent)>,
+    ) -> io::Result<T> {
+        let mut run = self.run.lock();
+        run.starts += 1;
+        let (started, extent) = start()?;
+        run.extent = Some(extent);
+        Ok(started)
+    }
+
+    /// No pause lasts beyond this time.
+    pub(crate) fn set_deadline(&self, deadline: Instant) {
+        self.run.lock().deadline = Some(deadline);
+    }
+
+    /// All processes of the service were ended.
+    pub(crate) fn note_end(&self) {
+        let mut run = self.run.lock();
+        (run.extent, run.deadline) = (None, None);
+    }
+}

@@ -1,0 +1,214 @@
+//! Finds the processes of a service: those of its command, its cgroups and its containers, and their descendants.
+//!
+//! A container is recognised by its mounts, whatever engine has started it. A census lists all processes of the host,
+//! but examines only the young ones and those of the service, so it is quick enough for a pause.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::DirEntryExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use pickbox_raft::clock;
+use rustix::process::{RawPid, getpid};
+
+use super::data_place::DataPlace;
+use super::freezer::{Freezer, FreezerState, Hierarchies, Membership};
+use crate::processes::ProcessStat;
+
+/// A process may take this long after its start to enter its container or its unit.
+const YOUTH: Duration = Duration::from_secs(10);
+/// Older ones are examined this often.
+const REVIEW_EVERY: Duration = Duration::from_secs(30);
+
+/// Where the processes of a running service are, apart from its containers.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Extent {
+    /// The cgroups that belong to it, as paths in their hierarchy.
+    pub(crate) cgroups: Vec<PathBuf>,
+    /// The guard of its command, which leads the command's process group.
+    pub(crate) guard: Option<RawPid>,
+    /// The reaper of its command. It would pass SIGCONT on, so it is not stopped.
+    pub(crate) reaper: Option<RawPid>,
+    /// Its command, if that has no reaper.
+    pub(crate) command: Option<RawPid>,
+    /// Whether it has `--kill`, which says that parts of it run elsewhere.
+    pub(crate) has_containers: bool,
+    /// The script that thaws it if systemd kills all processes of the supervisor.
+    pub(crate) thaw_script: Option<PathBuf>,
+}
+
+impl Extent {
+    fn includes(&self, process: &Examined) -> bool {
+        process.is_contained
+            || self.guard == Some(process.stat.group)
+            || self.command.or(self.reaper) == Some(process.stat.pid)
+            || process.cgroups.managed().any(|it| self.cgroup_around(it).is_some())
+    }
+
+    fn cgroup_around(&self, cgroup: &Path) -> Option<&PathBuf> {
+        self.cgroups.iter().find(|it| cgroup.starts_with(it))
+    }
+}
+
+/// A process of the service.
+#[derive(Clone, Debug)]
+pub(super) struct ServiceProcess {
+    pub(super) stat: ProcessStat,
+    pub(super) is_contained: bool,
+    /// A freezer that pauses it and nothing but the service.
+    pub(super) freezer: Option<Freezer>,
+}
+
+impl ServiceProcess {
+    /// The line of a shell script that ends its pause.
+    pub(super) fn thaw_command(&self) -> String {
+        self.freezer
+            .as_ref()
+            .map_or_else(|| format!("kill -CONT {}\n", self.stat.pid), Freezer::thaw_command)
+    }
+}
+
+/// An entry of `/proc`. Its inode changes when another process gets the number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ProcessKey {
+    pid: RawPid,
+    ino: u64,
+}
+
+#[derive(Debug)]
+struct Examined {
+    key: ProcessKey,
+    stat: ProcessStat,
+    cgroups: Membership,
+    is_contained: bool,
+}
+
+/// What is known of the processes of this host.
+#[derive(Debug)]
+pub(super) struct Census {
+    pub(super) place: DataPlace,
+    hierarchies: Hierarchies,
+    /// The processes that are neither young nor part of the service.
+    strangers: BTreeSet<ProcessKey>,
+    contained: BTreeSet<ProcessKey>,
+    reviewed_at: Instant,
+}
+
+impl Census {
+    pub(super) fn new(place: DataPlace) -> Self {
+        Self {
+            place,
+            hierarchies: Hierarchies::read(),
+            strangers: BTreeSet::new(),
+            contained: BTreeSet::new(),
+            reviewed_at: clock::now(),
+        }
+    }
+
+    /// Now and then, makes the next census examine all processes. Call it outside a pause.
+    pub(super) fn review(&mut self) {
+        if clock::now() >= self.reviewed_at + REVIEW_EVERY {
+            *self = Self::new(self.place.clone());
+        }
+    }
+
+    /// The living processes of the service.
+    pub(super) fn take(&mut self, extent: &Extent) -> io::Result<Vec<ServiceProcess>> {
+        let mut listed = BTreeSet::new();
+        for entry in fs::read_dir("/proc")? {
+            let entry = entry?;
+            let pid = entry.file_name().to_str().and_then(|it| it.parse().ok());
+            listed.extend(pid.map(|pid| ProcessKey { pid, ino: entry.ino() }));
+        }
+        self.strangers.retain(|it| listed.contains(it));
+        let mut others = self.examine(&listed);
+        let mut own = extract_service(&mut others, extent);
+        self.strangers.extend(others.iter().filter(|it| it.stat.age() >= YOUTH).map(|it| it.key));
+        self.contained = own.iter().filter(|it| it.is_contained).map(|it| it.key).collect();
+        own.retain(|it| {
+            ![extent.guard, extent.reaper].contains(&Some(it.stat.pid))
+                && it.stat.living_thread().is_some()
+        });
+
+        let outside = self.strangers.iter().chain(others.iter().map(|it| &it.key));
+        let outside = outside.map(|it| it.pid).chain([0, getpid().as_raw_pid()]).collect();
+        let mut chosen = BTreeMap::new();
+        let mut found = Vec::new();
+        for process in &own {
+            let freezer = chosen.entry((&process.cgroups.unified, &process.cgroups.freezer_v1));
+            let freezer =
+                freezer.or_insert_with(|| self.freezer_of(process, extent, &outside)).clone();
+            found.push(ServiceProcess {
+                stat: process.stat,
+                is_contained: process.is_contained,
+                freezer,
+            });
+        }
+        Ok(found)
+    }
+
+    fn examine(&self, listed: &BTreeSet<ProcessKey>) -> Vec<Examined> {
+        let mut namespaces: BTreeMap<_, _> =
+            fs::read_link("/proc/self/ns/mnt").into_iter().map(|it| (it, false)).collect();
+        let mut has_volume = |pid| match fs::read_link(format!("/proc/{pid}/ns/mnt")) {
+            Ok(namespace) => {
+                *namespaces.entry(namespace).or_insert_with(|| self.place.is_volume_of(pid))
+            }
+            // The mounts of other users' processes can still be read.
+            Err(_) => self.place.is_volume_of(pid),
+        };
+        let examine = |key: &ProcessKey| {
+            let is_contained =
+                self.contained.contains(key) || (has_volume(key.pid) && !is_daemon(key.pid));
+            let cgroups = Membership::of(key.pid);
+            Some(Examined { key: *key, stat: ProcessStat::of(key.pid)?, cgroups, is_contained })
+        };
+        let mut examined: Vec<_> = listed.difference(&self.strangers).filter_map(examine).collect();
+        let known: BTreeSet<_> =
+            examined.iter().map(|it| &it.key).chain(&self.strangers).map(|it| it.pid).collect();
+        // A parent that has ended meanwhile has left its children to a reaper.
+        for orphan in examined.iter_mut().filter(|it| !known.contains(&it.stat.parent)) {
+            orphan.stat = ProcessStat::of(orphan.stat.pid).unwrap_or(orphan.stat);
+        }
+        examined
+    }
+
+    /// A container's own cgroup is not frozen, because its runtime would refuse `start` and `exec` meanwhile. It counts
+    /// only if somebody else has frozen it, which keeps its processes from stopping.
+    fn freezer_of(
+        &self,
+        process: &Examined,
+        extent: &Extent,
+        outside: &BTreeSet<RawPid>,
+    ) -> Option<Freezer> {
+        let Membership { unified, freezer_v1, .. } = &process.cgroups;
+        let own =
+            unified.as_ref().and_then(|it| self.hierarchies.freezer(extent.cgroup_around(it)?));
+        let frozen = || {
+            let v2 = unified.as_ref().and_then(|it| self.hierarchies.freezer(it));
+            let v1 = freezer_v1.as_ref().and_then(|it| self.hierarchies.freezer_v1(it));
+            v2.into_iter().chain(v1).find(|it| it.state() == FreezerState::Frozen)
+        };
+        own.or_else(frozen).filter(|it| it.processes().iter().all(|pid| !outside.contains(pid)))
+    }
+}
+
+/// Takes the processes of the service out of a list. The supervisor is never one of them.
+fn extract_service(all: &mut Vec<Examined>, extent: &Extent) -> Vec<Examined> {
+    let supervisor = getpid().as_raw_pid();
+    all.retain(|it| it.stat.pid != supervisor);
+    let mut generation: Vec<_> = all.extract_if(.., |it| extent.includes(it)).collect();
+    let mut found = Vec::new();
+    while !generation.is_empty() {
+        let parents: BTreeSet<_> = generation.iter().map(|it| it.stat.pid).collect();
+        found.append(&mut generation);
+        generation.extend(all.extract_if(.., |it| parents.contains(&it.stat.parent)));
+    }
+    found
+}
+
+/// The daemon has to work during a pause, even if it has the mounts of a container.
+fn is_daemon(pid: RawPid) -> bool {
+    fs::read(format!("/proc/{pid}/comm")).is_ok_and(|it| it == b"pickboxd\n")
+}

@@ -1,0 +1,189 @@
+//! Lists the files that processes can write to without opening them again (`proc_pid_fdinfo(5)`, `proc_pid_maps(5)`).
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Read};
+
+use pickbox_admin::services::OPEN_INODES_MAX;
+use pickbox_store::cuts::{OpenInode, WriteAccess};
+use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, StatxFlags, openat, statx};
+use rustix::io::Errno;
+use rustix::process::RawPid;
+
+use super::census::ServiceProcess;
+use super::data_place::DataPlace;
+use super::obstacle::Obstacle;
+
+/// The flags are in the second line about a descriptor, so within this many bytes.
+const INFO_BYTES: usize = 128;
+/// From this size on, a file that is written at its end counts as appended to, like an upload. The daemon checks that.
+const UPLOAD_BYTES_MIN: u64 = 8 << 20;
+
+/// The files of these processes on the file system of the directory.
+pub(super) fn list(
+    processes: &[ServiceProcess],
+    place: &DataPlace,
+) -> Result<Vec<OpenInode>, Obstacle> {
+    let mut files = OpenFiles { place, widest: BTreeMap::new() };
+    for thread in processes.iter().filter_map(|it| it.stat.living_thread()) {
+        match files.add_mappings(thread).and_then(|()| files.add_descriptors(thread)) {
+            Ok(()) => {}
+            Err(_) if is_ending(thread) => {}
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                return Err(Obstacle::Denied(thread));
+            }
+            Err(error) => return Err(error.into()),
+        }
+        if files.widest.len() > OPEN_INODES_MAX {
+            return Err(Obstacle::TooManyFiles);
+        }
+    }
+    Ok(files.widest.into_iter().map(|(ino, access)| OpenInode { ino, access }).collect())
+}
+
+/// Whether a process is gone, or has given up its memory. Its entries in `/proc` then belong to root.
+fn is_ending(pid: RawPid) -> bool {
+    match fs::read(format!("/proc/{pid}/statm")) {
+        Ok(sizes) => sizes.starts_with(b"0 "),
+        Err(error) => matches!(Errno::from_io_error(&error), Some(Errno::NOENT | Errno::SRCH)),
+    }
+}
+
+struct OpenFiles<'a> {
+    place: &'a DataPlace,
+    widest: BTreeMap<u64, WriteAccess>,
+}
+
+impl OpenFiles<'_> {
+    fn add_mappings(&mut self, pid: RawPid) -> io::Result<()> {
+        let table = fs::read(format!("/proc/{pid}/maps"))?;
+        for mapping in String::from_utf8_lossy(&table).lines().filter_map(SharedMapping::parse) {
+            if self.place.may_have_mapping(mapping.major, mapping.minor) {
+                self.widest.insert(mapping.ino, WriteAccess::Maps);
+            }
+        }
+        Ok(())
+    }
+
+    fn add_descriptors(&mut self, pid: RawPid) -> io::Result<()> {
+        let (links, infos) =
+            (File::open(format!("/proc/{pid}/fd"))?, File::open(format!("/proc/{pid}/fdinfo"))?);
+        for entry in Dir::read_from(&links)? {
+            let entry = entry?;
+            // A remote file system is not asked: its server may hang, or be paused.
+            let wanted = StatxFlags::TYPE | StatxFlags::INO | StatxFlags::NLINK | StatxFlags::SIZE;
+            let file = match statx(&links, entry.file_name(), AtFlags::STATX_DONT_SYNC, wanted) {
+                Ok(file) if self.place.may_have_file(&file) && file.stx_nlink > 0 => file,
+                // The link itself is closed to this user, and not just a FUSE mount behind it.
+                Err(Errno::ACCESS) if fs::read_link(format!("/proc/{pid}/exe")).is_err() => {
+                    return Err(Errno::ACCESS.into());
+                }
+                _ => continue,
+            };
+            let is_regular = FileType::from_raw_mode(file.stx_mode.into()) == FileType::RegularFile;
+            if !is_regular || self.widest.get(&file.stx_ino) >= Some(&WriteAccess::Writes) {
+                continue;
+            }
+            let mut info = [0; INFO_BYTES];
+            let opened = openat(&infos, entry.file_name(), OFlags::CLOEXEC, Mode::empty());
+            match opened.map_err(io::Error::from).and_then(|it| File::from(it).read(&mut info)) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => self.widest.extend(
+                    access_of(&String::from_utf8_lossy(&info), file.stx_size)
+                        .map(|it| (file.stx_ino, it)),
+                ),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// How a descriptor can write to a file of this size, by its entry in `fdinfo`.
+fn access_of(info: &str, size: u64) -> Option<WriteAccess> {
+    let field = |name| info.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
+    let flags = OFlags::from_bits_retain(u32::from_str_radix(field("flags:")?, 8).ok()?);
+    // The position was read after the size. PostgreSQL seeks to the end for the size, but opens for reading too.
+    let is_upload = size >= UPLOAD_BYTES_MIN
+        && flags.contains(OFlags::WRONLY)
+        && field("pos:")?.parse().is_ok_and(|it: u64| it >= size);
+    let access = if is_upload || flags.contains(OFlags::APPEND) {
+        WriteAccess::Appends
+    } else {
+        WriteAccess::Writes
+    };
+    flags.intersects(OFlags::WRONLY | OFlags::RDWR).then_some(access)
+}
+
+/// A mapping whose changes reach its file.
+#[derive(Debug, PartialEq, Eq)]
+struct SharedMapping {
+    major: u32,
+    minor: u32,
+    ino: u64,
+}
+
+impl SharedMapping {
+    fn parse(line: &str) -> Option<Self> {
+        let mut fields = line.split(' ');
+        let [_, b'w', _, b's'] = fields.nth(1)?.as_bytes() else { return None };
+        let (major, minor) = fields.nth(1)?.split_once(':')?;
+        let [major, minor] = [major, minor].map(|it| u32::from_str_radix(it, 16).ok());
+        Some(Self { major: major?, minor: minor?, ino: fields.next()?.parse().ok()? })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use pickbox_store::name::RelPath;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::processes::ProcessStat;
+
+    #[test]
+    fn a_linked_file_is_listed_with_its_widest_access() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = |name: &str| folder.path().join(name);
+        let append = |name| File::options().append(true).create(true).open(at(name)).unwrap();
+        fs::write(at("read"), "").unwrap();
+        let files = [
+            append("log"),
+            File::create(at("both")).unwrap(),
+            append("both"),
+            File::open(at("read")).unwrap(),
+            append("gone"),
+        ];
+        fs::remove_file(at("gone")).unwrap();
+        let stat = ProcessStat::of(rustix::process::getpid().as_raw_pid()).unwrap();
+        let place = DataPlace::find(folder.path(), &RelPath::new("app").unwrap()).unwrap();
+        let open =
+            list(&[ServiceProcess { stat, is_contained: false, freezer: None }], &place).unwrap();
+        let found = files.map(|file| {
+            open.iter().find(|it| it.ino == file.metadata().unwrap().ino()).map(|it| it.access)
+        });
+        let writes = Some(WriteAccess::Writes);
+        assert_eq!(found, [Some(WriteAccess::Appends), writes, writes, None, None]);
+    }
+
+    #[test]
+    fn an_upload_appends_and_a_table_does_not() {
+        let access = |position, flags| {
+            access_of(&format!("pos:\t{position}\nflags:\t{flags}\n"), 9_000_000).unwrap()
+        };
+        assert_eq!(access(9_000_000, "0100001"), WriteAccess::Appends);
+        assert_eq!([access(0, "0100001"), access(9_000_000, "0100002")], [WriteAccess::Writes; 2]);
+    }
+
+    proptest! {
+        #[test]
+        fn only_a_shared_writable_mapping_counts_whatever_its_name(
+            major: u32, minor: u32, ino: u64, mode in "[r-][w-][x-][sp]", name in ".*",
+        ) {
+            let line = format!("7f00-7f10 {mode} 00001000 {major:02x}:{minor:02x} {ino}    {name}");
+            let counts = mode.contains('w') && mode.contains('s');
+            prop_assert_eq!(SharedMapping::parse(&line), counts.then_some(SharedMapping { major, minor, ino }));
+        }
+    }
+}
