@@ -68,7 +68,7 @@ groups:
       - alert: PickboxAlarm
         expr: >-
           max by (cluster, kind, member, mirror, directory) (pickbox_problem{
-            kind!~"no-quorum|digests-differ|disk-full|held|unreachable|blocked|unwatched|hook-.*|mirror-failing|mirror-offline|service-down|service-failing|no-standby"
+            kind!~"no-quorum|digests-differ|disk-full|held|unreachable|blocked|unwatched|hook-.*|mirror-failing|mirror-offline|service-down|service-failing|no-standby|cuts?-.*"
           })
         for: 5m
         labels: {severity: warning}
@@ -89,6 +89,13 @@ groups:
         annotations:
           summary: "The service in {{ $labels.directory }} has no standby"
           description: "It stops if its host fails. Start `pickbox own` on another host, or read its messages there."
+      - alert: PickboxCuts
+        expr: max by (cluster, kind, directory) (pickbox_problem{kind=~"cuts?-.*"})
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cuts of the service in {{ $labels.directory }} need attention: {{ $labels.kind }}"
+          description: "`pickbox status` names the files and what to do."
       - alert: PickboxHookFailing
         expr: max by (cluster, kind, member, mirror, hook) (pickbox_problem{kind=~"hook-.*"})
         for: 2m

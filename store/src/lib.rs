@@ -39,17 +39,18 @@ pub mod index;
 pub mod locate;
 pub mod placed;
 mod redb_file;
+mod securing;
 pub mod sqlite;
 pub mod syncer;
 
 pub use pickbox_fs as folder;
 pub use pickbox_fs::lease;
 pub use pickbox_types::{
-    access_list, breaker, bytes, content_id, counters, data_loss, digest, directory_time, files,
-    git_index, hasher, history_rows, history_status, ignored, interim, locks, name, node_status,
-    observation, once, op, owner, past, pattern, reconcile, record, reftable, requests, restoring,
-    rules, scrub, series, services, sessions, snapshots, status, thinning, time, transfers, why,
-    writers, xattr, zones,
+    access_list, breaker, bytes, content_id, counters, cut_part, cuts, data_loss, digest,
+    directory_time, files, git_index, hasher, history_rows, history_status, ignored, interim,
+    kept_cuts, locks, name, node_status, observation, once, op, owner, past, pattern, reconcile,
+    record, reftable, requests, restoring, rules, scrub, series, services, sessions, snapshots,
+    status, thinning, time, transfers, why, writers, xattr, zones,
 };
 pub use pickbox_types::{
     alarm, brake, forget, hook_status, mirror_contact, mirror_status, mirrors, problem_kind,

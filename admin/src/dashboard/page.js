@@ -54,7 +54,7 @@ function showFrame(folder) {
     return;
   }
   const { status } = folder;
-  const waiting = status.conflicts + sum(status.nodes.map((node) => node.holds?.length ?? 0));
+  const waiting = status.conflicts + sum(status.nodes.map((node) => node.holds?.length ?? 0)) + sum((status.writers ?? []).map((it) => it.pinned_cuts?.length ?? 0));
   const tabs = Object.entries(TABS).slice(0, folder.rights === 'none' ? 1 : undefined).map(([name, label]) => {
     const count = name === 'decisions' && waiting > 0 && badge(number(waiting), 'warn');
     return make('a', { href: address(name), 'aria-current': VIEWS[here().view]?.tab === name && 'page' }, label, count);

@@ -37,8 +37,10 @@ interface Hook {
 interface Writer {
   directory: string; writer: string; is_service: boolean; is_running: boolean; standbys: string[];
   state?: string | null; lag_ms?: Record<string, number>; service?: { name: string | null; turns: Turn[] } | null;
+  unsent_ms?: number | null; cuts?: { pauses: number; median_pause_us: number } | null; pinned_cuts?: PinnedCut[];
 }
-interface Turn { node: string; began_ms: number; ended_ms: number | null; end: string | Record<string, number> | null }
+interface PinnedCut { id: string; since_ms: number; files: number; lacks_room: boolean }
+interface Turn { node: string; cuts?: string; began_ms: number; ended_ms: number | null; end: string | Record<string, number> | null }
 
 interface Mirror { name: string; directory: string | null; served_by: string | null; behind: number | null; problem: string | null }
 

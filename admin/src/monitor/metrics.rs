@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::{self, Write};
 use std::time::Duration;
 
+use pickbox_types::cuts::{CutMode, CutStatus};
 use pickbox_types::hook_status::HookStatus;
 use pickbox_types::mirror_status::MirrorStatus;
 use pickbox_types::writers::WriterStatus;
@@ -450,6 +451,43 @@ const REPORT_METRICS: &[ReportMetric] = &[
         },
     },
     ReportMetric {
+        name: "pickbox_service_cuts_on",
+        kind: MetricKind::Gauge,
+        help: "Whether the member replicates the service in the directory in cuts.",
+        values: |report| {
+            of_services(report, |it, member| {
+                let is_on = it.writer == *member && it.cut_mode() == Some(CutMode::On);
+                Some(Value::Count(is_on.into()))
+            })
+        },
+    },
+    ReportMetric {
+        name: "pickbox_service_cuts_total",
+        kind: MetricKind::Counter,
+        help: "Cuts that the member has committed in this turn of the service.",
+        values: |report| {
+            of_services(report, |it, member| Some(Value::Count(cuts_on(it, member)?.count)))
+        },
+    },
+    ReportMetric {
+        name: "pickbox_service_pauses_total",
+        kind: MetricKind::Counter,
+        help: "Pauses for these cuts, and for failed attempts.",
+        values: |report| {
+            of_services(report, |it, member| Some(Value::Count(cuts_on(it, member)?.pauses)))
+        },
+    },
+    ReportMetric {
+        name: "pickbox_service_paused_seconds_total",
+        kind: MetricKind::Counter,
+        help: "Sum of these pauses.",
+        values: |report| {
+            of_services(report, |it, member| {
+                Some(Value::Time(Duration::from_micros(cuts_on(it, member)?.paused_us)))
+            })
+        },
+    },
+    ReportMetric {
         name: "pickbox_threads",
         kind: MetricKind::Gauge,
         help: "Threads of the daemon.",
@@ -531,6 +569,10 @@ fn of_services(
         }
     }
     values
+}
+
+fn cuts_on<'a>(service: &'a WriterStatus, member: &str) -> Option<&'a CutStatus> {
+    if service.writer == member { service.cuts.as_ref() } else { None }
 }
 
 fn member(name: &str) -> String {
@@ -621,6 +663,8 @@ mod tests {
         report.nodes[1].vitals.as_mut().unwrap().hooks = vec![failing()];
         let service = WriterStatus {
             is_service: true,
+            writer: "node1".to_owned(),
+            cuts: Some(CutStatus::default()),
             lag_ms: [("node2".to_owned(), 7)].into(),
             ..Default::default()
         };

@@ -33,6 +33,7 @@ impl StatusReport {
         }
         for it in &mut self.writers {
             escape(it.standbys.iter_mut().chain([&mut it.directory, &mut it.writer]));
+            escape(it.cuts.iter_mut().flat_map(|cuts| &mut cuts.files));
             it.lag_ms =
                 it.lag_ms.iter().map(|(node, ms)| (escaped(node).into_owned(), *ms)).collect();
             if let Some(record) = &mut it.service {

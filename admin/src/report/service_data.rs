@@ -1,10 +1,11 @@
 //! How far the standbys of each service are behind, and the problems of its data.
 
+use pickbox_types::cuts::CutMode;
 use pickbox_types::service_lag::{LONG_LAG_MS, REPORT_VALID_MS, ServiceProgress, WriterProgress};
 use pickbox_types::writers::WriterStatus;
 
 use crate::report::node_report::NodeReport;
-use crate::report::problems::{Problem, ProblemKind};
+use crate::report::problems::{Problem, ProblemKind, of_cuts};
 use crate::report::status::StatusReport;
 
 impl StatusReport {
@@ -27,6 +28,9 @@ impl StatusReport {
 fn judge(status: &mut WriterStatus, nodes: &[NodeReport]) -> Vec<Problem> {
     let writer = nodes.iter().find(|node| node.node_id == status.writer);
     let writer = writer.and_then(|node| progress(node, status)).filter(|it| it.writer.is_some());
+    if let Some(ServiceProgress { lag_ms, writer: Some(writer), .. }) = writer {
+        (status.unsent_ms, status.cuts) = (Some(*lag_ms), writer.cuts.clone());
+    }
     let mut problems = Vec::new();
     for node in nodes {
         let name = &node.node_id;
@@ -49,6 +53,7 @@ fn judge(status: &mut WriterStatus, nodes: &[NodeReport]) -> Vec<Problem> {
         problems = vec![slow_writer(status, writer.lag_ms)];
     }
     problems.extend(writer.and_then(|it| open_files(status, it.writer.as_ref()?)));
+    problems.extend(of_cuts(status));
     problems
 }
 
@@ -94,6 +99,8 @@ fn slow_writer(status: &WriterStatus, lag_ms: u64) -> Problem {
 fn open_files(status: &WriterStatus, writer: &WriterProgress) -> Option<Problem> {
     let files = match writer.open_count {
         _ if !status.is_running => return None,
+        // Cuts cover them, and their failure is a problem of its own.
+        _ if matches!(status.cut_mode(), Some(CutMode::On | CutMode::Failed)) => return None,
         0 => return None,
         1 => "a file open and writes to it".to_owned(),
         count => format!("{count} files open and writes to them"),
@@ -115,14 +122,19 @@ fn open_files(status: &WriterStatus, writer: &WriterProgress) -> Option<Problem>
 
 #[cfg(test)]
 mod tests {
+    use pickbox_types::cuts::{CutStatus, CutTrouble};
     use pickbox_types::service_lag::CommitAge;
-    use pickbox_types::services::ServiceRecord;
+    use pickbox_types::services::{ServiceRecord, Turn};
 
     use super::*;
     use crate::report::status::tests::healthy;
 
     /// The writer is node1. node2 has its last entry; node3 lacks it, and is no standby any more.
     fn report(unsent_ms: u64, writer: WriterProgress) -> StatusReport {
+        report_with(CutMode::Off, unsent_ms, writer)
+    }
+
+    fn report_with(cuts: CutMode, unsent_ms: u64, writer: WriterProgress) -> StatusReport {
         let (mut report, of) = (healthy(), |shown_index| ServiceProgress {
             shown_index,
             ..ServiceProgress::default()
@@ -139,7 +151,11 @@ mod tests {
             is_service: true,
             is_running: true,
             standbys: vec!["node2".to_owned()],
-            service: Some(ServiceRecord { hosts, ..ServiceRecord::default() }),
+            service: Some(ServiceRecord {
+                hosts,
+                turns: vec![Turn { cuts, ..Turn::default() }],
+                ..ServiceRecord::default()
+            }),
             ..WriterStatus::default()
         }];
         report.judged()
@@ -161,9 +177,45 @@ mod tests {
     }
 
     #[test]
+    fn the_trouble_of_cuts_is_one_problem_that_names_its_files_only_to_readers() {
+        for (mode, trouble, kind) in [
+            (CutMode::On, None, ""),
+            (CutMode::On, Some(CutTrouble::NoRoom), "cut-no-room"),
+            (CutMode::On, Some(CutTrouble::Outsider), "cut-outsider"),
+            (CutMode::Failed, Some(CutTrouble::TooSlow), "cuts-failed"),
+            (CutMode::Failed, None, "cuts-failed"),
+        ] {
+            let files = vec!["secret\x1b".to_owned()];
+            let cuts = Some(CutStatus {
+                pauses: 1,
+                median_pause_us: 7_000,
+                longest_pause_us: 9_000,
+                trouble,
+                files,
+                ..CutStatus::default()
+            });
+            let report = report_with(
+                mode,
+                1_250,
+                WriterProgress { open_count: 1, cuts, ..WriterProgress::default() },
+            );
+            assert_eq!(report.reasons.iter().map(|it| it.kind.word()).collect::<String>(), kind);
+            assert!(report.reasons.iter().all(|it| it.detail.as_deref() == Some("secret\\u{1b}")));
+            assert!(
+                report
+                    .writers_text()
+                    .unwrap()
+                    .contains("median pause 7 ms, longest 9 ms; lag 1.2 s")
+            );
+            assert!(!serde_json::to_string(&report.without_names()).unwrap().contains("secret"));
+        }
+    }
+
+    #[test]
     fn open_files_are_named_safely_and_only_to_readers() {
         let open_files = vec!["secret\x1b".to_owned()];
-        let report = report(0, WriterProgress { open_count: 3, open_files, commits: Vec::new() });
+        let report =
+            report(0, WriterProgress { open_count: 3, open_files, ..WriterProgress::default() });
         assert_eq!(
             report.reasons[0].id().to_string(),
             "service-open-file,member=node1,directory=."

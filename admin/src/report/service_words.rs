@@ -1,5 +1,7 @@
 //! The state of a service, in words for people.
 
+use pickbox_types::cuts::CutMode;
+use pickbox_types::kept_cuts::PinnedCut;
 use pickbox_types::services::{HostTrouble, MoveFailure, ServiceState, Turn, TurnEnd};
 use pickbox_types::writers::WriterStatus;
 
@@ -32,6 +34,37 @@ pub fn lag_words(status: &WriterStatus) -> Option<String> {
     let unready = status.lag_ms.iter().filter(|(node, _)| !status.standbys.contains(node));
     let unready = unready.map(|(node, ms)| format!("{node} (not ready, {} s behind)", ms / 1_000));
     status.standbys.iter().map(of).chain(unready).reduce(|all, next| format!("{all}, {next}"))
+}
+
+/// Whether a service has cuts, with their pause and lag; `None` if it does not run.
+#[must_use]
+pub fn cut_words(status: &WriterStatus) -> Option<String> {
+    let mode = match status.cut_mode()? {
+        _ if !status.is_running => return None,
+        CutMode::On => "on",
+        CutMode::Off => "off, so files are sent one by one",
+        CutMode::Failed => "failed, so files are sent one by one",
+    };
+    let pause = status.cuts.as_ref().filter(|it| it.pauses > 0).map(|it| {
+        let [median, longest] =
+            [it.median_pause_us, it.longest_pause_us].map(|us| us.div_ceil(1_000));
+        format!("; median pause {median} ms, longest {longest} ms")
+    });
+    let lag = status.unsent_ms.map(|ms| format!("; lag {}.{} s", ms / 1_000, ms % 1_000 / 100));
+    Some([mode.to_owned()].into_iter().chain(pause).chain(lag).collect())
+}
+
+/// Why a cut is pinned. It follows "the service has".
+#[must_use]
+pub fn mass_change_words(pin: &PinnedCut) -> String {
+    if pin.lacks_room {
+        format!(
+            "overwritten or deleted {} or more files, whose old versions do not fit the history",
+            pin.files
+        )
+    } else {
+        format!("deleted {} or more files", pin.files)
+    }
 }
 
 /// How a turn went. It completes a sentence whose subject is the service.

@@ -351,6 +351,7 @@ impl StatusReport {
             hindered.databases = vec![".".to_owned()];
         }
         self.busiest.clear();
+        self.writers.iter_mut().flat_map(|it| &mut it.cuts).for_each(|cuts| cuts.files.clear());
         self.transfers.iter_mut().for_each(|transfer| transfer.path = None);
         self.scrub = None;
         for mirror in &mut self.mirrors {

@@ -5,7 +5,7 @@ use pickbox_types::writers::WriterStatus;
 
 use crate::report::node_report::Reached;
 use crate::report::problems::{Problem, ProblemKind, of_service};
-use crate::report::service_words::{lag_words, state_word, turn_words};
+use crate::report::service_words::{cut_words, lag_words, state_word, turn_words};
 use crate::report::status::StatusReport;
 use crate::table::table;
 
@@ -83,14 +83,14 @@ impl StatusReport {
     }
 }
 
-/// The lines about the standbys and the recent turns of a service.
+/// The lines about the standbys, the cuts and the recent turns of a service.
 fn details(status: &WriterStatus) -> String {
     let turns = status.service.iter().flat_map(|it| it.turns.iter().rev());
     let turns = turns.filter(|turn| turn.end.is_some() || turn.crashes > 0).take(TURNS_SHOWN);
     let turns = turns.map(|turn| format!("on {} it {}", turn.node, turn_words(turn)));
     let turns = turns.reduce(|all, next| format!("{all}; {next}"));
     let lag = if status.lag_ms.is_empty() { None } else { lag_words(status) };
-    let lines = [("standbys", lag), ("last turns", turns)].into_iter();
+    let lines = [("standbys", lag), ("cuts", cut_words(status)), ("last turns", turns)].into_iter();
     lines
         .filter_map(|(what, text)| Some(format!("{what} of {}: {}\n", status.label(), text?)))
         .collect()

@@ -111,12 +111,17 @@ impl Session {
 
     /// A path as a word of such a command line.
     pub fn word(&self, path: &RelPath) -> String {
+        shell_word(self.argument(path))
+    }
+
+    /// The same without the quotes for a shell.
+    pub fn argument(&self, path: &RelPath) -> String {
         let text = match &self.standpoint {
             Some(at) => shown(at.folder.join(as_path(path)).components().as_path()),
             None => format!("./{path}"),
         };
         // An @ could be taken for the start of an index.
-        shell_word(text.replace('@', "\\x40"))
+        text.replace('@', "\\x40")
     }
 
     /// The chosen node.

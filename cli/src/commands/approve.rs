@@ -1,12 +1,14 @@
 //! `pickbox approve`: lets held changes pass.
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_client::SharedFlags;
+use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
 
+use crate::shared::holds::pins::ServicePin;
 use crate::shared::holds::{decide, which};
 
-/// Approve held deletions or overwrites: they are replicated to all nodes. You can run this on any node.
+/// Approve held deletions or overwrites: they are replicated to all nodes. You can run this on any node. The pinned cut
+/// of a service is released.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "approve")]
 pub(crate) struct ApproveArguments {
@@ -23,5 +25,7 @@ pub(crate) fn approve(
     arguments: &ApproveArguments,
     shared: &SharedFlags,
 ) -> Result<Exit, CliError> {
-    decide("APPROVE", which("approve", arguments.id.as_deref(), arguments.all)?, shared)
+    let choice = which("approve", arguments.id.as_deref(), arguments.all)?;
+    let session = Session::open(shared, &[])?;
+    decide(&session, "APPROVE", choice, &ServicePin::chosen(&session, choice)?, shared)
 }

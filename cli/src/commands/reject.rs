@@ -1,13 +1,16 @@
 //! `pickbox reject`: takes held changes back.
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_client::SharedFlags;
+use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
+use pickbox_host::text::output::say;
 
-use crate::shared::holds::{decide, which};
+use super::restore::restore_pinned;
+use crate::shared::holds::pins::ServicePin;
+use crate::shared::holds::{decide, own_holds, which};
 
 /// Reject held deletions or overwrites: the cluster's versions are restored on the node that holds them. You can run this on any
-/// node.
+/// node. For the pinned cut of a service, its whole directory returns to that cut.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "reject")]
 pub(crate) struct RejectArguments {
@@ -21,5 +24,23 @@ pub(crate) struct RejectArguments {
 }
 
 pub(crate) fn reject(arguments: &RejectArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
-    decide("REJECT", which("reject", arguments.id.as_deref(), arguments.all)?, shared)
+    let choice = which("reject", arguments.id.as_deref(), arguments.all)?;
+    let session = Session::open(shared, &[])?;
+    let pins = ServicePin::chosen(&session, choice)?;
+    let Some(pin) = pins.first() else { return decide(&session, "REJECT", choice, &[], shared) };
+    if !pin.has_id(choice) {
+        if !own_holds(&session)?.is_empty() {
+            decide(&session, "REJECT", choice, &[], shared)?;
+        }
+        return Err(CliError::Cluster(format!(
+            "--all leaves out the pinned cut of a service, because a return to it also takes back all later work. \
+             Run `pickbox reject {}` for that.",
+            pin.cut.id
+        )));
+    }
+    let exit = restore_pinned(&session, pin, shared)?;
+    if exit == Exit::Ok {
+        say(pin.release(&session)?);
+    }
+    Ok(exit)
 }

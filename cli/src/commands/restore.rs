@@ -20,8 +20,10 @@ use pickbox_trees::restore::{LaterItems, Restore};
 use pickbox_trees::{Plan, put_back};
 
 use self::older::Wanted;
+use crate::shared::holds::pins::ServicePin;
 use crate::shared::revert::hindrances::{self, Concern, Unsent};
 use crate::shared::revert::job::{JobRequest, JobRun};
+use crate::shared::revert::services::cuts::CutServices;
 
 /// Bring back an earlier version of a file or directory. The change reaches all hosts, and whatever it replaces
 /// is kept in the history. With --at, names, bytes, modes and owners return to that moment, and files that were
@@ -61,12 +63,40 @@ struct RestoreRun<'a> {
     /// Where the path leads: now, or at the moment once that is known.
     path: RelPath,
     lists_unchanged: bool,
+    /// Whether later files are removed.
+    is_exact: bool,
     shortfalls: Vec<String>,
 }
 
 pub(crate) fn restore(
     arguments: &RestoreArguments,
     shared: &SharedFlags,
+) -> Result<Exit, CliError> {
+    carry_out(arguments, shared, None)
+}
+
+/// Returns the directory of a service to a pinned cut, for `pickbox reject`.
+pub(super) fn restore_pinned(
+    session: &Session,
+    pin: &ServicePin,
+    shared: &SharedFlags,
+) -> Result<Exit, CliError> {
+    let (path, id) = (session.argument(&pin.directory), &pin.cut.id);
+    let arguments = RestoreArguments {
+        path,
+        at: Some(format!("@{id}")),
+        exact: true,
+        dry_run: false,
+        brief: true,
+    };
+    carry_out(&arguments, shared, Some(format!("reject {id}")))
+}
+
+/// `on_behalf_of` is the command that the user has to repeat, if that is no `restore`.
+fn carry_out(
+    arguments: &RestoreArguments,
+    shared: &SharedFlags,
+    on_behalf_of: Option<String>,
 ) -> Result<Exit, CliError> {
     let (word, at) = meant(&arguments.path, arguments.at.as_deref())?;
     if arguments.exact && at.is_none() {
@@ -82,8 +112,17 @@ pub(crate) fn restore(
     let job =
         JobRun::begin((session, shared), &mut node, &path, &[verb, &path.to_string(), moment])?;
     let (lists_unchanged, shortfalls) = (shared.json && !arguments.brief, Vec::new());
-    let mut run =
-        RestoreRun { arguments, session, node, job, written, path, lists_unchanged, shortfalls };
+    let mut run = RestoreRun {
+        arguments,
+        session,
+        node,
+        job,
+        written,
+        path,
+        lists_unchanged,
+        is_exact: arguments.exact,
+        shortfalls,
+    };
     let planned = match &at {
         Some(at) => run.at_moment(at),
         None => run.last_loss(),
@@ -108,7 +147,8 @@ pub(crate) fn restore(
         "Nothing to restore in {}: no file differs from that version.",
         session.folder_name()
     );
-    let command = format!("restore {}{suffix}", session.word(&path));
+    let command =
+        on_behalf_of.unwrap_or_else(|| format!("restore {}{suffix}", session.word(&path)));
     job.finish(
         &mut node,
         plan,
@@ -145,9 +185,17 @@ impl RestoreRun<'_> {
     }
 
     fn at_moment(&mut self, at: &At) -> Result<(Plan, String), CliError> {
+        let services = CutServices::of(self.session);
+        if !self.is_exact && services.at(&self.path).is_some() {
+            say(
+                "pickbox: this service is restored to a whole cut, so later files go to the history, as with --exact.",
+            );
+            self.is_exact = true;
+        }
+        let at = &services.meant(&mut self.node, &self.path, at, Freshness::Fresh)?;
         let moment = AtArgument(at.clone());
         let wanted = match at {
-            _ if self.arguments.exact => None,
+            _ if self.is_exact => None,
             At::Index(index) => Some((Wanted::Version(index.get()), format!("@{index}"))),
             At::Time(ms) => Some((Wanted::Time(*ms), format!(" --at '{moment}'"))),
             At::Now | At::Snapshot(_) => None,
@@ -176,18 +224,18 @@ impl RestoreRun<'_> {
     }
 
     fn at_index(&mut self, index: Index, moment: &AtArgument) -> Result<(Plan, String), CliError> {
-        let RestoreArguments { path: word, at: flag, exact, .. } = self.arguments;
+        let RestoreArguments { path: word, at: flag, .. } = self.arguments;
         self.job.aim(index, flag.as_deref().unwrap_or(word))?;
         let at = self.job.mark.after;
         if flag.is_none()
-            && !exact
+            && !self.is_exact
             && let Some(plan) = self.other_version(at)?
         {
             return Ok((plan, format!("@{at}")));
         }
         self.follow_links(at)?;
         let (later, exact) =
-            if *exact { (LaterItems::Remove, " --exact") } else { (LaterItems::Keep, "") };
+            if self.is_exact { (LaterItems::Remove, " --exact") } else { (LaterItems::Keep, "") };
         let restore =
             Restore { path: &self.path, at, later, lists_unchanged: self.lists_unchanged };
         let Some(plan) = restore.plan(&mut self.node.watched_past(), self.job.now)? else {

@@ -3,6 +3,7 @@
 //! The holds of other nodes come from the status report, which daemons of all versions have.
 
 mod hold_rules;
+pub(crate) mod pins;
 
 use pickbox_admin::holds::{HoldReport, PathPage, ReportedPath};
 use pickbox_admin::node_report::{NodeReport, Reached};
@@ -17,12 +18,14 @@ use pickbox_store::name::RelPath;
 use pickbox_store::node_status::{HeldOverwrites, Hold};
 use serde::Serialize;
 
+use self::pins::ServicePin;
 use crate::shared::path_reports;
 
 /// The holds of some nodes.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct HoldList {
     pub(crate) holds: Vec<HoldReport>,
+    pub(crate) pins: Vec<ServicePin>,
     /// Why the list may be incomplete, a sentence each.
     pub(crate) gaps: Vec<String>,
 }
@@ -33,8 +36,8 @@ impl HoldList {
         match session.status() {
             Ok(report) => Self::in_report(report),
             Err(error) => Self {
-                holds: Vec::new(),
                 gaps: vec![format!("The other nodes could not be asked: {error}")],
+                ..Self::default()
             },
         }
     }
@@ -70,14 +73,21 @@ impl HoldList {
         }
     }
 
+    /// The holds, and then the pinned cuts.
+    pub(crate) fn reports(&self) -> Vec<HoldReport> {
+        self.holds.iter().cloned().chain(self.pins.iter().map(ServicePin::report)).collect()
+    }
+
     pub(crate) fn text(&self, exemption: impl Fn(&HoldReport) -> String) -> String {
-        let mut text = if self.holds.is_empty() {
+        let mut text = if self.holds.is_empty() && self.pins.is_empty() {
             let nodes = if self.gaps.is_empty() { "any node" } else { "the nodes that answered" };
             format!(
                 "No deletions are held on {nodes}, and no overwrites. A new hold takes a few seconds to appear here.\n"
             )
-        } else if self.holds.iter().any(|hold| hold.overwritten > 0 || hold.ignores_files()) {
-            let mut text = hold_table(&self.holds);
+        } else if !self.pins.is_empty()
+            || self.holds.iter().any(|hold| hold.overwritten > 0 || hold.ignores_files())
+        {
+            let mut text = hold_table(&self.reports());
             text.extend(self.holds.iter().map(advice));
             text
         } else {
@@ -88,6 +98,7 @@ impl HoldList {
             )
         };
         text.extend(self.holds.iter().filter(|hold| !hold.ignores_files()).map(exemption));
+        text.extend(self.pins.iter().map(ServicePin::advice));
         text.extend(self.gaps.iter().flat_map(|gap| [gap, "\n"]));
         text
     }
@@ -231,15 +242,26 @@ fn check_holder_is_online(session: &Session, id: &str) -> Result<(), CliError> {
     Err(CliError::Refused { code: Code::Unreachable, text })
 }
 
-pub(crate) fn decide(request: &str, choice: &str, shared: &SharedFlags) -> Result<Exit, CliError> {
-    let session = Session::open(shared, &[])?;
-    check_holder_is_online(&session, choice)?;
+/// Decides the holds that `choice` means, and releases `pins`.
+pub(crate) fn decide(
+    session: &Session,
+    request: &str,
+    choice: &str,
+    pins: &[ServicePin],
+    shared: &SharedFlags,
+) -> Result<Exit, CliError> {
+    check_holder_is_online(session, choice)?;
     // The files must be listed first: a hold that is decided no longer exists.
-    let holds = chosen(choice, own_holds(&session)?, HoldList::of_others(&session).holds);
-    let text = ask_ok(session.target(), &format!("{request} {choice}"))?;
+    let mut holds = chosen(choice, own_holds(session)?, HoldList::of_others(session).holds);
+    let mut answers = pins.iter().map(|it| it.release(session)).collect::<Result<Vec<_>, _>>()?;
+    if pins.is_empty() || !holds.is_empty() {
+        answers.push(ask_ok(session.target(), &format!("{request} {choice}"))?);
+    }
+    let text = answers.join("\n");
     match shared.output() {
         Output::Json => {
             let folder = session.folder().map(|path| path.display().to_string());
+            holds.extend(pins.iter().map(ServicePin::report));
             show_json(&Decided { text, folder, holds })?;
         }
         Output::People => {

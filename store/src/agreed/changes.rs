@@ -18,7 +18,7 @@ use crate::op::{Note, Op, Outcome};
 use crate::past::{ChangeDetails, ChangeHead, ChangeNote, ChangeRow, PastRefusal};
 use crate::record::{Body, FileId, Record};
 use crate::restoring::JobMark;
-use crate::snapshots::{SnapshotChange, SnapshotTime};
+use crate::snapshots::{SnapshotChange, SnapshotSet, SnapshotTime};
 
 /// The first and the last effect of an entry on each file, in the order of the first.
 fn net_effects(touched: &[Touched]) -> Vec<(&Touched, &Touched)> {
@@ -162,21 +162,37 @@ impl Namespace<'_, '_> {
     /// A new snapshot has the tree as it was before this entry.
     pub(super) fn change_snapshots(&mut self, change: &SnapshotChange) -> Result<Outcome, Stop> {
         let refused = |why| Stop::Not(FileRefusal::Past(why));
-        if self.context.level < Level::RULES {
+        if self.context.level < change.level() {
             return Err(refused(PastRefusal::NeedsUpgrade));
         }
+        let now = self.moment_before();
+        let set = self.state.snapshots.changed(change, now);
+        self.set_snapshots(set.map_err(|why| refused(PastRefusal::Snapshot(why)))?);
+        Ok(Outcome::SnapshotsChanged(now.index))
+    }
+
+    fn moment_before(&self) -> SnapshotTime {
         let index = Index::new(self.context.index.get().saturating_sub(1));
-        let (wall_ms, changed_ms) = (self.context.wall_ms, self.state.past.newest_ms);
-        let set = self.state.snapshots.changed(change, SnapshotTime { index, wall_ms, changed_ms });
-        let set = set.map_err(|why| refused(PastRefusal::Snapshot(why)))?;
-        let deleted = self.state.snapshots.all().iter().find(|old| set.named(&old.name).is_none());
-        let past = &mut self.state.past;
-        if let Some(oldest) = deleted.filter(|oldest| oldest.index < past.horizon.index) {
-            let from = HistoryKey { index: oldest.index, ordinal: u32::MAX };
+        SnapshotTime { index, wall_ms: self.context.wall_ms, changed_ms: self.state.past.newest_ms }
+    }
+
+    fn set_snapshots(&mut self, set: SnapshotSet) {
+        let (dropped, past) = (self.state.snapshots.first_dropped(&set), &mut self.state.past);
+        if let Some(index) = dropped.filter(|oldest| *oldest < past.horizon.index) {
+            let from = HistoryKey { index, ordinal: u32::MAX };
             past.revisit = Some(past.revisit.map_or(from, |other| other.min(from)));
         }
         self.state.snapshots = Arc::new(set);
-        Ok(Outcome::SnapshotsChanged(index))
+    }
+
+    /// Keeps the moment before the first cut of each period.
+    pub(super) fn keep_due_cut(&mut self) {
+        if self.state.snapshots.cuts().is_due(self.context.wall_ms)
+            && let Ok(set) =
+                self.state.snapshots.changed(&SnapshotChange::KeepCuts, self.moment_before())
+        {
+            self.set_snapshots(set);
+        }
     }
 
     /// Removes at most [`PRUNE_ROWS_MAX`] rows that no snapshot needs: those that a deleted snapshot kept, and then the
@@ -186,6 +202,11 @@ impl Namespace<'_, '_> {
         before_wall_ms: u64,
         rows_max: u64,
     ) -> Result<Outcome, IndexError> {
+        if self.state.snapshots.cuts().all().iter().any(|it| it.wall_ms < before_wall_ms) {
+            let mut set = SnapshotSet::clone(&self.state.snapshots);
+            set.cuts_mut().expire(before_wall_ms);
+            self.set_snapshots(set);
+        }
         let start = self.state.past.revisit.take().unwrap_or(self.state.past.horizon);
         let rows = change_rows::after(&self.tables.changes, start, PRUNE_ROWS_MAX)?;
         let (mut removed, is_all) = (0, rows.len() < PRUNE_ROWS_MAX);

@@ -10,6 +10,7 @@ use super::level::Level;
 use super::properties::{Past, cases, exported, imported, steps};
 use super::world::*;
 use crate::index::Index;
+use crate::kept_cuts::{MassChange, ServiceKey};
 use crate::name::RelPath;
 use crate::op::{Op, Outcome};
 use crate::past::{
@@ -71,6 +72,12 @@ fn delete_snapshot(name: &str) -> Op {
     Op::Snapshot(SnapshotChange::Delete(name.parse().unwrap()))
 }
 
+fn pin_kept_cut(index: &Index, position: usize) -> Op {
+    let after = index.snapshots().cuts().all().get(position).map(|it| it.index);
+    let service = ServiceKey::of(&RelPath::root());
+    Op::Snapshot(SnapshotChange::PinCut(MassChange { service, after, files: 1, lacks_room: false }))
+}
+
 fn check_changes(index: &Index, trees: &BTreeMap<LogIndex, Tree>) {
     let rows = changes(index, ChangeOrder::OldestFirst);
     assert!(changes(index, ChangeOrder::NewestFirst).iter().rev().eq(&rows));
@@ -108,9 +115,10 @@ proptest! {
     fn every_retained_tree_is_what_it_was(
         steps in steps(),
         upkeep in prop::collection::vec((0..10_u8, 0..3_u8, 0..30_u64), 40),
+        level in prop::sample::select(vec![Level::RULES, Level::SERVICES]),
     ) {
         let mut past = Past::new();
-        past.world.outcome(1, Op::Raise(Level::RULES));
+        past.world.outcome(1, Op::Raise(level));
         let mut trees = BTreeMap::from([(now(&past.world), Tree::new())]);
         for (step, (what, name, rows_max)) in steps.iter().zip(upkeep) {
             past.step(step);
@@ -119,6 +127,8 @@ proptest! {
                 0 | 1 => create_snapshot(&format!("s{name}")),
                 2 => delete_snapshot(&format!("s{name}")),
                 3 => Op::PruneChanges { before_wall_ms: 0, rows_max },
+                4 if level == Level::SERVICES => Op::Snapshot(SnapshotChange::KeepCuts),
+                5 if level == Level::SERVICES => pin_kept_cut(&past.world.index, name.into()),
                 _ => continue,
             };
             past.world.outcome(1, op);
@@ -161,6 +171,23 @@ fn a_snapshot_keeps_only_its_own_rows_and_gives_them_up_with_its_name() {
     assert_eq!(world.outcome(1, prune), Outcome::Pruned(1));
     let past = world.index.past().unwrap();
     assert_eq!((past.rows, past.revisit), (0, None));
+}
+
+#[test]
+fn a_kept_cut_outlasts_the_exact_past_until_it_is_too_old() {
+    let mut world = World::new();
+    world.outcome(1, Op::Raise(Level::SERVICES));
+    world.put(1, "f", file("one"));
+    let at = now(&world);
+    world.outcome(1, Op::Snapshot(SnapshotChange::KeepCuts));
+    world.put(1, "f", file("two"));
+    world.outcome(1, Op::PruneChanges { before_wall_ms: 0, rows_max: 0 });
+    let joined = imported(&exported(&mut world.index));
+    assert!(joined.past().unwrap().exact_since() > at && joined.check_exact(at).is_ok());
+    assert_eq!(joined.entry_at(&rel("f"), at).unwrap().unwrap().state.body, file("one").body);
+    world.outcome(1, Op::PruneChanges { before_wall_ms: u64::MAX, rows_max: 0 });
+    assert!(world.index.check_exact(at).is_err());
+    assert_eq!(world.index.past().unwrap().rows, 0);
 }
 
 #[test]

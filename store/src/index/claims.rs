@@ -7,6 +7,7 @@ use std::sync::Arc;
 use pickbox_raft::core::ids::Index as LogIndex;
 use redb::{ReadOnlyTable, TableError};
 
+use super::change_rows::{self, BY_PIN, row_key};
 use super::error::IndexError;
 use super::past_pins::{PinRange, pins};
 use super::state::State;
@@ -15,9 +16,11 @@ use super::{Reader, STATE_ROW};
 use crate::content_id::ContentId;
 use crate::history_rows::{HistoryFilter, HistoryKey, HistoryRow, Reason};
 use crate::interim::{self, InterimVersion};
+use crate::kept_cuts::KeptCuts;
 use crate::name::RelPath;
 use crate::past::PinnedContent;
 use crate::record::{Body, FileId, Record};
+use crate::services::Services;
 use crate::snapshots::{NamedSnapshot, SnapshotSet};
 
 /// Current files, pins and rows that are looked at for one content.
@@ -42,8 +45,23 @@ struct ClaimTables {
     changes: CommittedRows,
     change_keys: CommittedKeys,
     snapshots: Arc<SnapshotSet>,
+    services: Services,
+    /// The time of the last change.
+    newest_ms: u64,
     /// The newest snapshot that was made with `--copy`.
     copied: Option<LogIndex>,
+}
+
+/// An old content that a kept cut has.
+#[derive(Debug)]
+pub(crate) struct CutClaim {
+    /// The position of its service.
+    pub(crate) service: usize,
+    pub(crate) content: ContentId,
+    /// The entries at which it was current.
+    pub(crate) life: Range<LogIndex>,
+    /// The time from its end to the last change of the folder.
+    pub(crate) age_ms: u64,
 }
 
 impl fmt::Debug for Claims {
@@ -62,7 +80,7 @@ impl Reader {
             other => other?,
         };
         let state = txn.open_table(STATE)?.get(STATE_ROW)?.map(|row| State::from_row(row.value()));
-        let snapshots = state.transpose()?.unwrap_or_default().snapshots;
+        let State { snapshots, services, past, .. } = state.transpose()?.unwrap_or_default();
         Ok(Claims(Some(ClaimTables {
             records: txn.open_table(LIVE.records)?,
             names: txn.open_table(LIVE.names)?,
@@ -73,6 +91,8 @@ impl Reader {
             change_keys,
             copied: snapshots.newest_copied(),
             snapshots,
+            services,
+            newest_ms: past.newest_ms,
         })))
     }
 }
@@ -164,6 +184,46 @@ impl Claims {
         Ok(tables::resolve(&tables.names, path)?.is_some())
     }
 
+    /// The kept cuts, if there are any.
+    pub(crate) fn kept_cuts(&self) -> Option<&KeptCuts> {
+        Some(self.0.as_ref()?.snapshots.cuts()).filter(|it| !it.all().is_empty())
+    }
+
+    /// Whether a path is in the directory of a service.
+    pub(crate) fn is_of_service(&self, path: &RelPath) -> bool {
+        self.0.as_ref().is_some_and(|tables| tables.services.position_above(path).is_some())
+    }
+
+    /// Visits the contents that the kept cuts have in states that have ended.
+    pub(crate) fn each_of_cuts(
+        &self,
+        mut visit: impl FnMut(CutClaim) -> Result<(), IndexError>,
+    ) -> Result<(), IndexError> {
+        let Some(tables) = &self.0 else { return Ok(()) };
+        for key in tables.change_keys.range::<&[u8]>(BY_PIN..)? {
+            let (key, _) = key?;
+            if !key.value().starts_with(BY_PIN) {
+                break;
+            }
+            let row = change_rows::referenced(&tables.changes, row_key(key.value())?)?;
+            let (head, Some(before)) = (row.head, row.before) else { continue };
+            let life = before.changed..head.key.index;
+            if let Body::File { size: 1.., content } = before.body
+                && tables.snapshots.cuts().first_in(life.clone()).is_some()
+                && let Some(service) =
+                    tables.services.position_above(&head.from.unwrap_or(head.path))
+            {
+                visit(CutClaim {
+                    service,
+                    content,
+                    life,
+                    age_ms: tables.newest_ms.saturating_sub(head.wall_ms),
+                })?;
+            }
+        }
+        Ok(())
+    }
+
     /// The interim version with this content, if it is one.
     pub(crate) fn interim(&self, content: ContentId) -> Result<Option<InterimVersion>, IndexError> {
         let Some(tables) = &self.0 else { return Ok(None) };
@@ -172,6 +232,7 @@ impl Claims {
         };
         let Some(HistoryRow { path, file, attributes, body: Body::File { size, .. }, .. }) =
             tables::history_row(&tables.history, key)?
+                .filter(|row| !row.is_in_cut(tables.snapshots.cuts(), &tables.services))
         else {
             return Ok(None);
         };

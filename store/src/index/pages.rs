@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::error::IndexError;
 use super::tables::{self, LIVE, STATE};
 use super::{Index, STATE_ROW, state::State};
+use crate::kept_cuts::KEPT_CUTS_BYTES_MAX;
 use crate::mirrors::MIRRORS_BYTES_MAX;
 use crate::record::FileId;
 use crate::services::SERVICES_BYTES_MAX;
@@ -26,7 +27,8 @@ pub(crate) const PAGE_FORMAT: u16 = 3;
 /// Length of the magic bytes, the format and the checksum.
 pub(crate) const PAGE_HEAD_BYTES: usize = 10;
 /// Maximum size of a row. The largest is the state row with its locks, rules, snapshots, services and mirrors.
-pub(crate) const ROW_BYTES_MAX: usize = 256 * 1024 + MIRRORS_BYTES_MAX + SERVICES_BYTES_MAX;
+pub(crate) const ROW_BYTES_MAX: usize =
+    256 * 1024 + MIRRORS_BYTES_MAX + SERVICES_BYTES_MAX + KEPT_CUTS_BYTES_MAX;
 /// Upper bound for the size of a [`PageInfo`].
 const PAGE_INFO_BYTES_MAX: usize = 64;
 
@@ -63,6 +65,8 @@ enum PagePosition {
     Forgotten(Option<[u8; 12]>),
     /// The same for the keys of jobs.
     Once(Option<[u8; 12]>),
+    /// The same for the steps of unfinished cuts.
+    CutStep(Option<[u8; 12]>),
 }
 
 /// Some rows of the state, with a checksum.
@@ -83,6 +87,7 @@ pub(crate) enum Row<'a> {
     Change(#[serde(borrow)] &'a [u8]),
     Forgotten(#[serde(borrow)] &'a [u8]),
     Once(#[serde(borrow)] &'a [u8]),
+    CutStep(#[serde(borrow)] &'a [u8]),
 }
 
 /// The head of a page.
@@ -174,8 +179,15 @@ impl Snapshot {
                 }
             }
             PagePosition::Once(key) => {
-                let filled = self.fill_rows(LIVE.once, key, |row| Row::Once(row), builder)?;
-                Ok(filled.break_value().map(PagePosition::Once))
+                match self.fill_rows(LIVE.once, key, |row| Row::Once(row), builder)? {
+                    ControlFlow::Break(last) => Ok(Some(PagePosition::Once(last))),
+                    ControlFlow::Continue(()) => self.fill(PagePosition::CutStep(None), builder),
+                }
+            }
+            PagePosition::CutStep(key) => {
+                let filled =
+                    self.fill_rows(LIVE.cut_steps, key, |row| Row::CutStep(row), builder)?;
+                Ok(filled.break_value().map(PagePosition::CutStep))
             }
         }
     }

@@ -53,7 +53,7 @@ impl Index {
             return if index == newest { Ok(()) } else { Err(PastRefusal::TooLate(newest)) };
         }
         let past = self.past().ok_or(PastRefusal::NeedsUpgrade)?;
-        if index >= past.exact_since() || self.snapshots().has_one_in(index..index.next()) {
+        if index >= past.exact_since() || self.snapshots().has_tree_in(index..index.next()) {
             return Ok(());
         }
         Err(PastRefusal::TooEarly(past.exact_since(), past.exact_since_ms))
@@ -93,6 +93,9 @@ impl Index {
         let past = &self.state.past;
         if let [snapshot, ..] = self.snapshots().within(index..index.next()) {
             return Ok(snapshot.changed_ms);
+        }
+        if let Some(cut) = self.snapshots().cuts().first_in(index..index.next()) {
+            return Ok(cut.changed_ms);
         }
         if index <= past.exact_since() {
             return Ok(past.exact_since_ms);

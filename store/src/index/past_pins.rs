@@ -50,7 +50,8 @@ pub(super) fn pins(
         }
         let row = change_rows::referenced(rows, row_key(key.value())?)?;
         let HistoryKey { index: until, ordinal } = row.head.key;
-        if let Some(before) = row.before.as_ref().filter(|_| row.is_in(snapshots))
+        if let Some(before) = &row.before
+            && snapshots.has_one_in(before.changed..until)
             && let Body::File { size, content } = before.body
             && forgotten_at(keys, content)?.is_none_or(|at| at < until)
         {

@@ -11,6 +11,7 @@ use super::tables::{decode, encode};
 use crate::agreed::level::{self, EDITIONS, Level};
 use crate::content_id::ContentId;
 use crate::digest::Digest;
+use crate::kept_cuts::KeptCuts;
 use crate::locks::Locks;
 use crate::mirrors::MirrorSet;
 use crate::past::PastExtent;
@@ -121,6 +122,9 @@ pub(crate) struct State {
     /// The records of the services.
     #[serde(skip)]
     pub(crate) services: Services,
+    /// The digest of the steps of unfinished cuts.
+    #[serde(skip)]
+    pub(crate) cut_digest: Digest,
     /// The mirrors and their tokens; see [`State::set_mirrors`].
     #[serde(skip)]
     pub(crate) mirrors: Arc<MirrorSet>,
@@ -150,6 +154,7 @@ impl Default for State {
             mirrors: Arc::default(),
             mirrors_hash: None,
             services: Services::default(),
+            cut_digest: Digest::default(),
         }
     }
 }
@@ -189,7 +194,8 @@ impl State {
             row.extend(encode(&(self.rules.as_ref(), self.past, self.snapshots.as_ref()))?);
             row.extend(encode(&self.last_forget)?);
             if self.format >= SERVICES_FORMAT {
-                row.extend(encode(&self.services)?);
+                row.extend(encode(&(&self.services, self.cut_digest))?);
+                row.extend(encode(self.snapshots.cuts())?);
             }
             if self.mirrors_hash.is_some() {
                 row.extend(encode(self.mirrors.as_ref())?);
@@ -212,10 +218,13 @@ impl State {
             return Err(IndexError::Level { found: state.level });
         }
         if format >= RULES_FORMAT {
+            let mut cuts = KeptCuts::default();
             let ((raised, rules, past, snapshots, last_forget), mut rest) =
                 postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
             if format >= SERVICES_FORMAT {
-                (state.services, rest) =
+                ((state.services, state.cut_digest), rest) =
+                    postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
+                (cuts, rest) =
                     postcard::take_from_bytes(rest).map_err(|_| IndexError::Corrupt(WHAT))?;
             }
             if !rest.is_empty() {
@@ -223,6 +232,7 @@ impl State {
             }
             state.last_forget = last_forget;
             (state.past, state.snapshots) = (past, Arc::new(snapshots));
+            *Arc::make_mut(&mut state.snapshots).cuts_mut() = cuts;
             (state.raised, state.rules) = (raised, Arc::new(rules));
         } else if format >= SINCE_FORMAT {
             state.raised = decode(rest, WHAT)?;

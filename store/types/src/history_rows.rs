@@ -5,8 +5,10 @@ use pickbox_raft::core::ids::{Index, NodeId};
 use serde::{Deserialize, Serialize};
 
 use crate::content_id::ContentId;
+use crate::kept_cuts::KeptCuts;
 use crate::name::RelPath;
 use crate::record::{Attributes, Body, FileId, VersionVector};
+use crate::services::Services;
 
 /// How long a displaced version stays in the list: 30 days by the wall clocks of the node that
 /// displaced it and of the leader. A node keeps the bytes no longer than that either.
@@ -97,6 +99,13 @@ impl HistoryRow {
             Body::File { content, .. } => Some(content),
             _ => None,
         }
+    }
+
+    /// Whether a kept cut of a service has this version.
+    #[must_use]
+    pub fn is_in_cut(&self, cuts: &KeptCuts, services: &Services) -> bool {
+        cuts.first_in(self.made..self.key.index).is_some()
+            && services.position_above(&self.path).is_some()
     }
 
     /// Whether this version was current when entry `index` had just been applied.

@@ -4,12 +4,14 @@
 //! takes effect is decided when it is applied, from the log alone, so every node comes to the same
 //! result.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use pickbox_raft::core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::cut_part::CutPart;
 use crate::files::{FileRefusal, Step, Transaction};
 use crate::history_rows::HistoryKey;
 use crate::level::Level;
@@ -46,6 +48,22 @@ pub struct Change {
     pub wall_ms: u64,
     /// The operations, in order.
     pub ops: Vec<Op>,
+}
+
+impl Change {
+    /// The bytes that it carries, by the number of their operation and their stated hash.
+    #[must_use]
+    pub fn inline_contents(&self) -> BTreeMap<(usize, ContentId), &[u8]> {
+        let mut all = BTreeMap::new();
+        for (number, op) in self.ops.iter().enumerate() {
+            for (_, new) in op.brings() {
+                if let (Body::File { content, .. }, Some(bytes)) = (&new.body, &new.inline) {
+                    all.insert((number, *content), bytes.as_slice());
+                }
+            }
+        }
+        all
+    }
 }
 
 /// A directory that an operation names.
@@ -271,6 +289,8 @@ pub enum Op {
     },
     /// Changes the record of a service.
     Service(ServiceChange),
+    /// A part of a cut. If it is refused, the operations after it in the change are skipped.
+    Cut(CutPart),
 }
 
 /// What the origin of an operation knows, and the log cannot find out.
@@ -297,12 +317,12 @@ impl Op {
     pub fn level(&self) -> Level {
         match self {
             Self::Raise(to) => *to,
-            Self::Service(_) => Level::SERVICES,
+            Self::Service(_) | Self::Cut(_) => Level::SERVICES,
             Self::Rule(change) => change.level(),
+            Self::Snapshot(change) => change.level(),
             Self::Untrack { .. } | Self::Note(Note::MovedIn | Note::Existing(_)) => Level::UNTRACK,
             Self::KeepIgnored { .. }
             | Self::Note(_)
-            | Self::Snapshot(_)
             | Self::Forget(_)
             | Self::PruneChanges { .. }
             | Self::ThinHistory(_)
@@ -329,6 +349,7 @@ impl Op {
             | Self::CreateApart { at, new }
             | Self::Replace { at, new, .. } => (Some((&at.path, new)), &[]),
             Self::Transact(transaction) => (None, &transaction.steps),
+            Self::Cut(part) if part.is_last => (None, &part.steps),
             _ => (None, &[]),
         };
         one.into_iter().chain(steps.iter().filter_map(|step| match step {

@@ -139,11 +139,11 @@ impl ChangeRow {
         self.more.note == Some(ChangeNote::DirectoryTime)
     }
 
-    /// Whether a snapshot has the state that this row ends.
+    /// Whether a snapshot or a kept cut has the state that this row ends.
     #[must_use]
     pub fn is_in(&self, snapshots: &SnapshotSet) -> bool {
         let until = self.head.key.index;
-        self.before.as_ref().is_some_and(|before| snapshots.has_one_in(before.changed..until))
+        self.before.as_ref().is_some_and(|before| snapshots.has_tree_in(before.changed..until))
     }
 
     /// Whether a folder shows the change. Others only concern the bookkeeping of conflicts.

@@ -110,6 +110,14 @@ problem_kinds! {
     ServiceLagging = "service-lagging",
     /// A service keeps writing to an open file, which its standbys get late.
     ServiceOpenFile = "service-open-file",
+    /// The next cut of a service waits for room on the disks.
+    CutNoRoom = "cut-no-room",
+    /// A service is replicated file by file, because its cuts kept failing.
+    CutsFailed = "cuts-failed",
+    /// A process that is not paused with a service writes to its files.
+    CutOutsider = "cut-outsider",
+    /// The cut before a mass change of a service awaits a decision.
+    CutPinned = "cut-pinned",
     /// The hook's file cannot be read, or the runner refuses it.
     HookInvalid = "hook-invalid",
     /// The hook's runner does not report.
@@ -139,7 +147,7 @@ impl ProblemKind {
     pub fn is_cluster_wide(self) -> bool {
         matches!(self, Self::ClocksDiffer | Self::LostRefs | Self::SnapshotIncomplete)
             || matches!(self, Self::WriterMissing | Self::ServiceDown | Self::NoStandby)
-            || matches!(self, Self::ServiceFailing | Self::ServiceTwoVoters)
+            || matches!(self, Self::ServiceFailing | Self::ServiceTwoVoters | Self::CutPinned)
     }
 }
 

@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::cuts::CutStatus;
 use crate::name::RelPath;
 use crate::why::cut_to;
 
@@ -44,6 +45,8 @@ pub struct WriterProgress {
     pub open_count: u64,
     /// The first of their paths.
     pub open_files: Vec<String>,
+    /// Its cuts, unless they are off.
+    pub cuts: Option<CutStatus>,
 }
 
 /// The age of the oldest change in a run of entries.
@@ -82,11 +85,13 @@ impl ServiceProgress {
 pub(crate) fn bound(services: &mut Vec<ServiceProgress>) {
     let mut bytes = 0;
     services.retain_mut(|service| {
-        if let Some(WriterProgress { open_files, .. }) = &mut service.writer {
+        if let Some(WriterProgress { open_files, cuts, .. }) = &mut service.writer {
             // Names must not crowd out the figures of later services.
-            open_files.truncate(if bytes < REPORT_BYTES_MAX / 2 { OPEN_NAMED_MAX } else { 0 });
-            for name in open_files {
-                cut_to(name, NAME_BYTES_MAX);
+            for names in cuts.iter_mut().map(|it| &mut it.files).chain([open_files]) {
+                names.truncate(if bytes < REPORT_BYTES_MAX / 2 { OPEN_NAMED_MAX } else { 0 });
+                for name in names {
+                    cut_to(name, NAME_BYTES_MAX);
+                }
             }
         }
         bytes += postcard::to_allocvec(service).map_or(0, |it| it.len());
@@ -102,7 +107,8 @@ mod tests {
     #[test]
     fn long_names_are_cut_before_any_service_is() {
         let open_files = vec!["ä".repeat(NAME_BYTES_MAX); 2 * OPEN_NAMED_MAX];
-        let writer = Some(WriterProgress { open_files, ..WriterProgress::default() });
+        let cuts = Some(CutStatus { files: open_files.clone(), ..CutStatus::default() });
+        let writer = Some(WriterProgress { open_files, cuts, ..WriterProgress::default() });
         let mut all = vec![ServiceProgress { writer, ..ServiceProgress::default() }; SERVICES_MAX];
         bound(&mut all);
         assert_eq!(all.len(), SERVICES_MAX);

@@ -17,7 +17,8 @@ use crate::rules::RuleSet;
 
 pub use self::change::{ServiceAction, ServiceChange, ServiceRefusal, TurnReport};
 pub use self::record::{
-    HostTrouble, MoveFailure, ServiceOrder, ServiceRecord, ServiceState, Turn, TurnEnd, TurnPhase,
+    CutRun, HostTrouble, MoveFailure, ServiceOrder, ServiceRecord, ServiceState, Turn, TurnEnd,
+    TurnPhase,
 };
 
 /// The most services that `pickbox service add` puts into one folder.
@@ -63,6 +64,12 @@ impl Services {
         self.0.iter().find(|it| it.directory == *directory)
     }
 
+    /// The position of the service whose directory has this path.
+    #[must_use]
+    pub fn position_above(&self, path: &RelPath) -> Option<usize> {
+        self.0.iter().position(|it| path.is_within(&it.directory))
+    }
+
     /// Whether the records are within their limit.
     #[must_use]
     pub fn fits(&self) -> bool {
@@ -102,6 +109,18 @@ impl Services {
         }
     }
 
+    /// A cut of this directory has taken effect.
+    pub fn note_cut(&mut self, directory: &RelPath, index: Index) {
+        if self
+            .0
+            .iter_mut()
+            .find(|it| it.directory == *directory)
+            .is_some_and(|it| it.note_cut(index))
+        {
+            self.trim();
+        }
+    }
+
     /// The daemon of a node has started.
     pub fn note_restart(&mut self, node: &str) {
         for record in self.0.iter_mut().filter(|it| it.unsent().is_some()) {
@@ -115,6 +134,7 @@ impl Services {
         for record in &mut self.0 {
             record.hosts.retain(|node, _| is_member(node));
             record.restarted.retain(|node| is_member(node));
+            record.without_readers.retain(|node| is_member(node));
         }
         self.trim();
     }
@@ -179,6 +199,7 @@ impl Services {
         self.0.retain(|it| it.order != ServiceOrder::Removed || !it.hosts.is_empty());
         if !self.fits() {
             for record in &mut self.0 {
+                record.cut_runs.clear();
                 record.turns.drain(..record.turns.len().saturating_sub(1));
             }
             while !self.fits() && self.0.pop().is_some() {}

@@ -9,6 +9,10 @@ use std::str::FromStr;
 use pickbox_raft::core::ids::Index;
 use serde::{Deserialize, Serialize};
 
+use crate::kept_cuts::{KeptCuts, MassChange, PinnedCut, ServiceKey};
+use crate::level::Level;
+use crate::name::RelPath;
+
 /// Most snapshots of a folder, including those that the schedule will take.
 pub const SNAPSHOTS_MAX: usize = 1_000;
 /// Longest name of a snapshot.
@@ -61,15 +65,18 @@ pub enum SnapshotKind {
     Hourly,
     /// The schedule takes one on each day, counted in UTC.
     Daily,
+    /// It pins the cut before a mass change of a service. From level 10 on.
+    Held,
 }
 
 impl SnapshotKind {
+    /// Those that count towards [`SNAPSHOTS_MAX`]. Pins have a limit of their own.
     const ALL: [Self; 3] = [Self::Manual, Self::Hourly, Self::Daily];
 
     /// The name of the scheduled snapshot for the hour or day of this time.
     fn name_at(self, wall_ms: u64) -> Option<SnapshotName> {
         let format = match self {
-            Self::Manual => return None,
+            Self::Manual | Self::Held => return None,
             Self::Hourly => "hourly-%Y-%m-%dT%HZ",
             Self::Daily => "daily-%Y-%m-%d",
         };
@@ -84,6 +91,7 @@ impl fmt::Display for SnapshotKind {
             Self::Manual => "manual",
             Self::Hourly => "hourly",
             Self::Daily => "daily",
+            Self::Held => "held",
         })
     }
 }
@@ -117,7 +125,7 @@ pub struct Schedule {
 impl Schedule {
     fn count(self, kind: SnapshotKind) -> usize {
         usize::from(match kind {
-            SnapshotKind::Manual => 0,
+            SnapshotKind::Manual | SnapshotKind::Held => 0,
             SnapshotKind::Hourly => self.hourly,
             SnapshotKind::Daily => self.daily,
         })
@@ -143,11 +151,25 @@ pub enum SnapshotChange {
         /// See [`Schedule::daily`].
         daily: Option<u16>,
     },
+    /// Adds the present to the [kept cuts](crate::kept_cuts).
+    KeepCuts,
+    /// The same, and pins the cut before a mass change. Only the writer of the service proposes it.
+    PinCut(MassChange),
 }
 
 impl SnapshotChange {
     /// Takes the snapshots that are due, and changes nothing else.
     pub const TAKE_DUE: Self = Self::Schedule { hourly: None, daily: None };
+
+    /// The first level that has it.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        if matches!(self, Self::KeepCuts | Self::PinCut(_)) {
+            Level::SERVICES
+        } else {
+            Level::RULES
+        }
+    }
 }
 
 /// Why the snapshots were not changed, or one was not found.
@@ -182,8 +204,8 @@ impl fmt::Display for SnapshotRefusal {
     }
 }
 
-/// The moment that a new snapshot gets.
-#[derive(Clone, Copy, Debug)]
+/// The moment of a new snapshot, or of a kept cut.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotTime {
     /// See [`NamedSnapshot::index`].
     pub index: Index,
@@ -199,6 +221,9 @@ pub struct SnapshotSet {
     /// Ordered by index.
     snapshots: Vec<NamedSnapshot>,
     schedule: Schedule,
+    /// They are stored apart, so that former levels keep their bytes.
+    #[serde(skip)]
+    cuts: KeptCuts,
 }
 
 impl SnapshotSet {
@@ -220,6 +245,42 @@ impl SnapshotSet {
         self.schedule
     }
 
+    /// The kept cuts. Their trees stay known like those of snapshots.
+    #[must_use]
+    pub fn cuts(&self) -> &KeptCuts {
+        &self.cuts
+    }
+
+    /// The same, to load or expire them.
+    pub fn cuts_mut(&mut self) -> &mut KeptCuts {
+        &mut self.cuts
+    }
+
+    /// Whether a snapshot or a kept cut is in this range.
+    #[must_use]
+    pub fn has_tree_in(&self, range: Range<Index>) -> bool {
+        self.has_one_in(range.clone()) || self.cuts.first_in(range).is_some()
+    }
+
+    /// The oldest snapshot or kept cut that a later set lacks.
+    #[must_use]
+    pub fn first_dropped(&self, later: &Self) -> Option<Index> {
+        let named = self.snapshots.iter().find(|old| later.named(&old.name).is_none());
+        let cut = self.cuts.all().iter().find(|old| !later.cuts.all().contains(old));
+        named.map(|it| it.index).into_iter().chain(cut.map(|it| it.index)).min()
+    }
+
+    /// The pinned cuts of the service that has this directory.
+    #[must_use]
+    pub fn pinned_cuts(&self, directory: &RelPath) -> Vec<PinnedCut> {
+        let pinned = self.cuts.pins_of(ServiceKey::of(directory)).filter_map(|(name, change)| {
+            let NamedSnapshot { index, wall_ms, .. } = *self.named(name)?;
+            let MassChange { files, lacks_room, .. } = *change;
+            Some(PinnedCut { id: name.clone(), index, since_ms: wall_ms, files, lacks_room })
+        });
+        pinned.collect()
+    }
+
     /// The snapshot with this name.
     #[must_use]
     pub fn named(&self, name: &SnapshotName) -> Option<&NamedSnapshot> {
@@ -230,7 +291,7 @@ impl SnapshotSet {
     #[must_use]
     pub fn without(&self, is_left_out: impl Fn(&NamedSnapshot) -> bool) -> Self {
         let snapshots = self.snapshots.iter().filter(|it| !is_left_out(it)).cloned().collect();
-        Self { snapshots, schedule: self.schedule }
+        Self { snapshots, schedule: self.schedule, cuts: self.cuts.clone() }
     }
 
     /// The snapshots whose index is in this range.
@@ -277,7 +338,10 @@ impl SnapshotSet {
             SnapshotChange::Delete(name) => {
                 self.named(name).ok_or_else(|| SnapshotRefusal::Unknown(name.clone()))?;
                 set.snapshots.retain(|snapshot| snapshot.name != *name);
+                set.cuts.release(name);
             }
+            SnapshotChange::KeepCuts => set.cuts.keep(now),
+            SnapshotChange::PinCut(change) => set.pin_cut(*change, now),
             SnapshotChange::Schedule { hourly, daily } => {
                 set.schedule.hourly = hourly.unwrap_or(self.schedule.hourly);
                 set.schedule.daily = daily.unwrap_or(self.schedule.daily);
@@ -292,6 +356,19 @@ impl SnapshotSet {
     fn add(&mut self, name: SnapshotName, kind: SnapshotKind, is_copied: bool, now: SnapshotTime) {
         let SnapshotTime { index, wall_ms, changed_ms } = now;
         self.snapshots.push(NamedSnapshot { name, index, wall_ms, changed_ms, kind, is_copied });
+    }
+
+    fn pin_cut(&mut self, change: MassChange, now: SnapshotTime) {
+        // One entry can have the cuts of several services.
+        let mut names = (now.index.get()..=u64::MAX).map(|it| SnapshotName(format!("held.{it}")));
+        if let Some(name) = names.find(|it| self.named(it).is_none())
+            && self.cuts.pin(&name, change)
+        {
+            let earlier = self.cuts.all().iter().find(|it| Some(it.index) == change.after).copied();
+            self.add(name, SnapshotKind::Held, false, earlier.unwrap_or(now));
+            self.snapshots.sort_by_key(|it| it.index);
+        }
+        self.cuts.keep(now);
     }
 
     /// Takes the snapshot of a kind if it is due, and deletes the oldest beyond the scheduled number.
@@ -325,6 +402,7 @@ impl SnapshotSet {
     #[must_use]
     pub fn is_sound(&self, newest: Index) -> bool {
         self.fits()
+            && self.cuts.is_sound(newest)
             && self.snapshots.is_sorted_by_key(|snapshot| snapshot.index)
             && self.snapshots.last().is_none_or(|last| last.index <= newest)
     }

@@ -7,11 +7,14 @@ use pickbox_raft::core::ids::Index;
 use serde::{Deserialize, Serialize};
 
 use crate::content_id::ContentId;
+use crate::cuts::{CutMode, CutStatus};
 use crate::ignored::OWN;
+use crate::kept_cuts::PinnedCut;
 use crate::locks::Locks;
 use crate::name::{Name, RelPath};
 use crate::rules::RuleSet;
 use crate::services::{ServiceRecord, ServiceState, Services};
+use crate::snapshots::SnapshotSet;
 
 /// The longest name of a node.
 const NODE_BYTES_MAX: usize = 64;
@@ -145,6 +148,12 @@ pub struct WriterStatus {
     pub state: Option<ServiceState>,
     /// For each other host of the service, the age in milliseconds of the oldest change that it lacks, if that is known.
     pub lag_ms: BTreeMap<String, u64>,
+    /// The age of the oldest change that the writer has not sent, if that is known.
+    pub unsent_ms: Option<u64>,
+    /// The writer's report on its cuts, unless they are off.
+    pub cuts: Option<CutStatus>,
+    /// The cuts that await the admin's decision.
+    pub pinned_cuts: Vec<PinnedCut>,
 }
 
 impl WriterStatus {
@@ -161,9 +170,20 @@ impl WriterStatus {
         name.unwrap_or(&self.directory).clone()
     }
 
+    /// How the changes of its service reach the log; `None` if there are none to send, or it has no record.
+    #[must_use]
+    pub fn cut_mode(&self) -> Option<CutMode> {
+        Some(self.service.as_ref()?.unsent()?.cuts)
+    }
+
     /// One for each rule `writer`, by path.
     #[must_use]
-    pub fn all(rules: &RuleSet, locks: &Locks, services: &Services) -> Vec<Self> {
+    pub fn all(
+        rules: &RuleSet,
+        locks: &Locks,
+        services: &Services,
+        snapshots: &SnapshotSet,
+    ) -> Vec<Self> {
         let status = |(path, writer): (RelPath, &Writer)| {
             let (is_running, of_standbys) =
                 (writer.lock.is_some_and(|token| locks.get(token).is_some()), standbys_path(&path));
@@ -177,6 +197,9 @@ impl WriterStatus {
                 service: services.at(&path).cloned(),
                 state: services.at(&path).map(ServiceRecord::state),
                 lag_ms: BTreeMap::new(),
+                unsent_ms: None,
+                cuts: None,
+                pinned_cuts: snapshots.pinned_cuts(&path),
                 is_running,
                 standbys: standbys.into_iter().collect(),
             }
@@ -237,7 +260,9 @@ mod tests {
         let change = RuleChange::Set(Pattern::of_path(&path).unwrap(), vec![writer]);
         let rules = RuleSet::default().changed(&change).unwrap();
         let state = |locks: &Locks| {
-            let status = WriterStatus::all(&rules, locks, &Services::default()).remove(0);
+            let status =
+                WriterStatus::all(&rules, locks, &Services::default(), &SnapshotSet::default())
+                    .remove(0);
             (status.is_running, status.standbys.join(","))
         };
         assert_eq!(state(&locks), (true, "b".to_owned()));

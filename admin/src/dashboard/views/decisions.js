@@ -45,6 +45,20 @@ function holdCard({ node_id: host, overwrites }, hold) {
   );
 }
 
+/** @param {Writer} writer @param {PinnedCut} pin */
+function pinCard({ directory }, { id, files, since_ms: ms, lacks_room: lacksRoom }) {
+  const bar = titleBar(
+    make('div', {}, make('h3', {}, `${files} or more files ${lacksRoom ? 'overwritten' : 'deleted'} by the service in ${directory}`), note(`${time(ms)} · ${id}`)),
+    actionButton('Approve', {
+      title: `Approve the changes in ${directory}`,
+      text: 'The cut before them is no longer pinned, so its files may leave the history.',
+      verb: 'Release the cut',
+      fields: { action: 'approve', hold: id },
+    }),
+  );
+  return make('div', { class: 'card' }, bar, note('The changes are replicated. To return the whole directory to the cut before them, run ', make('code', {}, `pickbox reject ${id}`), '.'));
+}
+
 /** @param {Conflict} conflict @param {number} place */
 function conflictCard({ path: file, copy, winner, loser, wall_ms: ms }, place) {
   const [path, other] = [pathText(file), pathText(copy ?? file)];
@@ -93,6 +107,7 @@ export async function decisionsView() {
     ],
     update(status) {
       const cards = status.nodes.flatMap((node) => (node.holds ?? []).map((hold) => holdCard(node, hold)));
+      cards.push(...(status.writers ?? []).flatMap((writer) => (writer.pinned_cuts ?? []).map((pin) => pinCard(writer, pin))));
       refill(held, ...cards, cards.length === 0 && notice('No changes are held.'));
       news.update(status);
     },

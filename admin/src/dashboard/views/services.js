@@ -34,6 +34,14 @@ function standbyWords({ standbys, lag_ms: lags = {} }) {
 }
 
 /** @param {Writer} writer */
+function cutWords({ is_running: isRunning, service, cuts, unsent_ms: lag }) {
+  const mode = (isRunning && service?.turns.at(-1)?.cuts) || '–';
+  if (mode === 'failed') return badge(mode, 'bad');
+  if (mode !== 'on' || !cuts?.pauses) return mode;
+  return `pause ${Math.ceil(cuts.median_pause_us / 1000)} ms, lag ${((lag ?? 0) / 1000).toFixed(1)} s`;
+}
+
+/** @param {Writer} writer */
 function moveButtons(writer) {
   return writer.state === 'running' && row(...writer.standbys.map((node) => actionButton(`Move to ${node}`, {
     title: `Move ${label(writer)} to ${node}`,
@@ -45,8 +53,8 @@ function moveButtons(writer) {
 
 /** @param {Status} status */
 export function writersTable({ writers = [] }) {
-  const rows = writers.map((it) => [it.directory, serviceState(it), it.writer, standbyWords(it), moveButtons(it)]);
-  return titledTable('Services and writers', { Directory: 'name', Service: '', Writer: 'labelled', Standby: 'long labelled', Actions: 'long' }, rows);
+  const rows = writers.map((it) => [it.directory, serviceState(it), it.writer, standbyWords(it), cutWords(it), moveButtons(it)]);
+  return titledTable('Services and writers', { Directory: 'name', Service: '', Writer: 'labelled', Standby: 'long labelled', Cuts: 'long labelled', Actions: 'long' }, rows);
 }
 
 /** @param {NonNullable<Turn['end']>} end */

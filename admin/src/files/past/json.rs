@@ -9,7 +9,7 @@ use pickbox_types::past::{ChangeNote, ChangePage, NotedPage, PastChange, PastEnt
 use pickbox_types::record::{Attributes, Body, FileId};
 use pickbox_types::requests::Availability;
 use pickbox_types::restoring::{FileData, JobMark};
-use pickbox_types::snapshots::{NamedSnapshot, Schedule, SnapshotSet};
+use pickbox_types::snapshots::{NamedSnapshot, Schedule, SnapshotSet, SnapshotTime};
 use pickbox_types::time::Time;
 use pickbox_types::xattr::Xattrs;
 use serde::{Deserialize, Serialize};
@@ -311,11 +311,18 @@ pub struct SnapshotList {
     pub snapshots: Vec<NamedSnapshot>,
     /// Their schedule.
     pub schedule: Schedule,
+    /// The kept cuts, the oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cuts: Vec<SnapshotTime>,
 }
 
 impl From<SnapshotSet> for SnapshotList {
     fn from(set: SnapshotSet) -> Self {
-        Self { snapshots: set.all().to_vec(), schedule: set.schedule() }
+        Self {
+            snapshots: set.all().to_vec(),
+            schedule: set.schedule(),
+            cuts: set.cuts().all().to_vec(),
+        }
     }
 }
 

@@ -106,8 +106,8 @@ fn parse_content(mut words: Words) -> Result<PastQuery, Refusal> {
 }
 
 fn parse_snapshot(mut words: Words) -> Result<PastQuery, Refusal> {
-    const USAGE: &str = "usage: SNAPSHOT LIST, SNAPSHOT FORGOTTEN, SNAPSHOT CREATE name [copy], SNAPSHOT DELETE name, or \
-                         SNAPSHOT SCHEDULE [hourly N] [daily N]";
+    const USAGE: &str = "usage: SNAPSHOT LIST, SNAPSHOT FORGOTTEN, SNAPSHOT CREATE name [copy], SNAPSHOT DELETE name, \
+                         SNAPSHOT KEEP-CUTS, or SNAPSHOT SCHEDULE [hourly N] [daily N]";
     let change = match words.keyword().as_deref() {
         Some(b"list") => return words.end(USAGE).map(|()| PastQuery::Snapshots),
         Some(b"forgotten") => return words.end(USAGE).map(|()| PastQuery::ForgottenInSnapshots),
@@ -121,6 +121,7 @@ fn parse_snapshot(mut words: Words) -> Result<PastQuery, Refusal> {
             }
         }
         Some(b"delete") => SnapshotChange::Delete(snapshot_name(&mut words, USAGE)?),
+        Some(b"keep-cuts") => SnapshotChange::KeepCuts,
         Some(b"schedule") => {
             let (mut hourly, mut daily) = (None, None);
             while let Some(word) = words.keyword() {
@@ -179,6 +180,9 @@ pub(in crate::files) fn arguments(query: &PastQuery, f: &mut fmt::Formatter<'_>)
         PastQuery::ChangeSnapshots(SnapshotChange::Create { name, is_copied }) => {
             write!(f, " CREATE {name}{}", if *is_copied { " copy" } else { "" })
         }
+        PastQuery::ChangeSnapshots(SnapshotChange::KeepCuts) => f.write_str(" KEEP-CUTS"),
+        // No node takes this from a client.
+        PastQuery::ChangeSnapshots(SnapshotChange::PinCut(_)) => f.write_str(" PIN-CUT"),
         PastQuery::ChangeSnapshots(SnapshotChange::Delete(name)) => write!(f, " DELETE {name}"),
         PastQuery::ChangeSnapshots(SnapshotChange::Schedule { hourly, daily }) => {
             f.write_str(" SCHEDULE")?;

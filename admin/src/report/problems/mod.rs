@@ -3,6 +3,7 @@
 //! Each problem has a [`ProblemId`] that stays the same for as long as its cause lasts, whatever its message says and
 //! whichever node is asked.
 
+mod cuts;
 mod hooks;
 mod members;
 mod mirrors;
@@ -13,6 +14,7 @@ use std::fmt;
 pub use pickbox_types::problem_kind::ProblemKind;
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::cuts::of_cuts;
 pub use self::hooks::of_hook;
 pub(super) use self::members::of_members;
 pub use self::mirrors::of_mirrors;

@@ -82,6 +82,10 @@ fn preview(
             Ok((paths.fingerprint(), json!({ "paths": paths, "note": note })))
         }
         PreviewSource::Hold(id) => {
+            let mut pins = status.writers.iter().flat_map(|it| &it.pinned_cuts);
+            if pins.any(|it| it.id.to_string() == *id) {
+                return Ok((id.clone(), json!({})));
+            }
             let mut holds =
                 status.nodes.iter().flat_map(|node| &node.vitals).flat_map(|it| &it.holds);
             let ended = || CliError::Cluster(format!("The changes {id} are no longer held."));

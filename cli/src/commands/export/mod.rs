@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::Code;
+use pickbox_admin::node::Freshness;
 use pickbox_admin::table::bytes_words;
 use pickbox_client::ask::freshness;
 use pickbox_client::moment::AtArgument;
@@ -22,12 +23,15 @@ use pickbox_host::text::output::{StandardOutput, is_terminal, is_watched, say, s
 use pickbox_raft::terminal::{shell_path, shell_word};
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
+use pickbox_store::past::At;
+use pickbox_store::snapshots::SnapshotChange;
 use pickbox_trees::archive::Archive;
 use serde::Serialize;
 
 use self::copier::{CopyTally, TreeCopy};
 use self::directory::ExportDirectory;
 use crate::shared::history::view::PastView;
+use crate::shared::revert::services::cuts::CutServices;
 
 /// The archive is written in pieces of this size, which is that of a pipe.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -69,7 +73,8 @@ pub(crate) fn export(arguments: &ExportArguments, shared: &SharedFlags) -> Resul
         return Err(CliError::Usage(text.to_owned()));
     }
     let session = Session::open(shared, &[word])?;
-    let top = PastView::of_word(&session, &mut session.client()?, word, at, freshness(*local))?;
+    let at = whole_moment(&session, word, at, freshness(*local))?;
+    let top = PastView::of_word(&session, &mut session.client()?, word, &at, freshness(*local))?;
     if !top.is_there() {
         return Err(top.not_found(&session));
     }
@@ -110,6 +115,36 @@ pub(crate) fn export(arguments: &ExportArguments, shared: &SharedFlags) -> Resul
         return Err(CliError::Refused { code: Code::Gone, text });
     }
     Ok(exit)
+}
+
+/// The moment to export. If a service keeps replacing the files, the nodes are asked to keep the present ones.
+fn whole_moment(
+    session: &Session,
+    word: &str,
+    at: &AtArgument,
+    freshness: Freshness,
+) -> Result<AtArgument, CliError> {
+    let services = CutServices::of(session);
+    if services.is_empty() || matches!(at.0, At::Snapshot(_)) {
+        return Ok(at.clone());
+    }
+    let mut node = session.client()?;
+    // The path need not lead anywhere at present.
+    let Ok(PastView { path, .. }) =
+        PastView::of_word(session, &mut node, word, &AtArgument::NOW, Freshness::Local)
+    else {
+        return Ok(at.clone());
+    };
+    // A user who may only read is refused, and relies on the copies of the busy files.
+    if freshness == Freshness::Fresh
+        && services.are_changing(&path)
+        && let Ok(index) =
+            session.client()?.ask(|client| client.change_snapshots(SnapshotChange::KeepCuts))
+        && at.0 == At::Now
+    {
+        return Ok(AtArgument(At::Index(index)));
+    }
+    services.meant(&mut node, &path, &at.0, freshness).map(AtArgument)
 }
 
 /// A copy whose top keeps its last name, as it was written.

@@ -1,7 +1,7 @@
 //! `pickbox service list`.
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_admin::service_words::{lag_words, state_word, turn_words};
+use pickbox_admin::service_words::{cut_words, lag_words, state_word, turn_words};
 use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::{show_json, show_text, table};
@@ -88,6 +88,10 @@ fn for_people(all: &[Listed]) -> String {
         }
     }
     let mut text = table(&services);
+    text.extend(
+        all.iter()
+            .filter_map(|it| Some(format!("cuts of {}: {}\n", it.name, cut_words(&it.status)?))),
+    );
     if turns.len() > 1 {
         text.extend(["\n", &table(&turns)]);
     }

@@ -7,6 +7,6 @@
 pub(crate) mod hindrances;
 pub(crate) mod job;
 mod sending;
-mod services;
+pub(crate) mod services;
 mod space;
 pub(crate) mod summary;

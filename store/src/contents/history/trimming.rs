@@ -1,5 +1,6 @@
 //! Removes objects that are too old or too many. [`crate::thinning`] has the order.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::{Evicted, HistorySize, HistoryStore, ListedObject, lock};
@@ -7,8 +8,13 @@ use crate::content_id::ContentId;
 use crate::folder::FolderError;
 use crate::history_rows::HistoryKey;
 use crate::index::{Claims, IndexError, Reader};
+use crate::kept_cuts::{CutContents, contents_to_keep, room_for_cuts};
+use crate::record::FileId;
 use crate::thinning::{self, Directories, Lineage, OldVersion};
 use crate::time::Time;
+
+/// A version that was displaced less than this before the last change may still be on its way to the history.
+const ARRIVAL_MS: u64 = 60_000;
 
 /// Why the history could not be trimmed.
 #[derive(Debug)]
@@ -47,6 +53,8 @@ struct Unpinned {
     order: (Option<HistoryKey>, Time),
     content: ContentId,
     version: OldVersion,
+    /// Its file, if the list names one that is of no service.
+    other_file: Option<FileId>,
 }
 
 impl HistoryStore {
@@ -106,11 +114,47 @@ impl HistoryStore {
             Ok(())
         })?;
         objects.sort_unstable_by_key(|object| (object.order, object.content));
+        let of_cuts = self.contents_of_cuts(&self.claims(index)?, &objects, limits.0, limits.1)?;
+        let taken = total(objects.iter().filter(|it| of_cuts.contains(&it.content)));
+        objects.retain(|it| !of_cuts.contains(&it.content));
+        let limits = (limits.0.minus(taken), limits.1.minus(taken));
         let versions: Vec<_> = objects.iter().map(|object| object.version).collect();
         let (removed, borrowed) =
             thinning::to_remove_borrowing(&versions, &directories, limits.0, limits.1);
         self.usage().borrowed = borrowed;
         self.remove_all(index, removed.iter().filter_map(|at| Some(objects.get(*at)?.content)))
+    }
+
+    /// The objects of the [kept cuts](crate::kept_cuts) that this node has room for.
+    fn contents_of_cuts(
+        &self,
+        claims: &Claims,
+        objects: &[Unpinned],
+        share: HistorySize,
+        ceiling: HistorySize,
+    ) -> Result<BTreeSet<ContentId>, IndexError> {
+        let Some(cuts) = claims.kept_cuts() else { return Ok(BTreeSet::new()) };
+        let sizes: BTreeMap<_, _> =
+            objects.iter().map(|it| (it.content, it.version.bytes)).collect();
+        let mut services = BTreeMap::<_, CutContents>::new();
+        claims.each_of_cuts(|claim| {
+            let (service, content) = (services.entry(claim.service).or_default(), claim.content);
+            if let Some(bytes) = sizes.get(&content) {
+                service.add(cuts, claim.life, content, *bytes);
+            } else if claim.age_ms > ARRIVAL_MS
+                && !self.has_version(content)
+                && !claims.is_current(&content.0)?
+            {
+                service.add_lacking(cuts, claim.life);
+            }
+            Ok(())
+        })?;
+        let (others, mut files) =
+            (objects.iter().filter(|it| it.other_file.is_some()), BTreeSet::new());
+        let promised =
+            total(others.clone().filter(|it| it.version.is_young && files.insert(it.other_file)));
+        let room = room_for_cuts(share, total(others), ceiling.minus(promised));
+        Ok(contents_to_keep(cuts, &services.into_values().collect::<Vec<_>>(), room))
     }
 
     fn is_disk_short(&self) -> bool {
@@ -192,6 +236,10 @@ impl HistoryStore {
     }
 }
 
+fn total<'a>(objects: impl Iterator<Item = &'a Unpinned>) -> HistorySize {
+    objects.fold(HistorySize::default(), |sum, it| sum.plus(HistorySize::one(it.version.bytes)))
+}
+
 fn describe(
     claims: &Claims,
     object: &ListedObject,
@@ -213,5 +261,7 @@ fn describe(
         None => (Lineage::Unlisted, false),
     };
     let version = OldVersion { lineage, bytes, is_busy, is_young: false };
-    Ok(Unpinned { order: (row.map(|row| row.key), since), content, version })
+    let other_file =
+        row.as_ref().filter(|row| !claims.is_of_service(&row.path)).map(|row| row.file);
+    Ok(Unpinned { order: (row.map(|row| row.key), since), content, version, other_file })
 }

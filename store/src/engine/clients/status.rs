@@ -25,6 +25,7 @@ impl Engine {
     fn undecided(&self) -> usize {
         let flights = self.outbound.in_flight.iter().flat_map(|in_flight| &in_flight.flights);
         self.pending.active_count()
+            + self.cuts.pending_count()
             + self.other_outgoing().count()
             + flights.filter(|flight| matches!(flight, Flight::Api(_) | Flight::Forgotten)).count()
             + self.outbound.api_writes.len()
@@ -99,6 +100,7 @@ impl Engine {
                 self.index.rules(),
                 self.index.locks(),
                 self.index.services(),
+                self.index.snapshots(),
             ),
             services,
             mirror_contacts: self.clients.mirrors.contacts(self.clock.now_ms),

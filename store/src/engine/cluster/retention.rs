@@ -70,7 +70,12 @@ impl Engine {
             self.propose_upkeep(op);
         } else if self.index.history_rows() > rows_max {
             let page = self.index.history_before(thinning.cursor(), PAGE_ROWS)?;
-            thinning.read(&page, rows_max, |path| !matches!(self.index.resolve(path), Ok(None)));
+            thinning.read(
+                &page,
+                rows_max,
+                |path| !matches!(self.index.resolve(path), Ok(None)),
+                |row| row.is_in_cut(self.index.snapshots().cuts(), self.index.services()),
+            );
         } else {
             *thinning = RowThinning::default();
             return Ok(());

@@ -12,7 +12,11 @@ pub(super) const PAGE_ROWS: usize = 8_192;
 /// One round of thinning.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct RowThinning {
-    /// The rows that were read so far, newest first.
+    /// The last row that was read.
+    cursor: Option<HistoryKey>,
+    /// The number of rows that stay for the kept cuts.
+    spared: u64,
+    /// The other rows that were read so far, newest first.
     keys: Vec<HistoryKey>,
     versions: Vec<OldVersion>,
     directories: Directories,
@@ -25,34 +29,43 @@ pub(in crate::engine) struct RowThinning {
 impl RowThinning {
     /// The row before which the next page begins.
     pub(super) fn cursor(&self) -> Option<HistoryKey> {
-        self.keys.last().copied()
+        self.cursor
     }
 
-    /// Takes in the next page. After the last one, chooses rows so that at most `rows_max` are left.
+    /// Takes in the next page. After the last one, chooses rows so that at most `rows_max` are left. Up to half of
+    /// them are those of the newest kept cuts.
     pub(super) fn read(
         &mut self,
         page: &[HistoryRow],
         rows_max: u64,
         exists: impl Fn(&RelPath) -> bool,
+        is_in_cut: impl Fn(&HistoryRow) -> bool,
     ) {
-        let version = |row: &HistoryRow| OldVersion {
+        let mut version = |row: &HistoryRow| OldVersion {
             lineage: Lineage::of(row, self.directories.above(&row.path, &exists)),
             bytes: 0,
             is_busy: false,
             is_young: self.newest_ms.get_or_insert(row.wall_ms).abs_diff(row.wall_ms) < YOUNG_MS,
         };
-        self.keys.extend(page.iter().map(|row| row.key));
-        self.versions.extend(page.iter().map(version));
+        for row in page {
+            self.cursor = Some(row.key);
+            if self.spared < rows_max / 2 && is_in_cut(row) {
+                self.spared += 1;
+            } else {
+                self.keys.push(row.key);
+                self.versions.push(version(row));
+            }
+        }
         if page.len() == PAGE_ROWS {
             return;
         }
-        let Self { mut keys, mut versions, directories, .. } = std::mem::take(self);
+        let Self { mut keys, mut versions, directories, spared, .. } = std::mem::take(self);
         keys.reverse();
         versions.reverse();
         let removed = to_remove(
             &versions,
             &directories,
-            HistorySize { objects: rows_max, ..HistorySize::ALL },
+            HistorySize { objects: rows_max.saturating_sub(spared), ..HistorySize::ALL },
         );
         self.chosen = removed.into_iter().filter_map(|at| keys.get(at).copied()).collect();
     }
@@ -64,5 +77,25 @@ impl RowThinning {
     /// The rows for one entry.
     pub(super) fn take_chosen(&mut self) -> Vec<HistoryKey> {
         self.chosen.split_off(self.chosen.len().saturating_sub(PRUNE_ROWS_MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::agreed::world::{World, file};
+
+    #[test]
+    fn the_rows_of_the_newest_cuts_stay_and_the_list_gets_short_enough() {
+        let mut world = World::new();
+        for number in 0..=100 {
+            world.put(1, "f", file(&number.to_string()));
+        }
+        let rows = world.index.history_before(None, PAGE_ROWS).unwrap();
+        let of_cuts: Vec<_> = rows.iter().step_by(3).map(|row| row.key).collect();
+        let mut thinning = RowThinning::default();
+        thinning.read(&rows, 20, |_| true, |row| of_cuts.contains(&row.key));
+        let chosen = thinning.take_chosen();
+        assert!(chosen.len() >= 80 && !of_cuts[..10].iter().any(|key| chosen.contains(key)));
     }
 }

@@ -201,6 +201,17 @@ impl Engine {
         Ok(false)
     }
 
+    /// Whether a deleted path was an object or a ref of a repository that still has a place for packed ones. This asks the
+    /// disk, since the rows of a service are behind its cut.
+    pub(in crate::engine) fn is_packed_on_disk(&self, path: &RelPath) -> bool {
+        let Some((parent, name)) = path.split() else { return false };
+        let Some((objects, fan_out)) = parent.split() else { return false };
+        if is_loose_object(&fan_out, &name) || is_part_of_pack(&fan_out, &name) {
+            return self.has_of_git(&objects, "pack");
+        }
+        repository_of_refs(&parent).is_some_and(|it| self.has_of_git(&it, "packed-refs"))
+    }
+
     /// Whether a row was a table of refs, or the lock of one, in a repository that still has its list of tables. git
     /// writes a table for each ref of a push, and deletes it when it merges tables.
     fn is_merged_table(&self, row: &Placed) -> Result<bool, Fatal> {

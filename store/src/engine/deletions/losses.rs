@@ -95,7 +95,7 @@ impl Engine {
     }
 
     /// Whether the rule `hold=never` covers a path.
-    pub(super) fn is_never_held(&self, path: &RelPath, is_directory: bool) -> bool {
+    pub(in crate::engine) fn is_never_held(&self, path: &RelPath, is_directory: bool) -> bool {
         self.index.rules().policy(path.as_bytes(), is_directory).hold == Holding::Never
     }
 

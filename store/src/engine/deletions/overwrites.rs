@@ -27,6 +27,7 @@ use crate::engine::state::Engine;
 use crate::folder::Space;
 use crate::history_rows::HistoryFilter;
 use crate::ignored::is_ignore_file;
+use crate::kept_cuts::GuardTerms;
 use crate::op::{Change, Op};
 use crate::placed::{Hold, LocalId, Placed};
 use crate::reconcile::{Decision, Part};
@@ -77,6 +78,23 @@ impl Engine {
         self.deletions.overwrites.rule != BrakeRule::Off
             && self.index.level() >= Level::RULES
             && self.index.members().members.len() > 1
+    }
+
+    /// The terms for weighing a cut. A cut does not wait for answers, so the room is asked for before it matters.
+    pub(in crate::engine) fn guard_terms(&mut self) -> Result<GuardTerms, Fatal> {
+        let overwrites = if self.has_brake() {
+            self.ask_for_room(ASK_SELDOM_MS)?;
+            self.deletions.overwrites.rule
+        } else {
+            BrakeRule::Off
+        };
+        Ok(GuardTerms {
+            deletions: self.deletions.held.rule,
+            overwrites,
+            room: self.deletions.overwrites.count.room,
+            size: self.folder_size(),
+            last: self.index.position().index,
+        })
     }
 
     /// Weighs the change of a queued row. Holds it if it is one overwrite too many.
@@ -287,7 +305,7 @@ impl Engine {
         self.is_in_snapshot(version) && needed <= state.count.pinnable_bytes.max(ROOM_MIN.bytes)
     }
 
-    fn is_in_snapshot(&self, version: DisplacedVersion) -> bool {
+    pub(in crate::engine) fn is_in_snapshot(&self, version: DisplacedVersion) -> bool {
         self.index.snapshots().all().iter().any(|snapshot| snapshot.index >= version.made)
     }
 

@@ -18,6 +18,7 @@ use crate::history_rows::Reason;
 use crate::index::Claims;
 use crate::locate::Catalog;
 use crate::record::Body;
+use crate::snapshots::SnapshotKind;
 
 /// Contents that each kind of work looks for in one tick, some 20 us each.
 const PER_TICK: usize = 512;
@@ -76,6 +77,10 @@ impl Engine {
     pub(in crate::engine) fn pins_changed(&mut self) {
         self.keeping.has_new_pins = true;
         self.keeping.wanted.hurry();
+        // The pin of a cut can be for an earlier moment, whose contents are displaced already.
+        if self.index.snapshots().all().iter().any(|it| it.kind == SnapshotKind::Held) {
+            self.keeping.audit_again();
+        }
         let newest = self.index.snapshots().newest_copied();
         if newest > self.keeping.audit.copied {
             self.keeping.audit_again();

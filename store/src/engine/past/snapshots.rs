@@ -11,7 +11,7 @@ use crate::snapshots::SnapshotChange;
 impl Engine {
     /// Proposes a change of the snapshots.
     pub(super) fn change_snapshots(&mut self, request: Request, change: SnapshotChange) {
-        if self.index.past().is_some() {
+        if self.index.level() >= change.level() {
             self.take_write(ApiWrite::new(request, Op::Snapshot(change)));
         } else {
             // The entry would stop every member that runs a former version.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{ServiceAction, ServiceEntry, ServiceRefusal, TurnReport};
+use crate::cuts::CutMode;
 use crate::files::Index;
 use crate::name::RelPath;
 use crate::writers::Writer;
@@ -37,6 +38,20 @@ pub struct ServiceRecord {
     pub failures_ms: Vec<u64>,
     /// The nodes whose daemons have started since the writer last renewed its lock.
     pub restarted: BTreeSet<String>,
+    /// The nodes on which the admin has declared that nothing but the service reads its files.
+    pub without_readers: BTreeSet<String>,
+    /// The latest runs of entries at which its directory is a cut, the oldest first.
+    pub cut_runs: Vec<CutRun>,
+}
+
+/// The most runs of cuts that a record remembers.
+const CUT_RUNS_MAX: usize = 8;
+
+/// The entries from a cut until the service next ran without cuts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CutRun {
+    first: Index,
+    last: Option<Index>,
 }
 
 /// What the admin wants of a service.
@@ -119,6 +134,10 @@ pub struct Turn {
     pub ended_ms: Option<u64>,
     /// Whether it has ended, and all its changes are in the log.
     pub is_sent: bool,
+    /// How its changes reach the log. Cuts end when it is sent.
+    pub cuts: CutMode,
+    /// Whether cuts were on until then.
+    pub had_cuts: bool,
 }
 
 /// How far the start of a service has come.
@@ -182,6 +201,13 @@ pub enum ServiceState {
     Removed,
 }
 
+impl Turn {
+    fn mark_sent(&mut self) {
+        self.had_cuts |= self.cuts == CutMode::On;
+        (self.is_sent, self.cuts) = (true, CutMode::Off);
+    }
+}
+
 impl ServiceOrder {
     /// Why no turn may begin.
     #[must_use]
@@ -231,6 +257,44 @@ impl ServiceRecord {
     #[must_use]
     pub fn unsent(&self) -> Option<&Turn> {
         self.turns.last().filter(|turn| !turn.is_sent)
+    }
+
+    /// Whether a recent turn has had cuts, so that its past is taken back in whole cuts.
+    #[must_use]
+    pub fn uses_cuts(&self) -> bool {
+        self.turns.iter().any(|turn| turn.had_cuts || turn.cuts == CutMode::On)
+    }
+
+    /// Whether its directory is known to have been a cut at this entry.
+    #[must_use]
+    pub fn was_cut_at(&self, index: Index) -> bool {
+        self.cut_runs.iter().any(|it| it.first <= index && it.last.is_none_or(|last| index <= last))
+    }
+
+    /// Returns whether the cut at this entry begins a run.
+    pub(super) fn note_cut(&mut self, index: Index) -> bool {
+        let begins = self.cut_runs.last().is_none_or(|it| it.last.is_some());
+        if begins {
+            self.cut_runs.push(CutRun { first: index, last: None });
+            self.cut_runs.drain(..self.cut_runs.len().saturating_sub(CUT_RUNS_MAX));
+        }
+        begins
+    }
+
+    /// If cuts are on before the service starts, its directory counts as the first one.
+    fn follow_cut_mode(&mut self, index: Index) {
+        let Some(&Turn { cuts, phase, .. }) = self.unsent() else { return };
+        match (cuts, self.cut_runs.last_mut()) {
+            (CutMode::On, _) if phase != TurnPhase::Started => _ = self.note_cut(index),
+            (CutMode::Off | CutMode::Failed, Some(run)) => _ = run.last.get_or_insert(index),
+            _ => {}
+        }
+    }
+
+    /// The turn whose changes reach the log only in cuts.
+    #[must_use]
+    pub fn cut_turn(&self) -> Option<&Turn> {
+        self.turns.last().filter(|turn| turn.cuts == CutMode::On)
     }
 
     /// What is wrong with it on a node.
@@ -357,12 +421,22 @@ impl ServiceRecord {
                     self.order = ServiceOrder::Run;
                 }
             }
-            (ServiceAction::Leave, _) => _ = self.hosts.remove(entry.node),
+            (ServiceAction::Leave, _) => {
+                self.hosts.remove(entry.node);
+                self.without_readers.remove(entry.node);
+            }
+            (ServiceAction::NoReaders(true), _) => {
+                self.without_readers.insert(entry.node.to_owned());
+            }
+            (ServiceAction::NoReaders(false), _) => _ = self.without_readers.remove(entry.node),
             (ServiceAction::Stand { trouble, .. }, _) => {
                 self.hosts.insert(entry.node.to_owned(), *trouble);
             }
             (ServiceAction::Report(token, report), _) => {
                 self.report(*token, *report, entry.wall_ms);
+                if matches!(report, TurnReport::Cuts(_) | TurnReport::Started) {
+                    self.follow_cut_mode(entry.index);
+                }
             }
             (ServiceAction::Restore(_), _) if self.running().is_some() => {
                 return Err(ServiceRefusal::NotStopped);
@@ -410,7 +484,9 @@ impl ServiceRecord {
         let Some((turn, earlier)) = self.turns.split_last_mut() else { return };
         match report {
             _ if turn.token != token => {}
-            TurnReport::Sent => turn.is_sent = turn.end.is_some(),
+            TurnReport::Sent if turn.end.is_some() => turn.mark_sent(),
+            TurnReport::Cuts(mode) if !turn.is_sent => turn.cuts = mode,
+            TurnReport::Sent | TurnReport::Cuts(_) => {}
             _ if turn.end.is_some() => {}
             TurnReport::GaveUpWaiting => {
                 if let Some(former) = earlier.last().filter(|it| !it.is_sent) {
@@ -430,7 +506,9 @@ impl ServiceRecord {
                 }
             }
             TurnReport::Ended { how, is_sent } => {
-                turn.is_sent = is_sent;
+                if is_sent {
+                    turn.mark_sent();
+                }
                 self.end_turn(how, wall_ms);
             }
         }

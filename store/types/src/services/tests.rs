@@ -93,6 +93,20 @@ fn a_host_that_failed_to_start_is_marked_until_such_a_host_works() {
 }
 
 #[test]
+fn after_a_fallback_the_directory_is_a_cut_only_from_the_next_one_on() {
+    use crate::cuts::CutMode::{Failed, On};
+    use TurnReport::{Cuts, Started};
+    let mut log = Log::default();
+    log.claim("a");
+    for report in [Cuts(On), Started, Cuts(Failed), Cuts(On)] {
+        log.act("a", ServiceAction::Report(log.token, report)).unwrap();
+    }
+    log.services.note_cut(&path(), Index::new(8));
+    let cuts = (0..10).filter(|at| log.record().was_cut_at(Index::new(*at)));
+    assert_eq!(cuts.collect::<Vec<_>>(), [3, 4, 5, 8, 9]);
+}
+
+#[test]
 fn only_the_end_of_a_restore_lets_the_service_start() {
     let mut log = Log::default();
     let restore = |index| ServiceAction::Restore(Index::new(index));

@@ -56,7 +56,7 @@ fn held_changes_keep_a_service_on_its_host_until_they_are_decided() {
     fs::create_dir_all(cluster.path(0, "app/many")).unwrap();
     (0..30).for_each(|number| cluster.write(0, &format!("app/many/{number}"), "text"));
     cluster.await_converged();
-    let [first, second] = pair(&cluster, "", r#"mv "$F/app/many" away"#);
+    let [first, second] = pair(&cluster, "--no-cuts", r#"mv "$F/app/many" away"#);
     // The first move finds them after the stop, and the second one before it.
     for _ in 0..2 {
         cluster.assert_prints(
@@ -73,7 +73,7 @@ fn held_changes_keep_a_service_on_its_host_until_they_are_decided() {
     };
     terminate(first);
     await_waiting(&cluster);
-    let again = own(&cluster, 0, "", SERVICE);
+    let again = own(&cluster, 0, "--no-cuts", SERVICE);
     cluster.await_content("app/turns", "0\n0\n0\n");
     terminate(again);
     assert!(cluster.ask(0, "APPROVE all").unwrap().starts_with("OK"));

@@ -9,10 +9,10 @@ use pickbox_tests::sqlite_transactions::SqliteShell;
 use super::services::{own, stop};
 use crate::locks::{finish, start};
 
-/// A cluster whose first node runs a service in `app`.
+/// A cluster whose first node runs a service in `app`, without cuts.
 fn with_service() -> (Cluster, Child) {
     let cluster = Cluster::start(3);
-    let owner = own(&cluster, 0, "--ttl 60", "exec sleep 600");
+    let owner = own(&cluster, 0, "--ttl 60 --no-cuts", "exec sleep 600");
     cluster.await_content("app/turns", "0\n");
     (cluster, owner)
 }
@@ -27,7 +27,7 @@ fn save(cluster: &Cluster, paths: &[&str], text: &str) -> String {
 
 /// Checks that a command and its dry run are refused for a reason, and returns the commands that it offers.
 #[track_caller]
-fn refused(cluster: &Cluster, node: usize, words: &[&str], why: &str) -> Vec<String> {
+pub(super) fn refused(cluster: &Cluster, node: usize, words: &[&str], why: &str) -> Vec<String> {
     cluster.assert_prints(node, &[words, &["--dry-run"]].concat(), 1, &[why]);
     let (text, code) = cluster.pickbox(node, words);
     assert!(code == Some(1) && text.matches(why).count() == 1, "{text}");
@@ -35,7 +35,7 @@ fn refused(cluster: &Cluster, node: usize, words: &[&str], why: &str) -> Vec<Str
 }
 
 #[track_caller]
-fn paste(cluster: &Cluster, command: &str) {
+pub(super) fn paste(cluster: &Cluster, command: &str) {
     finish(start(cluster, 0, &format!(r#""$P" {command}"#)), 0, "");
 }
 

@@ -23,6 +23,8 @@ tests:
       - {series: 'pickbox_problem{instance="a",cluster="c",kind="service-down",directory="wiki"}', values: '1x120'}
       - {series: 'pickbox_problem{instance="a",cluster="c",kind="service-failing",directory="blog"}', values: '1x120'}
       - {series: 'pickbox_problem{instance="a",cluster="c",kind="no-standby",directory="shop"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="cut-pinned",directory="shop"}', values: '1x120'}
+      - {series: 'pickbox_problem{instance="a",cluster="c",kind="cuts-failed",directory="shop"}', values: '1x120'}
       - {series: 'pickbox_ready', values: '0x120'}
       - {series: 'pickbox_commit_index', values: '9x120'}
       - {series: 'pickbox_placed_index', values: '8x120'}
@@ -39,6 +41,7 @@ tests:
           - {labels: '{alertname="PickboxAlarm"}', value: 2}
           - {labels: '{alertname="PickboxBlocked"}', value: 1}
           - {labels: '{alertname="PickboxConflicts"}', value: 1}
+          - {labels: '{alertname="PickboxCuts"}', value: 2}
           - {labels: '{alertname="PickboxDeletionsHeld"}', value: 1}
           - {labels: '{alertname="PickboxDigestsDiffer"}', value: 1}
           - {labels: '{alertname="PickboxDiskFull"}', value: 1}

@@ -27,7 +27,14 @@ const SNAPSHOTS_MAX: usize = 4;
 pub(super) struct WorkingMoment {
     /// Its index, or the name of its snapshot.
     pub(super) name: String,
+    pub(super) index: Index,
     pub(super) wall_ms: u64,
+}
+
+impl WorkingMoment {
+    fn at(index: Index, wall_ms: u64) -> Self {
+        Self { name: index.to_string(), index, wall_ms }
+    }
 }
 
 enum Trial {
@@ -44,37 +51,51 @@ pub(super) struct MomentSearch<'a> {
     pub(super) service: &'a SubjectService,
     pub(super) now: Index,
     pub(super) probe: ContentProbe,
+    /// Whether a moment works at which the directory was as it is now.
+    pub(super) accepts_present: bool,
 }
 
 impl MomentSearch<'_> {
     /// The moment itself if it works, and else the nearest before it and after it that were found.
     pub(super) fn around(mut self, at: Index) -> Result<Vec<WorkingMoment>, CliError> {
-        let mut snapshots = self.node.ask(|client| client.snapshots(Freshness::Local))?.snapshots;
-        let distance = |index: Index| index.get().abs_diff(at.get());
-        snapshots.sort_by_key(|it| distance(it.index));
-        let mut moments = Vec::new();
-        'sides: for towards in [Towards::Earlier, Towards::Later] {
-            let found = self.walk(at, towards)?;
-            let nearer = snapshots.iter().filter(|it| {
-                (it.index > at) == (towards == Towards::Later)
-                    && found.is_none_or(|index| distance(it.index) < distance(index))
-            });
-            for snapshot in nearer.take(SNAPSHOTS_MAX) {
-                if let Trial::Works = self.trial(snapshot.index)? {
-                    moments.push(WorkingMoment {
-                        name: snapshot.name.to_string(),
-                        wall_ms: snapshot.wall_ms,
-                    });
-                    continue 'sides;
-                }
-            }
-            if let Some(index) = found {
-                let moment = AtArgument(At::Index(index)).resolve(self.node, Freshness::Local)?;
-                moments.push(WorkingMoment { name: index.to_string(), wall_ms: moment.wall_ms });
-            }
-        }
+        let mut moments = Vec::from_iter(self.nearest(at, Towards::Earlier)?);
+        moments.extend(self.nearest(at, Towards::Later)?);
         moments.dedup_by(|one, other| one.name == other.name);
         Ok(moments)
+    }
+
+    /// The same in one direction.
+    pub(super) fn nearest(
+        &mut self,
+        at: Index,
+        towards: Towards,
+    ) -> Result<Option<WorkingMoment>, CliError> {
+        let mut list = self.node.ask(|client| client.snapshots(Freshness::Local))?;
+        let (found, distance) =
+            (self.walk(at, towards)?, |index: Index| index.get().abs_diff(at.get()));
+        let is_nearer = |index: Index| {
+            (index > at) == (towards == Towards::Later)
+                && found.is_none_or(|found| distance(index) < distance(found))
+        };
+        list.snapshots.sort_by_key(|it| distance(it.index));
+        let snapshots = list.snapshots.iter().filter(|it| is_nearer(it.index)).take(SNAPSHOTS_MAX);
+        let snapshots = snapshots.map(|it| WorkingMoment {
+            name: it.name.to_string(),
+            index: it.index,
+            wall_ms: it.wall_ms,
+        });
+        let cuts = list.cuts.iter().filter(|it| is_nearer(it.index));
+        let mut nearer: Vec<_> =
+            snapshots.chain(cuts.map(|it| WorkingMoment::at(it.index, it.changed_ms))).collect();
+        nearer.sort_by_key(|it| distance(it.index));
+        for moment in nearer {
+            if let Trial::Works = self.trial(moment.index)? {
+                return Ok(Some(moment));
+            }
+        }
+        let Some(index) = found else { return Ok(None) };
+        let moment = AtArgument(At::Index(index)).resolve(self.node, Freshness::Local)?;
+        Ok(Some(WorkingMoment::at(index, moment.wall_ms)))
     }
 
     /// Goes from one lost content to another version of its file, until nothing is lost.
@@ -82,6 +103,7 @@ impl MomentSearch<'_> {
         let mut beginnings = Vec::new();
         for stride in STRIDES {
             match self.trial(at)? {
+                Trial::Works if self.service.uses_cuts() => return Ok(Some(at)),
                 Trial::Works => {
                     // The other files are closest to a version of a database when it has just arrived.
                     return Ok(Some(match beginnings.into_iter().filter(|it| *it <= at).max() {
@@ -106,7 +128,7 @@ impl MomentSearch<'_> {
     }
 
     fn trial(&mut self, at: Index) -> Result<Trial, CliError> {
-        let Self { node, service, now, probe } = self;
+        let Self { node, service, now, probe, accepts_present } = self;
         let (directory, torn_after) = (service.whole(*now), service.torn_after());
         match node.ask(|client| client.entry_at(directory.path, at)) {
             Ok(entry) if entry.is_some() || directory.path.is_root() => {}
@@ -120,7 +142,7 @@ impl MomentSearch<'_> {
         let mut plan = directory.plan(&mut node.watched_past(), at, LaterItems::Remove)?;
         leave_out_ignored(node, directory, &mut plan, at)?;
         let changes = directory.changes(&plan);
-        if changes.is_empty() && torn_after.is_none() {
+        if changes.is_empty() && torn_after.is_none() && !*accepts_present {
             return Ok(Trial::Pointless);
         }
         Ok(probe.first_lost(node, changes)?.map_or(Trial::Works, |it| Trial::Lacks(it.path)))

@@ -108,7 +108,9 @@ impl ServiceReview<'_> {
             flaw => flaw,
         };
         if let Some(flaw) = flaw {
-            let moments = MomentSearch { node, service, now: job.now, probe }.around(at)?;
+            let moments =
+                MomentSearch { node, service, now: job.now, probe, accepts_present: false }
+                    .around(at)?;
             let also = obstacle.map(|it| format!(" Also, {it}.")).unwrap_or_default();
             return Ok(Some(format!("{flaw}.{also}\n{}", self.offer(service, &moments))));
         }
@@ -199,6 +201,13 @@ impl ServiceReview<'_> {
             return Ok(Some(format!(
                 "this would remove {path}, but keep later changes that may refer to it"
             )));
+        }
+        if service.uses_cuts()
+            && likeness != Likeness::Exact
+            && directory.path.is_within(self.request.concern.top)
+        {
+            let why = "this would mix the files of several cuts (to take back only a part, name a path inside it)";
+            return Ok(Some(why.to_owned()));
         }
         let is_torn = likeness != Likeness::Partial
             && directory.job_under_way(&mut node.watched_past(), mark.after)?.is_some();

@@ -74,6 +74,10 @@ impl SubjectService {
         WholeDirectory { path: &self.directory, now }
     }
 
+    pub(super) fn uses_cuts(&self) -> bool {
+        self.record.as_ref().is_some_and(ServiceRecord::uses_cuts)
+    }
+
     pub(super) fn order(&self) -> Option<&ServiceOrder> {
         self.record.as_ref().map(|it| &it.order)
     }

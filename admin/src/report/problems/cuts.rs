@@ -1,0 +1,82 @@
+//! The problems of a service's cuts.
+
+use pickbox_types::cuts::{CutMode, CutTrouble};
+use pickbox_types::kept_cuts::PinnedCut;
+use pickbox_types::writers::WriterStatus;
+
+use super::{Problem, ProblemKind};
+use crate::report::service_words::mass_change_words;
+
+/// All of them, still without their directory.
+pub(in crate::report) fn of_cuts(status: &WriterStatus) -> impl Iterator<Item = Problem> {
+    of_writer(status).into_iter().chain(status.pinned_cuts.iter().map(|it| of_pin(status, it)))
+}
+
+fn of_writer(status: &WriterStatus) -> Option<Problem> {
+    let WriterStatus { directory, writer, cuts, .. } = status;
+    let (kind, text) = match (status.cut_mode()?, cuts.as_ref().and_then(|it| it.trouble)) {
+        (CutMode::Failed, trouble) => {
+            let text = format!(
+                "the service in {directory} is replicated file by file, so it may lose data or fail to start after a \
+                 takeover. Its cuts kept failing{}",
+                cause_and_remedy(trouble)
+            );
+            (ProblemKind::CutsFailed, text)
+        }
+        (CutMode::On, Some(CutTrouble::NoRoom)) => {
+            let text = format!(
+                "the changes of the service in {directory} are not replicated, because {writer} or too many other \
+                 nodes have no room for its next cut: free or add disk space for a copy of the changed files"
+            );
+            (ProblemKind::CutNoRoom, text)
+        }
+        (CutMode::On, Some(CutTrouble::Outsider)) => {
+            let text = format!(
+                "a process outside the service in {directory} writes to its files. It is not paused for cuts, so a \
+                 takeover can find those files damaged: run it as a part of the service, or add them to \
+                 .pickboxignore"
+            );
+            (ProblemKind::CutOutsider, text)
+        }
+        _ => return None,
+    };
+    let files = cuts.as_ref().map(|it| it.files.join(", ")).filter(|it| !it.is_empty());
+    Some(Problem::new(kind, writer, text).with_detail(files))
+}
+
+fn cause_and_remedy(trouble: Option<CutTrouble>) -> &'static str {
+    match trouble {
+        Some(CutTrouble::TooSlow) => {
+            ", because the changed files cannot be copied within the longest pause: put the folder on XFS or Btrfs, \
+             raise --max-pause, add files that it can rebuild to .pickboxignore, or use the database's own replication"
+        }
+        Some(CutTrouble::NoPause) => {
+            ", because it could not be paused in time: read the messages of `pickbox own` on that host, and raise \
+             --max-pause if the host or its disk is slow"
+        }
+        Some(CutTrouble::Unreadable) => {
+            ", because some files cannot be read or replicated: fix what `pickbox why` reports for them, or add them to \
+             .pickboxignore"
+        }
+        Some(CutTrouble::BusyDatabase) => {
+            ", because an SQLite database was always in a transaction that cannot be rolled back in a copy: set its \
+             journal_mode to WAL or DELETE"
+        }
+        Some(CutTrouble::Outsider) => {
+            ", because a process outside the service changes its files during the pauses: run that as a part of the \
+             service, or add the files to .pickboxignore"
+        }
+        Some(CutTrouble::NoRoom) | None => ": find the cause in the daemon's log on that host",
+    }
+}
+
+fn of_pin(status: &WriterStatus, pin: &PinnedCut) -> Problem {
+    let id = pin.id.to_string();
+    let text = format!(
+        "the service in {} has {}. That is replicated, and the cut before it is pinned: run `pickbox approve {id}` to \
+         accept it, or `pickbox reject {id}` to return the whole directory to that cut",
+        status.directory,
+        mass_change_words(pin)
+    );
+    Problem { hold: Some(id), ..Problem::new(ProblemKind::CutPinned, &status.writer, text) }
+}

@@ -1,0 +1,104 @@
+//! The pinned cuts of services. They are listed and decided like holds, but the cluster has them as snapshots.
+
+use pickbox_admin::holds::{HoldReport, ReportedPath};
+use pickbox_admin::node::Freshness;
+use pickbox_admin::service_words::mass_change_words;
+use pickbox_client::Session;
+use pickbox_client::moment::AtArgument;
+use pickbox_host::exit::CliError;
+use pickbox_store::kept_cuts::PinnedCut;
+use pickbox_store::name::RelPath;
+use pickbox_store::record::Body;
+use pickbox_store::snapshots::{SnapshotChange, SnapshotKind};
+use pickbox_trees::restore::LaterItems;
+use pickbox_trees::whole::WholeDirectory;
+
+/// One of them.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct ServicePin {
+    pub(crate) directory: RelPath,
+    pub(crate) cut: PinnedCut,
+    /// The present writer, which counts as the node that holds it.
+    writer: String,
+    /// Whether that is the node that is asked.
+    pub(crate) is_own: bool,
+}
+
+impl ServicePin {
+    pub(crate) fn all(session: &Session) -> Result<Vec<Self>, CliError> {
+        // The status asks all nodes, so it is fetched only if there is a pin. An old daemon has no snapshots.
+        let list =
+            session.client().and_then(|mut node| node.ask(|it| it.snapshots(Freshness::Local)));
+        if !list.is_ok_and(|list| list.snapshots.iter().any(|it| it.kind == SnapshotKind::Held)) {
+            return Ok(Vec::new());
+        }
+        let (status, mut all) = (session.status()?, Vec::new());
+        for it in &status.writers {
+            let Some(record) = &it.service else { continue };
+            all.extend(it.pinned_cuts.iter().map(|cut| Self {
+                directory: record.directory.clone(),
+                cut: cut.clone(),
+                writer: it.writer.clone(),
+                is_own: it.writer == status.node_id,
+            }));
+        }
+        Ok(all)
+    }
+
+    /// The one with an id, or for `all` those of the node that is asked.
+    pub(crate) fn chosen(session: &Session, choice: &str) -> Result<Vec<Self>, CliError> {
+        let mut all = Self::all(session)?;
+        all.retain(|it| it.has_id(choice) || it.is_own && choice.eq_ignore_ascii_case("all"));
+        Ok(all)
+    }
+
+    pub(crate) fn has_id(&self, id: &str) -> bool {
+        self.cut.id.to_string() == id
+    }
+
+    pub(crate) fn report(&self) -> HoldReport {
+        let PinnedCut { index, since_ms, files, lacks_room, .. } = self.cut;
+        HoldReport {
+            hold_id: self.cut.id.to_string(),
+            node_id: self.writer.clone(),
+            since: since_ms / 1_000,
+            files,
+            directories: 0,
+            paths: vec![ReportedPath(self.directory.clone())],
+            overwritten: if lacks_room { files } else { 0 },
+            undo_since: Some(index.get()),
+        }
+    }
+
+    /// What happened, and the commands that decide it.
+    pub(super) fn advice(&self) -> String {
+        let (id, change) = (&self.cut.id, mass_change_words(&self.cut));
+        format!(
+            "\n{id}: the service in ./{} has {change}. That is replicated, and the cut before it is pinned as the \
+             snapshot @{id}.\nTo list the files that differ from it:\n  pickbox held --files {id}\n\
+             To accept the changes:\n  pickbox approve {id}\n\
+             To return the whole directory to that cut, without anything written since:\n  pickbox reject {id}\n\
+             If such changes are routine there:\n  pickbox rule set PATTERN hold=never\n",
+            self.directory
+        )
+    }
+
+    /// The files that were deleted or overwritten since the cut.
+    pub(crate) fn files(&self, session: &Session) -> Result<Vec<ReportedPath>, CliError> {
+        let mut node = session.client()?;
+        let now = AtArgument::NOW.resolve(&mut node, Freshness::Local)?.index;
+        let directory = WholeDirectory { path: &self.directory, now };
+        let plan = directory.plan(&mut node.watched_past(), self.cut.index, LaterItems::Remove)?;
+        let mut files = directory.changes(&plan);
+        files.retain(|it| it.written().is_some_and(|body| *body != Body::Directory));
+        files.sort_by(|one, other| one.path.cmp(&other.path));
+        Ok(files.into_iter().map(|it| ReportedPath(it.path.clone())).collect())
+    }
+
+    /// Ends the pin, and returns the sentence for that.
+    pub(crate) fn release(&self, session: &Session) -> Result<String, CliError> {
+        let change = SnapshotChange::Delete(self.cut.id.clone());
+        session.client()?.ask(|client| client.change_snapshots(change))?;
+        Ok(format!("The cut {} is no longer pinned.", self.cut.id))
+    }
+}
