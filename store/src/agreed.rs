@@ -14,7 +14,7 @@
 //!   the last change in the log wins.
 //! - If two different things are created at one name, the first keeps it. A directory that is renamed into a name
 //!   takes it from one that was only created there.
-//! - A transaction, in which a program names files by path, is applied as a whole or not at all.
+//! - A transaction, in which a program names files by path, is applied as a whole or not at all. So is a cut.
 //! - A directory with the rule `writer` is changed by no operation of another node.
 //! - Nothing is lost: a version that is replaced or deleted goes to the history. A deleted directory that is made again
 //!   for a new entry has the same access rights as before.
@@ -25,6 +25,7 @@ pub(crate) mod conflict;
 pub(crate) mod conflict_name;
 mod content;
 mod create;
+pub(crate) mod cut;
 pub(crate) mod directory_cache;
 mod directory_times;
 mod fence;
@@ -46,10 +47,10 @@ pub(crate) mod tree;
 use pickbox_raft::core::ids::{Index, NodeId};
 
 use self::level::Level;
-use crate::files::FileRefusal;
+use crate::files::{FileRefusal, Step};
 use crate::history_rows::HistoryRow;
 use crate::name::RelPath;
-use crate::op::{Outcome, Refusal};
+use crate::op::{Incoming, Outcome, Refusal};
 use crate::record::{FileId, Record};
 use crate::time::Time;
 
@@ -110,6 +111,10 @@ pub struct Effects {
     pub timed: Vec<(FileId, Time)>,
     /// The number of rows of the exact past that were written or pruned.
     pub past_rows: usize,
+    /// The number of steps that were collected for unfinished cuts.
+    pub(crate) collected_steps: usize,
+    /// The steps of the earlier parts of each completed cut, by operation. The index moves them into the change.
+    pub(crate) earlier_steps: Vec<(usize, Vec<Step<Incoming>>)>,
 }
 
 /// Why an operation ended early.
@@ -134,6 +139,8 @@ pub(crate) fn refuse<T>(refusal: Refusal) -> Result<T, Stop> {
     Err(Stop::Refused(refusal))
 }
 
+#[cfg(test)]
+mod cut_tests;
 #[cfg(test)]
 mod later_levels;
 #[cfg(test)]

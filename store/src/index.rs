@@ -13,6 +13,7 @@ pub(crate) mod change_rows;
 mod check;
 mod claims;
 pub(crate) mod cursor;
+pub(crate) mod cut_steps;
 pub(crate) mod error;
 mod forget_plan;
 mod forgotten;
@@ -200,12 +201,15 @@ impl Index {
         self.state.digest
     }
 
-    /// The digest that nodes compare: of all records, and of the mirrors if there are any.
+    /// The digest that nodes compare: of all records, and of the mirrors and unfinished cuts if there are any.
     #[must_use]
     pub fn compared_digest(&self) -> Digest {
         let mut digest = self.state.digest;
         if let Some(hash) = self.state.mirrors_hash {
             digest.add(b"mirrors", &hash.0);
+        }
+        if self.state.cut_digest != Digest::default() {
+            digest.add(b"cuts", self.state.cut_digest.to_string().as_bytes());
         }
         digest
     }

@@ -1,7 +1,8 @@
 //! Turns a former version of a file into a later one, by writing only the pages that differ.
 //!
 //! After sendfile(2) or splice(2), a socket or pipe holds pages of a file that nothing has open, and no call shows that.
-//! So a file that was in the folder only grows. The exception is an SQLite database, which is written in place anyway.
+//! So a file that was in the folder only grows. The exceptions are an SQLite database, which is written in place anyway,
+//! and a file of which the admin has declared that nothing reads it.
 
 use std::io;
 
@@ -33,11 +34,22 @@ impl Dir {
     /// private to the daemon, and loses its extended attributes.
     #[must_use]
     pub fn open_to_patch(&self, name: &Name, size: u64) -> Option<File> {
-        let (file, owner) = (self.open_unshared(name)?, self.stat_self().ok()?.ids());
+        let file = self.open_unshared(name)?;
         let fixed_bytes = if file.database_header().is_some() { 0 } else { file.stat().ok()?.size };
         if size <= fixed_bytes {
             return None;
         }
+        self.make_private(name, &file, fixed_bytes)
+    }
+
+    /// The same for a file that no program has read. Any of its bytes may change.
+    #[must_use]
+    pub fn open_unread_to_patch(&self, name: &Name) -> Option<File> {
+        self.make_private(name, &self.open_unshared(name)?, 0)
+    }
+
+    fn make_private(&self, name: &Name, file: &File, fixed_bytes: u64) -> Option<File> {
+        let owner = self.stat_self().ok()?.ids();
         let own = Properties { owner: Some(owner), mode: PATCHED_MODE, ..Properties::OURS };
         file.set_properties(file.stat().ok()?, own).ok()?;
         let listed = super::xattrs::list(&file.handle).ok()?;

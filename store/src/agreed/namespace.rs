@@ -98,7 +98,13 @@ impl<'a, 't> Namespace<'a, 't> {
                 Err(Stop::Not(refusal)) => Outcome::Not(refusal),
                 Err(Stop::Failed(error)) => return Err(error),
             };
+            let ends_change =
+                matches!((op, &outcome), (Op::Cut(_), Outcome::Refused(_) | Outcome::Not(_)));
             self.effects.outcomes.push(outcome);
+            if ends_change {
+                self.effects.outcomes.resize(change.ops.len(), Outcome::Nothing);
+                break;
+            }
             self.note = match op {
                 Op::Note(note) if self.context.level >= Level::RULES => Some(*note),
                 _ => None,
@@ -137,6 +143,7 @@ impl<'a, 't> Namespace<'a, 't> {
             }
             Op::Mirror(change) => Ok(Outcome::Mirrors(self.change_mirrors(change)?)),
             Op::Service(change) => Ok(self.change_service(change)),
+            Op::Cut(part) => self.cut(part),
             Op::Snapshot(change) => self.change_snapshots(change),
             Op::PruneChanges { before_wall_ms, rows_max } => {
                 Ok(self.prune_changes(*before_wall_ms, *rows_max)?)

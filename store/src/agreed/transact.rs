@@ -16,8 +16,16 @@ use crate::restoring::{FileData, StateHash};
 
 impl Namespace<'_, '_> {
     pub(super) fn transact(&mut self, asked: &Transaction<Incoming>) -> Result<Outcome, Stop> {
+        self.atomically(|it| it.apply_steps(asked))
+    }
+
+    /// Takes back all effects of `work` if it is refused.
+    pub(super) fn atomically(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> Result<(), Stop>,
+    ) -> Result<Outcome, Stop> {
         let (touched, displaced) = (self.effects.touched.len(), self.effects.displaced.len());
-        let (timed, done) = (self.given_times.len(), self.apply_steps(asked));
+        let (timed, done) = (self.given_times.len(), work(self));
         if let Err(Stop::Refused(_) | Stop::Not(_)) = done {
             self.given_times.truncate(timed);
             self.undo(touched, displaced)?;
@@ -33,7 +41,14 @@ impl Namespace<'_, '_> {
         for check in &asked.checks {
             self.expect(check)?;
         }
-        for step in &asked.steps {
+        self.take_steps(&asked.steps)
+    }
+
+    pub(super) fn take_steps<'s>(
+        &mut self,
+        steps: impl IntoIterator<Item = &'s Step<Incoming>>,
+    ) -> Result<(), Stop> {
+        for step in steps {
             self.step(step).map_err(|stop| match stop {
                 Stop::Refused(why) => Stop::Not(FileRefusal::Cannot(step.target().clone(), why)),
                 other => other,

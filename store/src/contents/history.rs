@@ -13,6 +13,7 @@
 
 mod copying;
 mod durability;
+mod exempt;
 mod pack_format;
 mod packs;
 mod quota;
@@ -77,6 +78,7 @@ struct Usage {
     needs_recount: bool,
     /// The recent objects, with what each added to `held`.
     recent: HashMap<ContentId, HistorySize>,
+    exempt: exempt::ExemptObjects,
     /// The newest large objects, with their sizes.
     candidates: VecDeque<(ContentId, u64)>,
     /// While objects are chosen for removal: those that are too new for the index by which they are chosen.
@@ -108,7 +110,7 @@ struct Usage {
 
 impl Usage {
     fn unpinned(&self) -> HistorySize {
-        self.held.minus(self.pinned)
+        self.held.minus(self.pinned).minus(self.exempt.total())
     }
 
     fn fits(&self, (share, ceiling): (HistorySize, HistorySize)) -> bool {
@@ -116,7 +118,8 @@ impl Usage {
     }
 
     fn spares(&self, content: ContentId) -> bool {
-        self.spared.as_ref().is_some_and(|spared| spared.contains(&content))
+        self.exempt.contains(content)
+            || self.spared.as_ref().is_some_and(|spared| spared.contains(&content))
     }
 }
 
@@ -172,6 +175,7 @@ impl HistoryStore {
             pinned: HistorySize::default(),
             needs_recount: false,
             recent: HashMap::new(),
+            exempt: exempt::ExemptObjects::default(),
             candidates: VecDeque::new(),
             spared: None,
             is_caught_up: false,
@@ -634,6 +638,7 @@ impl HistoryStore {
         usage.candidates.retain(|(it, _)| *it != content);
         usage.held = usage.held.minus(HistorySize::one(bytes));
         usage.recent.remove(&content);
+        usage.exempt.remove(content);
         (usage.changes, usage.removals) = (usage.changes + 1, usage.removals + 1);
         Ok(Evicted { count: 1, bytes })
     }

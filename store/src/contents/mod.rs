@@ -148,6 +148,24 @@ pub enum OfferedFile {
     Draft(Name),
     /// A fetched content in staging, under this name. It stands in for a rotten file, and stays where it is.
     Staged(Name),
+    /// A file of a cut, of any size but 0. Any number of them can be held at a time.
+    Cut {
+        /// Its path in the folder.
+        path: RelPath,
+        /// The name of a copy in staging that is read in its place, and stays where it is.
+        copy: Option<Name>,
+    },
+}
+
+impl OfferedFile {
+    /// The path in the folder that it stands for.
+    #[must_use]
+    pub fn path(&self) -> Option<&RelPath> {
+        match self {
+            Self::Live(path) | Self::Cut { path, .. } => Some(path),
+            Self::Draft(_) | Self::Staged(_) => None,
+        }
+    }
 }
 
 /// How the bytes of an offered file are read.
@@ -248,6 +266,8 @@ pub enum ContentCommand {
     Prefer(ContentId, Zone),
     /// The services have changed. Each has slots of its own for transfers, and a fair share of the links.
     Zones(Zones),
+    /// The services whose files no program reads on this node, so that any bytes of their spares may be patched.
+    WithoutReaders(Zones),
     /// The engine no longer wants this content in staging, or no longer wants it fetched. It is removed unless an offer
     /// of a peer still needs it. Sent only because of log entries.
     Release(ContentId),
@@ -323,6 +343,8 @@ pub enum ContentEvent {
         /// voter.
         holders: Vec<NodeId>,
     },
+    /// A file of a cut has lost its majority, because a holder was restarted. It is offered again.
+    NoLongerHeld(Ticket),
     /// The copy of a database fits into a log entry, so no peer hears of it. The offer stays open until
     /// [`ContentCommand::End`].
     SmallSnapshot {

@@ -86,7 +86,9 @@ impl Engine {
     pub(super) fn has_work(&self) -> bool {
         let has_to_place = !self.inbound.unplaced.is_empty() && self.may(Activity::Place);
         has_to_place
+            || self.cuts.has_work()
             || self.has_pages_to_send()
+            || self.has_cut_to_propose()
             || self.has_drafts_to_fill()
             || self.has_readers_to_serve()
             || self.has_restore_work()
@@ -114,7 +116,9 @@ impl Engine {
     pub fn event(&mut self, event: Event) -> Result<(), Fatal> {
         match event {
             Event::Log(delivery) => self.delivery(delivery),
-            Event::Sighting(sighting) => self.sighting(sighting),
+            Event::Sighting(sighting) => {
+                self.divert_sighting(sighting)?.map_or(Ok(()), |it| self.sighting(it))
+            }
             Event::Content(event) => self.content_event(event),
             Event::Peer(from, bytes) => self.peer_message(from, &bytes),
             Event::Request(request) => self.request(request),
@@ -139,6 +143,7 @@ impl Engine {
         self.ending_turn()?;
         self.readers_turn()?;
         self.end_database_writes(Duration::ZERO)?;
+        self.cuts_turn()?;
         if is_full {
             self.release_log();
             self.refuse_writes_without_space();
@@ -268,6 +273,7 @@ impl Engine {
     fn is_next_batch_full(&self) -> bool {
         let Outbound { data, sent_ms, .. } = &self.outbound;
         self.pending.in_flight_count() > 0
+            && !self.cuts.is_pausing()
             && !self.order.services.is_focus_exclusive()
             && self.clock.now_ms < sent_ms + BATCH_WAIT_MS
             && (data.fills_next_proposal() || self.pending.queued_count() >= NEXT_BATCH_ROWS)
@@ -292,6 +298,7 @@ impl Engine {
                 Ok(()) => return ControlFlow::Break(()),
                 Err(_) => None,
             },
+            recv(self.cuts.bell()) -> _ => None,
             recv(channels.deliveries) -> delivery => delivery.ok().map(Event::Log),
             recv(channels.requests) -> request => request.ok().map(Event::Request),
             recv(channels.contents) -> event => event.ok().map(Event::Content),
@@ -402,6 +409,10 @@ impl Engine {
             }
             Sighting::Unlisted { dir, errno } => self.unlisted(dir, errno),
             Sighting::CopyMoment(moment) => self.copy_moment(&moment),
+            Sighting::Marked(marks) => {
+                self.take_cut_marks(marks);
+                Ok(())
+            }
             Sighting::DeletedUnseen(path) => self.miss(&path),
             Sighting::Delayed { path, by_ms } => self.change_was_delayed(&path, by_ms),
             Sighting::EventsLost => {
@@ -442,6 +453,7 @@ impl Engine {
                 self.find_root();
                 Ok(())
             }
+            Sighting::Flushed(flushed) if self.cut_flushed(flushed.id)? => Ok(()),
             Sighting::Flushed(flushed) if self.round_flushed(flushed.id)? => Ok(()),
             Sighting::Flushed(flushed) if self.suspects_flushed(flushed.id)? => Ok(()),
             Sighting::Flushed(flushed) if self.folder_check_flushed(&flushed)? => Ok(()),
@@ -485,6 +497,7 @@ impl Engine {
             self.outbound_deadline(),
             self.clients_deadline(),
             self.last_changes_deadline(),
+            self.cuts_deadline(),
             self.guard_deadline(),
             self.scrubs.deadline(),
             self.forgetting_deadline(),

@@ -8,7 +8,7 @@ use super::error::IndexError;
 use super::{CHANGES_PER_COMMIT, Index, NO_TRANSACTION};
 use crate::agreed::payload;
 use crate::agreed::{ChangeContext, Effects, Namespace};
-use crate::op::{Change, Outcome};
+use crate::op::{Change, Op, Outcome};
 use crate::sessions::Verdict;
 
 /// The result of one entry.
@@ -87,6 +87,9 @@ impl Index {
             Content::Members(members) => self.set_members(members),
             Content::Proposal(proposal) => self.proposal(entry, proposal)?,
         };
+        // The steps of an unfinished cut may have bytes that are to be forgotten. Its writer takes another one.
+        let has_forgotten = self.state.last_forget == entry.index;
+        self.drop_unfinished_cuts(|_| has_forgotten)?;
         self.state.position = position;
         if self.changes >= CHANGES_PER_COMMIT {
             self.commit()?;
@@ -108,16 +111,23 @@ impl Index {
             Verdict::Opened => {
                 let name = self.state.sessions.name_of(origin, &self.state.members);
                 self.state.services.note_restart(&name);
+                self.drop_unfinished_cuts(|turn| turn.node == name)?;
                 return Ok(EntryResult::Opened { node: origin, incarnation });
             }
             Verdict::Duplicate => return Ok(EntryResult::Duplicate { origin, serial }),
             Verdict::Stale => return Ok(EntryResult::Stale { origin, incarnation, serial }),
             Verdict::Next => {}
         }
-        let Some(change) = read(&proposal.payload) else {
+        let Some(mut change) = read(&proposal.payload) else {
             return Ok(EntryResult::Undecodable { origin, serial });
         };
-        let effects = self.change(entry, origin, &change)?;
+        let mut effects = self.change(entry, origin, &change)?;
+        for (op, mut steps) in std::mem::take(&mut effects.earlier_steps) {
+            if let Some(Op::Cut(part)) = change.ops.get_mut(op) {
+                steps.append(&mut part.steps);
+                (part.steps, part.offset) = (steps, 0);
+            }
+        }
         Ok(EntryResult::Change { origin, serial, change, effects })
     }
 
@@ -148,6 +158,7 @@ impl Index {
         self.changes +=
             effects.timed.len() + effects.past_rows.saturating_sub(effects.touched.len());
         self.changes += effects.touched.len() + effects.displaced.len() + effects.pruned.len();
+        self.changes += effects.collected_steps;
         let paths = effects.outcomes.iter().filter_map(|outcome| match outcome {
             Outcome::Forgotten(path) => Some(path),
             _ => None,

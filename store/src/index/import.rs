@@ -10,6 +10,7 @@ use pickbox_raft::core::ids::LogPosition;
 use redb::{ReadableTable, ReadableTableMetadata};
 
 use super::change_rows::{self, write_change};
+use super::cut_steps::{self, CollectedStep};
 use super::error::IndexError;
 use super::forgotten::{ForgottenRow, write_forgotten};
 use super::once_keys::{taken_key, write_key};
@@ -214,7 +215,8 @@ impl Importer {
         | Row::History(bytes)
         | Row::Change(bytes)
         | Row::Forgotten(bytes)
-        | Row::Once(bytes)) = *row;
+        | Row::Once(bytes)
+        | Row::CutStep(bytes)) = *row;
         validate::check_length(bytes)?;
         match (*row, &self.head) {
             (Row::State(bytes), None) => {
@@ -247,6 +249,11 @@ impl Importer {
                     return Err(ImportError::Damaged("a key of a job that no entry can have made"));
                 }
                 write_key(tables, &row)?;
+            }
+            (Row::CutStep(bytes), Some(head)) => {
+                let row: CollectedStep = parse(bytes, "a step of a cut")?;
+                validate::check_cut_step(head, tables, &row)?;
+                cut_steps::push(tables, &mut self.sum, &row)?;
             }
             (Row::Change(bytes), Some(head)) => {
                 let row =
@@ -344,6 +351,9 @@ fn parse<T: serde::de::DeserializeOwned>(
 fn adds_up(tables: &Tables<'_>, head: &State, sum: &State) -> Result<(), ImportError> {
     if head.digest != sum.digest {
         return Err(ImportError::Mismatch("the root digest"));
+    }
+    if head.cut_digest != sum.cut_digest {
+        return Err(ImportError::Mismatch("the steps of unfinished cuts"));
     }
     let rows = |state: &State| (state.history_rows, state.past.rows, state.past.recent_rows);
     if head.counts != sum.counts || rows(head) != rows(sum) {

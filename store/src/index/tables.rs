@@ -34,6 +34,7 @@ pub(crate) struct TableNames {
     pub(crate) change_keys: TableDefinition<'static, &'static [u8], ()>,
     pub(crate) forgotten: TableDefinition<'static, &'static [u8], &'static [u8]>,
     pub(crate) once: TableDefinition<'static, &'static [u8], &'static [u8]>,
+    pub(crate) cut_steps: TableDefinition<'static, &'static [u8], &'static [u8]>,
 }
 
 /// The live tables.
@@ -48,6 +49,7 @@ pub(crate) const LIVE: TableNames = TableNames {
     change_keys: TableDefinition::new("agreed.change_keys"),
     forgotten: TableDefinition::new("agreed.forgotten"),
     once: TableDefinition::new("agreed.once"),
+    cut_steps: TableDefinition::new("agreed.cut_steps"),
 };
 
 /// The tables that collect a state from another node before it goes live.
@@ -62,6 +64,7 @@ pub(crate) const INCOMING: TableNames = TableNames {
     change_keys: TableDefinition::new("incoming.change_keys"),
     forgotten: TableDefinition::new("incoming.forgotten"),
     once: TableDefinition::new("incoming.once"),
+    cut_steps: TableDefinition::new("incoming.cut_steps"),
 };
 
 /// One set of tables, open for writing.
@@ -81,6 +84,8 @@ pub(crate) struct Tables<'t> {
     pub(crate) forgotten: Table<'t, &'static [u8], &'static [u8]>,
     /// The keys of jobs; see [`super::once_keys`].
     pub(crate) once: Table<'t, &'static [u8], &'static [u8]>,
+    /// The steps of unfinished cuts; see [`super::cut_steps`].
+    pub(crate) cut_steps: Table<'t, &'static [u8], &'static [u8]>,
 }
 
 impl<'t> Tables<'t> {
@@ -96,6 +101,7 @@ impl<'t> Tables<'t> {
             change_keys: txn.open_table(set.change_keys)?,
             forgotten: txn.open_table(set.forgotten)?,
             once: txn.open_table(set.once)?,
+            cut_steps: txn.open_table(set.cut_steps)?,
         })
     }
 }
@@ -133,6 +139,7 @@ pub(crate) fn drop_tables(txn: &WriteTransaction, set: &TableNames) -> Result<()
     txn.delete_table(set.change_keys)?;
     txn.delete_table(set.forgotten)?;
     txn.delete_table(set.once)?;
+    txn.delete_table(set.cut_steps)?;
     Ok(())
 }
 
@@ -152,6 +159,7 @@ pub(crate) fn rename_tables(
     txn.rename_table(from.change_keys, to.change_keys)?;
     txn.rename_table(from.forgotten, to.forgotten)?;
     txn.rename_table(from.once, to.once)?;
+    txn.rename_table(from.cut_steps, to.cut_steps)?;
     Ok(())
 }
 

@@ -9,10 +9,12 @@ use pickbox_raft::core::ids::{Index, Term};
 use pickbox_raft::core::members::Members;
 use redb::ReadableTable;
 
+use super::cut_steps::{self, CollectedStep};
 use super::import::ImportError;
 use super::pages::ROW_BYTES_MAX;
 use super::state::State;
 use super::tables::{self, Tables};
+use crate::agreed::cut::is_step_of_cut;
 use crate::agreed::level::Level;
 use crate::agreed::{LOSING_LINES_MAX, is_normalized};
 use crate::history_rows::HistoryRow;
@@ -83,6 +85,19 @@ pub(super) fn check_change(head: &State, row: &ChangeRow) -> Result<(), ImportEr
         require(is_sound, "a link, a mode or a time")?;
     }
     Ok(())
+}
+
+/// Refuses a step that is not the next one of a cut that can still be completed.
+pub(super) fn check_cut_step(
+    head: &State,
+    tables: &Tables<'_>,
+    row: &CollectedStep,
+) -> Result<(), ImportError> {
+    let has_service = head.services.all().iter().any(|service| {
+        service.cut_turn().is_some_and(|turn| turn.token == row.token)
+            && is_step_of_cut(&row.step, &service.directory)
+    });
+    require(has_service && row.ordinal == cut_steps::count(tables, row.token)?, "a step of a cut")
 }
 
 fn require(sound: bool, what: &'static str) -> Result<(), ImportError> {

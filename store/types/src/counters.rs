@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use pickbox_raft::histogram::Histogram;
 
-use crate::files::Step;
+use crate::cut_part::CutPart;
+use crate::files::{Step, Transaction};
 use crate::op::{Change, Op, Outcome};
 use crate::record::Body;
 
@@ -64,9 +65,8 @@ impl Counters {
         }
         self.deleted += match op {
             Op::Delete { .. } => 1,
-            Op::Transact(transaction) => {
-                let steps = transaction.steps.iter();
-                steps.map(|step| u64::from(matches!(step, Step::Remove(_)))).sum()
+            Op::Transact(Transaction { steps, .. }) | Op::Cut(CutPart { steps, .. }) => {
+                steps.iter().map(|step| u64::from(matches!(step, Step::Remove(_)))).sum()
             }
             _ => 0,
         };

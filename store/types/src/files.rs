@@ -198,16 +198,7 @@ impl<Content> Transaction<Content> {
     /// The same transaction with each content converted.
     pub fn map<Other>(self, mut other: impl FnMut(Content) -> Other) -> Transaction<Other> {
         let Self { checks, steps, tokens } = self;
-        let steps = steps.into_iter().map(|step| match step {
-            Step::Put { path, content } => Step::Put { path, content: other(content) },
-            Step::MakeDirectory(path) => Step::MakeDirectory(path),
-            Step::Remove(path) => Step::Remove(path),
-            Step::Rename(from, to) => Step::Rename(from, to),
-            Step::Attributes(path, attributes) => Step::Attributes(path, attributes),
-            Step::Expect(path, state) => Step::Expect(path, state),
-            Step::Job(mark) => Step::Job(mark),
-            Step::DirectoryTime(path, mtime) => Step::DirectoryTime(path, mtime),
-        });
+        let steps = steps.into_iter().map(|step| step.map(&mut other));
         Transaction { checks, steps: steps.collect(), tokens }
     }
 
@@ -240,6 +231,31 @@ impl<Content> Transaction<Content> {
 }
 
 impl<Content> Step<Content> {
+    /// The same step with its content converted.
+    pub fn map<Other>(self, other: impl FnOnce(Content) -> Other) -> Step<Other> {
+        match self {
+            Self::Put { path, content } => Step::Put { path, content: other(content) },
+            Self::MakeDirectory(path) => Step::MakeDirectory(path),
+            Self::Remove(path) => Step::Remove(path),
+            Self::Rename(from, to) => Step::Rename(from, to),
+            Self::Attributes(path, attributes) => Step::Attributes(path, attributes),
+            Self::Expect(path, state) => Step::Expect(path, state),
+            Self::Job(mark) => Step::Job(mark),
+            Self::DirectoryTime(path, mtime) => Step::DirectoryTime(path, mtime),
+        }
+    }
+
+    /// Encoded size in bytes, rounded up.
+    pub fn bytes(&self, content: impl Fn(&Content) -> usize) -> usize {
+        let rest = match self {
+            Self::Put { content: new, .. } => content(new),
+            Self::Rename(from, _) => from.as_bytes().len(),
+            Self::Attributes(_, attributes) => attributes.bytes(),
+            _ => 0,
+        };
+        self.target().as_bytes().len() + rest + PART_BYTES
+    }
+
     /// The path that it changes; for a rename the new one.
     #[must_use]
     pub fn target(&self) -> &RelPath {
@@ -270,16 +286,8 @@ impl<Content> Transaction<Content> {
     /// Encoded size in bytes, rounded up.
     pub fn bytes(&self, content: impl Fn(&Content) -> usize) -> usize {
         let checks = self.checks.iter().map(|check| check.path.as_bytes().len());
-        let steps = self.steps.iter().map(|step| {
-            let rest = match step {
-                Step::Put { content: new, .. } => content(new),
-                Step::Rename(from, _) => from.as_bytes().len(),
-                Step::Attributes(_, attributes) => attributes.bytes(),
-                _ => 0,
-            };
-            step.target().as_bytes().len() + rest
-        });
-        let parts = self.checks.len() + self.steps.len() + self.tokens.len();
+        let steps = self.steps.iter().map(|step| step.bytes(&content));
+        let parts = self.checks.len() + self.tokens.len();
         checks.chain(steps).sum::<usize>() + parts * PART_BYTES
     }
 }

@@ -67,6 +67,9 @@ fn check(change: &Change) {
                 let checked = checks.iter().map(|check| &check.path);
                 checked.chain(steps.iter().flat_map(Step::paths)).for_each(is_path);
             }
+            Op::Cut(part) => {
+                part.steps.iter().flat_map(Step::paths).chain([&part.directory]).for_each(is_path);
+            }
             Op::CopyEdit { path, .. } => is_path(path),
             Op::Lock(asked) => asked.path().into_iter().for_each(is_path),
             Op::Attributes { .. }

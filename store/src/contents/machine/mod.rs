@@ -10,6 +10,7 @@ mod lanes;
 mod meter;
 mod offer;
 mod offers;
+mod parked;
 mod ports;
 mod progress;
 mod pull;
@@ -167,6 +168,7 @@ impl Machine {
             // The worker handles these itself.
             ContentCommand::Scrub(_)
             | ContentCommand::DropRemnants
+            | ContentCommand::WithoutReaders(_)
             | ContentCommand::Check(_)
             | ContentCommand::VerifyAfterCut(_)
             | ContentCommand::VerifyCopies(_)
@@ -267,8 +269,10 @@ impl Machine {
     /// messages that it had queued.
     fn hello(&mut self, from: NodeId, incarnation: Incarnation) {
         self.forget_other_runs(from, incarnation);
+        if self.peer(from).incarnation.replace(incarnation).is_some_and(|it| it != incarnation) {
+            self.holder_restarted(from);
+        }
         let peer = self.peer(from);
-        peer.incarnation = Some(incarnation);
         if mem::replace(&mut peer.hello_state, HelloState::Received) == HelloState::Received {
             self.resync(from);
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use pickbox_raft::core::ids::{Index, NodeId};
 
+use super::Action;
 use super::meter::Meter;
 use crate::content_id::ContentId;
 use crate::contents::{OfferRequest, OfferedFile};
@@ -94,6 +95,29 @@ impl Offer {
             first_whole: None,
             last_request: now,
             repeated_at: now,
+        }
+    }
+
+    /// Whether it is a file of a cut that has not ended.
+    pub(super) fn awaits_cut(&self) -> bool {
+        self.state == OfferState::Wanted && matches!(self.request.file, OfferedFile::Cut { .. })
+    }
+
+    pub(super) fn has_majority(&self, me: NodeId) -> bool {
+        self.hashed.is_some_and(|(content, _)| {
+            self.request.quorum.satisfied(|node| self.holds(node, me, content))
+        })
+    }
+
+    /// What becomes of this node's own copy at the end.
+    pub(super) fn disposal(&self, content: ContentId) -> Action {
+        let is_lacked = self.lacking().next().is_some();
+        match &self.request.file {
+            OfferedFile::Cut { path, copy } if self.was_held && (is_lacked || copy.is_some()) => {
+                Action::KeepForCut(content, path.clone())
+            }
+            _ if self.was_held && is_lacked => Action::Retire(content),
+            _ => Action::Remove(content),
         }
     }
 

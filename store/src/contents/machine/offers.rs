@@ -37,10 +37,17 @@ const PROGRESS_LASTS: Duration = Duration::from_secs(10);
 pub(super) struct Offers {
     pub(super) active: BTreeMap<Ticket, Offer>,
     queue: BTreeMap<Ticket, OfferRequest>,
-    lanes: Lanes<Ticket, OFFERS_ACTIVE_MAX>,
+    /// See [`super::parked`].
+    pub(super) parked: BTreeMap<Ticket, Offer>,
+    pub(super) lanes: Lanes<Ticket, OFFERS_ACTIVE_MAX>,
 }
 
 impl Offers {
+    /// An offer that is open or parked.
+    fn get_mut(&mut self, ticket: Ticket) -> Option<&mut Offer> {
+        self.active.get_mut(&ticket).or_else(|| self.parked.get_mut(&ticket))
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.active.is_empty() && self.queue.is_empty()
     }
@@ -76,13 +83,14 @@ impl Machine {
         self.open_queued_offers();
     }
 
-    fn open_queued_offers(&mut self) {
-        while let Some(ticket) = self.offers.lanes.start_next()
-            && let Some(request) = self.offers.queue.remove(&ticket)
-        {
-            let (file, expect, reading) = (request.file.clone(), request.expect, request.reading);
-            self.offers.active.insert(ticket, Offer::new(request, self.now));
-            self.act(Action::OpenOffer { ticket, file, expect, reading });
+    pub(super) fn open_queued_offers(&mut self) {
+        while let Some(ticket) = self.offers.lanes.start_next() {
+            let new =
+                self.offers.queue.remove(&ticket).map(|request| Offer::new(request, self.now));
+            let Some(offer) = new.or_else(|| self.unpark(ticket)) else { return };
+            let OfferRequest { ref file, expect, reading, .. } = offer.request;
+            self.act(Action::OpenOffer { ticket, file: file.clone(), expect, reading });
+            self.offers.active.insert(ticket, offer);
         }
     }
 
@@ -97,7 +105,7 @@ impl Machine {
         self.check_offer(ticket);
     }
 
-    fn send_offer(&mut self, ticket: Ticket, peer: NodeId) {
+    pub(super) fn send_offer(&mut self, ticket: Ticket, peer: NodeId) {
         let id = self.offer_id(ticket);
         let Some(offer) = self.offers.active.get_mut(&ticket) else { return };
         let (Some(size), Some(PeerCopy::Nothing | PeerCopy::Refused { .. })) =
@@ -107,9 +115,9 @@ impl Machine {
         };
         offer.peers.insert(peer, PeerCopy::Nothing);
         let content = offer.hashed.map(|(content, _)| content);
-        let (file, basis) = (offer.request.file.clone(), offer.request.basis);
+        let (path, basis) = (offer.request.file.path().cloned(), offer.request.basis);
         self.send(peer, Message::Offer { id, size, content });
-        if let OfferedFile::Live(path) = file {
+        if let Some(path) = path {
             self.send_if_understood(peer, Message::About { id, path, basis });
         }
     }
@@ -236,10 +244,7 @@ impl Machine {
         self.offers.active.values().flat_map(move |offer| {
             offer.lacking().filter(|(peer, _)| self.is_up(*peer)).filter_map(move |(peer, _)| {
                 let PeerProgress { present, reused, meter } = *offer.progress.get(&peer)?;
-                let subject = match &offer.request.file {
-                    OfferedFile::Live(path) => Some(TransferSubject::Path(path.clone())),
-                    OfferedFile::Draft(_) | OfferedFile::Staged(_) => None,
-                };
+                let subject = offer.request.file.path().cloned().map(TransferSubject::Path);
                 let (direction, size, rate) = (Direction::Out, offer.size?, meter.rate?);
                 Some(TransferProgress {
                     subject,
@@ -295,7 +300,7 @@ impl Machine {
             (queued.peers, queued.quorum) = (peers.to_vec(), quorum);
             return;
         }
-        let Some(offer) = self.offers.active.get_mut(&ticket) else { return };
+        let Some(offer) = self.offers.get_mut(ticket) else { return };
         let copy = |peer: &NodeId| offer.peers.get(peer).copied().unwrap_or(PeerCopy::Nothing);
         let copies = peers.iter().map(|peer| (*peer, copy(peer))).collect();
         offer.peers = copies;
@@ -312,10 +317,9 @@ impl Machine {
         let offer = self.offers.active.remove(&ticket)?;
         match offer.own {
             OwnCopy::Making => self.abandon(PullKey::Own(ticket)),
-            OwnCopy::Copy(content) if offer.was_held && offer.lacking().next().is_some() => {
-                self.unref_with(content, PullKey::Own(ticket), Action::Retire(content));
+            OwnCopy::Copy(content) => {
+                self.unref_with(content, PullKey::Own(ticket), offer.disposal(content));
             }
-            OwnCopy::Copy(content) => self.unref(content, PullKey::Own(ticket)),
             _ => {}
         }
         self.act(Action::CloseOffer(ticket));
@@ -375,7 +379,11 @@ impl Machine {
         // The engine ends the offer, since only it knows what the log may name.
         offer.may_spare = false;
         let is_waited_for = offer.reported_holders == 0;
-        self.act(Action::CloseOffer(ticket));
+        if offer.awaits_cut() {
+            self.park(ticket);
+        } else {
+            self.act(Action::CloseOffer(ticket));
+        }
         if is_waited_for {
             self.notify(event);
         }
@@ -389,8 +397,8 @@ impl Machine {
     }
 
     /// Checks whether a majority holds the offer, or whether this node must make its own copy.
-    fn check_offer(&mut self, ticket: Ticket) {
-        let Some(offer) = self.offers.active.get(&ticket) else { return };
+    pub(super) fn check_offer(&mut self, ticket: Ticket) {
+        let Some(offer) = self.offers.active.get(&ticket) else { return self.check_parked(ticket) };
         if matches!(offer.state, OfferState::Settled(_)) {
             return self.close_if_done(ticket);
         }
@@ -400,20 +408,21 @@ impl Machine {
             }
             let holders = offer.holders(self.node, content);
             if offer.request.quorum.satisfied(|node| holders.contains(&node)) {
-                return self.report_held(ticket, content, stat, holders);
+                self.report_held(ticket, content, stat, holders);
+                return self.park_if_done(ticket);
             }
         }
         self.check_own_copy(ticket);
     }
 
-    fn report_held(
+    pub(super) fn report_held(
         &mut self,
         ticket: Ticket,
         content: ContentId,
         stat: Stat,
         holders: Vec<NodeId>,
     ) {
-        let Some(offer) = self.offers.active.get_mut(&ticket) else { return };
+        let Some(offer) = self.offers.get_mut(ticket) else { return };
         if holders.len() > offer.reported_holders {
             offer.reported_holders = holders.len();
             offer.was_held = true;
@@ -456,7 +465,9 @@ impl Machine {
             return;
         }
         let alone = quorum.satisfied(|node| node == self.node);
-        let (own, action) = if alone {
+        // The file that a copy stands for has other bytes by now.
+        let is_copy = matches!(offer.request.file, OfferedFile::Cut { copy: Some(_), .. });
+        let (own, action) = if alone && !is_copy {
             if offer.hashed.is_none() {
                 return;
             }
@@ -491,7 +502,8 @@ impl Machine {
                     peer.slow_until = now + SLOW_FOR;
                 }
             }
-            if !offer.was_held && now >= offer.last_request.max(offer.repeated_at) + UNASKED_MAX {
+            let is_awaited = !offer.was_held || offer.awaits_cut() && offer.reported_holders == 0;
+            if is_awaited && now >= offer.last_request.max(offer.repeated_at) + UNASKED_MAX {
                 offer.repeated_at = now;
                 let silent = offer.lacking().filter(|(_, copy)| *copy == PeerCopy::Nothing);
                 again.extend(silent.map(|(peer, _)| (*ticket, peer)));

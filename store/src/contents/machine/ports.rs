@@ -9,7 +9,7 @@ use crate::content_id::ContentId;
 use crate::contents::message::{Dialect, Message, OfferId, OfferRefusal, PageForm, Source};
 use crate::contents::{ContentCommand, ContentEvent, OfferedFile, Reading, Ticket};
 use crate::folder::Stat;
-use crate::name::Name;
+use crate::name::{Name, RelPath};
 
 /// A content that is being written to staging.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -297,6 +297,8 @@ pub enum Action {
     Remove(ContentId),
     /// The same, but into the history if that has room: a peer lacks it.
     Retire(ContentId),
+    /// The same whatever room the history has: it is this node's copy of the file of a cut at this path.
+    KeepForCut(ContentId, RelPath),
     /// Verify the stored content: a peer received wrong bytes of it from here, or a client reads it.
     Verify(ContentId),
     /// Send an event to the engine.

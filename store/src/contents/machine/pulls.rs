@@ -362,6 +362,7 @@ impl Machine {
     pub(super) fn close(&mut self, origin: NodeId, incarnation: Incarnation) {
         self.suspend_where(|node, id| node == origin && id.incarnation == incarnation);
         for (key, content) in self.staged.refs_of(origin, incarnation) {
+            self.leave_small_to_engine(content);
             self.unref(content, key);
         }
     }

@@ -2,15 +2,12 @@
 
 use super::pull::PullStage;
 use super::{Machine, PullKey};
-use crate::contents::{OfferRequest, OfferedFile};
+use crate::contents::OfferRequest;
 use crate::zones::{Zone, Zones};
 
 /// The zone of an offered file.
 pub(super) fn zone_of_offer(request: &OfferRequest, zones: &Zones) -> Zone {
-    match &request.file {
-        OfferedFile::Live(path) => zones.at(path),
-        OfferedFile::Draft(_) | OfferedFile::Staged(_) => Zone::Folder,
-    }
+    request.file.path().map_or(Zone::Folder, |path| zones.at(path))
 }
 
 impl Machine {

@@ -7,18 +7,22 @@ use std::time::Duration;
 
 use pickbox_raft::core::ids::Index;
 
-use super::offer::{OfferState, OwnCopy, PeerCopy};
+use super::offer::{Offer, OfferState, OwnCopy, PeerCopy};
 use super::{Action, Machine, PullKey};
 use crate::contents::message::Message;
 use crate::contents::{OfferedFile, Ticket};
 
 /// How long the file of a settled offer stays open without requests from peers.
-const SETTLED_IDLE: Duration = Duration::from_secs(10);
+pub(super) const SETTLED_IDLE: Duration = Duration::from_secs(10);
 
 impl Machine {
     /// The engine is done with the offer. A slow peer may not have applied the entry that names it yet. So an offer
     /// that was held ends with a log index.
     pub(super) fn end_offer(&mut self, ticket: Ticket, after: Index) {
+        if let Some(offer) = self.offers.parked.remove(&ticket) {
+            self.offers.active.insert(ticket, Offer { state: OfferState::Settled(after), ..offer });
+            return self.end_settled(ticket);
+        }
         let offer = self.offers.active.get_mut(&ticket);
         let Some(offer) = offer.filter(|offer| offer.was_held) else {
             return self.cancel_offer(ticket, None);

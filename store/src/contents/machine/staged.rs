@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use pickbox_raft::core::ids::{Incarnation, NodeId};
 
 use super::{Action, Durability, Machine, PullKey};
-use crate::content_id::ContentId;
+use crate::content_id::{ContentId, INLINE_BYTES_MAX};
+use crate::contents::ContentEvent;
 use crate::contents::message::OfferId;
 
 /// The contents in staging, and those that offers need.
@@ -185,6 +186,14 @@ impl Machine {
         let Some(uses) = self.staged.uses.get_mut(&content) else { return };
         for (origin, id) in std::mem::take(&mut uses.waiting) {
             self.answer_have(origin, id, content);
+        }
+    }
+
+    /// Before it closes a run, the engine claims only the large contents that it needs. A cut offers small ones too.
+    pub(super) fn leave_small_to_engine(&mut self, content: ContentId) {
+        if self.staged.contents.get(&content).is_some_and(|it| it.size <= INLINE_BYTES_MAX) {
+            self.staged.claim(content);
+            self.notify(ContentEvent::Fetched(content));
         }
     }
 

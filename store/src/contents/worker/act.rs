@@ -66,6 +66,7 @@ impl ContentWorker {
             }
             Action::Remove(content) => remove_staged(&self.parts.staging, content),
             Action::Retire(content) => self.retire(content),
+            Action::KeepForCut(content, path) => self.keep_for_cut(content, path),
             Action::Verify(content) => self.verify(content),
             Action::Notify(event) => self.report(event),
         }
@@ -97,8 +98,12 @@ impl ContentWorker {
             OfferedFile::Live(path) if reading == Reading::SnapshotAsItIs => {
                 LiveFile::open_any(&self.parts.folder, path)
             }
-            OfferedFile::Live(path) => LiveFile::open(&self.parts.folder, path, expect),
-            OfferedFile::Draft(name) | OfferedFile::Staged(name) => {
+            OfferedFile::Live(path) | OfferedFile::Cut { path, copy: None } => {
+                LiveFile::open(&self.parts.folder, path, expect)
+            }
+            OfferedFile::Draft(name)
+            | OfferedFile::Staged(name)
+            | OfferedFile::Cut { copy: Some(name), .. } => {
                 LiveFile::open_in(&self.parts.staging, name, expect)
             }
         };
@@ -166,12 +171,19 @@ impl ContentWorker {
         expect: Option<ContentId>,
         durability: Durability,
     ) -> Option<Done> {
-        let partial =
+        let mut partial =
             match self.create_partial(key, source.size(), Reservation::like(source.file())) {
                 Ok(partial) => partial,
                 Err(reason) => return Some(Done::PullFailed { pull: key, reason }),
             };
         let cloned = partial.clone_from(source.file());
+        if !cloned
+            && let Some((name, file)) = self.take_former_copy(key)
+            && let Err(reason) = partial.resume(&self.parts.staging, &name, file)
+        {
+            partial.remove(&self.parts.staging);
+            return Some(Done::PullFailed { pull: key, reason });
+        }
         self.partials.insert(key, partial);
         self.jobs.push(ReadJob::copy(key, source, cloned, expect, durability));
         None

@@ -7,6 +7,7 @@ mod act;
 mod assembly;
 mod chunk_lists;
 mod content_file;
+mod cut_copies;
 mod damaged_files;
 mod databases;
 mod fsck;
@@ -142,6 +143,8 @@ pub struct ContentWorker {
     /// The offers of such copies.
     database_offers: BTreeSet<Ticket>,
     sole_copies: sole_copies::SoleCopies,
+    cut_copies: cut_copies::CutCopies,
+    spares: spares::Spares,
     lists: ChunkLists,
     /// Contents that are being pulled into staging.
     assemblies: BTreeMap<PullKey, Assembly>,
@@ -213,6 +216,8 @@ impl ContentWorker {
             database_copies: BTreeMap::new(),
             database_offers: BTreeSet::new(),
             sole_copies: sole_copies::SoleCopies::default(),
+            cut_copies: cut_copies::CutCopies::default(),
+            spares: spares::Spares::default(),
             partials: BTreeMap::new(),
             finishing: Vec::new(),
             jobs: Vec::new(),
@@ -316,6 +321,7 @@ impl ContentWorker {
                     return TurnResult::Over;
                 }
                 Ok(ContentCommand::Scrub(kind)) => self.order_scrub(kind),
+                Ok(ContentCommand::WithoutReaders(zones)) => self.spares.without_readers = zones,
                 Ok(ContentCommand::DropRemnants) => {
                     self.remnants.expire(&self.parts.staging, Duration::MAX);
                 }

@@ -27,6 +27,8 @@ const FLUSH_BYTES: usize = 256 * 1024;
 pub(super) struct Link {
     dialect: Dialect,
     waiting: VecDeque<Outgoing>,
+    /// Ends of offers that wait until the queue is empty. A cut ends any number at once, and none is repeated.
+    late_ends: VecDeque<Outgoing>,
     /// Whether the connection takes nothing until it is drained.
     is_full: bool,
     /// Whether messages were dropped.
@@ -80,7 +82,11 @@ impl ContentWorker {
     /// Sends a message, or queues it.
     pub(super) fn send(&mut self, to: NodeId, outgoing: Outgoing) {
         let Some(link) = self.links.get_mut(&to) else { return };
-        if link.waiting.len() < WAITING_MAX {
+        if link.waiting.len() >= WAITING_MAX / 2
+            && matches!(outgoing, Outgoing::Plain(Message::Over { .. }))
+        {
+            link.late_ends.push_back(outgoing);
+        } else if link.waiting.len() < WAITING_MAX {
             link.waiting.push_back(outgoing);
         } else {
             log::warn!("a peer requests data faster than it receives it: peer={to}");
@@ -117,6 +123,9 @@ impl ContentWorker {
             }
             link.served_at = now;
             let (dialect, Some(next)) = (link.dialect, link.waiting.pop_front()) else { return };
+            if link.waiting.is_empty() {
+                link.waiting.extend(link.late_ends.pop_front());
+            }
             let frame = self.frame(&next, dialect, now);
             self.unflushed_bytes += frame.len();
             // The engine sends on the same connection, and may have filled it meanwhile.

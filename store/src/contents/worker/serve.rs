@@ -115,7 +115,10 @@ impl ContentWorker {
         self.open_content(content).or_else(|| self.lists.offered(content)).or_else(rotten)
     }
 
-    fn open_live(&self, mut files: impl Iterator<Item = LocalFile>) -> Option<ContentFile> {
+    pub(super) fn open_live(
+        &self,
+        mut files: impl Iterator<Item = LocalFile>,
+    ) -> Option<ContentFile> {
         let open = |file: LocalFile| LiveFile::open(&self.parts.folder, &file.path, file.stat).ok();
         files.find_map(open).map(ContentFile::Live)
     }

@@ -11,7 +11,7 @@ use crate::content_id::ContentId;
 use crate::contents::live_file::LiveFile;
 
 /// For so long, the index that the worker reads may not show a version yet.
-const COMMIT_TIME: Duration = Duration::from_secs(30);
+pub(super) const COMMIT_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 struct SoleCopy {

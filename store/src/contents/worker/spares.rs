@@ -1,17 +1,30 @@
 //! Begins the next version of a busy file from the file of an [interim](crate::interim) one. So a disk without reflinks
 //! writes only the pages that differ.
 
+use std::collections::HashMap;
+
 use super::ContentWorker;
+use crate::content_id::ContentId;
 use crate::contents::chunks::Chunk;
 use crate::contents::live_file::slice_of;
 use crate::contents::machine::PullKey;
 use crate::contents::remnants::{has_some, is_near};
 use crate::folder::File;
 use crate::interim::{InterimVersion, PATCHED_BYTES_MIN};
-use crate::name::Name;
+use crate::name::{Name, RelPath};
+use crate::zones::Zones;
 
 /// The name of a spare in staging until a pull has it. A start removes such files.
-const SPARE: &str = "t.own.spare";
+pub(super) const SPARE: &str = "t.own.spare";
+
+/// What the worker knows about spares.
+#[derive(Debug, Default)]
+pub(super) struct Spares {
+    /// The services whose files no program reads on this node.
+    pub(super) without_readers: Zones,
+    /// The paths of the candidates. Without them, each file of a cut would look up the versions of all the others.
+    paths: HashMap<ContentId, RelPath>,
+}
 
 impl ContentWorker {
     /// Moves the spare of a pull from the history to staging, and returns its name there and the open file.
@@ -24,8 +37,14 @@ impl ContentWorker {
     ) -> Option<(Name, File)> {
         let candidates =
             (size >= PATCHED_BYTES_MIN).then(|| self.parts.history.spare_candidates())?;
+        self.spares.paths.retain(|known, _| candidates.iter().any(|(it, _)| it == known));
         let name = Name::made(SPARE.to_owned());
         for (content, _) in candidates.into_iter().filter(|(_, other)| is_near(*other, size)) {
+            if let (PullKey::Offer { .. }, Some(path)) = (pull, self.spares.paths.get(&content))
+                && self.machine.edited_path(pull) != Some(path)
+            {
+                continue;
+            }
             self.stop_serving(content);
             let super::ContentParts { history, catalog, staging, folder, .. } = &self.parts;
             let interim = || catalog.interim(content).ok().flatten();
@@ -33,10 +52,15 @@ impl ContentWorker {
                 history.dismiss_candidate(content);
                 continue;
             };
+            self.spares.paths.insert(content, path.clone());
+            // Most pages of such a file may be right even if no whole chunk is.
+            let is_unread = self.spares.without_readers.at(&path).is_service();
             let is_its_own =
                 pull == PullKey::Content(current) || self.machine.edited_path(pull) == Some(&path);
             if !is_its_own
-                || !history.open_object(content).is_some_and(|it| suits(&it, size, chunks, buffer))
+                || !history
+                    .open_object(content)
+                    .is_some_and(|it| is_unread || suits(&it, size, chunks, buffer))
                 || !history.give_up(content, (staging, &name), || interim().is_some())
             {
                 continue;
@@ -44,7 +68,14 @@ impl ContentWorker {
             // A power cut must not bring the file back into the folder once its bytes are changed.
             let parent = path.split().and_then(|(parent, _)| folder.dir(&parent).ok());
             let has_left = parent.iter().chain([staging]).all(|dir| dir.sync().is_ok());
-            if has_left && let Some(file) = staging.open_to_patch(&name, size) {
+            let open = || {
+                if is_unread {
+                    staging.open_unread_to_patch(&name)
+                } else {
+                    staging.open_to_patch(&name, size)
+                }
+            };
+            if has_left && let Some(file) = open() {
                 log::debug!("event=spare_taken content={content}");
                 return Some((name, file));
             }

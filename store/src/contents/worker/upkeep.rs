@@ -48,6 +48,7 @@ impl ContentWorker {
         // An open file keeps its blocks when it is deleted.
         self.served.clear();
         self.drop_sole_copies(now);
+        self.release_cut_copies(now);
         let doubtful = std::mem::take(&mut self.upkeep.doubtful);
         for list in self.next_lists(&doubtful) {
             if self.is_useful(&list) {

@@ -16,8 +16,8 @@ use crate::engine::ports::{Answer, Outgoing};
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
 use crate::index::{Applied, EntryResult};
-use crate::op::Outcome;
 use crate::op::{Change, Refusal};
+use crate::op::{Op, Outcome};
 use crate::placed::journal::{ProposalNote, ProposedRow};
 use crate::record::{Body, Record};
 
@@ -36,20 +36,7 @@ impl Engine {
         if self.needs_newer_version(entry) {
             return Ok(());
         }
-        self.find_outdated()?;
-        let (begun, level) = (clock::now(), self.index.level());
-        let Applied { position, what } = self.index.apply(entry)?;
-        self.metrics.counters.applied.record(clock::now().saturating_duration_since(begun));
-        self.lifecycle.index_changed = true;
-        self.note_digest();
-        if self.is_live() {
-            self.inbound.unplaced.begin(position.index);
-        }
-        self.lifecycle.bytes_since_checkpoint += inflated_bytes(entry);
-        self.count_applied(stored_bytes(entry));
-        if self.index.level() > level {
-            self.level_raised();
-        }
+        let Applied { position, what } = self.apply_to_index(entry)?;
         match what {
             EntryResult::Opened { node, incarnation } => self.opened(node, incarnation)?,
             EntryResult::Change {
@@ -71,7 +58,7 @@ impl Engine {
                     self.find_carried_edits(&change, &outcomes, &touched)?;
                 } else if origin == self.me {
                     self.link_refused()?;
-                    self.note_own_writes(position.index, (&change, &outcomes));
+                    self.note_own_writes(position.index, (&change, &outcomes), &touched);
                 }
                 self.carried_touched(&touched);
                 self.directory_times_applied(&timed, origin == self.me)?;
@@ -80,7 +67,11 @@ impl Engine {
                 if self.is_live() {
                     self.report_applied(origin, &change, &outcomes)?;
                 }
+                if origin == self.me {
+                    self.cut_parts_applied(&change, &outcomes)?;
+                }
                 self.keep_applied((&change, &outcomes), &touched, &pruned)?;
+                self.cuts_follow_entry(&change, &touched)?;
                 self.touch_all(&change, &touched)?;
                 if mine {
                     self.settle_landed()?;
@@ -103,6 +94,25 @@ impl Engine {
             _ => {}
         }
         Ok(())
+    }
+
+    /// The work that every kind of entry needs.
+    fn apply_to_index(&mut self, entry: &Entry) -> Result<Applied, Fatal> {
+        self.find_outdated()?;
+        let (begun, level) = (clock::now(), self.index.level());
+        let applied = self.index.apply(entry)?;
+        self.metrics.counters.applied.record(clock::now().saturating_duration_since(begun));
+        self.lifecycle.index_changed = true;
+        self.note_digest();
+        if self.is_live() {
+            self.inbound.unplaced.begin(applied.position.index);
+        }
+        self.lifecycle.bytes_since_checkpoint += inflated_bytes(entry);
+        self.count_applied(stored_bytes(entry));
+        if self.index.level() > level {
+            self.level_raised();
+        }
+        Ok(applied)
     }
 
     /// Counts a change that is new to this node, and announces its own deletions.
@@ -173,6 +183,7 @@ impl Engine {
                 Flight::Forgotten => {}
             }
         }
+        self.give_up_sent_cuts();
         Ok(())
     }
 
@@ -246,12 +257,15 @@ impl Engine {
         self.note_renames(touched);
         self.note_deleted_directories(touched);
         self.rules_touched(change, touched)?;
+        let inline = change.inline_contents();
         for touch in touched {
             self.keep_unplaced(touch);
             self.release_superseded(touch)?;
             // An operation that lost a conflict touches the winner too, with other contents.
             if let Some(after) = &touch.after
-                && let Some(data) = change.ops.get(touch.op).and_then(|op| op.bytes_of(&after.body))
+                && let Body::File { content, .. } = after.body && let Some(data) = inline.get(&(touch.op, content))
+// The disk of a writer is never behind its own cut.
+&& !(after.author == self.me && matches!(change.ops.get(touch.op), Some(Op::Cut(_))))
             {
                 self.remember_incoming(touch.id, after, data)?;
             }

@@ -76,6 +76,7 @@ impl Engine {
             self.settle_landed()?;
         }
         self.settle_undecided_offers();
+        self.give_up_sent_cuts();
         Ok(())
     }
 

@@ -6,6 +6,7 @@
 
 use pickbox_raft::core::ids::Index as LogIndex;
 
+use crate::agreed::Touched;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
 use crate::op::{Change, Op, Outcome};
@@ -19,6 +20,7 @@ impl Engine {
         &mut self,
         index: LogIndex,
         (change, outcomes): (&Change, &[Outcome]),
+        touched: &[Touched],
     ) {
         if self.lifecycle.cut.is_none() {
             return;
@@ -26,6 +28,12 @@ impl Engine {
         for (op, outcome) in change.ops.iter().zip(outcomes) {
             if let (Op::Create { .. } | Op::Replace { .. }, Outcome::Done(file)) = (op, outcome) {
                 self.lifecycle.own_writes.insert(*file, index);
+            }
+        }
+        for touch in touched {
+            let is_written = touch.after.as_ref().is_some_and(|after| after.made() == index);
+            if is_written && matches!(change.ops.get(touch.op), Some(Op::Cut(_))) {
+                self.lifecycle.own_writes.insert(touch.id, index);
             }
         }
     }

@@ -25,6 +25,8 @@ pub(in crate::engine) struct ZoneRows {
 #[derive(Debug, Default)]
 pub(in crate::engine) struct ServiceWork {
     zones: Zones,
+    /// Those of other writers whose files no program reads on this node.
+    without_readers: Zones,
     /// The rows of services. To look up all paths of a full outbox would take longer than a draft.
     rows: HashMap<LocalId, Zone>,
     /// The services below a directory whose own change is queued. It may make them private, so they keep their places.
@@ -87,6 +89,21 @@ impl Engine {
         if zones != work.zones {
             (work.zones, work.is_outdated) = (zones.clone(), true);
             self.out.push_back(Outgoing::Content(ContentCommand::Zones(zones)));
+        }
+        self.follow_readers();
+    }
+
+    /// Tells the content worker in which services it may patch the spare of any file.
+    fn follow_readers(&mut self) {
+        let name = self.member_name(self.me);
+        let unread = self.index.rules().writers().filter(|(directory, writer)| {
+            let service = self.index.services().at(directory);
+            writer.node != name && service.is_some_and(|it| it.without_readers.contains(&name))
+        });
+        let zones: Zones = unread.map(|(directory, _)| directory).collect();
+        if zones != self.order.services.without_readers {
+            self.order.services.without_readers = zones.clone();
+            self.out.push_back(Outgoing::Content(ContentCommand::WithoutReaders(zones)));
         }
     }
 

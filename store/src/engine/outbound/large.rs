@@ -23,6 +23,7 @@ const HOLDERS_MAX: usize = 64;
 impl Engine {
     /// Handles an event of the content worker.
     pub(in crate::engine) fn content_event(&mut self, event: ContentEvent) -> Result<(), Fatal> {
+        self.cut_offer_event(&event);
         match event {
             ContentEvent::Held { ticket, content, size, stat, holders } => {
                 let holders = holders.into_iter().collect();
@@ -31,6 +32,7 @@ impl Engine {
             ContentEvent::SmallSnapshot { ticket, stat, bytes } => {
                 self.small_snapshot_made(ticket, stat, bytes)?;
             }
+            ContentEvent::NoLongerHeld(_) => {}
             ContentEvent::Over(over) => self.contents.staging_gc.offered(&over),
             ContentEvent::Refused { ticket, peer, reason } => {
                 self.offer_refused(ticket, peer, reason)?;
@@ -206,12 +208,19 @@ impl Engine {
     ) -> Result<Option<u64>, Fatal> {
         for id in self.index.holders_of_content(content, HOLDERS_MAX)? {
             if !self.is_placed(id, content)?
+                && !self.is_sent_in_cuts(id)?
                 && let Some(Body::File { size, .. }) = self.index.record(id)?.map(|r| r.body)
             {
                 return Ok(Some(size));
             }
         }
         Ok(None)
+    }
+
+    /// Whether this node is the writer of a file, and places no version of it.
+    fn is_sent_in_cuts(&self, id: FileId) -> Result<bool, Fatal> {
+        let has_cuts = self.index.services().all().iter().any(|it| self.is_cut_path(&it.directory));
+        Ok(has_cuts && self.index.path_of(id)?.is_some_and(|path| self.is_cut_path(&path)))
     }
 
     pub(in crate::engine) fn is_placed(

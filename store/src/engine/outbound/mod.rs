@@ -53,6 +53,8 @@ pub(super) struct Outbound {
     next_draft_ms: u64,
     /// Whether services have left no room in the last draft. The next one then takes all rows in their order.
     is_crowded: bool,
+    /// Whether the last proposal was a part of a cut.
+    was_cut: bool,
     pub(super) pace: BulkPace,
     /// The proposal that was in flight when the previous run ended, until this run is open.
     pub(super) former: Option<ProposalNote>,

@@ -84,7 +84,7 @@ impl Engine {
 
     /// The version of which a row is an edit, if that and the one before had the same permissions. Receivers patch their
     /// spare of the latter, and may not have learnt of new permissions yet.
-    fn basis_of(&self, row: &Placed) -> Result<Option<ContentId>, Fatal> {
+    pub(in crate::engine) fn basis_of(&self, row: &Placed) -> Result<Option<ContentId>, Fatal> {
         let Some((seen, base)) = row.seen.as_ref().zip(row.base.as_ref()) else { return Ok(None) };
         let before = self.index.newest_history(&HistoryFilter::File(base.id), 1)?.pop();
         let both = before.zip(self.index.record(base.id)?);
@@ -99,7 +99,9 @@ impl Engine {
         let peers = self.peers();
         let tickets = self.pending.tickets();
         let offered: Vec<_> = tickets.filter(|ticket| !self.is_hashed_locally(*ticket)).collect();
-        for ticket in offered.into_iter().chain(self.transaction_tickets()) {
+        for ticket in
+            offered.into_iter().chain(self.transaction_tickets()).chain(self.regroup_cuts())
+        {
             let (peers, quorum) = (peers.clone(), quorum.clone());
             let regroup = ContentCommand::Regroup { ticket, peers, quorum };
             self.out.push_back(Outgoing::Content(regroup));

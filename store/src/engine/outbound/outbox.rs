@@ -49,6 +49,27 @@ impl Engine {
         if !self.is_live() || self.outbound.in_flight.is_some() {
             return Ok(());
         }
+        // Parts of cuts take turns with all else, so that a long cut costs no program its lock.
+        if !self.outbound.was_cut {
+            self.propose_cut()?;
+        }
+        if self.outbound.in_flight.is_none() {
+            self.propose_rows_and_writes()?;
+        }
+        self.propose_cut()
+    }
+
+    fn propose_cut(&mut self) -> Result<(), Fatal> {
+        let Some(entry) = self.draft_cut() else { return Ok(()) };
+        let mut draft = Draft::default();
+        *draft.holders_mut() = entry.holders;
+        for op in entry.ops {
+            draft.push(op, Flight::Forgotten, 0);
+        }
+        self.send(draft)
+    }
+
+    fn propose_rows_and_writes(&mut self) -> Result<(), Fatal> {
         self.end_first_files()?;
         self.find_files_to_untrack()?;
         let idle = self.pending.queued_count() == 0
@@ -281,6 +302,7 @@ impl Engine {
             self.outbound.traffic.pace.went(path, self.clock.now_ms);
         }
         let (ops, flights, holders) = draft.into_parts();
+        self.outbound.was_cut = matches!(ops.first(), Some(Op::Cut(_)));
         let change = Change { wall_ms: self.wall_now_ms(), ops };
         let payload = payload::encode(&change, self.index.level()).map_err(|_| Fatal::Encode)?;
         let proposal = Arc::new(Proposal {

@@ -13,7 +13,7 @@ use crate::content_id::ContentId;
 use crate::contents::EndedOffer;
 use crate::contents::message::OfferId;
 
-/// Most contents in the queue. Further ones from offers stay until the log closes the run of their origin.
+/// Most contents in the queue. Offers are taken beyond it, since all those of a cut end at once.
 const CANDIDATES_MAX: usize = 65_536;
 
 /// The contents that have to be checked.
@@ -93,7 +93,7 @@ impl StagingGc {
 
     /// Puts a content at the end of the queue.
     pub(super) fn add(&mut self, candidate: GcCandidate) {
-        if self.waiting.len() < CANDIDATES_MAX {
+        if self.waiting.len() < CANDIDATES_MAX || matches!(candidate.source, StagedBy::Offer(..)) {
             self.waiting.push_back(candidate);
         }
     }

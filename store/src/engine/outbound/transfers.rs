@@ -62,6 +62,11 @@ impl Transfers {
             && self.refusals(id).all(|(_, reason)| reason == OfferRefusal::Busy)
     }
 
+    /// Whether an open offer needs a node that is not receiving anything.
+    pub(in crate::engine) fn is_offer_stalled(&self, ticket: Ticket) -> bool {
+        self.advancing.open.get(&ticket) == Some(&false)
+    }
+
     /// Whether all fetches only take time: bytes arrive, and each fetch under way gets them or waits behind another
     /// transfer from the same node.
     pub(in crate::engine) fn is_receiving(&self) -> bool {

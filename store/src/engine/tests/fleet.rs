@@ -493,12 +493,14 @@ impl Fleet {
             ContentCommand::Offer(offer) => {
                 let engine = self.hosts[at].engine();
                 let read = match &offer.file {
-                    OfferedFile::Live(path) => {
+                    OfferedFile::Live(path) | OfferedFile::Cut { path, copy: None } => {
                         let (parent, name) = path.split().unwrap();
                         let dir = engine.disk.folder.dir(&parent);
                         dir.and_then(|dir| dir.read_small(&name, offer.expect.size))
                     }
-                    OfferedFile::Draft(name) | OfferedFile::Staged(name) => {
+                    OfferedFile::Draft(name)
+                    | OfferedFile::Staged(name)
+                    | OfferedFile::Cut { copy: Some(name), .. } => {
                         engine.disk.staging.read_small(name, offer.expect.size)
                     }
                 };

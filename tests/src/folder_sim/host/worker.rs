@@ -80,7 +80,7 @@ impl Host {
 
     fn read_offered(&self, offer: &OfferRequest) -> Result<(Stat, Option<Vec<u8>>), FolderError> {
         match &offer.file {
-            OfferedFile::Live(path) => {
+            OfferedFile::Live(path) | OfferedFile::Cut { path, copy: None } => {
                 let (parent, name) =
                     path.split().ok_or_else(|| FolderError::Absent(path.clone()))?;
                 let dir = self.open_folder()?.dir(&parent)?;
@@ -88,7 +88,9 @@ impl Host {
                 let _ = dir.open_read(&name)?.sync_data();
                 dir.read_small(&name, offer.expect.size)
             }
-            OfferedFile::Draft(name) | OfferedFile::Staged(name) => {
+            OfferedFile::Draft(name)
+            | OfferedFile::Staged(name)
+            | OfferedFile::Cut { copy: Some(name), .. } => {
                 self.fs.folder("state/staging")?.root().read_small(name, offer.expect.size)
             }
         }

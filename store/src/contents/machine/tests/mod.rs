@@ -1,3 +1,4 @@
+mod cuts;
 mod net;
 mod protocol;
 mod services;

@@ -87,7 +87,7 @@ pub(super) struct Node {
     /// Files by path.
     pub(super) files: BTreeMap<RelPath, Live>,
     /// Open offers: the path, and the content when the file was opened.
-    open: BTreeMap<Ticket, (RelPath, Live)>,
+    pub(super) open: BTreeMap<Ticket, (RelPath, Live)>,
     /// Files that are being hashed.
     hashing: BTreeSet<Ticket>,
     /// Contents in staging, and whether they were synced.
@@ -118,10 +118,10 @@ impl Node {
         match action {
             Action::OpenOffer { ticket, file, .. } => {
                 let path = match file {
-                    OfferedFile::Live(path) => path,
-                    OfferedFile::Draft(name) | OfferedFile::Staged(name) => {
-                        RelPath::root().join(&name)
-                    }
+                    OfferedFile::Live(path) | OfferedFile::Cut { path, copy: None } => path,
+                    OfferedFile::Draft(name)
+                    | OfferedFile::Staged(name)
+                    | OfferedFile::Cut { copy: Some(name), .. } => RelPath::root().join(&name),
                 };
                 let live = *node.files.get(&path)?;
                 node.open.insert(ticket, (path, live));
@@ -209,6 +209,10 @@ impl Node {
                 };
                 staged.1 = Durability::Synced;
                 return Some(Done::Synced(content));
+            }
+            Action::KeepForCut(content, _) => {
+                let (size, _) = node.staging.remove(&content).unwrap();
+                node.history.insert(content, size);
             }
             Action::Remove(content)
             | Action::Retire(content)
@@ -400,6 +404,7 @@ impl Net {
             | Action::PassSmall { .. }
             | Action::SyncStaged(_)
             | Action::Retire(_)
+            | Action::KeepForCut(..)
             | Action::SupersedeStaged(_)
             | Action::Remove(_) => return node.act_on_staging(action),
             Action::Verify(_) | Action::Index(_) => {}

@@ -1,6 +1,7 @@
 //! Workers on real files, connected by channels instead of sockets. One thread runs all of them.
 
 mod costs;
+mod cuts;
 mod deltas;
 mod faults;
 mod rig;

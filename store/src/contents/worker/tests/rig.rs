@@ -388,7 +388,7 @@ impl Cluster {
     ) {
         // The other nodes still have the former version.
         let former = match &file {
-            OfferedFile::Live(path) => {
+            OfferedFile::Live(path) | OfferedFile::Cut { path, .. } => {
                 fs::read(self.path(id % nodes + 1, "folder").join(path.to_string())).ok()
             }
             OfferedFile::Draft(_) | OfferedFile::Staged(_) => None,

@@ -155,6 +155,7 @@ impl Engine {
         self.note_own_writes_of_state(before)?;
         if self.is_live() {
             self.land_in_state()?;
+            self.regroup_offers();
             if had_rules {
                 // Changes were not reported where a rule applied that the new state may lack.
                 self.ask_rescan(LocalId::ROOT)?;

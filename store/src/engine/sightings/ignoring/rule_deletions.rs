@@ -54,7 +54,8 @@ impl Engine {
             return Ok(false);
         };
         let Body::File { content, size } = after.body else { return Ok(false) };
-        let is_by_client = !matches!(change.ops.get(touch.op), Some(Op::Replace { .. }));
+        let is_by_client =
+            !matches!(change.ops.get(touch.op), Some(Op::Replace { .. } | Op::Cut(_)));
         // Removing the last line is an edit, also the second time.
         let may_be_backup = is_by_client || self.untracks() && size > 0;
         let is_restored = after.attributes.mtime < before.attributes.mtime

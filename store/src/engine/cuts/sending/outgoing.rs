@@ -1,0 +1,210 @@
+//! One cut on its way to the log: which of its files a majority holds, and which of its steps the log has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pickbox_raft::core::ids::NodeId;
+
+use crate::content_id::ContentId;
+use crate::contents::{Quorum, Ticket, UNREADABLE};
+use crate::cut_part::{CutPart, first_part};
+use crate::engine::clients::pending_transactions::Part;
+use crate::engine::cuts::sealed::{CutContent, CutFile, SealedCut, SendFailure};
+use crate::files::{Index, Step};
+use crate::folder::Stat;
+use crate::name::RelPath;
+use crate::op::{Incoming, Op};
+use crate::record::Body;
+use crate::time::Time;
+
+/// A cut that is being sent.
+#[derive(Debug)]
+pub(super) struct OutgoingCut {
+    pub(super) directory: RelPath,
+    token: Index,
+    number: u64,
+    /// An offered file has the content [`UNREADABLE`] until it is held.
+    steps: Vec<Step<Incoming>>,
+    companions: Vec<Op>,
+    /// The number of steps that the log has collected.
+    collected: usize,
+    offers: BTreeMap<Ticket, CutOffer>,
+    /// The offers that no majority holds.
+    awaited: BTreeSet<Ticket>,
+    /// For some of those, the nodes that have no room for them.
+    full_nodes: BTreeMap<Ticket, BTreeSet<NodeId>>,
+    /// The hashes of the offers, as far as they are known.
+    contents: BTreeSet<ContentId>,
+    /// Whether its last part was in a proposal.
+    is_proposed: bool,
+    failure: Option<SendFailure>,
+}
+
+/// An offered file of a cut.
+#[derive(Debug)]
+struct CutOffer {
+    step: usize,
+    /// Of a file that is read in the folder. The content worker misses a write after which the mtime was restored.
+    ctime: Option<Time>,
+    holders: Vec<NodeId>,
+}
+
+/// The next entry of a cut.
+#[derive(Debug)]
+pub(in crate::engine) struct CutEntry {
+    pub(in crate::engine) ops: Vec<Op>,
+    /// The nodes that the leader checks for a majority.
+    pub(in crate::engine) holders: Option<BTreeSet<NodeId>>,
+}
+
+impl OutgoingCut {
+    /// Calls `offer` for each file whose bytes are not in its step.
+    pub(super) fn new(
+        cut: SealedCut,
+        number: u64,
+        mut offer: impl FnMut(RelPath, &CutFile) -> Ticket,
+    ) -> Self {
+        let SealedCut { directory, token, steps: sealed, companions } = cut;
+        let (mut offers, mut steps) = (BTreeMap::new(), Vec::with_capacity(sealed.len()));
+        for (step, sealed) in sealed.into_iter().enumerate() {
+            if let Step::Put { path, content: CutContent::File(file) } = &sealed
+                && file.stat.size > 0
+            {
+                let ctime = file.copy.is_none().then_some(file.stat.ctime);
+                offers.insert(
+                    offer(path.clone(), file),
+                    CutOffer { step, ctime, holders: Vec::new() },
+                );
+            }
+            steps.push(sealed.map(|content| match content {
+                CutContent::Here(new) => new,
+                CutContent::File(CutFile { stat: Stat { size, .. }, attributes, .. }) => {
+                    let inline = (size == 0).then(Vec::new);
+                    let content = inline.as_deref().map_or(UNREADABLE, ContentId::of);
+                    Incoming { body: Body::File { size, content }, attributes, inline }
+                }
+            }));
+        }
+        Self {
+            directory,
+            token,
+            number,
+            steps,
+            companions,
+            collected: 0,
+            awaited: offers.keys().copied().collect(),
+            offers,
+            full_nodes: BTreeMap::new(),
+            contents: BTreeSet::new(),
+            is_proposed: false,
+            failure: None,
+        }
+    }
+
+    pub(super) fn tickets(&self) -> impl DoubleEndedIterator<Item = Ticket> {
+        self.offers.keys().copied()
+    }
+
+    pub(super) fn has_offer(&self, ticket: Ticket) -> bool {
+        self.offers.contains_key(&ticket)
+    }
+
+    pub(super) fn has_part(&self, part: &CutPart) -> bool {
+        (self.token, self.number) == (part.token, part.number)
+    }
+
+    pub(super) fn is_proposed(&self) -> bool {
+        self.is_proposed
+    }
+
+    /// Whether its next part can be proposed.
+    pub(super) fn is_ready(&self) -> bool {
+        self.awaited.is_empty() && self.failure.is_none()
+    }
+
+    pub(super) fn failure(&self) -> Option<&SendFailure> {
+        self.failure.as_ref()
+    }
+
+    /// The awaited offers that nodes have refused for lack of room, with those nodes.
+    pub(super) fn full_nodes(&self) -> &BTreeMap<Ticket, BTreeSet<NodeId>> {
+        &self.full_nodes
+    }
+
+    /// A majority holds a file, which had this `stat` when it was read. The offer is dropped if another one keeps the
+    /// same content on the peers.
+    pub(super) fn held(&mut self, ticket: Ticket, part: &Part, stat: &Stat) {
+        let Some(offer) = self.offers.get_mut(&ticket) else { return };
+        let Some(Step::Put { content: new, .. }) = self.steps.get_mut(offer.step) else { return };
+        let (body, is_first) =
+            (Body::File { size: part.size, content: part.content }, offer.holders.is_empty());
+        let is_as_sealed =
+            if is_first { offer.ctime.is_none_or(|it| it == stat.ctime) } else { new.body == body };
+        if !is_as_sealed {
+            return self.spoil(ticket);
+        }
+        (new.body, offer.holders) = (body, part.holders.iter().copied().collect());
+        self.awaited.remove(&ticket);
+        self.full_nodes.remove(&ticket);
+        if is_first && !self.contents.insert(part.content) {
+            self.offers.remove(&ticket);
+        }
+    }
+
+    /// No majority holds a file any more.
+    pub(super) fn await_again(&mut self, ticket: Ticket) {
+        self.awaited.insert(ticket);
+    }
+
+    /// The members have changed.
+    pub(super) fn regroup(&mut self, quorum: &Quorum) {
+        let short = self
+            .offers
+            .iter()
+            .filter(|(_, it)| !quorum.satisfied(|node| it.holders.contains(&node)));
+        self.awaited.extend(short.map(|(ticket, _)| *ticket));
+    }
+
+    /// A node has no room for a file.
+    pub(super) fn note_full(&mut self, ticket: Ticket, node: NodeId) {
+        if self.awaited.contains(&ticket) {
+            self.full_nodes.entry(ticket).or_default().insert(node);
+        }
+    }
+
+    /// A file has changed or cannot be read.
+    pub(super) fn spoil(&mut self, ticket: Ticket) {
+        let step = self.offers.get(&ticket).and_then(|offer| self.steps.get(offer.step));
+        self.failure = step.map(|step| SendFailure::File(step.target().clone()));
+    }
+
+    /// The log has collected a part.
+    pub(super) fn advance(&mut self, part: &CutPart) {
+        self.collected += part.steps.len();
+    }
+
+    /// The entry with the first steps that the log lacks.
+    pub(super) fn next_entry(&mut self, quorum: &Quorum) -> CutEntry {
+        let rest = self.steps.get(self.collected..).unwrap_or_default();
+        let steps = first_part(rest).to_vec();
+        let is_last = steps.len() == rest.len();
+        let offset = u32::try_from(self.collected).unwrap_or(u32::MAX);
+        let (directory, token, number) = (self.directory.clone(), self.token, self.number);
+        let mut ops = vec![Op::Cut(CutPart { directory, token, number, offset, steps, is_last })];
+        if !is_last {
+            return CutEntry { ops, holders: None };
+        }
+        self.is_proposed = true;
+        ops.extend(self.companions.iter().cloned());
+        CutEntry { ops, holders: self.holders(quorum) }
+    }
+
+    /// The nodes that hold all files. Each file has a majority, but it need not be the same one, and a proposal names
+    /// only one: then it is the smallest.
+    fn holders(&self, quorum: &Quorum) -> Option<BTreeSet<NodeId>> {
+        let all = || self.offers.values().map(|offer| &offer.holders);
+        let fewest: BTreeSet<_> = all().min_by_key(|it| it.len())?.iter().copied().collect();
+        let mut common = fewest.clone();
+        common.retain(|node| all().all(|holders| holders.contains(node)));
+        Some(if quorum.satisfied(|node| common.contains(&node)) { common } else { fewest })
+    }
+}
