@@ -271,6 +271,11 @@ impl Marks {
         mark.map_or(Hint::default(), |mark| mark.hint)
     }
 
+    /// Removes the mark of a name. Returns whether it had one.
+    pub(crate) fn discard(&mut self, key: &Key) -> bool {
+        self.by_key.get(key).copied().and_then(|id| self.remove(id)).is_some()
+    }
+
     /// Whether a name is marked.
     pub(crate) fn is_marked(&self, key: &Key) -> bool {
         self.by_key.contains_key(key)

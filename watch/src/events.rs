@@ -80,7 +80,10 @@ impl Watcher {
             return self.apply_beside(&key, event.mask, now);
         }
         // Editors delete a temporary name at each save.
-        if event.mask.contains(EventMask::DELETE) && !is_transient(key.name.as_bytes()) {
+        if event.mask.contains(EventMask::DELETE)
+            && !is_transient(key.name.as_bytes())
+            && !self.is_cut(&key)
+        {
             self.lone.deleted(&key, now);
         }
         if event.mask.contains(EventMask::ISDIR) {
@@ -147,7 +150,11 @@ impl Watcher {
         } else if mask.contains(EventMask::MOVED_TO) {
             let half = self.moves.pair(cookie);
             let may_miss_write = match &half {
-                Some(half) => was_unwatched(half.hint) || self.is_ignored_file(&half.from),
+                Some(half) => {
+                    was_unwatched(half.hint)
+                        || self.is_ignored_file(&half.from)
+                        || self.is_cut(&half.from)
+                }
                 // The rename of the name's former file says nothing about this one.
                 None => self.dirty.hint(&key).has(Hint::PAIRED),
             };

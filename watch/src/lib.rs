@@ -34,6 +34,7 @@ mod barriers;
 mod chaos;
 mod closes;
 mod copy_moment;
+mod cuts;
 mod databases;
 #[cfg(test)]
 mod deletion_tests;

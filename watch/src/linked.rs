@@ -37,6 +37,11 @@ impl Linked {
         self.files.len()
     }
 
+    /// Their names.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.files.keys()
+    }
+
     /// When the next check is due.
     pub(crate) fn next_due(&self) -> Option<Instant> {
         (!self.files.is_empty()).then_some(self.next)

@@ -252,6 +252,7 @@ impl Watch {
         }
         if self.watcher.outbox.is_empty() {
             self.take_asks();
+            self.watcher.step_cut_marks(clock::now());
             self.watcher.step_fresh(LIST_ENTRIES, clock::now());
             self.look_for(LOOK_SLICE);
             if self.watcher.outbox.is_empty() {
@@ -292,7 +293,7 @@ impl Watch {
             Ask::Ignore(ignored) => self.watcher.ignore(ignored),
             Ask::Rules(rules) => self.watcher.hot.follow(rules),
             Ask::ReportOpenDatabases => self.watcher.reports_open_databases = true,
-            Ask::Services(own) => self.watcher.services.follow(own, clock::now()),
+            Ask::Services(own) => self.watcher.follow_services(own, clock::now()),
         }
         ThreadFlow::Go
     }

@@ -445,8 +445,9 @@ impl Watcher {
 
     /// Answers a flush when all marks up to `noted` are reported.
     pub(crate) fn flushed(&mut self, id: u64, noted: u64) {
+        self.report_cut_marks();
         let (mut open_count, mut open) = (0, Vec::new());
-        for key in self.dirty.open_before(noted) {
+        for key in self.dirty.open_before(noted).filter(|key| !self.is_cut(key)) {
             let Some((Place::Folder, dir)) = self.tree.path(key.dir) else { continue };
             open_count += 1;
             if open.len() < OPEN_NAMED_MAX {

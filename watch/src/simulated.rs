@@ -43,7 +43,7 @@ impl Steps {
                 self.barriers.flush_service(id, directory, &mut self.watcher);
             }
             WatchRequest::Focus(focus) => self.watcher.focus(focus),
-            WatchRequest::Services(own) => self.watcher.services.follow(own, now),
+            WatchRequest::Services(own) => self.watcher.follow_services(own, now),
             WatchRequest::Flush(id) => self.barriers.flush(id, &mut self.watcher, now),
         }
     }
@@ -67,6 +67,7 @@ impl Steps {
         if has_taken_asks || !self.is_backed_up() {
             self.watcher.step_fresh(LIST_ENTRIES, now);
             self.watcher.hand_on(now);
+            self.watcher.step_cut_marks(now);
             // The sightings are on their way by now, as in the thread: a store that keeps asking
             // must not keep a walk from its end.
             self.watcher.step_linked(now);
@@ -89,6 +90,7 @@ impl Steps {
     pub fn is_idle(&self) -> bool {
         let Watcher { source, dirty, outbox, walks, fresh, .. } = &self.watcher;
         dirty.len() + outbox.len() + walks.count() + fresh.len() == 0
+            && self.watcher.cuts.len() == 0
             && source.unread_bytes() == 0
             && self.watcher.read_ahead.is_empty()
             && self.barriers.is_empty()

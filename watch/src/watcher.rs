@@ -13,6 +13,7 @@ use pickbox_types::name::RelPath;
 use pickbox_types::observation::{Place, Sighting};
 use pickbox_types::zones::Zones;
 
+use crate::cuts::CutDirectories;
 use crate::dirty::{Marks, NameEvent, Noted};
 use crate::hot::{HotPolicy, HotRules};
 use crate::lane::Lane;
@@ -191,6 +192,7 @@ pub(crate) struct Watcher {
     pub(crate) hot: HotRules,
     pub(crate) zones: Zones,
     pub(crate) services: Services,
+    pub(crate) cuts: CutDirectories,
     /// Whether SQLite databases are reported while they are open.
     pub(crate) reports_open_databases: bool,
     pub(crate) outbox: VecDeque<Sighting>,
@@ -244,6 +246,7 @@ impl Watcher {
             hot: options.hot,
             zones: Zones::default(),
             services: Services::default(),
+            cuts: CutDirectories::default(),
             reports_open_databases: false,
             outbox: VecDeque::new(),
             has_reported_gone: false,
@@ -297,7 +300,7 @@ impl Watcher {
     pub(crate) fn counts(&self) -> Counts {
         Counts {
             unread_bytes: self.source.unread_bytes(),
-            dirty: self.dirty.len(),
+            dirty: self.dirty.len() + self.cuts.len(),
             open_for_writing: self.dirty.open_count(),
             outbox: self.outbox.len(),
             asked: 0,
@@ -336,6 +339,9 @@ impl Watcher {
 
     /// Marks a name for an event, and keeps the node of its directory as long as the mark exists.
     pub(crate) fn note(&mut self, key: &Key, what: NameEvent, now: Instant) {
+        if self.mark_for_cut(key, what, now) {
+            return;
+        }
         match self.dirty.note(key, what, now) {
             Noted::New => {
                 self.tree.hold(key.dir);
@@ -417,6 +423,7 @@ impl Watcher {
             self.unreadable.next_due(),
             self.dirty.next_due(),
             self.lone.next_due(),
+            self.cuts.next_due(),
             self.moves.next_due(),
             self.walks.next_due(self.has_to_sweep()),
         ]

@@ -1,7 +1,7 @@
 //! Properties of the file system that has a directory: its type, and identifiers for this boot and
 //! this mount. If either of these changes, data that was only in the page cache may be lost.
 
-use super::Dir;
+use super::{Dir, Folder};
 
 /// Identifies this boot and this mount of the file system; equal in all mount namespaces.
 #[must_use]
@@ -37,6 +37,9 @@ const SILENT: [(u32, &str, &str); 14] = [
 /// Btrfs, F2FS and ZFS: a sync of one file can reach the disk without earlier changes of others.
 const UNORDERED: [u32; 3] = [0x9123_683e, 0xf2f5_2010, 0x2fc1_2fc1];
 
+/// Ext4, XFS and Btrfs.
+const TIMING_MAPPED_WRITES: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
+
 /// A file system that can change without an inotify event on this host (trap T27).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SilentFileSystem {
@@ -50,6 +53,19 @@ pub struct SilentFileSystem {
 fn silent(magic: u32) -> Option<SilentFileSystem> {
     let found = SILENT.iter().find(|(known, ..)| *known == magic);
     found.map(|&(_, name, changed_by)| SilentFileSystem { name, changed_by })
+}
+
+impl Folder {
+    /// Whether the first write through a mapping after a sync is known to change the times of a file. On tmpfs it does not.
+    #[must_use]
+    pub fn times_mapped_writes(&self) -> bool {
+        self.is_simulated()
+            || self
+                .root()
+                .handle
+                .file_system_magic()
+                .is_ok_and(|magic| TIMING_MAPPED_WRITES.contains(&magic))
+    }
 }
 
 impl Dir {

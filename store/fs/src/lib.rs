@@ -80,7 +80,7 @@ pub use found::Found;
 pub use inherit::Inherited;
 use kernel::OpenMode;
 pub use list::{ListedEntry, Listing};
-pub use mounts::bind_sources;
+pub use mounts::{MountLine, bind_sources};
 pub use name_service::{AccountQuery, AccountReply, NameService, Patience};
 pub use pickbox_types::stat::{Kind, Stat};
 pub use read::READ_TRIES_MAX;

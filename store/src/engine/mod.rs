@@ -16,6 +16,7 @@
 mod clients;
 mod clock;
 mod cluster;
+mod cuts;
 mod databases;
 mod deletions;
 mod deliveries;

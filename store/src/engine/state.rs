@@ -8,6 +8,7 @@ use crate::content_id::ContentId;
 use crate::engine::clients::Clients;
 use crate::engine::clock::Clock;
 use crate::engine::cluster::{ClusterState, Metrics};
+use crate::engine::cuts::Cuts;
 use crate::engine::databases::Databases;
 use crate::engine::deletions::Deletions;
 use crate::engine::disk::DiskState;
@@ -58,6 +59,7 @@ pub struct Engine {
     pub(super) order: Order,
     pub(super) writers: Writers,
     pub(super) lags: Lags,
+    pub(super) cuts: Cuts,
     pub(super) metrics: Metrics,
 }
 

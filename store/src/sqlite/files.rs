@@ -47,7 +47,7 @@ impl DatabaseStamp {
     }
 
     /// Whether the files at a name are still like this.
-    pub(super) fn is_current(&self, dir: &Dir, name: &Name) -> bool {
+    pub(crate) fn is_current(&self, dir: &Dir, name: &Name) -> bool {
         Self::of(dir, name).is_some_and(|now| now.is_like(self))
     }
 }

@@ -13,6 +13,7 @@ pub mod held;
 mod journal;
 pub(crate) mod journal_gate;
 pub(crate) mod marker;
+pub(crate) mod paused;
 pub mod placing;
 pub mod writing;
 

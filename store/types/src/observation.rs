@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::content_id::ContentId;
+use crate::cuts::marks::CutMarks;
 use crate::ignored::Ignored;
 use crate::name::{Name, RelPath};
 use crate::rules::RuleSet;
@@ -291,6 +292,8 @@ pub enum Sighting {
         /// The age of the change.
         by_ms: u64,
     },
+    /// Paths in a directory with cuts that have had events. They are not examined.
+    Marked(CutMarks),
     /// Events were lost. Until a later walk of the whole folder has ended, changes are reported in no order.
     EventsLost,
     /// A walk of this subtree begins, because events were lost or the store asked for it.
@@ -344,6 +347,8 @@ pub struct OwnService {
     pub directory: RelPath,
     /// When its turn began, in milliseconds since 1970.
     pub began_ms: u64,
+    /// Whether its changes reach the log in cuts.
+    pub has_cuts: bool,
 }
 
 /// A request of the engine to the watcher.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use pickbox_raft::core::ids::{Index, NodeId};
 
 use crate::content_id::ContentId;
+use crate::cuts::{PauseAnswer, PauseMessage};
 use crate::files::{FileAnswer, FileQuery, NoVersion};
 use crate::forget::{ForgetMode, ForgetReport};
 use crate::history_rows::HistoryKey;
@@ -160,6 +161,8 @@ pub enum Query {
     Services,
     /// Changes one of them.
     ChangeService(ServiceChange),
+    /// The next step of a supervisor that pauses its service for cuts.
+    PauseService(PauseMessage),
     /// Forget the old versions of all that was ever at a path or below it.
     Forget(RelPath, ForgetMode),
     /// Keep the latest report of a hook.
@@ -289,6 +292,8 @@ pub enum Answer {
     Services(Vec<ServiceRecord>),
     /// To [`Query::ChangeService`]: nothing was changed.
     ServiceRefused(ServiceRefusal),
+    /// What a supervisor is to do next.
+    PauseService(PauseAnswer),
     /// To [`Query::Rules`].
     Rules(Vec<Rule>),
     /// To [`Query::ChangeRules`]: nothing was changed.

@@ -10,7 +10,8 @@ use crate::tests::Rig;
 use crate::{HotRules, WatchOptions};
 
 fn serve(rig: &mut Rig) {
-    let service = OwnService { directory: RelPath::new("app").unwrap(), began_ms: 1_000 };
+    let service =
+        OwnService { directory: RelPath::new("app").unwrap(), began_ms: 1_000, has_cuts: false };
     rig.watcher.services.follow(vec![service], rig.now);
 }
 

@@ -63,6 +63,25 @@ impl Open {
         volume.store(self.at.id, bytes, offset)
     }
 
+    /// Writes through a mapping to a page that it has written before. The times change only if the file was synced
+    /// meanwhile: until then the page stays writable, and the kernel does not notice the write.
+    ///
+    /// # Errors
+    /// As [`Self::write_at`]; `FAULT` beyond the end of the file.
+    pub fn store_again(&self, bytes: &[u8], offset: u64) -> Result<()> {
+        self.stat()?;
+        let from = usize::try_from(offset).map_err(|_| Errno::FAULT)?;
+        let mut volume = self.fs.volume();
+        let data = volume.data.get_mut(&self.at.id).ok_or(Errno::IO)?;
+        let page = data.now.get_mut(from..from.saturating_add(bytes.len())).ok_or(Errno::FAULT)?;
+        if data.edited.is_some() {
+            page.copy_from_slice(bytes);
+            return Ok(());
+        }
+        drop(volume);
+        self.store(bytes, offset)
+    }
+
     /// Sets its size.
     ///
     /// # Errors

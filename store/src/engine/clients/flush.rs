@@ -78,6 +78,7 @@ impl Engine {
         match ask {
             WatchRequest::Flush(id) | WatchRequest::FlushService(id, _) => {
                 self.round_not_taken(*id);
+                self.cut_question_not_taken(*id);
                 let flushes = &mut self.clients.barriers.flushes;
                 if let Some(question) = flushes.take_question(*id) {
                     flushes.ask_again(question.waiting);
@@ -167,6 +168,7 @@ impl Engine {
             let unreadable = self.unreadable_at(&below).cloned().collect();
             self.hurry(&items)?;
             let flush = PendingFlush {
+                cut: self.cuts.demand(&below),
                 waiting,
                 below,
                 items,
@@ -269,7 +271,11 @@ impl Engine {
                 landing.items.remove(&item);
             }
             // What was written at the path of a missing folder is in no log.
-            if !landing.items.is_empty() || landing.seeks_files() || !self.is_folder_at_its_path() {
+            if !landing.items.is_empty()
+                || landing.seeks_files()
+                || self.cuts.owes(&landing.below, landing.cut)
+                || !self.is_folder_at_its_path()
+            {
                 self.clients.barriers.flushes.landing.push(landing);
                 continue;
             }
@@ -365,7 +371,10 @@ impl Engine {
                 return self.pending_line(item, &why);
             }
         }
-        Ok("the folder is still being scanned".to_owned())
+        Ok(self
+            .cuts
+            .flush_delay(below)
+            .unwrap_or_else(|| "the folder is still being scanned".to_owned()))
     }
 
     /// Refuses all flushes.

@@ -71,6 +71,8 @@ pub(super) struct PendingFlush {
     /// Paths that could not be read at the watcher's answer. No item stands for their changes.
     pub(super) unreadable: Vec<RelPath>,
     pub(super) departed: Departed,
+    /// The number under which it has demanded cuts.
+    pub(super) cut: u64,
 }
 
 /// Files that left their rows while a flush waited for those. Each is gone, or waits in another row: it was renamed over
@@ -171,6 +173,12 @@ impl Flushes {
     /// Lets flushes wait for the next question, which a later turn or tick puts.
     pub(super) fn ask_again(&mut self, flushes: Vec<FlushRequest>) {
         self.waiting.extend(flushes);
+    }
+
+    /// Lets the flushes that concern a directory begin again, because its changes take another way from now on.
+    pub(in crate::engine) fn begin_again_at(&mut self, directory: &RelPath) {
+        let concerned = self.landing.extract_if(.., |it| it.below.overlaps(directory));
+        self.waiting.extend(concerned.flat_map(|it| it.waiting));
     }
 
     /// Removes the flushes for which `is_it` holds, wherever they wait.

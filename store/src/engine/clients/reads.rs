@@ -162,6 +162,7 @@ impl Engine {
             Query::Put { .. }
             | Query::Remove { .. }
             | Query::Status
+            | Query::PauseService(_)
             | Query::Flush { .. }
             | Query::Wait { .. }
             | Query::Held

@@ -63,6 +63,7 @@ impl Engine {
             | Query::ChangeRules(_)
             | Query::Resolve { .. } => self.read(request)?,
             Query::ChangeService(_) => self.service_change_request(request)?,
+            Query::PauseService(message) => self.pause_request(request, &message)?,
             Query::Mirrors(query) => self.mirror_request(request, query)?,
             Query::Why(path) => self.why(request, &path)?,
             Query::SetHook(status) => (request.reply)(self.set_hook(*status)),
@@ -129,6 +130,7 @@ impl Engine {
         self.clients.barriers.waits.give_up(&answer);
         self.clients.content_reads.give_up(&answer);
         self.give_up_drafts(&answer);
+        self.release_supervisors();
         self.deletions.rejections.give_up();
         self.clients.changes.give_up(&answer);
     }

@@ -1,4 +1,4 @@
-//! Work on a database that may take minutes, while the engine has to go on.
+//! Work on a database or a cut that may take minutes, while the engine has to go on.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ impl<T: Send + 'static> Background<T> {
     pub(in crate::engine) fn start<F: FnOnce() -> T + Send + 'static>(job: F) -> Self {
         let ((give, given), (done, result)) = (bounded::<F>(1), bounded(1));
         let work = move || given.recv().is_ok_and(|job| done.send(job()).is_ok());
-        drop(std::thread::Builder::new().name("database".to_owned()).spawn(work));
+        drop(std::thread::Builder::new().name("background".to_owned()).spawn(work));
         give.send(job).map_or_else(|unsent| Self::done(unsent.into_inner()()), |()| Self(result))
     }
 

@@ -216,7 +216,7 @@ impl Engine {
         is_made: impl Fn(LocalId) -> bool,
     ) -> Result<Option<(LocalId, Time)>, Fatal> {
         while let Some((id, edit)) = self.disk.times.next_edited() {
-            if !is_made(id) && self.file_of(id)?.is_none() {
+            if !is_made(id) && self.file_of(id)?.is_none() || self.is_cut_row(id)? {
                 continue;
             }
             if self.row(id)?.map_or(Ok(None), |row| self.fence_around(&row))?.is_some() {
@@ -275,6 +275,7 @@ impl Engine {
             let agreed = record.attributes.mtime;
             // RACE: a user's change between the two calls loses its time.
             if agreed != Time::default()
+                && !self.is_cut_row(id)?
                 && let Ok(dir) = self.dir(id)
                 && dir.stat_self().is_ok_and(|stat| note.replaces(stat.mtime, agreed))
                 && let Some(time) = self.disk.times.next_time((id, note), agreed)

@@ -99,7 +99,7 @@ impl Engine {
     }
 
     /// A simulation has one thread, so that its seed decides everything.
-    fn in_background<T: Send + 'static>(
+    pub(in crate::engine) fn in_background<T: Send + 'static>(
         &self,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Background<T> {

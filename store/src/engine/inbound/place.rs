@@ -164,9 +164,13 @@ impl Engine {
         if let Some(WaitReason::Blocked(_)) = self.inbound.stuck.get(id) {
             self.close_moved_parents(id)?;
         }
-        let placed = match self.reason_to_wait(id)? {
-            Some(reason) => Err(reason),
-            None => or_waits(self.place_file(id))?,
+        let placed = if self.divert_file(id)? {
+            Ok(())
+        } else {
+            match self.reason_to_wait(id)? {
+                Some(reason) => Err(reason),
+                None => or_waits(self.place_file(id))?,
+            }
         };
         let placed = match placed {
             Err(refused @ WaitReason::Blocked(_)) => or_waits(self.place_in_closed(id, refused))?,

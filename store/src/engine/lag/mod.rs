@@ -86,7 +86,11 @@ impl Engine {
             if is_own {
                 let turn = record.and_then(|it| it.turns.last());
                 let began_ms = turn.map_or_else(|| self.wall_now_ms(), |it| it.began_ms);
-                watched.push(OwnService { directory: directory.clone(), began_ms });
+                watched.push(OwnService {
+                    directory: directory.clone(),
+                    began_ms,
+                    has_cuts: false,
+                });
             }
             self.lags.services.insert(directory, service);
         }
@@ -101,7 +105,19 @@ impl Engine {
 
     /// Tells the watcher which services this node writes.
     pub(super) fn tell_watcher_services(&mut self) {
-        self.out.push_back(Outgoing::Watch(WatchRequest::Services(self.lags.own.clone())));
+        let own = self
+            .lags
+            .own
+            .iter()
+            .map(|it| OwnService { has_cuts: self.is_cut_path(&it.directory), ..it.clone() });
+        let own = own.collect();
+        self.out.push_back(Outgoing::Watch(WatchRequest::Services(own)));
+    }
+
+    /// Whether the folder shows all committed changes of a service.
+    pub(super) fn has_all_files_of(&self, directory: &RelPath) -> bool {
+        self.lags.is_complete
+            && self.lags.services.get(directory).is_some_and(|it| it.lacking.first().is_none())
     }
 
     /// Brings the measurements up to date with the pending work.

@@ -38,7 +38,8 @@ impl Engine {
         let applied = self.index.position().index.get();
         let shown_index = lacking.map_or(applied, |(index, _)| index.saturating_sub(1));
         let since_ms = if service.is_own {
-            service.unsent.first().map(|(since_ms, _)| since_ms)
+            let of_rows = service.unsent.first().map(|(since_ms, _)| since_ms);
+            of_rows.into_iter().chain(self.cuts.unsent_since_ms(directory)).min()
         } else if shown_index < service.began_index {
             Some(service.began_ms)
         } else {
@@ -51,6 +52,7 @@ impl Engine {
             is_lagging: false,
             writer: service.is_own.then(|| WriterProgress {
                 commits: service.timeline.ages(AGES_MAX / self.lags.own.len().max(1), now_ms),
+                cuts: self.cuts.status(directory, now_ms),
                 ..WriterProgress::default()
             }),
         }

@@ -98,6 +98,13 @@ impl Engine {
         }
     }
 
+    /// The entry that is being applied has a cut, whose oldest change is from this time.
+    pub(in crate::engine) fn cut_is_committed(&mut self, directory: &RelPath, since_ms: u64) {
+        if let Some(service) = self.lags.services.get_mut(directory) {
+            service.timeline.note(self.index.position().index.get(), since_ms, self.clock.now_ms);
+        }
+    }
+
     /// The log has the content of a row's snapshot. If it had that before, no entry says so.
     pub(in crate::engine) fn snapshot_is_in_log(&mut self, id: LocalId) {
         let Some(read) = self.lags.reads.remove(&id) else { return };

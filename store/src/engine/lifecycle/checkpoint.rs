@@ -172,6 +172,7 @@ impl Engine {
             self.lifecycle.bytes_since_checkpoint = self.lifecycle.bytes_since_checkpoint.max(1);
             return Ok(());
         }
+        self.lifecycle.checkpoint.count += 1;
         self.lifecycle.kept_log.checkpointed(position.index);
         self.release_log();
         log::debug!("event=checkpoint index={}", position.index);

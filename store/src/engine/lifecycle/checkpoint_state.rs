@@ -82,6 +82,8 @@ pub(in crate::engine) struct CheckpointState {
     pub(super) wanted_ms: Option<u64>,
     /// When the last checkpoint ended.
     pub(super) last_ms: u64,
+    /// The checkpoints of this run.
+    pub(in crate::engine) count: u64,
     /// The disk has all files up to this position.
     pub(in crate::engine) floor: LogPosition,
 }

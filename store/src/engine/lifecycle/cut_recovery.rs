@@ -160,7 +160,10 @@ impl Engine {
             row.base = row.base.map(|base| Base::superseded(id, base.view));
         }
         self.set_row(local, Some(&row))?;
-        self.awaits_scan(local, &row).map(drop)
+        if !self.divert_row(local, &row)? {
+            self.awaits_scan(local, &row)?;
+        }
+        Ok(())
     }
 
     /// The file of the log that a row was before a power cut damaged it; `None` if the row is an edit.

@@ -16,6 +16,7 @@ use pickbox_raft::core::log::{Payload, Proposal};
 use crate::engine::clients::Clients;
 use crate::engine::clock::Clock;
 use crate::engine::cluster::{ClusterState, Metrics, founding_mark};
+use crate::engine::cuts::Cuts;
 use crate::engine::databases::Databases;
 use crate::engine::deletions::Deletions;
 use crate::engine::disk::folder_identity::{self, FolderOptions, FolderOwner, Standing};
@@ -87,6 +88,7 @@ impl Engine {
     /// Drops what the index says about the disk of the last run. The history may have gone back with the folder.
     fn forget_former_disk(&mut self) -> Result<(), Fatal> {
         self.forget_power_cuts()?;
+        self.forget_cut_turns()?;
         self.repeat_forgetting()?;
         self.begin_backfill(LogIndex::ZERO)?;
         // Once the stamp has advanced, only the index says that the folder is to be adopted.
@@ -126,6 +128,7 @@ impl Engine {
             databases: Databases::default(),
             writers: crate::engine::writers::Writers::default(),
             lags: crate::engine::lag::Lags::default(),
+            cuts: Cuts::default(),
             scrubs: Scrubs::default(),
             forgetting: Forgetting::default(),
             order: Order::default(),
@@ -266,6 +269,7 @@ impl Engine {
             former.rows.iter().flatten().for_each(|row| self.pending.land(row.id));
             self.note_flight(None);
         }
+        self.follow_cuts()?;
         self.check_versions_after_cut();
         self.begin_scan_after_cut()?;
         self.keep_former_rules(LocalId::ROOT)?;

@@ -198,6 +198,9 @@ impl Engine {
     /// Whether a file differs because a program has it open for writing, or changed it through another hard link. The
     /// watcher finds both by itself later.
     fn may_change_silently(&self, path: &RelPath, mismatch: &Mismatch, flushed: &Flushed) -> bool {
+        if self.awaits_cut(path) {
+            return true;
+        }
         let (Some(stat), Some((directory, name))) = (mismatch.stat, path.split()) else {
             return false;
         };

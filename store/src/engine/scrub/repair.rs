@@ -112,6 +112,7 @@ impl Engine {
             self.scrubs.rotten.remove(&id);
             seen.body = Some(Body::File { size: file.stat.size, content: found });
             let agreed = base.id;
+            self.place_among_cuts(id, agreed)?;
             self.place_anew(id, row, agreed)?;
             let what = if found == UNREADABLE { "could not be read" } else { "was corrupt" };
             let path = self.path_of_row(id)?.unwrap_or(file.path);

@@ -13,7 +13,7 @@ use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
-use crate::folder::{FolderError, Kind, ReplicatedAttributes, Stat};
+use crate::folder::{Dir, FolderError, Kind, ReplicatedAttributes, Stat};
 use crate::name::Name;
 use crate::placed::{LocalId, Seen};
 use crate::record::Body;
@@ -24,7 +24,7 @@ const GROUP_BITS: u16 = 0o070;
 const EARLY_READS_MAX: usize = 256;
 
 /// Attributes that were read from the inode that was meant.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::engine) struct ReadAttributes {
     pub(in crate::engine) attached: ReplicatedAttributes,
     /// Whether the daemon may not read the user attributes: `attached` has those that were known before.
@@ -97,10 +97,23 @@ impl Engine {
         known: Option<&Seen>,
     ) -> Result<ReadAttributes, AttributesUnknown> {
         if stat.kind == Kind::Symlink {
-            let attached = ReplicatedAttributes::default();
-            return Ok(ReadAttributes { attached, is_denied: false, left_out: Vec::new() });
+            return Ok(ReadAttributes::default());
         }
         let dir = self.dir(parent)?;
+        self.read_attributes_in(&dir, name, stat, known)
+    }
+
+    /// The same in an open directory.
+    pub(in crate::engine) fn read_attributes_in(
+        &mut self,
+        dir: &Dir,
+        name: &Name,
+        stat: &Stat,
+        known: Option<&Seen>,
+    ) -> Result<ReadAttributes, AttributesUnknown> {
+        if stat.kind == Kind::Symlink {
+            return Ok(ReadAttributes::default());
+        }
         let (mut found, now) = dir.user_attributes(name, stat)?;
         // A file that was renamed brings its own past along: that of the name belongs to another file.
         let at_name = known.filter(|known| known.stat.same_inode(stat));
@@ -116,7 +129,7 @@ impl Engine {
         }
         let known = own.or(known);
         let found = self.with_lists(found);
-        let group = self.group_rights((&dir, stat), known, found.kept.group);
+        let group = self.group_rights((dir, stat), known, found.kept.group);
         let attached = ReplicatedAttributes { group, ..found.kept };
         let is_known = self.sightings.early_reads.confirm(stat, &attached)
             || known.is_some_and(|known| known.has(&attached));

@@ -17,15 +17,18 @@ impl Engine {
         parent: LocalId,
         name: &Name,
     ) -> Result<(), Fatal> {
-        if parent != LocalId::QUARANTINE {
+        // No answer comes from a directory with cuts.
+        let path = self.path_of_row(parent)?.map(|it| it.join(name));
+        let is_cut = path.as_ref().is_some_and(|it| self.is_cut_path(it));
+        if parent != LocalId::QUARANTINE && !is_cut {
             self.sightings.lookups.insert(parent, name, self.clock.now_ms);
         }
         if self.sightings.lookups.clear_if_too_many() {
             self.ask_watch(WatchRequest::Rescan(RelPath::root()));
             return Ok(());
         }
-        if let Some(path) = self.path_of_row(parent)? {
-            self.ask_watch(WatchRequest::Examine(path.join(name)));
+        if let Some(path) = path {
+            self.ask_watch(WatchRequest::Examine(path));
         }
         Ok(())
     }

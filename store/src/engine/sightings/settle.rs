@@ -31,6 +31,9 @@ impl Engine {
             return Ok(());
         }
         let Some(mut row) = self.row(id)? else { return Ok(()) };
+        if self.divert_row(id, &row)? {
+            return Ok(());
+        }
         let sighted = self.sighted(&row);
         self.follow_snapshot(id, &mut row, sighted)?;
         if row.is_displaced() {

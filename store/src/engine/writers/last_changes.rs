@@ -40,17 +40,15 @@ impl Engine {
         for (token, directory) in turns {
             let next = match attempts.remove(&token) {
                 Some(Attempt::Due(at_ms)) if self.clock.now_ms < at_ms => Attempt::Due(at_ms),
-                None | Some(Attempt::Due(_)) => {
-                    self.ask_as_client(Query::Flush { below: directory, timeout_ms: FLUSH_MS })?
-                }
+                None | Some(Attempt::Due(_)) => Attempt::Asked(
+                    self.ask_as_client(Query::Flush { below: directory, timeout_ms: FLUSH_MS })?,
+                ),
                 Some(Attempt::Asked(answer)) => match answer.try_recv() {
                     Err(TryRecvError::Empty) => Attempt::Asked(answer),
                     Ok(Answer::Flushed(_)) => {
                         let action = ServiceAction::Report(token, TurnReport::Sent);
-                        self.ask_as_client(Query::ChangeService(ServiceChange {
-                            directory,
-                            action,
-                        }))?
+                        let change = ServiceChange { directory, action };
+                        Attempt::Asked(self.ask_as_client(Query::ChangeService(change))?)
                     }
                     _ => Attempt::Due(self.clock.now_ms + AGAIN_MS),
                 },
@@ -76,11 +74,15 @@ impl Engine {
         })
     }
 
-    fn ask_as_client(&mut self, query: Query) -> Result<Attempt, Fatal> {
+    /// Makes a request of the engine itself, and returns where its answer will be.
+    pub(in crate::engine) fn ask_as_client(
+        &mut self,
+        query: Query,
+    ) -> Result<Receiver<Answer>, Fatal> {
         let (sender, receiver) = bounded(1);
         // Nobody listens if the turn is sent by then.
         let reply = Box::new(move |answer| drop(sender.try_send(answer)));
         self.request(Request { query, freshness: Freshness::Local, reply })?;
-        Ok(Attempt::Asked(receiver))
+        Ok(receiver)
     }
 }

@@ -55,6 +55,11 @@ impl Writers {
         self.refused.insert(id, fence);
     }
 
+    /// Whether this node is the writer of a directory.
+    pub(super) fn is_own(&self, directory: &RelPath) -> bool {
+        self.own.contains(directory)
+    }
+
     /// The rows of the last entry are compared.
     pub(super) fn end_entry(&mut self) {
         self.refused.clear();
@@ -101,10 +106,11 @@ impl Engine {
         self.follow_lags(&own);
         self.writers.own = own;
         if fences == self.writers.fences {
-            return Ok(());
+            return self.follow_cuts();
         }
         self.writers.unreported.retain(|path| fences.crossed_at(path, Reach::Entry).is_some());
         self.writers.fences = fences;
+        self.follow_cuts()?;
         if !self.is_live() {
             // All rows will be compared.
             return Ok(());

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{HostTrouble, MoveFailure, TurnEnd};
+use crate::cuts::CutMode;
 use crate::files::Index;
 use crate::name::RelPath;
 use crate::rules::RuleRefusal;
@@ -48,6 +49,8 @@ pub enum ServiceAction {
     Restore(Index),
     /// Its directory is whole again.
     Restored,
+    /// Whether nothing but the service reads its files on this host, so that their former versions may be patched.
+    NoReaders(bool),
 }
 
 /// What the writer reports of its turn.
@@ -73,6 +76,8 @@ pub enum TurnReport {
     },
     /// All changes of a turn that has ended are in the log.
     Sent,
+    /// Its changes reach the log in this way from now on.
+    Cuts(CutMode),
 }
 
 /// Why a service was not changed.

@@ -1,0 +1,345 @@
+//! Leads an attempt to take a cut from one [`Phase`] to the next.
+
+use super::sealed::SendFailure;
+use super::service::{Attempt, Interruption, Phase, ServiceCuts, Trouble};
+use crate::contents::staging::LEFT_BYTES;
+use crate::cuts::marks::{CutMark, Suspicion};
+use crate::cuts::{CutTrouble, PauseAnswer};
+use crate::engine::fatal::Fatal;
+use crate::engine::gates::Activity;
+use crate::engine::ports::{Outgoing, WatchRequest};
+use crate::engine::state::Engine;
+use crate::name::RelPath;
+use crate::securing::{Obstacle, Secured};
+
+/// The numbers of the questions to the watcher begin here, apart from those of other parts.
+const FIRST_QUESTION: u64 = 1 << 60;
+/// How long files are copied whole after one has spoiled a cut.
+const CAREFUL_MS: u64 = 300_000;
+/// Databases are held still for a pause that does not come only so long after their copy.
+const STILL_MS: u64 = 500;
+
+impl Engine {
+    pub(super) fn has_changes_to_cut(&self, service: &ServiceCuts) -> bool {
+        self.cuts.directories.get(&service.directory).is_some_and(|it| {
+            it.is_urgent() || it.marked_ms.is_some() || service.draft.since_ms.is_some()
+        })
+    }
+
+    pub(super) fn has_turn_ended(&self, service: &ServiceCuts) -> bool {
+        self.index.services().at(&service.directory).is_none_or(|it| it.running().is_none())
+    }
+
+    /// Takes all steps that need no further event.
+    pub(super) fn advance_cut(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
+        loop {
+            let before = service.phase().map(std::mem::discriminant);
+            let result = self.step_cut(service);
+            self.end_interrupted(service, result)?;
+            if service.phase().map(std::mem::discriminant) == before {
+                return Ok(());
+            }
+        }
+    }
+
+    fn step_cut(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        let is_outdated =
+            self.has_turn_ended(service) != service.is_at_rest() || !self.may_cut(service);
+        let Some(attempt) = &mut service.attempt else { return self.begin_attempt(service) };
+        if !attempt.is_paused && self.clock.now_ms > attempt.prepared_ms + STILL_MS {
+            attempt.stillness.clear();
+        }
+        match &attempt.phase {
+            Phase::Sending => return self.follow_sending(service),
+            Phase::Finishing(job) => {
+                if let Some(result) = job.result() {
+                    Self::take_job(service, result)?;
+                    self.seal_cut(service)?;
+                }
+            }
+            _ if is_outdated => return Err(Interruption::Circumstances),
+            Phase::Marking(_) | Phase::Confirming(_) => {}
+            Phase::Surveying => {
+                if self.survey_marks(service)? {
+                    self.secure_draft(service)?;
+                }
+            }
+            Phase::Securing(job) => {
+                if let Some(result) = job.result() {
+                    let was_long = result.was_long;
+                    attempt.prepared_ms = self.clock.now_ms;
+                    Self::take_job(service, result)?;
+                    if was_long {
+                        self.ask_for_marks(service, Phase::Marking);
+                    } else {
+                        self.draft_is_secured(service)?;
+                    }
+                }
+            }
+            Phase::Prepared if attempt.is_at_rest => {
+                // The end of a stillness can raise an event, which would count as a change.
+                attempt.stillness.clear();
+                self.begin_pause(service);
+            }
+            Phase::Prepared if service.supervisor.is_ready() => {
+                service.supervisor.answer(PauseAnswer::Pause(attempt.number));
+                attempt.phase = Phase::Pausing;
+            }
+            Phase::Asking | Phase::Prepared | Phase::Pausing | Phase::Resuming => {
+                self.await_supervisor(service)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn await_supervisor(&self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        let lock = self.index.locks().get(service.token);
+        if lock.is_some_and(|it| service.supervisor.is_overdue(self.clock.now_ms, it.renewed)) {
+            Err(Interruption::NoPause)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether the disk can be compared with the log.
+    fn may_cut(&self, service: &ServiceCuts) -> bool {
+        self.has_scanned()
+            && self.may(Activity::Barrier)
+            && !self.misses_rules()
+            && self.cuts.to_place.is_empty()
+            && !service.switch.is_under_way()
+    }
+
+    fn begin_attempt(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        let Some(directory) = self.cuts.directories.get_mut(&service.directory) else {
+            return Ok(());
+        };
+        directory.send_failure = None;
+        let (now_ms, due_ms) = (self.clock.now_ms, service.pace.next_ms(directory.is_urgent()));
+        if now_ms < due_ms
+            || !self.has_changes_to_cut(service)
+            || !self.may_cut(service)
+            || self.lacks_parent(&service.directory)?
+        {
+            return Ok(());
+        }
+        let is_at_rest = self.has_turn_ended(service);
+        if !is_at_rest && !service.supervisor.is_ready() {
+            return self.await_supervisor(service);
+        }
+        service.attempt = Some(Attempt::new(self.cuts.next_number(), now_ms, is_at_rest));
+        service.supervisor.let_run();
+        if is_at_rest {
+            service.supervisor.open.clear();
+            self.ask_for_marks(service, Phase::Marking);
+        }
+        Ok(())
+    }
+
+    /// Whether the directory above a service's is still on its way to the log. It may be what keeps the files private.
+    fn lacks_parent(&self, directory: &RelPath) -> Result<bool, Fatal> {
+        let Some((parent, _)) = directory.split() else { return Ok(false) };
+        let file = self.resolve_local(&parent)?.map_or(Ok(None), |id| self.file_of(id))?;
+        Ok((file.is_none() || file != self.index.resolve(&parent)?)
+            && self.disk.folder.look(directory).surely_exists())
+    }
+
+    /// Asks the watcher for the marks of all that has happened so far.
+    pub(super) fn ask_for_marks(&mut self, service: &mut ServiceCuts, phase: fn(u64) -> Phase) {
+        let question = FIRST_QUESTION + self.cuts.next_number();
+        self.out.push_back(Outgoing::Watch(WatchRequest::FlushService(
+            question,
+            service.directory.clone(),
+        )));
+        service.enter(phase(question));
+    }
+
+    fn asker_of(&self, question: u64) -> Option<RelPath> {
+        let has_asked = |it: &&ServiceCuts| matches!(it.phase(), Some(Phase::Marking(id) | Phase::Confirming(id)) if *id == question);
+        self.cuts.services.values().find(has_asked).map(|it| it.directory.clone())
+    }
+
+    /// The watcher did not take a question. If it was about a cut, it is asked again.
+    pub(in crate::engine) fn cut_question_not_taken(&mut self, question: u64) {
+        let again = self.asker_of(question).map(|it| WatchRequest::FlushService(question, it));
+        self.out.extend(again.map(Outgoing::Watch));
+    }
+
+    /// Takes the watcher's answer if it is about a cut, and returns whether it was.
+    pub(in crate::engine) fn cut_flushed(&mut self, question: u64) -> Result<bool, Fatal> {
+        let Some(directory) = self.asker_of(question) else { return Ok(false) };
+        self.with_service(&directory, |engine, service| {
+            let result = if let Some(Phase::Confirming(_)) = service.phase() {
+                engine.confirm_draft(service)
+            } else {
+                engine.begin_survey(service)
+            };
+            engine.end_interrupted(service, result)
+        })?;
+        Ok(true)
+    }
+
+    fn begin_survey(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        self.mark_open_files(service)?;
+        let is_paused = service.is_paused();
+        let ServiceCuts { draft, supervisor, habits, .. } = service;
+        let marked_ms = self
+            .cuts
+            .directory_of(&service.directory)
+            .and_then(|it| it.hand_marks_to(&mut draft.unsurveyed));
+        draft.since_ms = draft.since_ms.or(marked_ms);
+        if is_paused {
+            habits.restless.clear();
+        }
+        for (path, entry) in &draft.entries {
+            if entry.as_ref().is_some_and(|it| {
+                is_paused && it.is_in_doubt() || supervisor.open.contains_key(&it.seen.stat.ino)
+            }) {
+                draft.unsurveyed.insert(path.clone(), Suspicion::Unknown);
+            }
+        }
+        service.enter(Phase::Surveying);
+        Ok(())
+    }
+
+    /// The last job before the pause, or the one in it, is done.
+    pub(super) fn draft_is_secured(
+        &mut self,
+        service: &mut ServiceCuts,
+    ) -> Result<(), Interruption> {
+        if !service.is_paused() {
+            // An idle service is not paused.
+            if self.differs_from_log(service)? {
+                service.enter(Phase::Prepared);
+            } else {
+                self.ask_for_marks(service, Phase::Confirming);
+            }
+            return Ok(());
+        }
+        if let Some(attempt) = &mut service.attempt {
+            attempt.stillness.clear();
+            let waited = attempt
+                .commits_wait_since
+                .map(|since| self.disk.folder.root().wall().saturating_sub(since));
+            let waited_ms = waited.and_then(|it| u64::try_from(it.as_millis()).ok()).unwrap_or(0);
+            service.pace.held_up(
+                waited_ms.min(self.clock.now_ms - attempt.began_ms) * 1_000,
+                self.clock.now_ms,
+            );
+        }
+        if service.is_at_rest() {
+            self.ask_for_marks(service, Phase::Confirming);
+        } else {
+            service.supervisor.let_run();
+            service.enter(Phase::Resuming);
+        }
+        Ok(())
+    }
+
+    fn confirm_draft(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        let Some(directory) = self.cuts.directories.get(&service.directory) else { return Ok(()) };
+        match (service.is_paused(), directory.marked_ms.is_some()) {
+            (true, true) => {
+                return Err(Interruption::File(service.directory.clone(), Obstacle::Changed));
+            }
+            (true, false) => self.end_pause(service)?,
+            // A file may have been renamed before the survey reached it.
+            (false, true) if directory.is_urgent() => service.enter(Phase::Prepared),
+            (false, _) => self.land_draft(service)?,
+        }
+        Ok(())
+    }
+
+    /// From now on the directory stands still.
+    pub(super) fn begin_pause(&mut self, service: &mut ServiceCuts) {
+        if let Some(attempt) = &mut service.attempt {
+            (attempt.is_paused, attempt.covers) = (true, self.cuts.count);
+        }
+        self.ask_for_marks(service, Phase::Marking);
+    }
+
+    /// The directory stood still until the draft was secured.
+    pub(super) fn end_pause(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        if !self.is_folder_at_its_path() {
+            return Err(Interruption::Circumstances);
+        }
+        if let Some(attempt) = &mut service.attempt {
+            attempt.is_paused = false;
+        }
+        self.finish_draft(service)
+    }
+
+    /// The sealed cut of a directory will not take effect.
+    pub(in crate::engine) fn cut_not_sent(&mut self, directory: &RelPath, why: SendFailure) {
+        if let Some(directory) = self.cuts.directory_of(directory) {
+            directory.send_failure = Some(why);
+        }
+    }
+
+    fn follow_sending(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        match self.cuts.directory_of(&service.directory).and_then(|it| it.send_failure.take()) {
+            Some(SendFailure::File(path)) => {
+                return Err(Interruption::File(path, Obstacle::Changed));
+            }
+            Some(SendFailure::Log) => return Err(Interruption::Log),
+            None => {}
+        }
+        let files = service.attempt.iter().flat_map(|it| it.largest.clone());
+        service.trouble = self
+            .cut_lacks_room(&service.directory)
+            .then(|| Trouble { kind: CutTrouble::NoRoom, files: files.collect() });
+        Ok(())
+    }
+
+    /// Ends the attempt if a step of it was interrupted, and gives cuts up if that keeps happening.
+    pub(super) fn end_interrupted(
+        &mut self,
+        service: &mut ServiceCuts,
+        result: Result<(), Interruption>,
+    ) -> Result<(), Fatal> {
+        let Err(why) = result else { return Ok(()) };
+        let now_ms = self.clock.now_ms;
+        if self.may_log() {
+            log::info!("event=cut_failed directory=\"{}\" reason={why:?}", service.directory);
+        }
+        // Peers may still read the copies of a cut that was being sent, so those are not used again.
+        let is_late = matches!(service.phase(), Some(Phase::Finishing(_) | Phase::Sending));
+        service.draft.unsecure(|it: &Secured| is_late || it.is_unfinished());
+        let largest = service.end_attempt().map(|it| it.largest).unwrap_or_default();
+        let (kind, files) = match why {
+            Interruption::Fatal(error) => return Err(error),
+            Interruption::Circumstances => return Ok(()),
+            Interruption::File(path, Obstacle::NoRoom(bytes)) => {
+                self.disk.history.make_room(bytes.saturating_add(LEFT_BYTES));
+                // The next attempt then fails before its pause.
+                service.habits.restless.clear();
+                service.draft.unsecure(|_| true);
+                service.trouble = Some(Trouble { kind: CutTrouble::NoRoom, files: vec![path] });
+                service.pace.delay(now_ms);
+                return Ok(());
+            }
+            Interruption::File(path, Obstacle::Changed) => {
+                if is_late {
+                    service.habits.careful_until_ms = now_ms + CAREFUL_MS;
+                }
+                (CutTrouble::Outsider, vec![path])
+            }
+            Interruption::File(path, Obstacle::Unreadable) => (CutTrouble::Unreadable, vec![path]),
+            Interruption::File(path, Obstacle::BusyDatabase) => {
+                (CutTrouble::BusyDatabase, vec![path])
+            }
+            Interruption::TooSlow => (CutTrouble::TooSlow, largest),
+            Interruption::NoPause => (CutTrouble::NoPause, Vec::new()),
+            Interruption::Log => {
+                self.mark_for_cut(service.directory.clone(), CutMark::TREE);
+                (CutTrouble::Unreadable, Vec::new())
+            }
+        };
+        if let Some(until_ms) = service.pace.failed(now_ms) {
+            log::warn!("event=cuts_given_up directory=\"{}\" reason={kind:?}", service.directory);
+            service.trouble = Some(Trouble { kind, files });
+            service.switch.fall_back(until_ms);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,49 @@
+//! What the rest of the engine notes for a directory in which cuts are on.
+
+use std::collections::BTreeSet;
+
+use super::sealed::SendFailure;
+use crate::cuts::marks::{CutMark, CutMarks};
+use crate::name::RelPath;
+
+/// One such directory.
+#[derive(Debug, Default)]
+pub(super) struct CutDirectory {
+    pub(super) path: RelPath,
+    marks: CutMarks,
+    /// The time of the oldest mark.
+    pub(super) marked_ms: Option<u64>,
+    /// The paths at which the rows do not match the log. They are compared as usual when cuts end.
+    pub(super) uneven: BTreeSet<RelPath>,
+    /// The number of the last flush, and of the last one that a cut has satisfied.
+    pub(super) demanded: u64,
+    pub(super) covered: u64,
+    /// Why the cut that was being sent has ended.
+    pub(super) send_failure: Option<SendFailure>,
+}
+
+impl CutDirectory {
+    pub(super) fn new(path: RelPath) -> Self {
+        Self { path, ..Self::default() }
+    }
+
+    pub(super) fn mark(&mut self, path: RelPath, mark: CutMark, now_ms: u64) {
+        self.marks.insert_bounded(path, mark, &self.path);
+        self.marked_ms.get_or_insert(now_ms);
+    }
+
+    /// Moves the marks to `other`, and returns the time of the oldest.
+    pub(super) fn hand_marks_to(&mut self, other: &mut CutMarks) -> Option<u64> {
+        other.append(&mut self.marks);
+        self.marked_ms.take()
+    }
+
+    pub(super) fn mark_count(&self) -> usize {
+        self.marks.len()
+    }
+
+    /// Whether a flush waits for a cut.
+    pub(super) fn is_urgent(&self) -> bool {
+        self.covered < self.demanded
+    }
+}

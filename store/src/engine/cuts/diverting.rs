@@ -1,0 +1,279 @@
+//! Keeps a directory with cuts out of the replication of single files. Whatever would compare, propose or place a file
+//! there only marks its path.
+//!
+//! There are two exceptions. Ignore files keep their own guards. And what a client with the lock's token has written, or a
+//! scrub has found rotten, is placed; cuts wait for that.
+
+use crate::agreed::Touched;
+use crate::cuts::marks::{CutMark, CutMarks, Suspicion};
+use crate::engine::fatal::Fatal;
+use crate::engine::inbound::wait_reason::WaitReason;
+use crate::engine::row_view::{Actual, is_unchanged, place_in_log};
+use crate::engine::state::Engine;
+use crate::folder::Stat;
+use crate::ignored::is_ignore_file;
+use crate::name::Name;
+use crate::name::RelPath;
+use crate::observation::{Hint, Observation, Place, Sighting};
+use crate::op::{Change, Op};
+use crate::placed::{LocalId, Placed, Seen};
+use crate::reconcile::{Decision, reconcile};
+use crate::record::{FileId, Record};
+
+/// A file that cannot be placed for so long was changed by the service too, whose version stays.
+const PLACING_MS: u64 = 3_000;
+/// `fdatasync` does not store times. So after a power cut, the files that were changed so shortly before it are read again.
+const BUSY_SECS: i64 = 3_600;
+
+impl Engine {
+    /// Turns a sighting in a directory with cuts into marks. Returns any other.
+    pub(in crate::engine) fn divert_sighting(
+        &mut self,
+        sighting: Sighting,
+    ) -> Result<Option<Sighting>, Fatal> {
+        match sighting {
+            Sighting::Saw(look) if self.is_look_diverted(&look)? => {
+                let suspicion = if look.hint.has(Hint::WROTE) {
+                    Suspicion::Written
+                } else {
+                    Suspicion::Unknown
+                };
+                self.mark_for_cut(look.path, suspicion);
+            }
+            Sighting::Looked { dir, looks, .. } if self.is_cut_path(&dir) => {
+                self.divert_walk(&dir, looks)?;
+            }
+            Sighting::Listed { dir, names, .. } if self.is_cut_path(&dir) => {
+                let mut missing = self.known_names_in(&dir)?;
+                missing.extend(self.cuts.services.values().flat_map(|it| it.draft.names_in(&dir)));
+                for name in &names {
+                    missing.remove(name);
+                }
+                for name in missing {
+                    self.mark_for_cut(dir.join(&name), CutMark::TREE);
+                }
+            }
+            Sighting::Unlisted { dir, .. } if self.is_cut_path(&dir) => {
+                self.mark_for_cut(dir, CutMark::TREE);
+            }
+            Sighting::EventsLost => {
+                for directory in self.cuts.directories.keys().cloned().collect::<Vec<_>>() {
+                    self.mark_for_cut(directory, CutMark::TREE);
+                }
+                return Ok(Some(Sighting::EventsLost));
+            }
+            other => return Ok(Some(other)),
+        }
+        Ok(None)
+    }
+
+    /// Takes in the marks of the watcher.
+    pub(in crate::engine) fn take_cut_marks(&mut self, mut marks: CutMarks) {
+        while let Some((path, mark)) = marks.pop() {
+            self.mark_for_cut(path, mark);
+        }
+    }
+
+    fn is_look_diverted(&self, look: &Observation) -> Result<bool, Fatal> {
+        if look.place != Place::Folder || !self.is_cut_path(&look.path) {
+            return Ok(false);
+        }
+        let Some((parent, name)) = look.path.split() else { return Ok(false) };
+        Ok(!is_ignore_file(&name) || !self.is_known_directory(&parent, look.dir_ino)?)
+    }
+
+    /// Whether the directory with this inode has its row and its record at a path.
+    pub(super) fn is_known_directory(&self, path: &RelPath, ino: u64) -> Result<bool, Fatal> {
+        let Some(id) = self.resolve_local(path)? else { return Ok(false) };
+        let (is_seen, file) =
+            (self.seen_stat(id)?.is_some_and(|it| it.ino == ino), self.file_of(id)?);
+        Ok(id == LocalId::ROOT || is_seen && file.is_some() && file == self.index.resolve(path)?)
+    }
+
+    fn divert_walk(&mut self, directory: &RelPath, looks: Vec<(Name, Stat)>) -> Result<(), Fatal> {
+        let parent = self.resolve_local(directory)?;
+        let power_cut = self.lifecycle.cut.as_ref().and(self.lifecycle.racy.since);
+        let was_busy = |seen: &Seen| {
+            power_cut.is_some_and(|it| it.secs.saturating_sub(seen.stat.mtime.secs) < BUSY_SECS)
+        };
+        for (name, stat) in looks {
+            let row = parent.map_or(Ok(None), |parent| self.row_at(parent, &name))?;
+            let suspicion = match row.and_then(|(id, row)| Some((id, row.seen?))) {
+                Some((id, seen)) if self.lifecycle.racy.has(id, &seen) || was_busy(&seen) => {
+                    Suspicion::Written
+                }
+                Some((_, seen))
+                    if seen.body.is_some()
+                        && is_unchanged(&seen, &stat)
+                        && (stat.nlink == 1 || self.has_scanned()) =>
+                {
+                    continue;
+                }
+                _ => Suspicion::Unknown,
+            };
+            self.mark_for_cut(directory.join(&name), suspicion);
+        }
+        Ok(())
+    }
+
+    /// Whether a row has the version, the place and the attributes of a record.
+    pub(super) fn is_as_logged(&self, row: &Placed, record: &Record) -> Result<bool, Fatal> {
+        let Some(actual) = self.actual(row)?.known().filter(|it| it.place == place_in_log(record))
+        else {
+            return Ok(false);
+        };
+        Ok(row.base.as_ref().map(|it| it.id) == self.index.lookup(record.parent, &record.name)?
+            && reconcile(Some(&self.agreed_of(record)), row.base.as_ref(), Some(&actual))
+                == Decision::Nothing)
+    }
+
+    /// Leaves a row to the next cut if it is in a directory with cuts, and returns whether it is.
+    pub(in crate::engine) fn divert_row(
+        &mut self,
+        id: LocalId,
+        row: &Placed,
+    ) -> Result<bool, Fatal> {
+        if self.cuts.directories.is_empty()
+            || is_ignore_file(&row.name)
+            || self.pending.is_in_flight(id)
+        {
+            return Ok(false);
+        }
+        let Some(path) = self.path_of_row(id)? else { return Ok(false) };
+        let logged = row.base.as_ref().map_or(Ok(None), |it| self.index.path_of(it.id))?;
+        if !self.is_cut_path(logged.as_ref().unwrap_or(&path))
+            || self.is_ignored_row(id, row)?
+            || self.is_being_placed(row)?
+        {
+            return Ok(false);
+        }
+        if !self.is_cut_path(&path) {
+            // It was moved out. The cut deletes it there, so it is new here.
+            let below = self.rows().below(id, usize::MAX / 2)?.unwrap_or_default();
+            for id in [id].into_iter().chain(below) {
+                let Some(row) = self.row(id)? else { continue };
+                self.set_row(id, Some(&Placed { base: None, ..row }))?;
+                self.settle(id)?;
+            }
+            return Ok(true);
+        }
+        self.forget_local(id);
+        self.pending.end_missing(id);
+        let has_path = row.seen.is_some() && self.resolve_local(&path)? == Some(id);
+        if !has_path
+            || !self.logged_at(&path)?.map_or(Ok(false), |it| self.is_as_logged(row, &it))?
+        {
+            logged.into_iter().chain([path]).for_each(|it| self.mark_uneven(it));
+        }
+        if has_path {
+            self.note_long_lists(id, row);
+        } else {
+            self.drop_rows_from(id)?;
+        }
+        Ok(true)
+    }
+
+    /// Whether a row is one of the exceptions, and has no change of its own.
+    fn is_being_placed(&self, row: &Placed) -> Result<bool, Fatal> {
+        let Some(base) = row.base.as_ref().filter(|it| self.cuts.to_place.contains_key(&it.id))
+        else {
+            return Ok(false);
+        };
+        let Actual::Known(actual) = self.actual(row)? else { return Ok(false) };
+        Ok(!matches!(
+            reconcile(self.agreed(base.id)?.as_ref(), Some(base), Some(&actual)),
+            Decision::Create | Decision::Propose(_) | Decision::Delete
+        ))
+    }
+
+    /// Leaves a file of the log to the next cut instead of placing it, if it is in a directory with cuts. Returns whether it is.
+    pub(in crate::engine) fn divert_file(&mut self, file: FileId) -> Result<bool, Fatal> {
+        if self.cuts.directories.is_empty() || self.cuts.to_place.contains_key(&file) {
+            return Ok(false);
+        }
+        let row = self.row_of(file)?;
+        let paths = [self.index.path_of(file)?, row.map_or(Ok(None), |id| self.path_of_row(id))?];
+        if !paths.iter().flatten().next().is_some_and(|it| self.is_cut_path(it)) {
+            return Ok(false);
+        }
+        let both = row.map_or(Ok(None), |id| self.row(id))?.zip(self.index.record(file)?);
+        if !both.map_or(Ok(false), |(row, record)| self.is_as_logged(&row, &record))? {
+            paths.into_iter().flatten().for_each(|it| self.mark_uneven(it));
+        }
+        Ok(true)
+    }
+
+    fn mark_uneven(&mut self, path: RelPath) {
+        if let Some(directory) = self.cuts.directory_of(&path) {
+            directory.uneven.insert(path.clone());
+            directory.mark(path, Suspicion::Unknown.into(), self.clock.now_ms);
+        }
+    }
+
+    /// Whether a row is in a directory with cuts.
+    pub(in crate::engine) fn is_cut_row(&self, id: LocalId) -> Result<bool, Fatal> {
+        Ok(!self.cuts.directories.is_empty()
+            && self.path_of_row(id)?.is_some_and(|it| self.is_cut_path(&it)))
+    }
+
+    /// Lets a file be placed even if it is in a directory with cuts.
+    pub(in crate::engine) fn place_among_cuts(
+        &mut self,
+        id: LocalId,
+        file: FileId,
+    ) -> Result<(), Fatal> {
+        if self.is_cut_row(id)? {
+            self.cuts.to_place.insert(file, self.clock.now_ms);
+        }
+        Ok(())
+    }
+
+    /// Takes up a change that is being applied, before its files are compared.
+    pub(in crate::engine) fn cuts_follow_entry(
+        &mut self,
+        change: &Change,
+        touched: &[Touched],
+    ) -> Result<(), Fatal> {
+        if self.index.services().all().is_empty() && self.cuts.services.is_empty() {
+            return Ok(());
+        }
+        self.follow_cuts()?;
+        let records = self
+            .index
+            .services()
+            .all()
+            .iter()
+            .filter(|it| it.cut_turn().is_some() && self.writers.is_own(&it.directory));
+        let directories: Vec<_> = records.map(|it| it.directory.clone()).collect();
+        for touch in touched {
+            for path in touch
+                .path
+                .iter()
+                .chain(&touch.from)
+                .filter(|path| directories.iter().any(|it| path.is_within(it)))
+            {
+                if let Some(Op::Cut(_)) = change.ops.get(touch.op) {
+                    self.cuts.to_place.remove(&touch.id);
+                } else {
+                    self.cuts.to_place.insert(touch.id, self.clock.now_ms);
+                    self.mark_for_cut(path.clone(), Suspicion::Unknown);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Forgets the exceptions that are placed, or cannot be.
+    pub(super) fn end_placing_among_cuts(&mut self) {
+        if self.cuts.to_place.is_empty() || !self.is_live() {
+            return;
+        }
+        let (inbound, now_ms) = (&self.inbound, self.clock.now_ms);
+        self.cuts.to_place.retain(|file, since_ms| {
+            if let None | Some(WaitReason::Content(_)) = inbound.stuck.get(*file) {
+                *since_ms = now_ms;
+            }
+            inbound.unplaced.since_of(*file).is_some() && now_ms < *since_ms + PLACING_MS
+        });
+    }
+}

@@ -1,0 +1,229 @@
+//! Hands the files of a draft to a thread that secures them, and takes the results in.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crossbeam_channel::{Receiver, bounded};
+
+use super::draft::{DraftBytes, DraftEntry};
+use super::service::{Interruption, Phase, ServiceCuts};
+use crate::cuts::WriteAccess;
+use crate::engine::state::Engine;
+use crate::folder::{Folder, FolderError};
+use crate::name::RelPath;
+use crate::securing::{
+    Copier, FileOrder, JobResult, Method, Obstacle, Round, SecuredBytes, Securer, Trust,
+};
+use crate::service_lag::OPEN_NAMED_MAX;
+use crate::sqlite::SideFile;
+use crate::syncer::{SyncJob, sync};
+
+/// The most jobs before one pause.
+const ROUNDS_MAX: u32 = 4;
+/// The most bytes of small files that a cut carries in the log.
+const MEMORY_BYTES_MAX: u64 = 16 << 20;
+/// A smaller file is always copied, since that costs less than a spoiled cut.
+const IN_PLACE_BYTES_MIN: u64 = 64 * 1024;
+/// A smaller file is copied whole even if it only grows.
+const EXTENDED_BYTES_MIN: u64 = 8 << 20;
+/// For more files, the whole file system is synced.
+const SYNCED_FILES_MAX: usize = 200;
+
+/// A job on another thread. It is cancelled when this is dropped.
+#[derive(Debug)]
+pub(super) struct Job {
+    result: Receiver<JobResult>,
+    is_cancelled: Arc<AtomicBool>,
+}
+
+impl Job {
+    pub(super) fn result(&self) -> Option<JobResult> {
+        self.result.try_recv().ok()
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        self.is_cancelled.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Engine {
+    fn start_job(
+        &mut self,
+        directory: &RelPath,
+        work: impl FnOnce(Folder, Copier) -> JobResult + Send + 'static,
+    ) -> Result<Job, Interruption> {
+        let failed = |error: FolderError| Interruption::File(directory.clone(), error.into());
+        let (folder, staging) = (
+            self.disk.folder.reopen().map_err(failed)?,
+            self.disk.staging.reopen().map_err(failed)?,
+        );
+        let ((done, result), ring, is_cancelled) =
+            (bounded(1), self.cuts.bell.ring.clone(), Arc::<AtomicBool>::default());
+        let copier = Copier::new(staging, self.cuts.next_number(), is_cancelled.clone());
+        // Nobody takes the result of a cancelled job, and a bell that is ringing already is enough.
+        self.in_background(move || {
+            done.send(work(folder, copier)).is_ok() && ring.try_send(()).is_ok()
+        });
+        Ok(Job { result, is_cancelled })
+    }
+
+    fn method_for(&self, service: &ServiceCuts, path: &RelPath, entry: &DraftEntry) -> Method {
+        let (stat, habits) = (&entry.seen.stat, &service.habits);
+        let is_worth_a_risk =
+            !self.disk.history.has_reflinks() && self.clock.now_ms >= habits.careful_until_ms;
+        let is_finished = entry.is_new || habits.growing.contains(path) || service.is_at_rest();
+        let extended_min =
+            if self.disk.folder.is_simulated() { IN_PLACE_BYTES_MIN } else { EXTENDED_BYTES_MIN };
+        let has_changed_again = matches!(entry.bytes, DraftBytes::Wanted(Some(_)));
+        match service.supervisor.open.get(&stat.ino) {
+            _ if stat.size < IN_PLACE_BYTES_MIN => Method::Copy,
+            None if is_worth_a_risk && is_finished || service.lacks_room() => Method::InPlace,
+            Some(WriteAccess::Appends) if is_worth_a_risk && stat.size >= extended_min => {
+                Method::Extend
+            }
+            _ if habits.restless.contains(path)
+                || has_changed_again
+                    && service.attempt.as_ref().is_some_and(|it| it.rounds > 0) =>
+            {
+                Method::CopyInPause
+            }
+            _ => Method::Copy,
+        }
+    }
+
+    /// Has the files secured that need it.
+    pub(super) fn secure_draft(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        let mut wanted: Vec<_> = service
+            .draft
+            .present()
+            .filter(|(_, it)| matches!(it.bytes, DraftBytes::Wanted(_)))
+            .collect();
+        wanted.sort_by_key(|(_, it)| Reverse(it.seen.stat.size));
+        let order = |(path, entry): (&RelPath, &DraftEntry)| FileOrder {
+            path: path.clone(),
+            method: self.method_for(service, path, entry),
+            access: service.supervisor.open.get(&entry.seen.stat.ino).copied(),
+            expected: entry.origin.as_ref().map(|it| it.content),
+            earlier: None,
+        };
+        let mut orders: Vec<_> = wanted.into_iter().map(order).collect();
+        for order in &mut orders {
+            if let Some(DraftEntry { bytes: DraftBytes::Wanted(earlier), .. }) =
+                service.draft.get_mut(&order.path)
+            {
+                order.earlier = earlier.take();
+            }
+        }
+        let (Some(attempt), false) = (&mut service.attempt, orders.is_empty()) else {
+            return self.draft_is_secured(service);
+        };
+        attempt.rounds += 1;
+        attempt.largest = orders.iter().take(OPEN_NAMED_MAX).map(|it| it.path.clone()).collect();
+        let round = match attempt.rounds {
+            _ if attempt.is_paused => Round::Pause,
+            ..ROUNDS_MAX => Round::Early,
+            _ => Round::Last,
+        };
+        let in_memory = service.draft.size_of(|it| matches!(it, SecuredBytes::Memory(_)));
+        let (memory_left, has_reflinks) =
+            (MEMORY_BYTES_MAX.saturating_sub(in_memory), self.disk.history.has_reflinks());
+        attempt.phase =
+            Phase::Securing(self.start_job(&service.directory, move |folder, copier| {
+                Securer {
+                    folder,
+                    copier,
+                    round,
+                    has_reflinks,
+                    memory_left,
+                    done: JobResult::default(),
+                }
+                .run(orders)
+            })?);
+        Ok(())
+    }
+
+    /// Takes in the result of a job.
+    pub(super) fn take_job(
+        service: &mut ServiceCuts,
+        mut result: JobResult,
+    ) -> Result<(), Interruption> {
+        let is_paused = service.is_paused();
+        for (path, mut secured) in result.secured.drain(..) {
+            let Some(entry) = service.draft.get_mut(&path) else { continue };
+            let (seen, read) = (entry.seen.stat, secured.stat);
+            if !seen.same_to_ctime(&read) {
+                secured.trust = Trust::Nothing;
+            }
+            // Bytes must not get the permissions of another file.
+            if seen.same_inode(&read) && (seen.mode, seen.ids()) == (read.mode, read.ids()) {
+                entry.bytes = DraftBytes::Secured(secured);
+            } else if is_paused {
+                return Err(Interruption::File(path, Obstacle::Changed));
+            }
+        }
+        for FileOrder { path, earlier, .. } in result.left.drain(..) {
+            if let Some(entry) = service.draft.get_mut(&path) {
+                entry.bytes = DraftBytes::Wanted(earlier);
+            }
+        }
+        if let Some((path, why)) = result.failure.take() {
+            return Err(Interruption::File(path, why));
+        }
+        if let Some(attempt) = &mut service.attempt {
+            attempt.stillness.append(&mut result.stillness);
+            attempt.commits_wait_since = attempt.commits_wait_since.or(result.commits_wait_since);
+            attempt.leftovers.push(result);
+        }
+        Ok(())
+    }
+
+    /// Has the work done that is left after the pause, and the files of the draft synced.
+    pub(super) fn finish_draft(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
+        let mut paths: Vec<_> =
+            service.draft.entries.keys().take(SYNCED_FILES_MAX + 1).cloned().collect();
+        let (mut unfinished, mut outsiders) = (Vec::new(), Vec::new());
+        service.habits.growing.clear();
+        for (path, entry) in service.draft.present_mut() {
+            let Some(secured) = entry.secured() else { continue };
+            if secured.has_other_writer || !secured.stat.same_content_hint(&entry.seen.stat) {
+                outsiders.push(path.clone());
+            }
+            if service.supervisor.open.get(&secured.stat.ino) == Some(&WriteAccess::Appends) {
+                service.habits.growing.insert(path.clone());
+            }
+            if secured.database.is_some()
+                && let Some((parent, name)) = path.split()
+            {
+                paths.extend(SideFile::Wal.name_beside(&name).map(|it| parent.join(&it)));
+            }
+            if secured.is_unfinished()
+                && let DraftBytes::Secured(it) =
+                    std::mem::replace(&mut entry.bytes, DraftBytes::Wanted(None))
+            {
+                unfinished.push((path.clone(), it));
+            }
+        }
+        for path in outsiders {
+            service.saw_outsider(path, self.clock.now_ms);
+        }
+        let job = if paths.len() > SYNCED_FILES_MAX { SyncJob::All } else { SyncJob::Files(paths) };
+        let (directory, leftovers) = (
+            service.directory.clone(),
+            service.attempt.as_mut().map(|it| std::mem::take(&mut it.leftovers)),
+        );
+        let job = self.start_job(&service.directory, move |folder, _| {
+            drop(leftovers);
+            let failure = unfinished
+                .iter_mut()
+                .find_map(|(path, it)| Some((path.clone(), it.finish().err()?)));
+            let failure = failure
+                .or_else(|| sync(&folder, &job).err().map(|_| (directory, Obstacle::Unreadable)));
+            JobResult { secured: unfinished, failure, ..JobResult::default() }
+        })?;
+        service.enter(Phase::Finishing(job));
+        Ok(())
+    }
+}

@@ -1,0 +1,54 @@
+//! A cut whose files are secured, as it is handed over to be sent.
+
+use crate::files::Index;
+
+use crate::content_id::ContentId;
+use crate::files::Step;
+use crate::folder::Stat;
+use crate::name::{Name, RelPath};
+use crate::op::{Incoming, Op};
+use crate::record::Attributes;
+
+/// The steps from the log's tree to a cut.
+#[derive(Debug)]
+pub(in crate::engine) struct SealedCut {
+    pub(in crate::engine) directory: RelPath,
+    /// The token of the turn.
+    pub(in crate::engine) token: Index,
+    /// Any number of `Put`, `Remove`, `Rename`, `Attributes` and `DirectoryTime`, as in a transaction.
+    pub(in crate::engine) steps: Vec<Step<CutContent>>,
+    /// Operations for the entry at which the cut takes effect.
+    pub(in crate::engine) companions: Vec<Op>,
+}
+
+/// The new content of a path.
+#[derive(Clone, Debug)]
+pub(in crate::engine) enum CutContent {
+    /// A directory, a symlink, or a small file with its bytes.
+    Here(Incoming),
+    /// A file that has to be offered. It can be small, if the cut has many.
+    File(CutFile),
+}
+
+/// A file that is not hashed yet.
+#[derive(Clone, Debug)]
+pub(in crate::engine) struct CutFile {
+    /// The name of its copy in staging, which stays until the cut has ended. `None`: it is read at its path.
+    pub(in crate::engine) copy: Option<Name>,
+    /// Of the copy, or else of the file.
+    pub(in crate::engine) stat: Stat,
+    pub(in crate::engine) attributes: Attributes,
+    /// Whether the service had it open for writing.
+    pub(in crate::engine) is_open: bool,
+    /// See [`OfferRequest::basis`](crate::contents::OfferRequest::basis).
+    pub(in crate::engine) basis: Option<ContentId>,
+}
+
+/// Why a sealed cut will not take effect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::engine) enum SendFailure {
+    /// The file at this path changed or could not be read before a majority had it.
+    File(RelPath),
+    /// The log refused it, or its outcome is unknown. No proposal of it is in flight any more.
+    Log,
+}

@@ -1,0 +1,163 @@
+//! The daemon's side of the [messages](crate::cuts::PauseStep) of a supervisor.
+
+use std::collections::BTreeMap;
+
+use super::service::{Interruption, Phase, ServiceCuts};
+use crate::cuts::{OpenInode, PauseAnswer, PauseMessage, PauseStep, READY_HELD_MS, WriteAccess};
+use crate::engine::clock::TICK_MS;
+use crate::engine::fatal::Fatal;
+use crate::engine::state::Engine;
+use crate::files::Index;
+use crate::requests::{Answer, Request};
+
+/// How long the start of a service waits for cuts to be turned on.
+const SWITCH_HELD_MS: u64 = 4_000;
+/// A supervisor that is silent for so long beyond its longest pause has failed.
+const SILENCE_MS: u64 = 5_000;
+
+/// The supervisor of one turn.
+#[derive(Debug, Default)]
+pub(super) struct Supervisor {
+    /// Its message that is not answered yet.
+    waiting: Option<Request>,
+    /// When that came, unless the service is paused for it.
+    ready_ms: Option<u64>,
+    /// Whether it can pause the service, if it has said so in this run.
+    pub(super) can_pause: Option<bool>,
+    pause_max_ms: u64,
+    pub(super) open: BTreeMap<u64, WriteAccess>,
+    /// Since when a message is missed.
+    missed_ms: Option<u64>,
+    /// The entry that had last renewed its lock when that message became overdue.
+    overdue_at: Option<Index>,
+}
+
+impl Supervisor {
+    pub(super) fn is_ready(&self) -> bool {
+        self.ready_ms.is_some()
+    }
+
+    pub(super) fn answer(&mut self, answer: PauseAnswer) {
+        self.ready_ms = None;
+        if let Some(request) = self.waiting.take() {
+            (request.reply)(Answer::PauseService(answer));
+        }
+    }
+
+    pub(super) fn let_run(&mut self) {
+        self.answer(PauseAnswer::Run);
+    }
+
+    /// When it has to get an answer.
+    pub(super) fn answer_ms(&self) -> Option<u64> {
+        self.ready_ms.map(|ready_ms| ready_ms + READY_HELD_MS - TICK_MS)
+    }
+
+    pub(super) fn answer_if_due(&mut self, now_ms: u64, is_switching: bool) {
+        let due_ms = if is_switching {
+            self.ready_ms.map(|it| it + SWITCH_HELD_MS)
+        } else {
+            self.answer_ms()
+        };
+        if due_ms.is_some_and(|due_ms| due_ms <= now_ms) {
+            self.let_run();
+        }
+    }
+
+    /// A message is awaited. Returns whether it is overdue although the lock, last `renewed` at that entry, is kept alive.
+    /// A supervisor that is dead or cut off is no failure of cuts: its turn will end.
+    pub(super) fn is_overdue(&mut self, now_ms: u64, renewed: Index) -> bool {
+        let is_late = now_ms - *self.missed_ms.get_or_insert(now_ms)
+            > self.pause_max_ms.saturating_add(SILENCE_MS);
+        let is_overdue = is_late && *self.overdue_at.get_or_insert(renewed) != renewed;
+        if is_overdue {
+            (self.missed_ms, self.overdue_at) = (None, None);
+        }
+        is_overdue
+    }
+
+    fn receive(&mut self, request: Request, step: &PauseStep, now_ms: u64) {
+        self.let_run();
+        (self.waiting, self.missed_ms, self.overdue_at) = (Some(request), None, None);
+        let by_inode = |open: &[OpenInode]| open.iter().map(|it| (it.ino, it.access)).collect();
+        match step {
+            PauseStep::Ready { open, pause_max_ms } => {
+                (self.can_pause, self.ready_ms) = (Some(true), Some(now_ms));
+                (self.open, self.pause_max_ms) = (by_inode(open), *pause_max_ms);
+            }
+            PauseStep::Paused { open, .. } => self.open = by_inode(open),
+            PauseStep::Unable => (self.can_pause, self.ready_ms) = (Some(false), Some(now_ms)),
+            PauseStep::Resumed { .. } => self.let_run(),
+        }
+    }
+}
+
+impl Engine {
+    /// Takes a message of a supervisor.
+    pub(in crate::engine) fn pause_request(
+        &mut self,
+        request: Request,
+        message: &PauseMessage,
+    ) -> Result<(), Fatal> {
+        if self
+            .cuts
+            .services
+            .get(&message.directory)
+            .is_none_or(|it| it.token != message.token || self.has_turn_ended(it))
+        {
+            (request.reply)(Answer::PauseService(PauseAnswer::NoTurn));
+            return Ok(());
+        }
+        self.with_service(&message.directory, |engine, service| {
+            service.supervisor.receive(request, &message.step, engine.clock.now_ms);
+            let result = engine.follow_supervisor(service, &message.step);
+            engine.end_interrupted(service, result)
+        })
+    }
+
+    /// Answers the waiting supervisors, because the node stops.
+    pub(in crate::engine) fn release_supervisors(&mut self) {
+        self.cuts.services.values_mut().for_each(|it| it.supervisor.let_run());
+    }
+
+    fn follow_supervisor(
+        &mut self,
+        service: &mut ServiceCuts,
+        step: &PauseStep,
+    ) -> Result<(), Interruption> {
+        let (current, is_paused) =
+            (service.attempt.as_ref().map(|it| it.number), service.is_paused());
+        let is_asked = matches!(service.phase(), Some(Phase::Pausing));
+        match *step {
+            PauseStep::Paused { number, .. } if is_asked && current == Some(number) => {
+                self.begin_pause(service);
+            }
+            PauseStep::Paused { .. } => service.supervisor.let_run(),
+            PauseStep::Resumed { number, pause_us, is_whole } => {
+                service.pace.paused(pause_us, self.clock.now_ms);
+                match service.phase() {
+                    _ if current != Some(number) => {}
+                    Some(Phase::Resuming) if is_whole => self.end_pause(service)?,
+                    _ if is_paused => return Err(Interruption::TooSlow),
+                    _ if is_asked => return Err(Interruption::NoPause),
+                    _ => {}
+                }
+            }
+            _ if is_paused || is_asked => {
+                // The pause is unknown, so the longest one is charged.
+                service.pace.held_up(
+                    service.supervisor.pause_max_ms.min(READY_HELD_MS) * 1_000,
+                    self.clock.now_ms,
+                );
+                return Err(Interruption::NoPause);
+            }
+            PauseStep::Ready { .. } => match service.phase() {
+                None => self.mark_open_files(service)?,
+                Some(Phase::Asking) => self.ask_for_marks(service, Phase::Marking),
+                Some(_) => {}
+            },
+            PauseStep::Unable => {}
+        }
+        Ok(())
+    }
+}

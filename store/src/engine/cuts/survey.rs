@@ -1,0 +1,493 @@
+//! Compares marked paths with their rows and with the log, and notes the differences in the draft.
+//!
+//! Before the pause the directory may change meanwhile. Each such change brings another mark, so the survey in the pause
+//! corrects what an earlier one got wrong.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use rustix::io::Errno;
+
+use super::draft::{CutDraft, DraftBytes, DraftEntry, Origin, is_unwritten};
+use super::service::{Interruption, ServiceCuts};
+use crate::content_id::INLINE_BYTES_MAX;
+use crate::cuts::WriteAccess;
+use crate::cuts::marks::{CutMark, Suspicion};
+use crate::directory_time::stands_for;
+use crate::engine::fatal::Fatal;
+use crate::engine::ports::WatchRequest;
+use crate::engine::row_view::is_unchanged;
+use crate::engine::sightings::attributes::AttributesUnknown;
+use crate::engine::sightings::left_out::LeftOut;
+use crate::engine::state::Engine;
+use crate::folder::{Dir, FolderError, Found, Kind, Stat};
+use crate::ignored::{IGNORE_BYTES_MAX, Rules, is_ignore_file, is_own};
+use crate::name::Name;
+use crate::name::RelPath;
+use crate::placed::{LocalId, Placed, Seen};
+use crate::record::{Body, Record};
+use crate::securing::Obstacle;
+use crate::sqlite::files::{filled_wal, has_side_content, may_be_database};
+
+/// The paths that one turn looks at.
+const PATHS_PER_TURN: usize = 512;
+
+/// An entry on the disk that belongs in the cut.
+struct Sight {
+    path: RelPath,
+    dir: Dir,
+    name: Name,
+    stat: Stat,
+}
+
+/// What a cut has at a path.
+enum Finding {
+    Entry(Box<Sight>),
+    Nothing,
+    /// Whatever the log has.
+    Exempt,
+}
+
+fn failed_at(path: &RelPath) -> impl Fn(FolderError) -> Interruption {
+    |error| Interruption::File(path.clone(), error.into())
+}
+
+impl Engine {
+    /// Marks the open files that have changed without an event.
+    pub(super) fn mark_open_files(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
+        if !self.is_cut_path(&service.directory) {
+            return Ok(());
+        }
+        let (read, has_times) =
+            (std::mem::take(&mut service.habits.mapped), self.disk.folder.times_mapped_writes());
+        for (&ino, &access) in &service.supervisor.open {
+            let is_mapped = access == WriteAccess::Maps;
+            service.habits.mapped.extend((is_mapped && has_times).then_some(ino));
+            let suspicion = if is_mapped && !read.contains(&ino) {
+                Suspicion::Written
+            } else {
+                Suspicion::Unknown
+            };
+            let mut rows: BTreeSet<_> = self.tables()?.of_inode(ino)?.into_iter().collect();
+            for path in service.habits.names_of(ino) {
+                rows.extend(self.resolve_local(&path)?);
+            }
+            for id in rows {
+                let Some(Placed { parent, name, seen: Some(seen), .. }) = self.row(id)? else {
+                    continue;
+                };
+                if (suspicion == Suspicion::Written
+                    || !self.look(parent, &name).is_surely(|now| is_unchanged(&seen, now)))
+                    && let Some(path) = self.path_of_row(id)?
+                {
+                    self.mark_for_cut(path, suspicion);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Looks at some of the marked paths. Returns whether none is left.
+    pub(super) fn survey_marks(&mut self, service: &mut ServiceCuts) -> Result<bool, Interruption> {
+        let has_times = self.disk.folder.times_mapped_writes();
+        for _ in 0..PATHS_PER_TURN {
+            let Some((path, mut mark)) = service.draft.unsurveyed.pop() else { return Ok(true) };
+            if mark.suspicion == Suspicion::Closed && !has_times {
+                mark.suspicion = Suspicion::Written;
+            }
+            if let Err(why) = self.survey(service, &path, mark) {
+                self.mark_for_cut(path, mark);
+                if service.is_paused() || !matches!(why, Interruption::File(_, Obstacle::Changed)) {
+                    return Err(why);
+                }
+                service.draft.has_gaps = true;
+            }
+        }
+        Ok(false)
+    }
+
+    fn survey(
+        &mut self,
+        service: &mut ServiceCuts,
+        path: &RelPath,
+        mark: CutMark,
+    ) -> Result<(), Interruption> {
+        if path.is_root() {
+            return if mark.is_tree { self.mark_entries(service, path) } else { Ok(()) };
+        }
+        let (row, record) = (self.row_at_path(path)?.map(|(_, row)| row), self.logged_at(path)?);
+        let known = match service.draft.entries.get(path) {
+            Some(entry) => entry.as_ref().map(|it| it.seen.stat),
+            None => row.as_ref().and_then(|it| it.seen.as_ref()).map(|it| it.stat),
+        };
+        let sight = match self.find_for_cut(&mut service.draft, path, record.as_ref())? {
+            Finding::Exempt => {
+                service.draft.entries.remove(path);
+                return Ok(());
+            }
+            Finding::Entry(sight) => Some(sight),
+            Finding::Nothing => None,
+        };
+        let now = sight.as_ref().map(|it| it.stat);
+        let is_other = known.zip(now).is_none_or(|(known, now)| !known.same_inode(&now));
+        let is_even = row
+            .as_ref()
+            .zip(record.as_ref())
+            .map_or(Ok(false), |(row, record)| self.is_as_logged(row, record))?;
+        let is_directory = known.iter().chain(&now).any(|it| it.kind == Kind::Directory)
+            || record.as_ref().is_some_and(|it| it.body == Body::Directory);
+        if is_directory
+            && (mark.is_tree
+                || is_other && known != now
+                || !is_even && !service.draft.entries.contains_key(path))
+        {
+            self.mark_entries(service, path)?;
+        }
+        let entry = sight
+            .map(|sight| self.draft_entry(service, &sight, row.as_ref(), mark.suspicion))
+            .transpose()?;
+        self.mark_other_names(service, path, [known, now])?;
+        if is_other
+            && known != now
+            && *path != service.directory
+            && let Some((parent, _)) = path.split()
+        {
+            service.draft.unsurveyed.insert(parent, Suspicion::Attributes);
+        }
+        let is_settled = match (&entry, row, record) {
+            (Some(entry), Some(Placed { seen: Some(seen), .. }), Some(record)) => {
+                is_even && is_like(entry, &seen, &record)
+            }
+            (entry, row, record) => entry.is_none() && row.is_none() && record.is_none(),
+        };
+        if is_settled {
+            service.draft.entries.remove(path);
+            service.habits.forget_sole_name(path, now);
+            if let Some(directory) = self.cuts.directory_of(path) {
+                directory.uneven.remove(path);
+            }
+        } else {
+            service.draft.entries.insert(path.clone(), entry);
+        }
+        Ok(())
+    }
+
+    /// Looks at a path on the disk.
+    fn find_for_cut(
+        &mut self,
+        draft: &mut CutDraft,
+        path: &RelPath,
+        record: Option<&Record>,
+    ) -> Result<Finding, Interruption> {
+        let (Some((parent, name)), false) = (path.split(), is_own(path)) else {
+            return Ok(Finding::Exempt);
+        };
+        self.sightings.left_out.remove(path);
+        self.sightings.open_for_writing.remove(path);
+        let dir = match Found::from(self.disk.folder.dir(&parent)) {
+            Found::Present(dir) => dir,
+            Found::Absent => return Ok(Finding::Nothing),
+            Found::Unknown(error)
+                if error.errno() == Errno::XDEV
+                    || self.is_ignored_in_cut(draft, &parent, true)? =>
+            {
+                return Ok(Finding::Exempt);
+            }
+            Found::Unknown(error) => return Err(failed_at(path)(error)),
+        };
+        if let Some(database) = dir.database_beside(&name) {
+            draft.unsurveyed.insert(parent.join(&database), Suspicion::Unknown);
+            return Ok(Finding::Nothing);
+        }
+        let stat = dir.look(&name).known().map_err(failed_at(path))?;
+        if is_ignore_file(&name) && self.follows_rules_in(&dir)? {
+            if self.row_at_path(path)?.and_then(|(_, row)| row.seen).map(|it| it.stat.ctime)
+                != stat.map(|it| it.ctime)
+            {
+                self.ask_watch(WatchRequest::Examine(path.clone()));
+            }
+            return Ok(Finding::Exempt);
+        }
+        // The engine takes such a file out of the tree by itself.
+        let is_untracked = record.map_or(Ok(false), |it| {
+            self.is_ignored_in_cut(draft, path, it.body == Body::Directory)
+        })?;
+        let nothing = if is_untracked { Finding::Exempt } else { Finding::Nothing };
+        let Some(stat) = stat else { return Ok(nothing) };
+        if self.is_ignored_in_cut(draft, path, stat.kind == Kind::Directory)? {
+            return Ok(nothing);
+        }
+        let left_out = match stat.kind {
+            Kind::Special if stat.dev != self.disk.folder.identity().dev => LeftOut::Beyond,
+            Kind::Special => LeftOut::Special,
+            Kind::File if is_ignore_file(&name) && stat.size > IGNORE_BYTES_MAX => {
+                LeftOut::LongRules
+            }
+            _ if path.checked().is_err() => {
+                return Err(Interruption::File(path.clone(), Obstacle::Unreadable));
+            }
+            _ => {
+                return Ok(Finding::Entry(Box::new(Sight { path: path.clone(), dir, name, stat })));
+            }
+        };
+        self.sightings.left_out.insert(path.clone(), left_out);
+        // A mount only hides what had the name.
+        let is_mount = left_out == LeftOut::Beyond
+            || record.is_some() && self.disk.folder.mount_points().contains(path);
+        Ok(if is_mount { Finding::Exempt } else { nothing })
+    }
+
+    /// Whether the ignore file of a directory is replicated as anywhere else. That of a new directory comes with the cut.
+    fn follows_rules_in(&self, dir: &Dir) -> Result<bool, Interruption> {
+        Ok(self
+            .is_known_directory(dir.path(), dir.stat_self().map_err(failed_at(dir.path()))?.ino)?)
+    }
+
+    /// Whether a rule keeps a path out of the cut: one in force, one on its way, or one for its former path.
+    pub(super) fn is_ignored_in_cut(
+        &mut self,
+        draft: &CutDraft,
+        path: &RelPath,
+        is_dir: bool,
+    ) -> Result<bool, Fatal> {
+        Ok(self.ignored_here(path, is_dir)?.is_some()
+            || draft.rules.by(path, is_dir).is_some()
+            || self.rules_to_come()?.certainly_by(path, is_dir).is_some()
+            || draft
+                .former_path(path)
+                .map_or(Ok(None), |it| self.ignored_here(&it, is_dir))?
+                .is_some())
+    }
+
+    /// Marks all that is or was in a directory.
+    fn mark_entries(
+        &mut self,
+        service: &mut ServiceCuts,
+        path: &RelPath,
+    ) -> Result<(), Interruption> {
+        let mut names = self.known_names_in(path)?;
+        names.append(&mut service.draft.names_in(path));
+        if !self.is_ignored_in_cut(&service.draft, path, true)?
+            && let Some(dir) =
+                Found::from(self.disk.folder.dir(path)).known().map_err(failed_at(path))?
+        {
+            names.extend(dir.names().known().map_err(failed_at(path))?.unwrap_or_default());
+        }
+        for name in names {
+            service.draft.unsurveyed.insert(path.join(&name), CutMark::TREE);
+        }
+        Ok(())
+    }
+
+    /// The names that the rows and the log have in a directory.
+    pub(super) fn known_names_in(&self, path: &RelPath) -> Result<BTreeSet<Name>, Fatal> {
+        let mut names = self.sightings.left_out.names_in(path);
+        if let Some(id) = self.resolve_local(path)? {
+            let mut after = None;
+            while let Some(page) = self.next_children(id, &mut after)? {
+                names.extend(page.into_iter().map(|(name, _)| name));
+            }
+        }
+        if let Some(file) = self.index.resolve(path)? {
+            names.extend(
+                self.index.children(file, None, usize::MAX)?.into_iter().map(|(name, _)| name),
+            );
+        }
+        Ok(names)
+    }
+
+    /// A write through one name of a file raises no event for the others. `stats` are what the path had, and has.
+    fn mark_other_names(
+        &mut self,
+        service: &mut ServiceCuts,
+        path: &RelPath,
+        stats: [Option<Stat>; 2],
+    ) -> Result<(), Fatal> {
+        let [known, now] = stats.map(|stat| stat.filter(|it| it.kind == Kind::File));
+        if let Some(known) = known {
+            service.habits.names.remove(&(known.ino, path.clone()));
+        }
+        let mut others = Vec::new();
+        let is_unchanged = known.zip(now).is_some_and(|(known, now)| known.same_to_ctime(&now));
+        for stat in known.iter().chain(&now).filter(|it| it.nlink > 1 && !is_unchanged) {
+            let of_row =
+                self.tables()?.of_inode(stat.ino)?.map_or(Ok(None), |id| self.path_of_row(id))?;
+            for other in service.habits.names_of(stat.ino).chain(of_row) {
+                if other != *path && other.is_within(&service.directory) {
+                    others.push(other);
+                }
+            }
+        }
+        for other in others {
+            // Before the pause, the names of a busy file would mark each other without end.
+            if service.is_paused() {
+                service.draft.unsurveyed.insert(other, Suspicion::Unknown);
+            } else {
+                self.mark_for_cut(other, Suspicion::Unknown);
+            }
+        }
+        service.habits.names.extend(now.map(|it| (it.ino, path.clone())));
+        Ok(())
+    }
+
+    /// The entry of the draft for something on the disk. `row` is the one at its path.
+    fn draft_entry(
+        &mut self,
+        service: &mut ServiceCuts,
+        sight: &Sight,
+        row: Option<&Placed>,
+        suspicion: Suspicion,
+    ) -> Result<DraftEntry, Interruption> {
+        let Sight { path, stat, .. } = sight;
+        let has_inode = |row: &Placed| row.seen.as_ref().is_some_and(|it| it.stat.same_inode(stat));
+        let is_new = !row.is_some_and(has_inode);
+        let elsewhere = if is_new {
+            self.tables()?.of_inode(stat.ino)?.map_or(Ok(None), |id| self.row(id))?
+        } else {
+            None
+        };
+        let own = elsewhere.iter().chain(row).find(|it| has_inode(it));
+        let seen = self.seen_for_cut(
+            &mut service.draft,
+            sight,
+            own.or(row).and_then(|it| it.seen.as_ref()),
+        )?;
+        let former = service
+            .draft
+            .entries
+            .get_mut(path)
+            .and_then(Option::take)
+            .filter(|it| it.seen.stat.same_inode(stat));
+        let logged =
+            own.and_then(|it| it.base.as_ref()).map_or(Ok(None), |it| self.index.path_of(it.id))?;
+        if stat.kind != Kind::File {
+            service.draft.renamed.remove(path);
+            if is_new && let Some(from) = logged {
+                service.draft.renamed.insert(path.clone(), from);
+            }
+            return Ok(DraftEntry { seen, origin: None, bytes: DraftBytes::Known, is_new });
+        }
+        let has_left = |from: &RelPath| {
+            from.is_within(&service.directory)
+                && !self.disk.folder.look(from).may_be(|it| it.same_inode(stat))
+        };
+        let from = logged.filter(|from| {
+            from != path && !service.draft.unmovable.contains(path) && has_left(from)
+        });
+        if let Some(from) = &from
+            && !service.draft.entries.contains_key(from)
+        {
+            service.draft.unsurveyed.insert(from.clone(), Suspicion::Unknown);
+        }
+        let origin = self.origin_at(from.unwrap_or_else(|| path.clone()), stat)?;
+        // The content that the file was last known to have, and its metadata then.
+        let then = match &former {
+            Some(DraftEntry { bytes: DraftBytes::Known, origin, seen, .. }) => {
+                origin.as_ref().map(|it| (it.content, seen.stat))
+            }
+            Some(_) => None,
+            None => own.and_then(|row| Some((row.content()?, row.seen.as_ref()?.stat))),
+        };
+        let is_known = then.zip(origin.as_ref()).is_some_and(|((content, then), origin)| {
+            content == origin.content && is_unwritten(&then, stat, suspicion)
+        });
+        if service.is_paused()
+            && former.as_ref().is_some_and(|it| !it.seen.stat.same_content_hint(stat))
+        {
+            service.habits.restless.insert(path.clone());
+        }
+        let content = |origin: &Option<Origin>| origin.as_ref().map(|it| it.content);
+        let bytes = match former {
+            _ if is_known && has_no_new_commits(service, sight) => DraftBytes::Known,
+            Some(it) if it.has_new_bytes() || content(&it.origin) == content(&origin) => {
+                it.bytes.after_mark(stat, suspicion)
+            }
+            _ => DraftBytes::Wanted(None),
+        };
+        Ok(DraftEntry { seen, origin, bytes, is_new })
+    }
+
+    /// The file of the log at a path, if one with this `stat` may well have its content.
+    fn origin_at(&self, path: RelPath, stat: &Stat) -> Result<Option<Origin>, Fatal> {
+        let Some(Record { body: Body::File { size, content }, attributes, .. }) =
+            self.logged_at(&path)?
+        else {
+            return Ok(None);
+        };
+        // A version of a database can be larger than its file, and a disk may keep coarser times than the log.
+        let is_alike = stat.mtime == attributes.mtime
+            || stat.mtime.nanos == 0 && stat.mtime.secs == attributes.mtime.secs
+            || size == stat.size && size <= INLINE_BYTES_MAX;
+        Ok(is_alike.then_some(Origin { path, content }))
+    }
+
+    /// Reads all but the bytes of a regular file. `known` is what its row says.
+    fn seen_for_cut(
+        &mut self,
+        draft: &mut CutDraft,
+        sight: &Sight,
+        known: Option<&Seen>,
+    ) -> Result<Seen, Interruption> {
+        let Sight { path, dir, name, stat } = sight;
+        let body = match stat.kind {
+            Kind::Directory => Some(Body::Directory),
+            Kind::Symlink => {
+                Some(Body::Symlink { target: dir.read_link(name).map_err(failed_at(path))?.1 })
+            }
+            Kind::File | Kind::Special => None,
+        };
+        if body.is_none()
+            && is_ignore_file(name)
+            && let (_, Some(text)) =
+                dir.read_small(name, IGNORE_BYTES_MAX).map_err(failed_at(path))?
+        {
+            draft.rules = draft.rules.with_file(dir.path().clone(), Arc::new(Rules::parse(&text)));
+        }
+        let obstacle = match self.read_attributes_in(dir, name, stat, known) {
+            Ok(read) => {
+                let seen = self.seen(*stat, body, known).with(Some(read.attached));
+                if !seen.lacks_names() && !read.is_denied {
+                    return Ok(seen);
+                }
+                Obstacle::Unreadable
+            }
+            Err(AttributesUnknown::Changed) => Obstacle::Changed,
+            Err(AttributesUnknown::Failed(_)) => Obstacle::Unreadable,
+        };
+        Err(Interruption::File(path.clone(), obstacle))
+    }
+
+    pub(super) fn row_at_path(&self, path: &RelPath) -> Result<Option<(LocalId, Placed)>, Fatal> {
+        let Some(id) = self.resolve_local(path)? else { return Ok(None) };
+        Ok(self.row(id)?.map(|row| (id, row)))
+    }
+
+    pub(super) fn logged_at(&self, path: &RelPath) -> Result<Option<Record>, Fatal> {
+        Ok(self.index.resolve(path)?.map_or(Ok(None), |file| self.index.record(file))?)
+    }
+}
+
+/// Whether an entry is as its row has `seen` it, and a directory has the time of its record.
+fn is_like(entry: &DraftEntry, seen: &Seen, record: &Record) -> bool {
+    let stat = &entry.seen.stat;
+    let has_same_content = match stat.kind {
+        Kind::Directory => stands_for(stat.mtime, record.attributes.mtime),
+        Kind::Symlink => entry.seen.body == seen.body,
+        Kind::File | Kind::Special => {
+            matches!(entry.bytes, DraftBytes::Known) && is_unchanged(seen, stat)
+        }
+    };
+    has_same_content && !entry.is_new && entry.seen.attributes() == seen.attributes()
+}
+
+/// Whether a file is no database, or its write-ahead log is as in the last cut.
+fn has_no_new_commits(service: &ServiceCuts, Sight { path, dir, name, stat }: &Sight) -> bool {
+    match service.habits.stamps.get(path) {
+        Some(stamp) => stamp.is_current(dir, name),
+        None => {
+            !may_be_database(stat)
+                || filled_wal(dir, name).is_none()
+                || !has_side_content(dir, name)
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Reads and copies files for a cut, until it is cancelled.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::secured::{Obstacle, StagedCopy};
+use crate::content_id::ContentId;
+use crate::contents::live_file::slice_of;
+use crate::contents::staging::fits;
+use crate::folder::{Dir, File, free_bytes};
+use crate::hasher::Hasher;
+use crate::name::Name;
+
+/// A piece stays in the processor's cache between its read and its write.
+const PIECE_BYTES: usize = 256 * 1024;
+
+/// The copies of one job.
+#[derive(Debug)]
+pub(crate) struct Copier {
+    pub(super) staging: Arc<Dir>,
+    /// A number that no other job of this run has.
+    job: u64,
+    names: u64,
+    buffer: Vec<u8>,
+    is_cancelled: Arc<AtomicBool>,
+    pub(super) read_bytes: u64,
+}
+
+impl Copier {
+    pub(crate) fn new(staging: Dir, job: u64, is_cancelled: Arc<AtomicBool>) -> Self {
+        Self {
+            staging: Arc::new(staging),
+            job,
+            names: 0,
+            buffer: vec![0; PIECE_BYTES],
+            is_cancelled,
+            read_bytes: 0,
+        }
+    }
+
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.is_cancelled.load(Ordering::Relaxed)
+    }
+
+    /// A free name in staging. A start removes files with such names.
+    pub(super) fn new_name(&mut self) -> Name {
+        self.names += 1;
+        Name::made(format!("t.own.cut.{}.{}", self.job, self.names))
+    }
+
+    fn read(
+        &mut self,
+        file: &File,
+        range: Range<u64>,
+        mut take: impl FnMut(&[u8], u64) -> std::io::Result<()>,
+    ) -> Result<(), Obstacle> {
+        for offset in range.clone().step_by(PIECE_BYTES) {
+            if self.is_cancelled() {
+                return Err(Obstacle::Changed);
+            }
+            let piece = slice_of(&mut self.buffer, range.end - offset);
+            file.read_exact_at(piece, offset)?;
+            take(piece, offset)?;
+        }
+        self.read_bytes += range.end.saturating_sub(range.start);
+        Ok(())
+    }
+
+    pub(super) fn hash(&mut self, file: &File, size: u64) -> Result<ContentId, Obstacle> {
+        let mut hasher = Hasher::default();
+        self.read(file, 0..size, |piece, _| {
+            hasher.update(piece);
+            Ok(())
+        })?;
+        Ok(hasher.finish())
+    }
+
+    /// Clones or copies the first `size` bytes of a file. Overwriting a `former` copy is quicker than filling a new one.
+    pub(super) fn copy(
+        &mut self,
+        file: &File,
+        size: u64,
+        former: Option<StagedCopy>,
+    ) -> Result<StagedCopy, Obstacle> {
+        let mut copy = if let Some(former) = former {
+            former
+        } else {
+            let name = self.new_name();
+            StagedCopy {
+                stat: self.staging.create_anew(&name)?.stat()?,
+                staging: self.staging.clone(),
+                name,
+            }
+        };
+        let target = copy.open()?;
+        if copy.stat.size == 0 && target.clone_from(file) {
+            target.resize(size)?;
+            copy.stat = target.stat()?;
+        } else {
+            self.update(&mut copy, file, size, 0..size)?;
+        }
+        Ok(copy)
+    }
+
+    /// Gives a copy this size, and these bytes of a file.
+    pub(super) fn update(
+        &mut self,
+        copy: &mut StagedCopy,
+        file: &File,
+        size: u64,
+        range: Range<u64>,
+    ) -> Result<(), Obstacle> {
+        let (target, former_size) = (copy.open()?, copy.stat.size);
+        let more = file.sparse_bytes().unwrap_or(size).saturating_sub(former_size);
+        if !fits(more, free_bytes(&self.staging)?) {
+            return Err(Obstacle::NoRoom(more));
+        }
+        target.resize(size)?;
+        self.read(file, range, |piece, offset| {
+            if !is_zeros(piece) {
+                target.write_all_at(piece, offset)
+            } else if offset < former_size {
+                // Not a new hole, for which ext4 would first write the former bytes to the disk.
+                let mut present = vec![0; piece.len()];
+                target.read_exact_at(&mut present, offset)?;
+                if is_zeros(&present) { Ok(()) } else { target.write_all_at(piece, offset) }
+            } else {
+                Ok(())
+            }
+        })?;
+        copy.stat = target.stat()?;
+        Ok(())
+    }
+}
+
+fn is_zeros(bytes: &[u8]) -> bool {
+    const ZEROS: [u8; 4096] = [0; 4096];
+    bytes.chunks(ZEROS.len()).all(|page| ZEROS.starts_with(page))
+}

@@ -1,0 +1,174 @@
+//! The bytes of one file of a cut, and the work on them that is left after the pause.
+
+use std::io;
+use std::sync::Arc;
+
+use rustix::io::Errno;
+
+use crate::content_id::INLINE_BYTES_MAX;
+use crate::contents::PIECE_BYTES;
+use crate::contents::live_file::slice_of;
+use crate::folder::{Dir, File, FolderError, Stat};
+use crate::name::Name;
+use crate::sqlite::files::DatabaseStamp;
+use crate::sqlite::paused::apply_side_file;
+use crate::sqlite::{DatabaseHeader, SideFile};
+
+/// Why a file is not secured.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    /// It changed or vanished meanwhile.
+    Changed,
+    /// Staging lacks the room for so many bytes.
+    NoRoom(u64),
+    Unreadable,
+    /// See [`Recovery::Impossible`](crate::sqlite::paused::Recovery::Impossible).
+    BusyDatabase,
+}
+
+impl From<Errno> for Obstacle {
+    fn from(errno: Errno) -> Self {
+        if matches!(errno, Errno::NOSPC | Errno::DQUOT) {
+            Self::NoRoom(0)
+        } else {
+            Self::Unreadable
+        }
+    }
+}
+
+impl From<FolderError> for Obstacle {
+    fn from(error: FolderError) -> Self {
+        match error {
+            FolderError::Absent(_)
+            | FolderError::NotDirectory(_)
+            | FolderError::WrongKind(_)
+            | FolderError::Unstable(_) => Self::Changed,
+            other => other.errno().into(),
+        }
+    }
+}
+
+impl From<io::Error> for Obstacle {
+    fn from(error: io::Error) -> Self {
+        if error.kind() == io::ErrorKind::UnexpectedEof {
+            return Self::Changed;
+        }
+        Errno::from_io_error(&error).map_or(Self::Unreadable, Self::from)
+    }
+}
+
+/// A file in staging that is removed when this is dropped. It is not kept open, since a cut can have any number.
+#[derive(Debug)]
+pub(crate) struct StagedCopy {
+    pub(super) staging: Arc<Dir>,
+    pub(crate) name: Name,
+    pub(crate) stat: Stat,
+}
+
+impl StagedCopy {
+    pub(super) fn open(&self) -> Result<File, FolderError> {
+        self.staging.open_ours(&self.name)
+    }
+}
+
+impl Drop for StagedCopy {
+    fn drop(&mut self) {
+        // The next start removes it otherwise.
+        _ = self.staging.unlink(&self.name);
+    }
+}
+
+/// Where the bytes of a file are.
+#[derive(Debug)]
+pub(crate) enum SecuredBytes {
+    /// They have the hash that was expected.
+    Expected,
+    Memory(Vec<u8>),
+    Copy(StagedCopy),
+    /// Only in the file itself.
+    InPlace,
+}
+
+/// What shows that a file no longer has the bytes that were secured.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Trust {
+    /// Only reading it again.
+    Nothing,
+    /// Its times, unless a program had mapped it.
+    Unsynced,
+    /// Its times.
+    Synced,
+}
+
+/// The work that is left after the pause.
+#[derive(Debug)]
+pub(super) enum Remainder {
+    /// Only the end of the copy was made in the pause. The rest, from this offset on, must still equal this file.
+    Compare(File, u64),
+    /// This side file has to be applied to the copy.
+    Recover(SideFile, StagedCopy),
+}
+
+/// What an SQLite database was like when it was secured.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SecuredDatabase {
+    pub(super) header: DatabaseHeader,
+    pub(crate) stamp: DatabaseStamp,
+}
+
+/// A file as it was at one moment.
+#[derive(Debug)]
+pub(crate) struct Secured {
+    /// Of the file, before it was read.
+    pub(crate) stat: Stat,
+    pub(crate) bytes: SecuredBytes,
+    pub(crate) trust: Trust,
+    /// Whether a process that the supervisor has not listed could write to it.
+    pub(crate) has_other_writer: bool,
+    /// A database is complete only with the side file that it has in the pause.
+    pub(crate) database: Option<Box<SecuredDatabase>>,
+    pub(super) remainder: Option<Box<Remainder>>,
+}
+
+impl Secured {
+    /// Whether it needs [`Self::finish`].
+    pub(crate) fn is_unfinished(&self) -> bool {
+        self.remainder.is_some() || self.database.is_some()
+    }
+
+    /// Does the work that is left after the pause.
+    pub(crate) fn finish(&mut self) -> Result<(), Obstacle> {
+        let SecuredBytes::Copy(copy) = &mut self.bytes else { return Ok(()) };
+        let file = copy.open()?;
+        match self.remainder.take().as_deref() {
+            Some(Remainder::Compare(original, from)) => {
+                compare(original, &file, *from..copy.stat.size)?;
+            }
+            Some(Remainder::Recover(kind, side)) => apply_side_file(*kind, &side.open()?, &file)?,
+            None => {}
+        }
+        copy.stat = file.stat()?;
+        if copy.stat.size <= INLINE_BYTES_MAX {
+            self.bytes = SecuredBytes::Memory(read_whole(&file, copy.stat.size)?);
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn read_whole(file: &File, size: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(size).map_err(io::Error::other)?];
+    file.read_exact_at(&mut bytes, 0).map(|()| bytes)
+}
+
+fn compare(one: &File, other: &File, range: std::ops::Range<u64>) -> Result<(), Obstacle> {
+    let mut buffers = [vec![0; PIECE_BYTES], vec![0; PIECE_BYTES]];
+    for offset in range.clone().step_by(PIECE_BYTES) {
+        let [left, right] = buffers.each_mut().map(|it| slice_of(it, range.end - offset));
+        one.read_exact_at(left, offset)?;
+        other.read_exact_at(right, offset)?;
+        if left != right {
+            return Err(Obstacle::Changed);
+        }
+    }
+    Ok(())
+}
