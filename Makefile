@@ -117,9 +117,10 @@ ci: ## what each push runs: `check` without `sim`, plus `deny`, `demo` and short
 fmt: ## format all code
 	cargo fmt --all
 
-lint: ## run shellcheck, eslint, tsc and clippy; warnings are errors
+lint: ## run shellcheck, eslint, tsc, pyflakes, mypy and clippy; warnings are errors
 	scripts/lint-shell
 	scripts/lint-dashboard
+	scripts/lint-python
 	cargo clippy --workspace --all-targets -- -D warnings
 
 lint-fix: ## apply the fixes of clippy and rustfmt
