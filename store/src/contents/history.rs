@@ -92,6 +92,8 @@ struct Usage {
     size: Option<u64>,
     /// The space that young versions were last found to take beside the share.
     borrowed: HistorySize,
+    /// The same for reserved cuts, beside the ceiling too.
+    reserved: HistorySize,
     /// Free bytes needed by a file that was refused.
     wanted: u64,
     /// The same if the reason may have been a quota.
@@ -114,7 +116,7 @@ impl Usage {
     }
 
     fn fits(&self, (share, ceiling): (HistorySize, HistorySize)) -> bool {
-        self.unpinned().is_within(share.plus(self.borrowed).at_most(ceiling))
+        self.unpinned().is_within(share.plus(self.borrowed).at_most(ceiling).plus(self.reserved))
     }
 
     fn spares(&self, content: ContentId) -> bool {
@@ -183,6 +185,7 @@ impl HistoryStore {
             ending: Vec::new(),
             size: None,
             borrowed: HistorySize::default(),
+            reserved: HistorySize::default(),
             wanted: 0,
             refused: 0,
             quota: HistorySize::ALL,

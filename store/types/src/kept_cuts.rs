@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::choice::{CutContents, contents_to_keep, room_for_cuts};
 pub use self::guard::{CutChanges, CutGuard, GoneFile, GuardTerms};
+use crate::breaker::WINDOW_MS;
 use crate::content_id::ContentId;
 use crate::files::Index;
 use crate::interim::PERIOD_MS;
@@ -24,6 +25,8 @@ pub const KEPT_CUTS_MAX: usize = 96;
 /// The most pinned cuts of one service, and of a folder.
 const SERVICE_PINS_MAX: usize = 4;
 const PINS_MAX: usize = 24;
+/// The most moments that are reserved at a time.
+const RESERVED_MAX: usize = 4;
 /// The most bytes of all that in the agreed state, with the snapshots of the pins.
 pub const KEPT_CUTS_BYTES_MAX: usize = 6 * 1024;
 
@@ -32,6 +35,8 @@ pub const KEPT_CUTS_BYTES_MAX: usize = 6 * 1024;
 pub struct KeptCuts {
     /// Ordered by index.
     moments: Vec<SnapshotTime>,
+    /// Those after which a mass change may have begun.
+    reserved: Vec<SnapshotTime>,
     pins: Vec<(SnapshotName, MassChange)>,
 }
 
@@ -110,6 +115,17 @@ impl KeptCuts {
         }
     }
 
+    pub(crate) fn reserve(&mut self, now: SnapshotTime) {
+        self.reserved = self.reserved_at(now.wall_ms).chain([now]).take(RESERVED_MAX).collect();
+        self.keep(now);
+    }
+
+    /// The moments that may still be pinned at this time. They do not count against the room of a history, since a mass
+    /// change could push them out before it is recognised.
+    pub fn reserved_at(&self, wall_ms: u64) -> impl Iterator<Item = SnapshotTime> {
+        self.reserved.iter().copied().filter(move |it| it.wall_ms.abs_diff(wall_ms) <= WINDOW_MS)
+    }
+
     /// Drops the moments from before a time.
     pub fn expire(&mut self, before_wall_ms: u64) {
         self.moments.retain(|it| it.wall_ms >= before_wall_ms);
@@ -128,6 +144,7 @@ impl KeptCuts {
             self.pins.len() < PINS_MAX && self.pins_of(change.service).count() < SERVICE_PINS_MAX;
         if has_room {
             self.pins.push((name.clone(), change));
+            self.reserved.retain(|it| change.after.is_none_or(|after| it.index < after));
         }
         has_room
     }
@@ -138,6 +155,7 @@ impl KeptCuts {
 
     pub(crate) fn is_sound(&self, newest: Index) -> bool {
         self.moments.len() <= KEPT_CUTS_MAX
+            && self.reserved.len() <= RESERVED_MAX
             && self.pins.len() <= PINS_MAX
             && self.moments.iter().map(|it| it.index).chain([newest]).is_sorted()
     }

@@ -153,7 +153,9 @@ pub enum SnapshotChange {
     },
     /// Adds the present to the [kept cuts](crate::kept_cuts).
     KeepCuts,
-    /// The same, and pins the cut before a mass change. Only the writer of the service proposes it.
+    /// The same, for a pin that may follow. Only the writer of a service proposes this and the next.
+    ReserveCut,
+    /// The same, and pins the cut before a mass change.
     PinCut(MassChange),
 }
 
@@ -164,7 +166,7 @@ impl SnapshotChange {
     /// The first level that has it.
     #[must_use]
     pub fn level(&self) -> Level {
-        if matches!(self, Self::KeepCuts | Self::PinCut(_)) {
+        if matches!(self, Self::KeepCuts | Self::ReserveCut | Self::PinCut(_)) {
             Level::SERVICES
         } else {
             Level::RULES
@@ -341,6 +343,7 @@ impl SnapshotSet {
                 set.cuts.release(name);
             }
             SnapshotChange::KeepCuts => set.cuts.keep(now),
+            SnapshotChange::ReserveCut => set.cuts.reserve(now),
             SnapshotChange::PinCut(change) => set.pin_cut(*change, now),
             SnapshotChange::Schedule { hourly, daily } => {
                 set.schedule.hourly = hourly.unwrap_or(self.schedule.hourly);

@@ -181,7 +181,8 @@ pub(in crate::files) fn arguments(query: &PastQuery, f: &mut fmt::Formatter<'_>)
             write!(f, " CREATE {name}{}", if *is_copied { " copy" } else { "" })
         }
         PastQuery::ChangeSnapshots(SnapshotChange::KeepCuts) => f.write_str(" KEEP-CUTS"),
-        // No node takes this from a client.
+        // No node takes these two from a client.
+        PastQuery::ChangeSnapshots(SnapshotChange::ReserveCut) => f.write_str(" RESERVE-CUT"),
         PastQuery::ChangeSnapshots(SnapshotChange::PinCut(_)) => f.write_str(" PIN-CUT"),
         PastQuery::ChangeSnapshots(SnapshotChange::Delete(name)) => write!(f, " DELETE {name}"),
         PastQuery::ChangeSnapshots(SnapshotChange::Schedule { hourly, daily }) => {

@@ -5,6 +5,7 @@ use std::fmt;
 
 use super::{Evicted, HistorySize, HistoryStore, ListedObject, lock};
 use crate::content_id::ContentId;
+use crate::files::Index;
 use crate::folder::FolderError;
 use crate::history_rows::HistoryKey;
 use crate::index::{Claims, IndexError, Reader};
@@ -68,6 +69,7 @@ impl HistoryStore {
         let needs_recount = std::mem::take(&mut self.usage().needs_recount);
         if needs_recount {
             self.survey(index, |_, _| Ok(()))?;
+            self.usage().reserved = HistorySize::default();
             self.usage().spared = None;
         }
         let reviewed = self.review_quota();
@@ -94,8 +96,12 @@ impl HistoryStore {
         limits: (HistorySize, HistorySize),
         young: Time,
     ) -> Result<Evicted, TrimError> {
+        let reserved = self.reserved_cuts(index, young)?;
         let (fits, is_caught_up) = {
-            let usage = self.usage();
+            let mut usage = self.usage();
+            if reserved.is_empty() {
+                usage.reserved = HistorySize::default();
+            }
             (usage.fits(limits), usage.is_caught_up)
         };
         // After a crash the index lacks the last pins until the log is applied again, which a full disk would prevent.
@@ -114,15 +120,33 @@ impl HistoryStore {
             Ok(())
         })?;
         objects.sort_unstable_by_key(|object| (object.order, object.content));
-        let of_cuts = self.contents_of_cuts(&self.claims(index)?, &objects, limits.0, limits.1)?;
-        let taken = total(objects.iter().filter(|it| of_cuts.contains(&it.content)));
-        objects.retain(|it| !of_cuts.contains(&it.content));
+        let claims = self.claims(index)?;
+        let of_reserved = contents_at(&claims, &reserved)?;
+        self.usage().reserved = take_out(&mut objects, &of_reserved);
+        let of_cuts = self.contents_of_cuts(&claims, &objects, limits.0, limits.1)?;
+        drop(claims);
+        let taken = take_out(&mut objects, &of_cuts);
         let limits = (limits.0.minus(taken), limits.1.minus(taken));
         let versions: Vec<_> = objects.iter().map(|object| object.version).collect();
         let (removed, borrowed) =
             thinning::to_remove_borrowing(&versions, &directories, limits.0, limits.1);
         self.usage().borrowed = borrowed;
         self.remove_all(index, removed.iter().filter_map(|at| Some(objects.get(*at)?.content)))
+    }
+
+    /// The cuts that are reserved now, which is a day after `young`. There are none if the disk is short.
+    fn reserved_cuts(&self, index: &Reader, young: Time) -> Result<Vec<Index>, IndexError> {
+        let is_short = {
+            let usage = self.usage();
+            !usage.unpinned().is_within(usage.limit.pinnable.at_most(usage.quota))
+        };
+        let claims = self.claims(index)?;
+        let (Some(cuts), false) = (claims.kept_cuts(), is_short) else { return Ok(Vec::new()) };
+        let young_ms = u64::try_from(young.secs).unwrap_or(0).saturating_mul(1_000);
+        Ok(cuts
+            .reserved_at(young_ms.saturating_add(thinning::YOUNG_MS))
+            .map(|it| it.index)
+            .collect())
     }
 
     /// The objects of the [kept cuts](crate::kept_cuts) that this node has room for.
@@ -234,6 +258,27 @@ impl HistoryStore {
         self.usage().spared = None;
         Ok(evicted)
     }
+}
+
+/// The old contents of these kept cuts.
+fn contents_at(claims: &Claims, cuts: &[Index]) -> Result<BTreeSet<ContentId>, IndexError> {
+    let mut contents = BTreeSet::new();
+    if !cuts.is_empty() {
+        claims.each_of_cuts(|claim| {
+            if cuts.iter().any(|it| claim.life.contains(it)) {
+                contents.insert(claim.content);
+            }
+            Ok(())
+        })?;
+    }
+    Ok(contents)
+}
+
+/// Takes these contents off the list, and returns their size.
+fn take_out(objects: &mut Vec<Unpinned>, contents: &BTreeSet<ContentId>) -> HistorySize {
+    let size = total(objects.iter().filter(|it| contents.contains(&it.content)));
+    objects.retain(|it| !contents.contains(&it.content));
+    size
 }
 
 fn total<'a>(objects: impl Iterator<Item = &'a Unpinned>) -> HistorySize {

@@ -1,7 +1,7 @@
 //! Applies the [breaker](crate::breaker) and the [brake](crate::brake) to the cuts of one service.
 //!
 //! Pure. A mass change can span many cuts, and by the time it is one, the busy files of the first are gone. So the moment
-//! before each cut that takes away much more than usual is kept, and can be pinned later.
+//! before each cut that takes away much more than usual is reserved, and can be pinned later.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -128,7 +128,7 @@ impl CutGuard {
                 self.lost_files.surges(lost, now_ms),
                 self.displaced_percent.surges(percent, now_ms),
             ];
-            return surges.contains(&true).then_some(SnapshotChange::KeepCuts);
+            return surges.contains(&true).then_some(SnapshotChange::ReserveCut);
         };
         *self = Self::default();
         let series = last_series(ended);

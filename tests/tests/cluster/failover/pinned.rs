@@ -37,12 +37,20 @@ fn fill(directory: &str) -> String {
     format!("mkdir {directory}; for i in $(seq 10 49); do echo $i >{directory}/$i; done")
 }
 
+/// The first deletions are no mass yet, but exceed the history.
 #[test]
 #[ignore = "needs built daemons: make test-cluster"]
 fn the_cut_before_a_slow_mass_deletion_outlasts_a_move_and_comes_back_whole() {
-    let mut cluster = Cluster::start_with(3, &["--hold-deletes=25,1"]);
+    let mut cluster = Cluster::start_with(3, &["--hold-deletes=25,1", "--history-size=1M"]);
     let first = serve(&cluster, 1);
-    work(&cluster, 1, &format!("{}; echo good >rows", fill("many")));
+    work(
+        &cluster,
+        1,
+        &format!(
+            "{}; for i in many/1?; do yes $i | head -c 200K >$i; done; echo good >rows",
+            fill("many")
+        ),
+    );
     let second = serve(&cluster, 0);
     await_service(&cluster, "node2", &["node1"]);
     for ten in 1..=4 {
