@@ -7,7 +7,7 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
 use pickbox_admin::client::Target;
 use pickbox_client::ask::with_client;
 use pickbox_client::barrier::Barrier;
-use pickbox_client::services::{change_service, fetch_service};
+use pickbox_client::services::{change_service, fetch_services};
 use pickbox_host::exit::CliError;
 use pickbox_store::name::RelPath;
 use pickbox_store::requests::{Freshness, Scope};
@@ -32,10 +32,10 @@ pub(crate) struct Directory {
     pub(crate) path: RelPath,
 }
 
-/// The readings of a record. They end when this is dropped.
+/// The readings of all records. They end when this is dropped.
 #[derive(Debug)]
 pub(crate) struct RecordFeed {
-    pub(crate) readings: Receiver<Option<ServiceRecord>>,
+    pub(crate) readings: Receiver<Vec<ServiceRecord>>,
     _alive: Sender<()>,
 }
 
@@ -62,8 +62,8 @@ impl Directory {
         start_without_signals("record", move || {
             let mut pause = Duration::ZERO;
             while ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
-                if let Ok(record) = fetch_service(&self.target, &self.path, Freshness::Local) {
-                    let _ = sender.send(record);
+                if let Ok(records) = fetch_services(&self.target, Freshness::Local) {
+                    let _ = sender.send(records);
                 }
                 pause = READ_EVERY;
             }

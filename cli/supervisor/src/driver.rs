@@ -18,11 +18,12 @@ use pickbox_host::exit::CliError;
 use pickbox_host::notify::Notifier;
 use pickbox_host::text::output::say;
 use pickbox_raft::clock;
+use pickbox_store::cuts::CutMode;
 use pickbox_store::name::Name;
 use pickbox_store::pattern::Pattern;
 use pickbox_store::requests::{Freshness, Scope};
 use pickbox_store::rules::RuleChange;
-use pickbox_store::services::{ServiceAction, ServiceRecord};
+use pickbox_store::services::{ServiceAction, ServiceRecord, TurnReport};
 use pickbox_store::writers::standbys_path;
 
 use crate::background::{Directory, RecordFeed};
@@ -121,8 +122,13 @@ struct Driver<'a> {
 
 impl Driver<'_> {
     fn readings(&mut self) -> Readings {
-        if let Some(record) = self.feed.as_ref().and_then(|feed| feed.readings.try_iter().last()) {
-            self.note_record(record);
+        if let Some(records) = self.feed.as_ref().and_then(|feed| feed.readings.try_iter().last()) {
+            if let Some(lock) = &self.lock {
+                let wanted =
+                    records.iter().filter_map(ServiceRecord::cut_turn).map(|it| it.least_ttl_ms);
+                lock.set_least_ttl(Duration::from_millis(wanted.max().unwrap_or(0)));
+            }
+            self.note_record(records.into_iter().find(|it| it.directory == self.directory.path));
         }
         self.sent = self.sending.try_recv().ok().or(self.sent.take());
         let read = |lock: &HeldLock| LockReading {
@@ -248,6 +254,15 @@ impl Driver<'_> {
     fn start_pauser(&mut self) -> Result<(), CliError> {
         if let (None, Some(lock)) = (&self.pauser, &self.lock) {
             self.pauser = Pauser::start(&self.directory, lock.token(), self.cuts)?;
+            // The turn may have the cuts of a former supervisor on this host.
+            if self.pauser.is_none()
+                && self.record.as_ref().is_some_and(|it| it.cut_turn().is_some())
+            {
+                self.apply(Effect::Report(ServiceAction::Report(
+                    lock.token(),
+                    TurnReport::Cuts(CutMode::Off),
+                )));
+            }
         }
         Ok(())
     }

@@ -19,6 +19,8 @@ use crate::signals::start_without_signals;
 
 /// A lock is renewed this often within its time, so that it survives an outage of nearly that time.
 const RENEWALS: u32 = 10;
+/// See [`certain`].
+const UNCERTAIN_PART: u32 = 20;
 /// The pause after a request that failed.
 const RETRY: Duration = Duration::from_millis(50);
 /// The longest wait for a release. A lock that cannot be released expires.
@@ -56,6 +58,16 @@ struct LockTerm {
     safe_until: Instant,
     /// Why the last renewal failed.
     trouble: Option<String>,
+    /// The renewals ask for at least this time.
+    least_ttl: Duration,
+}
+
+impl LockTerm {
+    /// A renewal must not shorten the time on which the holder counts already.
+    fn next_ttl(&self, usual: Duration, now: Instant) -> Duration {
+        let left = self.safe_until.saturating_duration_since(now);
+        usual.max(self.least_ttl).max(left * UNCERTAIN_PART / (UNCERTAIN_PART - 1))
+    }
 }
 
 /// A lock that this process holds. Dropping it releases the lock.
@@ -125,7 +137,8 @@ impl HeldLock {
         ttl: Duration,
         sent: Instant,
     ) -> Result<Self, CliError> {
-        let term = LockTerm { safe_until: sent + certain(ttl), trouble: None };
+        let term =
+            LockTerm { safe_until: sent + certain(ttl), trouble: None, least_ttl: Duration::ZERO };
         let term = Arc::new(Mutex::new(term));
         let mut client = Client::new(vec![target.clone()]);
         // Each attempt is timed by itself.
@@ -143,6 +156,11 @@ impl HeldLock {
     #[must_use]
     pub fn safe_until(&self) -> Instant {
         term_of(&self.term).safe_until
+    }
+
+    /// Lets the next renewals ask for at least this time.
+    pub(crate) fn set_least_ttl(&self, ttl: Duration) {
+        term_of(&self.term).least_ttl = ttl;
     }
 
     /// Why the last renewal failed, if it did.
@@ -192,12 +210,13 @@ impl LockRenewer {
             }
             // The leader starts the lock's time at some moment after this one.
             let sent = clock::now();
-            let answer = self.client.lock(&self.path, self.ttl, Some(self.token));
+            let ttl = term_of(&self.term).next_ttl(self.ttl, sent);
+            let answer = self.client.lock(&self.path, ttl, Some(self.token));
             let mut term = term_of(&self.term);
             term.trouble = answer.as_ref().err().map(FileError::to_string);
             match answer {
                 Ok(_) => {
-                    term.safe_until = sent + certain(self.ttl);
+                    term.safe_until = term.safe_until.max(sent + certain(ttl));
                     due = sent + self.ttl / RENEWALS;
                 }
                 Err(error) if error.has(Code::NoLock) => {
@@ -224,8 +243,23 @@ fn term_of(term: &Mutex<LockTerm>) -> MutexGuard<'_, LockTerm> {
 /// The part of a lock's time that its holder may count on. The rest allows for clocks that run at different speeds, and
 /// for the time that killing a command takes.
 fn certain(ttl: Duration) -> Duration {
-    ttl.saturating_sub(ttl / 20)
+    ttl.saturating_sub(ttl / UNCERTAIN_PART)
 }
 
 /// The tokens of the locks that the caller holds, separated by spaces.
 pub const TOKENS: &str = "PICKBOX_LOCK";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_longer_time_runs_out_and_is_never_cut_short() {
+        let (now, [usual, long]) = (clock::now(), [10, 60].map(Duration::from_secs));
+        let mut term = LockTerm { safe_until: now, trouble: None, least_ttl: long };
+        assert_eq!(term.next_ttl(usual, now), long);
+        (term.safe_until, term.least_ttl) = (now + certain(long), Duration::ZERO);
+        let after = |seconds| term.next_ttl(usual, now + Duration::from_secs(seconds)).as_secs();
+        assert_eq!([0, 19, 50].map(after), [60, 40, 10]);
+    }
+}

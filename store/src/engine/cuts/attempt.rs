@@ -1,6 +1,8 @@
 //! Leads an attempt to take a cut from one [`Phase`] to the next.
 
+use super::PATHS_PER_TURN;
 use super::sealed::SendFailure;
+use super::sealing::Sealing;
 use super::service::{Attempt, Interruption, Phase, ServiceCuts, Trouble};
 use crate::contents::staging::LEFT_BYTES;
 use crate::cuts::marks::{CutMark, Suspicion};
@@ -51,10 +53,17 @@ impl Engine {
         }
         match &attempt.phase {
             Phase::Sending => return self.follow_sending(service),
+            Phase::Announcing(until_ms) => {
+                if self.clock.now_ms >= *until_ms || self.do_locks_outlast(service) {
+                    service.enter(Phase::Sealing(Sealing::default()));
+                }
+            }
+            Phase::Sealing(_) => self.seal_cut(service)?,
+            Phase::Landing(_) => self.land_paths(service, PATHS_PER_TURN)?,
             Phase::Finishing(job) => {
                 if let Some(result) = job.result() {
                     Self::take_job(service, result)?;
-                    self.seal_cut(service)?;
+                    self.announce_cut(service)?;
                 }
             }
             _ if is_outdated => return Err(Interruption::Circumstances),
@@ -239,10 +248,10 @@ impl Engine {
     fn confirm_draft(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
         let Some(directory) = self.cuts.directories.get(&service.directory) else { return Ok(()) };
         match (service.is_paused(), directory.marked_ms.is_some()) {
-            (true, true) => {
-                return Err(Interruption::File(service.directory.clone(), Obstacle::Changed));
-            }
-            (true, false) => self.end_pause(service)?,
+            (true, _) => match self.changed_since_survey(&service.draft, directory.marks())? {
+                Some(path) => return Err(Interruption::File(path, Obstacle::Changed)),
+                None => self.end_pause(service)?,
+            },
             // A file may have been renamed before the survey reached it.
             (false, true) if directory.is_urgent() => service.enter(Phase::Prepared),
             (false, _) => self.land_draft(service)?,

@@ -38,6 +38,10 @@ impl CutDirectory {
         self.marked_ms.take()
     }
 
+    pub(super) fn marks(&self) -> &CutMarks {
+        &self.marks
+    }
+
     pub(super) fn mark_count(&self) -> usize {
         self.marks.len()
     }

@@ -35,8 +35,12 @@ use crate::cuts::CutStatus;
 use crate::cuts::marks::CutMark;
 use crate::engine::fatal::Fatal;
 use crate::engine::state::Engine;
+use crate::files::Index;
 use crate::name::RelPath;
 use crate::record::FileId;
+
+/// The paths that one turn of the engine surveys, seals or lands. Locks are renewed between the turns.
+const PATHS_PER_TURN: usize = 512;
 
 /// The cuts of all services whose writer is this node.
 #[derive(Debug, Default)]
@@ -49,6 +53,8 @@ pub(super) struct Cuts {
     to_place: BTreeMap<FileId, u64>,
     /// The last number that an attempt, a job, a question or a flush has got.
     count: u64,
+    /// The entry of the last cut that has landed.
+    landed: Index,
     bell: Bell,
     pub(super) sending: Sending,
     pub(super) holds: CutHolds,
@@ -90,7 +96,9 @@ impl Cuts {
 
     /// Whether the next turn has work even without an event.
     pub(super) fn has_work(&self) -> bool {
-        self.services.values().any(|it| matches!(it.phase(), Some(Phase::Surveying)))
+        self.services.values().any(|it| {
+            matches!(it.phase(), Some(Phase::Surveying | Phase::Sealing(_) | Phase::Landing(_)))
+        })
     }
 
     /// The paths that wait for a cut.

@@ -1,5 +1,8 @@
 //! Makes the steps of a cut from its draft.
 
+use std::ops::Bound;
+
+use super::PATHS_PER_TURN;
 use super::draft::{DraftBytes, DraftEntry};
 use super::sealed::{CutContent, CutFile, SealedCut};
 use super::service::{Interruption, Phase, ServiceCuts};
@@ -9,7 +12,7 @@ use crate::directory_time::stands_for;
 use crate::engine::fatal::Fatal;
 use crate::engine::outbound::transfers::content_of;
 use crate::engine::state::Engine;
-use crate::files::Step;
+use crate::files::{LOCK_TTL_MS, Step};
 use crate::folder::Kind;
 use crate::name::Name;
 use crate::name::RelPath;
@@ -17,21 +20,74 @@ use crate::op::Incoming;
 use crate::placed::Placed;
 use crate::record::{Body, Record};
 use crate::securing::SecuredBytes;
+use crate::services::TurnReport;
+
+/// A node applies at least so many paths of a cut in a millisecond, even under load.
+const PATHS_PER_MS: u64 = 2;
+/// The longest lock that a cut asks for. A takeover would wait as long.
+const TTL_MS_MAX: u64 = 300_000;
+/// How long a large cut waits for the supervisors. Those of version 0.4.0 never follow.
+const ANNOUNCED_MS: u64 = 5_000;
+
+/// The entries of a draft that are compared with the log so far.
+#[derive(Debug, Default)]
+pub(super) struct Sealing {
+    last: Option<RelPath>,
+    changes: PathChanges<CutContent>,
+    /// The files whose contents the log lacks, although the draft has relied on them.
+    needed: Vec<RelPath>,
+}
+
+fn least_ttl_ms(service: &ServiceCuts) -> u64 {
+    u64::try_from(service.draft.len())
+        .map_or(TTL_MS_MAX, |paths| (paths / PATHS_PER_MS).min(TTL_MS_MAX))
+}
 
 impl Engine {
-    /// Whether a draft has more than news for the rows.
+    /// Whether a draft may have more than news for the rows.
     pub(super) fn differs_from_log(
         &mut self,
         service: &mut ServiceCuts,
     ) -> Result<bool, Interruption> {
+        let mut sealing = Sealing::default();
         Ok(service.draft.has_gaps
             || service.draft.present().any(|(_, it)| it.has_new_bytes())
-            || self.steps_of(service)?.is_none_or(|it| !it.is_empty()))
+            || !self.seal_paths(service, &mut sealing)?
+            || self.steps_of(service, sealing).is_none_or(|it| !it.is_empty()))
     }
 
-    /// Sends the draft, which is secured and synced.
+    /// Whether the locks of all services last while the nodes apply the cut.
+    pub(super) fn do_locks_outlast(&self, service: &ServiceCuts) -> bool {
+        let mut locks = self
+            .index
+            .services()
+            .all()
+            .iter()
+            .filter_map(|it| self.index.locks().get(it.running()?.token));
+        locks.all(|lock| lock.ttl_ms >= least_ttl_ms(service))
+    }
+
+    /// The draft is secured and synced.
+    pub(super) fn announce_cut(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
+        // A lock that is still long from an earlier cut is running out, so this does not ask how long it is.
+        if least_ttl_ms(service) > *LOCK_TTL_MS.start() {
+            self.report_turn(service, TurnReport::LargeCut(least_ttl_ms(service)))?;
+        }
+        service.enter(Phase::Announcing(self.clock.now_ms + ANNOUNCED_MS));
+        Ok(())
+    }
+
+    /// Seals the next paths, and sends the cut after the last.
     pub(super) fn seal_cut(&mut self, service: &mut ServiceCuts) -> Result<(), Interruption> {
-        let steps = self.steps_of(service)?.ok_or(Interruption::Log)?;
+        let Some(Phase::Sealing(sealing)) = service.attempt.as_mut().map(|it| &mut it.phase) else {
+            return Ok(());
+        };
+        let mut sealing = std::mem::take(sealing);
+        if !self.seal_paths(service, &mut sealing)? {
+            service.enter(Phase::Sealing(sealing));
+            return Ok(());
+        }
+        let steps = self.steps_of(service, sealing).ok_or(Interruption::Log)?;
         if steps.is_empty() {
             return Ok(self.land_draft(service)?);
         }
@@ -47,33 +103,57 @@ impl Engine {
         Ok(())
     }
 
-    /// `None` if the log lacks contents that the draft has relied on. Those are wanted from then on.
-    fn steps_of(
+    /// Compares the next entries with the log. Returns whether none is left.
+    fn seal_paths(
         &mut self,
         service: &mut ServiceCuts,
-    ) -> Result<Option<Vec<Step<CutContent>>>, Fatal> {
-        self.drop_ignored_entries(service)?;
-        let (mut changes, mut needed) = (PathChanges::new(), Vec::new());
-        for (path, entry) in &service.draft.entries {
+        sealing: &mut Sealing,
+    ) -> Result<bool, Fatal> {
+        for _ in 0..PATHS_PER_TURN {
+            let rest =
+                (sealing.last.as_ref().map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+            let Some((path, entry)) = service.draft.entries.range(rest).next() else {
+                return Ok(true);
+            };
+            let path = &*sealing.last.insert(path.clone());
             let (record, mut after) = (self.logged_at(path)?, None);
             if let Some(entry) = entry {
+                // A rule may have come after the survey.
+                if self.is_ignored_in_cut(
+                    &service.draft,
+                    path,
+                    entry.seen.stat.kind == Kind::Directory,
+                )? {
+                    service.draft.entries.remove(path);
+                    continue;
+                }
                 let is_open = service.supervisor.open.contains_key(&entry.seen.stat.ino);
                 after = self
                     .source_of(path, entry, is_open)?
                     .map(|source| (state_of(entry, record.as_ref()), source));
-                needed.extend(after.is_none().then(|| path.clone()));
+                sealing.needed.extend(after.is_none().then(|| path.clone()));
             }
             let before = record.map(|it| PathState {
                 is_directory: it.body == Body::Directory,
                 attributes: it.attributes,
             });
-            changes.insert(path.clone(), PathChange { before, after });
+            sealing.changes.insert(path.clone(), PathChange { before, after });
         }
+        Ok(false)
+    }
+
+    /// `None` if contents are needed that the draft lacks. Those are wanted from then on.
+    fn steps_of(
+        &self,
+        service: &mut ServiceCuts,
+        sealing: Sealing,
+    ) -> Option<Vec<Step<CutContent>>> {
+        let Sealing { changes, mut needed, .. } = sealing;
         let index = self.index.position().index;
         match plan(changes, |number| {
             service.directory.join(&Name::made(format!(".pickbox-moving.{index}.{number}")))
         }) {
-            Ok(steps) if needed.is_empty() => return Ok(Some(steps)),
+            Ok(steps) if needed.is_empty() => return Some(steps),
             Ok(_) => {}
             Err(ContentsNeeded(more)) => needed.extend(more),
         }
@@ -83,25 +163,7 @@ impl Engine {
             }
             service.draft.unmovable.insert(path);
         }
-        Ok(None)
-    }
-
-    /// A rule may have come after the survey of the files that it ignores.
-    fn drop_ignored_entries(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
-        let mut ignored = Vec::new();
-        for (path, entry) in service.draft.present() {
-            if self.is_ignored_in_cut(
-                &service.draft,
-                path,
-                entry.seen.stat.kind == Kind::Directory,
-            )? {
-                ignored.push(path.clone());
-            }
-        }
-        for path in ignored {
-            service.draft.entries.remove(&path);
-        }
-        Ok(())
+        None
     }
 
     fn source_of(

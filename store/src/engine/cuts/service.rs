@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use super::draft::CutDraft;
 use super::jobs::Job;
+use super::landing::Landing;
+use super::sealing::Sealing;
 use super::supervisor::Supervisor;
 use super::switch::Switch;
 use crate::cuts::pace::CutPace;
@@ -40,7 +42,11 @@ pub(super) enum Phase {
     Confirming(u64),
     /// The work after the pause is done, and the files are synced.
     Finishing(Job),
+    /// The supervisors lengthen their locks for a large cut, until this time at most.
+    Announcing(u64),
+    Sealing(Sealing),
     Sending,
+    Landing(Landing),
 }
 
 /// One attempt to take a cut.

@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use rustix::io::Errno;
 
+use super::PATHS_PER_TURN;
 use super::draft::{CutDraft, DraftBytes, DraftEntry, Origin, is_unwritten};
 use super::service::{Interruption, ServiceCuts};
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::cuts::WriteAccess;
-use crate::cuts::marks::{CutMark, Suspicion};
+use crate::cuts::marks::{CutMark, CutMarks, Suspicion};
 use crate::directory_time::stands_for;
 use crate::engine::fatal::Fatal;
 use crate::engine::ports::WatchRequest;
@@ -28,9 +29,6 @@ use crate::placed::{LocalId, Placed, Seen};
 use crate::record::{Body, Record};
 use crate::securing::Obstacle;
 use crate::sqlite::files::{filled_wal, has_side_content, may_be_database};
-
-/// The paths that one turn looks at.
-const PATHS_PER_TURN: usize = 512;
 
 /// An entry on the disk that belongs in the cut.
 struct Sight {
@@ -170,6 +168,36 @@ impl Engine {
             service.draft.entries.insert(path.clone(), entry);
         }
         Ok(())
+    }
+
+    /// The first marked path that is no longer as the survey found it. A mark alone does not say so, because a walk
+    /// marks all that differs from the rows.
+    pub(super) fn changed_since_survey(
+        &self,
+        draft: &CutDraft,
+        marks: &CutMarks,
+    ) -> Result<Option<RelPath>, Fatal> {
+        for (path, mark) in marks.all() {
+            let known = match draft.entries.get(path) {
+                Some(entry) => entry.as_ref().map(|it| it.seen.stat),
+                None => self.row_at_path(path)?.and_then(|(_, row)| row.seen).map(|it| it.stat),
+            };
+            let is_same = match (known, self.disk.folder.look(path)) {
+                // The entries of a directory have marks of their own.
+                (Some(known), Found::Present(now)) if now.kind == Kind::Directory => {
+                    known.same_inode(&now)
+                }
+                (Some(known), Found::Present(now)) => known.same_to_ctime(&now),
+                (None, Found::Absent) => true,
+                // A walk also finds what a cut leaves out.
+                (None, Found::Present(_)) => path.is_root() || *mark == Suspicion::Unknown.into(),
+                _ => false,
+            };
+            if !is_same {
+                return Ok(Some(path.clone()));
+            }
+        }
+        Ok(None)
     }
 
     /// Looks at a path on the disk.

@@ -7,7 +7,8 @@ use crossbeam_channel::{Receiver, TryRecvError};
 
 use super::directory::CutDirectory;
 use super::draft::CutDraft;
-use super::service::{Habits, Phase, ServiceCuts};
+use super::service::{Habits, Interruption, Phase, ServiceCuts};
+use super::supervisor::Supervisor;
 use crate::cuts::marks::{CutMark, Suspicion};
 use crate::cuts::{CutMode, PauseAnswer};
 use crate::engine::fatal::Fatal;
@@ -55,6 +56,23 @@ impl Switch {
 impl Engine {
     fn noted_turns(&self) -> Result<Vec<Index>, Fatal> {
         Ok(self.meta(TURNS_ROW)?.and_then(|it| postcard::from_bytes(&it).ok()).unwrap_or_default())
+    }
+
+    fn note_turn(&mut self, token: Index) -> Result<(), Fatal> {
+        let mut turns = self.noted_turns()?;
+        let known = || self.index.services().all().iter().flat_map(|it| &it.turns);
+        turns.retain(|noted| *noted != token && known().any(|it| it.token == *noted));
+        turns.push(token);
+        self.set_meta(TURNS_ROW, &postcard::to_allocvec(&turns).map_err(|_| Fatal::Encode)?)
+    }
+
+    /// Whether the last turn has cuts, and it or a turn whose cuts it continues is noted.
+    fn is_deciding_disk(&self, directory: &RelPath) -> Result<bool, Fatal> {
+        let turns = self.index.services().at(directory).map_or(&[][..], |it| &it.turns);
+        let (noted, node) = (self.noted_turns()?, turns.last().map(|it| &it.node));
+        let mut series =
+            turns.iter().rev().take_while(|it| it.cuts == CutMode::On && Some(&it.node) == node);
+        Ok(series.any(|it| noted.contains(&it.token)))
     }
 
     /// The folder is another one than in the last run.
@@ -115,13 +133,7 @@ impl Engine {
             }
             Some(SwitchStep::Checkpoint(_)) => Some(self.report_mode(service, wanted)?),
             None | Some(SwitchStep::Due(_)) => {
-                let mut turns = self.noted_turns()?;
-                turns.retain(|token| self.cuts.services.values().any(|it| it.token == *token));
-                turns.push(service.token);
-                self.set_meta(
-                    TURNS_ROW,
-                    &postcard::to_allocvec(&turns).map_err(|_| Fatal::Encode)?,
-                )?;
+                self.note_turn(service.token)?;
                 self.checkpoint_within(0);
                 Some(SwitchStep::Checkpoint(checkpoints))
             }
@@ -130,12 +142,19 @@ impl Engine {
     }
 
     fn report_mode(&mut self, service: &ServiceCuts, mode: CutMode) -> Result<SwitchStep, Fatal> {
-        let action = ServiceAction::Report(service.token, TurnReport::Cuts(mode));
+        self.report_turn(service, TurnReport::Cuts(mode)).map(SwitchStep::Reported)
+    }
+
+    pub(super) fn report_turn(
+        &mut self,
+        service: &ServiceCuts,
+        report: TurnReport,
+    ) -> Result<Receiver<Answer>, Fatal> {
+        let action = ServiceAction::Report(service.token, report);
         self.ask_as_client(Query::ChangeService(ServiceChange {
             directory: service.directory.clone(),
             action,
         }))
-        .map(SwitchStep::Reported)
     }
 
     /// Takes up the turns and modes that the log has now.
@@ -148,6 +167,12 @@ impl Engine {
         let turns: Vec<_> =
             own.filter_map(|it| Some((it.directory.clone(), it.unsent()?.token))).collect();
         for (directory, mut service) in std::mem::take(&mut self.cuts.services) {
+            if let Some(&(_, token)) = turns.iter().find(|(it, _)| *it == directory)
+                && token != service.token
+                && self.is_deciding_disk(&directory)?
+            {
+                self.continue_cuts(&mut service, token)?;
+            }
             let goes_on = turns.contains(&(directory.clone(), service.token));
             if !goes_on || self.logged_mode(&directory) != CutMode::On {
                 self.end_cuts(&mut service)?;
@@ -165,12 +190,26 @@ impl Engine {
                 .or_insert_with(|| ServiceCuts::new(directory.clone(), token));
             if self.logged_mode(&directory) == CutMode::On
                 && !self.cuts.directories.contains_key(&directory)
-                && self.noted_turns()?.contains(&token)
+                && self.is_deciding_disk(&directory)?
             {
+                self.note_turn(token)?;
                 self.begin_cuts(&directory)?;
             }
         }
         Ok(())
+    }
+
+    /// This node has begun another turn before the last one was sent.
+    fn continue_cuts(&mut self, service: &mut ServiceCuts, token: Index) -> Result<(), Fatal> {
+        service.supervisor.answer(PauseAnswer::NoTurn);
+        (service.token, service.supervisor, service.switch) =
+            (token, Supervisor::default(), Switch::default());
+        if let Some(Phase::Sending) = service.phase() {
+            // The log refuses the former token.
+            self.abandon_cut(&service.directory);
+            self.end_interrupted(service, Err(Interruption::Circumstances))?;
+        }
+        self.note_turn(token)
     }
 
     fn begin_cuts(&mut self, directory: &RelPath) -> Result<(), Fatal> {
@@ -199,6 +238,7 @@ impl Engine {
 
     /// Hands a directory back to the replication of single files. A walk finds what has changed since the last cut.
     fn end_cuts(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
+        self.land_paths(service, usize::MAX)?;
         let Some(CutDirectory { path: directory, mut uneven, .. }) =
             self.cuts.directories.remove(&service.directory)
         else {

@@ -16,7 +16,7 @@ use crate::engine::ports::{Answer, Outgoing};
 use crate::engine::sightings::left_out::LeftOut;
 use crate::engine::state::Engine;
 use crate::index::{Applied, EntryResult};
-use crate::op::{Change, Refusal};
+use crate::op::{Change, OPS_MAX, Refusal};
 use crate::op::{Op, Outcome};
 use crate::placed::journal::{ProposalNote, ProposedRow};
 use crate::record::{Body, Record};
@@ -259,15 +259,24 @@ impl Engine {
         self.rules_touched(change, touched)?;
         let inline = change.inline_contents();
         for touch in touched {
+            if change.ops.get(touch.op).is_some_and(|op| self.has_landed(op)) {
+                continue;
+            }
             self.keep_unplaced(touch);
             self.release_superseded(touch)?;
             // An operation that lost a conflict touches the winner too, with other contents.
             if let Some(after) = &touch.after
-                && let Body::File { content, .. } = after.body && let Some(data) = inline.get(&(touch.op, content))
-// The disk of a writer is never behind its own cut.
-&& !(after.author == self.me && matches!(change.ops.get(touch.op), Some(Op::Cut(_))))
+                && let Body::File { content, .. } = after.body
+                && let Some(data) = inline.get(&(touch.op, content))
             {
-                self.remember_incoming(touch.id, after, data)?;
+                let is_cut = matches!(change.ops.get(touch.op), Some(Op::Cut(_)));
+                // The disk of a writer is never behind its own cut.
+                let is_kept = is_cut
+                    && (after.author == self.me
+                        || inline.len() > OPS_MAX && self.spool_incoming(touch.id, content, data));
+                if !is_kept {
+                    self.remember_incoming(touch.id, after, data)?;
+                }
             }
             // A file that waits with an older version is placed as the newer one, so it moves to the newer one's place
             // in the queue: a ref of git must not appear before the objects it names.

@@ -78,6 +78,9 @@ pub enum TurnReport {
     Sent,
     /// Its changes reach the log in this way from now on.
     Cuts(CutMode),
+    /// Its next cut has so many files that no node renews locks while it applies that. So all services are to hold
+    /// theirs for at least so many milliseconds.
+    LargeCut(u64),
 }
 
 /// Why a service was not changed.

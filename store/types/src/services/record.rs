@@ -138,6 +138,8 @@ pub struct Turn {
     pub cuts: CutMode,
     /// Whether cuts were on until then.
     pub had_cuts: bool,
+    /// See [`TurnReport::LargeCut`]. It is 0 again when that cut has taken effect.
+    pub least_ttl_ms: u64,
 }
 
 /// How far the start of a service has come.
@@ -273,6 +275,9 @@ impl ServiceRecord {
 
     /// Returns whether the cut at this entry begins a run.
     pub(super) fn note_cut(&mut self, index: Index) -> bool {
+        if let Some(turn) = self.turns.last_mut() {
+            turn.least_ttl_ms = 0;
+        }
         let begins = self.cut_runs.last().is_none_or(|it| it.last.is_some());
         if begins {
             self.cut_runs.push(CutRun { first: index, last: None });
@@ -349,7 +354,11 @@ impl ServiceRecord {
         true
     }
 
-    fn begin_turn(&mut self, turn: Turn) {
+    fn begin_turn(&mut self, mut turn: Turn) {
+        // Otherwise the unsent changes of a writer that goes on would reach the log file by file.
+        if self.cut_turn().is_some_and(|former| former.node == turn.node) {
+            turn.cuts = CutMode::On;
+        }
         if let ServiceOrder::Move { to, .. } = std::mem::take(&mut self.order) {
             self.move_failure = (to != turn.node).then_some(MoveFailure::NotTaken);
         }
@@ -388,7 +397,7 @@ impl ServiceRecord {
 
     pub(super) fn end_turn(&mut self, how: TurnEnd, wall_ms: u64) {
         let Some(turn) = self.turns.last_mut().filter(|it| it.end.is_none()) else { return };
-        (turn.end, turn.ended_ms) = (Some(how), Some(wall_ms));
+        (turn.end, turn.ended_ms, turn.least_ttl_ms) = (Some(how), Some(wall_ms), 0);
         if let TurnEnd::FailedToStart(_) = how {
             self.hosts
                 .entry(turn.node.clone())
@@ -486,6 +495,7 @@ impl ServiceRecord {
             _ if turn.token != token => {}
             TurnReport::Sent if turn.end.is_some() => turn.mark_sent(),
             TurnReport::Cuts(mode) if !turn.is_sent => turn.cuts = mode,
+            TurnReport::LargeCut(ttl_ms) => turn.least_ttl_ms = ttl_ms,
             TurnReport::Sent | TurnReport::Cuts(_) => {}
             _ if turn.end.is_some() => {}
             TurnReport::GaveUpWaiting => {

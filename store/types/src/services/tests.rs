@@ -93,6 +93,21 @@ fn a_host_that_failed_to_start_is_marked_until_such_a_host_works() {
 }
 
 #[test]
+fn only_a_writer_that_goes_on_with_unsent_changes_keeps_its_cuts() {
+    for (next, is_sent, keeps) in [("a", false, true), ("a", true, false), ("b", false, false)] {
+        let mut log = Log::default();
+        log.claim("a");
+        let report = TurnReport::Cuts(crate::cuts::CutMode::On);
+        log.act("a", ServiceAction::Report(log.token, report)).unwrap();
+        if is_sent {
+            log.end(TurnEnd::Terminated);
+        }
+        log.claim(next);
+        assert_eq!(log.record().cut_turn().is_some(), keeps, "{next}, {is_sent}");
+    }
+}
+
+#[test]
 fn after_a_fallback_the_directory_is_a_cut_only_from_the_next_one_on() {
     use crate::cuts::CutMode::{Failed, On};
     use TurnReport::{Cuts, Started};
