@@ -1,7 +1,9 @@
 //! Finds and signals the processes of a command.
 
 use std::collections::BTreeSet;
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::Path;
 use std::time::Duration;
 
 use pickbox_raft::clock;
@@ -38,7 +40,7 @@ pub(super) enum RunState {
 
 impl ProcessStat {
     pub(super) fn of(pid: RawPid) -> Option<Self> {
-        Self::parse(pid, &String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
+        Self::parse(pid, &read_kernel_file(format!("/proc/{pid}/stat")).ok()?)
     }
 
     /// All processes that have not ended.
@@ -89,6 +91,12 @@ impl ProcessStat {
         }
     }
 
+    /// A text that changes when one of its threads has run. `None` if the kernel does not count that.
+    pub(super) fn activity(&self) -> Option<String> {
+        let counts: String = self.read_threads("schedstat").map(|(_, line)| line).collect();
+        counts.contains(|it| matches!(it, '1'..='9')).then_some(counts)
+    }
+
     /// The time since its start.
     pub(super) fn age(&self) -> Duration {
         let uptime: Duration = clock_gettime(ClockId::Boottime).try_into().unwrap_or_default();
@@ -113,11 +121,18 @@ impl ProcessStat {
     }
 
     fn threads(&self) -> impl Iterator<Item = Self> {
+        self.read_threads("stat").filter_map(|(thread, line)| Self::parse(thread, &line))
+    }
+
+    /// Its threads, each with the text of one of its files.
+    fn read_threads(&self, file: &str) -> impl Iterator<Item = (RawPid, String)> {
         let entries =
             fs::read_dir(format!("/proc/{}/task", self.pid)).into_iter().flatten().flatten();
-        entries.filter_map(|entry| {
-            let line = fs::read(entry.path().join("stat")).ok()?;
-            Self::parse(entry.file_name().to_str()?.parse().ok()?, &String::from_utf8_lossy(&line))
+        entries.filter_map(move |entry| {
+            Some((
+                entry.file_name().to_str()?.parse().ok()?,
+                read_kernel_file(entry.path().join(file)).ok()?,
+            ))
         })
     }
 
@@ -133,6 +148,14 @@ impl ProcessStat {
             started: fields.nth(15)?.parse().ok()?,
         })
     }
+}
+
+/// Reads a file that does not tell its size. `fs::read` would begin with many small reads, which prolong a pause.
+pub(super) fn read_kernel_file(path: impl AsRef<Path>) -> io::Result<String> {
+    let mut bytes = Vec::with_capacity(rustix::param::page_size());
+    File::open(path)?.take(u64::MAX).read_to_end(&mut bytes)?;
+    Ok(String::from_utf8(bytes)
+        .unwrap_or_else(|it| String::from_utf8_lossy(it.as_bytes()).into_owned()))
 }
 
 /// Whether a process that blocks this signal has been sent it (`ShdPnd` in `proc_pid_status(5)`).

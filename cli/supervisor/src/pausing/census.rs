@@ -56,7 +56,7 @@ impl Extent {
 pub(super) struct ServiceProcess {
     pub(super) stat: ProcessStat,
     pub(super) is_contained: bool,
-    /// A freezer that pauses it and nothing but the service.
+    /// The freezer that pauses it, unless it needs a signal.
     pub(super) freezer: Option<Freezer>,
 }
 
@@ -91,6 +91,8 @@ pub(super) struct Census {
     hierarchies: Hierarchies,
     /// The processes that are neither young nor part of the service.
     strangers: BTreeSet<ProcessKey>,
+    /// The young ones that were not part of it before the pause.
+    bystanders: BTreeSet<ProcessKey>,
     contained: BTreeSet<ProcessKey>,
     reviewed_at: Instant,
 }
@@ -101,6 +103,7 @@ impl Census {
             place,
             hierarchies: Hierarchies::read(),
             strangers: BTreeSet::new(),
+            bystanders: BTreeSet::new(),
             contained: BTreeSet::new(),
             reviewed_at: clock::now(),
         }
@@ -115,6 +118,31 @@ impl Census {
 
     /// The living processes of the service.
     pub(super) fn take(&mut self, extent: &Extent) -> io::Result<Vec<ServiceProcess>> {
+        self.bystanders.clear();
+        let (own, others) = self.divide(extent)?;
+        for other in &others {
+            let set =
+                if other.stat.age() < YOUTH { &mut self.bystanders } else { &mut self.strangers };
+            set.insert(other.key);
+        }
+        Ok(self.with_freezers(&own, extent))
+    }
+
+    /// The same during a pause, which must be short. It passes over what the last full census has excluded.
+    pub(super) fn update(&mut self, extent: &Extent) -> io::Result<Vec<ServiceProcess>> {
+        let (own, _) = self.divide(extent)?;
+        Ok(self.with_freezers(&own, extent))
+    }
+
+    /// After a pause: whether none of those has joined the service.
+    pub(super) fn was_complete(&mut self, extent: &Extent) -> bool {
+        let passed_over = std::mem::take(&mut self.bystanders);
+        self.divide(extent)
+            .is_ok_and(|(own, _)| own.iter().all(|it| !passed_over.contains(&it.key)))
+    }
+
+    /// The processes of the service, and the others that were examined.
+    fn divide(&mut self, extent: &Extent) -> io::Result<(Vec<Examined>, Vec<Examined>)> {
         let mut listed = BTreeSet::new();
         for entry in fs::read_dir("/proc")? {
             let entry = entry?;
@@ -122,30 +150,30 @@ impl Census {
             listed.extend(pid.map(|pid| ProcessKey { pid, ino: entry.ino() }));
         }
         self.strangers.retain(|it| listed.contains(it));
+        listed.retain(|it| !self.bystanders.contains(it));
         let mut others = self.examine(&listed);
         let mut own = extract_service(&mut others, extent);
-        self.strangers.extend(others.iter().filter(|it| it.stat.age() >= YOUTH).map(|it| it.key));
         self.contained = own.iter().filter(|it| it.is_contained).map(|it| it.key).collect();
         own.retain(|it| {
             ![extent.guard, extent.reaper].contains(&Some(it.stat.pid))
                 && it.stat.living_thread().is_some()
         });
+        Ok((own, others))
+    }
 
-        let outside = self.strangers.iter().chain(others.iter().map(|it| &it.key));
-        let outside = outside.map(|it| it.pid).chain([0, getpid().as_raw_pid()]).collect();
+    fn with_freezers(&self, own: &[Examined], extent: &Extent) -> Vec<ServiceProcess> {
         let mut chosen = BTreeMap::new();
         let mut found = Vec::new();
-        for process in &own {
+        for process in own {
             let freezer = chosen.entry((&process.cgroups.unified, &process.cgroups.freezer_v1));
-            let freezer =
-                freezer.or_insert_with(|| self.freezer_of(process, extent, &outside)).clone();
+            let freezer = freezer.or_insert_with(|| self.freezer_of(process, extent)).clone();
             found.push(ServiceProcess {
                 stat: process.stat,
                 is_contained: process.is_contained,
                 freezer,
             });
         }
-        Ok(found)
+        found
     }
 
     fn examine(&self, listed: &BTreeSet<ProcessKey>) -> Vec<Examined> {
@@ -176,12 +204,7 @@ impl Census {
 
     /// A container's own cgroup is not frozen, because its runtime would refuse `start` and `exec` meanwhile. It counts
     /// only if somebody else has frozen it, which keeps its processes from stopping.
-    fn freezer_of(
-        &self,
-        process: &Examined,
-        extent: &Extent,
-        outside: &BTreeSet<RawPid>,
-    ) -> Option<Freezer> {
+    fn freezer_of(&self, process: &Examined, extent: &Extent) -> Option<Freezer> {
         let Membership { unified, freezer_v1, .. } = &process.cgroups;
         let own =
             unified.as_ref().and_then(|it| self.hierarchies.freezer(extent.cgroup_around(it)?));
@@ -190,7 +213,7 @@ impl Census {
             let v1 = freezer_v1.as_ref().and_then(|it| self.hierarchies.freezer_v1(it));
             v2.into_iter().chain(v1).find(|it| it.state() == FreezerState::Frozen)
         };
-        own.or_else(frozen).filter(|it| it.processes().iter().all(|pid| !outside.contains(pid)))
+        own.or_else(frozen).filter(|it| !it.processes().contains(&getpid().as_raw_pid()))
     }
 }
 

@@ -18,12 +18,16 @@ use super::obstacle::Obstacle;
 use super::reach::{PauseResult, Reach, Readiness};
 use crate::background::Directory;
 
-/// An obstacle only delays cuts for this long, as while a container starts or a setuid program runs. Then they end.
-const OBSTACLE_GRACE: Duration = Duration::from_secs(3);
+/// An obstacle only delays cuts for this long, as while a unit restarts or a setuid program runs. Then they end.
+const OBSTACLE_GRACE: Duration = Duration::from_secs(4);
+/// Before that grace begins, the first container may take this long to start, unless a cut is waiting.
+const CONTAINER_START: Duration = Duration::from_secs(30);
 /// The time between two looks at an obstacle, and between two tries to reach the daemon.
 const RETRY: Duration = Duration::from_millis(100);
 /// The longest time between two messages to a daemon that takes no cuts.
 const NO_TURN_MAX: Duration = Duration::from_secs(5);
+/// The priority of the thread. A paused service waits for it, so it must not wait behind the other work of a busy host.
+const NICE: i32 = -10;
 
 /// What connects the thread with its turn.
 #[derive(Debug)]
@@ -64,6 +68,9 @@ pub(super) struct Dialogue {
     /// `None` if this process does not see the folder.
     reach: Option<Reach>,
     ability: Ability,
+    pause_max: Duration,
+    /// Until when the lack of a container is no obstacle.
+    starting_until: Instant,
 }
 
 impl Dialogue {
@@ -76,12 +83,16 @@ impl Dialogue {
             client: Client::new(vec![turn.directory.target.clone()]),
             reach: place.map(|place| Reach::new(turn.run.clone(), place, pause_max)),
             ability: Ability::Able,
+            pause_max,
+            starting_until: clock::now() + CONTAINER_START,
             turn,
         }
     }
 
     /// Returns when the turn has ended.
     pub(super) fn run(mut self) {
+        // On Linux this concerns only the calling thread. It fails without root.
+        let _ = rustix::process::setpriority_process(None, NICE);
         let mut rest = Duration::ZERO;
         while self.turn.outlasts(rest) {
             let answer =
@@ -93,6 +104,9 @@ impl Dialogue {
                         Ok(PauseAnswer::Run)
                     }
                     Ok(readiness) => self.offer_pause(readiness),
+                    Err(Obstacle::NoContainer) if clock::now() < self.starting_until => {
+                        self.offer_pause(Readiness { open: Vec::new(), pause_max: self.pause_max })
+                    }
                     Err(obstacle) => self.report(obstacle),
                 };
             rest = match (answer, self.ability) {
@@ -119,6 +133,9 @@ impl Dialogue {
             }
             _ => PauseResult::default(),
         };
+        if !is_whole {
+            self.starting_until = clock::now();
+        }
         let pause_us = length.as_micros().try_into().unwrap_or(u64::MAX);
         self.send(PauseStep::Resumed { number, pause_us, is_whole })
     }

@@ -9,6 +9,8 @@ use pickbox_raft::terminal::shell_path;
 use pickbox_store::folder::MountLine;
 use rustix::process::RawPid;
 
+use crate::processes::read_kernel_file;
+
 const SWITCH_V1: &str = "freezer.state";
 const SWITCH_V2: &str = "cgroup.freeze";
 /// The file that lists the processes of a cgroup, and takes new ones.
@@ -25,9 +27,7 @@ pub(crate) struct Membership {
 impl Membership {
     /// It is empty if the process is gone.
     pub(crate) fn of(process: impl Display) -> Self {
-        Self::parse(&String::from_utf8_lossy(
-            &fs::read(format!("/proc/{process}/cgroup")).unwrap_or_default(),
-        ))
+        Self::parse(&read_kernel_file(format!("/proc/{process}/cgroup")).unwrap_or_default())
     }
 
     fn parse(text: &str) -> Self {
@@ -156,7 +156,7 @@ impl Freezer {
         found
     }
 
-    /// The processes that it freezes. Those outside this PID namespace have the number 0.
+    /// The processes that it freezes.
     pub(super) fn processes(&self) -> Vec<RawPid> {
         let lists: String = self
             .directories()

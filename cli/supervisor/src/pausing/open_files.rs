@@ -13,17 +13,59 @@ use rustix::process::RawPid;
 use super::census::ServiceProcess;
 use super::data_place::DataPlace;
 use super::obstacle::Obstacle;
+use crate::processes::read_kernel_file;
 
 /// The flags are in the second line about a descriptor, so within this many bytes.
 const INFO_BYTES: usize = 128;
 /// From this size on, a file that is written at its end counts as appended to, like an upload. The daemon checks that.
 const UPLOAD_BYTES_MIN: u64 = 8 << 20;
 
+/// The widest access to each inode.
+type Accesses = BTreeMap<u64, WriteAccess>;
+
+/// The files of a running service. A process is read again only if it has run, so an idle service costs little.
+#[derive(Debug, Default)]
+pub(super) struct OpenFileCache(BTreeMap<RawPid, CachedFiles>);
+
+#[derive(Debug)]
+struct CachedFiles {
+    activity: Option<String>,
+    files: Accesses,
+}
+
+impl OpenFileCache {
+    /// Like [`list`], but it can be late by a tick of the scheduler.
+    pub(super) fn list(
+        &mut self,
+        processes: &[ServiceProcess],
+        place: &DataPlace,
+    ) -> Result<Vec<OpenInode>, Obstacle> {
+        let (mut former, mut widest) = (std::mem::take(&mut self.0), Accesses::new());
+        for process in processes {
+            let activity = process.stat.activity();
+            let files = match former.remove(&process.stat.pid) {
+                Some(cached) if activity.is_some() && cached.activity == activity => cached.files,
+                _ => read(std::slice::from_ref(process), place)?,
+            };
+            for (ino, access) in &files {
+                let known = widest.entry(*ino).or_insert(*access);
+                *known = (*known).max(*access);
+            }
+            self.0.insert(process.stat.pid, CachedFiles { activity, files });
+        }
+        to_list(widest)
+    }
+}
+
 /// The files of these processes on the file system of the directory.
 pub(super) fn list(
     processes: &[ServiceProcess],
     place: &DataPlace,
 ) -> Result<Vec<OpenInode>, Obstacle> {
+    to_list(read(processes, place)?)
+}
+
+fn read(processes: &[ServiceProcess], place: &DataPlace) -> Result<Accesses, Obstacle> {
     let mut files = OpenFiles { place, widest: BTreeMap::new() };
     for thread in processes.iter().filter_map(|it| it.stat.living_thread()) {
         match files.add_mappings(thread).and_then(|()| files.add_descriptors(thread)) {
@@ -34,11 +76,15 @@ pub(super) fn list(
             }
             Err(error) => return Err(error.into()),
         }
-        if files.widest.len() > OPEN_INODES_MAX {
-            return Err(Obstacle::TooManyFiles);
-        }
     }
-    Ok(files.widest.into_iter().map(|(ino, access)| OpenInode { ino, access }).collect())
+    Ok(files.widest)
+}
+
+fn to_list(files: Accesses) -> Result<Vec<OpenInode>, Obstacle> {
+    if files.len() > OPEN_INODES_MAX {
+        return Err(Obstacle::TooManyFiles);
+    }
+    Ok(files.into_iter().map(|(ino, access)| OpenInode { ino, access }).collect())
 }
 
 /// Whether a process is gone, or has given up its memory. Its entries in `/proc` then belong to root.
@@ -51,13 +97,13 @@ fn is_ending(pid: RawPid) -> bool {
 
 struct OpenFiles<'a> {
     place: &'a DataPlace,
-    widest: BTreeMap<u64, WriteAccess>,
+    widest: Accesses,
 }
 
 impl OpenFiles<'_> {
     fn add_mappings(&mut self, pid: RawPid) -> io::Result<()> {
-        let table = fs::read(format!("/proc/{pid}/maps"))?;
-        for mapping in String::from_utf8_lossy(&table).lines().filter_map(SharedMapping::parse) {
+        let table = read_kernel_file(format!("/proc/{pid}/maps"))?;
+        for mapping in table.lines().filter_map(SharedMapping::parse) {
             if self.place.may_have_mapping(mapping.major, mapping.minor) {
                 self.widest.insert(mapping.ino, WriteAccess::Maps);
             }

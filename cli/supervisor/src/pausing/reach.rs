@@ -12,9 +12,10 @@ use pickbox_store::cuts::OpenInode;
 use super::census::{Census, ServiceProcess};
 use super::data_place::DataPlace;
 use super::obstacle::Obstacle;
+use super::open_files::{self, OpenFileCache};
 use super::pause::Pause;
 use super::resumer::Resumer;
-use super::{Run, SharedRun, open_files};
+use super::{Run, SharedRun};
 
 /// A service that can be paused.
 #[derive(Debug)]
@@ -37,6 +38,7 @@ pub(super) struct Reach {
     run: SharedRun,
     pause_max: Duration,
     census: Census,
+    open_files: OpenFileCache,
     resumer: Option<Resumer>,
     /// Once a container was found, the lack of one means that it has ended, not that it is hidden.
     has_found_container: bool,
@@ -51,6 +53,7 @@ impl Reach {
             run,
             pause_max,
             census: Census::new(place),
+            open_files: OpenFileCache::default(),
             resumer: None,
             has_found_container: false,
             thaw_script: String::new(),
@@ -65,7 +68,7 @@ impl Reach {
         let processes = self.prepare(&run)?;
         let has_ended = run.has_ended() && processes.is_empty();
         Ok(Readiness {
-            open: open_files::list(&processes, &self.census.place)?,
+            open: self.open_files.list(&processes, &self.census.place)?,
             pause_max: if has_ended { PAUSE_ANSWER_MAX } else { self.pause_max },
         })
     }
@@ -77,9 +80,11 @@ impl Reach {
         self.announce(&processes);
         let (start, is_empty) = (clock::now(), processes.is_empty());
         let is_whole = self.hold(&run, processes, secure) == Ok(true);
+        let length = if is_empty { Duration::ZERO } else { clock::now().duration_since(start) };
+        let was_complete = self.census.was_complete(&run.extent.unwrap_or_default());
         PauseResult {
-            length: if is_empty { Duration::ZERO } else { clock::now().duration_since(start) },
-            is_whole: is_whole && self.run.lock().starts == run.starts,
+            length,
+            is_whole: is_whole && was_complete && self.run.lock().starts == run.starts,
         }
     }
 
@@ -95,10 +100,10 @@ impl Reach {
             clock::now() + if processes.is_empty() { PAUSE_ANSWER_MAX } else { self.pause_max };
         let mut pause =
             Pause::new(&mut resumer.notices, run.deadline.map_or(until, |it| it.min(until)))?;
-        let processes = pause.spread(processes, || self.census.take(&extent))?;
+        let processes = pause.spread(processes, || self.census.update(&extent))?;
         let open = open_files::list(&processes, &self.census.place)?;
         Ok(secure(Readiness { open, pause_max: pause.time_left()? })
-            && pause.has_held(&self.census.take(&extent)?))
+            && pause.has_held(&self.census.update(&extent)?))
     }
 
     /// Finds the processes, and makes sure that they can be paused and would be resumed.

@@ -70,6 +70,7 @@ impl<'a> Puppet<'a> {
         start_detached("relay", accept).unwrap();
         let directory = address.port().to_string();
         let ticks = format!("{directory}/ticks");
+        fs::create_dir(cluster.path(0, &directory)).unwrap();
         cluster.write(0, &ticks, "");
         fs::write(cluster.root().join("ticker"), TICKER).unwrap();
         let script = format!(
