@@ -60,7 +60,7 @@ power_on() {
 
 has_booted() {
   [[ -d /proc/${keeper[$1]} ]] || fail "$1 does not start: $(tail -n 3 "$work/$1.console")"
-  init[$1]=$(pgrep -P "${keeper[$1]}") && [[ -e /proc/${init[$1]}/root/run/booted ]]
+  init[$1]=$(pgrep -P "${keeper[$1]}") && on "$1" test -e /run/booted 2>/dev/null
 }
 
 await_boot() { within 120 has_booted "$1"; }
@@ -99,7 +99,7 @@ crash() {
 
 power_cut() {
   halt "$1"
-  tests/system/support/cut-power "/proc/${init[$1]}/root/srv"
+  on "$1" sh -s /srv <tests/system/support/cut-power
   crash "$1"
   new_boot_id "$1"
 }

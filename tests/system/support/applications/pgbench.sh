@@ -22,4 +22,8 @@ start_load() { launch "$1" load "${pgbench[@]}" --no-vacuum --client 2 --time 86
 
 commits() { sql "$1" 'SELECT count(*) FROM pgbench_history'; }
 
+is_sound() {
+  [[ $(sql "$1" 'SELECT sum(abalance) = (SELECT coalesce(sum(delta), 0) FROM pgbench_history) FROM pgbench_accounts') == t ]]
+}
+
 last_commit_time() { sql "$1" 'SELECT extract(epoch FROM max(mtime)::timestamptz) FROM pgbench_history'; }

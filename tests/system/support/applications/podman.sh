@@ -63,6 +63,9 @@ create_data() {
 }
 
 prepare_host() {
+  # A host's network namespace outlasts its boots. The old rules would forward the ports to containers that are gone.
+  on "$1" iptables-restore <<<$'*nat\nCOMMIT\n*filter\nCOMMIT'
+  on "$1" ip link delete podman1 2>/dev/null || true
   link_gitea "$1" "$directory/gitea"
   on "$1" podman import -q /etc/forge/base.tar localhost/base >/dev/null
 }

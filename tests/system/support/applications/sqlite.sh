@@ -33,4 +33,8 @@ start_load() {
 
 commits() { on "$1" grep -c '' /run/replies; }
 
-last_commit_time() { as_user $account "$1" sqlite3 -cmd '.timeout 60000' "$directory/app.db" 'SELECT max(time) FROM edits'; }
+sql() { as_user $account "$1" sqlite3 -cmd '.timeout 60000' "$directory/app.db" "$2"; }
+
+is_sound() { [[ $(sql "$1" 'PRAGMA integrity_check') == ok ]]; }
+
+last_commit_time() { sql "$1" 'SELECT max(time) FROM edits'; }
