@@ -6,6 +6,8 @@
 mod copier;
 mod databases;
 mod secured;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 

@@ -53,6 +53,7 @@ while not time.sleep(0.01):
     if len(text := wanted.read_bytes()) == 1 and text != pages[:]: pages[:] = text";
     fs::write(cluster.root().join("mapper.py"), service).unwrap();
     fs::write(cluster.root().join("wanted"), "").unwrap();
+    fs::create_dir(cluster.path(0, "app")).unwrap();
     cluster.write(0, "app/mapped", "0");
     let owner = own(&cluster, 0, PATIENT, r#"exec python3 mapper.py 3<>"$F/app/mapped""#);
     for text in ["1", "2", "3"] {
