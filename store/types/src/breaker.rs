@@ -163,6 +163,11 @@ impl<T> Breaker<T> {
         earlier.max(latest)
     }
 
+    /// Keeps the moment of the last deletions, so that further ones add up even if their files are under a minute old.
+    pub fn begin_series(&mut self) {
+        self.moments.extend(self.latest.take());
+    }
+
     /// Whether some of the lost files would be too many by themselves.
     pub fn is_mass_among(&self, rule: HoldRule, is_meant: impl Fn(&T) -> bool) -> bool {
         let meant: Vec<_> = self.losses().filter(|(.., loss)| is_meant(loss)).collect();

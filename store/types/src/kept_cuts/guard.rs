@@ -128,7 +128,11 @@ impl CutGuard {
                 self.lost_files.surges(lost, now_ms),
                 self.displaced_percent.surges(percent, now_ms),
             ];
-            return surges.contains(&true).then_some(SnapshotChange::ReserveCut);
+            if !surges.contains(&true) {
+                return None;
+            }
+            self.breaker.begin_series();
+            return Some(SnapshotChange::ReserveCut);
         };
         *self = Self::default();
         let series = last_series(ended);
@@ -296,6 +300,19 @@ mod tests {
             let pinned = (0..=100 / pace).find_map(|at| service.cut(&changes(at * pace..(at + 1) * pace)));
             prop_assert_eq!(pinned, Some(63));
         }
+    }
+
+    #[test]
+    fn the_deletions_of_young_files_add_up() {
+        let mut service = Service::default();
+        service.cut(&CutChanges::default());
+        service.last = 10;
+        let pinned = [0..60, 60..120].map(|numbers| {
+            let mut changes = deleting(numbers);
+            changes.deleted.iter_mut().for_each(|it| it.file.index = Index::new(4));
+            service.cut(&changes)
+        });
+        assert_eq!(pinned, [None, Some(13)]);
     }
 
     #[test]

@@ -136,8 +136,6 @@ pub struct Turn {
     pub is_sent: bool,
     /// How its changes reach the log. Cuts end when it is sent.
     pub cuts: CutMode,
-    /// Whether cuts were on until then.
-    pub had_cuts: bool,
     /// See [`TurnReport::LargeCut`]. It is 0 again when that cut has taken effect.
     pub least_ttl_ms: u64,
 }
@@ -205,7 +203,6 @@ pub enum ServiceState {
 
 impl Turn {
     fn mark_sent(&mut self) {
-        self.had_cuts |= self.cuts == CutMode::On;
         (self.is_sent, self.cuts) = (true, CutMode::Off);
     }
 }
@@ -261,10 +258,11 @@ impl ServiceRecord {
         self.turns.last().filter(|turn| !turn.is_sent)
     }
 
-    /// Whether a recent turn has had cuts, so that its past is taken back in whole cuts.
+    /// Whether it runs with cuts or did so last, so that its past is taken back in whole cuts.
     #[must_use]
     pub fn uses_cuts(&self) -> bool {
-        self.turns.iter().any(|turn| turn.had_cuts || turn.cuts == CutMode::On)
+        self.cut_runs.last().is_some_and(|it| it.last.is_none())
+            || self.turns.last().is_some_and(|it| it.cuts != CutMode::Off)
     }
 
     /// Whether its directory is known to have been a cut at this entry.

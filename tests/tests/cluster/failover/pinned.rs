@@ -60,6 +60,7 @@ fn the_cut_before_a_slow_mass_deletion_outlasts_a_move_and_comes_back_whole() {
     cluster.assert_prints(2, &["service", "move", "app", "node1"], 0, &[]);
     cluster.terminate(2);
     cluster.restart(2);
+    cluster.await_agreement();
     let [id] = &pins(&cluster, 2)[..] else { panic!("{}", cluster.describe()) };
     cluster.assert_prints(0, &["held"], 1, &[&format!("pickbox reject {id}")]);
     cluster.assert_prints(2, &["held", "--files", id], 0, &["app/many/10", "app/many/49"]);

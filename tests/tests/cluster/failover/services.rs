@@ -150,13 +150,14 @@ fn the_dashboard_shows_where_a_service_runs_and_moves_it() {
     let browser = Browser::start(&[]);
     browser.open(&format!("http://localhost:{port}/"));
     let await_row = |cells: &str| {
-        let row = "[...document.querySelectorAll('#writers td:not(:last-child)')].map((it) => it.textContent)";
+        let row = "[...document.querySelectorAll('#writers td:nth-child(-n+4)')].map((it) => it.textContent)";
         browser.await_that(&format!("{row}.join() === '{cells}'"));
     };
     let first = own(&cluster, 1, "", "sleep 600");
     await_row("app,no standby,node2,–");
     let second = own(&cluster, 2, "", "sleep 600");
     await_row("app,running,node2,node3");
+    browser.await_text(" ms, lag ");
     press(&browser, "Move to node3");
     browser.await_text("pickbox service move /");
     confirm(&browser, "Move the service");
