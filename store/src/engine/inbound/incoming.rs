@@ -11,7 +11,7 @@ use crate::record::FileId;
 const INCOMING_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Small contents in memory until their files are placed, up to a bound. The rest is written to the spool during
-/// a start, and to staging otherwise.
+/// a start, and to staging otherwise. Those of a large cut all go to the spool.
 ///
 /// Contents that staging refuses stay here beyond the bound, and the engine takes no more entries until they are
 /// written: the log is the only other place that has them, and it is about to be cut.

@@ -1,6 +1,6 @@
-//! Scratch files for small contents that wait until a start has read the log.
+//! Scratch files for small contents that wait until a start has read the log, or that came in a large cut.
 //!
-//! Nothing is placed until then. A file of its own for each content would cost as much as placing it. The spool's
+//! A file of its own for each content would cost as much as placing it. The spool's
 //! segments have no names and are never synced: the log keeps its entries until the spool is empty.
 
 use std::collections::BTreeMap;
@@ -45,6 +45,9 @@ impl Spool {
         data: &[u8],
         dir: impl FnOnce() -> Result<Dir, FolderError>,
     ) -> io::Result<()> {
+        if self.extents.is_empty() {
+            self.segment_count = 0;
+        }
         let (segment, offset) = match self.last.0.upgrade() {
             Some(segment) if self.last.1 < SEGMENT_BYTES => (segment, self.last.1),
             _ if self.segment_count >= SEGMENTS_MAX => return Err(ErrorKind::QuotaExceeded.into()),

@@ -40,11 +40,8 @@ impl Engine {
         }
         self.inbound.incoming.remove(id);
         let has_room = self.inbound.incoming.has_room_for(data);
-        if !has_room && !in_doubt && !self.is_live() {
-            let spool = &mut self.inbound.incoming.spool;
-            if spool.insert((id, *content), data, || self.disk.state.dir()).is_ok() {
-                return Ok(());
-            }
+        if !has_room && !self.is_live() && self.spool_incoming(id, *content, data) {
+            return Ok(());
         }
         if has_room || self.stash(*content, data).is_err() {
             self.inbound.incoming.insert(id, *content, data.to_vec());
@@ -52,6 +49,18 @@ impl Engine {
             self.inbound.incoming.insert_in_doubt(*content);
         }
         Ok(())
+    }
+
+    /// The same for one of very many contents, in the spool. Returns whether that has taken it.
+    pub(super) fn spool_incoming(&mut self, id: FileId, content: ContentId, data: &[u8]) -> bool {
+        self.inbound.incoming.remove(id);
+        !self.is_in_doubt()
+            && self
+                .inbound
+                .incoming
+                .spool
+                .insert((id, content), data, || self.disk.state.dir())
+                .is_ok()
     }
 
     /// Writes small contents that only the log has to staging, so that the log can be cut.
