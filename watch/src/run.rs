@@ -32,7 +32,8 @@ const ASKS_PER_TURN: usize = 256;
 /// Pause before a full channel is tried again.
 const FULL_RETRY: Duration = Duration::from_millis(5);
 
-/// Pause before events are read again while the store has not taken the last sightings. A program
+/// Pause before events are read again while the store has not taken the last sightings, or a service
+/// with cuts is writing. A program
 /// pays for waking this thread inside its own system call.
 const BUSY_RETRY: Duration = Duration::from_millis(1);
 
@@ -223,8 +224,8 @@ impl Watch {
                 _ => {}
             }
 
-            let is_ahead =
-                !self.sightings.is_empty() && events.iter().any(|event| event.token() == QUEUE);
+            let is_busy = !self.sightings.is_empty() || self.watcher.cuts.next_due().is_some();
+            let is_ahead = is_busy && events.iter().any(|event| event.token() == QUEUE);
             wait_for_store = if is_ahead { BUSY_RETRY } else { Duration::ZERO };
             if self.run_once(control)? == ThreadFlow::Stop {
                 return Ok(());

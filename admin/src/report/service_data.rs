@@ -180,6 +180,7 @@ mod tests {
     fn the_trouble_of_cuts_is_one_problem_that_names_its_files_only_to_readers() {
         for (mode, trouble, kind) in [
             (CutMode::On, None, ""),
+            (CutMode::On, Some(CutTrouble::TooSlow), "cuts-failed"),
             (CutMode::On, Some(CutTrouble::NoRoom), "cut-no-room"),
             (CutMode::On, Some(CutTrouble::Outsider), "cut-outsider"),
             (CutMode::Failed, Some(CutTrouble::TooSlow), "cuts-failed"),

@@ -187,9 +187,15 @@ impl Namespace<'_, '_> {
 
     /// Keeps the moment before the first cut of each period.
     pub(super) fn keep_due_cut(&mut self) {
-        if self.state.snapshots.cuts().is_due(self.context.wall_ms)
-            && let Ok(set) =
-                self.state.snapshots.changed(&SnapshotChange::KeepCuts, self.moment_before())
+        if self.state.snapshots.cuts().is_due(self.context.wall_ms) {
+            self.keep_cut();
+        }
+    }
+
+    /// Keeps the moment before this entry.
+    pub(super) fn keep_cut(&mut self) {
+        if let Ok(set) =
+            self.state.snapshots.changed(&SnapshotChange::KeepCuts, self.moment_before())
         {
             self.set_snapshots(set);
         }

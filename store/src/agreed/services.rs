@@ -2,11 +2,12 @@
 
 use super::level::Level;
 use super::namespace::Namespace;
+use crate::cuts::CutMode;
 use crate::op::Outcome;
 use crate::pattern::Pattern;
 use crate::rules::{Assignment, RuleChange, RuleKey, RuleRefusal};
 use crate::services::{
-    ServiceAction, ServiceChange, ServiceEntry, ServiceOrder, ServiceRefusal, TurnEnd,
+    ServiceAction, ServiceChange, ServiceEntry, ServiceOrder, ServiceRefusal, TurnEnd, TurnReport,
 };
 use crate::writers::Writer;
 
@@ -61,6 +62,11 @@ impl Namespace<'_, '_> {
                     self.rules().all().iter().filter(|it| it.assignment.key() == RuleKey::Writer);
                 let rule = writers.find(|it| it.pattern.path().as_ref() == Some(&change.directory));
                 RuleChange::Unset(rule.ok_or(no_path)?.pattern.clone(), vec![RuleKey::Writer])
+            }
+            // From here on the tree may mix moments, so a restore must still find the last cut.
+            ServiceAction::Report(_, TurnReport::Cuts(CutMode::Off | CutMode::Failed)) => {
+                self.keep_cut();
+                return Ok(Outcome::Service(Ok(())));
             }
             _ => return Ok(Outcome::Service(Ok(()))),
         };

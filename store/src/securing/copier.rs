@@ -15,6 +15,9 @@ use crate::name::Name;
 /// A piece stays in the processor's cache between its read and its write.
 const PIECE_BYTES: usize = 256 * 1024;
 
+/// A smaller file is not cloned: that waits for the disk, and makes the next writes to the file slower.
+const CLONED_BYTES_MIN: u64 = 1 << 20;
+
 /// The copies of one job.
 #[derive(Debug)]
 pub(crate) struct Copier {
@@ -83,24 +86,30 @@ impl Copier {
         size: u64,
         former: Option<StagedCopy>,
     ) -> Result<StagedCopy, Obstacle> {
-        let mut copy = if let Some(former) = former {
-            former
-        } else {
-            let name = self.new_name();
-            StagedCopy {
-                stat: self.staging.create_anew(&name)?.stat()?,
-                staging: self.staging.clone(),
-                name,
-            }
-        };
+        let mut copy = former.map_or_else(|| self.create(), Ok)?;
         let target = copy.open()?;
-        if copy.stat.size == 0 && target.clone_from(file) {
+        if copy.stat.size == 0 && size >= CLONED_BYTES_MIN && target.clone_from(file) {
             target.resize(size)?;
             copy.stat = target.stat()?;
         } else {
             self.update(&mut copy, file, size, 0..size)?;
         }
         Ok(copy)
+    }
+
+    /// The same without a clone.
+    pub(super) fn copy_bytes(&mut self, file: &File, size: u64) -> Result<StagedCopy, Obstacle> {
+        let mut copy = self.create()?;
+        self.update(&mut copy, file, size, 0..size).map(|()| copy)
+    }
+
+    fn create(&mut self) -> Result<StagedCopy, Obstacle> {
+        let name = self.new_name();
+        Ok(StagedCopy {
+            stat: self.staging.create_anew(&name)?.stat()?,
+            staging: self.staging.clone(),
+            name,
+        })
     }
 
     /// Gives a copy this size, and these bytes of a file.

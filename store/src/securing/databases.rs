@@ -30,10 +30,7 @@ impl Securer {
                 return Ok(Some(unread));
             }
         }
-        if self.has_reflinks {
-            file.sync_data()?;
-        }
-        if self.has_reflinks || file.stat()?.size < HELD_BYTES_MIN {
+        if file.stat()?.size < HELD_BYTES_MIN {
             return Ok(None);
         }
         let spare = self.copier.new_name();
@@ -53,7 +50,8 @@ impl Securer {
             self.done.commits_wait_since.get_or_insert(dir.wall());
         }
         self.done.stillness.extend(stillness);
-        secured.bytes = SecuredBytes::Copy(self.copy(order, file, secured.stat.size)?);
+        // A clone would stop its readers too, and for ever longer, because each one splits the file into more extents.
+        secured.bytes = SecuredBytes::Copy(self.copier.copy_bytes(file, secured.stat.size)?);
         Ok(Some(secured))
     }
 

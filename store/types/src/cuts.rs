@@ -16,7 +16,7 @@ pub const PAUSE_MAX_MS_DEFAULT: u64 = 1_000;
 /// The daemon answers [`PauseStep::Ready`] within this time, except while it turns cuts on.
 pub const READY_HELD_MS: u64 = 1_000;
 
-/// How the changes of a turn reach the log. Only the writer's daemon changes this.
+/// How the changes of a turn reach the log. If its writer begins the next turn before it is sent, cuts stay on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CutMode {

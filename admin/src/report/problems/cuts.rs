@@ -15,7 +15,17 @@ pub(in crate::report) fn of_cuts(status: &WriterStatus) -> impl Iterator<Item = 
 fn of_writer(status: &WriterStatus) -> Option<Problem> {
     let WriterStatus { directory, writer, cuts, .. } = status;
     let (kind, text) = match (status.cut_mode()?, cuts.as_ref().and_then(|it| it.trouble)) {
-        (CutMode::Failed, trouble) => {
+        // A new try has the trouble of the former ones, until a cut has succeeded.
+        (CutMode::Failed, trouble)
+        | (
+            CutMode::On,
+            trouble @ Some(
+                CutTrouble::TooSlow
+                | CutTrouble::NoPause
+                | CutTrouble::Unreadable
+                | CutTrouble::BusyDatabase,
+            ),
+        ) => {
             let text = format!(
                 "the service in {directory} is replicated file by file, so it may lose data or fail to start after a \
                  takeover. Its cuts kept failing{}",

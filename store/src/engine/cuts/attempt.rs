@@ -139,7 +139,7 @@ impl Engine {
         service.attempt = Some(Attempt::new(self.cuts.next_number(), now_ms, is_at_rest));
         service.supervisor.let_run();
         if is_at_rest {
-            service.supervisor.open.clear();
+            service.supervisor.set_open(&[]);
             self.ask_for_marks(service, Phase::Marking);
         }
         Ok(())
@@ -338,7 +338,7 @@ impl Engine {
                 (CutTrouble::BusyDatabase, vec![path])
             }
             Interruption::TooSlow => (CutTrouble::TooSlow, largest),
-            Interruption::NoPause => (CutTrouble::NoPause, Vec::new()),
+            Interruption::NoPause => (CutTrouble::NoPause, largest),
             Interruption::Log => {
                 self.mark_for_cut(service.directory.clone(), CutMark::TREE);
                 (CutTrouble::Unreadable, Vec::new())

@@ -54,7 +54,7 @@ impl Engine {
                 self.clock.now_ms - attempt.began_ms
             );
             self.cuts.landed = self.index.position().index;
-            service.pace.succeeded(attempt.began_ms, copied_bytes);
+            service.pace.succeeded(attempt.began_ms, copied_bytes, self.clock.now_ms);
             self.cuts.holds.committed(&service.directory, self.index.position().index);
             self.cut_is_committed(&service.directory, draft.since_ms.unwrap_or(attempt.began_ms));
         } else {

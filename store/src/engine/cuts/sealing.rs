@@ -16,11 +16,12 @@ use crate::files::{LOCK_TTL_MS, Step};
 use crate::folder::Kind;
 use crate::name::Name;
 use crate::name::RelPath;
-use crate::op::Incoming;
+use crate::op::{Incoming, Op};
 use crate::placed::Placed;
 use crate::record::{Body, Record};
 use crate::securing::SecuredBytes;
 use crate::services::TurnReport;
+use crate::snapshots::SnapshotChange;
 
 /// A node applies at least so many paths of a cut in a millisecond, even under load.
 const PATHS_PER_MS: u64 = 2;
@@ -98,6 +99,13 @@ impl Engine {
             companions: Vec::new(),
         };
         self.weigh_cut(&mut cut)?;
+        if self.lifecycle.cut.is_some()
+            && service.pace.status().count == 0
+            && cut.companions.is_empty()
+        {
+            // A power cut may have damaged what the service had not synced.
+            cut.companions.push(Op::Snapshot(SnapshotChange::KeepCuts));
+        }
         service.enter(Phase::Sending);
         self.send_cut(cut);
         Ok(())

@@ -1,6 +1,6 @@
 //! The daemon's side of the [messages](crate::cuts::PauseStep) of a supervisor.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::service::{Interruption, Phase, ServiceCuts};
 use crate::cuts::{OpenInode, PauseAnswer, PauseMessage, PauseStep, READY_HELD_MS, WriteAccess};
@@ -26,6 +26,9 @@ pub(super) struct Supervisor {
     pub(super) can_pause: Option<bool>,
     pause_max_ms: u64,
     pub(super) open: BTreeMap<u64, WriteAccess>,
+    /// The inodes that have left that list since they were last looked at. A file that was opened by a name which is gone
+    /// raises no event, not even when it is closed.
+    pub(super) closed: BTreeSet<u64>,
     /// Since when a message is missed.
     missed_ms: Option<u64>,
     /// The entry that had last renewed its lock when that message became overdue.
@@ -76,16 +79,30 @@ impl Supervisor {
         is_overdue
     }
 
+    /// Takes a new list of the open files.
+    pub(super) fn set_open(&mut self, open: &[OpenInode]) {
+        let former =
+            std::mem::replace(&mut self.open, open.iter().map(|it| (it.ino, it.access)).collect());
+        self.closed.extend(former.into_keys().filter(|ino| !self.open.contains_key(ino)));
+    }
+
+    /// Another turn begins. The files of this one are still looked at once more.
+    pub(super) fn dismiss(&mut self) {
+        self.answer(PauseAnswer::NoTurn);
+        self.set_open(&[]);
+        *self = Self { closed: std::mem::take(&mut self.closed), ..Self::default() };
+    }
+
     fn receive(&mut self, request: Request, step: &PauseStep, now_ms: u64) {
         self.let_run();
         (self.waiting, self.missed_ms, self.overdue_at) = (Some(request), None, None);
-        let by_inode = |open: &[OpenInode]| open.iter().map(|it| (it.ino, it.access)).collect();
         match step {
             PauseStep::Ready { open, pause_max_ms } => {
                 (self.can_pause, self.ready_ms) = (Some(true), Some(now_ms));
-                (self.open, self.pause_max_ms) = (by_inode(open), *pause_max_ms);
+                self.pause_max_ms = *pause_max_ms;
+                self.set_open(open);
             }
-            PauseStep::Paused { open, .. } => self.open = by_inode(open),
+            PauseStep::Paused { open, .. } => self.set_open(open),
             PauseStep::Unable => (self.can_pause, self.ready_ms) = (Some(false), Some(now_ms)),
             PauseStep::Resumed { .. } => self.let_run(),
         }

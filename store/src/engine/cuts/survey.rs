@@ -53,12 +53,17 @@ fn failed_at(path: &RelPath) -> impl Fn(FolderError) -> Interruption {
 impl Engine {
     /// Marks the open files that have changed without an event.
     pub(super) fn mark_open_files(&mut self, service: &mut ServiceCuts) -> Result<(), Fatal> {
+        let closed = std::mem::take(&mut service.supervisor.closed);
         if !self.is_cut_path(&service.directory) {
             return Ok(());
         }
         let (read, has_times) =
             (std::mem::take(&mut service.habits.mapped), self.disk.folder.times_mapped_writes());
-        for (&ino, &access) in &service.supervisor.open {
+        for path in closed.iter().flat_map(|ino| service.habits.names_of(*ino)) {
+            self.mark_for_cut(path, Suspicion::Closed);
+        }
+        let closed = closed.iter().map(|ino| (ino, &WriteAccess::Writes));
+        for (&ino, &access) in service.supervisor.open.iter().chain(closed) {
             let is_mapped = access == WriteAccess::Maps;
             service.habits.mapped.extend((is_mapped && has_times).then_some(ino));
             let suspicion = if is_mapped && !read.contains(&ino) {

@@ -8,7 +8,6 @@ use crossbeam_channel::{Receiver, TryRecvError};
 use super::directory::CutDirectory;
 use super::draft::CutDraft;
 use super::service::{Habits, Interruption, Phase, ServiceCuts};
-use super::supervisor::Supervisor;
 use crate::cuts::marks::{CutMark, Suspicion};
 use crate::cuts::{CutMode, PauseAnswer};
 use crate::engine::fatal::Fatal;
@@ -201,9 +200,8 @@ impl Engine {
 
     /// This node has begun another turn before the last one was sent.
     fn continue_cuts(&mut self, service: &mut ServiceCuts, token: Index) -> Result<(), Fatal> {
-        service.supervisor.answer(PauseAnswer::NoTurn);
-        (service.token, service.supervisor, service.switch) =
-            (token, Supervisor::default(), Switch::default());
+        service.supervisor.dismiss();
+        (service.token, service.switch) = (token, Switch::default());
         if let Some(Phase::Sending) = service.phase() {
             // The log refuses the former token.
             self.abandon_cut(&service.directory);

@@ -66,6 +66,11 @@ impl CutMarks {
         }
     }
 
+    /// The marks, in order.
+    pub fn all(&self) -> impl Iterator<Item = (&RelPath, &CutMark)> {
+        self.0.iter()
+    }
+
     /// Takes the first mark.
     pub fn pop(&mut self) -> Option<(RelPath, CutMark)> {
         self.0.pop_first()

@@ -6,9 +6,12 @@ use super::CutStatus;
 
 /// The least time from the start of one cut to the start of the next.
 const APART_MS_MIN: u64 = 1_000;
-/// Each node reads all copied files of a cut, so cuts are a millisecond apart for so many of their bytes,
-const BYTES_PER_MS: u64 = 64 * 1024;
-/// up to this time.
+/// Each node hashes all copied files of a cut. So cuts are so many times as far apart as one takes, which leaves a busy
+/// host most of its time,
+const APART_PER_CUT: u64 = 3;
+/// but at most a millisecond for so many of their bytes, like the versions of an SQLite database,
+const BYTES_PER_MS: u64 = 20_000;
+/// and at most this time.
 const APART_MS_MAX: u64 = 10_000;
 /// After a pause, the service runs so many times as long. That leaves 5 % of the time to pauses.
 const RUNS_PER_PAUSE: u64 = 19;
@@ -69,10 +72,13 @@ impl CutPace {
     }
 
     /// A cut with copies of so many bytes is in the log.
-    pub fn succeeded(&mut self, began_ms: u64, copied_bytes: u64) {
+    pub fn succeeded(&mut self, began_ms: u64, copied_bytes: u64, now_ms: u64) {
         self.found_nothing(began_ms);
         self.cuts += 1;
-        self.next_ms = self.next_ms.max(began_ms + (copied_bytes / BYTES_PER_MS).min(APART_MS_MAX));
+        let apart_ms = (APART_PER_CUT * (now_ms - began_ms))
+            .min(copied_bytes / BYTES_PER_MS)
+            .min(APART_MS_MAX);
+        self.next_ms = self.next_ms.max(began_ms + apart_ms);
     }
 
     /// An attempt has ended for a reason that would hinder any kind of replication.
@@ -133,7 +139,7 @@ mod tests {
             for (pause_ms, succeeds) in attempts {
                 pace.paused(pause_ms * 1_000, now_ms + pause_ms);
                 if succeeds {
-                    pace.succeeded(now_ms, 0);
+                    pace.succeeded(now_ms, 0, now_ms + pause_ms);
                     prop_assert!(pace.next_ms(true) <= now_ms, "a flush does not wait");
                 } else {
                     pace.failed(now_ms + pause_ms);
@@ -148,7 +154,7 @@ mod tests {
     fn cuts_are_given_up_only_after_lasting_failures_and_for_ever_longer() {
         let mut pace = CutPace::default();
         assert_eq!([0, 100, 200, 300].map(|now_ms| pace.failed(now_ms)), [None; 4]);
-        pace.succeeded(400, 0);
+        pace.succeeded(400, 0, 400);
         assert_eq!(
             [20_000, 40_000, 60_000].map(|now_ms| pace.failed(now_ms)),
             [None, None, Some(120_000)]
