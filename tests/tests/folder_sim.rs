@@ -11,7 +11,7 @@ mod tests {
 
     use pickbox_raft::clock;
     use pickbox_tests::folder_sim::{
-        Failure, LocalFile, Options, Report, UserChange, act_at_each_call,
+        Failure, LocalFile, Options, Report, Tally, UserChange, act_at_each_call,
         act_at_each_call_of_placing, has_feature, kill_at_each_call, run,
     };
 
@@ -93,6 +93,27 @@ mod tests {
         } else {
             println!("the check of what was never drawn needs {SEEDS_FOR_ALL} unfiltered seeds");
         }
+    }
+
+    /// The promise of cuts, in seeds that do little else: see `folder_sim/services/cuts`.
+    #[test]
+    fn takeovers_and_restores_give_states_that_the_writer_had() {
+        let mut tally = Tally::default();
+        let wanted = [
+            "judged: a flush under cuts",
+            "judged: that cut is not the last state",
+            "judged: a restore gives a cut",
+        ];
+        for seed in (0..SEEDS_FOR_ALL).filter(|seed| has_feature(*seed, "Cuts")) {
+            let report = run(Options { seed, steps: 10 });
+            tally.add(
+                &report.unwrap_or_else(|failure| panic!("{failure}, with FOLDER_STEPS=10")).tally,
+            );
+            if wanted.iter().all(|kind| tally.of(kind) > 0) {
+                return;
+            }
+        }
+        panic!("not all of {wanted:?} were drawn:\n{tally}");
     }
 
     /// Promise P2: the file that came out of the folder is looked at, also by the next run.

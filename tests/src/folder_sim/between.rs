@@ -1,11 +1,13 @@
 //! What happens between two system calls of a daemon: users act, calls fail, the daemon dies.
 
 use std::collections::VecDeque;
+use std::sync::{Mutex, Weak};
 
 use pickbox_store::folder::simulated::{Call, FileSystem};
 
 use super::UserChange;
 use super::people::{People, Shared, lock};
+use super::services::Workload;
 use super::tally::Tally;
 use crate::raft_sim::Random;
 
@@ -34,6 +36,8 @@ pub(super) struct Between {
     pub(super) is_paused: bool,
     /// A call with which the daemon changed its folder during a pause.
     pub(super) changed_in_pause: Option<String>,
+    /// The store of a service that runs on this host.
+    pub(super) workload: Weak<Mutex<Workload>>,
     pub(super) calls: u64,
     pub(super) deeds: u64,
     pub(super) tally: Tally,
@@ -54,6 +58,7 @@ impl Between {
             refusals: 0,
             is_paused: false,
             changed_in_pause: None,
+            workload: Weak::new(),
             calls: 0,
             deeds: 0,
             tally: Tally::default(),
@@ -100,6 +105,9 @@ impl Between {
             let mut people = lock(&self.people);
             people.story.push(format!("  in between, before {} {}:", call.what, call.path));
             people.act();
+        }
+        if let Some(workload) = self.workload.upgrade() {
+            lock(&workload).before_call(call, &mut self.tally);
         }
         lock(&self.people).observe(call);
         let may_fail = call.path.starts_with("folder/")

@@ -61,6 +61,8 @@ pub(super) enum Feature {
     Writers,
     /// Supervisors run a service at the end, under faults of its own.
     Services,
+    /// They pause it for cuts.
+    Cuts,
     /// A host is cut off or down for minutes, and its users go on.
     Outages,
     /// The folder of a host goes back to a snapshot, or is replaced by a copy of one.
@@ -126,6 +128,8 @@ const FEW_FAULTS: usize = 2;
 /// Of a thousand seeds, so many have a service. More do at the last level without records, where few seeds begin.
 const SERVICES: u64 = 100;
 const SERVICES_BEFORE_RECORDS: u64 = 400;
+/// Of a thousand services, so many have cuts.
+const CUTS: u64 = 650;
 
 /// The features of one seed.
 #[derive(Clone, Debug, Default)]
@@ -148,8 +152,12 @@ impl Features {
     /// Draws [`Feature::Services`] from numbers of its own, so a seed runs the same up to that trial with and without it.
     pub(super) fn draw_services(&mut self, seed: u64, level: Level) {
         let chance = if level == Level::UNTRACK { SERVICES_BEFORE_RECORDS } else { SERVICES };
-        if Random::new(seed ^ 0x5e71_1ce5).per_mille(chance) {
+        let mut random = Random::new(seed ^ 0x5e71_1ce5);
+        if random.per_mille(chance) {
             self.0.insert(Feature::Services);
+            if random.per_mille(CUTS) {
+                self.0.insert(Feature::Cuts);
+            }
         }
     }
 

@@ -6,7 +6,7 @@ use pickbox_store::engine::Event;
 use pickbox_store::op::Op;
 
 use super::people::lock;
-use super::replicated_log::{change_of, content_of};
+use super::replicated_log::{carried, change_of, content_of};
 use super::world::World;
 
 /// Steps of one part in one round.
@@ -149,7 +149,7 @@ impl World {
         let ops: Vec<_> = change.ops.iter().map(in_short).collect();
         self.tell(format!("host {at}: proposes as {}: {ops:?}", self.log.len() + 1));
         let written = lock(&self.written);
-        for (path, new) in change.ops.iter().flat_map(Op::brings) {
+        for (path, new) in change.ops.iter().flat_map(carried) {
             let Some(content) = content_of(&new.body) else { continue };
             let text = || String::from_utf8_lossy(new.inline.as_deref().unwrap_or_default());
             if written.secrets.contains_key(&content) {
@@ -193,6 +193,15 @@ fn in_short(op: &Op) -> String {
         Op::Delete { id, .. } => format!("delete {id}"),
         Op::Attributes { id, attributes, .. } => {
             format!("mode {id} {:o} {:?}", attributes.mode, attributes.xattrs.lists().access)
+        }
+        Op::Cut(part) => {
+            let paths: Vec<_> = part.steps.iter().map(|step| step.target().to_string()).collect();
+            return format!(
+                "cut from step {}, last {}: {}",
+                part.offset,
+                part.is_last,
+                paths.join(" ")
+            );
         }
         other => format!("{other:?}"),
     };

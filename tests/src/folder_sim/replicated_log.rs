@@ -9,8 +9,10 @@ use pickbox_raft::core::log::{Content, Entry, Payload};
 use pickbox_raft::core::members::Members;
 use pickbox_store::agreed::payload;
 use pickbox_store::content_id::ContentId;
+use pickbox_store::files::Step;
 use pickbox_store::index::{Index, IndexError};
-use pickbox_store::op::{Change, Op};
+use pickbox_store::name::RelPath;
+use pickbox_store::op::{Change, Incoming, Op};
 use pickbox_store::record::{Body, FileId, Record};
 use pickbox_store::writers::{Fence, Fences};
 
@@ -56,6 +58,18 @@ pub(super) fn change_of(content: &Content) -> Option<Change> {
     payload::decode(bytes)
 }
 
+/// The contents in an operation, even if they take effect only with a later part of their cut.
+pub(super) fn carried(op: &Op) -> impl Iterator<Item = (&RelPath, &Incoming)> {
+    let early = match op {
+        Op::Cut(part) if !part.is_last => part.steps.as_slice(),
+        _ => &[],
+    };
+    op.brings().chain(early.iter().filter_map(|step| match step {
+        Step::Put { path, content } => Some((path, content)),
+        _ => None,
+    }))
+}
+
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
 fn failed(error: IndexError) -> String {
     format!("the log cannot be applied: {error}")
@@ -94,7 +108,7 @@ impl ReplicatedLog {
             self.trees.push(self.trees[length - 1].clone());
             return Ok(());
         };
-        for (_, new) in change.ops.iter().flat_map(Op::brings) {
+        for (_, new) in change.ops.iter().flat_map(carried) {
             if let Some(content) = content_of(&new.body) {
                 self.brought.entry(content).or_default().push(length);
             }
@@ -164,6 +178,11 @@ impl ReplicatedLog {
 
     pub(super) fn newest_tree(&self) -> &Tree {
         self.tree(self.len())
+    }
+
+    /// A record of the newest tree.
+    pub(super) fn record(&self, id: FileId) -> Option<&Record> {
+        self.records.get(&id)
     }
 
     pub(super) fn past_records(&self) -> &[(FileId, Record)] {

@@ -2,9 +2,10 @@
 //!
 //! A service (`program`) goes through a few episodes of `incidents`, while users work elsewhere in the folder. At most one
 //! service runs at any time, and none while it is stopped. Each start finds all earlier writes, unless the `ledger` has an
-//! excuse. After each episode the service runs again, and at the end all nodes have the same record of it.
+//! excuse. After each episode the service runs again, and at the end all nodes have the same record of it. Most seeds have `cuts`.
 
 mod client;
+mod cuts;
 mod driver;
 mod held_lock;
 mod incidents;
@@ -24,6 +25,7 @@ use pickbox_store::rules::RuleKey;
 use pickbox_store::services::{ServiceOrder, ServiceRecord, TurnPhase};
 use pickbox_supervisor::machine::Time;
 
+pub(super) use self::cuts::Workload;
 use self::incidents::{HINDRANCES, INTERRUPTIONS};
 use self::site::Site;
 use super::world::World;
@@ -40,7 +42,7 @@ const RAISE: &str = "service: a raise of the level";
 /// What a run counts of this.
 pub(super) fn kinds() -> impl Iterator<Item = &'static str> {
     let incidents = HINDRANCES.into_iter().chain(INTERRUPTIONS).map(|(kind, _)| kind);
-    incidents.chain([RAISE]).chain(ledger::KINDS)
+    incidents.chain([RAISE]).chain(ledger::KINDS).chain(cuts::kinds())
 }
 
 fn directory() -> RelPath {
@@ -68,6 +70,7 @@ impl World {
                 site.raise_level()?;
             }
             site.episode()?;
+            site.try_cuts()?;
         }
         site.shut_down()?;
         // The locks that could not be released expire.
@@ -123,11 +126,13 @@ impl Site<'_> {
     fn episode(&mut self) -> Result<(), String> {
         let [is_hindered, has_second] =
             [550, 550].map(|chance| self.world.random.per_mille(chance));
+        let is_disturbed = self.disturb_cuts()?;
         if is_hindered {
             self.suffer(&HINDRANCES, false)?;
             self.idle(4)?;
         }
-        self.suffer(&INTERRUPTIONS, !is_hindered && !has_second)?;
+        self.await_cut()?;
+        self.suffer(&INTERRUPTIONS, !is_disturbed && !is_hindered && !has_second)?;
         if has_second {
             self.await_bad_moment()?;
             self.suffer(&INTERRUPTIONS, false)?;

@@ -19,6 +19,7 @@ use pickbox_trees::part::Part;
 use pickbox_trees::put_back::last_loss;
 use pickbox_trees::restore::{LaterItems, Restore};
 use pickbox_trees::undo::Undo;
+use pickbox_trees::whole::WholeDirectory;
 
 use super::draws::{Drawer, is_common, rel};
 use super::session::{Ended, Session};
@@ -100,6 +101,19 @@ impl World {
             Ok(())
         })?;
         self.come_to_rest()
+    }
+
+    /// Returns the directory of a stopped service to a moment. No fault is left, so that must succeed.
+    pub(in crate::folder_sim) fn restore_whole(
+        &mut self,
+        at: usize,
+        path: &RelPath,
+        then: Index,
+    ) -> Result<(), String> {
+        self.tell(format!("a job restores all of {path} to {then}"));
+        Session::new(self, at, false)
+            .restore_whole(path, then)
+            .map_err(|ended| format!("the restore of {path} fails: {ended:?}"))
     }
 
     pub(super) fn in_session(
@@ -232,6 +246,14 @@ impl Session<'_> {
             self.world.report.tally.note("judged: a restore");
         }
         Ok(mark)
+    }
+
+    fn restore_whole(&mut self, path: &RelPath, then: Index) -> Result<(), Ended> {
+        let now = self.now()?;
+        let plan = WholeDirectory { path, now: now.index }.plan(self, then, LaterItems::Remove)?;
+        let mark = self.mark(then, now);
+        let missing = self.send(&plan.tasks, mark)?.missing;
+        require(missing.is_empty(), || format!("it leaves out {missing:?}"))
     }
 
     /// A file gets a content that the folder has had, and nothing is removed.

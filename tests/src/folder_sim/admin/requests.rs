@@ -79,6 +79,8 @@ requests! {
     Query::Reject(_), "reject" => Drawn(Holds, 4, |it| Some(Query::Reject(it.hold())));
     Query::Services, "services" => InTrial;
     Query::ChangeService(_), "change a service" => InTrial;
+    Query::PauseService(_), "pause a service" =>
+        NotDrawn("only the supervisors send it, in the seeds with cuts");
     Query::Rules, "rules" => Drawn(Rules, 2, |_| Some(Query::Rules));
     Query::ChangeRules(_), "change rules" => Drawn(Rules, 10, |it| it.change_rules());
     Query::Conflicts(_), "conflicts" => Drawn(Conflicts, 2, |_| Some(Query::Conflicts(None)));

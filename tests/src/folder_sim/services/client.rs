@@ -1,7 +1,7 @@
 //! The requests of a supervisor. The engine answers them, and the admin server's own code turns answers into errors.
 
 use std::io;
-use std::sync::mpsc::{TryRecvError, channel};
+use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::Duration;
 
 use pickbox_admin::engine_request::{self, EngineRequest};
@@ -43,7 +43,18 @@ impl System {
         }
     }
 
-    async fn ask_engine(&self, query: Query, freshness: Freshness) -> Result<Answer, CliError> {
+    pub(super) fn send(&self, query: Query, freshness: Freshness) -> Receiver<Answer> {
+        let (sender, receiver) = channel();
+        let reply = Box::new(move |answer| drop(sender.send(answer)));
+        self.requests.borrow_mut().push(requests::Request { query, freshness, reply });
+        receiver
+    }
+
+    pub(super) async fn ask_engine(
+        &self,
+        query: Query,
+        freshness: Freshness,
+    ) -> Result<Answer, CliError> {
         self.connect()?;
         let timeout = match query {
             Query::Flush { timeout_ms, .. } | Query::Wait { timeout_ms, .. } => {
@@ -51,9 +62,7 @@ impl System {
             }
             _ => Duration::ZERO,
         };
-        let (sender, receiver) = channel();
-        let reply = Box::new(move |answer| drop(sender.send(answer)));
-        self.requests.borrow_mut().push(requests::Request { query, freshness, reply });
+        let receiver = self.send(query, freshness);
         let mut answer = Err(TryRecvError::Empty);
         let has_ended = || {
             answer = receiver.try_recv();

@@ -19,6 +19,7 @@ use pickbox_supervisor::machine::{
 };
 
 use super::client::unexpected;
+use super::cuts::Pauser;
 use super::directory;
 use super::held_lock::HeldLock;
 use super::program::Job;
@@ -59,6 +60,7 @@ struct Driver {
     job: Rc<Job>,
     lock: Option<Rc<HeldLock>>,
     ticket: Option<Rc<HeldLock>>,
+    pauser: Option<Rc<Pauser>>,
     reports: Rc<Queue<ServiceAction>>,
     record: Option<ServiceRecord>,
     /// The readings of the record during a turn. They end when this is replaced.
@@ -91,6 +93,7 @@ impl Driver {
             Effect::ReleaseLock => {
                 release(self.lock.take()).await;
                 self.feed = Rc::default();
+                self.pauser.take().iter().for_each(|pauser| pauser.end());
             }
             Effect::AbandonLock => self.lock.take().iter().for_each(|lock| lock.abandon()),
             Effect::Report(action) => {
@@ -158,7 +161,7 @@ impl Driver {
                 system.ask(Request::ChangeRules(RuleChange::Claim(pattern, token))).await?;
                 system.spawn(follow_record(system.clone(), Rc::downgrade(&self.feed)));
             }
-            Action::StartGuard => self.job = Rc::new(Job::under_lock(*ttl)),
+            Action::StartGuard => self.start_guard(*ttl).await,
             Action::StartService(deadline) => {
                 if !self.job.start(system.now(), deadline) {
                     return Ok(Event::Overdue);
@@ -172,6 +175,19 @@ impl Driver {
             }
         }
         Ok(Event::Done)
+    }
+
+    async fn start_guard(&mut self, ttl: Duration) {
+        self.job = Rc::new(Job::under_lock(ttl, self.system.freezer.clone()));
+        if self.system.has_cuts
+            && self.pauser.is_none()
+            && let Some(lock) = &self.lock
+        {
+            self.pauser
+                .insert(Pauser::start(&self.system, lock.reading().token))
+                .await_cuts()
+                .await;
+        }
     }
 
     async fn watch(&self, deadline: Time) -> Event {

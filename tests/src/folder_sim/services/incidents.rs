@@ -13,7 +13,7 @@ use super::site::{STOP_TIMEOUT, Site};
 use crate::folder_sim::features::Feature;
 
 /// Something that happens to a host, with the name under which it is counted.
-type Incident = (&'static str, fn(&mut Site<'_>, Target) -> Result<(), String>);
+pub(super) type Incident = (&'static str, fn(&mut Site<'_>, Target) -> Result<(), String>);
 
 /// Where an incident happens.
 #[derive(Clone, Copy)]
@@ -165,6 +165,9 @@ fn crash_host(site: &mut Site<'_>, Target { at, is_alone }: Target) -> Result<()
     site.world.hosts[at].kill();
     site.world.cut_power(at);
     site.ledger.note_power_cut(site.world, at);
+    if at == site.ledger.host {
+        site.cuts.iter().for_each(|judge| judge.note_disk(site.world, at));
+    }
     if is_alone && site.managers.len() > 2 {
         site.managers[at].boot_at(Time::MAX);
         site.expect("a dead writer is replaced", site.ttl + TAKEOVER, |it| it.program.is_some())?;

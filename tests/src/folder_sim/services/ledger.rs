@@ -11,9 +11,11 @@ use pickbox_store::files::Index;
 use pickbox_store::services::{HostTrouble, TurnEnd};
 use pickbox_supervisor::machine::Time;
 
+use super::cuts::STORE;
 use super::network::Network;
 use super::{TOP, directory};
 use crate::folder_sim::disk::bodies;
+use crate::folder_sim::judge::is_within;
 use crate::folder_sim::replicated_log::content_of;
 use crate::folder_sim::world::World;
 
@@ -64,6 +66,10 @@ impl Ledger {
         self.files.remove(name);
     }
 
+    pub(super) fn note_restore(&mut self, world: &World) {
+        self.files = files_of(world, self.host);
+    }
+
     pub(super) fn note_power_cut(&mut self, world: &World, at: usize) {
         if at == self.host {
             self.has_crashed = true;
@@ -103,14 +109,19 @@ impl Ledger {
         }
     }
 
-    /// Compares the directory on which the service starts with the one that it has left.
-    pub(super) fn judge_start(&mut self, world: &mut World, at: usize) -> Result<(), String> {
-        let found = files_of(world, at);
-        let excuse = match self.excuse {
+    /// Why the next start may lack writes.
+    pub(super) fn excuse(&self) -> Option<&'static str> {
+        match self.excuse {
             _ if self.has_crashed => Some(CRASHED),
             excuse if self.is_taken_over => excuse,
             _ => None,
-        };
+        }
+    }
+
+    /// Compares the directory on which the service starts with the one that it has left.
+    pub(super) fn judge_start(&mut self, world: &mut World, at: usize) -> Result<(), String> {
+        let found = files_of(world, at);
+        let excuse = self.excuse();
         let mut kind = if at == self.host { SAME_HOST } else { OTHER_HOST };
         for name in self.files.keys().chain(found.keys()) {
             let (wanted, actual) = (self.files.get(name), found.get(name));
@@ -148,8 +159,10 @@ impl Ledger {
     }
 }
 
+/// The files of the store move between names, so only the judge of cuts follows them.
 fn files_of(world: &World, at: usize) -> BTreeMap<String, ContentId> {
-    let found = bodies(&world.hosts[at].fs, TOP).into_iter();
+    let found =
+        bodies(&world.hosts[at].fs, TOP).into_iter().filter(|(name, _)| !is_within(name, STORE));
     found.filter_map(|(name, body)| Some((name, content_of(&body)?))).collect()
 }
 

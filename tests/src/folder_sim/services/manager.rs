@@ -7,10 +7,13 @@ use std::time::Duration;
 use pickbox_store::engine::Event;
 use pickbox_supervisor::machine::{Assignment, Time};
 
+use super::cuts::PauseFault;
 use super::driver::supervise;
 use super::network::Network;
 use super::program::Job;
 use super::system::{System, Thread};
+use crate::folder_sim::features::Feature;
+use crate::folder_sim::people::lock;
 use crate::folder_sim::world::World;
 
 /// The pause before a supervisor is restarted, as in its unit.
@@ -33,6 +36,7 @@ pub(super) struct Manager {
     pub(super) daemon_at: Time,
     /// During a shutdown: how long the host will be off.
     downtime: Option<Duration>,
+    pub(super) pause_fault: Option<PauseFault>,
 }
 
 impl Manager {
@@ -47,6 +51,7 @@ impl Manager {
             restart_at: Time::ZERO,
             daemon_at: Time::ZERO,
             downtime: None,
+            pause_fault: None,
         }
     }
 
@@ -60,6 +65,11 @@ impl Manager {
     /// Nothing stays down or suspended any longer. A shutdown goes on.
     pub(super) fn heal(&mut self) {
         [self.daemon_at, self.supervisor_at, self.restart_at] = [Time::ZERO; 3];
+        self.pause_fault = None;
+    }
+
+    pub(super) fn is_frozen(&self) -> bool {
+        lock(&self.system.freezer).is_frozen()
     }
 
     pub(super) fn is_shutting_down(&self) -> bool {
@@ -77,6 +87,7 @@ impl Manager {
 
     pub(super) fn kill_supervisor(&mut self, now: Time) {
         self.threads.clear();
+        lock(&self.system.freezer).thaw();
         self.terminated_at = None;
         self.supervisor_at = self.supervisor_at.max(now + RESTART);
     }
@@ -93,6 +104,7 @@ impl Manager {
     /// Starts and stops what is due. A shutdown waits for the service, if this host has it.
     pub(super) fn step(&mut self, world: &mut World, has_service: bool) -> Result<(), String> {
         let (at, now) = (self.at, world.now());
+        lock(&self.system.freezer).note_time(now);
         if self.terminated_at.is_some_and(|since| now > since + STOP_MAX) {
             return Err(format!("the supervisor of host {at} does not exit after SIGTERM"));
         }
@@ -111,7 +123,8 @@ impl Manager {
             world.start(at)?;
         }
         if self.threads.is_empty() && now >= self.supervisor_at.max(self.restart_at) {
-            self.system = Rc::default();
+            let has_cuts = world.features.has(Feature::Cuts);
+            self.system = Rc::new(System { has_cuts, ..System::default() });
             self.threads.push(Box::pin(supervise(self.system.clone(), self.assignment.clone())));
         }
         Ok(())
@@ -128,6 +141,7 @@ impl Manager {
             return Ok(false);
         }
         system.now.set(now);
+        system.pause_fault.set(self.pause_fault);
         system.has_daemon.set(!world.hosts[at].is_down());
         system.peers.replace(network.peers_of(world, at));
         let mut context = Context::from_waker(Waker::noop());

@@ -11,8 +11,9 @@ use pickbox_store::folder::simulated::user::Open;
 use pickbox_supervisor::machine::{Progress, Time};
 
 use super::TOP;
+use super::cuts::{CutJudge, Freezer, Workload};
 use super::ledger::Ledger;
-use crate::folder_sim::people::lock;
+use crate::folder_sim::people::{Shared, lock};
 use crate::folder_sim::world::World;
 
 /// Statuses as `wait` reports them.
@@ -35,11 +36,12 @@ pub(super) struct Job {
     is_terminated: Cell<bool>,
     progress: Cell<Progress>,
     status: Cell<Option<ExitStatus>>,
+    pub(super) freezer: Shared<Freezer>,
 }
 
 impl Job {
-    pub(super) fn under_lock(ttl: Duration) -> Self {
-        Self { grace: ttl / 10, ..Self::default() }
+    pub(super) fn under_lock(ttl: Duration, freezer: Shared<Freezer>) -> Self {
+        Self { grace: ttl / 10, freezer, ..Self::default() }
     }
 
     /// Returns whether there is enough time to start.
@@ -94,6 +96,10 @@ pub(super) struct Program {
     /// When it exits, once it has got SIGTERM.
     exit_at: Option<Time>,
     journal: Option<Open>,
+    /// It takes the place of the journal in a seed with cuts.
+    pub(super) workload: Option<Shared<Workload>>,
+    /// Whether it has nothing to do until it is stopped.
+    pub(super) is_idle: bool,
 }
 
 impl Program {
@@ -102,15 +108,18 @@ impl Program {
         at: usize,
         job: Rc<Job>,
         ledger: &mut Ledger,
+        cuts: Option<&CutJudge>,
     ) -> Result<Self, String> {
         let mut journal = None;
-        if world.random.per_mille(300) {
+        if cuts.is_none() && world.random.per_mille(300) {
             let path = format!("{TOP}/{JOURNAL}");
             ledger.note_write(JOURNAL, &world.user_writes(at, &path, false)?);
             journal = Some(world.hosts[at].fs.open(&path).map_err(|errno| errno.to_string())?);
         }
         Ok(Self {
             at,
+            workload: cuts.map(|judge| Workload::start(world, at, job.freezer.clone(), judge)),
+            is_idle: false,
             job,
             started: world.now(),
             write_at: world.within(2),
@@ -128,7 +137,7 @@ impl Program {
         if self.job.deadline.get().is_some_and(|deadline| now >= deadline) {
             self.job.exit(KILLED);
         }
-        if !self.job.is_running() {
+        if !self.job.is_running() || lock(&self.job.freezer).is_frozen() {
             return Ok(());
         }
         if !self.is_stopping() && (self.job.is_terminated.get() || self.job.is_overdue(now)) {
@@ -136,6 +145,10 @@ impl Program {
             self.exit_at = Some(world.within(seconds));
         }
         let exits = self.exit_at.is_some_and(|at| now >= at);
+        if self.is_idle && !exits {
+            return Ok(());
+        }
+        self.workload.iter().for_each(|it| lock(it).step(&mut world.report.tally));
         if exits || now >= self.write_at {
             let is_large = world.random.per_mille(if exits { 500 } else { 150 });
             self.write(world, ledger, is_large)?;
@@ -148,7 +161,27 @@ impl Program {
         Ok(())
     }
 
+    /// Makes a change to the directory, unless the service is paused.
+    fn change<T>(&self, make: impl FnOnce() -> T) -> Option<T> {
+        if lock(&self.job.freezer).is_frozen() {
+            return None;
+        }
+        self.workload.iter().for_each(|it| lock(it).before_change());
+        let result = make();
+        self.workload.iter().for_each(|it| lock(it).after_change());
+        Some(result)
+    }
+
     pub(super) fn write(
+        &self,
+        world: &mut World,
+        ledger: &mut Ledger,
+        is_large: bool,
+    ) -> Result<(), String> {
+        self.change(|| self.write_next(world, ledger, is_large)).unwrap_or(Ok(()))
+    }
+
+    fn write_next(
         &self,
         world: &mut World,
         ledger: &mut Ledger,
@@ -175,6 +208,10 @@ impl Program {
 
     /// Deletes all numbered files.
     pub(super) fn clean_up(&self, world: &World, ledger: &mut Ledger) {
+        self.change(|| self.delete_numbered(world, ledger));
+    }
+
+    fn delete_numbered(&self, world: &World, ledger: &mut Ledger) {
         let host = &world.hosts[self.at];
         for name in host.fs.names(TOP).unwrap_or_default() {
             if name.parse::<u64>().is_ok() {

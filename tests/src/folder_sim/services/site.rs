@@ -6,6 +6,7 @@ use pickbox_store::requests::{HoldChoice, Query, Scope};
 use pickbox_store::services::{ServiceAction, ServiceChange, ServiceOrder, ServiceState};
 use pickbox_supervisor::machine::{Assignment, Time};
 
+use super::cuts::CutJudge;
 use super::directory;
 use super::ledger::Ledger;
 use super::manager::Manager;
@@ -22,6 +23,8 @@ pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 const EXCHANGES_MAX: usize = 16;
 /// The most steps of one part of a daemon in an exchange.
 const STEPS_MAX: usize = 64;
+/// Ticks are so many times shorter while the service is paused.
+const SLOW_MOTION: u64 = 50;
 /// The pause between two visits of the administrator.
 const VISIT_EVERY: Duration = Duration::from_secs(3);
 
@@ -32,6 +35,8 @@ pub(super) struct Site<'a> {
     pub(super) managers: Vec<Manager>,
     pub(super) program: Option<Program>,
     pub(super) ledger: Ledger,
+    /// `None` in a seed without cuts.
+    pub(super) cuts: Option<CutJudge>,
     /// From this time on, the administrator resumes hosts, approves deletions, and starts a stopped service.
     pub(super) attended_from: Time,
     visit_at: Time,
@@ -50,8 +55,19 @@ impl<'a> Site<'a> {
             name: Some("app".to_owned()),
             stop_timeout: STOP_TIMEOUT,
         };
+        let has_cuts = world.features.has(Feature::Cuts);
+        if has_cuts {
+            for host in &mut world.hosts {
+                if world.random.per_mille(300) {
+                    // The daemon probes for reflinks when it starts.
+                    host.fs.set_clones(true);
+                    host.kill();
+                }
+            }
+        }
         Self {
             ttl,
+            cuts: has_cuts.then(CutJudge::default),
             managers: world
                 .hosts
                 .iter()
@@ -113,9 +129,14 @@ impl<'a> Site<'a> {
         self.world.ask(at, Query::ChangeService(ServiceChange { directory: directory(), action }))
     }
 
-    fn tick(&mut self) -> Result<(), String> {
+    /// Whether the service is paused for a cut.
+    pub(super) fn is_frozen(&self) -> bool {
+        self.managers.iter().any(Manager::is_frozen)
+    }
+
+    pub(super) fn tick(&mut self) -> Result<(), String> {
         let us = self.world.random.pick(&[50_000, 300_000, 500_000, 500_000]).unwrap_or(0);
-        self.world.pass(us);
+        self.world.pass(if self.is_frozen() { us / SLOW_MOTION } else { us });
         // First, so that the guard is never late.
         self.run_service()?;
         let (count, runs_on) = (self.managers.len(), self.runs_on());
@@ -124,6 +145,7 @@ impl<'a> Site<'a> {
         }
         self.network.step(self.world)?;
         self.administer()?;
+        self.attend_to_cuts()?;
         let first = self.world.random.below(count);
         if self.world.random.per_mille(30) && !self.world.hosts[first].is_down() {
             let told = lock(&self.world.hosts[first].people).lone.act();
@@ -167,8 +189,12 @@ impl<'a> Site<'a> {
                     "the service starts on host {at} while it runs on host {other}"
                 ));
             }
+            if let Some(judge) = &mut self.cuts {
+                judge.judge_start(self.world, at, &self.ledger)?;
+            }
             self.ledger.judge_start(self.world, at)?;
-            self.program = Some(Program::start(self.world, at, job, &mut self.ledger)?);
+            self.program =
+                Some(Program::start(self.world, at, job, &mut self.ledger, self.cuts.as_ref())?);
         }
         Ok(has_asked)
     }
@@ -185,12 +211,14 @@ impl<'a> Site<'a> {
             };
             for _ in 0..if is_due { STEPS_MAX } else { 0 } {
                 let has_asks = part == Part::Look && self.world.hosts[at].watcher_has_requests();
+                self.cuts.iter_mut().try_for_each(|judge| judge.judge_flush(self.world))?;
                 if !self.world.machinery(at, part)? && !has_asks {
                     break;
                 }
                 is_busy = true;
                 if part == Part::Commit {
                     self.note_entry();
+                    self.cuts.iter_mut().try_for_each(|judge| judge.judge_entry(self.world))?;
                 }
             }
         }

@@ -14,7 +14,9 @@ use pickbox_raft::core::ids::NodeId;
 use pickbox_store::requests::Request;
 use pickbox_supervisor::machine::Time;
 
+use super::cuts::{Freezer, PauseFault};
 use super::program::Job;
+use crate::folder_sim::people::Shared;
 
 pub(super) type Thread = Pin<Box<dyn Future<Output = ()>>>;
 
@@ -39,6 +41,10 @@ pub(super) struct System {
     pub(super) spawned: RefCell<Vec<Thread>>,
     /// The service, if it was just started.
     pub(super) started: Cell<Option<Rc<Job>>>,
+    /// Whether the supervisor pauses its service for cuts.
+    pub(super) has_cuts: bool,
+    pub(super) freezer: Shared<Freezer>,
+    pub(super) pause_fault: Cell<Option<PauseFault>>,
     pub(super) said: RefCell<Vec<String>>,
 }
 

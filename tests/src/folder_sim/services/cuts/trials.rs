@@ -1,0 +1,129 @@
+//! What is asked of a service with cuts: flushes and snapshots at any time, and idleness and restores between episodes.
+
+use std::time::Duration;
+
+use pickbox_store::files::FileQuery;
+use pickbox_store::past::PastQuery;
+use pickbox_store::requests::Query;
+use pickbox_store::services::{ServiceAction, ServiceRecord};
+use pickbox_store::snapshots::SnapshotChange;
+use pickbox_supervisor::machine::Time;
+
+use super::judge::CutJudge;
+use super::state::DirectoryState;
+use crate::folder_sim::people::lock;
+use crate::folder_sim::replicated_log::{index_at, length_at};
+use crate::folder_sim::services::site::Site;
+use crate::folder_sim::services::{RECOVERY, directory};
+
+const IDLE: &str = "judged: an idle service is not paused";
+const RESTORE: &str = "judged: a restore gives a cut";
+const SNAPSHOT: &str = "judged: that cut is a snapshot's";
+pub(super) const KINDS: [&str; 3] = [IDLE, RESTORE, SNAPSHOT];
+
+/// An idle service must soon go without a pause for so long.
+const UNPAUSED: Duration = Duration::from_secs(12);
+
+impl Site<'_> {
+    /// Runs at each tick.
+    pub(in crate::folder_sim::services) fn attend_to_cuts(&mut self) -> Result<(), String> {
+        let Some(judge) = &mut self.cuts else { return Ok(()) };
+        lock(&judge.timeline).check_untouched()?;
+        let has_refusals = self.world.hosts.iter().any(|it| lock(&it.between).refusals > 0);
+        if has_refusals || self.managers.iter().any(|it| it.pause_fault.is_some()) {
+            judge.note_fault(self.world.now());
+        }
+        let Some(program) = self.program.as_ref().filter(|it| !it.is_idle) else { return Ok(()) };
+        if self.world.random.per_mille(40) {
+            judge.flush(self.world, program.at)?;
+        }
+        if self.world.random.per_mille(8) {
+            let name = format!("at-{}", self.world.now_us)
+                .parse()
+                .map_err(|error| format!("{error:?}"))?;
+            let create = SnapshotChange::Create { name, is_copied: false };
+            let at = self.world.random.below(self.managers.len());
+            self.world.ask(at, Query::File(FileQuery::Past(PastQuery::ChangeSnapshots(create))))?;
+        }
+        Ok(())
+    }
+
+    /// Sometimes holds a trial. The service runs, and no fault is left.
+    pub(in crate::folder_sim::services) fn try_cuts(&mut self) -> Result<(), String> {
+        if !self.cuts.as_ref().is_some_and(CutJudge::is_cutting) {
+            return Ok(());
+        }
+        match self.world.random.below(5) {
+            0 => self.fall_idle(),
+            1 => self.restore(),
+            _ => Ok(()),
+        }
+    }
+
+    /// The last changes are sent without a flush, and then the pauses end, although files stay open and mapped.
+    fn fall_idle(&mut self) -> Result<(), String> {
+        self.world.tell_timed("the service falls idle");
+        self.program.iter_mut().for_each(|it| it.is_idle = true);
+        let pauses = |site: &Self| site.program.as_ref().map(|it| lock(&it.job.freezer).pauses());
+        let until = self.world.now() + RECOVERY;
+        loop {
+            self.expect("an idle service is sent", RECOVERY, |it| {
+                it.cuts.iter().all(|judge| judge.has_sent_all() || !judge.is_cutting())
+            })?;
+            let (before, end) = (pauses(self), self.world.now() + UNPAUSED);
+            self.expect("time passes", RECOVERY, |it| {
+                pauses(it) != before || it.world.now() >= end
+            })?;
+            if pauses(self) == before {
+                break;
+            }
+            if self.world.now() > until {
+                return Err("an idle service keeps being paused".to_owned());
+            }
+        }
+        self.world.report.tally.note(IDLE);
+        self.program.iter_mut().for_each(|it| it.is_idle = false);
+        Ok(())
+    }
+
+    /// Stops the service, returns its directory to a snapshot or to any index, and starts it on that.
+    fn restore(&mut self) -> Result<(), String> {
+        let state_at = |length| self.cuts.as_ref()?.state_at(length);
+        let snapshots =
+            self.world.log.state().snapshots().all().iter().map(|it| length_at(it.index));
+        let snapshots: Vec<_> = snapshots.collect();
+        let mut lengths = snapshots.clone();
+        lengths.extend([(); 3].map(|()| self.world.random.below(self.world.log.len())));
+        lengths.retain(|it| state_at(*it).is_some());
+        let Some(length) = self.world.random.pick(&lengths) else { return Ok(()) };
+        let wanted = state_at(length).unwrap_or_default();
+
+        let at = self.stop_for_restore()?;
+        self.cuts.iter_mut().for_each(CutJudge::lapse);
+        self.world.restore_whole(at, &directory(), index_at(length))?;
+        DirectoryState::in_log(&self.world.log)
+            .require(&wanted, "a restore gives no former state")?;
+        let on_disk = |site: &Self| DirectoryState::on_disk(&site.world.hosts[at].fs);
+        let in_time = self.expect("the restore is written", RECOVERY, |it| on_disk(it) == wanted);
+        on_disk(self).require(&wanted, "the folder lacks a restore").and(in_time)?;
+        self.ledger.note_restore(self.world);
+        self.cuts.iter().for_each(|judge| judge.note_disk(self.world, at));
+        self.world.report.tally.note(RESTORE);
+        self.world.report.tally.note_times(SNAPSHOT, snapshots.contains(&length).into());
+        self.recover()
+    }
+
+    /// Returns the writer.
+    fn stop_for_restore(&mut self) -> Result<usize, String> {
+        self.attended_from = Time::MAX;
+        self.order(ServiceAction::Stop)?;
+        self.expect("the service is stopped and sent", RECOVERY, |it| {
+            let is_locked =
+                it.world.log.state().locks().iter().any(|(_, lock)| lock.path == directory());
+            it.is_stopped
+                && !is_locked
+                && it.world.service_record().and_then(ServiceRecord::unsent).is_none()
+        })?;
+        Ok(self.ledger.host)
+    }
+}
