@@ -354,7 +354,9 @@ impl Engine {
         if parts.place == Part::Change {
             self.relocate(local, record)?;
         }
-        if parts.content == Part::Change {
+        if parts.content == Part::Change
+            || (parts.attributes == Part::Change && self.is_hard_link_under_writer(local)?)
+        {
             self.exchange(local, id, record)?;
         } else if parts.attributes == Part::Change {
             self.set_attributes(local, record)?;
@@ -367,6 +369,16 @@ impl Engine {
             self.settle(local)?;
         }
         Ok(())
+    }
+
+    /// Whether a file in a directory with a writer has a second hard link, which new attributes would change too. The other
+    /// hosts would put each link back in turn for ever, and the writer would spoil a restore.
+    fn is_hard_link_under_writer(&mut self, local: LocalId) -> Result<bool, Fatal> {
+        let Some(row) = self.row(local)? else { return Ok(false) };
+        Ok((self.fence_around(&row)?.is_some() || self.own_directory(local)?.is_some())
+            && self.dir(row.parent).is_ok_and(|dir| {
+                dir.look(&row.name).is_surely(|it| it.kind != Kind::Directory && it.nlink > 1)
+            }))
     }
 
     /// The row of a directory of the log. The directory is made if it is missing on this disk.

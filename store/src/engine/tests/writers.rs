@@ -1,7 +1,7 @@
 //! The rule `writer`.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
 use super::durability::cut_power;
 use super::fleet::{Fleet, rel, share};
@@ -64,6 +64,23 @@ fn a_writer_does_not_conflict_with_a_version_that_a_power_cut_made_it_forget() {
     fleet.converge();
     assert_eq!(["app/f", "app/new"].map(|path| fleet.hosts[1].read(path)), ["unsent"; 2]);
     assert_eq!(fs::read_dir(fleet.hosts[1].path("app")).unwrap().count(), 2);
+}
+
+#[test]
+fn a_new_mode_from_the_writer_does_not_reach_another_hard_link() {
+    for size in [1, 40_000] {
+        let text = "a".repeat(size);
+        let mut fleet = app(&text);
+        fs::hard_link(fleet.hosts[1].path("app/f"), fleet.hosts[1].path("twin")).unwrap();
+        fleet.converge();
+        let mode = |fleet: &Fleet, path| fs::metadata(fleet.hosts[1].path(path)).unwrap().mode();
+        let before = mode(&fleet, "twin");
+        fs::set_permissions(fleet.hosts[0].path("app/f"), fs::Permissions::from_mode(0o700))
+            .unwrap();
+        fleet.converge();
+        assert_eq!((mode(&fleet, "app/f") & 0o777, mode(&fleet, "twin")), (0o700, before));
+        assert_eq!(fleet.hosts[1].read("app/f"), text);
+    }
 }
 
 #[test]

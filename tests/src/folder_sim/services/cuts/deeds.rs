@@ -7,8 +7,6 @@ use pickbox_store::folder::simulated::user::Open;
 use rustix::io::{Errno, Result};
 
 use super::workload::STORE;
-use crate::folder_sim::disk::{bodies, hash};
-use crate::folder_sim::replicated_log::content_of;
 use crate::folder_sim::services::TOP;
 use crate::raft_sim::Random;
 
@@ -283,23 +281,9 @@ impl Store {
 
     fn change_mode(&mut self) -> Result<()> {
         let path = self.taken_path()?;
-        if self.was_link(&path)? {
-            return Err(Errno::MLINK);
-        }
+
         let mode = self.random.pick(&[0o700, 0o750, 0o755]).unwrap_or(0o700);
         self.changing(&path)?.set_mode(&path, mode)
-    }
-
-    /// Whether a separate file has the same content. Both may still be one inode on a former writer, whose daemon cannot
-    /// give them two modes.
-    fn was_link(&self, path: &str) -> Result<bool> {
-        let Ok(bytes) = self.fs.read(path) else { return Ok(false) };
-        let (all, content) = (bodies(&self.fs, TOP), hash(&bytes));
-        let ino = self.fs.stat(path)?.ino;
-        let mut equal = all.iter().filter(|(_, body)| content_of(body) == Some(content));
-        Ok(equal.any(|(other, _)| {
-            self.fs.stat(&format!("{TOP}/{other}")).is_ok_and(|it| it.ino != ino)
-        }))
     }
 
     fn hard_link(&mut self) -> Result<()> {
