@@ -116,6 +116,17 @@ mod tests {
         panic!("not all of {wanted:?} were drawn:\n{tally}");
     }
 
+    /// In this seed, cuts begin again on a paused node that has unsent new files, and its daemon restarts before the first cut.
+    #[test]
+    fn the_first_cut_after_a_restart_has_the_files_that_were_never_sent() {
+        let options = Options { seed: 227_000_153, steps: 400 };
+        let report = run(options).unwrap_or_else(|failure| panic!("{failure}"));
+        assert!(
+            report.tally.of("excused: cuts keep failing") > 0,
+            "the seed draws another story now"
+        );
+    }
+
     /// Promise P2: the file that came out of the folder is looked at, also by the next run.
     #[test]
     fn a_crash_between_exchange_and_journal_loses_nothing() {

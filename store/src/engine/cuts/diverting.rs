@@ -98,12 +98,15 @@ impl Engine {
         };
         for (name, stat) in looks {
             let row = parent.map_or(Ok(None), |parent| self.row_at(parent, &name))?;
+            // After a restart, only the walk finds a new file that was still unsent when cuts began.
+            let was_sent = row.as_ref().is_some_and(|(_, row)| row.base.is_some());
             let suspicion = match row.and_then(|(id, row)| Some((id, row.seen?))) {
                 Some((id, seen)) if self.lifecycle.racy.has(id, &seen) || was_busy(&seen) => {
                     Suspicion::Written
                 }
                 Some((_, seen))
-                    if seen.body.is_some()
+                    if was_sent
+                        && seen.body.is_some()
                         && is_unchanged(&seen, &stat)
                         && (stat.nlink == 1 || self.has_scanned()) =>
                 {
