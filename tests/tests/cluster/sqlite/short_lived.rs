@@ -70,7 +70,8 @@ fn check(habit: Habit) {
     fs::create_dir(cluster.path(0, "app")).unwrap();
     cluster.assert_prints(0, &["rule", "set", "/app", "writer=node1", "hold=never"], 0, &[]);
     let service = habit.names.map(|_| {
-        let service = own(&cluster, 0, "--ttl 60", "exec sleep 600");
+        // This is the promise without cuts. A cut could not pause the program, which is a thread of this test.
+        let service = own(&cluster, 0, "--ttl 60 --no-cuts", "exec sleep 600");
         cluster.await_content("app/turns", "0\n");
         fs::remove_file(cluster.path(0, "app/turns")).unwrap();
         service
