@@ -5,6 +5,7 @@
 //! scrub has found rotten, is placed; cuts wait for that.
 
 use crate::agreed::Touched;
+use crate::cuts::CutMode;
 use crate::cuts::marks::{CutMark, CutMarks, Suspicion};
 use crate::engine::fatal::Fatal;
 use crate::engine::inbound::wait_reason::WaitReason;
@@ -19,11 +20,30 @@ use crate::op::{Change, Op};
 use crate::placed::{LocalId, Placed, Seen};
 use crate::reconcile::{Decision, reconcile};
 use crate::record::{FileId, Record};
+use crate::services::{ServiceAction, TurnReport};
 
 /// A file that cannot be placed for so long was changed by the service too, whose version stays.
 const PLACING_MS: u64 = 3_000;
 /// `fdatasync` does not store times. So after a power cut, the files that were changed so shortly before it are read again.
 const BUSY_SECS: i64 = 3_600;
+
+fn turns_cuts_on(op: &Op) -> bool {
+    let Op::Service(change) = op else { return false };
+    matches!(change.action, ServiceAction::Report(_, TurnReport::Cuts(CutMode::On)))
+}
+
+fn is_from_disk(op: &Op) -> bool {
+    matches!(
+        op,
+        Op::Create { .. }
+            | Op::CreateApart { .. }
+            | Op::Replace { .. }
+            | Op::Attributes { .. }
+            | Op::Move { .. }
+            | Op::Delete { .. }
+            | Op::DirectoryTime { .. }
+    )
+}
 
 impl Engine {
     /// Turns a sighting in a directory with cuts into marks. Returns any other.
@@ -248,6 +268,8 @@ impl Engine {
             .iter()
             .filter(|it| it.cut_turn().is_some() && self.writers.is_own(&it.directory));
         let directories: Vec<_> = records.map(|it| it.directory.clone()).collect();
+        // The change that turns cuts on can also have the last single files of this disk, which may have changed since.
+        let begins_cuts = change.ops.iter().any(turns_cuts_on);
         for touch in touched {
             for path in touch
                 .path
@@ -257,6 +279,8 @@ impl Engine {
             {
                 if let Some(Op::Cut(_)) = change.ops.get(touch.op) {
                     self.cuts.to_place.remove(&touch.id);
+                } else if begins_cuts && change.ops.get(touch.op).is_some_and(is_from_disk) {
+                    self.mark_uneven(path.clone());
                 } else {
                     self.cuts.to_place.insert(touch.id, self.clock.now_ms);
                     self.mark_for_cut(path.clone(), Suspicion::Unknown);
