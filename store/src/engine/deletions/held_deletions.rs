@@ -341,8 +341,11 @@ pub(in crate::engine) fn alarm(line: &HoldLine) -> String {
     } else {
         " within ten minutes, and the"
     };
+    let files = format!("{files} {}", if *files == 1 { "file" } else { "files" });
+    let directories =
+        format!("{directories} {}", if *directories == 1 { "directory" } else { "directories" });
     format!(
-        "deletions are held: {files} files and {directories} directories were deleted on \
+        "deletions are held: {files} and {directories} were deleted on \
          {node}{why} other nodes still have them (`pickbox held --files {id}` \
          lists them). Run `pickbox approve {id}` to delete them on all nodes, or `pickbox \
          reject {id}` to restore them. {exemption}"
