@@ -25,7 +25,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(35);
 pub const ADDRESS_DEFAULT: &str = "127.0.0.1:9001";
 const PORT_DEFAULT: u16 = 9001;
 /// How long one of the addresses of a host name may take to accept a connection.
-const CONNECT: Duration = Duration::from_secs(3);
+pub(crate) const CONNECT: Duration = Duration::from_secs(3);
 
 /// The address of the node that is asked if nothing chooses one. A daemon of 0.2.0 on an IPv6 host listens
 /// only on `::1`.

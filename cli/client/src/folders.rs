@@ -4,17 +4,20 @@
 //! by the mark on it. Other users can create both, so they count only if root, this user, or the owner of the
 //! directory did.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use pickbox_admin::client::Address;
+use pickbox_admin::advice::FolderId;
+use pickbox_admin::client::{Address, Target};
 use pickbox_admin::node::Scope;
 use pickbox_admin::{Code, StatusReport, fits_socket};
 use pickbox_host::exit::CliError;
 use pickbox_host::installed;
+use pickbox_host::installed::mark::{has_id, mark_of};
 use pickbox_host::installed::mirrors::InstalledMirror;
 use pickbox_host::installed::nodes::InstalledNode;
 use pickbox_host::settings::options::default_state_dir;
@@ -28,8 +31,6 @@ use crate::ask::{self, is_person};
 use crate::path_word::{physical, shown};
 use crate::running;
 
-/// The extended attribute on the top of a folder: `pickbox 1 CLUSTER NODE` (docs/format.md).
-const MARK: &str = "user.pickbox";
 /// How long a daemon that may be the wanted one has for its answer.
 const PROBE: Duration = Duration::from_secs(5);
 
@@ -67,9 +68,50 @@ impl Folders {
         Some(mirror.into())
     }
 
-    /// How many folders have settings on this host.
-    pub(super) fn installed_count(&self) -> usize {
-        self.installed.len()
+    /// The installed folders that `pickbox setup --undo` has not stopped.
+    fn in_use(&self) -> impl Iterator<Item = LocalFolder> {
+        self.installed.iter().filter(|node| !node.is_undone()).map(LocalFolder::from)
+    }
+
+    /// Whether a folder or mirror is set up besides the one at this address.
+    pub(super) fn has_another(&self, address: &Address) -> bool {
+        self.in_use().any(|folder| folder.address != *address)
+            || self.mirrors.iter().any(|mirror| !mirror.is_undone())
+    }
+
+    /// Whether a daemon should run at this address. Only the settings of a host can rule that out.
+    pub(super) fn expects_daemon_at(&self, address: &Address) -> bool {
+        self.installed.is_empty() || self.in_use().any(|folder| folder.address == *address)
+    }
+
+    /// The folders other than the one at this address, without mirrors. A daemon that was started by hand counts only if
+    /// it adds a cluster: the nodes of a test cluster all have the same folder.
+    pub(super) fn besides(&self, default: &Address) -> Vec<LocalFolder> {
+        let mut all: Vec<_> = self.in_use().collect();
+        let mut by_hand = running::daemons();
+        by_hand.retain(|address, _| {
+            all.iter().all(|it| it.address != Address::Tcp(*address))
+                && credentials::listener_at(*address).is_some_and(is_common)
+        });
+        let mut by_hand: Vec<_> =
+            by_hand.into_iter().map(|(at, top)| (Address::Tcp(at), top)).collect();
+        let default_top = by_hand.extract_if(.., |it| it.0 == *default).find_map(|it| it.1);
+        if !by_hand.is_empty() {
+            let mut clusters: BTreeSet<_> =
+                all.iter().filter_map(|it| Some(mark_of(&it.path)?.0)).collect();
+            clusters.extend(
+                identify(default.clone(), default_top.as_deref()).map(|(cluster, _)| cluster),
+            );
+            for (cluster, folder) in
+                by_hand.into_iter().filter_map(|(at, top)| identify(at, top.as_deref()))
+            {
+                if clusters.insert(cluster) {
+                    all.extend(folder);
+                }
+            }
+        }
+        all.retain(|folder| folder.address != *default);
+        all
     }
 
     /// The folder that contains this place, which is an absolute path.
@@ -107,15 +149,14 @@ impl Folders {
     /// # Errors
     /// If there may be several. A daemon that does not answer may be one of them.
     pub(super) fn only_writable(&self, other: &Address) -> Result<Option<Address>, CliError> {
-        let mut all: Vec<SocketAddr> = self.installed.iter().map(|node| node.admin).collect();
+        let mut all: Vec<SocketAddr> =
+            self.installed.iter().filter(|node| !node.is_undone()).map(|node| node.admin).collect();
         all.extend(daemons(is_common).into_iter().map(|(address, _)| address));
         all.sort_unstable();
         all.dedup();
         let (mut possible, mut is_allowed) = (Vec::new(), false);
         for address in all.into_iter().filter(|address| Address::Tcp(*address) != *other) {
-            match ask::with_client(address, |it| {
-                it.wait(Some(Index::ZERO), Scope::Here, &RelPath::root(), Duration::from_secs(1))
-            }) {
+            match try_wait(address) {
                 Err(CliError::Refused { code: Code::Denied, .. }) => continue,
                 Err(CliError::Unreachable { .. }) => {}
                 _ => is_allowed = true,
@@ -136,6 +177,43 @@ impl Folders {
         )))
     }
 
+    /// Whether every command on this host reaches this address, wherever it is run.
+    pub(super) fn has_only(&self, address: &Address) -> bool {
+        let is_default = *address == Address::Tcp(ask::default_address());
+        (is_default || self.only_mirror().is_some())
+            && self.set_up().all(|folder| folder.address == *address)
+            && running::daemons().into_keys().all(|other| Address::Tcp(other) == *address)
+    }
+
+    /// The folders with this id. Without a node in it, that is the first of its cluster, and members come before mirrors.
+    ///
+    /// # Errors
+    /// If this host has the folder under another node's name: the command is meant for another host.
+    fn with_id(&self, id: FolderId<'_>) -> Result<Vec<LocalFolder>, CliError> {
+        let installed = self.installed.iter().map(LocalFolder::from);
+        let all =
+            installed.chain(started_by_hand()).chain(self.mirrors.iter().map(LocalFolder::from));
+        let (mut stopped, mut other) = (Vec::new(), None);
+        for folder in all {
+            let target = Target { address: folder.address.clone(), token: None };
+            match ask::with_client(target, |client| client.status(PROBE)) {
+                Ok(report) if !id.is_of(&report.cluster_id) => {}
+                Ok(report) if id.node.is_none_or(|it| it == report.node_id) => {
+                    return Ok(vec![folder]);
+                }
+                Ok(report) => other = Some(report.node_id),
+                Err(_) if has_id(&folder.path, id) => stopped.push(folder),
+                Err(_) => {}
+            }
+        }
+        match (id.node, other) {
+            (Some(node), Some(other)) if stopped.is_empty() => Err(CliError::Usage(format!(
+                "'{id}' is the folder of {node}, but this host has that of {other}. Run this command on {node}."
+            ))),
+            _ => Ok(stopped),
+        }
+    }
+
     /// The folder that `--folder` names.
     pub(super) fn named(&self, name: &str, directory: &Path) -> Result<LocalFolder, CliError> {
         let installed = self.installed.iter().filter(|node| node.is_called(name));
@@ -146,6 +224,11 @@ impl Folders {
             found.extend(self.containing(&physical(&directory.join(name)))?);
         } else if found.is_empty() {
             found.extend(started_by_hand().into_iter().filter(|it| it.path.ends_with(name)));
+        }
+        if found.is_empty()
+            && let Some(id) = FolderId::parse(name)
+        {
+            found = self.with_id(id)?;
         }
         match found.as_slice() {
             [one] => Ok(one.clone()),
@@ -236,6 +319,27 @@ fn recognise(top: &Path) -> Result<Option<LocalFolder>, CliError> {
     Err(CliError::NotServed(shown(top)))
 }
 
+/// The cluster of a daemon, and its folder if this user may know that. The mark on its `top` saves asking it.
+fn identify(address: Address, top: Option<&Path>) -> Option<(String, Option<LocalFolder>)> {
+    let top = top.map(physical);
+    let (cluster, top) = if let Some((cluster, _)) = top.as_deref().and_then(mark_of) {
+        (cluster, top)
+    } else {
+        let target = Target { address: address.clone(), token: None };
+        let report = ask::with_client(target, |client| client.status(PROBE)).ok()?;
+        let top = folder_of(&report).or(top);
+        (report.cluster_id, top)
+    };
+    Some((cluster, top.map(|path| LocalFolder { path, address })))
+}
+
+/// Asks for a wait that is over at once. It is denied unless this user may read the folder, or write somewhere in it.
+pub(super) fn try_wait(target: impl Into<Target>) -> Result<Index, CliError> {
+    ask::with_client(target, |it| {
+        it.wait(Some(Index::ZERO), Scope::Here, &RelPath::root(), Duration::from_secs(1))
+    })
+}
+
 fn owner_of(directory: &Path) -> Option<Uid> {
     let found = fs::symlink_metadata(directory).ok().filter(fs::Metadata::is_dir)?;
     Some(Uid::from_raw(found.uid()))
@@ -245,15 +349,6 @@ fn owner_of(directory: &Path) -> Option<Uid> {
 fn has_number(report: &StatusReport, number: Option<u64>) -> bool {
     let mut own = report.members.iter().filter(|it| it.node_id == report.node_id).peekable();
     own.peek().is_none() || own.any(|member| Some(member.number) == number)
-}
-
-/// The cluster and the number of the member that the mark on a directory names.
-fn mark_of(top: &Path) -> Option<(String, u64)> {
-    let mut mark = [0_u8; 256];
-    let length = rustix::fs::lgetxattr(top, MARK, &mut mark).ok()?;
-    let text = str::from_utf8(mark.get(..length)?).ok()?;
-    let mut words = text.strip_prefix("pickbox 1 ")?.split(' ');
-    Some((words.next()?.to_owned(), words.next()?.parse().ok()?))
 }
 
 /// Whether a daemon of this user serves the whole host, or the user of this program.

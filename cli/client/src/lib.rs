@@ -2,15 +2,19 @@
 //!
 //! A command gets the [`SharedFlags`] and opens a [`Session`], which has chosen the folder and reads paths in it.
 
+mod advice;
 pub mod ask;
 pub mod barrier;
 mod folders;
 pub mod hook_reports;
+mod host_folders;
+mod kept_links;
 mod links;
 pub mod local_copy;
 pub mod moment;
 mod node_client;
 mod past_reader;
+mod path_trace;
 mod path_word;
 pub mod preview;
 mod reading;
@@ -24,8 +28,11 @@ mod version;
 
 pub use self::past_reader::PastReader;
 pub use folders::{daemon_of, folder_around, running_daemons};
+pub use host_folders::{HostFolders, folder_flags};
+pub use kept_links::keeping_links;
 pub use links::WrittenPath;
 pub use node_client::{NodeClient, failed};
+pub use path_trace::PathTrace;
 pub use path_word::physical;
 pub use reading::Access;
 pub use session::Session;

@@ -116,18 +116,25 @@ impl NodeClient {
         Ok(false)
     }
 
+    /// Whether a path has a present or an older version.
+    pub(crate) fn has_version(
+        &mut self,
+        path: &RelPath,
+        freshness: Freshness,
+    ) -> Result<bool, CliError> {
+        if found(self.kind_at(path, freshness))?.is_some_and(|it| it.1.is_some()) {
+            return Ok(true);
+        }
+        let versions = found(self.read(freshness, |client, how| client.versions(path, how)))?;
+        Ok(versions.is_some_and(|versions| !versions.is_empty()))
+    }
+
     /// Whether a path is in the folder or in its history.
     ///
     /// # Errors
     /// If the node cannot be reached, or refuses.
     pub fn knows(&mut self, path: &RelPath, freshness: Freshness) -> Result<bool, CliError> {
-        if path.is_root() || found(self.kind_at(path, freshness))?.is_some_and(|it| it.1.is_some())
-        {
-            return Ok(true);
-        }
-        if found(self.read(freshness, |client, how| client.versions(path, how)))?
-            .is_some_and(|versions| !versions.is_empty())
-        {
+        if path.is_root() || self.has_version(path, freshness)? {
             return Ok(true);
         }
         // A directory that was deleted before level 7 is known only by the files below it.

@@ -3,23 +3,29 @@
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
-use pickbox_admin::StatusReport;
 use pickbox_admin::client::Target;
 use pickbox_admin::node::Freshness;
+use pickbox_admin::{Code, StatusReport};
 use pickbox_host::exit::CliError;
-use pickbox_host::text::output::{is_watched, say};
+use pickbox_host::text::output::say;
 use pickbox_host::text::question;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::name::RelPath;
 
 use crate::ask::{self, ADDRESS_DEFAULT};
-use crate::folders::{Folders, LocalFolder};
+use crate::folders::{Folders, LocalFolder, try_wait};
+use crate::kept_links::entered_directory;
 use crate::path_word::{self, PathWord, as_path, below, shown};
 use crate::reading::{Access, Existing, PathChoice, choose};
 use crate::{NodeClient, SharedFlags, WrittenPath};
 
+/// Names the folder for commands that choose none.
+const FOLDER_VARIABLE: &str = "PICKBOX_FOLDER";
+/// Set for the commands of a hook. They all get [`FOLDER_VARIABLE`] unasked, so there it chooses nothing.
+const HOOK_VARIABLE: &str = "PICKBOX_HOOK";
+
 /// The node that a command asks, and the way in which it reads paths.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Session {
     target: Target,
     /// Where the command stands, unless it was given an address or found no folder.
@@ -27,7 +33,7 @@ pub struct Session {
     status: OnceCell<StatusReport>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Standpoint {
     /// The top of the chosen folder.
     folder: PathBuf,
@@ -37,11 +43,15 @@ struct Standpoint {
 
 impl Session {
     /// Chooses the node: by `--addr`, by `--folder`, by the first of the command's paths that leads into a
-    /// folder, by the working directory, or else by the default address.
+    /// folder, by the working directory, by `PICKBOX_FOLDER`, or else by the default address.
     ///
     /// # Errors
     /// If the flags or the paths do not lead to one node.
     pub fn choose(flags: &SharedFlags, paths: &[&str]) -> Result<Self, CliError> {
+        Self::find(flags, paths).inspect(|session| session.make_subject(flags))
+    }
+
+    pub(super) fn find(flags: &SharedFlags, paths: &[&str]) -> Result<Self, CliError> {
         let token_file = flags.token_file.as_deref();
         let at_address = |addr: &str| ask::target(addr, token_file).map(Self::at);
         match (&flags.addr, &flags.folder) {
@@ -72,20 +82,42 @@ impl Session {
         Self { target, standpoint: None, status: OnceCell::new() }
     }
 
-    /// Like [`Session::choose`]. If a person gets the default folder of a host that has several, it says which.
+    /// A session with a folder of this host that the working directory is not in.
+    pub(super) fn outside_of(folder: LocalFolder) -> Self {
+        let directory = path_word::working_directory().unwrap_or_else(|| PathBuf::from("/"));
+        let standpoint = Some(Standpoint { folder: folder.path, directory });
+        Self { standpoint, ..Self::at(Target { address: folder.address, token: None }) }
+    }
+
+    /// [`Session::choose`], and then [`Session::name_default`].
     ///
     /// # Errors
     /// If the flags or the paths do not lead to one node.
     pub fn open(flags: &SharedFlags, paths: &[&str]) -> Result<Self, CliError> {
-        let session = Self::choose(flags, paths)?;
-        if session.is_default(flags)
-            && is_watched()
-            && Folders::of_this_host().installed_count() > 1
+        Self::choose(flags, paths).inspect(|session| session.name_default(flags))
+    }
+
+    /// Names the folder on standard error, if nothing chose it and the host has set up another.
+    pub fn name_default(&self, flags: &SharedFlags) {
+        if self.standpoint.is_none()
+            && flags.addr.is_none()
+            && Folders::of_this_host().has_another(&self.target.address)
+            && let Some(folder) = self.local_folder()
         {
-            let folder = session.folder_name();
+            let folder = shown(&folder);
             say(format_args!("pickbox: using {folder}. Pass --folder NAME for another folder."));
         }
-        Ok(session)
+    }
+
+    /// Whether the daemon says that this user may neither read the folder nor write anywhere in it.
+    pub fn is_foreign(&self) -> bool {
+        try_wait(&self.target).is_err_and(|error| error.code() == Some(Code::Denied))
+    }
+
+    /// Whether this program was started by a hook of the folder.
+    pub fn is_in_own_hook(&self) -> bool {
+        let folder = std::env::var_os(HOOK_VARIABLE).and(std::env::var_os(FOLDER_VARIABLE));
+        folder.is_some_and(|it| Some(path_word::physical(Path::new(&it))) == self.local_folder())
     }
 
     /// Whether nothing chose a folder or a node.
@@ -103,13 +135,7 @@ impl Session {
         Ok(target.map(|target| Self { target, standpoint: None, status: OnceCell::new() }))
     }
 
-    /// A command line that works on the same folder from any directory. `words` must be quoted for a shell.
-    pub fn suggestion(&self, flags: &SharedFlags, words: &str) -> String {
-        let folder = self.standpoint.as_ref().map(|at| at.folder.as_path());
-        format!("pickbox {words}{}", flags.for_suggestion(folder))
-    }
-
-    /// A path as a word of such a command line.
+    /// A path as a word of a [suggestion](Session::suggestion).
     pub fn word(&self, path: &RelPath) -> String {
         shell_word(self.argument(path))
     }
@@ -180,15 +206,40 @@ impl Session {
             ));
         }
         let has_slash = text.ends_with('/') || text.ends_with("/.");
-        Ok(WrittenPath { path: self.reading(text, access)?, has_slash })
+        Ok(WrittenPath { path: self.reading(text, access, None)?, has_slash })
     }
 
-    fn reading(&self, text: &str, access: Access) -> Result<RelPath, CliError> {
+    /// The path with all the folder's symlinks on its way, even those that lead to the working directory. It is for a
+    /// command that follows them again when they are switched.
+    ///
+    /// # Errors
+    /// If a word is not a valid path in the folder, or the node cannot be asked.
+    pub fn path_with_links(&self, text: &str, access: Access) -> Result<RelPath, CliError> {
+        let word = PathWord::parse(text)?;
+        let from_here = match &self.standpoint {
+            Some(at) if word.can_leave() || at.directory.starts_with(&at.folder) => word
+                .keeping_links(entered_directory().as_ref().unwrap_or(&at.directory), &at.folder),
+            None if word.is_on_this_host() && self.is_local() => self
+                .folder()
+                .and_then(|it| word.keeping_links(Path::new("/"), &path_word::physical(&it))),
+            _ => None,
+        };
+        self.reading(text, access, from_here)
+    }
+
+    /// `from_here` is the reading from the working directory, if the caller has its own.
+    fn reading(
+        &self,
+        text: &str,
+        access: Access,
+        from_here: Option<RelPath>,
+    ) -> Result<RelPath, CliError> {
         let word = PathWord::parse(text)?;
         let from_top = word.counted_from_top();
         // `/name` has always meant a name at the top, even if the folder itself is `/name`.
         let is_deep = from_top.as_ref().is_none_or(|path| path.names().nth(1).is_some());
         let from_here = match &self.standpoint {
+            _ if from_here.is_some() => from_here,
             Some(at) if word.can_leave() || at.directory.starts_with(&at.folder) => {
                 let entered =
                     word.entering(&at.directory, &at.folder).filter(|_| access != Access::Name);
@@ -351,6 +402,12 @@ impl Session {
         shown.or_else(|| Folders::of_this_host().served_at(&self.target.address))
     }
 
+    /// The same for a daemon of this host. Its status may wait for other nodes, so that is the last resort.
+    pub(super) fn local_folder(&self) -> Option<PathBuf> {
+        let served = || Folders::of_this_host().served_at(&self.target.address);
+        self.folder_here().map(Path::to_owned).or_else(served).or_else(|| self.folder())
+    }
+
     /// The top of the folder, if the command has found it on this host.
     pub(super) fn folder_here(&self) -> Option<&Path> {
         self.standpoint.as_ref().map(|at| at.folder.as_path())
@@ -367,7 +424,10 @@ impl Session {
             let named = self.status().ok().map(|report| report.node_id.clone());
             named.unwrap_or_else(|| self.target.address.to_string())
         };
-        match self.folder().map(|folder| shown(folder.join(as_path(path)).components().as_path())) {
+        // A daemon that is stopped does not name its folder.
+        let folder =
+            self.folder().or_else(|| Folders::of_this_host().served_at(&self.target.address));
+        match folder.map(|folder| shown(folder.join(as_path(path)).components().as_path())) {
             Some(whole) if self.is_local() => whole,
             Some(whole) => format!("{whole} on {}", node()),
             None if path.is_root() => format!("the folder of {}", node()),
@@ -376,7 +436,7 @@ impl Session {
     }
 }
 
-/// The folder that `--folder` names, that the paths lead into, or that the working directory is in.
+/// The folder that `--folder` names, that the paths lead into, that the working directory is in, or that the variable names.
 fn choose_folder(
     folders: &Folders,
     name: Option<&str>,
@@ -403,5 +463,15 @@ fn choose_folder(
             (found, _) => chosen = chosen.or(found),
         }
     }
-    chosen.map_or_else(|| folders.containing(directory), |folder| Ok(Some(folder)))
+    if chosen.is_none() {
+        chosen = folders.containing(directory)?;
+    }
+    let name = std::env::var(FOLDER_VARIABLE).unwrap_or_default();
+    if chosen.is_some() || name.is_empty() || std::env::var_os(HOOK_VARIABLE).is_some() {
+        return Ok(chosen);
+    }
+    match folders.named(&name, directory) {
+        Err(CliError::Usage(text)) => Err(CliError::Usage(format!("{FOLDER_VARIABLE}: {text}"))),
+        named => named.map(Some),
+    }
 }

@@ -1,11 +1,11 @@
 //! `pickbox approve`: lets held changes pass.
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_client::{Session, SharedFlags};
+use pickbox_client::SharedFlags;
 use pickbox_host::exit::{CliError, Exit};
 
 use crate::shared::holds::pins::ServicePin;
-use crate::shared::holds::{decide, which};
+use crate::shared::holds::{decide, folder_of_hold, which};
 
 /// Approve held deletions or overwrites: they are replicated to all nodes. You can run this on any node. The pinned cut
 /// of a service is released.
@@ -16,7 +16,7 @@ pub(crate) struct ApproveArguments {
     #[argh(positional)]
     id: Option<String>,
 
-    /// approve all changes that this node holds; those of other nodes need their id
+    /// approve all changes that this node holds in one folder; those of other nodes need their id
     #[argh(switch)]
     all: bool,
 }
@@ -26,6 +26,6 @@ pub(crate) fn approve(
     shared: &SharedFlags,
 ) -> Result<Exit, CliError> {
     let choice = which("approve", arguments.id.as_deref(), arguments.all)?;
-    let session = Session::open(shared, &[])?;
+    let session = folder_of_hold(shared, choice)?;
     decide(&session, "APPROVE", choice, &ServicePin::chosen(&session, choice)?, shared)
 }

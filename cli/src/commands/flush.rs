@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_client::SharedFlags;
+use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::duration::seconds;
 
-use crate::shared::waiting::{TIMEOUT_SECONDS, flush_with_progress, in_folder, show_index};
+use crate::shared::waiting::{
+    TIMEOUT_SECONDS, flush_with_progress, in_folder, show_index, warn_if_absent,
+};
 
 /// Wait until the cluster has this host's changes. Returns when every change made in this host's folder so far is
 /// stored on a majority of the nodes. Prints the index (the sequence number) of the last change, which `pickbox
@@ -26,8 +28,10 @@ pub(crate) struct FlushArguments {
 
 pub(crate) fn flush(arguments: &FlushArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let FlushArguments { path, timeout } = arguments;
-    let (index, _) = in_folder(shared, path.as_deref(), |session, below| {
+    let session = Session::choose(shared, path.as_deref().as_slice())?;
+    let (index, _) = in_folder(&session, shared, path.as_deref(), |session, below| {
         flush_with_progress(session.target(), below, Duration::from_secs(*timeout))
+            .inspect(|_| warn_if_absent(session, below))
     })?;
     show_index(index, shared.json)
 }

@@ -1,13 +1,13 @@
 //! `pickbox reject`: takes held changes back.
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_client::{Session, SharedFlags};
+use pickbox_client::SharedFlags;
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::say;
 
 use super::restore::restore_pinned;
 use crate::shared::holds::pins::ServicePin;
-use crate::shared::holds::{decide, own_holds, which};
+use crate::shared::holds::{decide, folder_of_hold, own_holds, which};
 
 /// Reject held deletions or overwrites: the cluster's versions are restored on the node that holds them. You can run this on any
 /// node. For the pinned cut of a service, its whole directory returns to that cut.
@@ -18,14 +18,14 @@ pub(crate) struct RejectArguments {
     #[argh(positional)]
     id: Option<String>,
 
-    /// reject all changes that this node holds; those of other nodes need their id
+    /// reject all changes that this node holds in one folder; those of other nodes need their id
     #[argh(switch)]
     all: bool,
 }
 
 pub(crate) fn reject(arguments: &RejectArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let choice = which("reject", arguments.id.as_deref(), arguments.all)?;
-    let session = Session::open(shared, &[])?;
+    let session = folder_of_hold(shared, choice)?;
     let pins = ServicePin::chosen(&session, choice)?;
     let Some(pin) = pins.first() else { return decide(&session, "REJECT", choice, &[], shared) };
     if !pin.has_id(choice) {

@@ -10,7 +10,7 @@ use pickbox_admin::conflicts::{ConflictReport, CopyPath};
 use pickbox_admin::node::{Freshness, Take};
 use pickbox_admin::path_text::{self, last_argument};
 use pickbox_client::ask::{Output, ask_ok, path_argument};
-use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_client::{Access, HostFolders, Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{say, show, show_json, show_text};
 use pickbox_store::name::RelPath;
@@ -49,6 +49,12 @@ pub(crate) struct ResolveArguments {
     seen: Option<String>,
 }
 
+impl ResolveArguments {
+    fn path_in(&self, session: &Session) -> Result<RelPath, CliError> {
+        self.path.as_ref().map_or_else(|| Ok(session.here()), |it| session.path(it, Access::Change))
+    }
+}
+
 pub(crate) fn run(arguments: &ResolveArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let ResolveArguments { path, take, all, dry_run, seen } = arguments;
     let choice = VersionChoice::parse(take);
@@ -63,9 +69,8 @@ pub(crate) fn run(arguments: &ResolveArguments, shared: &SharedFlags) -> Result<
             "--seen works only for one file with --take ours, theirs or both, and without --dry-run.".to_owned(),
         ));
     }
-    let session = Session::open(shared, path.as_deref().as_slice())?;
-    let path =
-        path.as_ref().map_or_else(|| Ok(session.here()), |it| session.path(it, Access::Change))?;
+    let session = folder_of_conflict(arguments, shared)?;
+    let path = arguments.path_in(&session)?;
     if is_one_request {
         let seen =
             seen.as_ref().map(|seen| format!("+{} ", last_argument(seen))).unwrap_or_default();
@@ -92,6 +97,27 @@ pub(crate) fn run(arguments: &ResolveArguments, shared: &SharedFlags) -> Result<
         report.add(&session, file, result, shared.output())?;
     }
     report.finish(&session.name(&path), *dry_run, shared.output())
+}
+
+/// The folder of the conflicts that the arguments mean.
+fn folder_of_conflict(
+    arguments: &ResolveArguments,
+    shared: &SharedFlags,
+) -> Result<Session, CliError> {
+    let has = |session: &Session| {
+        // A folder without a majority must not stop a decision in another.
+        let conflicts = fetch_conflicts(session, Freshness::Local)?;
+        let is_named = |path: RelPath| {
+            conflicts.iter().any(|it| it.path == path)
+                || !by_file(&conflicts, &path, arguments.all).is_empty()
+        };
+        Ok(arguments.path_in(session).is_ok_and(is_named))
+    };
+    let folders = HostFolders::of(shared, arguments.path.as_deref().as_slice())?;
+    match &arguments.path {
+        Some(word) if !arguments.all => folders.only_with(&format!("a conflict at '{word}'"), has),
+        _ => folders.main_with("conflicts", has),
+    }
 }
 
 /// Sends one request, and returns the index of its entry.

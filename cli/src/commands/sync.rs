@@ -1,24 +1,23 @@
 //! `pickbox sync`: a flush, and then a wait.
 
+mod all_folders;
+mod job;
 mod still_ignored;
 
 use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::Scope;
-use pickbox_client::SharedFlags;
+use pickbox_client::{HostFolders, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::duration::seconds;
-use pickbox_host::text::output::show;
 use pickbox_raft::clock;
-use pickbox_raft::terminal::shell_word;
 
-use crate::shared::path_reports;
-use crate::shared::waiting::{
-    Receivers, TIMEOUT_SECONDS, flush_with_progress, in_folder, show_index,
-};
+use self::job::SyncJob;
+use crate::shared::waiting::{Receivers, TIMEOUT_SECONDS, in_folder, warn_if_absent};
 
-/// Wait until every host has this host's changes. This is `pickbox flush` and `pickbox wait --all` in one.
+/// Wait until every host has this host's changes. This is `pickbox flush` and `pickbox wait --all` in one. If nothing
+/// chooses a folder, it covers all folders of this host in which you may write, and prints the index of the default one.
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "sync")]
 pub(crate) struct SyncArguments {
@@ -26,7 +25,7 @@ pub(crate) struct SyncArguments {
     #[argh(positional)]
     path: Option<String>,
 
-    /// also wait until the hooks have run for these changes, and fail with the error of a hook that failed
+    /// also wait until the hooks have run for these changes, and fail if one fails, or if a host lacks a hook or service
     #[argh(switch)]
     hooks: bool,
 
@@ -41,29 +40,16 @@ pub(crate) struct SyncArguments {
 
 pub(crate) fn sync(arguments: &SyncArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
     let SyncArguments { path, hooks, mirrors, timeout } = arguments;
-    let (started, timeout) = (clock::now(), Duration::from_secs(*timeout));
+    let path = path.as_deref();
     let receivers = Receivers { scope: Scope::All, hooks: *hooks, mirrors: *mirrors };
-    let (index, below) = in_folder(shared, path.as_deref(), |session, below| {
+    let job = SyncJob { receivers, started: clock::now(), timeout: Duration::from_secs(*timeout) };
+    let folders = HostFolders::of(shared, path.as_slice())?;
+    let (Some(session), []) = (folders.single(), folders.stopped.as_slice()) else {
+        return all_folders::sync(folders, job, path, shared);
+    };
+    let (index, below) = in_folder(session, shared, path, |session, below| {
         path.iter().try_for_each(|word| session.refuse_stray(word, below))?;
-        let index = flush_with_progress(session.target(), below, timeout)?;
-        let now = clock::now();
-        // Without any time, the node could not even say who is late.
-        let left = (started + timeout).saturating_duration_since(now).max(Duration::from_secs(1));
-        let index = receivers.wait(session.target(), (Some(index), below), (now, left))?;
-        still_ignored::check(session.target(), below, index, now + left)?;
-        if !below.is_root()
-            && let Some(file) = path_reports::ignored_by(session.target(), below)
-        {
-            return Err(CliError::Cluster(format!(
-                "{} is not replicated, because a rule in {} ignores it. `pickbox why` shows the rule.",
-                shell_word(below.as_bytes()),
-                shell_word(file)
-            )));
-        }
-        Ok(index)
+        job.run(session, below).inspect(|_| warn_if_absent(session, below))
     })?;
-    if shared.json {
-        return show_index(index, true);
-    }
-    show(receivers.sentence(index, &below).as_bytes()).map(|()| Exit::Ok)
+    job.show(index, &below, shared.output())
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::node::Scope;
-use pickbox_client::SharedFlags;
+use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::duration::seconds;
 use pickbox_raft::clock;
@@ -26,7 +26,7 @@ pub(crate) struct WaitArguments {
     #[argh(switch)]
     all: bool,
 
-    /// also wait until the hooks have run for these changes, and fail with the error of a hook that failed
+    /// also wait until the hooks have run for these changes, and fail if one fails, or if a host lacks a hook or service
     #[argh(switch)]
     hooks: bool,
 
@@ -45,7 +45,8 @@ pub(crate) fn wait(arguments: &WaitArguments, shared: &SharedFlags) -> Result<Ex
     let started = clock::now();
     let scope = if *all { Scope::All } else { Scope::Here };
     let receivers = Receivers { scope, hooks: *hooks, mirrors: *mirrors };
-    let (index, _) = in_folder(shared, path, |session, below| {
+    let session = Session::choose(shared, path.as_slice())?;
+    let (index, _) = in_folder(&session, shared, path, |session, below| {
         receivers.wait(session.target(), (index, below), (started, Duration::from_secs(*timeout)))
     })?;
     show_index(index, shared.json)

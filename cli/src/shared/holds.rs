@@ -9,9 +9,10 @@ use pickbox_admin::holds::{HoldReport, PathPage, ReportedPath};
 use pickbox_admin::node_report::{NodeReport, Reached};
 use pickbox_admin::{Code, StatusReport, path_text};
 use pickbox_client::ask::{Output, ask, ask_ok, parse};
-use pickbox_client::{Session, SharedFlags};
+use pickbox_client::{HostFolders, Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{show_json, show_text, table};
+use pickbox_host::text::subject::advised;
 use pickbox_raft::terminal::shell_word;
 use pickbox_store::ignored::line_for;
 use pickbox_store::name::RelPath;
@@ -68,7 +69,7 @@ impl HoldList {
         let listed = status.holds.iter().map(|hold| hold.files.saturating_add(hold.directories));
         if listed.fold(0, u64::saturating_add) < status.held {
             self.gaps.push(format!(
-                "{name} holds more deletions than are listed. Run `pickbox held` there to see all."
+                "{name} holds more deletions than are listed. Run `pickbox held` on {name} to see all."
             ));
         }
     }
@@ -78,7 +79,8 @@ impl HoldList {
         self.holds.iter().cloned().chain(self.pins.iter().map(ServicePin::report)).collect()
     }
 
-    pub(crate) fn text(&self, exemption: impl Fn(&HoldReport) -> String) -> String {
+    /// The list for people. `flags` choose the folder in its commands.
+    pub(crate) fn text(&self, flags: &str, exemption: impl Fn(&HoldReport) -> String) -> String {
         let mut text = if self.holds.is_empty() && self.pins.is_empty() {
             let nodes = if self.gaps.is_empty() { "any node" } else { "the nodes that answered" };
             format!(
@@ -88,7 +90,7 @@ impl HoldList {
             || self.holds.iter().any(|hold| hold.overwritten > 0 || hold.ignores_files())
         {
             let mut text = hold_table(&self.reports());
-            text.extend(self.holds.iter().map(advice));
+            text.extend(self.holds.iter().map(|hold| advice(hold, flags)));
             text
         } else {
             format!(
@@ -98,7 +100,7 @@ impl HoldList {
             )
         };
         text.extend(self.holds.iter().filter(|hold| !hold.ignores_files()).map(exemption));
-        text.extend(self.pins.iter().map(ServicePin::advice));
+        text.extend(self.pins.iter().map(|pin| pin.advice(flags)));
         text.extend(self.gaps.iter().flat_map(|gap| [gap, "\n"]));
         text
     }
@@ -125,20 +127,20 @@ fn undo_command(hold: &HoldReport) -> Option<String> {
 }
 
 /// What happened in one hold, and the commands that decide it.
-fn advice(hold: &HoldReport) -> String {
+fn advice(hold: &HoldReport, flags: &str) -> String {
     let HoldReport { hold_id: id, node_id: node, files, .. } = hold;
     if hold.is_of_rules() {
         return format!(
             "\n{id}: new ignore rules on {node} would stop the replication of many files, and remove them from mirrors \
-             and copies.\nTo list them:\n  pickbox held --files {id}\nTo apply the rules:\n  pickbox approve {id}\n\
-             To restore the former rules:\n  pickbox reject {id}\n"
+             and copies.\nTo list them:\n  pickbox held --files {id}{flags}\nTo apply the rules:\n  pickbox approve {id}{flags}\n\
+             To restore the former rules:\n  pickbox reject {id}{flags}\n"
         );
     }
     if hold.is_of_rename() {
         return format!(
             "\n{id}: a directory on {node} was renamed to {}, where many of its files are ignored. Mirrors and copies \
-             would lose them.\nTo list them:\n  pickbox held --files {id}\nTo rename it on all hosts:\n  pickbox approve \
-             {id}\nTo restore its name:\n  pickbox reject {id}\n",
+             would lose them.\nTo list them:\n  pickbox held --files {id}{flags}\nTo rename it on all hosts:\n  pickbox approve \
+             {id}{flags}\nTo restore its name:\n  pickbox reject {id}{flags}\n",
             some_paths(hold)
         );
     }
@@ -149,25 +151,27 @@ fn advice(hold: &HoldReport) -> String {
     } else {
         format!("deleted on {node}")
     };
-    let undo = undo_command(hold).map(|command| format!("\n  {command}")).unwrap_or_default();
+    let undo =
+        undo_command(hold).map(|command| format!("\n  {command}{flags}")).unwrap_or_default();
     format!(
         "\n{id}: {files} files were {what}. The other nodes still have them.\n\
-         To replicate the changes:\n  pickbox approve {id}\nTo restore the files:\n  pickbox reject {id}{undo}\n"
+         To replicate the changes:\n  pickbox approve {id}{flags}\nTo restore the files:\n  pickbox reject {id}{flags}{undo}\n"
     )
 }
 
 /// How to list the files of a hold, and the rule that lets such changes pass.
-pub(crate) fn exemption(session: &Session, hold: &HoldReport) -> String {
+pub(crate) fn exemption(session: &Session, flags: &str, hold: &HoldReport) -> String {
     let is_gone =
         |path: &RelPath| path_reports::is_absent_on(session.target(), &hold.node_id, path);
     let mut patterns = hold_rules::patterns(&held_files(session, hold), is_gone);
     if patterns.is_empty() {
         patterns.push(line_for(&hold.directory()).unwrap_or_else(|| "PATTERN".to_owned()));
     }
-    let rules =
-        patterns.iter().map(|it| format!("  pickbox rule set {} hold=never\n", shell_word(it)));
+    let rules = patterns
+        .iter()
+        .map(|it| format!("  pickbox rule set {} hold=never{flags}\n", shell_word(it)));
     format!(
-        "\nTo list all files of {0}:\n  pickbox held --files {0}\nIf such changes are routine there, as in a cache, \
+        "\nTo list all files of {0}:\n  pickbox held --files {0}{flags}\nIf such changes are routine there, as in a cache, \
          a spool or a directory of dumps, let these and later ones pass:\n{1}",
         hold.hold_id,
         rules.collect::<Vec<_>>().concat()
@@ -212,6 +216,25 @@ pub(crate) fn which<'a>(verb: &str, id: Option<&'a str>, all: bool) -> Result<&'
             "Pass either the id of one hold (`pickbox {verb} ID`), or --all for all holds of this node. \
              `pickbox held` lists the ids."
         ))),
+    }
+}
+
+/// The folder of the holds that `choice` means.
+pub(crate) fn folder_of_hold(shared: &SharedFlags, choice: &str) -> Result<Session, CliError> {
+    let has = |session: &Session| {
+        let own = own_holds(session)?;
+        // The last report of a node that is offline counts too: its hold may be the one that is meant.
+        let report = session.status()?;
+        let others = report.nodes.iter().filter(|node| node.node_id != report.node_id);
+        Ok(others.flat_map(|node| &node.vitals).flat_map(|it| &it.holds).any(|it| it.id == choice)
+            || !chosen(choice, own, Vec::new()).is_empty()
+            || !ServicePin::chosen(session, choice)?.is_empty())
+    };
+    let folders = HostFolders::of(shared, &[])?;
+    if choice.eq_ignore_ascii_case("all") {
+        folders.main_with("held changes", has)
+    } else {
+        folders.only_with(&format!("a hold {choice}"), has)
     }
 }
 
@@ -274,7 +297,7 @@ pub(crate) fn decide(
                      (--dry-run lists them first)."
                 )
             }));
-            show_text(&format!("{}\n", lines.join("\n")))?;
+            show_text(&advised(&format!("{}\n", lines.join("\n"))))?;
         }
     }
     Ok(Exit::Ok)
@@ -371,7 +394,7 @@ mod tests {
         let mut list = HoldList::default();
         list.add(&node("web2", Reached::No, 301));
         assert!(
-            list.text(summary).starts_with("No deletions are held on the nodes that answered,")
+            list.text("", summary).starts_with("No deletions are held on the nodes that answered,")
         );
         list.add(&node("web3", Reached::Silent, 301));
         list.add(&node("web4", Reached::Yes, 301));
@@ -379,7 +402,7 @@ mod tests {
         let ids: Vec<_> = list.holds.iter().map(|hold| hold.hold_id.as_str()).collect();
         assert_eq!((ids, list.gaps.len()), (vec!["web4-1", "web5-1"], 3));
         for gap in ["web2 is offline", "web3 does not answer", "web5 holds more"] {
-            assert!(list.text(summary).contains(gap), "{}", list.text(summary));
+            assert!(list.text("", summary).contains(gap), "{}", list.text("", summary));
         }
     }
 

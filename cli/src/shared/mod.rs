@@ -2,8 +2,12 @@
 
 pub(crate) mod disk_check;
 pub(crate) mod file_requests;
+pub(crate) mod folder_failure;
+pub(crate) mod folder_tokens;
+pub(crate) mod followed_path;
 pub(crate) mod history;
 pub(crate) mod holds;
+pub(crate) mod installed_folder;
 pub(crate) mod local_files;
 pub(crate) mod locked_command;
 pub(crate) mod max_pause;

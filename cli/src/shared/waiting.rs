@@ -9,7 +9,7 @@ use pickbox_admin::Code;
 use pickbox_admin::client::Target;
 use pickbox_admin::node::Scope;
 use pickbox_client::ask::with_client;
-use pickbox_client::{Access, Session, SharedFlags};
+use pickbox_client::{Access, PathTrace, Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{harmless, say, show};
 use pickbox_raft::terminal::shell_word;
@@ -53,8 +53,8 @@ impl Receivers {
         Ok(index)
     }
 
-    /// The sentence that says that they have the changes.
-    pub(crate) fn sentence(self, index: u64, below: &RelPath) -> String {
+    /// The sentence that says that they have the changes, up to an index if one is given.
+    pub(crate) fn sentence(self, index: Option<u64>, below: &RelPath) -> String {
         let of = if below.is_root() {
             String::new()
         } else {
@@ -62,7 +62,8 @@ impl Receivers {
         };
         let mirrors = if self.mirrors { " and mirror" } else { "" };
         let hooks = if self.hooks { ", and their hooks have run" } else { "" };
-        format!("Every member{mirrors} has all changes{of} up to index {index}{hooks}.\n")
+        let up_to = index.map(|index| format!(" up to index {index}")).unwrap_or_default();
+        format!("Every member{mirrors} has all changes{of}{up_to}{hooks}.\n")
     }
 }
 
@@ -114,28 +115,52 @@ pub(crate) fn flush_first(session: &Session, without: &str) -> Result<(), CliErr
     }
 }
 
-/// Calls `barrier` with the node and the path to wait for; the top of the folder if there is none. Returns that path too.
+/// The path to wait for; the top of the folder if there is none.
+pub(crate) fn awaited_path(session: &Session, path: Option<&str>) -> Result<RelPath, CliError> {
+    match path {
+        None => Ok(RelPath::root()),
+        Some("") => Err(CliError::Usage(
+            "PATH is empty. To wait for the whole folder, leave it out.".to_owned(),
+        )),
+        Some(word) => session.path(word, Access::Await),
+    }
+}
+
+/// Calls `barrier` with the node and the path to wait for. Returns that path too.
 pub(crate) fn in_folder(
+    session: &Session,
     shared: &SharedFlags,
     path: Option<&str>,
     barrier: impl Fn(&Session, &RelPath) -> Result<u64, CliError>,
 ) -> Result<(u64, RelPath), CliError> {
-    if path == Some("") {
-        let text = "PATH is empty. To wait for the whole folder, leave it out.";
-        return Err(CliError::Usage(text.to_owned()));
-    }
-    let session = Session::open(shared, path.as_slice())?;
-    let below = path.map(|path| session.path(path, Access::Await)).transpose()?;
-    let below = below.unwrap_or_default();
-    let result = barrier(&session, &below);
+    let below = awaited_path(session, path)?;
+    let result = barrier(session, &below);
     let is_denied = matches!(&result, Err(CliError::Refused { code: Code::Denied, .. }));
     if is_denied
         && session.is_default(shared)
         && let Some(own) = session.in_own_folder()?
     {
+        own.make_subject(shared);
+        own.name_default(shared);
         return Ok((barrier(&own, &below)?, below));
     }
+    session.name_default(shared);
     Ok((result?, below))
+}
+
+/// Warns of a path that the folder has never had, since waiting for it succeeds at once.
+pub(crate) fn warn_if_absent(session: &Session, below: &RelPath) {
+    if session.trace(below) == PathTrace::Absent {
+        warn_of_absent(session, below);
+    }
+}
+
+/// That warning.
+pub(crate) fn warn_of_absent(session: &Session, below: &RelPath) {
+    let path = session.name(below);
+    say(format_args!(
+        "pickbox: warning: {path} does not exist, and never existed as far as the recent history shows. Check the path."
+    ));
 }
 
 pub(crate) fn show_index(index: u64, json: bool) -> Result<Exit, CliError> {

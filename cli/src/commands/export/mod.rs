@@ -20,7 +20,7 @@ use pickbox_client::{Session, SharedFlags};
 use pickbox_copies::Shortfalls;
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{StandardOutput, is_terminal, is_watched, say, show_json};
-use pickbox_raft::terminal::{shell_path, shell_word};
+use pickbox_raft::terminal::shell_path;
 use pickbox_store::files::Index;
 use pickbox_store::name::RelPath;
 use pickbox_store::past::At;
@@ -41,7 +41,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 #[derive(Debug, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "export")]
 pub(crate) struct ExportArguments {
-    /// a directory or file in the folder; . is the whole folder
+    /// a directory or file in the folder; . is the whole folder even in a subdirectory, for which you pass "$PWD"
     #[argh(positional)]
     path: String,
 
@@ -87,7 +87,7 @@ pub(crate) fn export(arguments: &ExportArguments, shared: &SharedFlags) -> Resul
             return Err(CliError::Usage(format!(
                 "An archive is not written to a terminal. Redirect it, as in `pickbox export {} > export.tar`, \
                  or pass --to DIR.",
-                shell_word(word)
+                session.exact_word(word)
             )));
         }
         None => {

@@ -1,6 +1,8 @@
 //! The commands, as the documents print them: `docs/command-line.md`.
 
+mod advice;
 mod documents;
 mod entry_points;
 mod flags;
+mod several_folders;
 mod standpoint;

@@ -2,3 +2,4 @@
 
 pub(crate) mod hang;
 pub(crate) mod scripts;
+pub(crate) mod two_folders;
