@@ -13,7 +13,7 @@ use crate::protocol::refusal::{Code, Refusal, bad};
 /// The most keys in one request.
 const ITEMS_MAX: usize = 16;
 
-const USAGE: &str = "usage: RULE LIST [json], RULE SET key=value[,key=value] pattern, \
+const USAGE: &str = "usage: RULE LIST [json], RULE SET|RESTORE key=value[,key=value] pattern, \
                      RULE UNSET key[,key]|all pattern, or RULE CLAIM token pattern";
 
 /// Parses what follows `RULE`. The pattern comes last, so it needs no quotes.
@@ -30,6 +30,7 @@ pub(crate) fn parse_change(text: &[u8]) -> Result<RuleChange, Refusal> {
     };
     match verb.to_ascii_uppercase().as_slice() {
         b"SET" => Ok(RuleChange::Set(pattern()?, parse_list(list)?)),
+        b"RESTORE" => Ok(RuleChange::Restore(pattern()?, parse_list(list)?)),
         b"UNSET" if list.eq_ignore_ascii_case("all") => {
             Ok(RuleChange::Unset(pattern()?, Vec::new()))
         }
@@ -56,6 +57,9 @@ pub fn line(change: &RuleChange) -> String {
         RuleChange::Set(_, assignments) => {
             ("SET", assignments.iter().map(ToString::to_string).collect())
         }
+        RuleChange::Restore(_, assignments) => {
+            ("RESTORE", assignments.iter().map(ToString::to_string).collect())
+        }
         RuleChange::Claim(_, token) => ("CLAIM", vec![token.to_string()]),
         RuleChange::Unset(_, keys) if keys.is_empty() => ("UNSET", vec!["all".to_owned()]),
         RuleChange::Unset(_, keys) => {
@@ -78,7 +82,7 @@ pub(crate) fn fence_words(Fence { path, node }: &Fence) -> String {
     let place = if path.is_root() { "the folder".to_owned() } else { path.to_string() };
     format!(
         "only {node} may change {place}, so no change from this host counts there: make the change on {node}, or \
-         choose another writer with `pickbox rule set`"
+         choose another writer with `pickbox rule set PATTERN writer=NODE`"
     )
 }
 
@@ -103,7 +107,7 @@ pub(crate) fn refusal(reason: RuleRefusal) -> Refusal {
         RuleRefusal::Overlaps => Refusal::new(
             Code::Conflict,
             "a directory above or below this one has a writer already, so nothing was changed: `pickbox rule list` \
-             shows it, and `pickbox rule unset` removes it",
+             shows it, and `pickbox rule unset PATTERN writer` removes it",
         ),
         RuleRefusal::NoSuchNode => Refusal::new(
             Code::NotFound,

@@ -2,6 +2,7 @@
 
 use pickbox_admin::client::Target;
 use pickbox_host::exit::CliError;
+use pickbox_store::requests::Freshness;
 use pickbox_store::rules::RuleKey;
 use pickbox_store::why::RuleLine;
 
@@ -12,7 +13,20 @@ use crate::ask::{ask_ok, parse};
 /// # Errors
 /// If the node cannot be reached, or refuses.
 pub fn fetch_rules(target: impl Into<Target>) -> Result<Vec<RuleLine>, CliError> {
-    parse(&ask_ok(target, "RULE LIST json")?)
+    read_rules(target, Freshness::Fresh)
+}
+
+/// The same, or the rules as far as the node has the log.
+///
+/// # Errors
+/// If the node cannot be reached, or refuses.
+pub fn read_rules(
+    target: impl Into<Target>,
+    freshness: Freshness,
+) -> Result<Vec<RuleLine>, CliError> {
+    let line =
+        if freshness == Freshness::Local { "LOCAL RULE LIST json" } else { "RULE LIST json" };
+    parse(&ask_ok(target, line)?)
 }
 
 /// Why a folder with these rules should get `conflicts=hidden`, and the command; `None` if somebody has chosen.

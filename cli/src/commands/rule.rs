@@ -103,7 +103,7 @@ struct RuleChanged {
 fn done(change: &RuleChange) -> String {
     let pattern = shell_word(change.pattern().as_str());
     match change {
-        RuleChange::Set(_, all) => {
+        RuleChange::Set(_, all) | RuleChange::Restore(_, all) => {
             let all: Vec<_> = all.iter().map(ToString::to_string).collect();
             format!("set {} for {pattern} on all hosts", all.join(" and "))
         }

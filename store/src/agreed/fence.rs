@@ -98,7 +98,7 @@ impl Namespace<'_, '_> {
             self.rules().changed(&RuleChange::Set(pattern.clone(), vec![writer]))?
         } else {
             let rules = self.rules().changed(change)?;
-            self.check_writers(&rules)?;
+            self.check_writers(change, &rules)?;
             rules
         };
         self.state.rules = Arc::new(rules);
@@ -108,14 +108,15 @@ impl Namespace<'_, '_> {
     }
 
     /// Refuses rules that take a locked directory from its writer, or name a writer that does not exist.
-    fn check_writers(&self, rules: &RuleSet) -> Result<(), RuleRefusal> {
+    fn check_writers(&self, change: &RuleChange, rules: &RuleSet) -> Result<(), RuleRefusal> {
         let [old, new] = [self.rules(), rules].map(|it| it.writers().collect::<Vec<_>>());
         let mut added = new.iter().filter(|it| !old.contains(it));
         let mut changed = old.iter().filter(|it| !new.contains(it)).chain(added.clone());
         if changed.any(|(path, _)| self.locks().is_free(path, &[]).is_err()) {
             return Err(RuleRefusal::Locked);
         }
-        let are_known = added.all(|(_, writer)| self.is_member(&writer.node));
+        let are_known = matches!(change, RuleChange::Restore(..))
+            || added.all(|(_, writer)| self.is_member(&writer.node));
         are_known.then_some(()).ok_or(RuleRefusal::NoSuchNode)
     }
 

@@ -306,13 +306,18 @@ pub enum RuleChange {
     Unset(Pattern, Vec<RuleKey>),
     /// Makes the node that proposes this the writer, if the lock with this token is held on that path.
     Claim(Pattern, Index),
+    /// Like `Set`, but a writer need not be a member: a cluster that is restored from a backup begins with one host.
+    Restore(Pattern, Vec<Assignment>),
 }
 
 impl RuleChange {
     /// The pattern.
     #[must_use]
     pub fn pattern(&self) -> &Pattern {
-        let (Self::Set(pattern, _) | Self::Unset(pattern, _) | Self::Claim(pattern, _)) = self;
+        let (Self::Set(pattern, _)
+        | Self::Unset(pattern, _)
+        | Self::Claim(pattern, _)
+        | Self::Restore(pattern, _)) = self;
         pattern
     }
 
@@ -323,6 +328,7 @@ impl RuleChange {
             Self::Set(_, assignments) => assignments.iter().map(|it| it.key().level()).max(),
             Self::Unset(_, keys) => keys.iter().map(|key| key.level()).max(),
             Self::Claim(..) => Some(RuleKey::Writer.level()),
+            Self::Restore(..) => Some(Level::SERVICES),
         };
         highest.unwrap_or(Level::RULES)
     }
@@ -405,7 +411,7 @@ impl RuleSet {
     pub fn changed(&self, change: &RuleChange) -> Result<Self, RuleRefusal> {
         let mut after = self.clone();
         match change {
-            RuleChange::Set(pattern, assignments) => {
+            RuleChange::Set(pattern, assignments) | RuleChange::Restore(pattern, assignments) => {
                 for assignment in assignments.iter().cloned() {
                     if assignment.key() == RuleKey::Writer {
                         after.free_for_writer(pattern)?;
