@@ -180,13 +180,17 @@ fn files(
     let instance = &request.instance;
     let write = |path: PathBuf, text: String| SetupStep::Write { path, text };
     let mut steps = Vec::new();
-    let (pair, token): (Pair, _) = match entry {
+    let (pair, token): (Pair<'_>, _) = match entry {
         SetupMode::Found => (("bootstrap", true.into()), None),
         SetupMode::Join(token) => {
             (("token-file", instance.token().display().to_string().into()), Some(token))
         }
     };
-    steps.push(write(instance.settings(), settings::text(node, pair, instance)));
+    let mut text = settings::text(node, pair, instance);
+    for (key, value) in &request.further {
+        text = settings::with_value(&text, key, value.clone());
+    }
+    steps.push(write(instance.settings(), text));
     if let Some(token) = token {
         steps.push(SetupStep::WriteToken { path: instance.token(), owner, token: token.clone() });
     }
@@ -228,7 +232,7 @@ fn node(
     let dashboard = ports::dashboard(request.dashboard_port, found)?;
     let path = |path: &Path| path.display().to_string().into();
     let settings = |port: u16| {
-        let mut pairs: Vec<Pair> = vec![
+        let mut pairs: Vec<Pair<'_>> = vec![
             ("host", host.clone().into()),
             ("port", i64::from(port).into()),
             ("data-dir", path(folder)),
@@ -237,6 +241,7 @@ fn node(
         ];
         pairs.extend(work.as_deref().map(|work| ("work-dir", path(work))));
         pairs.extend(request.node_id.clone().map(|name| ("node-id", name.into())));
+        pairs.extend(request.further.iter().map(|(key, value)| (key.as_str(), value.clone())));
         settings::check(&pairs)
     };
     // With the same port on all hosts, each firewall needs only one rule.

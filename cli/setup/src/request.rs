@@ -57,6 +57,8 @@ pub(super) struct SetupRequest {
     pub(super) rejoin: bool,
     /// The daemon's flag for files that are in the folder before it joins.
     pub(super) existing_files: Option<&'static str>,
+    /// Further settings for a new node, which have no flag.
+    pub(super) further: toml::Table,
 }
 
 impl SetupRequest {
@@ -96,6 +98,7 @@ impl SetupRequest {
             dashboard_port: arguments.dashboard_port,
             rejoin: arguments.rejoin,
             existing_files,
+            further: toml::Table::new(),
         })
     }
 }

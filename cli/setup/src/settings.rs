@@ -13,27 +13,29 @@ use toml::Value;
 const HEAD: &str = "# Written by `pickbox setup`";
 
 /// A line of the file: a key and its value.
-pub(super) type Pair = (&'static str, Value);
+pub(super) type Pair<'a> = (&'a str, Value);
 
 /// The settings, parsed as the daemon does.
 ///
 /// # Errors
 /// With [`CliError::Usage`], with the words of the command line.
-pub(super) fn check(pairs: &[Pair]) -> Result<DaemonOptions, CliError> {
+pub(super) fn check(pairs: &[Pair<'_>]) -> Result<DaemonOptions, CliError> {
     let mut words = Vec::new();
-    for (key, value) in pairs {
-        words.push(format!("--{key}"));
-        match value {
-            Value::Boolean(_) => {}
-            Value::String(text) => words.push(text.clone()),
-            other => words.push(other.to_string()),
+    for (key, values) in pairs {
+        for value in values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice) {
+            words.push(format!("--{key}"));
+            match value {
+                Value::Boolean(_) => {}
+                Value::String(text) => words.push(text.clone()),
+                other => words.push(other.to_string()),
+            }
         }
     }
     Configuration::read(&words, Some("none"))?.check(&["pickbox", "setup"])
 }
 
 /// The text of the file. `entry` is how the node becomes a member.
-pub(super) fn text(options: &DaemonOptions, entry: Pair, instance: &Instance) -> String {
+pub(super) fn text(options: &DaemonOptions, entry: Pair<'_>, instance: &Instance) -> String {
     let path = |path: &std::path::Path| Value::String(path.display().to_string());
     let pairs = [
         ("node-id", Value::String(options.node_id.as_str().to_owned())),

@@ -31,6 +31,7 @@ use crate::commands::fsck::FsckArguments;
 use crate::commands::get::GetArguments;
 use crate::commands::held::HeldArguments;
 use crate::commands::hook::arguments::HookArguments;
+use crate::commands::host::HostArguments;
 use crate::commands::lock::LockArguments;
 use crate::commands::log::LogArguments;
 use crate::commands::ls::ListArguments;
@@ -135,6 +136,7 @@ pub(crate) enum ToolCommand {
     Reject(RejectArguments),
     Doctor(DoctorArguments),
     Setup(SetupArguments),
+    Host(HostArguments),
     Mirror(MirrorArguments),
     Script(ScriptArguments),
     Completions(CompletionsArguments),

@@ -16,6 +16,7 @@ pub(crate) mod fsck;
 pub(crate) mod get;
 pub(crate) mod held;
 pub(crate) mod hook;
+pub(crate) mod host;
 pub(crate) mod lock;
 pub(crate) mod log;
 pub(crate) mod ls;

@@ -18,6 +18,7 @@ use pickbox_raft::token::Token;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
+use crate::shared::folder_tokens;
 use crate::shared::request_word::one_word;
 
 /// Create, list or revoke join tokens. A token lets a new host join the cluster, or become a mirror.
@@ -57,6 +58,9 @@ struct Create {
     /// how many hosts the token admits: at most 32 members, or 1024 mirrors (default 1)
     #[argh(option, arg_name = "n")]
     uses: Option<u32>,
+    /// create a token for each folder of this host, for `pickbox host apply`
+    #[argh(switch)]
+    all_folders: bool,
 
     /// write the token to this new file, which only you can read, instead of printing it
     #[argh(option, short = 'o', arg_name = "file")]
@@ -78,6 +82,11 @@ struct Revoke {
 }
 
 pub(crate) fn run(arguments: &TokenArguments, shared: &SharedFlags) -> Result<Exit, CliError> {
+    if let Action::Create(it) = &arguments.action
+        && it.all_folders
+    {
+        return create_for_all(it, shared);
+    }
     let directory =
         if let Action::Create(it) = &arguments.action { it.mirror.as_deref() } else { None };
     let session = Session::open(shared, directory.as_slice())?;
@@ -94,37 +103,66 @@ struct Created<'a> {
     token: Option<&'a str>,
 }
 
-fn create(arguments: &Create, session: &Session, form: Output) -> Result<Exit, CliError> {
-    let Create { node, ttl, mirror, uses, output } = arguments;
-    let target = session.target();
-    let terms = mirror.as_deref().map(|dir| mirror_terms(dir, session)).transpose()?;
-    // Version 0.2.0 does not know the word.
-    let uses = &uses.filter(|uses| *uses != 1).map(|uses| uses.to_string());
-    let ttl = &ttl.map(|seconds| format!("{seconds}s"));
-    let mut line = if terms.is_some() { "MIRROR TOKEN" } else { "TOKEN CREATE" }.to_owned();
-    for (word, value) in [("for", node), ("ttl", ttl), ("uses", uses)] {
-        if let Some(value) = value {
-            line.extend([" ", word, " ", one_word(value)?]);
-        }
-    }
-    line.extend(terms.as_ref().map(|terms| path_words(&terms.directory)));
-    // The file comes before the token: a token that cannot be saved would have to be revoked.
-    let file = output.as_deref().map(NewFile::create).transpose()?;
-    let token = match ask::ask_ok(target, &line) {
-        Ok(answer) => Zeroizing::new(format!("{answer}\n")),
-        Err(error) => {
-            if let Some(file) = file {
-                file.discard();
+impl Create {
+    /// The request for one token.
+    fn line(&self, terms: Option<&MirrorTerms>) -> Result<String, CliError> {
+        let Self { node, ttl, uses, .. } = self;
+        // Version 0.2.0 does not know the word.
+        let uses = &uses.filter(|uses| *uses != 1).map(|uses| uses.to_string());
+        let ttl = &ttl.map(|seconds| format!("{seconds}s"));
+        let mut line = if terms.is_some() { "MIRROR TOKEN" } else { "TOKEN CREATE" }.to_owned();
+        for (word, value) in [("for", node), ("ttl", ttl), ("uses", uses)] {
+            if let Some(value) = value {
+                line.extend([" ", word, " ", one_word(value)?]);
             }
-            return Err(error);
         }
-    };
-    let printed = file.is_none().then_some(token.as_str());
-    file.map(|file| file.write(&token)).transpose()?;
-    match form {
-        Output::Json => show_json(&Created { token: printed.map(str::trim_end) })?,
-        Output::People => show(printed.unwrap_or_default().as_bytes())?,
+        line.extend(terms.map(|terms| path_words(&terms.directory)));
+        Ok(line)
     }
+
+    /// Prints what `make` returns, or writes it to the file.
+    fn deliver(
+        &self,
+        form: Output,
+        make: impl FnOnce() -> Result<Zeroizing<String>, CliError>,
+    ) -> Result<Zeroizing<String>, CliError> {
+        // The file comes before the token: a token that cannot be saved would have to be revoked.
+        let file = self.output.as_deref().map(NewFile::create).transpose()?;
+        let token = match make() {
+            Ok(token) => token,
+            Err(error) => {
+                if let Some(file) = file {
+                    file.discard();
+                }
+                return Err(error);
+            }
+        };
+        let printed = file.is_none().then_some(token.as_str());
+        file.map(|file| file.write(&token)).transpose()?;
+        match form {
+            Output::Json => show_json(&Created { token: printed.map(str::trim_end) })?,
+            Output::People => show(printed.unwrap_or_default().as_bytes())?,
+        }
+        Ok(token)
+    }
+}
+
+fn create_for_all(arguments: &Create, shared: &SharedFlags) -> Result<Exit, CliError> {
+    if shared.chooses_node() || arguments.mirror.is_some() {
+        return Err(CliError::Usage(
+            "--all-folders cannot be combined with --folder, --addr or --mirror.".to_owned(),
+        ));
+    }
+    let line = arguments.line(None)?;
+    arguments.deliver(shared.output(), || folder_tokens::create(&line))?;
+    Ok(Exit::Ok)
+}
+
+fn create(arguments: &Create, session: &Session, form: Output) -> Result<Exit, CliError> {
+    let terms = arguments.mirror.as_deref().map(|dir| mirror_terms(dir, session)).transpose()?;
+    let line = arguments.line(terms.as_ref())?;
+    let token = arguments
+        .deliver(form, || Ok(Zeroizing::new(ask::ask_ok(session.target(), &line)? + "\n")))?;
     if let Some(terms) = terms {
         say(format_args!(
             "pickbox: the token admits {terms}. On each host, run `pickbox setup DIR --token-file FILE`, or `pickbox mirror` without systemd."

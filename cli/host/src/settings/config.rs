@@ -358,6 +358,14 @@ fn parse(text: &str) -> Result<Vec<Setting>, ConfigError> {
     Ok(settings)
 }
 
+/// Checks the name and the value of each setting in a text, but not how they go together.
+///
+/// # Errors
+/// With the first mistake.
+pub fn check_values(text: &str) -> Result<(), String> {
+    parse(text).map(drop).map_err(|flaw| flaw.text)
+}
+
 /// What `--port 1 --check-config` prints for a file with this text, or the error message: for fuzzing.
 ///
 /// # Errors

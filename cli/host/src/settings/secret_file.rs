@@ -22,6 +22,14 @@ const BYTES_MAX: u64 = 4096;
 /// When the file cannot be read, is no plain file or too large, belongs to a user other than root and the own
 /// one, or is open to others.
 pub fn read(path: &Path) -> Result<Vec<u8>, CliError> {
+    read_up_to(path, BYTES_MAX)
+}
+
+/// Reads a file with several secrets.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_up_to(path: &Path, bytes_max: u64) -> Result<Vec<u8>, CliError> {
     if path.to_str().and_then(Token::parse).is_some() {
         return Err(CliError::Usage("--token-file takes the name of a file, not the token itself: other users can read command lines.".to_owned()));
     }
@@ -31,9 +39,9 @@ pub fn read(path: &Path) -> Result<Vec<u8>, CliError> {
     let file = File::open(path).map_err(failed())?;
     // The metadata of the open file, not of what has its name by now.
     let stat = file.metadata().map_err(failed())?;
-    if !stat.is_file() || stat.len() > BYTES_MAX {
+    if !stat.is_file() || stat.len() > bytes_max {
         return Err(CliError::Usage(format!(
-            "{shown} is not a token file: it is not a regular file, or it is over {BYTES_MAX} bytes."
+            "{shown} is not a token file: it is not a regular file, or it is over {bytes_max} bytes."
         )));
     }
     let own = rustix::process::geteuid().as_raw();
@@ -52,7 +60,7 @@ pub fn read(path: &Path) -> Result<Vec<u8>, CliError> {
         )));
     }
     let mut secret = Vec::new();
-    file.take(BYTES_MAX).read_to_end(&mut secret).map_err(failed())?;
+    file.take(bytes_max).read_to_end(&mut secret).map_err(failed())?;
     Ok(plain(secret))
 }
 

@@ -48,6 +48,7 @@ fn request(folder: &str, entry: Option<SetupMode>) -> SetupRequest {
         dashboard_port: None,
         rejoin: false,
         existing_files: None,
+        further: toml::Table::new(),
     }
 }
 

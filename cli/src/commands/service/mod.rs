@@ -14,7 +14,10 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_client::SharedFlags;
 use pickbox_host::exit::{CliError, Exit};
 
+pub(crate) use self::add::saved::{SavedData, SavedService};
 pub(crate) use self::dependents::{Departure, before_departure};
+pub(crate) use self::local::data::{has_entries, open_directory, private_directory};
+pub(crate) use self::transcript::Transcript;
 pub(crate) use self::withdraw::before_undo;
 
 /// Give a service standbys, and list, move, stop or start such services. A service runs on one host at a time. If that host

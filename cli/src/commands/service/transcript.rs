@@ -8,15 +8,15 @@ use serde::Serialize;
 #[derive(Debug, Default, Serialize)]
 pub(crate) struct Transcript {
     #[serde(skip)]
-    pub(super) is_json: bool,
-    pub(super) dry_run: bool,
-    pub(super) steps: Vec<String>,
-    pub(super) warnings: Vec<String>,
-    pub(super) results: Vec<String>,
+    pub(crate) is_json: bool,
+    pub(crate) dry_run: bool,
+    pub(crate) steps: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+    pub(crate) results: Vec<String>,
 }
 
 impl Transcript {
-    pub(super) fn plan(&mut self, title: &str, steps: Vec<String>) {
+    pub(crate) fn plan(&mut self, title: &str, steps: Vec<String>) {
         self.print(&format!("{title}:"));
         for step in steps {
             self.print(&format!("  {step}"));
@@ -24,17 +24,17 @@ impl Transcript {
         }
     }
 
-    pub(super) fn warn(&mut self, text: String) {
+    pub(crate) fn warn(&mut self, text: String) {
         say(format_args!("Warning: {text}"));
         self.warnings.push(text);
     }
 
-    pub(super) fn result(&mut self, text: String) {
+    pub(crate) fn result(&mut self, text: String) {
         self.print(&text);
         self.results.push(text);
     }
 
-    pub(super) fn finish(&self) -> Result<(), CliError> {
+    pub(crate) fn finish(&self) -> Result<(), CliError> {
         if self.is_json { show_json(self) } else { Ok(()) }
     }
 

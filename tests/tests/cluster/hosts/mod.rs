@@ -7,6 +7,7 @@ mod clones;
 mod identity;
 mod names;
 mod partitions;
+mod saved_setup;
 mod stalls;
 
 use std::fs;

@@ -53,8 +53,12 @@ impl Addition {
                 .chain(self.owner_warning())
                 .collect());
         }
-        let mut warnings = self.check_data(&survey)?;
-        if self.note.mount.is_some() {
+        let mut warnings = if self.is_restored {
+            Vec::from_iter(self.unused_data_warning())
+        } else {
+            self.check_data(&survey)?
+        };
+        if self.note.mount.is_some() && !self.is_restored {
             self.check_privacy()?;
             warnings.extend(self.check_room(survey.bytes)?);
         }
@@ -76,13 +80,13 @@ impl Addition {
         ))
     }
 
-    /// Files that arrive before their account exists get another owner. For `StateDirectory=`, systemd corrects that.
+    /// The unit may name another user here, or owners may go by number. For `StateDirectory=`, systemd corrects that.
     fn owner_warning(&self) -> Option<String> {
         let place = self.note.place();
         let owner = place.metadata().ok()?.uid();
         (![0, owner].contains(&self.unit.uid) && !self.unit.creates_data).then(|| format!(
-            "{} does not belong to the service's user on this host, perhaps because it arrived before that account \
-             existed. Compare its owners with those on the first host: the service may be unable to write here.",
+            "{} does not belong to the service's user on this host. Does the unit have the same user on each host? \
+             Compare its owners with those on the first host: the service may be unable to write here.",
             place.display()
         ))
     }

@@ -2,6 +2,7 @@
 
 mod checks;
 mod placement;
+pub(super) mod saved;
 mod steps;
 mod unit_check;
 
@@ -11,10 +12,12 @@ use std::time::Duration;
 
 use argh::{ArgsInfo, FromArgs};
 use pickbox_admin::StatusReport;
+use pickbox_admin::advice::Place;
 use pickbox_admin::service_words::trouble_words;
 use pickbox_client::SharedFlags;
 use pickbox_host::exit::CliError;
 use pickbox_host::text::duration;
+use pickbox_host::text::subject;
 use pickbox_raft::terminal::shell_path;
 use pickbox_setup::NodeService;
 use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceRecord};
@@ -24,7 +27,7 @@ use self::unit_check::CheckedUnit;
 use super::control::{TIMEOUT, after};
 use super::local::node::LocalNode;
 use super::local::note::{Note, Stage};
-use super::local::settings::OwnFlags;
+use super::local::settings::{self, OwnFlags};
 use super::local::{self, data};
 use super::lookup::FoundService;
 use super::remove::{Intent, Removal};
@@ -99,7 +102,10 @@ struct Addition {
     role: Role,
     /// `--data`, without symlinks.
     data: PathBuf,
-    flags: OwnFlags,
+    /// The text of the supervisor's settings.
+    settings: String,
+    /// Whether the first host takes the data that is in the folder already, from a backup.
+    is_restored: bool,
     timeout: Duration,
 }
 
@@ -117,6 +123,12 @@ impl AddService {
         for warning in warnings {
             transcript.warn(warning);
         }
+        if self.flags() != OwnFlags::default() && addition.note.units.is_supervised() {
+            transcript.warn(format!(
+                "a changed --ttl, --no-cuts or --max-pause applies when {} is restarted.",
+                addition.note.units.supervisor()
+            ));
+        }
         if !self.dry_run
             && let Err(error) = addition.carry_out(&mut transcript)
         {
@@ -127,12 +139,29 @@ impl AddService {
 
     fn prepare(&self, name: &str, shared: &SharedFlags) -> Result<Addition, CliError> {
         let data = checks::data_directory(&self.data)?;
-        let Placement { node, note, record } = Placement::find(name, &data, shared)?;
-        if note.stage == Stage::Stopped && !self.dry_run {
+        let placement = Placement::find(name, &data, shared)?;
+        if placement.note.stage == Stage::Stopped && !self.dry_run {
             // An interruption in this step can leave a linked unit without its link.
-            note.units.disable()?;
+            placement.note.units.disable()?;
         }
-        let unit = CheckedUnit::of(&note.units.service(), &data)?;
+        let settings = settings::text(name, &placement.note.place(), self.flags());
+        Addition::new(placement, data, settings, self.timeout)
+    }
+
+    fn flags(&self) -> OwnFlags {
+        OwnFlags { ttl: self.ttl, no_cuts: self.no_cuts, max_pause: self.max_pause }
+    }
+}
+
+impl Addition {
+    fn new(
+        placement: Placement,
+        data: PathBuf,
+        settings: String,
+        timeout: Duration,
+    ) -> Result<Self, CliError> {
+        let Placement { node, note, record } = placement;
+        let unit = CheckedUnit::of(&note.units.service(), &data, &[])?;
         let daemon = NodeService::of(&node.installed).ok_or_else(|| {
             CliError::Cluster(format!(
                 "{} is not installed. Run `pickbox setup` first.",
@@ -141,7 +170,7 @@ impl AddService {
         })?;
         let status = node.status()?;
         let role = Role::of(&status.node_id, record.as_ref());
-        Ok(Addition {
+        Ok(Self {
             node,
             daemon,
             status,
@@ -149,13 +178,12 @@ impl AddService {
             unit,
             role,
             data,
-            flags: OwnFlags { ttl: self.ttl, no_cuts: self.no_cuts, max_pause: self.max_pause },
-            timeout: self.timeout,
+            settings,
+            is_restored: false,
+            timeout,
         })
     }
-}
 
-impl Addition {
     fn daemon_uid(&self) -> u32 {
         self.node.installed.state_dir.metadata().map_or(0, |it| it.uid())
     }
@@ -168,12 +196,7 @@ impl Addition {
 
     fn carry_out(&mut self, transcript: &mut Transcript) -> Result<(), CliError> {
         let service = self.register(transcript)?;
-        if self.flags != OwnFlags::default() && self.note.units.is_supervised() {
-            transcript.warn(format!(
-                "a changed --ttl, --no-cuts or --max-pause applies when {} is restarted.",
-                self.note.units.supervisor()
-            ));
-        }
+
         for step in self.steps() {
             self.perform(step)?;
         }
@@ -182,7 +205,7 @@ impl Addition {
         transcript.result(match record.running() {
             Some(turn) if turn.node == self.status.node_id => format!("{name} runs on this host, with its data in {}.", self.note.place().display()),
             Some(turn) => format!("{name} runs on {}, and this host stands by.", turn.node),
-            None => format!("{name} is stopped, and this host stands by. To start it: pickbox service start {name}"),
+            None => format!("{name} is stopped, and this host stands by. To start it: pickbox service start {name}{flags}", flags = subject::adviser().flags(Place::Here)),
         });
         if let Some(aside) = data::asides(&self.data).last() {
             transcript.result(format!(
@@ -190,7 +213,7 @@ impl Addition {
                 aside.display()
             ));
         }
-        if record.hosts.len() == 1 {
+        if record.hosts.len() == 1 && !self.is_restored {
             transcript.result(format!(
                 "To add a standby, run this on another host: pickbox service add {name} --data {}",
                 shell_path(&self.data)
@@ -226,6 +249,7 @@ impl Addition {
             }
         } else if self.note.stage == Stage::Planned
             && self.note.mount.is_some()
+            && !self.is_restored
             && (planned == Role::Further || self.note.place().exists())
         {
             return Err(CliError::Cluster(format!(

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use pickbox_client::SharedFlags;
 use pickbox_host::exit::CliError;
+use pickbox_host::text::subject;
 use pickbox_store::name::{Name, RelPath};
 use pickbox_store::services::{ServiceOrder, ServiceRecord};
 
@@ -52,6 +53,7 @@ impl Placement {
     }
 
     fn resume(known: Note, data: &Path, nodes: Vec<LocalNode>) -> Result<Self, CliError> {
+        subject::set_folder(&known.folder);
         let name = &known.units.name;
         let has_data = |node: &LocalNode| match &known.mount {
             Some(point) => point == data,
@@ -79,6 +81,7 @@ impl Placement {
 
     fn begin(name: &str, data: &Path, nodes: Vec<LocalNode>) -> Result<Self, CliError> {
         let node = choose_node(name, data, nodes)?;
+        subject::set_folder(&node.folder);
         let (records, inside) = (node.records()?, node.directory_at(data));
         let mount = inside.is_none().then(|| data.to_owned());
         let directory = match (named(&records, name), inside) {
@@ -107,7 +110,7 @@ fn is_present(record: &ServiceRecord) -> bool {
     record.order != ServiceOrder::Removed
 }
 
-fn named<'a>(records: &'a [ServiceRecord], name: &str) -> Option<&'a ServiceRecord> {
+pub(super) fn named<'a>(records: &'a [ServiceRecord], name: &str) -> Option<&'a ServiceRecord> {
     records.iter().find(|it| it.name.as_deref() == Some(name) && is_present(it))
 }
 

@@ -33,7 +33,7 @@ impl Addition {
         let steps = [
             (is_plain && !is_first).then_some(Step::Receive),
             is_plain.then_some(Step::Stop),
-            (is_plain && is_first && mounts).then_some(Step::Copy),
+            (is_plain && is_first && mounts && !self.is_restored).then_some(Step::Copy),
             (mounts && !is_mount_point(&self.data)).then_some(Step::SetAside),
             mounts.then_some(Step::Mount),
             is_first.then_some(Step::Send),
@@ -150,10 +150,7 @@ impl Addition {
         if !units::exists(&units.supervisor())? && !template.exists() {
             write_file(&template, &supervisor_unit()?)?;
         }
-        write_file(
-            &settings::path_of(&units.name),
-            &settings::text(&units.name, &self.note.place(), self.flags),
-        )?;
+        write_file(&settings::path_of(&units.name), &self.settings)?;
         self.note.write_drop_in()?;
         units.disable()?;
         units.start_supervisor()?;

@@ -1,6 +1,6 @@
 //! Checks that a unit could run on this host, and on the data of another one.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use pickbox_client::physical;
 use pickbox_host::exit::CliError;
@@ -21,9 +21,12 @@ pub(super) struct CheckedUnit {
 }
 
 impl CheckedUnit {
-    pub(super) fn of(unit: &str, data: &Path) -> Result<Self, CliError> {
+    /// The program may be missing if it is in `data`, or in a folder that is `awaited`.
+    pub(super) fn of(unit: &str, data: &Path, awaited: &[PathBuf]) -> Result<Self, CliError> {
         let found = UnitProperties::read(unit, PROPERTIES)?;
-        if let Some(why) = objection(unit, &found).or_else(|| missing_program(&found, data)) {
+        if let Some(why) =
+            objection(unit, &found).or_else(|| missing_program(&found, data, awaited))
+        {
             return Err(CliError::Usage(format!("{unit} cannot be added: {why}.")));
         }
         let number = |database: &str, name: &str| {
@@ -58,7 +61,7 @@ fn objection(unit: &str, found: &UnitProperties) -> Option<String> {
     })
 }
 
-fn missing_program(found: &UnitProperties, data: &Path) -> Option<String> {
+fn missing_program(found: &UnitProperties, data: &Path, awaited: &[PathBuf]) -> Option<String> {
     let program = Path::new(found.get("ExecStart").strip_prefix("{ path=")?.split(" ; ").next()?);
     let sees_host = [
         "RootDirectory",
@@ -74,7 +77,8 @@ fn missing_program(found: &UnitProperties, data: &Path) -> Option<String> {
     let is_missing = sees_host
         && program.is_absolute()
         && !program.exists()
-        && !physical(program).starts_with(data);
+        && !physical(program).starts_with(data)
+        && !awaited.iter().any(|it| physical(program).starts_with(it));
     is_missing.then(|| format!("its program {} is missing. Install it first", program.display()))
 }
 

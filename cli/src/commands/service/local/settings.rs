@@ -49,6 +49,16 @@ pub(crate) fn text(name: &str, place: &Path, flags: OwnFlags) -> String {
     changed(&read(name), place, flags)
 }
 
+/// The flags of `pickbox own` that the settings have.
+pub(crate) fn options(name: &str) -> String {
+    value(&read(name), "OPTIONS").unwrap_or_default()
+}
+
+/// The settings with this directory and exactly these flags.
+pub(crate) fn text_with(name: &str, place: &Path, options: &str) -> String {
+    with_value(&with_value(&read(name), "DIRECTORY", &place.to_string_lossy()), "OPTIONS", options)
+}
+
 pub(crate) fn delete(name: &str) -> Result<(), CliError> {
     super::remove_file(&path_of(name))
 }

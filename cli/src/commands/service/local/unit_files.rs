@@ -14,7 +14,7 @@ use super::units::turn_off;
 
 /// The directory of the admin's units.
 pub(crate) const UNITS: &str = "/etc/systemd/system";
-const DROP_IN: &str = "pickbox-data.conf";
+pub(crate) const DROP_IN: &str = "pickbox-data.conf";
 const HEAD: &str =
     "# Written by `pickbox service add`, and deleted by `pickbox service remove`.\n[Unit]\n";
 

@@ -95,6 +95,11 @@ impl Units {
         state(&self.supervisor()).is_ok_and(|it| is_enabled(&it) || is_active(&it))
     }
 
+    /// Whether the supervisor runs now, and after a reboot.
+    pub(crate) fn is_supervisor_active(&self) -> bool {
+        state(&self.supervisor()).is_ok_and(|it| is_enabled(&it) && is_active(&it))
+    }
+
     pub(crate) fn start_supervisor(&self) -> Result<(), CliError> {
         keep_sockets_in_use(&self.service(), &self.sockets)?;
         systemctl(&["enable", "--now", &self.supervisor()]).map(drop)

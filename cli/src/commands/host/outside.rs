@@ -1,0 +1,117 @@
+//! The files outside the folders that commands name, and an archive of them.
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use pickbox_client::physical;
+use pickbox_hooks::state_directory::replace_file;
+use pickbox_host::exit::CliError;
+use pickbox_raft::terminal::shell_path;
+
+/// A new host makes its own files in these directories (file-hierarchy(7)).
+const VOLATILE: [&str; 6] = ["/dev", "/proc", "/run", "/sys", "/var/cache", "/var/log"];
+/// Packages install the files in these, except below `/usr/local`.
+const PACKAGED: [&str; 4] = ["/usr", "/bin", "/sbin", "/lib"];
+/// These describe one machine. Unpacked on another, they would keep it from booting, or make it a clone.
+const OF_MACHINE: [&str; 12] = [
+    "/etc/crypttab",
+    "/etc/fstab",
+    "/etc/group",
+    "/etc/gshadow",
+    "/etc/hostname",
+    "/etc/hosts",
+    "/etc/machine-id",
+    "/etc/passwd",
+    "/etc/resolv.conf",
+    "/etc/shadow",
+    "/var/lib/pickbox",
+    "/var/lib/pickbox-mirrors",
+];
+/// How many shells within shells are looked into.
+const DEPTH_MAX: usize = 3;
+const OTHERS_ENTER: u32 = 0o001;
+
+/// The absolute paths in a word of a command. The word may be a line for a shell, or a flag with its value. Files that a
+/// shell writes to are left out.
+fn paths_in(word: &str, depth: usize) -> Vec<PathBuf> {
+    let value = word.split_once('=').map_or(word, |(_, value)| value);
+    let spellings = [word, value.trim_matches([';', '&', '|', '<', '(', ')', '@'])];
+    let mut paths: Vec<_> =
+        spellings.into_iter().filter(|it| it.starts_with('/')).map(PathBuf::from).collect();
+    if depth < DEPTH_MAX {
+        let mut is_output = false;
+        for inner in shlex::split(word).unwrap_or_default() {
+            if !is_output && inner != word {
+                paths.extend(paths_in(&inner, depth + 1));
+            }
+            is_output = inner.ends_with('>');
+        }
+    }
+    paths
+}
+
+/// The existing files that these words name, except those below the directories that Pickbox `brings` to a host.
+pub(super) fn named_files(words: &[String], brings: &[PathBuf]) -> Vec<PathBuf> {
+    let mut files = BTreeSet::new();
+    for path in words.iter().flat_map(|word| paths_in(word, 0)).filter(|it| it.is_file()) {
+        let is_within =
+            |top: &Path| path.starts_with(top) || physical(&path).starts_with(physical(top));
+        if !VOLATILE.iter().map(Path::new).chain(brings.iter().map(PathBuf::as_path)).any(is_within)
+        {
+            files.extend((path.is_symlink() && !is_packaged(&path)).then(|| physical(&path)));
+            files.insert(path);
+        }
+    }
+    files.into_iter().collect()
+}
+
+/// Whether a new host should get this file from a package rather than as a copy.
+pub(super) fn is_packaged(path: &Path) -> bool {
+    PACKAGED.iter().any(|it| path.starts_with(it)) && !path.starts_with("/usr/local")
+}
+
+/// Whether a copy of this file can replace that of a new host.
+pub(super) fn can_be_copied(path: &Path) -> bool {
+    !is_packaged(path) && !OF_MACHINE.iter().any(|it| path.starts_with(it))
+}
+
+/// Writes a tar archive that only root can read.
+pub(super) fn archive(files: &[&Path], to: &Path) -> Result<(), CliError> {
+    let mut entries = BTreeSet::new();
+    for &file in files {
+        // A secret may be private only through a directory above it.
+        let is_private = |it: &&Path| it.metadata().is_ok_and(|it| it.mode() & OTHERS_ENTER == 0);
+        entries.extend(file.ancestors().filter(is_private).chain([file]));
+    }
+    let output = Command::new("tar")
+        .args(["--create", "--file=-", "--no-recursion", "--files-from=/dev/null", "--"])
+        .args(entries)
+        .output()
+        .map_err(CliError::local("Cannot run tar"))?;
+    if !output.status.success() {
+        return Err(CliError::Cluster(format!(
+            "The archive was not written: {}",
+            String::from_utf8_lossy(&output.stderr).trim()
+        )));
+    }
+    replace_file(to, &output.stdout)
+        .map_err(CliError::local(format!("Cannot write {}", shell_path(to))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn inputs_are_found_through_shells_and_flags_but_outputs_are_not() {
+        let paths = paths_in(
+            "sh -c '/bin/check --config=/etc/a </etc/b; cat \"/etc/c d\" >> /out 2>/err'",
+            0,
+        );
+        let found = ["/bin/check", "/etc/a", "/etc/b", "/etc/c d", "/out", "/err"]
+            .map(|it| paths.contains(&it.into()));
+        assert_eq!(found, [true, true, true, true, false, false]);
+    }
+}
