@@ -33,6 +33,7 @@
 //! [`Admin::run`] is the loop. Then there are [`files`], the file API; [`http`] with the [`dashboard`] and the
 //! [`monitor`] port; [`status`], the report behind `STATUS`; and [`client`], the other end of a connection.
 
+pub mod advice;
 pub mod client;
 pub mod dashboard;
 pub mod files;

@@ -21,6 +21,7 @@ use super::{
     EntryAnswer, FileCommand, HANDLES_MAX, HistoryPage, Listing, LockReport, Mode, NamedEntry,
     READ_BYTES_MAX, Terms, key_words,
 };
+use crate::advice::path_word;
 use crate::protocol::answer;
 use crate::protocol::node::{Freshness, Lookup, Reply, Request};
 use crate::protocol::refusal::{Code, Refusal};
@@ -530,11 +531,15 @@ fn opened(
         Some(Entry { body: Body::Directory, .. }) => {
             return Err(Refusal::new(
                 Code::IsADirectory,
-                format!("{path} is a directory: use `pickbox ls` to see its contents"),
+                format!(
+                    "{path} is a directory: use `pickbox ls {}` to see its contents",
+                    path_word(&path)
+                ),
             ));
         }
         Some(Entry { body: Body::Symlink { .. }, .. }) => {
-            let text = format!("{path} is a symlink: `pickbox stat` shows its target");
+            let text =
+                format!("{path} is a symlink: `pickbox stat {}` shows its target", path_word(&path));
             return Err(Refusal::new(Code::NotAFile, text));
         }
     };

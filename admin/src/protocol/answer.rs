@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use pickbox_types::terminal::escaped;
 use serde::Serialize;
 
+use crate::advice::{Adviser, inert};
 use crate::json as wire_json;
 use crate::protocol::command::Form;
 use crate::protocol::node::{Piece, Reply};
@@ -62,6 +63,7 @@ FLUSH [timeout SECONDS] [path PATH]  wait until earlier changes in this node's f
 WAIT [N] [all] [timeout SECONDS] [path PATH]  wait until all changes up to index N (default: now) are in this node's
                           folder, or with all in every member's folder; answers OK N. With PATH, other files do not count
 HOOK SET {json}|CLEAR name  report the state of a hook on this host, or that it was removed
+HOOK FORGET name node       stop expecting a hook on a host
 OPEN path r|w|rw|a [create] [exclusive]  open one version of a file; answers OK handle size version index sha256
 READ handle offset length  answers OK n, a newline, and n raw bytes
 WRITE handle offset length  write the raw bytes that follow the line
@@ -124,7 +126,9 @@ pub(crate) fn refusal(reason: &Refusal) -> Vec<u8> {
 
 fn render_reply(reply: &Reply, form: Form) -> Result<String, Refusal> {
     match (reply, form) {
-        (Reply::Status(report), Form::Text) => Ok(report.to_text()),
+        (Reply::Status(report), Form::Text) => {
+            Ok(report.clone().advised(&Adviser::of(report)).to_text())
+        }
         (Reply::Status(report), Form::Json) => json(report).map(|text| format!("{text}\n")),
         (Reply::Status(report), Form::MembersText) => Ok(report.members_text()),
         (Reply::Status(report), Form::MembersJson) => {
@@ -154,9 +158,9 @@ fn render_reply(reply: &Reply, form: Form) -> Result<String, Refusal> {
         (Reply::Rules(list), Form::Text) => Ok(rules::list_text(list)),
         (Reply::Rules(list), _) => json(list).map(|text| format!("OK {text}\n")),
         (Reply::Paused(before), _) => {
-            let before = before
-                .as_ref()
-                .map(|(node, why)| format!("; this replaces a pause requested on {node}: {why}"));
+            let before = before.as_ref().map(|(node, why)| {
+                format!("; this replaces a pause requested on {node}: {}", inert(why))
+            });
             let before = escaped(before.as_deref().unwrap_or_default());
             Ok(format!(
                 "OK paused: no changes are sent or written to the folder until RESUME{before}\n"

@@ -42,7 +42,9 @@ fn parse_change(json: &[u8]) -> Result<ServiceChange, Refusal> {
         {
             Err(refusal(ServiceRefusal::BadName))
         }
-        ServiceAction::Move(node) if node.len() > SERVICE_NAME_BYTES_MAX => {
+        ServiceAction::Move(node) | ServiceAction::Forget(node)
+            if node.len() > SERVICE_NAME_BYTES_MAX =>
+        {
             Err(refusal(ServiceRefusal::NoSuchNode))
         }
         _ => Ok(change),
@@ -108,7 +110,7 @@ pub(crate) fn refusal(reason: ServiceRefusal) -> Refusal {
              it again there",
         ),
         ServiceRefusal::Stopped => {
-            (Code::Blocked, "the service is stopped: run `pickbox service start` first")
+            (Code::Blocked, "the service is stopped: run `pickbox service start NAME` first")
         }
         ServiceRefusal::Restoring => (
             Code::Blocked,
@@ -116,11 +118,11 @@ pub(crate) fn refusal(reason: ServiceRefusal) -> Refusal {
              shows how to take it back",
         ),
         ServiceRefusal::NotStopped => {
-            (Code::Blocked, "the service is not stopped: run `pickbox service stop` first")
+            (Code::Blocked, "the service is not stopped: run `pickbox service stop NAME` first")
         }
         ServiceRefusal::Removed => (
             Code::Blocked,
-            "the service was removed from the cluster: run `pickbox service remove` on its remaining hosts",
+            "the service was removed from the cluster: run `pickbox service remove NAME` on its remaining hosts",
         ),
     };
     Refusal::new(code, text)

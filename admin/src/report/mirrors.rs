@@ -2,6 +2,7 @@
 
 use pickbox_types::mirror_status::MirrorStatus;
 
+use crate::advice::{Adviser, Place};
 use crate::report::status::StatusReport;
 use crate::text::table::{Side, table};
 
@@ -45,7 +46,7 @@ pub fn mirror_table<'a>(mirrors: impl IntoIterator<Item = &'a MirrorStatus>) -> 
 impl StatusReport {
     /// The table of the mirrors; `None` if there are none. Of many, those that are not current come first.
     #[must_use]
-    pub fn mirrors_text(&self) -> Option<String> {
+    pub fn mirrors_text(&self, adviser: &Adviser) -> Option<String> {
         if self.mirrors.is_empty() || self.is_removed {
             return None;
         }
@@ -58,7 +59,8 @@ impl StatusReport {
         shown.sort_by_key(is_current);
         let rows = mirror_table(shown.into_iter().take(SUMMARY_ROWS_MAX));
         Some(format!(
-            "{rows}{current} of {count} mirrors are current; `pickbox mirrors` lists all\n"
+            "{rows}{current} of {count} mirrors are current; `pickbox mirrors{}` lists all\n",
+            adviser.flags(Place::Here)
         ))
     }
 }

@@ -11,6 +11,7 @@ use pickbox_types::status::Hindered;
 use pickbox_types::terminal::{escaped, shell_word};
 use serde::{Deserialize, Serialize};
 
+use crate::advice::Adviser;
 use crate::report::history::HistoryExtent;
 use crate::report::node_report::NodeReport;
 use crate::report::problems::Problem;
@@ -445,7 +446,7 @@ impl StatusReport {
         // No line is empty: in a session an empty line ends the answer.
         let mut text = self.verdict_text() + &self.nodes_text();
         text.extend(self.hooks_text());
-        text.extend(self.mirrors_text());
+        text.extend(self.mirrors_text(&Adviser::of(self)));
         text.extend(self.writers_text());
         // Writing to a String cannot fail.
         let _ = self.write_lines(&mut text);

@@ -7,6 +7,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::advice::Adviser;
 use crate::report::node_report::NodeReport;
 use crate::report::problems::{Problem, ProblemKind, of_hook, of_members};
 use crate::report::status::{Role, StatusReport};
@@ -66,11 +67,14 @@ impl StatusReport {
         } else {
             let of_members = of_members(&self);
             self.drop_lost_standbys(&of_members);
-            [of_members, self.writer_problems(), of_data, of_mirrors].concat()
+            let missing = self.missing_services(&of_members);
+            [of_members, self.writer_problems(), missing, of_data, of_mirrors].concat()
         };
         self.verdict = ClusterVerdict::of(self.reasons.iter().map(|problem| problem.kind));
         self.upgrade = self.upgrade_words();
-        self.escaped()
+        // Not every client may know the path of the folder.
+        let adviser = Adviser { folder: None, ..Adviser::of(&self) };
+        self.escaped().summarized(&adviser)
     }
 
     /// The verdict without the problems of mirrors and services.
@@ -141,7 +145,9 @@ mod tests {
         let own = OverdueWork { for_ms: 1, what: WorkKind::Proposing, detail: None };
         for late in [None, Some(own)] {
             report.nodes[2].vitals.as_mut().unwrap().late = late;
-            assert_eq!(judge(&report).1, [Problem::new(ProblemKind::Late, "node3", "stalled")]);
+            let judged = report.clone().judged();
+            assert_eq!(ids(&judged), ["late,member=node3"]);
+            assert_eq!(judged.reasons[0].to_string(), "node3: stalled");
         }
         report.nodes[2].reached = Reached::No;
         assert_eq!(ids(&report.judged()), ["unreachable,member=node3"]);

@@ -6,9 +6,17 @@ use pickbox_types::why::{
     VersionSummary, WhyReport, error_words,
 };
 
+use crate::advice::{Adviser, inert};
+
 /// The sentences, a line each; each line ends with a newline.
 #[must_use]
 pub fn text(report: &WhyReport) -> String {
+    advised_text(report, &Adviser::default())
+}
+
+/// The same, with the commands completed for a reader.
+#[must_use]
+pub fn advised_text(report: &WhyReport, adviser: &Adviser) -> String {
     let mut lines = vec![format!("{} on {}", report.path, report.node)];
     match (&report.agreed, &report.deleted) {
         (Some(agreed), _) => lines.extend(agreed_lines(agreed)),
@@ -23,7 +31,9 @@ pub fn text(report: &WhyReport) -> String {
         }
     }
     lines.push(disk_line("In this folder", &report.here));
-    lines.extend(reason_lines(&report.here));
+    lines.extend(
+        reason_lines(&report.here).map(|line| adviser.message_about(Some(&report.node), &line)),
+    );
     lines.extend(report.rules.iter().map(|RuleLine { pattern, key, value }| {
         format!("The rule {key}={value} applies to it, through the pattern {pattern}")
     }));
@@ -33,7 +43,10 @@ pub fn text(report: &WhyReport) -> String {
             continue;
         };
         lines.push(other_line(name, report.agreed.as_ref(), facts));
-        lines.extend(reason_lines(facts).map(|line| format!("{name}: {line}")));
+        lines.extend(
+            reason_lines(facts)
+                .map(|line| format!("{name}: {}", adviser.message_about(Some(name), &line))),
+        );
     }
     // Ignore rules, names of programs and the texts of other nodes are not to be trusted.
     lines.iter().map(|line| escaped(line).into_owned() + "\n").collect()
@@ -123,11 +136,13 @@ fn other_line(name: &str, agreed: Option<&Agreed>, facts: &NodeFacts) -> String 
 }
 
 fn programs(by: &[Program], hidden: bool) -> String {
-    let mut names: Vec<String> =
-        by.iter().map(|program| format!("{} (pid {})", program.name, program.pid)).collect();
+    let mut names: Vec<String> = by
+        .iter()
+        .map(|program| format!("{} (pid {})", inert(&program.name), program.pid))
+        .collect();
     if names.is_empty() && hidden {
         return "a process that the daemon is not allowed to see (to identify it, run `pickbox \
-             why` on that host as root or as the user of the process)"
+             why PATH` on that host as root or as the user of the process)"
             .to_owned();
     }
     if hidden {
@@ -199,7 +214,7 @@ fn reason(reason: &Reason) -> String {
         Reason::Held(id) => held_deletion(id),
         Reason::HeldOverwrite(id) => held_overwrite(id),
         Reason::Ignored { file, line, pattern } => {
-            format!("It is ignored because of line {line} of {file} ({pattern}).")
+            format!("It is ignored because of line {line} of {file} ({}).", inert(pattern))
         }
         Reason::StaysIgnored => STAYS_IGNORED.to_owned(),
         Reason::Special(path) => {
@@ -229,12 +244,12 @@ fn reason(reason: &Reason) -> String {
         }
         Reason::Content(why) => format!("It is waiting: {why}."),
         Reason::CopyOf(path) => format!(
-            "It is a conflict copy of {path}. Choose a version with `pickbox resolve`, or \
+            "It is a conflict copy of {path}. Choose a version with `pickbox resolve PATH --take SIDE`, or \
              merge the two by hand and delete the copy."
         ),
         Reason::Copies(paths) => {
             format!(
-                "It has conflict copies: {}. Choose a version with `pickbox resolve`.",
+                "It has conflict copies: {}. Choose a version with `pickbox resolve PATH --take SIDE`.",
                 paths.join(", ")
             )
         }

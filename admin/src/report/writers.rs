@@ -4,7 +4,7 @@ use pickbox_types::services::HostTrouble;
 use pickbox_types::writers::WriterStatus;
 
 use crate::report::node_report::Reached;
-use crate::report::problems::{Problem, ProblemKind, of_service};
+use crate::report::problems::{Problem, ProblemKind, of_absent_host, of_service};
 use crate::report::service_words::{cut_words, lag_words, state_word, turn_words};
 use crate::report::status::StatusReport;
 use crate::table::table;
@@ -58,11 +58,22 @@ impl StatusReport {
         all
     }
 
+    /// The hosts that lack a service, except those whose other problems keep them from standing by.
+    pub(super) fn missing_services(&self, problems: &[Problem]) -> Vec<Problem> {
+        let hosts = self
+            .nodes
+            .iter()
+            .filter(|node| !problems.iter().any(|it| it.bars_takeover_by(&node.node_id)));
+        hosts
+            .flat_map(|host| self.writers.iter().filter_map(|it| of_absent_host(it, host)))
+            .collect()
+    }
+
     fn missing_writer(&self, status: &WriterStatus) -> Option<Problem> {
         let WriterStatus { directory, writer, .. } = status;
         let text = format!(
             "no host can change {directory}, because its writer {writer} is no member: choose another one with \
-             `pickbox rule set`, or remove the rule"
+             `pickbox rule set PATTERN writer=NODE`, or remove the rule"
         );
         let is_member = self.members.iter().any(|member| member.node_id == *writer);
         (!is_member).then(|| Problem::new(ProblemKind::WriterMissing, &self.node_id, text))

@@ -71,13 +71,14 @@ impl Node for FakeNode {
             | Request::FinishUpgrade
             | Request::ChangeRules(_)
             | Request::ChangeService(_)
+            | Request::ForgetHook(_)
             | Request::PauseService(_)
             | Request::Mirror(_) => {
                 ticket.answer(Ok(Reply::Committed { index: 5 }));
             }
             Request::Flush { .. } => ticket.answer(Ok(Reply::UpTo { index: 7 })),
             Request::Services(_) => ticket.answer(Ok(Reply::Services(Vec::new()))),
-            Request::Rules => ticket.answer(Ok(Reply::Rules(Vec::new()))),
+            Request::Rules(_) => ticket.answer(Ok(Reply::Rules(Vec::new()))),
             Request::Forget(..) => ticket.answer(Ok(Reply::Forgotten(Box::default()))),
             Request::SetHook(_) | Request::ClearHook(_) => ticket.answer(Ok(Reply::HookNoted)),
             Request::HeldFiles(..) | Request::IgnoredFiles(_) => {

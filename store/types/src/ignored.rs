@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use crate::advice::inert;
 use crate::content_id::INLINE_BYTES_MAX;
 use crate::name::{Name, RelPath};
 use crate::pattern::{Glob, PatternError};
@@ -89,7 +90,7 @@ impl fmt::Display for RuleRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.line {
             0 => write!(f, "{}, which is still being fetched", self.file),
-            line => write!(f, "{}:{line} '{}'", self.file, self.pattern),
+            line => write!(f, "{}:{line} '{}'", self.file, inert(&self.pattern)),
         }
     }
 }

@@ -29,6 +29,7 @@
 //! ask of the store. [`breaker`] and [`data_loss`] decide when mass deletions are held.
 
 pub mod access_list;
+pub mod advice;
 pub mod alarm;
 pub mod brake;
 pub mod breaker;
@@ -47,6 +48,7 @@ pub mod git_index;
 pub mod hasher;
 pub mod history_rows;
 pub mod history_status;
+pub mod hook_roster;
 pub mod hook_status;
 pub mod ignored;
 pub mod interim;
@@ -86,6 +88,7 @@ pub mod status;
 pub mod thinning;
 pub mod time;
 pub mod transfers;
+pub mod turnover;
 pub mod unreleased;
 pub mod why;
 pub mod writers;

@@ -6,6 +6,7 @@ use std::fmt::{self, Display as _};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::advice;
 use crate::short_bytes::ShortBytes;
 
 /// Longest name of one directory entry in bytes (`NAME_MAX`, limits.h).
@@ -47,10 +48,14 @@ impl fmt::Display for NameError {
 impl std::error::Error for NameError {}
 
 /// Writes text as it is. Control characters, other characters that a terminal or log could misread,
-/// and invalid UTF-8 become `\xNN`.
+/// and invalid UTF-8 become `\xNN`. So does a backtick that would make the name look like [advice].
 fn write_shown(bytes: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     for chunk in bytes.utf8_chunks() {
-        for char in chunk.valid().chars() {
+        for (at, char) in chunk.valid().char_indices() {
+            if chunk.valid().get(at..).is_some_and(advice::starts_command) {
+                f.write_str(advice::INERT_BACKTICK)?;
+                continue;
+            }
             let mut buffer = [0; 4];
             let text = char.encode_utf8(&mut buffer);
             // `escape_debug` escapes a combining mark only at the start, hence the `a`. It always

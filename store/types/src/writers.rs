@@ -101,7 +101,7 @@ pub enum Unreplicated {
 impl fmt::Display for Unreplicated {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Ignored => "it is ignored: remove the line that `pickbox why` shows from its .pickboxignore",
+            Self::Ignored => "it is ignored: remove the line that `pickbox why PATH` shows from its .pickboxignore",
             Self::NoDirectory => {
                 "it is a file or a symlink, or lies behind one: keep the data in a real directory of the folder, and \
                  pass that one to `pickbox own`"

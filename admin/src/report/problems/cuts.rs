@@ -65,7 +65,7 @@ fn cause_and_remedy(trouble: Option<CutTrouble>) -> &'static str {
              --max-pause if the host or its disk is slow"
         }
         Some(CutTrouble::Unreadable) => {
-            ", because some files cannot be read or replicated: fix what `pickbox why` reports for them, or add them to \
+            ", because some files cannot be read or replicated: fix what `pickbox why PATH` reports for them, or add them to \
              .pickboxignore"
         }
         Some(CutTrouble::BusyDatabase) => {

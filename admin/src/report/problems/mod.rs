@@ -8,6 +8,7 @@ mod hooks;
 mod members;
 mod mirrors;
 mod services;
+mod summary;
 
 use std::fmt;
 
@@ -15,10 +16,10 @@ pub use pickbox_types::problem_kind::ProblemKind;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::cuts::of_cuts;
-pub use self::hooks::of_hook;
+pub use self::hooks::{of_hook, of_hooks};
 pub(super) use self::members::of_members;
 pub use self::mirrors::of_mirrors;
-pub(super) use self::services::of_service;
+pub(super) use self::services::{of_absent_host, of_service};
 
 /// Something that needs attention. Daemons up to 0.3.0 send only the first three fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +41,12 @@ pub struct Problem {
     pub hold: Option<String>,
     /// The directory with a writer that it is about.
     pub directory: Option<String>,
+    /// What is wrong in a few words, without the host.
+    pub summary: String,
+    /// What to do in a few words. It names the host if `command` is for a certain one.
+    pub action: String,
+    /// The command line for that, if there is one.
+    pub command: Option<String>,
 }
 
 impl Problem {

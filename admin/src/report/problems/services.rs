@@ -5,8 +5,14 @@ use pickbox_types::terminal::shell_word;
 use pickbox_types::writers::WriterStatus;
 
 use super::{Problem, ProblemKind};
+use crate::report::node_report::{NodeReport, Reached};
 use crate::report::service_words::{trouble_words, turn_words};
 use crate::report::status::StatusReport;
+
+/// The time for a supervisor to stand by again after the admin has moved or stopped its service.
+const STANDS_AGAIN_MS: u64 = 10_000;
+/// A supervisor whose directory is so far behind does not stand by.
+const BEHIND_MS: u64 = 10_000;
 
 /// All of them, still without their directory.
 pub(in crate::report) fn of_service(report: &StatusReport, status: &WriterStatus) -> Vec<Problem> {
@@ -32,6 +38,48 @@ pub(in crate::report) fn of_service(report: &StatusReport, status: &WriterStatus
         .collect()
 }
 
+/// The problem of a host that is meant to have a service, and neither runs it nor stands by.
+pub(in crate::report) fn of_absent_host(
+    status: &WriterStatus,
+    host: &NodeReport,
+) -> Option<Problem> {
+    let (record, node) = (status.service.as_ref()?, &host.node_id);
+    let state = match record.hosts.get(node)? {
+        Some(HostTrouble::Replaced) => "is missing since the host was replaced: run",
+        None if is_absent(status, record, host) => {
+            "neither runs nor stands by: start its supervisor there, or read its messages. If it is not set up, run"
+        }
+        _ => return None,
+    };
+    let (directory, name) = (&status.directory, shell_word(status.label()));
+    let text = format!(
+        "the service in {directory} {state} `pickbox host apply FILE` on {node}, or add the service there again. If it \
+         is no longer wanted there, run `pickbox service remove {name} --node {node}`"
+    );
+    Some(Problem {
+        directory: Some(directory.clone()),
+        ..Problem::new(ProblemKind::ServiceMissing, node, text)
+    })
+}
+
+fn is_absent(status: &WriterStatus, record: &ServiceRecord, host: &NodeReport) -> bool {
+    let node = &host.node_id;
+    let is_there = status.standbys.contains(node) || status.is_running && status.writer == *node;
+    let is_behind =
+        status.lag_ms.get(node).is_some_and(|ms| *ms >= BEHIND_MS && Some(*ms) > status.unsent_ms);
+    // Each of these is a problem of its own, or becomes one.
+    let is_explained = is_behind
+        || host.reached != Reached::Yes
+        || matches!(status.state, Some(ServiceState::Adding | ServiceState::Failing));
+    // Both times are from the clock of that host.
+    let now_ms = host.vitals.as_ref().map_or(0, |it| it.wall_ms);
+    let is_returning = record.turns.iter().rfind(|turn| turn.node == *node).is_some_and(|turn| {
+        matches!(turn.end, Some(TurnEnd::Moved | TurnEnd::Stopped))
+            && turn.ended_ms.is_some_and(|ms| ms.abs_diff(now_ms) < STANDS_AGAIN_MS)
+    });
+    !(is_there || is_explained || is_returning)
+}
+
 fn failing_text(status: &WriterStatus) -> Option<String> {
     if status.state != Some(ServiceState::Failing) {
         return None;
@@ -55,8 +103,8 @@ fn down_text(status: &WriterStatus) -> Option<String> {
         Some(ServiceState::Stopped) => return None,
         Some(ServiceState::Adding) => format!("let `pickbox service add` finish on {writer}, or run it again there"),
         _ if let Some(ServiceOrder::Restoring { whole_at, .. }) = status.service.as_ref().map(|it| &it.order) => format!(
-            "a restore has not finished. If it was interrupted, run it again on {writer}, or take it back in the \
-             folder there with `pickbox restore {} --at @{whole_at} --exact`",
+            "a restore has not finished. If it was interrupted, run it again on {writer}, or take it back with \
+             `pickbox restore {} --at @{whole_at} --exact` on {writer}",
             shell_word(format!("./{directory}"))
         ),
         _ if is_unsent && !status.standbys.is_empty() => {
@@ -81,6 +129,7 @@ fn of_host(status: &WriterStatus, node: &str, trouble: HostTrouble) -> Option<Pr
     let (directory, name) = (&status.directory, shell_word(status.label()));
     let advice = match trouble {
         _ if status.is_running && status.writer == node => return None,
+        HostTrouble::Replaced => return None,
         // That problem says it for all hosts.
         HostTrouble::FailedToStart if status.state == Some(ServiceState::Failing) => return None,
         HostTrouble::LeftBehind => {

@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use pickbox_raft::core::ids::NodeId;
+use pickbox_types::advice::inert;
 
 use crate::engine::cluster::pause_order::{Order, Pause};
 use crate::engine::cluster::peer_requests::PeerRequest;
@@ -130,7 +131,7 @@ impl Engine {
     /// The line of STATUS about a pause: its origin, time and reason, and the number of waiting changes.
     pub(in crate::engine) fn pause_trouble(&self) -> Option<String> {
         let Order { at_ms, node, why } = &self.cluster.pause.order;
-        let why = why.as_ref()?;
+        let why = inert(why.as_ref()?);
         let minutes = self.wall_now_ms().saturating_sub(*at_ms) / 60_000;
         let since = match minutes {
             0 => "less than a minute ago".to_owned(),

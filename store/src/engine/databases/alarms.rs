@@ -140,7 +140,7 @@ impl Loser {
              from now on, are replicated as {copy}. To keep them, stop the program, run `pickbox flush` and \
              `pickbox resolve {} --take theirs` at the top of the folder, and start it again",
             used_by(user.iter()),
-            shell_word(path.as_bytes())
+            shell_word(format!("./{path}"))
         )
     }
 }

@@ -87,7 +87,8 @@ fn advice(repository: &RelPath, steps: &[Recovery], tables: &[RelPath]) -> Strin
     };
     let mut commands: Vec<_> = steps.iter().take(REFS_MAX).map(command).collect();
     if steps.len() <= REFS_MAX {
-        commands.extend(tables.iter().map(|table| format!("pickbox rm {}", word(table))));
+        let remove = |table| format!("pickbox rm {}", shell_word(format!("./{table}")));
+        commands.extend(tables.iter().map(remove));
     }
     let what = if steps.len() == 1 { "update of a ref was" } else { "updates of refs were" };
     format!(

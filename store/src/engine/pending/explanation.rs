@@ -370,7 +370,7 @@ impl Explanation {
             Quarantined::Commits => {
                 let text = "a program commits to the previous version of this SQLite database, in WORK-DIR/quarantine, \
                      and no other host has these rows";
-                let action = "stop the program; they then become a conflict copy, which `pickbox resolve --take theirs` keeps";
+                let action = "stop the program; they then become a conflict copy, which `pickbox resolve PATH --take theirs` keeps";
                 Self {
                     health: HealthRule::Alarm,
                     ..Self::new(Reason::FormerOpen, text).action(action).open()

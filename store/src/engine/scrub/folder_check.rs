@@ -100,6 +100,11 @@ impl Engine {
             self.out.push_back(Outgoing::Watch(WatchRequest::Flush(check.barrier)));
             check.due_ms = now_ms + ASK_AGAIN_MS;
         }
+        if is_over {
+            for alarm in self.account_alarms() {
+                self.scrubs.problems.add(alarm.text);
+            }
+        }
         self.scrubs.folder_check = (!is_over).then_some(check);
         Ok(())
     }
@@ -266,7 +271,7 @@ impl Engine {
                     "{path}: differed from the replicated log ({how}) and was synchronized again"
                 )),
                 Compared::Changing | Compared::Differs(_) => self.scrubs.problems.add(format!(
-                    "{path}: differs from the replicated log ({how}) and is not repaired yet: see `pickbox why`"
+                    "{path}: differs from the replicated log ({how}) and is not repaired yet: see `pickbox why PATH`"
                 )),
             }
         }
