@@ -24,7 +24,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.member }} and another node have different file indexes (root digests)"
-          description: "Run `pickbox status` on each node. The node that differs from the majority reports what to do."
+          description: "Run `pickbox status --folder {{ $labels.cluster }}` on each node. The node that differs from the majority reports what to do."
       - alert: PickboxDiskFull
         expr: max by (cluster, member) (pickbox_problem{kind="disk-full"})
         labels: {severity: critical}
@@ -36,7 +36,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Changes of {{ $labels.member }} are held as {{ $labels.hold }}"
-          description: "Unusually many files were deleted or overwritten. Review them with `pickbox held`, then approve or reject the change."
+          description: "Unusually many files were deleted or overwritten. Review them with `pickbox held --folder {{ $labels.cluster }}`, then approve or reject the change."
       - alert: PickboxMemberUnreachable
         expr: pickbox_problem{kind="unreachable"}
         for: 5m
@@ -64,7 +64,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Changes cannot be written to the folder on {{ $labels.member }}"
-          description: "`pickbox status` on that node lists the files and what to do."
+          description: "`pickbox status --folder {{ $labels.cluster }}` on that node lists the files and what to do."
       - alert: PickboxAlarm
         expr: >-
           max by (cluster, kind, member, mirror, directory) (pickbox_problem{
@@ -74,14 +74,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ or $labels.member $labels.mirror "The cluster" }} needs attention: {{ $labels.kind }}'
-          description: "`pickbox status` describes the problem."
+          description: "`pickbox status --folder {{ $labels.cluster }}` describes the problem."
       - alert: PickboxServiceDown
         expr: max by (cluster, directory) (pickbox_problem{kind=~"service-down|service-failing"})
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The service in {{ $labels.directory }} is down or keeps failing"
-          description: "`pickbox service list` shows how its last turns ended."
+          description: "`pickbox service list --folder {{ $labels.cluster }}` shows how its last turns ended."
       - alert: PickboxNoStandby
         expr: max by (cluster, directory) (pickbox_problem{kind="no-standby"})
         for: 5m
@@ -95,28 +95,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The cuts of the service in {{ $labels.directory }} need attention: {{ $labels.kind }}"
-          description: "`pickbox status` names the files and what to do."
+          description: "`pickbox status --folder {{ $labels.cluster }}` names the files and what to do."
       - alert: PickboxHookFailing
         expr: max by (cluster, kind, member, mirror, hook) (pickbox_problem{kind=~"hook-.*"})
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "The hook {{ $labels.hook }} is failing on {{ or $labels.member $labels.mirror }}: {{ $labels.kind }}"
-          description: "Its service may still use the previous files. `pickbox status` shows the error and what to do."
+          description: "Its service may still use the previous files. `pickbox status --folder {{ $labels.cluster }}` shows the error and what to do."
       - alert: PickboxMirrorFailing
         expr: max by (cluster, mirror) (pickbox_problem{kind="mirror-failing"})
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "The mirror {{ $labels.mirror }} cannot follow the cluster"
-          description: "Its files may be outdated. `pickbox status` shows the error."
+          description: "Its files may be outdated. `pickbox status --folder {{ $labels.cluster }}` shows the error."
       - alert: PickboxMirrorOffline
         expr: max by (cluster, mirror) (pickbox_problem{kind="mirror-offline"})
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "The mirror {{ $labels.mirror }} is offline"
-          description: "Its files may be outdated. Start it, or remove it with `pickbox mirrors revoke`."
+          description: "Its files may be outdated. Start it, or remove it with `pickbox mirrors revoke {{ $labels.mirror }} --folder {{ $labels.cluster }}`."
       - alert: PickboxUnwatched
         expr: max by (cluster, member) (pickbox_problem{kind="unwatched"})
         for: 10m

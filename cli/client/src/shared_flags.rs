@@ -1,16 +1,15 @@
 //! The flags that all commands which ask a node have in common.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use argh::{ArgsInfo, FromArgs};
-use pickbox_raft::terminal::{shell_path, shell_word};
 
 use crate::ask::Output;
 
 /// The flags that choose a node and the form of the output.
-#[derive(Debug, Default, FromArgs, ArgsInfo)]
+#[derive(Clone, Debug, Default, FromArgs, ArgsInfo)]
 pub struct SharedFlags {
-    /// the replicated folder to work on: its name or its path (default: the folder that contains the
+    /// the replicated folder to work on: its name, its path or its cluster's id (default: the folder that contains the
     /// path you pass or the working directory, otherwise that of the node at 127.0.0.1:9001)
     #[argh(option, arg_name = "name")]
     pub folder: Option<String>,
@@ -34,18 +33,6 @@ impl SharedFlags {
     #[must_use]
     pub fn for_address(addr: &str, json: bool) -> Self {
         Self { addr: Some(addr.to_owned()), json, ..Self::default() }
-    }
-
-    /// The flags that choose the same node in a suggested command, each after a space. `folder` is the folder that
-    /// was chosen on this host.
-    pub(super) fn for_suggestion(&self, folder: Option<&Path>) -> String {
-        let node = match (&self.addr, folder) {
-            (Some(addr), _) => Some(format!(" --addr {}", shell_word(addr))),
-            (None, folder) => folder.map(|folder| format!(" --folder {}", shell_path(folder))),
-        };
-        let token =
-            self.token_file.as_ref().map(|file| format!(" --token-file {}", shell_path(file)));
-        node.into_iter().chain(token).collect()
     }
 
     /// Whether a flag names the folder or the node.

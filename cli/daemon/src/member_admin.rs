@@ -303,7 +303,7 @@ fn not_admitted(refusal: ChangeRefusal) -> Refusal {
             Code::TooMany,
             format!(
                 "there are already {TOKENS_MAX} join tokens, which is the limit; `pickbox token list` shows them, and \
-                 `pickbox token revoke` ends one early"
+                 `pickbox token revoke ID` ends one early"
             ),
         ),
         ChangeRefusal::NotListed => (

@@ -28,7 +28,7 @@ pub fn run(
         output::show(configuration.report(&options).as_bytes())?;
         return Ok(Exit::Ok.into());
     }
-    pickbox_host::logging::start(options.log_level);
+    pickbox_host::logging::start(options.log_level, &options.data_dir);
     for warning in &warnings {
         log::warn!("event=settings warning={warning:?}");
     }

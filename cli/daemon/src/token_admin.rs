@@ -70,7 +70,7 @@ impl KeyAdmin {
                 Code::TooMany,
                 format!(
                     "all join tokens together can have {TOKENS_MAX} uses, and they have {valid}; ask for fewer, \
-                     or revoke one with `pickbox token revoke`"
+                     or revoke one with `pickbox token revoke ID`"
                 ),
             ));
         }

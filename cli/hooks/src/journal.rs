@@ -3,6 +3,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
+use pickbox_admin::advice::inert;
 use pickbox_client::ask::fetch_status;
 use pickbox_client::hook_reports;
 use pickbox_host::exit::CliError;
@@ -14,6 +15,7 @@ use pickbox_store::hook_status::{
 
 use crate::backlog::LogPlace;
 use crate::hook::{Hook, HookHost, backoff};
+use crate::removals;
 use crate::reporter::HookReporter;
 use crate::state_directory::{HookMemory, HookStateDirectory, LoggedRun};
 
@@ -155,7 +157,12 @@ impl<'a> HookJournal<'a> {
         }
         let count = same.map_or(0, |former| former.count) + 1;
         let pause = if is_waiting { LOOK_AGAIN } else { backoff(count) };
-        say(format_args!("hook {}: {text}. Next try in {} s.", self.hook.name, pause.as_secs()));
+        say(format_args!(
+            "hook {}: {}. Next try in {} s.",
+            self.hook.name,
+            inert(&text),
+            pause.as_secs()
+        ));
         (record.logged.failed, record.logged.error) = (Some(step), Some(text.clone()));
         self.memory.failure = Some(HookFailure { step, index, count, text });
         (self.memory.runs, self.memory.failures) = (self.memory.runs + 1, self.memory.failures + 1);
@@ -204,8 +211,12 @@ impl<'a> HookJournal<'a> {
     pub(super) fn close_for_good(self) {
         let hook = self.hook;
         self.close();
-        // `pickbox hook remove` tries again and reports an error; a transient hook is soon forgotten anyway.
-        let _ = hook_reports::clear(&hook.target, &hook.name);
+        if hook.host == HookHost::Foreground {
+            // If this fails, the daemon soon forgets it anyway.
+            let _ = hook_reports::clear(&hook.target, &hook.name);
+        } else if let Err(error) = removals::announce(&hook.target, &hook.name) {
+            say(format_args!("hook {}: {error}", hook.name));
+        }
     }
 }
 

@@ -1,10 +1,14 @@
 //! The loop of an `--on-status` hook.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use pickbox_admin::StatusReport;
+use pickbox_admin::advice::Adviser;
 use pickbox_client::ask::with_client;
 use pickbox_host::exit::CliError;
+use pickbox_host::installed::mark::adviser_of;
+use pickbox_host::installed::undone::undone_folders;
 use pickbox_host::text::output::harmless;
 use pickbox_host::text::time_text;
 use pickbox_raft::clock;
@@ -43,8 +47,9 @@ pub(super) fn notify(launcher: &HookLauncher<'_>, journal: &mut HookJournal<'_>)
         if let Some(notice) = pending.as_mut().filter(|_| request.is_some()) {
             (notice.request, notice.due) = (request, clock::now());
         }
-        if pending.is_none() {
-            let report = look(launcher).map(StatusReport::with_kinds);
+        if pending.is_none()
+            && let Some(report) = look(launcher, request.is_some())
+        {
             if let Ok(report) = &report {
                 node.clone_from(&report.node_id);
             }
@@ -56,7 +61,7 @@ pub(super) fn notify(launcher: &HookLauncher<'_>, journal: &mut HookJournal<'_>)
             if is_owed || !summary.events_since(notified).is_empty() {
                 let folder = hook.folder.clone().unwrap_or_default();
                 let subject = summary.subject(notified, &format!("{} on {node}", folder.display()));
-                let body = body(&summary, notified, &report);
+                let body = body(&summary, notified, report, hook.folder.as_deref());
                 pending = Some(StatusNotice { summary, subject, body, request, due: clock::now() });
             } else {
                 journal.remember(|memory| memory.notified = summary);
@@ -72,15 +77,30 @@ pub(super) fn notify(launcher: &HookLauncher<'_>, journal: &mut HookJournal<'_>)
     }
 }
 
-fn look(launcher: &HookLauncher<'_>) -> Result<StatusReport, CliError> {
-    with_client(&launcher.hook.target, |client| client.status(PATIENCE))
+/// The status, or why there is none. That `pickbox setup --undo` has stopped the daemon is told only on request.
+fn look(launcher: &HookLauncher<'_>, is_requested: bool) -> Option<Result<StatusReport, CliError>> {
+    let hook = launcher.hook;
+    let is_undone = || hook.folder.as_ref().is_some_and(|it| undone_folders().contains(it));
+    match with_client(&hook.target, |client| client.status(PATIENCE)) {
+        Err(_) if !is_requested && is_undone() => None,
+        report => Some(report.map(StatusReport::with_kinds)),
+    }
 }
 
 fn body(
     summary: &StatusSummary,
     earlier: &StatusSummary,
-    report: &Result<StatusReport, CliError>,
+    report: Result<StatusReport, CliError>,
+    folder: Option<&Path>,
 ) -> String {
+    // A message may be read much later, so its commands name even the only folder of a host.
+    let adviser = report
+        .as_ref()
+        .ok()
+        .map(Adviser::of)
+        .or_else(|| folder.map(adviser_of))
+        .unwrap_or_default();
+    let report = report.map(|report| report.advised(&adviser));
     let status = report.as_ref().map_or_else(ToString::to_string, StatusReport::verdict_text);
     let mut lines = vec![time_text::local(wall_ms()), status.trim_end().to_owned()];
     let new: Vec<_> = summary.problems_since(earlier).collect();
@@ -88,7 +108,7 @@ fn body(
         let listed = report.reasons.iter().filter(|problem| new.contains(&&problem.id()));
         lines.extend(listed.map(|problem| format!("New on {}: {}", problem.node_id, problem.text)));
     }
-    lines.extend(summary.decisions());
+    lines.extend(summary.decisions().iter().map(|line| adviser.message(line)));
     lines.join("\n")
 }
 

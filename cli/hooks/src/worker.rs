@@ -5,13 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pickbox_client::ask::with_client;
+use pickbox_copies::AccountNumbers;
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::say;
+use pickbox_host::text::subject;
 use pickbox_host::threads::start_detached;
 use pickbox_raft::clock;
 use pickbox_store::files::Index;
+use pickbox_store::folder::Accounts;
 use pickbox_store::hook_status::{BROKEN_LINK, HookState, HookStep};
 use pickbox_store::name::RelPath;
+use pickbox_store::owner::AccountMapping;
 
 use crate::attempt::{HookAttempt, Setback};
 use crate::backlog::HookBatch;
@@ -39,6 +43,9 @@ pub(super) fn work(
     directory: Option<&HookStateDirectory>,
     inbox: &Arc<HookInbox>,
 ) -> Result<(), CliError> {
+    if let Some(folder) = &hook.folder {
+        subject::set_folder(folder);
+    }
     let mut journal = HookJournal::open(hook, directory)?;
     let launcher =
         HookLauncher { hook, inbox, marker: directory.map(HookStateDirectory::group_marker) };
@@ -131,13 +138,37 @@ struct PathWorker<'a, 'b> {
 impl PathWorker<'_, '_> {
     fn run(&mut self) {
         let inbox = self.launcher.inbox;
+        let (mut accounts, began) = (Accounts::of_host(AccountMapping::ByName), clock::now());
         while inbox.stop_order().is_none() {
+            accounts
+                .set_time(u64::try_from((clock::now() - began).as_millis()).unwrap_or(u64::MAX));
+            self.check_accounts(&mut accounts);
             self.report();
             if let Some(batch) = inbox.next_batch(IDLE) {
                 self.handle(&batch);
             }
         }
         self.report();
+    }
+
+    /// A copy whose accounts have other numbers by now gets a run, which replaces it.
+    fn check_accounts(&mut self, accounts: &mut Accounts) {
+        let (hook, numbers) = (self.launcher.hook, &self.journal.memory().accounts);
+        if hook.job.copy_to.is_none() || !numbers.are_outdated(accounts) {
+            return;
+        }
+        // The copy may be newer than the cached answers.
+        *accounts = Accounts::of_host(AccountMapping::ByName);
+        if numbers.are_outdated(accounts) {
+            say(format_args!(
+                "hook {}: an account of its files has changed, so the hook runs again",
+                hook.name
+            ));
+            self.journal.remember(|memory| {
+                (memory.done_index, memory.accounts) = (0, AccountNumbers::default());
+            });
+            self.launcher.inbox.with_backlog(|backlog| backlog.repeat(clock::now()));
+        }
     }
 
     /// Reports where the link of `--copy-to` leads. One that has just broken gets a run, which repairs it.

@@ -1,9 +1,14 @@
 //! The daemon's log on standard error.
 
 use std::borrow::Cow;
+use std::path::{Path, PathBuf};
 
-use log::{LevelFilter, Log, Metadata, Record};
+use log::{Level, LevelFilter, Log, Metadata, Record};
+use pickbox_admin::advice::needs_folder;
 use pickbox_raft::terminal::escaped;
+
+use crate::installed::mark::adviser_of;
+use crate::text::subject;
 
 /// Modules with the names that the log shows for them, on which users' filters depend. The first match counts.
 const TARGETS: [(&str, &str); 6] = [
@@ -15,10 +20,12 @@ const TARGETS: [(&str, &str); 6] = [
     ("pickbox_mirror", "pickbox_cli::commands::mirror"),
 ];
 
-/// Starts logging at this level. Does nothing if the process has a logger already.
-pub fn start(level: LevelFilter) {
+/// Starts logging at this level for the process of a folder, which becomes the [`subject`] of its other messages too.
+/// A process that has a logger already keeps it.
+pub fn start(level: LevelFilter, folder: &Path) {
+    subject::set_folder(folder);
     let logger = env_logger::Builder::new().filter_level(level).format_timestamp_millis().build();
-    if log::set_boxed_logger(Box::new(Escaping(logger))).is_ok() {
+    if log::set_boxed_logger(Box::new(Escaping { logger, folder: folder.to_owned() })).is_ok() {
         log::set_max_level(level);
     }
 }
@@ -34,16 +41,23 @@ fn shown_target(target: &str) -> Cow<'_, str> {
 
 /// Escapes every message, because messages repeat text from files, clients and other nodes. Such text can then
 /// neither control the terminal that shows the log, nor forge a line of it.
-struct Escaping<L>(L);
+struct Escaping<L> {
+    logger: L,
+    /// The folder for the commands that warnings and errors advise. Other lines are records, and stay as they are.
+    folder: PathBuf,
+}
 
 impl<L: Log> Log for Escaping<L> {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        self.0.enabled(metadata)
+        self.logger.enabled(metadata)
     }
 
     fn log(&self, record: &Record<'_>) {
-        let message = record.args().to_string();
-        self.0.log(
+        let mut message = record.args().to_string();
+        if record.level() <= Level::Warn && needs_folder(&message) {
+            message = adviser_of(&self.folder).message(&message);
+        }
+        self.logger.log(
             &Record::builder()
                 .metadata(record.metadata().clone())
                 .target(&shown_target(record.target()))
@@ -53,7 +67,7 @@ impl<L: Log> Log for Escaping<L> {
     }
 
     fn flush(&self) {
-        self.0.flush();
+        self.logger.flush();
     }
 }
 
@@ -93,9 +107,9 @@ mod tests {
     #[test]
     fn a_message_is_one_escaped_line_with_its_level_and_target() {
         let (sender, lines) = unbounded();
-        Escaping(Lines(sender)).log(
+        Escaping { logger: Lines(sender), folder: "/srv".into() }.log(
             &Record::builder()
-                .level(log::Level::Warn)
+                .level(Level::Warn)
                 .target("store")
                 .args(format_args!("rule=\x1b[2J\nforged\u{202e}"))
                 .build(),

@@ -38,7 +38,7 @@ use self::state::MirrorStateDirectory;
 use self::uplink::Uplink;
 
 pub use self::follow::FOLLOWING;
-pub use self::state::{enrolled_name, is_of_mirror};
+pub use self::state::{enrolled_name, is_of_mirror, mirror_adviser};
 
 /// Keep a directory on this host equal to a directory of a cluster. A mirror only receives: local changes are moved
 /// aside and undone. It runs in the foreground; `pickbox setup` makes it a service.
@@ -123,7 +123,7 @@ pub fn run(arguments: &MirrorArguments) -> Result<Exit, CliError> {
         (None, Some(hello)) => hello.name.clone(),
         (given, _) => parse_node_id(given.as_deref())?.to_string(),
     };
-    logging::start(arguments.log_level);
+    logging::start(arguments.log_level, &path);
     let stop = stop_signals()?;
     let state = MirrorStateDirectory::lock(&state_path)?;
     let other_files =

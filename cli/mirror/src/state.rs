@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use pickbox_admin::advice::Adviser;
 use pickbox_admin::mirror::Hello;
 use pickbox_host::exit::CliError;
 use pickbox_host::settings::secret_file::{self, from_stdin};
@@ -107,6 +108,14 @@ pub fn is_of_mirror(state: &Path) -> bool {
     state.join(CLUSTER).exists()
 }
 
+/// The adviser for the mirror with this directory and state, without asking its process.
+#[must_use]
+pub fn mirror_adviser(folder: &Path, state: &Path) -> Adviser {
+    let hello = load(state).ok().and_then(|known| known.hello);
+    let cluster_id = hello.map(|it| it.cluster.to_string()).unwrap_or_default();
+    Adviser { folder: Some(folder.to_owned()), cluster_id, ..Adviser::default() }
+}
+
 /// The name under which the mirror with this state directory has enrolled.
 #[must_use]
 pub fn enrolled_name(state: &Path) -> Option<String> {
@@ -150,7 +159,7 @@ pub(super) fn token(file: &Path, known: &KnownCluster) -> Result<Option<Token>, 
     let line = Zeroizing::new(line.map_err(CliError::Usage)?);
     str::from_utf8(&line).ok().and_then(Token::parse).map(Some).ok_or_else(|| {
         CliError::Usage(format!(
-            "{} does not contain a complete token. Copy the whole line that `pickbox token create --mirror` printed.",
+            "{} does not contain a complete token. Copy the whole line that `pickbox token create --mirror DIR` printed.",
             shell_path(file)
         ))
     })

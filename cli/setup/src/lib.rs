@@ -9,12 +9,16 @@ mod changes;
 mod confinement;
 pub mod doctor;
 mod existing_files;
+pub mod for_hosts;
 pub mod for_services;
 mod groups;
 mod hook_runner;
 mod host;
 mod host_state;
+mod left_hooks;
+mod membership;
 mod mirror;
+mod missing_accounts;
 mod places;
 mod plan;
 mod ports;
@@ -37,15 +41,20 @@ use pickbox_client::preview::Preview;
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::installed::mirrors::InstalledMirror;
 use pickbox_host::installed::nodes::{self, InstalledNode};
+use pickbox_host::installed::undone;
 use pickbox_host::settings::options::DaemonOptions;
 use pickbox_host::text::output::say;
+use pickbox_host::text::subject;
 use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::TokenKind;
+use pickbox_store::owner::MissingAccount;
 
 use existing_files::ExistingFiles;
 use groups::rights_sentences;
 use host::Host;
 use host_state::HostState;
+use left_hooks::LeftHooks;
+use membership::Membership;
 use plan::{Plan, PlanKind};
 use report::SetupReport;
 use request::{SetupMode, SetupRequest};
@@ -59,7 +68,7 @@ pub use undo::{BeforeUndo, UndoneNode};
 /// the service, starts it, and enables it at boot. On the first host pass --bootstrap; the command then
 /// prints the line to run on the next host. With a token it also takes back a host that was removed, missed a
 /// recovery or lost its state. It is safe to repeat, also with other flags, which it applies or refuses.
-#[derive(Debug, FromArgs, ArgsInfo)]
+#[derive(Debug, Default, FromArgs, ArgsInfo)]
 #[argh(subcommand, name = "setup")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a switch of the command line")]
 pub struct SetupArguments {
@@ -125,6 +134,11 @@ pub struct SetupArguments {
     #[argh(option, arg_name = "group")]
     admin_group: Option<String>,
 
+    /// declare that this host is not meant to have this user and group, so that their files are no problem: a name, a
+    /// number that has no name, or * for all. Can be repeated. On an existing node this restarts the daemon
+    #[argh(option, arg_name = "name")]
+    missing_account: Vec<MissingAccount>,
+
     /// when joining with a folder that is not empty: add its files to the cluster. If a file differs, the
     /// cluster's version keeps the name, and this host's becomes a conflict copy
     #[argh(switch)]
@@ -141,7 +155,8 @@ pub struct SetupArguments {
     rejoin: bool,
 
     /// stop the service and disable it at boot; files, state and settings are kept. Services with a standby
-    /// are first taken off this host, as by `pickbox service withdraw`
+    /// are first taken off this host, as by `pickbox service withdraw`. It names what still reads the copies of the
+    /// folder's hooks
     #[argh(switch)]
     undo: bool,
 
@@ -209,13 +224,15 @@ fn undo(
 ) -> Result<Exit, CliError> {
     let SetupArguments { folder, name, dry_run, json, .. } = arguments;
     let folder = folder.as_deref().map(|path| request::folder(host, path)).transpose()?;
-    if let Some(mirror) = folder.as_ref().and_then(|it| InstalledMirror::of_folder(host, it)) {
+    if let Some(mirror) = undo::select_mirror(host, name.as_deref(), folder.as_deref()) {
         return mirror::undo(host, arguments, &mirror);
     }
-    let mut earlier = Vec::new();
-    let prepare = |folder: &Path| {
-        before_undo(&UndoneNode { folder, is_dry: *dry_run, is_json: *json })
-            .map(|steps| earlier = steps)
+    let (mut earlier, mut membership) = (Vec::new(), Membership::Unknown);
+    let prepare = |node: &DaemonOptions| {
+        earlier =
+            before_undo(&UndoneNode { folder: &node.data_dir, is_dry: *dry_run, is_json: *json })?;
+        membership = Membership::ask(node);
+        Ok(())
     };
     let (node, is_changed) =
         undo::undo(host, name.as_deref(), folder.as_deref(), *dry_run, prepare)?;
@@ -223,7 +240,12 @@ fn undo(
     if is_changed {
         output.steps.push(format!("run systemctl disable --now {}", node.instance));
     }
-    let text = if *dry_run { listed(&output.steps) } else { undo::text(&node, is_changed) };
+    let mut text = if *dry_run { listed(&output.steps) } else { undo::text(&node, is_changed) };
+    if is_changed && !dry_run {
+        text += &membership.text(&node);
+    }
+    output.left = LeftHooks::of(&node.options.data_dir);
+    text += &output.left.text();
     output.steps.splice(..0, earlier);
     output.changed = !output.steps.is_empty() && !dry_run;
     output.show(*json, &text)?;
@@ -247,11 +269,8 @@ fn set_up(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError>
     if let Some(Ok(preview)) = &preview {
         follow_owners(&mut request, preview.owners);
     }
-    let mut plan = plan::plan(&request, &found)?;
-    groups::add_steps(host, arguments, &request.instance, &mut plan)?;
-    for directory in [&plan.node.data_dir, &plan.node.state_dir] {
-        confinement::check(&found.system, &host.without_links(directory))?;
-    }
+    let mut plan = checked_plan(host, arguments, &request, &found)?;
+    subject::set_folder(&plan.node.data_dir);
     let mut output = SetupReport::new(&request.instance, &plan.node);
     if plan.kind == PlanKind::Renamed {
         output.steps.push(rename::description(&plan.node));
@@ -275,6 +294,22 @@ fn set_up(host: &Host<'_>, arguments: &SetupArguments) -> Result<Exit, CliError>
     let outcome = start(host, (&request, &plan), &rejoining, &mut output.steps)?;
     output.changed = !output.steps.is_empty();
     conclude(host, (&request, &plan), (output, arguments.json), outcome)
+}
+
+/// The plan for a node with its groups, if its daemon can be kept away from the system's files.
+fn checked_plan(
+    host: &Host<'_>,
+    arguments: &SetupArguments,
+    request: &SetupRequest,
+    found: &HostState,
+) -> Result<Plan, CliError> {
+    let mut plan = plan::plan(request, found)?;
+    groups::add_steps(host, arguments, &request.instance, &mut plan)?;
+    missing_accounts::add_steps(host, &arguments.missing_account, &request.instance, &mut plan)?;
+    for directory in [&plan.node.data_dir, &plan.node.state_dir] {
+        confinement::check(&found.system, &host.without_links(directory))?;
+    }
+    Ok(plan)
 }
 
 /// A host that joins treats owners as its cluster does, unless the command line says otherwise.
@@ -351,6 +386,7 @@ fn start(
         steps::carry_out(host, &plan.steps)?;
         rejoin::carry_out(host, &request.instance, plan, rejoining)?
     };
+    host.remove(&undone::mark(&request.instance.unit()));
     // Only the word of a member makes a node give up its membership: the same line must stay safe to repeat.
     if let (StartOutcome::Excluded(_), Some(token)) = (&outcome, request.token()) {
         say("The cluster has gone on without this node. It joins again, and keeps its folder.");

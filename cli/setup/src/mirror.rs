@@ -3,15 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use pickbox_admin::advice::Place;
 use pickbox_admin::mirror::ClusterOwners;
 use pickbox_client::preview::Preview;
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::installed::mirrors::InstalledMirror;
-use pickbox_host::installed::nodes;
+use pickbox_host::installed::{nodes, undone};
 use pickbox_host::settings::options::default_state_dir;
 use pickbox_host::settings::system_paths::SystemPaths;
 use pickbox_host::text::output::{say, show_json, show_text};
-use pickbox_mirror::{FOLLOWING, enrolled_name, is_of_mirror};
+use pickbox_mirror::{FOLLOWING, enrolled_name, is_of_mirror, mirror_adviser};
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
 use pickbox_raft::token::Token;
@@ -19,6 +20,7 @@ use serde::Serialize;
 
 use crate::existing_files::ExistingFiles;
 use crate::host::Host;
+use crate::left_hooks::LeftHooks;
 use crate::request::SetupRequest;
 use crate::steps::{self, ServiceUser, SetupStep};
 use crate::unit::{self, Unit};
@@ -43,8 +45,65 @@ struct MirrorSetupReport<'a> {
     steps: Vec<String>,
     #[serde(skip_serializing_if = "ExistingFiles::is_unknown")]
     files: ExistingFiles,
+    #[serde(flatten)]
+    left: LeftHooks,
     changed: bool,
     serves: bool,
+}
+
+/// The steps that set up a new mirror, or start a known one.
+pub(super) struct MirrorPlan {
+    mirror: InstalledMirror,
+    steps: Vec<SetupStep>,
+    is_new: bool,
+}
+
+impl MirrorPlan {
+    pub(super) fn new(
+        host: &Host<'_>,
+        arguments: &SetupArguments,
+        request: &SetupRequest,
+        token: Option<&Token>,
+    ) -> Result<Self, CliError> {
+        host_state::check(host)?;
+        refuse_flags_of_members(arguments, request)?;
+        let folder = request.folder.as_deref().ok_or_else(|| {
+            CliError::Usage("Pass the directory of the mirror, such as /var/www/shop.".to_owned())
+        })?;
+        let system = host_state::system_paths(host);
+        let known = InstalledMirror::of_folder(host, folder);
+        let mirror =
+            known.clone().map_or_else(|| place(host, &system, (arguments, request), folder), Ok)?;
+        refuse_changes(host, request, &mirror)?;
+        let found =
+            Unit::parse(&host.run("systemctl", &["show", unit::PROPERTIES, &mirror.unit()])?);
+        let is_running = found.is_active && !found.has_failed;
+        let mut plan = Vec::new();
+        // A mirror that follows has no use for a token, so a repeated command changes nothing.
+        if let Some(token) = token.filter(|_| known.is_none() || !is_serving(host, &mirror)) {
+            plan = install(host, &system, &mirror, request, token)?;
+        }
+        plan.extend((!found.is_enabled).then(|| SetupStep::systemctl("enable", &mirror.unit())));
+        if !is_running || token.is_some() && !is_serving(host, &mirror) {
+            plan.push(SetupStep::systemctl("restart", &mirror.unit()));
+        }
+        Ok(Self { mirror, steps: plan, is_new: known.is_none() })
+    }
+
+    /// Returns whether the mirror has its files.
+    pub(super) fn carry_out(&self, host: &Host<'_>) -> Result<bool, CliError> {
+        let changes = steps::carry_out(host, &self.steps)?;
+        host.remove(&undone::mark(&self.mirror.unit()));
+        let serves = await_start(host, &self.mirror);
+        // A mirror that keeps trying may still need its token.
+        if !matches!(serves, Ok(false)) {
+            host.remove(&self.mirror.token());
+        }
+        if serves.is_err() && self.is_new {
+            changes.take_back(host);
+        }
+        serves
+    }
 }
 
 /// Sets up a new mirror with a token, or starts a known one.
@@ -54,42 +113,17 @@ pub(super) fn set_up(
     request: &SetupRequest,
     token: Option<&Token>,
 ) -> Result<Exit, CliError> {
-    host_state::check(host)?;
-    refuse_flags_of_members(arguments, request)?;
-    let folder = request.folder.as_deref().ok_or_else(|| {
-        CliError::Usage("Pass the directory of the mirror, such as /var/www/shop.".to_owned())
-    })?;
-    let system = host_state::system_paths(host);
-    let known = InstalledMirror::of_folder(host, folder);
-    let mirror =
-        known.clone().map_or_else(|| place(host, &system, (arguments, request), folder), Ok)?;
-    refuse_changes(host, request, &mirror)?;
-    let found = Unit::parse(&host.run("systemctl", &["show", unit::PROPERTIES, &mirror.unit()])?);
-    let is_running = found.is_active && !found.has_failed;
-    let mut plan = Vec::new();
-    // A mirror that follows has no use for a token, so a repeated command changes nothing.
-    if let Some(token) = token.filter(|_| known.is_none() || !is_serving(host, &mirror)) {
-        plan = install(host, &system, &mirror, request, token)?;
-    }
-    plan.extend((!found.is_enabled).then(|| SetupStep::systemctl("enable", &mirror.unit())));
-    if !is_running || token.is_some() && !is_serving(host, &mirror) {
-        plan.push(SetupStep::systemctl("restart", &mirror.unit()));
-    }
-    let mut report = report(&mirror, &plan);
+    let plan = MirrorPlan::new(host, arguments, request, token)?;
+    let (mirror, folder) = (&plan.mirror, &plan.mirror.folder);
+    let mut report = report(mirror, &plan.steps);
     if arguments.dry_run {
-        let preview = token.filter(|_| known.is_none()).map(Preview::open);
+        let preview = if plan.is_new { token.map(Preview::open) } else { None };
         report.files = ExistingFiles::compare(host, arguments, folder, preview);
         let text = super::listed(&report.steps) + &report.files.text(usize::MAX);
         return show(arguments, &report, &text).map(|()| Exit::Ok);
     }
-    let changes = steps::carry_out(host, &plan)?;
-    report.changed = !plan.is_empty();
-    report.serves = await_start(host, &mirror).inspect_err(|_| {
-        host.remove(&mirror.token());
-        if known.is_none() {
-            changes.take_back(host);
-        }
-    })?;
+    report.changed = !plan.steps.is_empty();
+    report.serves = plan.carry_out(host)?;
     let (shown, unit) = (shell_path(folder), mirror.unit());
     if !report.serves {
         show(arguments, &report, "")?;
@@ -99,7 +133,6 @@ pub(super) fn set_up(
         ));
         return Ok(Exit::Failed);
     }
-    host.remove(&mirror.token());
     let text = format!(
         "{shown} is a mirror, kept by {unit}. Changes made there are undone.\nSee `pickbox status --folder {shown}`.\n"
     );
@@ -116,15 +149,22 @@ pub(super) fn undo(
     let disable = SetupStep::Systemctl(vec!["disable".into(), "--now".into(), mirror.unit()]);
     let plan = Vec::from_iter((found.is_enabled || found.is_active).then_some(disable));
     let mut report = report(mirror, &plan);
+    report.left = LeftHooks::of(&mirror.folder);
     if arguments.dry_run {
-        return show(arguments, &report, &super::listed(&report.steps)).map(|()| Exit::Ok);
+        let text = super::listed(&report.steps) + &report.left.text();
+        return show(arguments, &report, &text).map(|()| Exit::Ok);
     }
+    crate::undo::mark(host, &mirror.unit());
     steps::carry_out(host, &plan)?;
     report.changed = !plan.is_empty();
+    let name = enrolled_name(&host.at(&mirror.state_dir));
+    let flags = mirror_adviser(&mirror.folder, &host.at(&mirror.state_dir)).flags(Place::AnyHost);
     let text = format!(
-        "The mirror in {} is stopped; its files are kept. To take it off the cluster's list, run `pickbox mirrors \
-         revoke NAME` on a member.\n",
-        shell_path(&mirror.folder)
+        "The mirror in {} is stopped; its files are kept. If the cluster goes on and still lists it, run `pickbox \
+         mirrors revoke {}{flags}` on a member.\n{}",
+        shell_path(&mirror.folder),
+        name.as_deref().unwrap_or("NAME"),
+        report.left.text()
     );
     show(arguments, &report, &text).map(|()| Exit::Ok)
 }
@@ -154,6 +194,7 @@ fn refuse_flags_of_members(
         ("--owners numeric", request.owners == Some(ClusterOwners::Numeric)),
         ("--reader-group", arguments.reader_group.is_some()),
         ("--admin-group", arguments.admin_group.is_some()),
+        ("--missing-account", !arguments.missing_account.is_empty()),
     ];
     flags.iter().find(|(_, is_given)| *is_given).map_or(Ok(()), |(flag, _)| {
         Err(CliError::Usage(format!(
@@ -170,6 +211,7 @@ fn refuse_changes(
 ) -> Result<(), CliError> {
     let (folder, state) = (shell_path(&mirror.folder), shell_path(&mirror.state_dir));
     let name = enrolled_name(&host.at(&mirror.state_dir));
+    let flags = mirror_adviser(&mirror.folder, &host.at(&mirror.state_dir)).flags(Place::AnyHost);
     let text = if request.state_dir.as_ref().is_some_and(|it| *it != mirror.state_dir) {
         format!(
             "The state of this mirror is in {state}. To move it, run `pickbox setup {folder} --undo`, move that \
@@ -180,7 +222,7 @@ fn refuse_changes(
         request.token().is_none() && request.node_id.as_ref().is_some_and(|it| it != name)
     }) {
         format!(
-            "The cluster knows this mirror as {name}. To rename it, run `pickbox mirrors revoke {name}` on a member, \
+            "The cluster knows this mirror as {name}. To rename it, run `pickbox mirrors revoke {name}{flags}` on a member, \
              and this command with a new token."
         )
     } else {
@@ -317,6 +359,7 @@ fn report<'a>(mirror: &'a InstalledMirror, plan: &[SetupStep]) -> MirrorSetupRep
         files: ExistingFiles::default(),
         unit: mirror.unit(),
         steps: plan.iter().map(SetupStep::to_string).collect(),
+        left: LeftHooks::default(),
         changed: false,
         serves: false,
     }

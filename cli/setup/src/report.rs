@@ -9,6 +9,7 @@ use pickbox_client::ask::{self, ADDRESS_DEFAULT, Output};
 use pickbox_client::rules;
 use pickbox_host::exit::CliError;
 use pickbox_host::installed::instance::Instance;
+use pickbox_host::installed::{installed_mirrors, installed_nodes};
 use pickbox_host::settings::options::DaemonOptions;
 use pickbox_host::text::output::{harmless, show, show_json};
 use pickbox_raft::terminal::{shell_path, shell_word};
@@ -16,6 +17,7 @@ use pickbox_store::owner::AccountMapping;
 use serde::Serialize;
 
 use crate::existing_files::ExistingFiles;
+use crate::left_hooks::LeftHooks;
 use crate::steps::ServiceUser;
 use crate::{groups, places};
 
@@ -50,6 +52,8 @@ pub(super) struct SetupReport {
     mapping: AccountMapping,
     #[serde(skip)]
     rights: Vec<String>,
+    #[serde(flatten)]
+    pub(super) left: LeftHooks,
     /// Whether anything was done.
     pub(super) changed: bool,
     /// Whether the node serves.
@@ -84,6 +88,7 @@ impl SetupReport {
             instance: instance.clone(),
             mapping: node.account_mapping,
             rights: groups::rights_sentences(&node.admin),
+            left: LeftHooks::default(),
             changed: false,
             serves: false,
             steps: Vec::new(),
@@ -117,9 +122,9 @@ impl SetupReport {
         text += &self.files.text(FILES_SHOWN_MAX);
         text.extend(self.missing_hooks.iter().map(|(name, nodes)| {
             format!(
-                "This host lacks the hook {} of {}. Hooks are not replicated: add it here with `pickbox hook add`.\n",
+                "This host lacks the hook {} of {}. Hooks are not replicated: add it here with `pickbox hook add{}`.\n",
                 harmless(name),
-                harmless(&nodes.join(", "))
+                harmless(&nodes.join(", ")), self.folder_flag()
             )
         }));
         let count = report.members.len();
@@ -160,9 +165,12 @@ impl SetupReport {
         }
     }
 
-    /// The flag that selects this node in other commands, unless they reach it by default.
+    /// The flag that selects this node in other commands, unless they reach it from any directory.
     fn folder_flag(&self) -> String {
-        if self.instance.is_first() && self.admin == ADDRESS_DEFAULT {
+        if self.instance.is_first()
+            && self.admin == ADDRESS_DEFAULT
+            && installed_nodes().len() + installed_mirrors().len() < 2
+        {
             return String::new();
         }
         format!(" --folder {}", shell_path(&self.folder))
@@ -173,10 +181,14 @@ impl SetupReport {
 pub(super) fn missing_hooks(report: &StatusReport) -> BTreeMap<String, Vec<String>> {
     let (own, others): (Vec<_>, Vec<_>) =
         report.nodes.iter().partition(|it| it.node_id == report.node_id);
-    let has = |name: &str| own.iter().flat_map(|it| it.hooks()).any(|it| it.name == name);
+    let has = |name: &str| {
+        own.iter().any(|node| node.hooks().iter().any(|it| it.name == name && !node.lacks(it)))
+    };
     let mut missing = BTreeMap::<_, Vec<_>>::new();
     for node in others {
-        for hook in node.hooks().iter().filter(|it| !it.is_transient && !has(&it.name)) {
+        for hook in
+            node.hooks().iter().filter(|it| !it.is_transient && !node.lacks(it) && !has(&it.name))
+        {
             missing.entry(hook.name.clone()).or_default().push(node.node_id.clone());
         }
     }

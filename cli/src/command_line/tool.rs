@@ -18,10 +18,10 @@ use crate::command_line::scan::{SortedLine, find_command};
 use crate::command_line::{Tool, ToolCommand, catalog, commands, daemon};
 use crate::commands::{
     approve, cat, cluster, completions, conflicts, diff, doctor, export, find_content,
-    finish_upgrade, flush, forget, fsck, get, held, hook, lock, log, ls, manual, member, mirror,
-    mirrors, mkdir, mv, once, own, pause, put, recover, reject, resolve, restore, resume, rm, rule,
-    run, script, scrub, service, setup, snapshot, stat, status, sync, token, top, transfers, txn,
-    undo, wait, watch, why,
+    finish_upgrade, flush, forget, fsck, get, held, hook, host, lock, log, ls, manual, member,
+    mirror, mirrors, mkdir, mv, once, own, pause, put, recover, reject, resolve, restore, resume,
+    rm, rule, run, script, scrub, service, setup, snapshot, stat, status, sync, token, top,
+    transfers, txn, undo, wait, watch, why,
 };
 
 /// Runs `pickbox` with these arguments (without the program's name).
@@ -61,6 +61,7 @@ fn where_to_look(error: &CliError) -> String {
     };
     let installed = installed::installed_nodes();
     match installed.iter().find(|node| node.admin.port() == local.port()) {
+        Some(node) if node.is_undone() => " The setup of its folder was undone.".to_owned(),
         Some(node) => format!(" `systemctl status {}` shows why it stopped.", node.unit),
         None if installed.is_empty() => {
             " `pickbox setup FOLDER` sets up this host, and `pickbox cluster \
@@ -92,6 +93,7 @@ fn run(arguments: &[OsString]) -> Result<ExitCode, CliError> {
         return daemon::run(&path, &line.flags.into_iter().map(str::to_owned).collect::<Vec<_>>());
     }
     let (command, shared) = convert(&line)?;
+    shared.make_subject();
     dispatch(command, &shared, to_run)
 }
 
@@ -161,6 +163,7 @@ fn dispatch(
         ToolCommand::Reject(it) => reject::reject(&it, shared),
         ToolCommand::Doctor(it) => doctor::run(&it),
         ToolCommand::Setup(it) => setup::run(&it),
+        ToolCommand::Host(it) => host::run(&it),
         ToolCommand::Mirror(it) => mirror::run(&it),
         ToolCommand::Script(it) => script::run(&it),
         ToolCommand::Completions(it) => completions::run(&it, &commands()),
@@ -169,5 +172,7 @@ fn dispatch(
     ended.map(ExitCode::from)
 }
 
+#[cfg(test)]
+mod advice_tests;
 #[cfg(test)]
 mod tests;

@@ -10,7 +10,6 @@ use pickbox_client::ask::{Output, ask_ok, freshness, parse, read_prefix};
 use pickbox_client::{Access, Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::show;
-use pickbox_raft::terminal::shell_word;
 use pickbox_store::contents::hasher::Hasher;
 use pickbox_store::files::Index;
 use serde::Deserialize;
@@ -52,7 +51,8 @@ pub(crate) fn cat(arguments: &CatArguments, shared: &SharedFlags) -> Result<Exit
         (Some(index), _) => ("+as-of ", (arguments.version.as_str(), index)),
         (None, Some(named)) => ("", named),
         (None, None) => {
-            let word = shell_word(&arguments.version);
+            let word =
+                Session::choose(shared, &[&arguments.version])?.exact_word(&arguments.version);
             return Err(CliError::Cluster(format!(
                 "The version is missing: pass PATH@INDEX, as `pickbox log {word}` shows it. `pickbox get {word}` \
                  prints the current content."

@@ -33,8 +33,7 @@ struct Finished {
 
 /// What `follow=all` means, for a cluster that has got this rule from its upgrade.
 const FOLLOW_ALL: &str = "The rule `* follow=all` is set, so all ignored entries still follow into a directory that \
-    replaces theirs. To keep a cache out of new releases, run this with its path:\n  \
-    pickbox rule set 'cache/' follow=none\n";
+    replaces theirs. To keep a cache out of new releases, run this with its path:";
 
 /// The ignored files that the cluster has. Daemons before 0.4.0 do not list them, and do not remove them either.
 fn ignored_files(session: &Session) -> Result<Vec<ReportedPath>, CliError> {
@@ -80,7 +79,12 @@ pub(crate) fn finish(
             ))?;
         }
         (Output::People, Some(index)) => {
-            let advice = if has_follow_all(&session) { FOLLOW_ALL } else { "" };
+            let rule = session.suggestion(shared, "rule set 'cache/' follow=none");
+            let advice = if has_follow_all(&session) {
+                format!("{FOLLOW_ALL}\n  {rule}\n")
+            } else {
+                String::new()
+            };
             show_text(&format!(
                 "Finished the upgrade of {folder}: the features that all nodes support are enabled since index {index}.\n{advice}"
             ))?;

@@ -6,6 +6,7 @@ use pickbox_client::ask::{Output, ask_ok, fetch_status};
 use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{show_json, show_text};
+use pickbox_host::text::subject::advised;
 use serde::Serialize;
 
 use crate::shared::request_word::one_word;
@@ -69,9 +70,9 @@ fn list(session: &Session, output: Output) -> Result<(), CliError> {
     let mirrors = fetch_status(session.target())?.mirrors;
     match output {
         Output::Json => show_json(&mirrors),
-        Output::People if mirrors.is_empty() => {
-            show_text("There are no mirrors. `pickbox token create --mirror DIR` admits one.\n")
-        }
+        Output::People if mirrors.is_empty() => show_text(&advised(
+            "There are no mirrors. `pickbox token create --mirror DIR` admits one.\n",
+        )),
         Output::People => show_text(&mirror_table(&mirrors)),
     }
 }

@@ -171,7 +171,7 @@ pub(crate) fn run_owned(
         return Err(CliError::Cluster(
             "The command was not run, because the cluster has two voters. Both are needed for a majority, so the \
              service would stop when either host fails. Add a third node, which need not run the service. Or choose \
-             the host by hand: pickbox rule set /DIRECTORY writer=NODE"
+             the host by hand with `pickbox rule set /DIRECTORY writer=NODE`."
                 .to_owned(),
         ));
     }

@@ -42,8 +42,8 @@ pub(crate) fn pause(arguments: &PauseArguments, shared: &SharedFlags) -> Result<
         (true, true) => format!("All nodes are paused: {effect} until `pickbox resume --all`."),
         (true, false) => format!(
             "Not all nodes are paused: {silent} did not confirm, and may still be replicating {folder}. {node} is \
-             paused, and will pass on the order when it reaches them. To stop them now, run `pickbox pause` or stop \
-             pickboxd on their hosts."
+             paused, and will pass on the order when it reaches them. To stop them now, run `pickbox pause` on their \
+             hosts, or stop pickboxd there."
         ),
     };
     tell(&state, shared.output(), &format!("{text}\n{}", besides(&answer)))

@@ -9,7 +9,6 @@ use pickbox_admin::node::Freshness;
 use pickbox_client::{Access, NodeClient, Session, SharedFlags, is_older};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::Progress;
-use pickbox_raft::terminal::shell_word;
 use pickbox_store::agreed::level::Version;
 use pickbox_store::name::RelPath;
 
@@ -37,9 +36,9 @@ pub(crate) fn put(arguments: &PutArguments, shared: &SharedFlags) -> Result<Exit
     let (file, word) = match arguments.words.as_slice() {
         // What the user types would become the content, and an end of input at once an empty file.
         [word] if io::stdin().is_terminal() => {
-            let word = shell_word(word);
+            let word = Session::choose(shared, &[word])?.exact_word(word);
             return Err(CliError::Usage(format!(
-                "The file to read is missing: pickbox put FILE {word}. To type the content, run `pickbox put - {word}`."
+                "The file to read is missing: `pickbox put FILE {word}`. To type the content, run `pickbox put - {word}`."
             )));
         }
         [word] => (None, word),

@@ -12,6 +12,7 @@ use pickbox_host::exit::{AnyError, CliError, Exit};
 use pickbox_host::installed;
 use pickbox_host::installed::nodes::InstalledNode;
 use pickbox_host::text::output;
+use pickbox_host::text::subject;
 use pickbox_raft::core::ids::{LogPosition, NodeId};
 use pickbox_raft::core::members::{Member, Members};
 use pickbox_raft::disk::RealDisk;
@@ -99,6 +100,7 @@ pub(crate) fn run(arguments: &RecoverArguments) -> Result<Exit, CliError> {
     } else {
         let node = installed::chosen_node(arguments.folder.as_deref())?;
         let node = node.ok_or_else(|| no_node(&installed::installed_nodes()))?;
+        subject::set_folder(&node.folder);
         if let Some(service) = NodeService::of(&node) {
             return with_service(arguments, &node, &service);
         }
@@ -134,7 +136,11 @@ fn with_service(
     }
     service.stop()?;
     // The recovery gives up root for good, but only in its own thread.
-    let result = thread::scope(|scope| scope.spawn(|| recover(arguments, &node.state_dir)).join());
+    let work = || {
+        subject::set_folder(&node.folder);
+        recover(arguments, &node.state_dir)
+    };
+    let result = thread::scope(|scope| scope.spawn(work).join());
     let result = result.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     let Ok(Some(Recreated { done, .. })) = result else {
         let resumed = service.resume();
@@ -144,7 +150,11 @@ fn with_service(
     let report = service.start()?;
     if !arguments.json {
         let next = service.command_for_next_host(&report).map_or_else(
-            || "pass a token from `pickbox token create` to `pickbox setup` there.\n".to_owned(),
+            || {
+                subject::advised(
+                    "pass a token from `pickbox token create` to `pickbox setup` there.\n",
+                )
+            },
             |command| format!("run this there as root within an hour:\n\n  {command}\n\n"),
         );
         let text = format!("{} is running. To add a host, or to take one back, {next}", node.unit);

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read;
+use std::path::Path;
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::advice::Adviser;
 use pickbox_admin::client::{Address, Target};
 use pickbox_admin::{ClusterVerdict, StatusReport};
 use pickbox_client::ask::{ask, fetch_status, parse};
@@ -13,9 +15,10 @@ use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::installed;
 use pickbox_host::installed::mirrors::InstalledMirror;
 use pickbox_host::installed::nodes::InstalledNode;
-use pickbox_host::text::output::show_text;
+use pickbox_host::text::output::{show_json, show_text};
 use pickbox_host::text::time_text;
 use pickbox_raft::terminal::shell_path;
+use pickbox_store::agreed::level::VERSION;
 use pickbox_store::folder::processes::{Descriptor, describe, descriptors};
 use pickbox_store::problem_kind::ProblemKind;
 use pickbox_store::sqlite::{DatabaseHeader, HEADER_BYTES};
@@ -43,19 +46,34 @@ pub(crate) fn status(shared: &SharedFlags) -> Result<Exit, CliError> {
     let session = Session::choose(shared, &[])?;
     let shows_all = session.is_default(shared) && !shared.json;
     let nodes = if shows_all { installed::installed_nodes() } else { Vec::new() };
-    let report_of = |node: &InstalledNode| {
-        fetch_status(node.admin).map(|report| (for_people(&report), exit_of(report.verdict())))
-    };
+    let report_of =
+        |node: &InstalledNode| fetch_status(node.admin).map(|report| section(report, &node.folder));
     let mirrors = if shows_all { installed::installed_mirrors() } else { Vec::new() };
     if let Some((text, exit)) = of_host(&nodes, &mirrors, report_of) {
         show_text(&text)?;
         return Ok(exit);
     }
+    session.name_default(shared);
     let answer = ask(session.target(), "STATUS json")?;
     let report = parse(&answer).map(StatusReport::escaped)?;
-    let text = if shared.json { format!("{answer}\n") } else { for_people(&report) };
-    show_text(&text)?;
+    let adviser = session.adviser_from(shared, Some(&report));
+    let report = report.advised(&adviser);
+    if !shared.json {
+        show_text(&for_people(&report, &adviser))?;
+    } else if report.version == VERSION {
+        show_json(&report)?;
+    } else {
+        // Another version has other fields, which must pass as they are.
+        show_text(&format!("{answer}\n"))?;
+    }
     Ok(exit_of(report.verdict()))
+}
+
+/// The text and the exit code for one of several folders.
+fn section(report: StatusReport, folder: &Path) -> (String, Exit) {
+    let adviser = Adviser { folder: Some(folder.to_owned()), ..Adviser::of(&report) };
+    let report = report.advised(&adviser);
+    (for_people(&report, &adviser), exit_of(report.verdict()))
 }
 
 /// The reports of the nodes of a host, each under its folder and the flag that selects it, and the worst exit
@@ -70,22 +88,26 @@ fn of_host(
     }
     let of_node = nodes.iter().map(|node| {
         let head = format!("{} (--addr {})", node.folder.display(), node.admin);
-        (head, node.unit.clone(), report_of(node))
+        (head, node.unit.clone(), node.is_undone(), report_of(node))
     });
     let of_mirror = mirrors.iter().map(|mirror| {
         let head = format!("{} (--folder {})", mirror.folder.display(), mirror.name);
         let report = fetch_status(Target { address: Address::Unix(mirror.socket()), token: None });
-        (head, mirror.unit(), report.map(|it| (for_people(&it), exit_of(it.verdict()))))
+        (head, mirror.unit(), mirror.is_undone(), report.map(|it| section(it, &mirror.folder)))
     });
-    let (mut texts, mut worst) = (Vec::new(), Exit::Ok);
-    for (head, unit, report) in of_node.chain(of_mirror) {
+    let (mut texts, mut worst) = (Vec::new(), None::<Exit>);
+    for (head, unit, is_undone, report) in of_node.chain(of_mirror) {
+        if is_undone {
+            texts.push(format!("{head}\nnot replicated: its setup was undone\n"));
+            continue;
+        }
         let (text, exit) = report.unwrap_or_else(|error| (no_report(&unit, &error), error.exit()));
         texts.push(format!("{head}\n{text}"));
-        if exit.number() > worst.number() {
-            worst = exit;
+        if worst.is_none_or(|worst| exit.number() > worst.number()) {
+            worst = Some(exit);
         }
     }
-    Some((texts.join("\n"), worst))
+    Some((texts.join("\n"), worst.unwrap_or(Exit::Unreachable)))
 }
 
 /// The line in place of a report.
@@ -117,7 +139,7 @@ fn database_users(report: &StatusReport) -> Vec<String> {
 }
 
 /// A summary of the cluster, and notes about the node that was asked. `STATUS` on the admin port has more.
-fn for_people(report: &StatusReport) -> String {
+fn for_people(report: &StatusReport, adviser: &Adviser) -> String {
     let named = |word: &'static str, lines: &[String]| -> Vec<String> {
         lines.iter().map(|line| format!("{word}: {line}\n")).collect()
     };
@@ -134,14 +156,14 @@ fn for_people(report: &StatusReport) -> String {
     if let Some(hooks) = report.hooks_text() {
         text.extend(["\n", &hooks]);
     }
-    if let Some(mirrors) = report.mirrors_text() {
+    if let Some(mirrors) = report.mirrors_text(adviser) {
         text.extend(["\n", &mirrors]);
     }
     if let Some(writers) = report.writers_text() {
         text.extend(["\n", &writers]);
     }
     if let Some(words) = report.two_voters_words() {
-        text.extend(["\ntwo voters: ", &words, "\n"]);
+        text.extend(["\ntwo voters: ", &adviser.message(&words), "\n"]);
     }
     if let Some(words) = &report.upgrade {
         text.extend(["\nupgrade: ", words, "\n"]);

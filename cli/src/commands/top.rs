@@ -16,6 +16,7 @@ use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::duration::seconds;
 use pickbox_host::text::output::{OutputReader, Palette, harmless, offer, show, window};
+use pickbox_host::text::subject;
 use pickbox_raft::clock;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
@@ -61,7 +62,7 @@ struct StatusSample {
 
 impl StatusSample {
     fn take(target: &Target) -> Result<Self, CliError> {
-        let report = ask::fetch_status(target.clone())?;
+        let report = ask::fetch_status(target.clone())?.advised(&subject::adviser());
         Ok(Self { at: clock::now(), report })
     }
 

@@ -1,8 +1,9 @@
 //! `pickbox why`: explains why a path is as it is.
 
 use argh::{ArgsInfo, FromArgs};
+use pickbox_admin::advice::needs_folder;
 use pickbox_admin::node::Freshness;
-use pickbox_admin::why::text;
+use pickbox_admin::why::{advised_text, text};
 use pickbox_client::ask::{Output, ask_ok, parse, path_argument};
 use pickbox_client::{Access, Session, SharedFlags};
 use pickbox_host::exit::{CliError, Exit};
@@ -30,10 +31,16 @@ pub(crate) fn why(arguments: &WhyArguments, shared: &SharedFlags) -> Result<Exit
         name_writers(&mut report);
     }
     match shared.output() {
-        Output::People => show_text(&text(&report))?,
+        Output::People => show_text(&for_people(&session, shared, &report))?,
         Output::Json => show_json(&report)?,
     }
     Ok(Exit::Ok)
+}
+
+fn for_people(session: &Session, shared: &SharedFlags, report: &WhyReport) -> String {
+    let plain = text(report);
+    // The adviser asks for the status, which waits for nodes that do not answer.
+    if needs_folder(&plain) { advised_text(report, &session.adviser(shared)) } else { plain }
 }
 
 /// Finds the programs that have the file open, with the rights of the current user: the daemon may not see

@@ -7,6 +7,7 @@ use pickbox_client::StatusPoll;
 use pickbox_client::ask::{Output, ask_ok};
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{Progress, show_json, show_text};
+use pickbox_host::text::subject::advised;
 use pickbox_store::scrub::{Findings, ScrubReport};
 
 pub(crate) fn check(request: &str, target: &Target, output: Output) -> Result<Exit, CliError> {
@@ -14,7 +15,7 @@ pub(crate) fn check(request: &str, target: &Target, output: Output) -> Result<Ex
     let (node, report) = await_report(target)?;
     match output {
         Output::Json => show_json(&report)?,
-        Output::People => show_text(&for_people(&node, &report))?,
+        Output::People => show_text(&advised(&for_people(&node, &report)))?,
     }
     Ok(if report.problems.count == 0 { Exit::Ok } else { Exit::Failed })
 }
@@ -47,7 +48,7 @@ fn for_people(node: &str, report: &ScrubReport) -> String {
     lines.extend((*absent > 0).then(|| {
         format!(
             "note: this node lacks {absent} of the old versions, because they were overwritten in place, removed \
-             here, or are older than the node. `pickbox restore` fetches them from other nodes\n"
+             here, or are older than the node. `pickbox restore PATH` fetches them from other nodes\n"
         )
     }));
     let (bytes, repaired, problems) = (bytes_words(*bytes), repaired.count, problems.count);

@@ -18,7 +18,7 @@ pub(crate) fn terms(if_version: Option<&str>) -> Result<Terms, CliError> {
         Some(text) => {
             let version = text.parse().map_err(|_| {
                 CliError::Usage(format!(
-                    "--if-version '{}' is not valid. Pass a version as `pickbox stat` shows it, or the word absent.",
+                    "--if-version '{}' is not valid. Pass a version as `pickbox stat PATH` shows it, or the word absent.",
                     text.escape_debug()
                 ))
             })?;

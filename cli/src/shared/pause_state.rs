@@ -8,6 +8,7 @@ use pickbox_client::StatusPoll;
 use pickbox_client::ask::Output;
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{show_json, show_text};
+use pickbox_host::text::subject::advised;
 use pickbox_raft::clock;
 use serde::Serialize;
 
@@ -61,7 +62,7 @@ pub(crate) fn who() -> String {
 pub(crate) fn tell(state: &PauseState, output: Output, text: &str) -> Result<Exit, CliError> {
     match output {
         Output::Json => show_json(state)?,
-        Output::People => show_text(text)?,
+        Output::People => show_text(&advised(text))?,
     }
     Ok(if state.unconfirmed.is_empty() { Exit::Ok } else { Exit::Failed })
 }

@@ -62,7 +62,7 @@ impl fmt::Display for TaskRefusal {
             Self::Gone => "its content could not be fetched from any node",
             Self::Forgotten => "its content is gone: it was removed with `pickbox forget`",
             Self::Locked => "it is locked by another client",
-            Self::Ignored => "it is ignored; `pickbox why` names the rule",
+            Self::Ignored => "it is ignored; `pickbox why PATH` names the rule",
             Self::NotADirectory => "one of its parents is not a directory",
             Self::IsADirectory => "a directory is in the way, or is not empty",
             Self::NoSpace => "the disk of the node has no room for it",

@@ -62,7 +62,7 @@ impl fmt::Display for Obstacle {
             Self::PathTooLong(path) => write!(
                 f,
                 "cannot find the directory of {path}, since its path is too long: nothing was changed; use \
-                 `pickbox restore --at` on the paths that you need"
+                 `pickbox restore PATH --at TIME` for the paths that you need"
             ),
             Self::StrayLink(path) => write!(
                 f,

@@ -6,6 +6,7 @@
 mod action;
 mod contents;
 mod daemons;
+mod held;
 mod perform;
 mod request;
 mod shortlist;
@@ -16,11 +17,14 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use pickbox_admin::Code;
+use pickbox_admin::advice::{Adviser, Route};
 use pickbox_admin::http::{Answer, Exchange, JSON, Status, WORKER_PATH, Worker};
 use pickbox_client::ask::{ask_ok, fetch_status};
 use pickbox_host::exit::CliError;
+use pickbox_host::text::subject;
 use pickbox_host::threads::start_detached;
 use pickbox_raft::credentials::{Uid, is_self_or_root};
+use pickbox_raft::terminal::shell_word;
 use serde_json::json;
 
 use self::daemons::HostDaemons;
@@ -69,6 +73,10 @@ impl Dashboard {
         }
         let request = FolderRequest::parse(&exchange.get, exchange.method)?;
         let daemon = self.daemons.checked(Parameters(&exchange.get).optional("daemon")?)?;
+        subject::set(move || Adviser {
+            route: Route::Address(daemon.to_string()),
+            ..Adviser::default()
+        });
         let rights = Rights::of(exchange.user, daemon)?;
         if rights < request.needs() {
             return Ok(Answer::text(Status::Forbidden, request.needs().denial()));
@@ -78,8 +86,16 @@ impl Dashboard {
                 let status = fetch_status(daemon)?;
                 let status = status.with_kinds();
                 let status = if rights == Rights::None { status.without_names() } else { status };
+                let adviser = Adviser::of(&status);
+                let status = status.advised(&adviser);
                 let limit = Rights::of(Some(Uid::ROOT), daemon)?;
-                json!({ "daemon": daemon, "rights": rights, "rights_max": limit, "status": status })
+                json!({
+                    "daemon": daemon,
+                    "rights": rights,
+                    "rights_max": limit,
+                    "shell_path": status.data_dir.as_ref().map(shell_word),
+                    "status": status,
+                })
             }
             FolderRequest::Query(line) => {
                 let body = ask_ok(daemon, &line)?.into_bytes().into();
@@ -94,6 +110,7 @@ impl Dashboard {
                 json!(null)
             }
             FolderRequest::Compare(path, range) => perform::compare(daemon, &path, range)?,
+            FolderRequest::Held(query) => json!(query.fetch(daemon)?),
             FolderRequest::Act(order) => perform::act(daemon, &order, exchange.user)?,
         };
         Ok(Answer::json(Status::Ok, &value))
@@ -123,7 +140,10 @@ fn failure(error: &CliError) -> Answer {
         CliError::Cluster(text) => Answer::text(Status::Conflict, text),
         CliError::Refused { code, text } => {
             let is_absent = matches!(code, Code::NotFound | Code::Gone | Code::Compacted);
-            Answer::text(if is_absent { Status::NotFound } else { Status::Unavailable }, text)
+            Answer::text(
+                if is_absent { Status::NotFound } else { Status::Unavailable },
+                &subject::advised(text),
+            )
         }
         _ => Answer::text(Status::Unavailable, &error.to_string()),
     }

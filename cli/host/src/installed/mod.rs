@@ -2,8 +2,10 @@
 
 pub mod host_files;
 pub mod instance;
+pub mod mark;
 pub mod mirrors;
 pub mod nodes;
+pub mod undone;
 
 use self::host_files::HostFiles;
 use self::mirrors::InstalledMirror;

@@ -3,10 +3,12 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use pickbox_admin::advice::FolderId;
 use pickbox_admin::fits_socket;
 
 use super::host_files::HostFiles;
 use super::instance::Instance;
+use super::mark;
 use crate::exit::CliError;
 use crate::settings::config::{Configuration, SETTINGS_DIR};
 use crate::settings::options::{AdminSocket, DaemonOptions};
@@ -50,6 +52,13 @@ pub fn find(host: &HostFiles) -> Vec<InstalledNode> {
     instances.iter().filter_map(|instance| read(host, instance).ok()).collect()
 }
 
+/// Whether [`find`] misses a node because its settings cannot be read.
+#[must_use]
+pub fn has_unreadable(host: &HostFiles) -> bool {
+    let files = host.names(SETTINGS_DIR);
+    files.iter().filter_map(|name| Instance::of_file(name)).any(|it| read(host, &it).is_err())
+}
+
 /// The node that `--folder` names. Without that flag it is the one whose folder contains the working directory
 /// `here`, or else the only one.
 pub(super) fn choose(
@@ -69,6 +78,11 @@ pub(super) fn choose(
         nodes.iter().filter(|node| node.is_called(word)).collect();
     if called.is_empty() && (word.contains('/') || [".", ".."].contains(&word)) {
         called.extend(containing(&here.join(word)));
+    }
+    if called.is_empty()
+        && let Some(id) = FolderId::parse(word)
+    {
+        called.extend(nodes.iter().filter(|node| mark::has_id(&host.at(&node.folder), id)));
     }
     let listed = |nodes: &[&InstalledNode]| {
         nodes.iter().map(|node| node.folder.display().to_string()).collect::<Vec<_>>().join(", ")

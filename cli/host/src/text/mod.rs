@@ -3,6 +3,7 @@
 pub mod duration;
 pub mod output;
 pub mod question;
+pub mod subject;
 pub mod suggest;
 pub mod text_input;
 pub mod time_text;

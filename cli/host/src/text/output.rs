@@ -10,6 +10,7 @@ use rustix::termios::tcgetwinsize;
 use serde::Serialize;
 
 use crate::exit::CliError;
+use crate::text::subject::advised;
 
 /// Writes what was asked for to standard output.
 ///
@@ -115,9 +116,9 @@ pub fn window() -> Option<(usize, usize)> {
 }
 
 /// Writes a message to standard error, and ignores errors. It may repeat input or names of files, so what would
-/// steer a terminal is escaped.
+/// steer a terminal is escaped. The commands that it advises get their folder.
 pub fn say(line: impl fmt::Display) {
-    let _ = writeln!(io::stderr(), "{}", harmless(&line.to_string()));
+    let _ = writeln!(io::stderr(), "{}", harmless(&advised(&line.to_string())));
 }
 
 /// Writes what another program printed to standard error, unchanged, and ignores errors.

@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
 use pickbox_admin::StatusReport;
+use pickbox_admin::advice::{Adviser, Place, Route};
 use pickbox_client::ask;
 use pickbox_host::exit::CliError;
 use pickbox_host::settings::options::ADMIN_PORT_ABOVE;
@@ -27,9 +28,14 @@ pub(super) fn checks(node: &CheckedNode, report: &Result<StatusReport, CliError>
             return checks;
         }
     };
+    let adviser = Adviser { route: Route::Address(node.addr.clone()), ..Adviser::of(report) };
+    let report = &report.clone().advised(&adviser);
     let mut checks = vec![Check::ok("daemon", format!("{} is running", report.node_id))];
     if let Some(why) = report.reasons.first().filter(|_| report.is_removed) {
-        let fix = "pickbox member list    # run this on a host that is still a member";
+        let fix = format!(
+            "pickbox member list{flags}    # run this on a host that is still a member",
+            flags = adviser.flags(Place::AnyHost)
+        );
         checks.push(Check::finding("member", why.text.clone(), fix));
         return checks;
     }
@@ -41,7 +47,7 @@ pub(super) fn checks(node: &CheckedNode, report: &Result<StatusReport, CliError>
     // Advice and no finding: two servers are a valid choice.
     checks.extend(report.two_voters_words().map(|words| Check {
         fix: Some(format!("{}    # shows the voters", node.status_command())),
-        ..Check::ok("two voters", words)
+        ..Check::ok("two voters", adviser.message(&words))
     }));
     checks.push(versions(&found_versions(report), &node.unit));
     checks

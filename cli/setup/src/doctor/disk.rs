@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use pickbox_daemon::joining;
+use pickbox_host::installed::mark::adviser_of;
 use pickbox_raft::clock;
 use pickbox_raft::terminal::shell_path;
 use pickbox_store::folder::Folder;
@@ -106,7 +107,7 @@ fn lost_state(folder: &Path, state: &Path) -> Option<Check> {
             shell_path(state)
         );
         let fix = format!("pickbox setup {} --token-file FILE", shell_path(folder));
-        Check::finding("state directory", text, fix)
+        Check::finding("state directory", adviser_of(folder).message(&text), fix)
     })
 }
 

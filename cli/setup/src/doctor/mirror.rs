@@ -105,7 +105,7 @@ pub(super) fn of_cluster(report: &StatusReport) -> Vec<Check> {
             mirror.problem.as_ref().or(mirror.hooks.as_ref().and_then(|it| it.failure.as_ref()));
         match (why, &mirror.served_by) {
             (Some(why), _) => {
-                let fix = "pickbox doctor    # run this on the mirror's host";
+                let fix = "pickbox doctor --folder DIRECTORY    # run this on the mirror's host";
                 Some(Check::finding("mirror", format!("{}: {why}", mirror.name), fix))
             }
             (None, None) => Some(Check::unknown("mirror", format!("{} is offline", mirror.name))),

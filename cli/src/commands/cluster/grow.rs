@@ -9,6 +9,7 @@ use pickbox_client::ask;
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::settings::options::ADMIN_PORT_ABOVE;
 use pickbox_host::text::output::say;
+use pickbox_raft::terminal::shell_path;
 
 use super::layout::{Layout, LocalNode, Ports, admin_host};
 use super::process::{self, LaunchMode};
@@ -42,9 +43,8 @@ fn running_member(layout: &Layout) -> Result<(LocalNode, StatusReport), CliError
     });
     found.ok_or_else(|| {
         CliError::Cluster(
-            "The local cluster is not running or has no leader. Run `pickbox cluster start` first. To \
-             add a node to another cluster, use `pickbox cluster join`."
-                .to_owned(),
+            format!("The local cluster is not running or has no leader. Run `pickbox cluster start{}` first. To \
+             add a node to another cluster, use `pickbox cluster join`.", layout.flag())
         )
     })
 }
@@ -160,10 +160,11 @@ fn enter(layout: &mut Layout, node: Option<LocalNode>, member: SocketAddr) -> Re
     }
     if node.has_state() {
         return Err(CliError::Cluster(format!(
-            "{} already belongs to a cluster; its state is in {}. Run `pickbox cluster start` to start \
+            "{} already belongs to a cluster; its state is in {}. Run `pickbox cluster start --data-dir {}` to start \
              it again, or choose another --node-id for a new node.",
             node.name,
-            node.state.display()
+            node.state.display(),
+            shell_path(node.folder.parent().unwrap_or(&node.folder))
         )));
     }
     layout.prepare()?;

@@ -160,11 +160,8 @@ impl Layout {
         &self.root
     }
 
-    /// The flag that leads a suggested command to this cluster, with a space in front; empty for the default.
+    /// The flag that leads a suggested command to this cluster from any directory, with a space in front.
     pub(crate) fn flag(&self) -> String {
-        if std::path::absolute(ROOT_DEFAULT).is_ok_and(|default| default == self.root) {
-            return String::new();
-        }
         format!(" --data-dir {}", shell_path(&self.root))
     }
 

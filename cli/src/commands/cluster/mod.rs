@@ -348,9 +348,10 @@ fn status(layout: &Layout, form: Form) -> Result<Exit, CliError> {
 
 fn no_cluster(layout: &Layout) -> String {
     format!(
-        "There is no local cluster in {}. `pickbox cluster start` creates one, and --data-dir DIR \
+        "There is no local cluster in {}. `pickbox cluster start{}` creates one, and --data-dir DIR \
          looks in another directory. To see the cluster of a running node, run `pickbox status`.",
-        layout.root().display()
+        layout.root().display(),
+        layout.flag()
     )
 }
 

@@ -5,6 +5,7 @@ use pickbox_admin::service_words::{cut_words, lag_words, state_word, turn_words}
 use pickbox_client::{Session, SharedFlags};
 use pickbox_host::exit::CliError;
 use pickbox_host::text::output::{show_json, show_text, table};
+use pickbox_host::text::subject::advised;
 use pickbox_host::text::time_text;
 use pickbox_store::problem_kind::ProblemKind;
 use pickbox_store::writers::WriterStatus;
@@ -31,7 +32,7 @@ struct Listed {
 pub(super) fn run(shared: &SharedFlags) -> Result<(), CliError> {
     let (mut all, mut failure) = (Vec::new(), None);
     for session in lookup::folders(shared)? {
-        match services_of(&session) {
+        match services_of(&session, shared) {
             Ok(services) => all.extend(services),
             Err(error) => failure = Some(error),
         }
@@ -41,15 +42,15 @@ pub(super) fn run(shared: &SharedFlags) -> Result<(), CliError> {
     } else if !all.is_empty() {
         show_text(&for_people(&all))?;
     } else if failure.is_none() {
-        show_text(
+        show_text(&advised(
             "There are no services. `pickbox service add NAME --data DIRECTORY` adds one.\n",
-        )?;
+        ))?;
     }
     failure.map_or(Ok(()), Err)
 }
 
-fn services_of(session: &Session) -> Result<Vec<Listed>, CliError> {
-    let report = session.status()?;
+fn services_of(session: &Session, shared: &SharedFlags) -> Result<Vec<Listed>, CliError> {
+    let report = session.status()?.clone().advised(&session.adviser(shared));
     let listed = |status: &WriterStatus| {
         let problems = report.reasons.iter().filter(|it| {
             it.directory.as_ref() == Some(&status.directory) || it.kind == ProblemKind::NoQuorum

@@ -43,10 +43,17 @@ pub(super) fn find(shared: &SharedFlags, word: &str) -> Result<FoundService, Cli
                 let named = all.iter().rfind(|it| it.name.as_deref() == Some(name));
                 match named.or_else(|| all.iter().find(|it| it.directory.to_string() == wanted)) {
                     Some(record) => found.push(FoundService { session, record: record.clone() }),
-                    None => failure = failure.or_else(|| lacks_records(&session)),
+                    None => {
+                        failure = failure.or_else(|| {
+                            lacks_records(&session).inspect(|_| session.make_subject(shared))
+                        });
+                    }
                 }
             }
-            Err(error) => failure = Some(error),
+            Err(error) => {
+                session.make_subject(shared);
+                failure = Some(error);
+            }
         }
     }
     let word = shell_word(word);
@@ -57,7 +64,7 @@ pub(super) fn find(shared: &SharedFlags, word: &str) -> Result<FoundService, Cli
             folders.join(", ")
         )));
     }
-    found.pop().ok_or_else(|| {
+    found.pop().inspect(|it| it.session.make_subject(shared)).ok_or_else(|| {
         failure.unwrap_or(CliError::Cluster(format!(
             "There is no service {word}. `pickbox service list` shows the names."
         )))

@@ -9,6 +9,7 @@ use pickbox_admin::node_report::Reached;
 use pickbox_admin::status::MemberRole;
 use pickbox_client::{SharedFlags, physical};
 use pickbox_host::exit::CliError;
+use pickbox_host::text::subject;
 use pickbox_raft::terminal::shell_word;
 use pickbox_setup::UndoneNode;
 use pickbox_store::name::RelPath;
@@ -166,6 +167,7 @@ impl Cluster {
         if transcript.dry_run {
             return true;
         }
+        subject::set_folder(&self.node.folder);
         let moved = self.node.service(directory).and_then(|it| it.move_to(to, TIMEOUT));
         moved.map_err(|error| transcript.warn(error.to_string())).is_ok()
     }
@@ -173,6 +175,7 @@ impl Cluster {
     /// Stops a service that would otherwise be killed when its lock runs out.
     fn stop(&self, service: &WriterStatus, transcript: &mut Transcript) {
         let (name, writer) = (shell_word(service.label()), &service.writer);
+        subject::set_folder(&self.node.folder);
         let mut advice = String::new();
         if let Some(ServiceRecord { directory, name: unit, .. }) = &service.service {
             transcript.plan(

@@ -10,7 +10,7 @@ use pickbox_admin::node::Freshness;
 use pickbox_client::moment::AtArgument;
 use pickbox_client::{NodeClient, Session};
 use pickbox_host::exit::CliError;
-use pickbox_raft::terminal::{escaped, shell_word};
+use pickbox_raft::terminal::escaped;
 use pickbox_store::content_id::ContentId;
 use pickbox_store::files::{Entry, Index};
 use pickbox_store::name::RelPath;
@@ -122,7 +122,8 @@ pub(crate) fn stat_at(
     let PastView { path, moment, entry, .. } =
         PastView::of_word(session, &mut session.client()?, word, at, freshness)?;
     if path.is_root() {
-        let text = "The top of the folder has no entry of its own. `pickbox ls --at` lists it.";
+        let text =
+            "The top of the folder has no entry of its own. `pickbox ls ./ --at TIME` lists it.";
         return Err(CliError::Cluster(text.to_owned()));
     }
     Ok(StatAt { path, index: moment.index, entry: entry.as_ref().map(FullReport::of) })
@@ -163,7 +164,7 @@ impl PastFile {
         let (name, index) = (session.name(&view.path), view.moment.index);
         let text = format!(
             "{name} is a {kind} at index {index}: use `pickbox {command} {} --at @{index}`",
-            shell_word(word)
+            session.word(&view.path)
         );
         Err(CliError::Refused { code, text })
     }

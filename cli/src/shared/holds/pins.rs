@@ -71,14 +71,14 @@ impl ServicePin {
     }
 
     /// What happened, and the commands that decide it.
-    pub(super) fn advice(&self) -> String {
+    pub(super) fn advice(&self, flags: &str) -> String {
         let (id, change) = (&self.cut.id, mass_change_words(&self.cut));
         format!(
             "\n{id}: the service in ./{} has {change}. That is replicated, and the cut before it is pinned as the \
-             snapshot @{id}.\nTo list the files that differ from it:\n  pickbox held --files {id}\n\
-             To accept the changes:\n  pickbox approve {id}\n\
-             To return the whole directory to that cut, without anything written since:\n  pickbox reject {id}\n\
-             If such changes are routine there:\n  pickbox rule set PATTERN hold=never\n",
+             snapshot @{id}.\nTo list the files that differ from it:\n  pickbox held --files {id}{flags}\n\
+             To accept the changes:\n  pickbox approve {id}{flags}\n\
+             To return the whole directory to that cut, without anything written since:\n  pickbox reject {id}{flags}\n\
+             If such changes are routine there:\n  pickbox rule set PATTERN hold=never{flags}\n",
             self.directory
         )
     }

@@ -6,6 +6,7 @@ use pickbox_admin::holds::ReportedPath;
 use pickbox_client::Session;
 use pickbox_host::exit::{CliError, Exit};
 use pickbox_host::text::output::{say, show_json, show_text, table};
+use pickbox_host::text::subject::advised;
 use pickbox_host::text::time_text;
 use pickbox_store::name::RelPath;
 use pickbox_store::record::Body;
@@ -152,7 +153,9 @@ impl JobSummary<'_> {
             lines.extend((!left.is_empty()).then(|| heading.to_owned()));
             let named = left.iter().take(NAMED_MAX);
             lines.extend(
-                named.map(|(it, why)| format!("  {} ({why})", self.session.name(&it.path))),
+                named.map(|(it, why)| {
+                    advised(&format!("  {} ({why})", self.session.name(&it.path)))
+                }),
             );
             let more = left.len().saturating_sub(NAMED_MAX);
             lines.extend((more > 0).then(|| format!("  and {more} more (--dry-run lists all)")));

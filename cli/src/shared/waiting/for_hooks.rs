@@ -3,12 +3,13 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use pickbox_admin::advice::inert;
 use pickbox_admin::client::Target;
 use pickbox_admin::files::client::Client;
 use pickbox_admin::hooks::{failure_words, state_word};
 use pickbox_admin::node::Scope;
 use pickbox_admin::node_report::{NodeReport, Reached};
-use pickbox_admin::problems::of_hook;
+use pickbox_admin::problems::{ProblemKind, of_hooks};
 use pickbox_admin::status::Role;
 use pickbox_admin::{Code, StatusReport};
 use pickbox_client::StatusPoll;
@@ -21,6 +22,9 @@ use pickbox_store::name::RelPath;
 
 /// A node reuses the reports of the others for a moment. Even the shortest wait outlasts that.
 const SHORTEST: Duration = Duration::from_millis(400);
+
+/// How long a missing service may take to return.
+const SERVICE_PATIENCE: Duration = Duration::from_secs(15);
 
 /// The hooks to wait for.
 #[derive(Debug)]
@@ -47,7 +51,19 @@ pub(crate) fn wait(target: &Target, goal: &HookGoal, until: Instant) -> Result<(
         let report = poll.next_report()?;
         let age = clock::now().saturating_duration_since(started);
         let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
-        match progress(&through_links(target, &report, goal), &report.node_id, goal, age_ms) {
+        let of_hooks =
+            progress(&through_links(target, &report, goal), &report.node_id, goal, age_ms);
+        let services = missing_services(&report, goal);
+        match of_hooks {
+            // A supervisor that restarts is missing for a moment.
+            HookProgress::Done if !services.is_empty() => {
+                if poll.is_late() || age >= SERVICE_PATIENCE {
+                    return Err(listed(
+                        "The hooks have run, but a host lacks a service",
+                        &services,
+                    ));
+                }
+            }
             HookProgress::Done => return check_versions(&report, goal.scope),
             HookProgress::Failed(lines) => {
                 return Err(listed(
@@ -70,7 +86,7 @@ pub(crate) fn wait(target: &Target, goal: &HookGoal, until: Instant) -> Result<(
 fn through_links(target: &Target, report: &StatusReport, goal: &HookGoal) -> Vec<NodeReport> {
     let (mut nodes, mut client) = (report.nodes.clone(), Client::new(vec![target.clone()]));
     let hooks = nodes.iter_mut().flat_map(|node| &mut node.vitals).flat_map(|it| &mut it.hooks);
-    let behind = hooks.filter(|hook| hook.done_index < goal.index).flat_map(|hook| &mut hook.path);
+    let behind = hooks.filter(|hook| is_undone(hook, goal.index)).flat_map(|hook| &mut hook.path);
     for path in behind.filter(|path| !path.overlaps(&goal.below)) {
         let route = Route::present(&mut client, path, report.data_dir.as_deref().map(Path::new));
         if route.ok().is_none_or(|route| route.places().any(|it| it.overlaps(&goal.below))) {
@@ -78,6 +94,22 @@ fn through_links(target: &Target, report: &StatusReport, goal: &HookGoal) -> Vec
         }
     }
     nodes
+}
+
+/// A line for each host of the goal that lacks a service with files at its path.
+fn missing_services(report: &StatusReport, goal: &HookGoal) -> Vec<String> {
+    let is_concerned = |directory: &String| {
+        let writer = report.writers.iter().find(|it| it.directory == *directory);
+        writer
+            .and_then(|it| it.service.as_ref())
+            .is_none_or(|it| it.directory.overlaps(&goal.below))
+    };
+    let problems = report.reasons.iter().filter(|it| {
+        it.kind == ProblemKind::ServiceMissing
+            && (goal.scope == Scope::All || it.node_id == report.node_id)
+            && it.directory.as_ref().is_none_or(is_concerned)
+    });
+    problems.map(ToString::to_string).collect()
 }
 
 fn listed(text: &str, lines: &[String]) -> CliError {
@@ -115,12 +147,12 @@ fn progress(nodes: &[NodeReport], own: &str, goal: &HookGoal, age_ms: u64) -> Ho
             behind.push(format!("{name}: does not answer, so the state of its hooks is unknown"));
             continue;
         };
-        for hook in hooks.iter().filter(|hook| is_behind(hook, goal)) {
+        for hook in hooks.iter().filter(|hook| is_behind(node, hook, goal)) {
             let lacks_turn = hook.failure.as_ref().is_some_and(|it| it.step == HookStep::Turn);
             if has_failed(hook, goal.index) {
-                failed.push(trouble_line(name, hook));
+                failed.push(trouble_line(node, hook));
             } else if lacks_turn && has_failed_anywhere(nodes, &hook.name, goal.index, age_ms) {
-                turns.push(trouble_line(name, hook));
+                turns.push(trouble_line(node, hook));
             } else {
                 behind.push(behind_line(name, hook));
             }
@@ -141,11 +173,23 @@ fn current_hooks(node: &NodeReport, age_ms: u64) -> Option<&[HookStatus]> {
     node.vitals.as_ref().filter(|_| is_current).map(|vitals| vitals.hooks.as_slice())
 }
 
-/// A hook whose path is hidden may be concerned.
-fn is_behind(hook: &HookStatus, goal: &HookGoal) -> bool {
-    hook.trigger == HookTrigger::Changes
-        && hook.path.as_ref().is_none_or(|path| path.overlaps(&goal.below))
-        && hook.done_index < goal.index
+/// A hook whose path is hidden may be concerned. An alert concerns no path, only the folder as a whole.
+fn is_behind(node: &NodeReport, hook: &HookStatus, goal: &HookGoal) -> bool {
+    match hook.trigger {
+        HookTrigger::Changes => {
+            hook.path.as_ref().is_none_or(|path| path.overlaps(&goal.below))
+                && is_undone(hook, goal.index)
+        }
+        HookTrigger::Status => {
+            let is_missing = node.vitals.iter().any(|it| it.missing_hooks.contains(&hook.name));
+            goal.below.is_root() && (is_missing || hook.state == HookState::Stopped)
+        }
+    }
+}
+
+/// Nothing vouches for the last report of a hook that is stopped.
+fn is_undone(hook: &HookStatus, index: u64) -> bool {
+    hook.done_index < index || hook.state == HookState::Stopped
 }
 
 /// Whether a hook that is behind will stay so, for a reason of its own.
@@ -160,10 +204,14 @@ fn has_failed_anywhere(nodes: &[NodeReport], name: &str, index: u64, age_ms: u64
     hooks.any(|hook| hook.name == name && hook.failure.is_some() && has_failed(hook, index))
 }
 
-fn trouble_line(node: &str, hook: &HookStatus) -> String {
-    let problem = of_hook(node, hook).into_iter().next().unwrap_or_default();
+fn trouble_line(
+    NodeReport { node_id: node, vitals, .. }: &NodeReport,
+    hook: &HookStatus,
+) -> String {
+    let mut problems = vitals.iter().flat_map(|vitals| of_hooks(node, vitals));
+    let problem = problems.find(|it| it.hook.as_ref() == Some(&hook.name)).unwrap_or_default();
     match problem.detail {
-        Some(error) => format!("{node}: {}\n    {error}", problem.text),
+        Some(error) => format!("{node}: {}\n    {}", problem.text, inert(&error)),
         None => format!("{node}: {}", problem.text),
     }
 }
@@ -172,7 +220,7 @@ fn behind_line(node: &str, hook: &HookStatus) -> String {
     let line = format!("{node}: hook {} is {}", hook.name, state_word(hook.state));
     match &hook.failure {
         Some(failure) => {
-            format!("{line}; it last {}\n    {}", failure_words(failure), failure.text)
+            format!("{line}; it last {}\n    {}", failure_words(failure), inert(&failure.text))
                 .trim_end()
                 .to_owned()
         }
@@ -269,7 +317,16 @@ mod tests {
             );
         }
         assert_eq!(judged(&nodes, Scope::All, "conf/nginx2"), HookProgress::Done);
-        assert_eq!(judged(&nodes, Scope::Here, ""), HookProgress::Done);
+        assert_eq!(judged(&nodes, Scope::Here, "conf"), HookProgress::Done);
+        assert!(
+            matches!(judged(&nodes, Scope::Here, ""), HookProgress::Failed(lines) if lines.len() == 1)
+        );
+    }
+
+    #[test]
+    fn a_stopped_hook_fails_even_if_its_path_has_not_changed() {
+        let nodes = nodes(vec![HookStatus { state: HookState::Stopped, ..hook(INDEX, None) }]);
+        assert!(matches!(judged(&nodes, Scope::All, "conf"), HookProgress::Failed(_)));
     }
 
     proptest! {

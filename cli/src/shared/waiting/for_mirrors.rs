@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use pickbox_admin::advice::inert;
 use pickbox_admin::client::Target;
 use pickbox_client::StatusPoll;
 use pickbox_host::exit::CliError;
@@ -79,7 +80,7 @@ fn lack(mirror: &MirrorStatus, goal: &MirrorGoal) -> Option<Lack> {
         ),
         (Some(hooks), _) if placed >= goal.index => match &hooks.failure {
             Some(why) if hooks.failed_index >= goal.index => {
-                return Some(Lack::Failed(why.clone()));
+                return Some(Lack::Failed(inert(why)));
             }
             _ => "has the changes, but its hooks have not run for them yet".to_owned(),
         },

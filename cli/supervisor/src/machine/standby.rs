@@ -253,10 +253,12 @@ impl Standby {
                 self.vacancy = Some(self.take_vacancy(record, context.readings.now));
                 return self.enter(State::Surveying, Action::Survey);
             }
-            ServiceOrder::Stop => "is stopped. `pickbox service start` starts it",
+            ServiceOrder::Stop => "is stopped. `pickbox service start NAME` starts it",
             ServiceOrder::Adding(_) => "waits for `pickbox service add` on its first host",
             ServiceOrder::Restoring { .. } => "waits for a restore of its directory to finish",
-            ServiceOrder::Removed => "was removed. Run `pickbox service remove` on this host too",
+            ServiceOrder::Removed => {
+                "was removed. Run `pickbox service remove NAME` on this host too"
+            }
         };
         self.vacancy = None;
         self.tell(format!("the service {} {state}.", record.label()), context);

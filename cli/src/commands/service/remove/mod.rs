@@ -1,6 +1,7 @@
 //! `pickbox service remove`: takes a service off this host, or makes it a plain service again.
 
 mod course;
+mod forget;
 mod removal;
 mod words;
 
@@ -10,6 +11,7 @@ use argh::{ArgsInfo, FromArgs};
 use pickbox_client::SharedFlags;
 use pickbox_host::exit::CliError;
 use pickbox_host::text::duration;
+use pickbox_host::text::subject;
 use pickbox_store::services::{ServiceAction, ServiceOrder, ServiceRecord};
 
 pub(super) use self::course::Intent;
@@ -35,6 +37,10 @@ pub(super) struct RemoveService {
     #[argh(switch)]
     force: bool,
 
+    /// instead, stop expecting the service on this node, which neither runs it nor stands by; works from any host
+    #[argh(option, arg_name = "name")]
+    node: Option<String>,
+
     /// how long to wait for the service to stop (default 10m)
     #[argh(option, default = "TIMEOUT", arg_name = "duration", from_str_fn(duration::parse))]
     timeout: Duration,
@@ -46,6 +52,9 @@ pub(super) struct RemoveService {
 
 impl RemoveService {
     pub(super) fn run(&self, shared: &SharedFlags) -> Result<(), CliError> {
+        if let Some(node) = &self.node {
+            return self.forget_host(node, shared);
+        }
         let name = local::service_name(&self.name)?;
         local::require_systemd()?;
         let nodes = LocalNode::chosen(shared)?;
@@ -62,6 +71,7 @@ impl RemoveService {
                 )));
             }
             Some(note) => {
+                subject::set_folder(&note.folder);
                 let intent = if self.force { Intent::Force } else { Intent::Remove };
                 Removal::new(note, self.timeout).run(intent, &mut transcript)?;
             }

@@ -227,7 +227,7 @@ impl ServiceReview<'_> {
                     "To run the service on the directory as it is: {} --force",
                     service.order_command(self.job, "start")
                 ),
-                None => "`pickbox export --at` saves the files that are left.".to_owned(),
+                None => "`pickbox export PATH --at TIME` saves the files that are left.".to_owned(),
             };
             return format!(
                 "No moment nearby was found that can be restored whole. Start any node that is offline, or try an \

@@ -1,5 +1,6 @@
 //! A service as a restore sees it, and the commands that its admin needs.
 
+use pickbox_admin::advice::Place;
 use pickbox_admin::node::Freshness;
 use pickbox_admin::node_report::Reached;
 use pickbox_admin::{StatusReport, path_text};
@@ -103,10 +104,13 @@ impl SubjectService {
         }
     }
 
-    /// A command line for the writer's host, where the address of another node would be wrong.
+    /// A command line for the writer's host, where this host's address and paths would be wrong.
     pub(super) fn command(&self, job: &JobRun<'_>, words: &str) -> String {
-        if self.place == WriterPlace::Elsewhere && job.shared.addr.is_some() {
-            return format!("pickbox {words}");
+        if self.place == WriterPlace::Elsewhere {
+            return job
+                .session
+                .adviser(job.shared)
+                .command(&format!("pickbox {words}"), Place::On(&self.writer));
         }
         job.suggestion(words)
     }

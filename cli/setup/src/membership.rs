@@ -1,0 +1,91 @@
+//! What the cluster still needs when `pickbox setup --undo` stops one of its nodes.
+
+use pickbox_admin::StatusReport;
+use pickbox_admin::advice::Place;
+use pickbox_admin::node_report::Reached;
+use pickbox_admin::status::MemberRole;
+use pickbox_client::ask::fetch_status;
+use pickbox_host::installed::mark::adviser_of;
+use pickbox_host::settings::options::DaemonOptions;
+use pickbox_raft::terminal::shell_path;
+
+use crate::host_state::ExistingNode;
+
+/// The place of a node in its cluster, just before it stops.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Membership {
+    /// Its daemon does not answer.
+    Unknown,
+    Removed,
+    /// The cluster has no other member, but perhaps these mirrors.
+    Last {
+        mirrors: Vec<String>,
+    },
+    /// All other members are offline.
+    Alone,
+    /// These members are online, and have no majority without it.
+    Needed {
+        online: Vec<String>,
+    },
+    /// These members are online, and go on without it.
+    Spare {
+        online: Vec<String>,
+    },
+}
+
+impl Membership {
+    pub(super) fn ask(node: &DaemonOptions) -> Self {
+        let status = node.admin.local_address().and_then(|address| fetch_status(address).ok());
+        status.as_ref().map_or(Self::Unknown, Self::of)
+    }
+
+    fn of(status: &StatusReport) -> Self {
+        let others = || status.nodes.iter().filter(|it| it.node_id != status.node_id);
+        let reached = || others().filter(|it| it.reached != Reached::No);
+        let online: Vec<_> = reached().map(|it| it.node_id.clone()).collect();
+        let voters = status.nodes.iter().filter(|it| it.member == MemberRole::Voter).count();
+        if status.is_excluded() {
+            Self::Removed
+        } else if status.members.iter().all(|it| it.node_id != status.node_id) {
+            Self::Unknown
+        } else if others().next().is_none() {
+            Self::Last { mirrors: status.mirrors.iter().map(|it| it.name.clone()).collect() }
+        } else if online.is_empty() {
+            Self::Alone
+        } else if reached().filter(|it| it.member == MemberRole::Voter).count() > voters / 2 {
+            Self::Spare { online }
+        } else {
+            Self::Needed { online }
+        }
+    }
+
+    /// The lines on how to start the node again, and on what is left to do.
+    pub(super) fn text(&self, node: &ExistingNode) -> String {
+        let (name, folder) = (&node.options.node_id, shell_path(&node.options.data_dir));
+        let setup = format!("pickbox setup {folder}{}", node.instance.flag());
+        let flags = adviser_of(&node.options.data_dir).flags(Place::AnyHost);
+        let remove = format!("pickbox member remove {name}{flags}");
+        let rest = match self {
+            Self::Removed => {
+                return format!("{name} is no longer a member. To join again with a new token: {setup} --token-file FILE\n");
+            }
+            Self::Unknown => format!("If the cluster goes on and still lists {name}, run this on a member: {remove}"),
+            Self::Last { mirrors } if mirrors.is_empty() => {
+                format!("{name} was the last member, so the folder is a plain directory now.")
+            }
+            Self::Last { mirrors } => format!(
+                "{name} was the last member, so the folder is a plain directory now. These mirrors get no more \
+                 changes: {}. To stop one, run this on its host: pickbox setup DIRECTORY --undo",
+                mirrors.join(", ")
+            ),
+            Self::Alone => "No other member is online. If they are retired too, the cluster needs nothing more.".to_owned(),
+            Self::Needed { online } => format!(
+                "Replication has stopped on {}, because there is no majority without {name}. If it is to go on, start \
+                 this node again, and run this before you undo it: {remove}",
+                online.join(" and ")
+            ),
+            Self::Spare { online } => format!("To remove it from the cluster, run this on {}: {remove}", online.join(" or ")),
+        };
+        format!("To start it again: {setup}\n{rest}\n")
+    }
+}
