@@ -45,7 +45,7 @@ fn a_running_service_is_left_out_and_the_printed_commands_restore_it() {
     let (cluster, owner) = with_service();
     let good = save(&cluster, &["app/data", "page"], "good");
     save(&cluster, &["app/data", "page"], "bad");
-    refused(&cluster, 1, &["restore", "app/data"], "Run these commands on node1");
+    let from_afar = refused(&cluster, 1, &["restore", "app/data"], "Run these commands on node1");
     let commands = refused(&cluster, 0, &["undo", "--since", &good], "has to be stopped");
     assert_eq!(cluster.read(0, "page").unwrap(), b"good");
     assert_eq!(cluster.read(0, "app/data").unwrap(), b"bad");
@@ -55,6 +55,12 @@ fn a_running_service_is_left_out_and_the_printed_commands_restore_it() {
         paste(&cluster, command);
     }
     cluster.await_content("app/turns", "0\n0\n");
+    cluster.await_content("app/data", "good");
+    save(&cluster, &["app/data"], "worst");
+    for command in &from_afar {
+        assert!(command.contains(" --folder node1@"), "{command}");
+        paste(&cluster, command);
+    }
     cluster.await_content("app/data", "good");
     stop(owner);
 }

@@ -82,7 +82,9 @@ fn take_back(cluster: &Cluster) {
     assert!(exemption.contains("pickbox rule set /docs hold=never"), "{advice}");
     // `undo` is only named if some old versions were displaced before the hold began.
     assert!(commands.starts_with("  pickbox reject") && commands.lines().count() <= 2, "{advice}");
-    for command in commands.lines() {
+    for line in commands.lines() {
+        // They must work on another node too.
+        let (command, _) = line.split_once(" --addr ").expect(line);
         cluster.assert_prints(0, &command.split_whitespace().skip(1).collect::<Vec<_>>(), 0, &[]);
     }
     settle(cluster, 1);

@@ -27,7 +27,7 @@ fn rules_reach_every_node_and_survive_a_restart() {
     cluster.assert_prints(1, &["rule", "set", "*.part", "open=skip"], 0, &[]);
     assert!(!doctor(&cluster).contains("conflicts=hidden"));
     cluster.assert_prints(1, &["rule", "unset", "/my site", "order"], 0, &[]);
-    cluster.assert_prints(1, &["rule", "unset", "my site"], 1, &["`pickbox rule list`"]);
+    cluster.assert_prints(1, &["rule", "unset", "my site"], 1, &["`pickbox rule list --addr "]);
     cluster.assert_prints(1, &["rule", "set", "a", "order=fast"], 64, &["relaxed or strict"]);
 
     cluster.terminate(0);

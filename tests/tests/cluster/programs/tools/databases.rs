@@ -260,7 +260,7 @@ fn two_writing_hosts_give_a_listed_conflict_between_sound_databases() {
             1,
             &["status"],
             1,
-            &["lost a conflict", &process, &format!("pickbox resolve {mode} --take theirs")],
+            &["lost a conflict", &process, &format!("pickbox resolve ./{mode} --take theirs")],
         );
         assert_eq!(loser.run(&insert(4, 0)), "");
         // Its log has to move with it.
