@@ -214,7 +214,9 @@ impl Backlog {
             backoff((self.echoes + 1).saturating_sub(ECHOES_BEFORE_PAUSE)).min(ECHO_PAUSE_MAX);
         let slowed =
             self.echo.filter(|_| is_suspect).map(|echo| echo.ended + pause.max(echo.pause_min));
-        self.is_following.then(|| due.max(slowed.unwrap_or(due)))
+        // A run copies the tree at `upto`. Before that has reached a change, the run would use it up and not show it.
+        let is_whole = self.last_change <= self.upto.index;
+        (self.is_following && is_whole).then(|| due.max(slowed.unwrap_or(due)))
     }
 
     /// Takes the work for a run, if one is due.
@@ -329,6 +331,15 @@ mod tests {
         assert_eq!(timeline.runs(200, |it| drop(it.change())), 0);
         assert_eq!(timeline.runs(1_000, |_| ()), 1);
         assert_eq!(timeline.runs(950, |it| drop(it.change())), 3);
+    }
+
+    #[test]
+    fn no_run_begins_between_a_change_and_the_index_that_includes_it() {
+        let mut timeline = Timeline::new();
+        timeline.backlog.add(&RelPath::root(), 7, timeline.now);
+        assert_eq!(timeline.runs(1_000, |_| ()), 0);
+        timeline.backlog.advance(7);
+        assert_eq!(timeline.step().unwrap().upto.index, 7);
     }
 
     #[test]
