@@ -9,6 +9,8 @@ use pickbox_host::exit::CliError;
 use pickbox_store::folder::bind_sources;
 use pickbox_store::name::RelPath;
 
+use crate::keeping_links;
+
 /// A path from the command line, with its escapes (`\\`, `\xNN`) decoded.
 #[derive(Clone, Debug)]
 pub(super) struct PathWord(PathBuf);
@@ -82,6 +84,11 @@ impl PathWord {
         let has_parent = whole.components().any(|part| part == Component::ParentDir);
         let first = starts.into_iter().rev().find(|start| physical(start).starts_with(folder));
         first.filter(|_| !has_parent).and_then(inside)
+    }
+
+    /// The same by [`keeping_links`], which also has a reading for `..`.
+    pub(super) fn keeping_links(&self, directory: &Path, folder: &Path) -> Option<RelPath> {
+        keeping_links(folder, &directory.join(&self.0))
     }
 
     /// The rest of an absolute path behind a folder, by their text alone: the folder may be on another host.

@@ -1,11 +1,13 @@
 //! Where the path of a hook leads, through the symlinks on its way.
 
+use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use pickbox_admin::files::client::{Client, FileError};
 use pickbox_admin::node::Freshness;
 use pickbox_admin::{Code, path_text};
+use pickbox_client::keeping_links;
 use pickbox_store::name::RelPath;
 use pickbox_trees::Obstacle;
 use pickbox_trees::links::follow;
@@ -45,7 +47,7 @@ impl Route {
         let read = |path: &RelPath| {
             let target = target_at(path).map_err(Stop::Failed)?;
             links.extend(target.as_ref().map(|_| path.clone()));
-            Ok(target)
+            Ok(target.map(|target| without_alias(&target, folder).unwrap_or(target)))
         };
         let target = match follow((written, true), read, || {
             folder.map(|it| it.as_os_str().as_bytes().to_vec())
@@ -75,7 +77,9 @@ impl Route {
         })
     }
 
-    pub(super) fn target(&self) -> Option<&RelPath> {
+    /// Where the path ends. `None` if a link leads out of the folder, or in a circle.
+    #[must_use]
+    pub fn target(&self) -> Option<&RelPath> {
         self.target.as_ref()
     }
 
@@ -101,6 +105,17 @@ impl Route {
         inside
             .or_else(|| (self.passes(changed) && !is_same_directory).then(|| self.written.clone()))
     }
+}
+
+/// The target of a link with the folder's own path, if it names the folder through a symlink of this host. Deployment
+/// tools write absolute links with whatever path they were given.
+fn without_alias(target: &[u8], folder: Option<&Path>) -> Option<Vec<u8>> {
+    let (target, folder) = (Path::new(OsStr::from_bytes(target)), folder?);
+    if target.is_relative() || target.starts_with(folder) {
+        return None;
+    }
+    let inside = keeping_links(folder, target)?;
+    Some([folder.as_os_str().as_bytes(), inside.as_bytes()].join(&b'/'))
 }
 
 #[cfg(test)]

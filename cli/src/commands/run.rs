@@ -22,6 +22,8 @@ use pickbox_host::text::output::{is_watched, say};
 use pickbox_raft::clock;
 use pickbox_store::name::RelPath;
 
+use crate::shared::followed_path::followed_path;
+
 /// How often it looks for a daemon that is not running yet, and for the end of the worker.
 const LOOK: Duration = Duration::from_millis(500);
 
@@ -124,11 +126,7 @@ fn connect(
     shared: &SharedFlags,
 ) -> Result<(Target, Option<PathBuf>, RelPath), CliError> {
     let session = Session::open(shared, &[word])?;
-    let path = session.path(word, Access::Read(Freshness::Local))?;
-    // This also reports missing rights now, and not as an endless wait.
-    if session.client()?.kind_at(&path, Freshness::Local)?.1.is_none() {
-        say(format_args!("pickbox: warning: {} does not exist yet", session.name(&path)));
-    }
+    let path = followed_path(&session, word, Access::Read(Freshness::Local))?;
     if is_watched() {
         say(format_args!("Following {}. Press Ctrl-C to stop.", session.name(&path)));
     }
